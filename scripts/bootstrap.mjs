@@ -107,7 +107,7 @@ function* sources(directory) {
     const path = join(directory, entry.name);
     if (entry.isDirectory()) {
       if (entry.name !== 'generated') yield* sources(path);
-    } else if (/\.(ts|proto)$/.test(entry.name)) yield path;
+    } else if (/\.(tsx?|proto|css|html|svg)$/.test(entry.name)) yield path;
   }
 }
 
@@ -115,8 +115,8 @@ function build() {
   const stamp = join(root, 'dist', '.stamp');
   const paths = [...sources(join(root, 'src')), ...sources(join(root, 'tests'))].sort();
   const scripts = ['build-proto', 'bundle', 'bundled-licences', 'declarations'].map((name) => `scripts/${name}.mjs`);
-  const fixed = ['tsconfig.json', 'tsconfig.types.json', 'package-lock.json', ...scripts].map((name) =>
-    join(root, name),
+  const fixed = ['tsconfig.json', 'tsconfig.pages.json', 'tsconfig.types.json', 'package-lock.json', ...scripts].map(
+    (name) => join(root, name),
   );
   const hash = createHash('sha256');
   for (const path of [...paths, ...fixed]) {
@@ -130,6 +130,7 @@ function build() {
   runQuietly('Compiling messages', process.execPath, [join(root, 'scripts', 'build-proto.mjs')]);
   const compiler = join(root, 'node_modules', 'typescript', 'bin', 'tsc');
   runQuietly('Compiling', process.execPath, [compiler, '-p', root]);
+  runQuietly('Compiling pages', process.execPath, [compiler, '-p', join(root, 'tsconfig.pages.json')]);
   runQuietly('Bundling', process.execPath, [join(root, 'scripts', 'bundle.mjs')]);
   runQuietly('Writing types', process.execPath, [compiler, '-p', join(root, 'tsconfig.types.json')]);
   runQuietly('Gathering types', process.execPath, [join(root, 'scripts', 'declarations.mjs')]);

@@ -1,5 +1,6 @@
 #!/usr/bin/env node
-// Bundles what is installed from what was compiled: dist/bin has kvctl, kvd, the fault server and what they share, dist/lib the library.
+// Bundles what is installed from what was compiled: dist/bin has kvctl, kvd, the fault server and what they share, dist/lib the library,
+// dist/console the pages of the web console.
 // Each is a few files instead of some 300, most of them of libraries; finding and linking so many takes half of the time that kvctl
 // needs for a command, and a third of a second of every start of a node. The code is not minified, so that a stack trace has our names,
 // and comes without source maps, which take memory and time in every node.
@@ -72,6 +73,30 @@ async function bundle(name, entryPoints, external) {
   return target;
 }
 
+/** The pages of the web console, for browsers. */
+async function bundlePages() {
+  const target = join(root, 'dist', 'console');
+  rmSync(target, { recursive: true, force: true });
+  const pages = 'src/console/pages';
+  const { metafile } = await build({
+    absWorkingDir: root,
+    entryPoints: [
+      { in: `dist/${pages}/main.js`, out: 'console' },
+      { in: `${pages}/console.css`, out: 'console' },
+    ],
+    outdir: target,
+    bundle: true,
+    minify: true,
+    format: 'esm',
+    target: 'es2022',
+    legalComments: 'none',
+    logLevel: 'error',
+    metafile: true,
+  });
+  for (const name of ['index.html', 'icon.svg']) cpSync(join(root, pages, name), join(target, name));
+  writeFileSync(join(target, 'LICENSES.txt'), licencesOf(root, metafile));
+}
+
 // External here is what finds files beside its own: a native build, the code of a thread.
 const programs = await bundle(
   'bin',
@@ -81,3 +106,4 @@ const programs = await bundle(
 for (const name of ['kvctl', 'kvd']) chmodSync(join(programs, `${name}.js`), 0o755);
 await bundle('lib', { index: 'dist/src/index.js', kv: 'dist/src/kvm/index.js' }, ['nats']);
 copyRocksdb();
+await bundlePages();

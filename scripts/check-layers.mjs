@@ -21,7 +21,8 @@ export const allowed = {
   transport: ['base', 'wire'],
   kv: ['base', 'engine', 'indexes', 'raft', 'ring', 'wire'],
   leaderless: ['base', 'kv', 'raft', 'ring', 'transport', 'wal', 'wire'],
-  host: ['base', 'kv', 'leaderless', 'raft', 'ring', 'transport', 'wal', 'wire'],
+  metrics: ['base', 'wire'],
+  host: ['base', 'kv', 'leaderless', 'metrics', 'raft', 'ring', 'transport', 'wal', 'wire'],
   client: ['base', 'indexes', 'operations', 'ring', 'transport', 'wire'],
   requests: ['base', 'client', 'indexes', 'operations', 'proto', 'transport', 'wire'],
   watch: ['base', 'client', 'kv', 'leaderless', 'ring', 'transport', 'wire'],
@@ -30,10 +31,12 @@ export const allowed = {
   kvm: ['base', 'wire'],
   meta: ['base', 'client', 'host', 'indexes', 'kv', 'ring', 'transport', 'wire'],
   config: ['base'],
-  daemon: ['base', 'engine', 'host', 'kv', 'meta', 'wire'],
+  daemon: ['base', 'engine', 'host', 'kv', 'meta', 'metrics', 'service', 'wire'],
   checker: ['base'],
   faults: ['base', 'config', 'transport', 'wal'],
   load: ['base'],
+  storage: ['base'],
+  mirror: ['base', 'client', 'requests', 'ring', 'transport', 'wire'],
   text: ['base'],
   terminal: ['base', 'text'],
   connection: ['base', 'client', 'config', 'requests', 'ring', 'transport'],
@@ -42,15 +45,19 @@ export const allowed = {
   store: ['base', 'client', 'config', 'indexes', 'locks', 'management', 'requests', 'transport'],
   transfer: ['base', 'client', 'terminal', 'text'],
   management: ['base', 'client', 'indexes', 'wire'],
+  backup: ['base', 'client', 'management', 'ring', 'storage', 'transfer', 'wire'],
   health: ['base', 'client', 'wire'],
   layout: ['base', 'config', 'ring', 'terminal', 'text', 'wire'],
   localhost: ['base', 'client', 'config', 'faults', 'health', 'management', 'security', 'text', 'wire'],
+  console: ['base', 'client', 'connection', 'health', 'management', 'text', 'wire'],
   cli: [
     ...[
+      'backup',
       'base',
       'client',
       'config',
       'connection',
+      'console',
       'faults',
       'health',
       'indexes',
@@ -59,8 +66,10 @@ export const allowed = {
       'localhost',
       'locks',
       'management',
+      'metrics',
+      'mirror',
     ],
-    ...['operations', 'ring', 'security', 'terminal', 'text', 'transfer', 'wire'],
+    ...['operations', 'ring', 'security', 'storage', 'terminal', 'text', 'transfer', 'wire'],
   ],
   chaos: [
     ...['base', 'checker', 'client', 'connection', 'faults', 'localhost', 'ring', 'store', 'terminal', 'text', 'wire'],
@@ -73,12 +82,16 @@ export const allowed = {
  * them together: it may import all of them, and none of them imports it.
  */
 export const rooms = {
+  console: {
+    messages: [],
+    pages: ['messages'],
+  },
   cli: {
     frame: [],
     parts: ['frame'],
     bench: [],
     commands: ['bench', 'frame', 'parts', 'quickstart'],
-    quickstart: [],
+    quickstart: ['parts'],
   },
   host: {
     groups: [],
@@ -94,7 +107,8 @@ export const rooms = {
     digests: ['groups', 'map'],
     changes: ['groups', 'map', 'operations'],
     announcements: ['groups', 'map', 'turn'],
-    administration: ['digests', 'disks', 'groups', 'leases', 'map', 'operations', 'replicas'],
+    backups: ['groups', 'map'],
+    administration: ['backups', 'digests', 'disks', 'groups', 'leases', 'map', 'operations', 'replicas'],
   },
   leaderless: {
     values: [],
@@ -116,6 +130,7 @@ export const rooms = {
     transactions: ['commands', 'leases', 'records', 'sessions', 'shards'],
     snapshots: ['indexes', 'records', 'sessions', 'values', 'shards'],
     digests: ['records', 'shards'],
+    backups: ['changes', 'leases', 'records', 'shards'],
     upkeep: ['changes', 'indexes', 'records', 'values', 'shards'],
   },
 };
@@ -141,7 +156,7 @@ const oneDoor = {
   'string-width': 'src/terminal/table.ts',
   pino: 'src/daemon/logging.ts',
   'pino-pretty': 'src/daemon/logging.ts',
-  'prom-client': 'src/host/administration/metrics.ts',
+  'prom-client': 'src/metrics/metrics-text.ts',
   zod: ['src/config/', 'src/cli/bench/earlier-run.ts'],
   protobufjs: 'src/proto/',
   'nkeys.js': 'src/security/user-keys.ts',
@@ -149,6 +164,8 @@ const oneDoor = {
   'reflect-metadata': 'src/security/certificates.ts',
   'xxhash-wasm': 'src/ring/hash.ts',
   echarts: 'src/compare/charts.ts',
+  preact: 'src/console/pages/',
+  uplot: 'src/console/pages/',
 };
 
 const maxLines = 500;
@@ -164,7 +181,7 @@ const roomOf = (path) => (path.split('/').length > 3 ? path.split('/')[2] : unde
 
 function untidy(path, text, say) {
   const name = path.split('/').at(-1);
-  if (!/^[a-z0-9]+(-[a-z0-9]+)*(\.d|\.test)?\.ts$/.test(name)) say('file names are kebab-case');
+  if (!/^[a-z0-9]+(-[a-z0-9]+)*(\.d|\.test)?\.tsx?$/.test(name)) say('file names are kebab-case');
   if (text.split('\n').length > maxLines) say(`has more than ${maxLines} lines`);
   // "as any client would" is prose, not a cast.
   if (/\bas any\b(?! (?!as\b)[a-zA-Z])|@ts-ignore|@ts-nocheck|\bTODO\b|\bFIXME\b/.test(text)) {
@@ -298,7 +315,7 @@ function* sources(directory) {
   for (const entry of readdirSync(directory, { withFileTypes: true })) {
     const path = join(directory, entry.name);
     if (entry.isDirectory() && entry.name !== 'generated') yield* sources(path);
-    else if (entry.name.endsWith('.ts')) yield path;
+    else if (/\.tsx?$/.test(entry.name)) yield path;
   }
 }
 

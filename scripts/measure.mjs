@@ -19,6 +19,7 @@ const programs = {
   silence: 'how soon a watcher hears of changes when the node that has its request falls silent',
   large: 'one client reads large values: what others notice',
   imports: 'data packages of the npm registry and files of a million rows: imported, exported, compared',
+  backup: 'a million keys are backed up under load and in quiet, and restored; beside etcd',
   counts: 'messages, syncs, bytes, copies and memory of an operation; takes seconds, and any machine',
 };
 const [name] = process.argv.splice(2, 1);

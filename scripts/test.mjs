@@ -3,7 +3,7 @@
 // process a file; they use tap as a library, since its runner loads a plug-in that does not work with TypeScript 7).
 // `npm run test:long` (`--long`): those that take long, because they wait for whole runs of other programs (chaos against broken
 // builds, network namespaces, the comparison, an install from a git address, clients in other languages, updates from the released
-// version, watches while nodes die), try many inputs on a real cluster, or simulate for long.
+// version, watches while nodes die, a browser), try many inputs on a real cluster, or simulate for long.
 // Closes with what each failed test printed and `N passed, M failed`; exits 1 when anything failed or nothing ran.
 import { spawn } from 'node:child_process';
 import { readdirSync } from 'node:fs';
@@ -74,14 +74,41 @@ const results = [];
 
 /** Not part of `npm test`, which somebody waits for. */
 const longTests = [
-  ...['broken-builds', 'chaos-run', 'compare', 'fuzz', 'install-git', 'jetstream-languages', 'kv-interface'],
-  ...['netns-links', 'newer-node', 'watch-faults'],
+  ...[
+    'backup',
+    'backup-increments',
+    'backup-points',
+    'backup-s3',
+    'broken-builds',
+    'chaos-run',
+    'compare',
+    'console',
+    'full-disk',
+    'fuzz',
+    'install-git',
+    'jetstream-languages',
+    'kv-interface',
+  ],
+  ...[
+    'mirror',
+    'monitoring',
+    'netns-links',
+    'newer-node',
+    'repair',
+    'sites',
+    'sites-forgetting',
+    'up-again',
+    'watch-faults',
+  ],
   ...['update', 'update-answers', 'update-cold', 'update-level', 'update-rights', 'update-secure'],
 ].map((name) => `${name}.test.js`);
 const longAvaTests = [
-  ...['cluster-founding', 'cluster-join', 'cluster-move', 'cluster-nodes', 'index-seeds', 'leaderless-catching-up'],
+  ...['announcements', 'batch-writer', 'cluster-buckets', 'full-disk', 'locks', 'log-retention', 'membership'],
+  ...['cluster-founding', 'cluster-join', 'cluster-move', 'cluster-nodes', 'cluster-seeds', 'damage', 'failover'],
+  ...['index-seeds', 'large-histories', 'leaderless-catching-up', 'leaderless-comparing', 'node-door'],
   ...[
     'leaderless-seeds',
+    'leaderless-shared',
     'lies',
     'mutants',
     'slow-disk',
@@ -102,9 +129,7 @@ function systemTests() {
     'compare',
     'documents',
     'kvctl',
-    'full-disk',
     'fuzz',
-    'repair',
     'security',
     'faults',
     'main-job',

@@ -19,6 +19,7 @@ import {
 } from './base/index.js';
 import { connectClient } from './client/index.js';
 import { type ClusterConfig, joinConfig, loadConfig } from './config/index.js';
+import { type ChangesRequest, connectForChanges } from './connection/index.js';
 import {
   buildLogger,
   type ClaimedDirectory,
@@ -29,11 +30,14 @@ import {
   engineWithRoom,
   keepHeapSmall,
   live,
+  type NodeView,
+  nodePages,
   type OpenState,
   openBallast,
   openState,
   parseDaemonFlags,
   type Running,
+  SpanExporter,
   StateDirectory,
   spaceOf,
   untilThere,
@@ -45,11 +49,14 @@ import { DiskRoom, logFacts } from './host/index.js';
 import { startJetStream } from './jetstream/index.js';
 import { leaderlessPart, NodeNotebook, nodeSnapshotFiles, Store } from './kv/index.js';
 import { beginningOf, ClusterNode, foundingMap, type Origin } from './meta/index.js';
+import { openWebDoor } from './metrics/index.js';
+import { MirrorKeeper, OtherSites } from './mirror/index.js';
+import { nameOfKind } from './operations/index.js';
 import { initHash } from './ring/index.js';
 import { startService, streamNamesSubject, warnOfStreams } from './service/index.js';
 import { connectNats, lanes } from './transport/index.js';
 import { nodeDisk, openWal } from './wal/index.js';
-import { Watches } from './watch/index.js';
+import { hasSeen, joinedTokens, type SiteEvents, Watches } from './watch/index.js';
 import { announcementRoot, isAnnouncement } from './wire/index.js';
 
 const exitCodes = { stopped: 0, error: 1, usage: 2, locked: 3 } as const;
@@ -112,6 +119,8 @@ type Setting = NodeSurroundings & {
   readonly directoryLevel: ClaimedDirectory;
   readonly room: DiskRoom;
   readonly logger: Logger;
+  /** Whoever watches the node looks at it through this. */
+  readonly view: NodeView;
 };
 
 /** What is done once a process, however often the node begins anew. */
@@ -120,6 +129,7 @@ async function prepare(
   config: ClusterConfig,
   nodeId: NodeId,
   logger: Logger,
+  view: NodeView,
   stopping: AbortSignal,
 ): Promise<Setting | undefined> {
   const directory = flags.data ?? join(config.dataDirectory, nodeId);
@@ -135,7 +145,7 @@ async function prepare(
     reserveBytes: config.disk.reserveBytes,
   });
   const surroundings = await surroundingsFor(flags, logger);
-  return { ...surroundings, flags, config, nodeId, directory, directoryLevel, room, logger };
+  return { ...surroundings, flags, config, nodeId, directory, directoryLevel, room, logger, view };
 }
 
 /** For the next start, whether in this process or another one. False: there is no room for it. */
@@ -301,6 +311,7 @@ async function serve(setting: Setting, opened: Opened, stopping: AbortSignal): P
   const shards = beginning.map.shards.length;
   const retainedLogBytes = Math.max(256 * 1024, Math.floor(logMemoryBytes / shards));
   const trailingLogBytes = Math.max(16 * 1024, Math.floor(trailingMemoryBytes / shards));
+  const tracer = SpanExporter.askedFor({ clock, logger, env: process.env, nodeId, cluster, version });
   const node = await ClusterNode.start(
     {
       clock,
@@ -318,6 +329,7 @@ async function serve(setting: Setting, opened: Opened, stopping: AbortSignal): P
       ...(isDamaged ? {} : { renewState }),
       diskUsage: () => spaceOf(directory),
       room,
+      onTraced: tracer && (({ kind, ...traced }) => tracer.note({ ...traced, name: nameOfKind(kind) })),
     },
     {
       nodeId,
@@ -356,6 +368,7 @@ async function serve(setting: Setting, opened: Opened, stopping: AbortSignal): P
     };
   }
   const { host } = node;
+  setting.view.status = () => host.status;
   host.transactionDoor = client.homeDoor;
   const watches = new Watches({
     bus,
@@ -365,26 +378,55 @@ async function serve(setting: Setting, opened: Opened, stopping: AbortSignal): P
     own: host.changes,
     map: host.homes,
     copies: host.watchedCopies,
+    otherSites: new OtherSites({ clock, client }),
     client,
   });
   host.onBuckets = () => watches.onMap();
-  const service = startService(bus, client, { prefix: config.subjectPrefix, cluster, version, nodeId, clock, watches });
+  const prefix = config.subjectPrefix;
+  const service = startService(bus, client, { prefix, cluster, version, nodeId, clock, watches, tracer });
   const { jetstreamDomain: domain } = config;
   const { desk } = service;
   const jetStream = domain === undefined ? undefined : startJetStream(bus, client, { domain, desk, logger });
   const roots = [config.subjectPrefix, `_kv.${cluster}`, ...(domain === undefined ? [] : [`$JS.${domain}.API`])];
   const ownSubjects = roots.map((root) => `${root}.>`);
   warnOfStreams(bus, ownSubjects, { clock, logger });
+  const mirrors = new MirrorKeeper({
+    clock,
+    random: systemRandom,
+    logger,
+    nodeId,
+    client,
+    connect: (from, onFailing) => connectForChanges(remoteOf(config, from), onFailing),
+    map: () => host.maps.current,
+    leadsAt: (position) => host.homes.leaderOf(host.homes.shardAt(position)) === nodeId,
+    joined: joinedTokens,
+    sites: {
+      settled: async (signal) => host.sites?.settled(signal),
+      hasSeen: (token, bucket, events) => hasSeen(token, bucket, host.homes.shards, events as SiteEvents),
+      forget: (bucketId, beforeMs) => host.sites?.forget(bucketId, beforeMs),
+    },
+  });
   const servers = config.nats.servers.map((server) => parseNatsAddress(server).shown);
   logger.info({ directory, servers, shards, version }, 'serving');
   return {
     async stop() {
-      await Promise.all([service.stop(), jetStream?.stop()]);
+      setting.view.status = undefined;
+      await Promise.all([service.stop(), jetStream?.stop(), mirrors.stop()]);
       await node.stop();
       await client.close();
       await close();
+      await tracer?.send();
     },
   };
+}
+
+const remoteTimeoutMs = 5000;
+
+/** Another cluster: by its name in the configuration, or by its servers. */
+function remoteOf({ remotes }: ClusterConfig, from: string): ChangesRequest {
+  const nats = remotes[from];
+  const servers = nats?.servers ?? from.split(',');
+  return { config: nats && { nats }, servers, cluster: undefined, timeoutMs: remoteTimeoutMs };
 }
 
 async function run(): Promise<void> {
@@ -411,8 +453,13 @@ async function run(): Promise<void> {
   process.on('SIGTERM', () => stop('SIGTERM'));
   process.on('SIGINT', () => stop('SIGINT'));
   let exitCode: number = exitCodes.stopped;
+  const view: NodeView = { isStopping: () => stopping.signal.aborted };
   try {
-    const setting = await prepare(flags, config, nodeId, logger, stopping.signal);
+    if (flags.http !== undefined) {
+      const { url } = await openWebDoor(flags.http, nodePages(view));
+      logger.info({ url }, 'tells figures and health over HTTP');
+    }
+    const setting = await prepare(flags, config, nodeId, logger, view, stopping.signal);
     if (setting !== undefined) await live((again) => start(setting, stopping.signal, again), stopping.signal);
     logger.info({}, 'stopped');
   } catch (error) {

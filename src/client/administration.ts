@@ -9,16 +9,21 @@ import {
   RingraftError,
   systemShardId,
 } from '../base/index.js';
+import type { BusMessage } from '../transport/index.js';
 import {
   type AdminAnswer,
   type AdminRequest,
   adminSubject,
+  type BackupAnswer,
+  type BackupRequest,
+  decodeCopyPiece,
   type ListedLeases,
   type ManagerAnswer,
   type ManagerRequest,
   managerSubject,
   type NodeComparisons,
   type NodeStatus,
+  type NodeTraffic,
   type ShardStatus,
 } from '../wire/index.js';
 import { type Inbox, isNoResponders } from './inbox.js';
@@ -79,11 +84,31 @@ export class Administration {
     throw unexpected(nodeId);
   }
 
+  async traffic(nodeId: string, timeoutMs: number): Promise<NodeTraffic> {
+    const answer = await this.ask(asNodeId(nodeId), { op: 'traffic' }, timeoutMs);
+    if ('traffic' in answer) return answer.traffic;
+    throw unexpected(nodeId);
+  }
+
+  async mapEpoch(nodeId: string, timeoutMs: number): Promise<number> {
+    const answer = await this.ask(asNodeId(nodeId), { op: 'map' }, timeoutMs);
+    if ('map' in answer) return answer.map.epoch;
+    throw unexpected(nodeId);
+  }
+
+  async backup(nodeId: string, request: BackupRequest, timeoutMs: number): Promise<BackupAnswer> {
+    const message = await this.send(asNodeId(nodeId), request, timeoutMs);
+    return decodeCopyPiece(message.payload) ?? parseAnswer<BackupAnswer>(message);
+  }
+
   private async ask(nodeId: NodeId, request: AdminRequest, timeoutMs: number): Promise<AdminAnswer> {
+    return parseAnswer<AdminAnswer>(await this.send(nodeId, request, timeoutMs));
+  }
+
+  private async send(nodeId: NodeId, request: AdminRequest, timeoutMs: number): Promise<BusMessage> {
     const payload = Buffer.from(JSON.stringify(request));
     try {
-      const message = await this.inbox.request(adminSubject(this.cluster, nodeId), payload, timeoutMs);
-      return parseAnswer<AdminAnswer>(message);
+      return await this.inbox.request(adminSubject(this.cluster, nodeId), payload, timeoutMs);
     } catch (error) {
       if (!isNoResponders(error)) throw error;
       const subject = adminSubject(this.cluster, nodeId);

@@ -9,6 +9,7 @@ import type { OperationPipeline } from './operation-pipeline.js';
 import { isWriteKind, type OutcomeSink, type PendingOperation } from './pending-operation.js';
 import { isPlain, type Reads } from './reads.js';
 import { BatchSink } from './sinks.js';
+import { type TraceSource, traceNow } from './trace-source.js';
 import type { ReadOptions, Settled, WriteOptions } from './types.js';
 import { isUnlookedFor } from './unique/writes.js';
 
@@ -23,6 +24,7 @@ export type BatchesParts = {
   readonly reads: Reads;
   readonly timeoutMs: number;
   readonly checkOpen: () => void;
+  readonly traceparent: TraceSource | undefined;
   readonly pending: (
     operation: Operation,
     timeoutMs: number | undefined,
@@ -42,20 +44,28 @@ export type BatchOf = {
   readonly optionsAt: (at: number) => ReadOptions | WriteOptions;
 };
 
+const inTrace = ({ build, optionsAt }: BatchOf, trace: Buffer): BatchOf => ({
+  build: (at) => ({ ...build(at), trace }),
+  optionsAt,
+});
+
 export class Batches {
   constructor(private readonly parts: BatchesParts) {}
 
   /**
-   * Resolves with an outcome for every one of `count` operations, in their order; never rejects for one of them. `begin` throws what is
+   * Resolves with an outcome for every one of `count` operations, in their order; never rejects for one of them. `beginAny` throws what is
    * wrong with all of them in such a bucket.
    */
   async run<T>(
     bucket: string,
     count: number,
-    begin: (bucket: MapBucket) => BatchOf,
+    beginAny: (bucket: MapBucket) => BatchOf,
     convert: (result: OperationResult, at: number) => T,
   ): Promise<Settled<T>[]> {
     this.parts.checkOpen();
+    // Operations are made as there is room: somebody else may be calling by then.
+    const trace = traceNow(this.parts.traceparent);
+    const begin = trace === undefined ? beginAny : (found: MapBucket) => inTrace(beginAny(found), trace);
     const found = await this.parts.buckets.find(bucket);
     const asked = begin(found);
     const settled = await this.manyIn(found, count, asked, convert);

@@ -9,17 +9,15 @@ import { ringHash } from '../ring/index.js';
 import type { Bus } from '../transport/index.js';
 import {
   type ClusterMapAnswer,
-  type ListedLeases,
-  type ManagerAnswer,
-  type ManagerRequest,
   type MapBucket,
-  type NodeComparisons,
-  type NodeStatus,
   type Operation,
   OperationKind,
   type OperationResult,
+  type RestoredKey,
+  type TakenKey,
   transactionsLevel,
 } from '../wire/index.js';
+import { AdministeredClient } from './administered-client.js';
 import { Administration } from './administration.js';
 import { batchResult, operationIn } from './batch.js';
 import { Batches, type BatchOf } from './batches.js';
@@ -30,19 +28,21 @@ import { newClientId } from './client-id.js';
 import { Ending } from './ending.js';
 import type { Inbox } from './inbox.js';
 import { LevelWait, prepareForLevel, wantsNewerMap } from './level-needs.js';
-import { type ManyKeys, ManyMethods } from './many-methods.js';
+import type { ManyKeys } from './many-methods.js';
 import type { MapSource } from './map-source.js';
 import { mergingOperation, onlyLeaderless } from './merging.js';
 import { type Method, methods } from './methods.js';
 import { OldValues } from './old-values.js';
-import { checkSize, readOperation, writeOperation } from './operation-builder.js';
+import { checkSize, readOperation, restoreOperation, takeOverOperation, writeOperation } from './operation-builder.js';
 import { OperationPipeline } from './operation-pipeline.js';
 import { checkOptions, noOptions, wrongBatchOperation } from './options-taken.js';
+import { toPutResult } from './outcome.js';
 import { type OutcomeSink, PendingOperation } from './pending-operation.js';
 import { isPlain, Reads } from './reads.js';
 import { ReplicaReads, replicaToken, SeenIndexes } from './replica-reads.js';
 import type { RoutingTable } from './routing-table.js';
 import { SingleSink } from './sinks.js';
+import { nameTrace, type TraceSource } from './trace-source.js';
 import { Coordinator } from './transactions/coordinator.js';
 import { HomeDoor } from './transactions/home-door.js';
 import { Transactions } from './transactions/transactions.js';
@@ -52,6 +52,7 @@ import type {
   BatchResult,
   ConnectOptions,
   Key,
+  PutResult,
   ReadOptions,
   RingraftClient,
   ScanItem,
@@ -82,8 +83,9 @@ function* askedIn(operations: readonly BatchOperation[]) {
   for (const one of operations) if (one?.op in methods) yield { method: methods[one.op], options: one.options };
 }
 
-export class Client extends ManyMethods implements RingraftClient {
-  private readonly timeoutMs: number;
+export class Client extends AdministeredClient implements RingraftClient {
+  protected readonly timeoutMs: number;
+  private readonly traceparent: TraceSource | undefined;
   private readonly pipeline: OperationPipeline;
   private readonly administration: Administration;
   private readonly replicas: ReplicaReads;
@@ -109,7 +111,8 @@ export class Client extends ManyMethods implements RingraftClient {
     super();
     const { bus, inbox, maps, routes, clock, random } = parts;
     this.timeoutMs = options.timeoutMs ?? defaultTimeoutMs;
-    const { cluster, door, node } = options;
+    const { cluster, door, node, traceparent } = options;
+    this.traceparent = traceparent;
     const { timeoutMs } = this;
     const checkOpen = (): void => this.ending.checkOpen();
     this.buckets = new BucketNames({ cluster, maps, routes, clock, timeoutMs, checkOpen });
@@ -120,14 +123,7 @@ export class Client extends ManyMethods implements RingraftClient {
     this.oldValues = new OldValues({ levels, routes, maxPayloadBytes: () => bus.maxPayloadBytes, newIdentity });
     const seen = new SeenIndexes();
     this.pipeline = new OperationPipeline({
-      bus,
-      clock,
-      random,
-      routes,
-      clientId,
-      door,
-      node,
-      seen,
+      ...{ bus, clock, random, routes, clientId, door, node, seen },
       maxInFlight: options.maxInFlight ?? defaultMaxInFlight,
       onMapDoubted: () => this.doubtMap(),
       onMapOutdated: () => this.doubtMap(mapStaleMs),
@@ -148,7 +144,7 @@ export class Client extends ManyMethods implements RingraftClient {
       this.submit(operation, forMs, (result) => result);
     this.reads = new Reads({ clock, routes, replicas, lead });
     this.batches = new Batches({
-      ...{ clock, bus, timeoutMs, checkOpen },
+      ...{ clock, bus, timeoutMs, checkOpen, traceparent },
       buckets: this.buckets,
       pipeline: this.pipeline,
       reads: this.reads,
@@ -289,6 +285,7 @@ export class Client extends ManyMethods implements RingraftClient {
   ): Promise<T> {
     this.ending.checkOpen();
     const operation = readOperation(bucket.id, key, asked, method.kind);
+    nameTrace(operation, this.traceparent);
     checkSize(operation, this.parts.bus.maxPayloadBytes);
     const { timeoutMs = this.timeoutMs } = options;
     try {
@@ -324,6 +321,7 @@ export class Client extends ManyMethods implements RingraftClient {
     isMerging = false,
   ): Promise<T> {
     this.ending.checkOpen();
+    nameTrace(operation, this.traceparent);
     checkSize(operation, this.parts.bus.maxPayloadBytes);
     return new Promise<T>((resolve, reject) => {
       const fail = (error: Error, pending: PendingOperation): void => {
@@ -436,43 +434,27 @@ export class Client extends ManyMethods implements RingraftClient {
     return this.parts.maps.fetch(timeoutMs);
   }
 
-  async nodeStatus(nodeId: string, timeoutMs = this.timeoutMs, shardId?: number): Promise<NodeStatus> {
+  protected openAdministration(): Administration {
     this.ending.checkOpen();
-    return this.administration.nodeStatus(nodeId, timeoutMs, shardId);
+    return this.administration;
   }
 
-  async transferLeader(shardId: number, toNode: string, timeoutMs = this.timeoutMs): Promise<void> {
-    this.ending.checkOpen();
-    return this.administration.transferLeader(shardId, toNode, timeoutMs);
+  restoreMany(bucket: string, keys: readonly RestoredKey[], timeoutMs?: number): Promise<Settled<PutResult>[]> {
+    const options = timeoutMs === undefined ? noOptions : { timeoutMs };
+    const begin = ({ id }: MapBucket): BatchOf => ({
+      build: (at) => restoreOperation(id, keys[at] as RestoredKey),
+      optionsAt: () => options,
+    });
+    return this.batches.run(bucket, keys.length, begin, toPutResult);
   }
 
-  async rebuildReplica(shardId: number, nodeId: string, timeoutMs = this.timeoutMs): Promise<void> {
-    this.ending.checkOpen();
-    return this.administration.rebuildReplica(shardId, nodeId, timeoutMs);
-  }
-
-  async comparisons(
-    nodeId: string,
-    timeoutMs = this.timeoutMs,
-    order: readonly number[] = [],
-    leaderlessOrder: readonly number[] = [],
-  ): Promise<NodeComparisons> {
-    this.ending.checkOpen();
-    return this.administration.comparisons(nodeId, timeoutMs, order, leaderlessOrder);
-  }
-
-  leases(nodeId: string, bucket: number, timeoutMs = this.timeoutMs): Promise<ListedLeases> {
-    return this.administration.leases(nodeId, timeoutMs, bucket);
-  }
-
-  async metrics(nodeId: string, timeoutMs = this.timeoutMs): Promise<string> {
-    this.ending.checkOpen();
-    return this.administration.metrics(nodeId, timeoutMs);
-  }
-
-  async manage(request: ManagerRequest, timeoutMs = this.timeoutMs): Promise<ManagerAnswer> {
-    this.ending.checkOpen();
-    return this.administration.manage(request, timeoutMs);
+  /** Of a leaderless bucket: what another site has of these keys, as nodes keep it. */
+  takeOverMany(bucket: string, keys: readonly TakenKey[], timeoutMs: number): Promise<Settled<void>[]> {
+    const begin = ({ id }: MapBucket): BatchOf => ({
+      build: (at) => takeOverOperation(id, keys[at] as TakenKey),
+      optionsAt: () => ({ timeoutMs }),
+    });
+    return this.batches.run(bucket, keys.length, begin, () => {});
   }
 
   get hasSingleServer(): boolean {

@@ -23,3 +23,4 @@ export { checkReadNumbers } from './reads.js';
 export { attemptTimeoutMs, backOffMs, sweepIntervalMs, waitingSweepIntervalMs } from './retry-policy.js';
 export { toScanItem } from './scan.js';
 export { boundsAfter, type ScanBounds, scanBounds, scanLimit } from './scan-bounds.js';
+export type { TraceSource } from './trace-source.js';

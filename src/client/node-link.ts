@@ -7,6 +7,7 @@
  */
 import type { NodeId } from '../base/index.js';
 import type { PendingOperation } from './pending-operation.js';
+import { UsualTime } from './usual-time.js';
 
 const probeEpoch = 'probe';
 /** A node that let a question go unanswered is asked again only then, while there are others. */
@@ -27,6 +28,8 @@ export class NodeLink {
   /** When the oldest attempt began that may be unanswered. */
   owesSinceMs = Number.NEGATIVE_INFINITY;
   lastProbedMs = Number.NEGATIVE_INFINITY;
+  /** Of reads that it answers by itself. */
+  readonly readTime = new UsualTime();
   /** The node's wall clock is so far ahead of this client's monotonic one; undefined: it has not told. */
   private wallAheadMs: number | undefined = undefined;
   /** Reply subject of the current epoch. */

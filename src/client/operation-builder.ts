@@ -1,7 +1,15 @@
 /** From a caller's arguments to an operation, or to the error that says what is wrong with them. */
 import { createHash } from 'node:crypto';
 import { asBuffer, type BucketId, described, emptyBytes, RingraftError } from '../base/index.js';
-import { ConditionKind, encodeLease, type Operation, OperationKind } from '../wire/index.js';
+import {
+  ConditionKind,
+  encodeLease,
+  encodeRestored,
+  type Operation,
+  OperationKind,
+  type RestoredKey,
+  type TakenKey,
+} from '../wire/index.js';
 import { fitsMessage, maxOperationBytes } from './batch-sender.js';
 import { levelOf } from './outcome.js';
 import type { Key, ReadOptions, WriteOptions } from './types.js';
@@ -79,6 +87,19 @@ export function writeOperation(
   if (options.requestId !== undefined) Object.assign(operation, identityOf(options.requestId));
   return operation;
 }
+
+/** Of a key as a backup has it. */
+export function restoreOperation(bucketId: BucketId, restored: RestoredKey): Operation {
+  const { key, floor, lease } = restored;
+  const options = lease === undefined ? {} : { lease };
+  const operation = writeOperation(OperationKind.Restore, bucketId, key, encodeRestored(restored), options);
+  operation.expectedRevision = checkedRevision(floor, 0);
+  return operation;
+}
+
+/** Of a key of a leaderless bucket as another site has it. */
+export const takeOverOperation = (bucketId: BucketId, { key, value }: TakenKey): Operation =>
+  writeOperation(OperationKind.TakeOver, bucketId, key, value, {});
 
 function leaseIn({ lease, leaseRevision }: WriteOptions): Buffer {
   if (lease === undefined)

@@ -188,6 +188,7 @@ export const connectKinds: Kinds = {
   ownsBus: orNull(flag),
   door: orNull(object),
   node: orNull(text),
+  traceparent: orNull(action),
 };
 const connectOptions = knownOptions(connectKinds);
 /** One object may hold what `connectNats` takes, too. */

@@ -75,7 +75,12 @@ export class PendingOperation {
 
   /** A write that shards remember, so that it is not executed twice. */
   get isRemembered(): boolean {
-    return !this.isMerging && this.isWrite;
+    return !this.isMerging && this.isWrite && !this.endsTransaction;
+  }
+
+  /** Steps that tell nothing end what others have begun. They may be done twice. */
+  private get endsTransaction(): boolean {
+    return this.operation.kind === OperationKind.Transaction && this.operation.maxOldValueBytes === 0;
   }
 
   /** A write under a request id is numbered by it, and not by this client. */

@@ -8,7 +8,7 @@
  * 2. Every answer counted was given after the read began; that is all the proof asks of it.
  * 3. There is no timer per read: one sweep runs while any is live.
  */
-import { assert, type Clock, RingraftError, type ShardId } from '../base/index.js';
+import { assert, type Clock, lowest, RingraftError, type ShardId } from '../base/index.js';
 import type { Bus, BusMessage, NodeDoor } from '../transport/index.js';
 import {
   ConsistencyLevel,
@@ -28,6 +28,8 @@ import type { RoutingTable, ShardRoute } from './routing-table.js';
 import { SendPacing } from './send-pacing.js';
 
 const sweepMs = 10;
+/** While a read waits that another replica is soon asked for. */
+const secondSweepMs = 2;
 /** Entries that were not applied yet may be by then. */
 const askAgainMs = 10;
 /** Replicas that did not answer, or not usefully. */
@@ -91,6 +93,8 @@ type Live = Listed & {
   turn: number;
   /** The next round begins; Infinity while one is under way. */
   dueMs: number;
+  /** Level `one`: another replica is asked as well, since the first takes longer than usual. */
+  secondDueMs: number;
   /** Why replicas did not answer usefully, last. */
   refusal: OperationResult | undefined;
   /** Who says that what it holds of the key does not read. The others may have it. */
@@ -137,6 +141,7 @@ export class ReplicaReads {
         asked: [],
         turn: this.turns++,
         dueMs: Number.POSITIVE_INFINITY,
+        secondDueMs: Number.POSITIVE_INFINITY,
         refusal: undefined,
         damaged: nobody,
         slot: -1,
@@ -169,6 +174,20 @@ export class ReplicaReads {
     const link = candidates[live.turn++ % candidates.length] as NodeLink;
     live.round.clear();
     this.ask(live, link);
+    live.dueMs = nowMs + patienceMs;
+    // Of the quickest: one that is always slow is no measure.
+    live.secondDueMs =
+      answering.length > 1 ? nowMs + lowest(answering.map(({ readTime }) => readTime.ms)) : Number.POSITIVE_INFINITY;
+  }
+
+  /** The first to answer counts. */
+  private askSecond(live: Live, nowMs: number): void {
+    live.secondDueMs = Number.POSITIVE_INFINITY;
+    const others = this.route(live).replicas.filter(
+      (link) => !live.round.has(link) && !link.isDown(nowMs) && !link.isSilent(nowMs),
+    );
+    if (others.length === 0) return;
+    this.ask(live, others[live.turn++ % others.length] as NodeLink);
     live.dueMs = nowMs + patienceMs;
   }
 
@@ -235,9 +254,8 @@ export class ReplicaReads {
     this.live.forEach((live) => {
       if (live.round.get(link) !== null) return;
       live.round.delete(link);
-      if (live.read.operation.level === ConsistencyLevel.One)
-        live.dueMs = nowMs + (this.hasTriedAll(live) ? retryMs : 0);
-      else this.weigh(live);
+      if (live.read.operation.level === ConsistencyLevel.Quorum) this.weigh(live);
+      else if (live.round.size === 0) live.dueMs = nowMs + (this.hasTriedAll(live) ? retryMs : 0);
     });
   }
 
@@ -260,8 +278,10 @@ export class ReplicaReads {
       return;
     }
     live.round.set(link, result);
-    if (isOne) this.settle(live, result);
-    else this.weigh(live);
+    if (isOne) {
+      link.readTime.note(link.lastHeardMs - sentMs);
+      this.settle(live, result);
+    } else this.weigh(live);
   }
 
   private onRefusal(live: Live, link: NodeLink, result: OperationResult): void {
@@ -279,6 +299,8 @@ export class ReplicaReads {
       this.weigh(live);
       return;
     }
+    // Another one was asked as well, and may know more.
+    if (live.round.size > 0) return;
     live.dueMs = this.parts.clock.nowMs() + (this.hasTriedAll(live) ? retryMs : 0);
     this.scheduleSweep(0);
   }
@@ -321,11 +343,14 @@ export class ReplicaReads {
       this.sweepScheduled = false;
       if (this.closed) return;
       const nowMs = this.parts.clock.nowMs();
+      let isSecondDue = false;
       this.live.forEach((live) => {
         if (nowMs >= live.deadlineMs) this.expire(live);
         else if (nowMs >= live.dueMs) this.begin(live);
+        else if (nowMs >= live.secondDueMs) this.askSecond(live, nowMs);
+        else if (nowMs + sweepMs > live.secondDueMs) isSecondDue = true;
       });
-      this.scheduleSweep();
+      this.scheduleSweep(isSecondDue ? secondSweepMs : sweepMs);
     });
   }
 
@@ -351,9 +376,19 @@ export class ReplicaReads {
   }
 
   private settle(live: Live, result: OperationResult): void {
+    if (live.read.operation.level === ConsistencyLevel.One) this.noteLate(live);
     this.end(live);
     this.parts.seen.note(this.route(live).id, Math.max(result.appliedIndex, result.shownIndex));
     live.resolve(result);
+  }
+
+  /** Whoever was asked as well and was not the first: it took so long at least. */
+  private noteLate(live: Live): void {
+    for (const requestId of live.asked) {
+      const question = this.asked.get(requestId);
+      if (question !== undefined && question.sentMs > 0)
+        question.link.readTime.note(this.parts.clock.nowMs() - question.sentMs);
+    }
   }
 
   private fail(live: Live, error: RingraftError): void {

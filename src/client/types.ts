@@ -4,6 +4,8 @@ import type { Where } from '../indexes/index.js';
 import type { OperationName, operations } from '../operations/index.js';
 import type { BusHeaders, NodeDoor } from '../transport/index.js';
 import {
+  type BackupAnswer,
+  type BackupRequest,
   bucketLevels,
   type ClusterMapAnswer,
   type ListedLeases,
@@ -12,8 +14,12 @@ import {
   type MapBucket,
   type NodeComparisons,
   type NodeStatus,
+  type NodeTraffic,
+  type RestoredKey,
+  type TakenKey,
 } from '../wire/index.js';
 import type { KeyMethods } from './key-methods.js';
+import type { TraceSource } from './trace-source.js';
 import type { TransactionOptions, TransactionRequest, TransactionResult } from './transactions/types.js';
 
 export type { Conditions as IndexConditions, Scalar as IndexedValue, Where } from '../indexes/index.js';
@@ -335,6 +341,16 @@ export type RingraftClient = Pick<KeyMethods, keyof KeyMethods> & {
   /** Leases of a bucket in the shards that the node leads. */
   leases(nodeId: string, bucket: number, timeoutMs?: number): Promise<ListedLeases>;
   metrics(nodeId: string, timeoutMs?: number): Promise<string>;
+  /** Busy keys and slow operations. BAD_REQUEST of an older node, which does not tell. */
+  traffic(nodeId: string, timeoutMs?: number): Promise<NodeTraffic>;
+  /** Of the cluster map that this node has. */
+  mapEpoch(nodeId: string, timeoutMs?: number): Promise<number>;
+  /** What whoever takes a backup asks of a node. BAD_REQUEST of an older one. */
+  askForBackup(nodeId: string, request: BackupRequest, timeoutMs?: number): Promise<BackupAnswer>;
+  /** Keys as a backup has them, with their revisions and versions. Who watches the bucket is told nothing. */
+  restoreMany(bucket: string, keys: readonly RestoredKey[], timeoutMs?: number): Promise<Settled<PutResult>[]>;
+  /** Of a leaderless bucket: what another site has of these keys. */
+  takeOverMany(bucket: string, keys: readonly TakenKey[], timeoutMs: number): Promise<Settled<void>[]>;
   /** There is one nats-server, and no cluster of them: whoever cannot reach it reaches no node. */
   readonly hasSingleServer: boolean;
   /**
@@ -361,6 +377,8 @@ export type ClientOptions = {
   readonly timeoutMs?: number;
   /** Operations in flight beyond which new ones wait in the client. */
   readonly maxInFlight?: number;
+  /** Called at each call: the `traceparent` of its caller, if he is in a trace. */
+  readonly traceparent?: TraceSource | undefined;
 };
 
 export type ConnectOptions = ClientOptions & {

@@ -132,13 +132,14 @@ function ycsbOf(letter: string, inFlight: number, { records }: CatalogueOptions)
 }
 
 const transactions = {
-  txn: { kind: 'transact', words: 'a key compared, it and one beside it put' },
-  'txn-apart': { kind: 'transact-apart', words: 'two keys of any shards compared and put' },
+  txn: { kind: 'transact', words: 'a key compared, it and one beside it put, all or nothing' },
+  'txn-apart': { kind: 'transact-apart', words: 'two keys of any shards compared and put, all or nothing' },
+  'txn-floor': { kind: 'puts-apart', words: 'a put, then another one, then a third that nobody waits for' },
 } as const satisfies Readonly<Record<string, { readonly kind: OperationKind; readonly words: string }>>;
 
 function transactionOf(name: keyof typeof transactions, inFlight: number, options: CatalogueOptions): Workload {
   const { kind, words } = transactions[name];
-  const describe = `${words}, all or nothing; ${inFlight} in flight`;
+  const describe = `${words}; ${inFlight} in flight`;
   const rest = { level: 'linearizable', keys: 'uniform', inFlight, dataset: datasetOf(usualBytes, options) } as const;
   return { name: `${name}@${inFlight}`, family: 'txn', describe, mix: [[kind, 1]], ...rest };
 }

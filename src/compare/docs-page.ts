@@ -32,7 +32,7 @@ export function figuresOf({ meta, workloads }: Comparison, pictures: readonly Fi
       .join('\n'),
     'Operations a second: the median, and the least and the most of all repeats. In bold the fastest of those that promise the same.',
     tableOf(systems, shown, throughputIn),
-    'Milliseconds at p50 / p99, then microseconds of processor time that all servers took for an operation:',
+    'Milliseconds at p50 / p99 / p99.9, then microseconds of processor time that all servers took for an operation:',
     tableOf(systems, shown, costIn),
     ...(loaded === undefined ? [] : [memoryOf(loaded, systems)]),
     ...pictures.map((figure) => `![${figure} of each workload and system](benchmarks-${figure}.svg)`),
@@ -91,8 +91,8 @@ const throughputIn: CellWriter = (workload, result) => {
   return `${emphasized(workload, result)}${range}`;
 };
 
-const costIn: CellWriter = (_, { p50Ms, p99Ms, serverMicrosPerOperation }) =>
-  `${shownMs(p50Ms)} / ${shownMs(p99Ms)}; ${serverMicrosPerOperation.toFixed(0)}`;
+const costIn: CellWriter = (_, { p50Ms, p99Ms, p999Ms, serverMicrosPerOperation }) =>
+  `${shownMs(p50Ms)} / ${shownMs(p99Ms)} / ${p999Ms === undefined ? '-' : shownMs(p999Ms)}; ${serverMicrosPerOperation.toFixed(0)}`;
 
 /** Operations a second, in bold where no other system that promises the same does as many. */
 function emphasized(workload: WorkloadResult, { perSecond }: SystemResult): string {

@@ -18,6 +18,7 @@ export type Measured = {
   readonly perSecond: number;
   readonly p50Ms: number;
   readonly p99Ms: number;
+  readonly p999Ms: number;
   readonly errors: Readonly<Record<string, number>>;
   readonly missed: number;
   /** Cores the clients used, and of the busiest process how much of the time it had something to do. */
@@ -186,6 +187,7 @@ function measuredFrom(all: readonly LoadCounts[], serverSeconds: number, setting
     perSecond: sum((counts) => counts.operations / counts.seconds),
     p50Ms: histogram.percentile(50) / 1000,
     p99Ms: histogram.percentile(99) / 1000,
+    p999Ms: histogram.percentile(99.9) / 1000,
     errors,
     missed: sum(({ missed }) => missed),
     clientCores: sum(({ cpuSeconds }) => cpuSeconds) / seconds,

@@ -79,11 +79,25 @@ export class Operations {
         await client.transact(keys, keys, value);
         return 1;
       }
+      case 'puts-apart':
+        return this.putsApart();
       case 'change':
         // One after the other: the same key has no two changes under way.
         await this.parts.hearing?.change(keyOf(dataset, this.changed++ % dataset.records), value);
         return 1;
     }
+  }
+
+  /** What a transaction over two shards takes at least: prepared there, decided here, done there. */
+  private async putsApart(): Promise<number> {
+    const { client, chooser, job, value } = this.parts;
+    const [there, here] = chooser.many(2).map((number) => keyOf(job.workload.dataset, number)) as [string, string];
+    await client.put(there, value);
+    await client.put(here, value);
+    client.put(there, value).catch(() => {
+      this.missed++;
+    });
+    return 1;
   }
 
   private async read(key: string): Promise<void> {

@@ -13,6 +13,7 @@ const columns = [
   'MIN-MAX',
   'P50 ms',
   'P99 ms',
+  'P99.9 ms',
   'RINGRAFT IS',
   'CLIENT',
   'SERVERS',
@@ -63,7 +64,8 @@ function rowOf(
   result: SystemResult,
   ratio: number | undefined,
 ): readonly string[] {
-  const { perSecond, p50Ms, p99Ms, range, clientCores, serverCores, serverMicrosPerOperation, errors, missed } = result;
+  const { perSecond, p50Ms, p99Ms, p999Ms, range, clientCores, serverCores, serverMicrosPerOperation, errors, missed } =
+    result;
   const [min, max] = range.perSecond;
   const isOne = result.repeats.length === 1;
   return [
@@ -73,6 +75,7 @@ function rowOf(
     isOne ? '-' : `${formatCount(min)}-${formatCount(max)}`,
     shownMs(p50Ms),
     shownMs(p99Ms),
+    p999Ms === undefined ? '-' : shownMs(p999Ms),
     shownTimes(ratio),
     clientCores.toFixed(2),
     serverCores.toFixed(2),

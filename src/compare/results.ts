@@ -38,6 +38,8 @@ export type SystemResult = {
   readonly perSecond: number;
   readonly p50Ms: number;
   readonly p99Ms: number;
+  /** Absent: a result of an earlier version. */
+  readonly p999Ms?: number;
   readonly range: Readonly<Record<'perSecond' | 'p50Ms' | 'p99Ms', readonly [min: number, max: number]>>;
   /** Cores in use: by the load processes, by all servers. */
   readonly clientCores: number;
@@ -127,6 +129,7 @@ export function systemResult(repeats: readonly Repeat[], remark: string | undefi
     perSecond: rounded(perSecond.median),
     p50Ms: rounded(p50.median),
     p99Ms: rounded(p99.median),
+    p999Ms: median((one) => one.p999Ms),
     range: { perSecond: range(perSecond), p50Ms: range(p50), p99Ms: range(p99) },
     clientCores: median((one) => one.clientCores),
     serverCores: median((one) => one.serverCores),

@@ -165,21 +165,24 @@ const failuresIn = ({ errors }: Measured): string =>
     .join('');
 
 function shown(measured: Measured): string {
-  const { perSecond, p50Ms, p99Ms, clientBusy, setting, missed } = measured;
+  const { perSecond, p50Ms, p99Ms, p999Ms, clientBusy, setting, missed } = measured;
   const unseen = missed > 0 ? `, ${missed} reads found nothing` : '';
   const how = `${setting.route}, ${setting.processes} client ${setting.processes === 1 ? 'process' : 'processes'}`;
   const busy = `${Math.round(100 * clientBusy)} % busy`;
   const rate = Math.round(perSecond).toLocaleString('en-US');
-  return `${rate}/s, p50 ${p50Ms.toFixed(2)} ms, p99 ${p99Ms.toFixed(2)} ms (${how} ${busy}${failuresIn(measured)}${unseen})`;
+  return `${rate}/s, p50 ${p50Ms.toFixed(2)} ms, p99 ${p99Ms.toFixed(2)} ms, p99.9 ${p999Ms.toFixed(2)} ms (${how} ${busy}${failuresIn(measured)}${unseen})`;
 }
 
 /** In flight while a cluster settles, at least. */
 const settlingInFlight = 64;
+/** Of the time that the first mix of operations takes to settle, for each that follows. */
+const laterPart = 1 / 3;
 
 /** Workloads against one cluster that runs. */
 class Measuring {
   private loaders: Loaders | undefined;
-  private hasSettled = false;
+  /** Mixes of operations that the system has done for a while: Node compiles what is used often, and only then. */
+  private readonly settled = new Set<string>();
 
   constructor(
     private readonly options: SessionOptions,
@@ -236,9 +239,12 @@ class Measuring {
   }
 
   private async settle(loaders: Loaders, workload: Workload, setting: Setting): Promise<void> {
-    if (this.hasSettled) return;
-    this.hasSettled = true;
+    const mix = JSON.stringify(workload.mix);
+    if (this.settled.has(mix)) return;
+    const { settleSeconds } = this.options;
+    const seconds = this.settled.size === 0 ? settleSeconds : settleSeconds * laterPart;
+    this.settled.add(mix);
     const busy = { ...workload, inFlight: Math.max(workload.inFlight, settlingInFlight) };
-    await loaders.run(busy, setting, 0, this.options.settleSeconds, 3);
+    await loaders.run(busy, setting, 0, seconds, 3);
   }
 }

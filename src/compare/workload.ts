@@ -12,6 +12,7 @@ export const operationKinds = [
   'change',
   'transact',
   'transact-apart',
+  'puts-apart',
 ] as const;
 export type OperationKind = (typeof operationKinds)[number];
 

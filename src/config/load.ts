@@ -24,7 +24,7 @@ export type LoadOptions = {
 };
 
 /** Variables of kvd that are no settings. */
-const reserved = new Set(['KVD_', 'KVD_NODE', 'KVD_CONFIG', 'KVD_CLUSTER']);
+const reserved = new Set(['KVD_', 'KVD_NODE', 'KVD_CONFIG', 'KVD_CLUSTER', 'KVD_HTTP']);
 /** What Kubernetes, and Docker's links, tell every container of a service that is called `kvd`. */
 const ofService = /^KVD_(SERVICE_HOST|SERVICE_PORT(_\w+)?|PORT(_\d+_\w+)?)$/;
 

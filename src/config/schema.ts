@@ -129,6 +129,10 @@ const shape = z.strictObject({
   $schema: z.string().optional(),
   cluster: token.describe('Name of the cluster; part of its NATS subjects'),
   nats,
+  remotes: z
+    .record(token, nats)
+    .default({})
+    .describe('Other clusters, by the names that `kvctl mirror create --from` takes: how to reach their NATS'),
   subjectPrefix: token.default('kv').describe('First token of the public subjects'),
   jetstreamDomain: token
     .exactOptional()

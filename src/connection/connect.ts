@@ -7,6 +7,7 @@ import {
   type ChangeReader,
   connectRequests,
   findCluster,
+  type SiteReader,
   type Watched,
   Watcher,
 } from '../requests/index.js';
@@ -15,7 +16,7 @@ import { connectNats, type JetStreamEntry, type NatsOptions, readJetStreamBucket
 
 export type ConnectRequest = {
   /** How to log in, and other settings of NATS; undefined: the usual ones. */
-  readonly config: ClusterConfig | undefined;
+  readonly config: Pick<ClusterConfig, 'nats'> | undefined;
   readonly servers: readonly string[];
   readonly cluster: string;
   readonly timeoutMs: number;
@@ -60,12 +61,16 @@ export type Changes = Pick<ChangeReader, 'next' | 'confirm' | 'since' | 'close'>
 
 export type ChangesConnection = {
   read(watched: Watched, since: string | undefined): Changes;
+  readForSite: (...args: Parameters<Watcher['readForSite']>) => Pick<SiteReader, 'next' | 'close'>;
   close(): Promise<void>;
 };
 
+/** `cluster` undefined: the one that is there. */
+export type ChangesRequest = Omit<ConnectRequest, 'cluster'> & { readonly cluster: string | undefined };
+
 /** A connection for watchers. It speaks on the public subjects alone, as applications may. */
 export async function connectForChanges(
-  request: ConnectRequest,
+  request: ChangesRequest,
   onFailing?: ReadingOptions['onFailing'],
 ): Promise<ChangesConnection> {
   const { cluster, timeoutMs } = request;
@@ -80,7 +85,11 @@ export async function connectForChanges(
       await keys.close();
       await bus.close();
     };
-    return { read: (watched, since) => watcher.read(watched, since), close };
+    return {
+      read: (watched, since) => watcher.read(watched, since),
+      readForSite: (...args) => watcher.readForSite(...args),
+      close,
+    };
   } catch (error) {
     await bus.close();
     throw error;

@@ -3,6 +3,7 @@ export type { JetStreamEntry } from '../transport/index.js';
 export {
   type Changes,
   type ChangesConnection,
+  type ChangesRequest,
   type ConnectRequest,
   connect,
   connectForChanges,

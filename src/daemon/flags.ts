@@ -13,6 +13,8 @@ export type DaemonFlags = {
   readonly set: readonly string[];
   /** What goes wrong on this node is read from this file; undefined: nothing does. */
   readonly faults: string | undefined;
+  /** Where figures and health are told over HTTP; undefined: nowhere. */
+  readonly http: string | undefined;
   readonly logLevel: string | undefined;
   readonly logFormat: 'pretty' | 'json' | undefined;
 };
@@ -33,6 +35,7 @@ Usage: kvd --node ID [options]
   --nats URL[,URL]    NATS servers, instead of those in the file (or NATS_URL)
   --data DIRECTORY    this node's own data directory [default: <dataDirectory>/<node id>]
   --set PATH=VALUE    one setting, e.g. raft.leaseMs=100 (repeatable)
+  --http ADDRESS      tells /metrics, /livez and /readyz there: 9100, or 0.0.0.0:9100 (or KVD_HTTP)
   --log-level LEVEL   debug, info, warn or error
   --log-format FORMAT pretty or json                [default: pretty on a terminal]
   --faults FILE       for test clusters: does itself the harm the file says, and tells so in FILE.seen
@@ -72,6 +75,7 @@ export function parseDaemonFlags(
     data: values.data,
     set: values.set ?? [],
     faults: values.faults,
+    http: values.http ?? env.KVD_HTTP,
     logLevel: values['log-level'],
     logFormat,
   };
@@ -108,6 +112,7 @@ function parse(args: readonly string[]) {
         data: { type: 'string' },
         set: { type: 'string', multiple: true },
         faults: { type: 'string' },
+        http: { type: 'string' },
         'log-level': { type: 'string' },
         'log-format': { type: 'string' },
         help: { type: 'boolean', short: 'h' },

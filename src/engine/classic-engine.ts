@@ -80,6 +80,10 @@ class ClassicIterator implements EngineIterator {
     );
   }
 
+  seek(key: Buffer): void {
+    this.iterator.seek(key);
+  }
+
   close(callback: () => void = () => {}): void {
     this.iterator.close().then(callback, callback);
   }

@@ -52,6 +52,7 @@ export class EnginePart implements Engine {
     return {
       next: (count, callback) =>
         iterator.next(count, (error, pairs) => callback(error, error === undefined ? pairs.map(inPart) : pairs)),
+      seek: (key) => iterator.seek(this.keyOf(key)),
       close: (callback) => iterator.close(callback),
     };
   }

@@ -42,6 +42,8 @@ export type EnginePair = readonly [key: Buffer, value: Buffer];
 export type EngineIterator = {
   /** The next pairs, at most `count`, at least one unless the range is exhausted (then an empty array). */
   next(count: number, callback: EngineCallback<readonly EnginePair[]>): void;
+  /** Goes on at this key of the range, forwards, in the state that the iterator sees. Nothing is under way; the disk may be read meanwhile. */
+  seek(key: Buffer): void;
   close(callback?: () => void): void;
 };
 

@@ -16,6 +16,7 @@ declare module 'level-rocksdb' {
     /** Nothing follows what was read ahead. */
     readonly finished: boolean;
     next(callback: (error: Error | null | undefined, key?: Buffer, value?: Buffer) => void): void;
+    seek(target: Buffer): void;
     end(callback: (error?: Error | null) => void): void;
   };
 

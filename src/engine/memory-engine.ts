@@ -37,7 +37,7 @@ export type MemoryEngine = Engine & {
   flipBit(key: Buffer, bit: number): boolean;
   /** Whether a flipped bit is there still. */
   readonly isDamaged: boolean;
-  /** What has flipped is as it was written. */
+  /** What has flipped is as it was written, also for iterators that are open: they read the same disk. */
   mend(): void;
 };
 
@@ -101,10 +101,15 @@ export function memoryEngine(defer: (action: () => void) => void = setImmediate)
     batch,
     iterate(wanted): EngineIterator {
       const pairs = range(wanted);
+      let at = 0;
       return {
         next: (count, callback) => {
-          const some = pairs.splice(0, count);
+          const some = pairs.slice(at, at + count);
+          at += some.length;
           defer(() => callback(undefined, some));
+        },
+        seek: (key) => {
+          at = lowerBound(pairs, ([other]) => Buffer.compare(other, key) < 0);
         },
         close: (callback = () => {}) => defer(callback),
       };
@@ -137,7 +142,10 @@ export function memoryEngine(defer: (action: () => void) => void = setImmediate)
     },
     mend() {
       for (const { values } of [table, durable]) {
-        for (const [name, value] of values) values.set(name, damaged.get(value) ?? value);
+        for (const value of values.values()) {
+          damaged.get(value)?.copy(value);
+          damaged.delete(value);
+        }
       }
     },
     dump: () => range({ gte: Buffer.alloc(0), lt: Buffer.alloc(64, 0xff) }),

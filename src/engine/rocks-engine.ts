@@ -141,6 +141,10 @@ class RocksRangeIterator implements EngineIterator {
     pairs.push([key, this.keysOnly || value === undefined ? emptyBytes : value]);
   }
 
+  seek(key: Buffer): void {
+    this.iterator.seek(key);
+  }
+
   close(callback: () => void = () => {}): void {
     this.iterator.end(() => callback());
   }

@@ -21,7 +21,7 @@ export type {
   ShardFinding,
 } from './finding.js';
 export { type IndexProgress, indexProgress } from './indexes.js';
-export { mapWithLeaders } from './leaders.js';
+export { leadersTold, mapWithLeaders } from './leaders.js';
 export { heardOf } from './links.js';
 export { judgeNodes } from './nodes.js';
 export { missingOf, type Needed, type NotBack, type ReplicaLack, reasonToKeep, type Situation } from './restart.js';

@@ -7,15 +7,23 @@
  */
 import type { Clock, Logger, NodeId, Random, ShardId } from '../base/index.js';
 import { type NodeNotebook, type SnapshotFiles, type Store, wantedIndexes } from '../kv/index.js';
-import { Leaderless, shareMemory, type WatchedCopies } from '../leaderless/index.js';
+import { Leaderless, type Sites, shareMemory, type WatchedCopies } from '../leaderless/index.js';
 import { type Bus, LargeAnswers, type NodeDoor } from '../transport/index.js';
 import type { Wal } from '../wal/index.js';
-import type { ClusterMap, NodeStatus, ShardComparisons, ShardReport } from '../wire/index.js';
+import type {
+  ClusterMap,
+  NodeLatencies,
+  NodeStatus,
+  NodeTraffic,
+  ShardComparisons,
+  ShardReport,
+} from '../wire/index.js';
 import { AdminServer } from './administration/admin-server.js';
 import { MapServer } from './administration/map-server.js';
 import { nodeStatus, type Program, thisProgram } from './administration/status.js';
 import { SystemShard } from './administration/system-shard.js';
 import { Announcer } from './announcements/announcer.js';
+import { BackupServer } from './backups/backup-server.js';
 import { ChangeServer } from './changes/change-server.js';
 import { ShardHomes } from './changes/shard-homes.js';
 import { Comparisons } from './digests/comparisons.js';
@@ -36,6 +44,7 @@ import { Reads } from './operations/reads.js';
 import { ResultOutbox } from './operations/result-outbox.js';
 import { ScanServer } from './operations/scan-server.js';
 import { StepJudge } from './operations/step-judging.js';
+import { TimedOperations, type TracedOperation } from './operations/timed-operations.js';
 import { Writes } from './operations/writes.js';
 import { type DirectoryLevel, fixedDirectoryLevel } from './replicas/directory-level.js';
 import { partFromGroups } from './replicas/parting.js';
@@ -75,6 +84,8 @@ export type HostParts = {
   readonly renewState?: (reason: string) => void;
   /** Absent: the map never changes. */
   readonly directoryLevel?: DirectoryLevel;
+  /** Told of operations whose callers are in a trace. Absent: nobody gathers traces. */
+  readonly onTraced?: ((traced: TracedOperation) => void) | undefined;
   /** Absent: the one that runs. */
   readonly program?: Program;
   /** Called once; the node must stop at once, without answering anything more. */
@@ -115,6 +126,8 @@ export class Host {
   private readonly living: readonly Living[];
   private readonly mapFollowers: readonly MapFollower[];
   private readonly counting: readonly Counting[];
+  private readonly latencies: () => NodeLatencies;
+  private readonly times: TimedOperations;
   /** Told, about every second, of the shards led here that are not as the map wants them; not when there are none. */
   onReports: (reports: readonly ShardReport[]) => void = () => {};
   /** Told of every map that is taken over. */
@@ -145,7 +158,8 @@ export class Host {
       groups,
       () => clock.wallMs(),
     );
-    const answers = new Answers({ outbox, options });
+    const times = new TimedOperations(parts);
+    const answers = new Answers({ outbox, options, times });
     const settling = new Settling({ ...shared, door: () => this.transactionDoor });
     const writes = new Writes({ ...shared, answers });
     const leases = new LeaseKeeper({ ...shared, answers });
@@ -187,7 +201,7 @@ export class Host {
         leaderFollowers: [homes],
         membershipFollowers: [peers],
         // Reads make answers, so they come before those leave. What is for other nodes leaves first: their answers are waited for.
-        turnEnders: [reads, peers, outbox, changes],
+        turnEnders: [reads, peers, outbox, times, changes],
       },
     });
     // What is wrong here is known before others are looked at, and both before replicas and leaders are moved.
@@ -198,16 +212,19 @@ export class Host {
     const ticker = new Ticker({ clock, groups, peers, duties });
     const inbox = new GroupInbox({ ...shared, peers, ticker, fitness: disks });
 
+    const backups = new BackupServer({ ...shared, leaderless });
     const system = new SystemShard({ ...shared, reads });
     const slowDisks = (): readonly SlowDiskOf[] => disks.slowOnes;
     const status = (only?: ShardId): NodeStatus => this.statusOf(only);
+    const traffic = (): NodeTraffic => this.traffic;
     const compareLeaderless = (order: readonly ShardId[]): ShardComparisons => this.compareLeaderless(order);
     const admin = new AdminServer({
       ...shared,
-      ...{ replicas, system, leases, comparisons, compareLeaderless, onOutvoted, slowDisks, status },
+      ...{ replicas, system, leases, backups, comparisons, compareLeaderless, onOutvoted, slowDisks, status, traffic },
     });
     const mapServer = new MapServer(shared);
 
+    this.times = times;
     this.maps = maps;
     this.system = system;
     this.door = operations.door;
@@ -235,12 +252,24 @@ export class Host {
       bucketDrops,
       uniqueRules,
       announcer,
+      backups,
       placement,
       { onMap: () => this.leaderless?.onMap() },
     ];
+    this.latencies = () => ({
+      operations: times.figures,
+      logSyncs: wal.syncLatencies,
+      eventLoop: ticker.delays,
+    });
+    const caches: Counting = {
+      get counters() {
+        return cacheCounters(parts);
+      },
+    };
     this.counting = [
-      ...[turns, reads, writes, leases, answers, operations, scans, changes, readIndexes, peers, outbox],
-      ...[trimmer, sweeper, snapshots, replicas, disks, damage, comparisons, announcer, settling],
+      caches,
+      ...[turns, inbox, reads, writes, leases, answers, operations, scans, changes, readIndexes, peers, outbox],
+      ...[trimmer, sweeper, snapshots, replicas, disks, damage, comparisons, announcer, settling, backups],
     ];
   }
 
@@ -313,6 +342,11 @@ export class Host {
     return this.leaderless?.watched;
   }
 
+  /** Of leaderless buckets that another site writes as well. */
+  get sites(): Sites | undefined {
+    return this.leaderless?.sites;
+  }
+
   /** Nodes whose disks are much slower than others', as far as this one knows. */
   get slowDisks(): readonly SlowDiskOf[] {
     return this.disks.slowOnes;
@@ -320,6 +354,11 @@ export class Host {
 
   get status(): NodeStatus {
     return this.statusOf();
+  }
+
+  /** Busy keys and slow operations. */
+  get traffic(): NodeTraffic {
+    return this.times.traffic;
   }
 
   private statusOf(only?: ShardId): NodeStatus {
@@ -334,6 +373,7 @@ export class Host {
       startedAtMs: this.startedAtMs,
       uptimeMs: Math.round(nowMs - this.startedMs),
       peers: this.peers.status(nowMs),
+      latencies: this.latencies(),
       counters: Object.assign({}, ...this.counting.map(({ counters }) => counters), this.leaderless?.counters),
     };
     return nodeStatus({ ...facts, indexes: this.parts.store.indexes.progress }, only);
@@ -358,6 +398,16 @@ export class Host {
     groups.end();
     this.outbox.close();
   }
+}
+
+function cacheCounters({ store, objects }: Pick<HostParts, 'store' | 'objects'>): Readonly<Record<string, number>> {
+  const { cacheHits, cacheMisses, cachedBytes } = store.statistics;
+  const other = objects?.statistics;
+  return {
+    cacheHits: cacheHits + (other?.cacheHits ?? 0),
+    cacheMisses: cacheMisses + (other?.cacheMisses ?? 0),
+    cachedBytes: cachedBytes + (other?.cachedBytes ?? 0),
+  };
 }
 
 function useBuckets({ store, objects }: Pick<HostParts, 'store' | 'objects'>, { buckets, epoch }: ClusterMap): void {

@@ -7,7 +7,6 @@
  */
 import {
   type BucketId,
-  type Clock,
   type IdRanges,
   mapKey,
   messageOf,
@@ -18,29 +17,31 @@ import {
 import type { Engine } from '../engine/index.js';
 import type { Configuration, Entry, SnapshotMetadata } from '../raft/index.js';
 import { ringHash } from '../ring/index.js';
-import type { MapBucket } from '../wire/index.js';
+import type { CommandBatch, MapBucket } from '../wire/index.js';
+import { FixedCopies } from './backups/fixed-copies.js';
 import { type Change, type ChangedKey, ChangeRing } from './changes/change-ring.js';
 import { type Removal, readRemovals } from './changes/removals.js';
 import { type AppliedEntry, Applier } from './commands/apply.js';
-import { type CopyEvents, copyKey, DirectShard, keepFirstEpoch, readCopyEvents } from './commands/direct-shard.js';
+import { CopyRecords, DirectShard } from './commands/direct-shard.js';
 import { EntryQueue } from './commands/entry-queue.js';
 import { KeyWriter } from './commands/key-writer.js';
+import { foresee } from './commands/look-ups.js';
 import { Digests } from './digests/digests.js';
 import { KnownIndexes } from './indexes/known-indexes.js';
 import type { LeaseTable } from './leases/lease-table.js';
 import { type ExpiredKey, SystemKind, systemKey } from './records/keys.js';
 import { isUnreadable, readAllSoundly } from './records/sound-reads.js';
-import { defaultSessionLimits, type SessionLimits } from './sessions/sessions.js';
+import { defaultSessionLimits } from './sessions/sessions.js';
 import { DamagedShards } from './shards/damaged-shards.js';
 import { HeldBuckets } from './shards/held-buckets.js';
 import { findInShards, type ShardQuery } from './shards/shard-find.js';
 import { loadShard } from './shards/shard-loader.js';
 import { type ArcOf, isOfShard, type ShardPosition, ShardState } from './shards/shard-state.js';
 import type { TransactionTable } from './shards/transaction-table.js';
-import { type PendingLimits, pendingLimits, WritePipeline } from './shards/write-pipeline.js';
-import type { SnapshotFiles } from './snapshots/snapshot-files.js';
+import { pendingLimits, WritePipeline } from './shards/write-pipeline.js';
 import { openSnapshotSource, type SnapshotSource } from './snapshots/snapshot-source.js';
 import { StateReplacer } from './snapshots/state-replacer.js';
+import type { StoreOptions, StoreStatistics } from './store-options.js';
 import { Transactions } from './transactions/transactions.js';
 import { Compactor } from './upkeep/compactor.js';
 import { expiredKeys, keysOver } from './upkeep/expired-keys.js';
@@ -50,29 +51,6 @@ import { type FoundNow, Reader, type ReadKey, type ReadValue } from './values/re
 import { type ScanCallback, type ScanParts, type ScanQuery, scan } from './values/scan.js';
 import { type FoundStretch, readStretch, type StretchQuery } from './values/shard-stretch.js';
 import { ValueTable } from './values/value-table.js';
-
-export type StoreOptions = {
-  readonly clock: Clock;
-  readonly cacheBytes: number;
-  readonly files: SnapshotFiles;
-  readonly sessions?: SessionLimits;
-  readonly pending?: PendingLimits;
-  /** Memory of what changed lately. */
-  readonly changeBytes?: number;
-  /** The engine failed to write: the node must stop. */
-  readonly onFailure: (error: Error) => void;
-  /** What the disk has left; absent: enough. */
-  readonly freeBytes?: () => Promise<number>;
-};
-
-export type StoreStatistics = {
-  readonly unwrittenEntries: number;
-  readonly cachedBytes: number;
-  readonly cacheHits: number;
-  readonly cacheMisses: number;
-  readonly engineBatches: number;
-  readonly engineMutations: number;
-};
 
 type Synced = (error: Error | undefined, durable: readonly ShardPosition[]) => void;
 
@@ -93,6 +71,9 @@ export class Store {
   private readonly replacer: StateReplacer;
   private readonly cleaner: ShardCleaner;
   readonly digests: Digests;
+  readonly copyRecords: CopyRecords;
+  /** For backups. */
+  readonly copies: FixedCopies;
   private readonly knownIndexes = new KnownIndexes();
   readonly indexes: IndexKeeper;
   private readonly compactor: Compactor | undefined;
@@ -109,6 +90,7 @@ export class Store {
     const values = new ValueTable(cacheBytes, ringHash);
     const pipeline = new WritePipeline(engine, values, clock, pending, onFailure);
     const reader = new Reader(engine, values, (key, error) => this.noteDamage(key, error));
+    this.copyRecords = new CopyRecords(engine);
     this.buckets = buckets;
     this.values = values;
     this.pipeline = pipeline;
@@ -129,10 +111,13 @@ export class Store {
     this.writer = writer;
     const digests = new Digests({ engine, clock, pipeline, buckets, damage, shards, onFailure });
     this.digests = digests;
+    const copies = new FixedCopies({ engine, clock, pipeline, buckets, damage, changes: this.changes });
+    this.copies = copies;
     const onSlotOver = (shard: ShardState): void => this.cleaner.forgetWrites(shard);
     const transactions = new Transactions(writer, pipeline);
     const onDigest = (shard: ShardState): void => digests.take(shard);
-    const applier = new Applier(pipeline, reader, writer, onSlotOver, onDigest, transactions);
+    const onBarrier: FixedCopies['take'] = (shard, barrier) => copies.take(shard, barrier);
+    const applier = new Applier(pipeline, reader, writer, onSlotOver, onDigest, onBarrier, transactions);
     this.entries = new EntryQueue(engine, reader, applier, damage);
     const { knownIndexes: known } = this;
     this.replacer = new StateReplacer({ engine, clock, files, reader, buckets, indexes: known });
@@ -261,27 +246,17 @@ export class Store {
     this.entries.apply(this.shard(shardId), entries, done);
   }
 
+  /** The leader has proposed these commands: what decides about them is read into memory while others write them to their logs. */
+  foresee(shardId: ShardId, batch: CommandBatch): void {
+    const shard = this.shards.get(shardId);
+    if (shard !== undefined) foresee(shard, batch, this.reader);
+  }
+
   /** The shard, which is open, for whoever keeps its log: nothing is applied to it otherwise. */
   direct(shardId: ShardId): DirectShard {
     const shard = this.shard(shardId);
     shard.raiseFeatureLevel(newestFeatureLevel);
     return new DirectShard(shard, this.writer, this.pipeline);
-  }
-
-  /** The epoch of the cluster map when this store was first used: told once, and kept. */
-  firstEpoch(epoch: number): Promise<number> {
-    return keepFirstEpoch(this.engine, epoch);
-  }
-
-  /** The record of itself that such a shard has in the engine. */
-  async copyRecord(shardId: ShardId): Promise<Buffer | undefined> {
-    const [record] = await readAllSoundly(this.engine, [copyKey(shardId)]);
-    return record;
-  }
-
-  /** Its numbered records from this one on, at most `count`. */
-  copyEvents(shardId: ShardId, from: number, count: number): Promise<readonly CopyEvents[]> {
-    return readCopyEvents(this.engine, shardId, from, count);
   }
 
   /** Whether an entry waits for a value that cannot be read: the shard applies nothing more. */
@@ -483,6 +458,7 @@ export class Store {
     await this.indexes.stop();
     await this.cleaner.stop();
     await this.digests.stop();
+    await this.copies.stop();
     try {
       await this.syncApplied();
     } finally {

@@ -7,8 +7,10 @@ export {
   type LeaderlessParts,
 } from './leaderless.js';
 export { shareMemory } from './memory.js';
+export type { SiteEvents, Sites } from './repair/sites.js';
 export { tooLate } from './requests/asked.js';
 export { ByteReader, ByteWriter } from './values/bytes.js';
 export { type Context, noContext, readContext, writeContext } from './values/context.js';
+export { encodeObject } from './values/merge-object.js';
 export { shown } from './values/shown.js';
 export type { FoundKey, WatchedCopies } from './watching/watched-copies.js';

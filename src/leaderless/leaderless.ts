@@ -21,6 +21,7 @@ import {
 import { Copies } from './copies/copies.js';
 import { type Hurry, Journal } from './copies/journal.js';
 import { readParcel } from './copies/parcel.js';
+import { nothingShared } from './copies/shared.js';
 import { HybridClock, parcelPatienceMs } from './nodes/hybrid-clock.js';
 import { type Answerer, notKept, Peers, Question } from './nodes/peers.js';
 import { type Maps, Places } from './nodes/places.js';
@@ -28,7 +29,9 @@ import { CatchingUp } from './repair/catching-up.js';
 import { ClockExchange } from './repair/clock-exchange.js';
 import { Comparing } from './repair/comparing.js';
 import { Marks } from './repair/marks.js';
+import { Sites } from './repair/sites.js';
 import { Supply } from './repair/supply.js';
+import { Telling } from './repair/telling.js';
 import { Upkeep } from './repair/upkeep.js';
 import { Waiting } from './repair/waiting.js';
 import { type Asked, keyOf, refusal } from './requests/asked.js';
@@ -36,6 +39,8 @@ import { Reads } from './requests/reads.js';
 import { type ScanAnswer, scanCopies } from './requests/scans.js';
 import { Writes } from './requests/writes.js';
 import { ByteReader } from './values/bytes.js';
+import { decodeObject, type MergeObject } from './values/merge-object.js';
+import { GatheredCopies } from './watching/gathered-copies.js';
 import { WatchedCopies } from './watching/watched-copies.js';
 
 export type LeaderlessParts = {
@@ -58,8 +63,11 @@ export const isLeaderless = (bucket: MapBucket): bucket is LeaderlessBucket => b
 /** What needs one order of all writes. */
 function misfitOf(
   { kind, condition, clientId, maxOldValueBytes, lease }: Operation,
-  { name }: LeaderlessBucket,
+  { name, mirror }: LeaderlessBucket,
 ): string | undefined {
+  if (kind === OperationKind.TakeOver) {
+    return mirror === undefined ? `bucket ${name} follows no bucket of another site` : undefined;
+  }
   if (kind >= OperationKind.GrantLease || lease !== undefined)
     return `bucket ${name} is leaderless: leases need a leader`;
   const why = `bucket ${name} is leaderless, where writes have no order:`;
@@ -75,25 +83,31 @@ export class Leaderless {
   readonly copies: Copies;
   readonly comparing: Comparing;
   readonly watched: WatchedCopies;
+  /** For backups. */
+  readonly gathered: GatheredCopies;
+  /** Of buckets that another site writes as well. */
+  readonly sites: Sites;
   private readonly reads: Reads;
   private readonly writes: Writes;
   private readonly living: readonly { start?(): void; stop(): void }[];
   private readonly counting: readonly { readonly counters: Readonly<Record<string, number>> }[];
 
   private isStopped = false;
+  private sharedBuckets = nothingShared;
 
   private constructor(
     private readonly parts: LeaderlessParts,
     options: LeaderlessOptions,
   ) {
     const { clock, bus, store, maps } = parts;
-    const places = new Places(maps, options.nodeId);
+    const places = new Places(maps, options.nodeId, clock);
     const journal = new Journal(parts);
     const copies = new Copies({
       ...parts,
       journal,
       isNew: (shardId, firstEpoch) => places.isNew(shardId, firstEpoch),
       isReplica: (shardId) => places.isReplica(shardId),
+      shared: () => places.shared,
     });
     const peers = new Peers({ bus, clock, ...options });
     const times = new HybridClock(clock);
@@ -119,7 +133,9 @@ export class Leaderless {
     new Supply(shared);
     const comparing = new Comparing({ ...shared, reads, buckets });
     reads.onContradiction = (shardId) => comparing.suspect(shardId);
-    const marks = new Marks(shared);
+    const telling = new Telling(shared);
+    const marks = new Marks({ ...shared, telling });
+    const sites = new Sites({ ...shared, telling, shards: () => maps.current.shards.map(({ id }) => id) });
     const waiting = new Waiting(shared);
     const upkeep = new Upkeep({ ...shared, waiting, map: () => maps.current });
     store.useArcs((shardId) => {
@@ -163,8 +179,10 @@ export class Leaderless {
     this.writes = writes;
     this.comparing = comparing;
     this.watched = new WatchedCopies(shared);
-    this.living = [peers, journal, exchange, catchingUp, upkeep, comparing, marks];
-    this.counting = [waiting, peers, reads, writes, catchingUp, upkeep, comparing, marks];
+    this.gathered = new GatheredCopies(shared);
+    this.sites = sites;
+    this.living = [peers, journal, exchange, catchingUp, upkeep, comparing, marks, sites];
+    this.counting = [waiting, peers, reads, writes, catchingUp, upkeep, comparing, marks, sites];
   }
 
   static async start(parts: LeaderlessParts, options: LeaderlessOptions): Promise<Leaderless> {
@@ -183,6 +201,18 @@ export class Leaderless {
   onMap(): void {
     const { current } = this.parts.maps;
     if (current.buckets.some((bucket) => isLeaderless(bucket) && !bucket.isRemoved)) this.copies.beginAll(current);
+    this.noteShared();
+  }
+
+  /**
+   * The other site may have what an earlier bucket of this name held. An actor that wrote to both would be taken to have seen all of that: so
+   * nobody does.
+   */
+  private noteShared(): void {
+    const { shared } = this.places;
+    const isNew = [...shared].some(([id, sharing]) => sharing === 'always' && !this.sharedBuckets.has(id));
+    this.sharedBuckets = shared;
+    if (isNew) this.copies.renewActors();
   }
 
   stop(): void {
@@ -202,15 +232,17 @@ export class Leaderless {
       return;
     }
     let request: MergeRequest;
+    let sent: MergeObject | undefined;
     try {
       request = decodeMergeRequest(operation.merging);
+      if (operation.kind === OperationKind.TakeOver) sent = decodeObject(operation.value);
     } catch (error) {
       if (!isRingraftError(error)) throw error;
       answer(refusal(operation.requestId, 'BAD_REQUEST', error.message, false));
       return;
     }
     const isStrict = request.isStrict ?? bucket.merging.isStrict;
-    const asked: Asked = { operation, key: keyOf(operation), bucket, request, isStrict, answer };
+    const asked: Asked = { operation, key: keyOf(operation), bucket, request, isStrict, answer, ...(sent && { sent }) };
     if (isReadKind(operation.kind)) this.reads.take(asked);
     else this.writes.take(asked);
   }

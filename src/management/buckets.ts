@@ -11,7 +11,14 @@ import {
 } from '../wire/index.js';
 import { askMap } from './questions.js';
 
-type BucketOp = 'createBucket' | 'configureBucket' | 'removeBucket' | 'createIndex' | 'dropIndex' | 'setUnique';
+type BucketOp =
+  | 'createBucket'
+  | 'configureBucket'
+  | 'renameBucket'
+  | 'removeBucket'
+  | 'createIndex'
+  | 'dropIndex'
+  | 'setUnique';
 type BucketOrder = Extract<ManagerRequest, { readonly op: BucketOp }>;
 
 /** The bucket as it is after the order, or was before it was removed, and the epoch of the map in which that stands. */

@@ -3,6 +3,7 @@ import { bucketId, firstFeatureLevel, type IdRange, IdRanges, RingraftError } fr
 import {
   announcementsLevel,
   type BucketWish,
+  backupLevel,
   type ClusterMap,
   leaderlessLevel,
   levelOf,
@@ -12,8 +13,10 @@ import {
   type MapBucket,
   maxBuckets,
   maxBucketsEver,
+  mirrorsLevel,
   removedBucketsOf,
   settingsOfBucket,
+  sitesLevel,
   versionsLevel,
   wholeBucket,
 } from '../wire/index.js';
@@ -35,11 +38,14 @@ const wordsOf = (set: object): string =>
     .map(([name, value]) => `${name}=${JSON.stringify(value)}`)
     .join(', ');
 
+function checkName(name: string): void {
+  if (tokenPattern.test(name)) return;
+  throw bad('a bucket is named with lower-case letters, digits, - and _, beginning with a letter or digit');
+}
+
 export function createBucket(map: ClusterMap, order: BucketOrder<'createBucket'>): ChangeDraft {
   const { op: _op, name, ...set } = order;
-  if (!tokenPattern.test(name)) {
-    throw bad('a bucket is named with lower-case letters, digits, - and _, beginning with a letter or digit');
-  }
+  checkName(name);
   const known = liveBucket(map.buckets, name);
   if (known !== undefined)
     throw new RingraftError('CONFLICT', `there is a bucket ${name} already, with id ${known.id}`);
@@ -67,13 +73,15 @@ function checkBucketCount(map: ClusterMap): void {
 }
 
 /** The feature level that every node has to speak for a bucket. */
-export const levelOfBucket = ({ mode, history = 1, announce }: BucketWish): number => {
+export const levelOfBucket = ({ mode, history = 1, announce, mirror }: BucketWish): number => {
+  if (mirror) return mode === 'leaderless' ? sitesLevel : mirrorsLevel;
   if (mode === 'leaderless') return leaderlessLevel;
   if (history > 1) return versionsLevel;
   return announce === true ? announcementsLevel : firstFeatureLevel;
 };
 
-function needOf({ mode, history }: MapBucket): string {
+function needOf({ mode, history, mirror }: MapBucket): string {
+  if (mirror !== undefined) return mode === 'leaderless' ? 'buckets that two sites write need' : 'mirrors need';
   if (mode === 'leaderless') return 'leaderless buckets need';
   return history === undefined ? 'buckets that announce their changes need' : 'a history needs';
 }
@@ -99,10 +107,31 @@ function unusedId(map: ClusterMap): MapBucket['id'] {
 export function configureBucket(map: ClusterMap, order: BucketOrder<'configureBucket'>): ChangeDraft | undefined {
   const { op: _op, name, ...set } = order;
   const known = bucketOf(map, name);
-  const bucket = wholeBucket({ ...known, ...settingsAsked(set, map.replication, known) });
+  const { mirror: _, ...independent } = known;
+  const before = set.mirror === null ? independent : known;
+  const bucket = wholeBucket({ ...before, ...settingsAsked(set, map.replication, known, map.epoch + 1) });
   if (JSON.stringify(settingsOfBucket(bucket)) === JSON.stringify(settingsOfBucket(known))) return undefined;
   checkLevel(map, bucket);
   return { kind: 'bucketChanged', summary: `bucket ${name} (${known.id}): ${wordsOf(set)}`, buckets: [bucket] };
+}
+
+export function renameBucket(map: ClusterMap, order: BucketOrder<'renameBucket'>): ChangeDraft | undefined {
+  const { name, to, replace = false } = order;
+  checkName(to);
+  const known = bucketOf(map, name);
+  if (levelOf(map) < backupLevel) {
+    throw bad(`buckets are renamed from feature level ${backupLevel} on, and the cluster has ${levelOf(map)}`);
+  }
+  if (name === to) return undefined;
+  const other = liveBucket(map.buckets, to);
+  if (other !== undefined && !replace) throw new RingraftError('CONFLICT', `there is a bucket ${to} already`);
+  const gone = other === undefined ? [] : [{ ...other, isRemoved: true }];
+  const words = other === undefined ? '' : `, in place of (${other.id})`;
+  return {
+    kind: 'bucketChanged',
+    summary: `bucket ${name} (${known.id}) is ${to} now${words}`,
+    buckets: [{ ...known, name: to }, ...gone],
+  };
 }
 
 export function removeBucket(map: ClusterMap, { name }: BucketOrder<'removeBucket'>): ChangeDraft {

@@ -7,7 +7,7 @@ const ofMerging = ['merge', 'writeQuorum', 'readQuorum', 'strict'] as const;
 
 /**
  * The settings that were asked for, and what a leaderless bucket has beside them. `known`: the bucket, where there is one; `epoch`: of the
- * first map that has it.
+ * first map that has this.
  */
 export function settingsAsked(
   wish: BucketWish,
@@ -16,7 +16,8 @@ export function settingsAsked(
   epoch = 1,
 ): Partial<BucketSettings> {
   if (known !== undefined) checkLasting(wish, known);
-  const { merge: _merge, writeQuorum: _write, readQuorum: _read, strict: _strict, ...settings } = wish;
+  const { merge: _merge, writeQuorum: _write, readQuorum: _read, strict: _strict, mirror, ...others } = wish;
+  const settings = { ...others, ...(mirror && { mirror }) };
   if ((wish.mode ?? known?.mode) === 'leaderless') {
     if (wish.announce === true) {
       throw bad(
@@ -29,11 +30,17 @@ export function settingsAsked(
     if (wish.history !== undefined) {
       throw bad('a leaderless bucket takes no history: its writes have no order, so no version is the one before');
     }
+    const sharedSince = known?.merging?.sharedSince ?? (mirror ? epoch : undefined);
     return {
       ...settings,
-      merging: { ...mergingAsked(wish, replication, known?.merging), since: known?.merging?.since ?? epoch },
+      merging: {
+        ...mergingAsked(wish, replication, known?.merging),
+        since: known?.merging?.since ?? epoch,
+        ...(sharedSince === undefined ? {} : { sharedSince }),
+      },
     };
   }
+  if (mirror && known !== undefined) throw bad(`bucket ${known.name} has leaders: a mirror is a bucket of its own`);
   const stray = ofMerging.find((name) => wish[name] !== undefined);
   if (stray === undefined) return settings;
   throw bad(`${stray} is for leaderless buckets, which are created with mode leaderless`);

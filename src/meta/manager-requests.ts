@@ -42,6 +42,8 @@ const isJoiner: Check = (value) =>
   isNumber(value.weight) &&
   (value.level === undefined || isPositive(value.level));
 
+const isMirroring: Check = (value) => isObject(value) && isText(value.from) && isText(value.bucket);
+
 const node = required('the name of a node', isText);
 const shard = required('the number of a shard', isShardId);
 
@@ -84,8 +86,17 @@ const operations: OperationChecks & Readonly<Record<ManagerRequest['op'], unknow
   move: { shard, from: node, to: node },
   cancelMove: { shard },
   settings: { set: required('an object of settings', isObject) },
-  createBucket: { name: bucketName, ...bucketSettings },
-  configureBucket: { name: bucketName, ...bucketSettings },
+  createBucket: {
+    name: bucketName,
+    ...bucketSettings,
+    mirror: optional('an object of from and bucket', isMirroring),
+  },
+  configureBucket: {
+    name: bucketName,
+    ...bucketSettings,
+    mirror: optional('an object of from and bucket, or null', (value) => value === null || isMirroring(value)),
+  },
+  renameBucket: { name: bucketName, to: bucketName, replace: optional('true or false', isFlag) },
   removeBucket: { name: bucketName },
   createIndex: {
     name: bucketName,

@@ -305,6 +305,8 @@ export class ManagerServer {
       case 'configureBucket':
         await this.untilLevel(manager, bucketOrders.levelOfBucket(request));
         return ofBucket(request.name, (map) => bucketOrders.configureBucket(map, request));
+      case 'renameBucket':
+        return ofBucket(request.to, (map) => bucketOrders.renameBucket(map, request));
       case 'removeBucket':
         return ofBucket(request.name, (map) => bucketOrders.removeBucket(map, request));
       case 'createIndex':

@@ -301,3 +301,7 @@ export const operations = {
 
 export type OperationName = keyof typeof operations;
 export const operationNames = Object.keys(operations) as readonly OperationName[];
+
+/** As users know what has this kind on the wire. */
+export const nameOfKind = (kind: number): string =>
+  operationNames.find((name) => operations[name].kind === kind) ?? `kind ${kind}`;

@@ -6,39 +6,22 @@
  * 1. `since` is the token of the last answer that was handed out; what failed is asked again with it.
  * 2. Of a key nothing is handed out that is older than what was.
  */
-import {
-  type Clock,
-  isRingraftError,
-  mapKey,
-  pauseUnlessAborted,
-  type Random,
-  type RingraftError,
-  randomBetween,
-} from '../base/index.js';
+import { mapKey } from '../base/index.js';
 import type { KeyClient } from '../client/index.js';
+import { AskingAgain, type AskingParts } from './asking-again.js';
 import type { Forms } from './forms.js';
-import { isPassing } from './times.js';
-import type { WaitingRequests } from './waiting-requests.js';
 import { type ChangePage, type Watched, type WatchedChange, WatchQuestion } from './watch-question.js';
 
-export type ChangeReaderParts = {
-  readonly clock: Clock;
-  readonly random: Random;
-  readonly waiting: WaitingRequests;
+export type ChangeReaderParts = AskingParts & {
   readonly forms: Forms;
   /** First tokens of the public subjects. */
   readonly prefix: () => Promise<string>;
   readonly keys: Pick<KeyClient, 'get'>;
-  readonly onFailing?: (error: RingraftError) => void;
 };
 
 /** `confirms`: how many calls of `confirm` had been made when this was asked. */
 export type ReadPage = ChangePage & { readonly confirms: number };
 
-/** Failures in a row: with their pauses that is a second. */
-const worthTelling = 5;
-const firstPauseMs = 50;
-const maxPauseMs = 1000;
 /** Whoever wants to know how things stand does not wait for long, and is asked for again. */
 const freshTimeoutMs = 5000;
 
@@ -65,17 +48,19 @@ export class ChangeReader {
   private wake: () => void = () => {};
   /** Keys whose value was read by itself, and then was newer than the change that told of it. */
   private readonly ahead = new Map<string, number>();
-  private failures = 0;
+  private readonly asking: AskingAgain;
 
   constructor(
     private readonly parts: ChangeReaderParts,
     private readonly watched: Watched,
     public since: string | undefined,
-  ) {}
+  ) {
+    this.asking = new AskingAgain(parts);
+  }
 
   /** As far as is known some node has the request. */
   get isHeard(): boolean {
-    return this.failures === 0 && this.parts.waiting.isConnected;
+    return this.asking.failures === 0 && this.parts.waiting.isConnected;
   }
 
   /** The next answer; one call at a time. Rejects with what does not pass: NOT_FOUND, DENIED, BAD_REQUEST, CLOSED. */
@@ -127,20 +112,11 @@ export class ChangeReader {
 
   private async ask(isFresh: boolean, signal: AbortSignal): Promise<ChangePage> {
     const { parts, watched, since } = this;
-    const { clock, random, waiting, forms } = parts;
-    for (let pauseMs = firstPauseMs; ; pauseMs = Math.min(2 * pauseMs, maxPauseMs)) {
-      try {
-        const question = new WatchQuestion(await parts.prefix(), forms, { ...watched, since, isFresh });
-        const page = await waiting.ask(question, signal, isFresh ? freshTimeoutMs : undefined);
-        const whole = await this.withValues(page);
-        this.failures = 0;
-        return whole;
-      } catch (error) {
-        if (signal.aborted || waiting.isClosed || !isRingraftError(error) || !isPassing(error)) throw error;
-        if (++this.failures === worthTelling) parts.onFailing?.(error);
-      }
-      await pauseUnlessAborted(clock, randomBetween(random, Math.ceil(pauseMs / 2), pauseMs), signal);
-    }
+    const { waiting, forms, prefix } = parts;
+    return this.asking.untilAnswered(signal, async () => {
+      const question = new WatchQuestion(await prefix(), forms, { ...watched, since, isFresh });
+      return this.withValues(await waiting.ask(question, signal, isFresh ? freshTimeoutMs : undefined));
+    });
   }
 
   /** Values that had no room in the answer are read by themselves. */

@@ -50,6 +50,7 @@ export function connectRequests(bus: Bus, options: RequestsOptions): KeyClient {
     random: options.random ?? systemRandom,
     maxInFlight: options.maxInFlight ?? defaultMaxInFlight,
     onConnected: () => forms.forget(),
+    traceparent: options.traceparent,
   });
   return new RequestsClient({
     bus,

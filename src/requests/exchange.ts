@@ -15,6 +15,7 @@ import {
   streamIn,
   streamWords,
   sweepIntervalMs,
+  type TraceSource,
   waitingSweepIntervalMs,
 } from '../client/index.js';
 import type { Bus, BusMessage, BusSubscription } from '../transport/index.js';
@@ -31,6 +32,7 @@ export type ExchangeParts = {
   readonly maxInFlight: number;
   /** The connection is a new one. */
   readonly onConnected: () => void;
+  readonly traceparent: TraceSource | undefined;
 };
 
 export class Exchange {
@@ -76,7 +78,9 @@ export class Exchange {
       const { refusal } = this.subscription;
       if (refusal !== undefined) throw refusal;
       const deadlineMs = this.parts.clock.nowMs() + timeoutMs;
-      this.waiting.push(new PendingAnswer(question, timeoutMs, deadlineMs, resolve, reject));
+      const pending = new PendingAnswer(question, timeoutMs, deadlineMs, resolve, reject);
+      pending.traceparent = this.parts.traceparent?.();
+      this.waiting.push(pending);
       this.admit();
       this.scheduleSweep();
     });
@@ -109,7 +113,9 @@ export class Exchange {
     try {
       const { subject, payload, headers } = question.message(nodeTimeMs(deadlineMs - nowMs));
       pending.subject = subject;
-      bus.publish('client', subject, payload, { replyTo: `${this.root}.${pending.number}`, headers });
+      const { traceparent } = pending;
+      const all = traceparent === undefined ? headers : { ...headers, traceparent };
+      bus.publish('client', subject, payload, { replyTo: `${this.root}.${pending.number}`, headers: all });
     } catch (error) {
       this.fail(pending, isRingraftError(error) ? pending.asOutcome(error) : (error as Error));
       return;

@@ -32,6 +32,8 @@ export abstract class PendingRequest {
   refusal: RingraftError | undefined = undefined;
   /** A JetStream stream keeps what was asked, and says so. */
   stream: string | undefined = undefined;
+  /** The caller's step of a trace. */
+  traceparent: string | undefined = undefined;
 
   constructor(
     readonly question: Question<unknown>,

@@ -36,12 +36,18 @@ export type ChangePage = {
   readonly isCaughtUp: boolean;
   /** What was told before counts no more. */
   readonly isReset: boolean;
+  /** Of an answer for another site: how the bucket merges, and that values are as nodes keep them. */
+  readonly merge?: string;
 };
 
 export type WatchAsked = Watched & {
   readonly since: string | undefined;
   /** Answered as soon as everything is told that was committed when it was asked. */
   readonly isFresh: boolean;
+  /** Another site asks that writes the bucket as well. */
+  readonly isForSite?: boolean;
+  /** With that: every node here has had what was told up to this token. */
+  readonly settled?: string | undefined;
 };
 
 export class WatchQuestion {
@@ -65,14 +71,22 @@ export class WatchQuestion {
     const { form, asked } = this;
     const subject = node === undefined ? this.subject : this.subjectAtNode;
     const named = node === undefined ? {} : { [nodeHeader]: node };
-    const { prefix, isExact, since, isFresh, bucket } = asked;
+    const { prefix, isExact, since, isFresh, bucket, isForSite, settled } = asked;
     const behind = form.isInSubject ? behindBucket(asked) : undefined;
     if (form.isInSubject && behind === undefined && !form.tryOther(false)) {
       const what = `NATS lets this user name keys of bucket ${bucket} in subjects alone, and these do not fit there`;
       throw new RingraftError('DENIED', what, { fields: { bucket } });
     }
     if (behind === undefined) {
-      const fields = { prefix, exact: isExact, since: since ?? null, timeoutMs, fresh: isFresh, beat };
+      const fields = {
+        prefix,
+        exact: isExact,
+        since: since ?? null,
+        timeoutMs,
+        fresh: isFresh,
+        beat,
+        ...(isForSite && { forSite: true, settled: settled ?? null }),
+      };
       return {
         subject,
         payload: encodePublicRequest('KvWatchRequest', fields),
@@ -142,6 +156,7 @@ function protobufPage(message: BusMessage, subject: string, bucket: string): Cha
     since: answer.since ?? '',
     isCaughtUp: answer.caughtUp ?? false,
     isReset: answer.reset ?? false,
+    ...(answer.merge && { merge: answer.merge }),
   };
 }
 

@@ -5,6 +5,7 @@ import type { Bus } from '../transport/index.js';
 import { checkBucketName } from './bucket-name.js';
 import { ChangeReader } from './change-reader.js';
 import { Forms } from './forms.js';
+import { SiteReader } from './site-reader.js';
 import { WaitingRequests } from './waiting-requests.js';
 import type { Watched } from './watch-question.js';
 
@@ -40,13 +41,21 @@ export class Watcher {
   /** `since`: the token of an earlier answer; undefined: what there is comes first. Throws NOT_FOUND for a name that no bucket can have. */
   read(watched: Watched, since: string | undefined): ChangeReader {
     checkBucketName(watched.bucket);
+    const { prefix, forms } = this;
+    return new ChangeReader({ ...this.parts, prefix, forms, waiting: this.requests() }, watched, since);
+  }
+
+  /** What another site is told of a leaderless bucket that it writes as well. */
+  readForSite(bucket: string, since: string | undefined, settled: () => string | undefined): SiteReader {
+    checkBucketName(bucket);
+    const { prefix, forms } = this;
+    return new SiteReader({ ...this.parts, prefix, forms, waiting: this.requests() }, bucket, since, settled);
+  }
+
+  private requests(): WaitingRequests {
     this.waiting ??= new WaitingRequests({ ...this.parts, prefix: this.prefix }, () => this.forms.forget());
     if (this.isClosed) this.waiting.close();
-    return new ChangeReader(
-      { ...this.parts, prefix: this.prefix, waiting: this.waiting, forms: this.forms },
-      watched,
-      since,
-    );
+    return this.waiting;
   }
 
   /** Whoever reads is told CLOSED. */

@@ -3,6 +3,7 @@
  * no promise and no function waits with it.
  */
 import type { Asker } from '../watch/index.js';
+import type { TraceParent } from '../wire/index.js';
 import type { Ticket } from './admission.js';
 import type { Answer, Form } from './answer.js';
 import type { HeldBeat } from './beats.js';
@@ -17,6 +18,8 @@ export type Received = {
   readonly replyTo: string | undefined;
   readonly form: Form;
   readonly beganMs: number;
+  /** Of requests that are part of a trace. */
+  readonly traced?: { readonly parent: TraceParent; readonly bucket: string };
 };
 
 export class LongRequest implements Asker<Answer> {

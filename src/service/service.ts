@@ -12,7 +12,7 @@ import { append, type Clock, isRingraftError, type NodeId, systemClock } from '.
 import type { RingraftClient } from '../client/index.js';
 import type { Bus, BusMessage, BusSubscription } from '../transport/index.js';
 import type { Watches } from '../watch/index.js';
-import { nodeHeader, queueGroup } from '../wire/index.js';
+import { nodeHeader, queueGroup, traceParentIn } from '../wire/index.js';
 import { Admission, type AdmissionLimits, type Ticket, waitingLimits } from './admission.js';
 import { type Answer, errorAnswer, type Form } from './answer.js';
 import { Beats } from './beats.js';
@@ -23,6 +23,7 @@ import { endpoints } from './endpoints.js';
 import { LongRequest, type Received, type Served } from './long-request.js';
 import { fieldsOf, formOf, prefixOf, type Target, targetOf } from './request.js';
 import { EndpointCounter, type EndpointStatistics } from './statistics.js';
+import type { Tracer } from './traces.js';
 
 export type ServiceOptions = {
   /** First token or tokens of the public subjects, `kv` by default elsewhere. */
@@ -35,6 +36,8 @@ export type ServiceOptions = {
   /** Of requests that wait for something to happen. */
   readonly waitingLimits?: AdmissionLimits;
   readonly watches: Pick<Watches, 'ask' | 'stop'>;
+  /** Told of requests that are part of a trace; absent: nobody wants to know. */
+  readonly tracer?: Tracer | undefined;
 };
 
 export type Service = {
@@ -56,6 +59,7 @@ const narrowestForm = 'the form with the key in the subject needs the least room
 class KvService implements Service {
   private readonly clock: Clock;
   private readonly nodeId: NodeId;
+  private readonly tracer: Tracer | undefined;
   private readonly served: readonly Served[];
   readonly desk: Desk;
   /** For those that wait. */
@@ -74,6 +78,7 @@ class KvService implements Service {
   ) {
     const { prefix, cluster, version, nodeId } = options;
     this.nodeId = nodeId;
+    this.tracer = options.tracer;
     this.clock = options.clock ?? systemClock;
     this.desk = new Desk(bus, { prefix, clock: this.clock, limits: options.limits });
     this.waitingRoom = new Admission(options.waitingLimits ?? waitingLimits);
@@ -136,7 +141,9 @@ class KvService implements Service {
     const target = targetOf(message.subject, served.subjectRoot);
     const form = formOf(served.endpoint, target, message);
     this.underWay++;
-    this.begin({ served, replyTo, form, beganMs }, target, message);
+    const parent = this.tracer && traceParentIn(message.headers?.traceparent);
+    const traced = parent && { parent, bucket: target.bucket };
+    this.begin({ served, replyTo, form, beganMs, ...(traced && { traced }) }, target, message);
   }
 
   /** Of the message nothing is held from here on but what the work needs: an answer may be long in coming. */
@@ -168,7 +175,7 @@ class KvService implements Service {
     void this.end(received, ticket, answer);
 
   private async end(
-    { served, replyTo, form, beganMs }: Received,
+    { served, replyTo, form, beganMs, traced }: Received,
     ticket: Ticket | undefined,
     answer: Promise<Answer>,
   ): Promise<void> {
@@ -184,7 +191,12 @@ class KvService implements Service {
     } catch (cause) {
       error = this.replyError(replyTo, form, cause);
     }
-    served.counter.count(this.clock.nowMs() - beganMs, error);
+    const tookMs = this.clock.nowMs() - beganMs;
+    served.counter.count(tookMs, error);
+    if (traced !== undefined) {
+      const beganAtMs = this.clock.wallMs() - tookMs;
+      this.tracer?.note({ ...traced, name: served.endpoint.name, beganAtMs, tookMs, error });
+    }
     this.underWay--;
     if (this.underWay === 0) this.onIdle();
   }

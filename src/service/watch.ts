@@ -26,6 +26,8 @@ export function prepareWatch(fields: Fields, bucketName: string, form: Form): Wo
   const since = fields.string('since');
   const timeoutMs = timeoutOf(fields) ?? usualTimeoutMs;
   const isFresh = fields.boolean('fresh') === true;
+  const isForSite = fields.boolean('forSite') === true;
+  const settled = fields.string('settled');
   const beat = beatOf(fields);
   fields.finish();
   if (isExact && prefix.length === 0) throw badRequest(`${fields.nameOf('exact')}: there is no key`);
@@ -33,8 +35,9 @@ export function prepareWatch(fields: Fields, bucketName: string, form: Form): Wo
   const wait = ({ client, watches, beats, maxPayloadBytes }: Serving, request: LongRequest): void => {
     if (beat !== undefined) request.hold(beats.hold(beat));
     const pages = pagesOf(form, maxPayloadBytes);
+    const asked = { selection: { prefix, isExact }, since, timeoutMs, isFresh, isForSite, settled, pages };
     client.bucketNamed(bucketName).then(
-      (bucket) => watches.ask({ bucket, selection: { prefix, isExact }, since, timeoutMs, isFresh, pages }, request),
+      (bucket) => watches.ask({ bucket, ...asked }, request),
       (error) => request.fail(error),
     );
   };
@@ -97,9 +100,9 @@ class EventPage implements EventSink<Answer> {
     return Buffer.from(`${JSON.stringify({ op, ...bytesField('key', key), ...shown, ...facts, ...expiry })},`);
   }
 
-  finish({ since, isCaughtUp: caughtUp, isReset }: WatchAnswer): Answer {
+  finish({ since, isCaughtUp: caughtUp, isReset, merge }: WatchAnswer): Answer {
     const headers = headersOf(this.form);
-    const rest = { since, caughtUp, ...(isReset ? { reset: true } : {}) };
+    const rest = { since, caughtUp, ...(isReset ? { reset: true } : {}), ...(merge === undefined ? {} : { merge }) };
     if (this.form === 'protobuf') {
       return { payload: Buffer.concat([...this.pieces, encodePublicAnswer('KvWatchAnswer', rest)]), headers };
     }

@@ -13,7 +13,7 @@ import {
 } from '../base/index.js';
 import { connectClient, defaultTimeoutMs, type KeyClient, type RingraftClient } from '../client/index.js';
 import type { ClusterConfig } from '../config/index.js';
-import { connectRequests, findCluster, Watcher } from '../requests/index.js';
+import { connectRequests, findCluster, type RequestsOptions, Watcher } from '../requests/index.js';
 import { type Bus, connectNats, type NatsOptions } from '../transport/index.js';
 import { checkKnown, type Duration, millisecondsOf } from './options.js';
 import { Store } from './store.js';
@@ -29,9 +29,11 @@ export type StoreOptions = Partial<Omit<NatsOptions, 'servers' | 'connectTimeout
   readonly timeout?: Duration | undefined;
   /** Calls in flight beyond which new ones wait. */
   readonly maxInFlight?: number | undefined;
+  /** Called at each call: the `traceparent` of its caller, if he is in a trace. Nodes tell a collector of their part. */
+  readonly traceparent?: (() => string | undefined) | undefined;
 };
 
-const { text, secret, object, number } = optionKinds;
+const { text, secret, object, number, action } = optionKinds;
 
 const path: OptionKind = {
   is: 'a path',
@@ -46,6 +48,7 @@ const known = knownOptions({
     isSecret: true,
   },
   ...{ config: path, cluster: text, maxInFlight: number, name: text, inboxPrefix: text },
+  traceparent: action,
   timeout: {
     is: "a duration, such as 500 (milliseconds) or '5s'",
     accepts: (value) => number.accepts(value) || text.accepts(value),
@@ -60,7 +63,7 @@ type Target = {
   /** First token of the public subjects, where it is known. */
   readonly prefix: string | undefined;
   readonly timeoutMs: number;
-  readonly maxInFlight: { readonly maxInFlight?: number };
+  readonly asked: Pick<RequestsOptions, 'maxInFlight' | 'traceparent'>;
 };
 
 /**
@@ -80,7 +83,15 @@ export async function connect(options: StoreOptions = {}): Promise<Store> {
 }
 
 async function targetOf(options: StoreOptions): Promise<Target> {
-  const { servers, config: configPath, cluster, timeout = defaultTimeoutMs, maxInFlight, ...login } = options;
+  const {
+    servers,
+    config: configPath,
+    cluster,
+    timeout = defaultTimeoutMs,
+    maxInFlight,
+    traceparent,
+    ...login
+  } = options;
   const config = configPath === undefined ? undefined : await readConfig(configPath);
   const addresses = servers ?? config?.nats.servers ?? process.env.NATS_URL;
   const list = (typeof addresses === 'string' ? addresses.split(',') : (addresses ?? [])).map((one) => one.trim());
@@ -97,7 +108,7 @@ async function targetOf(options: StoreOptions): Promise<Target> {
     cluster: cluster ?? config?.cluster,
     prefix: config?.subjectPrefix,
     timeoutMs,
-    maxInFlight: maxInFlight === undefined ? {} : { maxInFlight },
+    asked: { traceparent, ...(maxInFlight !== undefined && { maxInFlight }) },
   };
 }
 
@@ -108,14 +119,14 @@ async function readConfig(file: string): Promise<ClusterConfig> {
 }
 
 async function storeAt(bus: Bus, target: Target): Promise<Store> {
-  const { timeoutMs, maxInFlight } = target;
+  const { timeoutMs, asked } = target;
   const found = target.cluster === undefined ? await findCluster(bus, systemClock, timeoutMs, undefined) : undefined;
   const cluster = target.cluster ?? (found?.cluster as string);
   const find = async (): Promise<string> => (found ?? (await findCluster(bus, systemClock, timeoutMs, cluster))).prefix;
-  const client = await administratorsClient(bus, { cluster, timeoutMs, ...maxInFlight });
+  const client = await administratorsClient(bus, { cluster, timeoutMs, ...asked });
   if (client !== undefined) return storeOf(bus, { cluster, keys: client, client, timeoutMs }, find);
   const prefix = await find();
-  const keys = await connectRequests(bus, { prefix, timeoutMs, ...maxInFlight });
+  const keys = await connectRequests(bus, { prefix, timeoutMs, ...asked });
   return storeOf(bus, { cluster, keys, client: undefined, timeoutMs }, async () => prefix);
 }
 

@@ -2,25 +2,13 @@
  * A function as one transaction: what it reads is noted, what it writes is held back, and all of it is done at once if nothing that it has
  * read has changed. Otherwise it runs again.
  */
-import {
-  type Clock,
-  isRingraftError,
-  mapKey,
-  pause,
-  type Random,
-  RingraftError,
-  randomBetween,
-} from '../base/index.js';
+import { type Clock, GrowingRest, isRingraftError, mapKey, type Random, RingraftError } from '../base/index.js';
 import type { KeyClient, TransactionComparison, TransactionRequest, TransactionWork } from '../client/index.js';
 import { type Duration, millisecondsOf } from './options.js';
 import { type Coding, type TransactionCallOptions, transactionOptionsOf } from './transaction.js';
 
 /** A bucket as far as transactions need it: whatever `store.bucket` gives. */
 export type TransactedBucket<Read, Write, Key> = { readonly coding: Coding<Read, Write, Key> };
-
-/** Between attempts: random up to this, growing with each. */
-const firstPauseMs = 4;
-const maxPauseMs = 200;
 
 type Seen = TransactionComparison & { readonly bytes: Buffer | undefined };
 
@@ -107,7 +95,8 @@ export async function transact<T>(
   const { timeout, signal } = options;
   const deadlineMs = clock.nowMs() + (timeout === undefined ? timeoutMs : millisecondsOf(timeout));
   const leftMs = (): number => Math.max(1, deadlineMs - clock.nowMs());
-  for (let longestMs = firstPauseMs; ; longestMs = Math.min(2 * longestMs, maxPauseMs)) {
+  const between = new GrowingRest(clock, random);
+  for (;;) {
     signal?.throwIfAborted();
     const transaction = new Transacting(keys, leftMs);
     const outcome = await outcomeOf(work, transaction);
@@ -117,13 +106,13 @@ export async function transact<T>(
     const request = { if: seen, do: 'error' in outcome ? [] : writes };
     const { succeeded } = await keys.transact(transaction.bucket, request, transactionOptionsOf({ timeout: leftMs() }));
     if (succeeded) return resultOf(outcome);
-    if (clock.nowMs() + longestMs >= deadlineMs) {
+    if (clock.nowMs() + between.longestMs >= deadlineMs) {
       throw new RingraftError(
         'CONFLICT',
         'others change what the transaction reads, again and again; nothing was changed',
       );
     }
-    await pause(clock, randomBetween(random, 0, longestMs));
+    await between.rest();
   }
 }
 

@@ -11,6 +11,7 @@ export {
   parseCount,
   parseDuration,
   parseSize,
+  parseTime,
   percent,
 } from './quantities.js';
 export { shellWord } from './shell.js';

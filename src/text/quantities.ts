@@ -78,3 +78,12 @@ export const counted = (count: number, one: string): string => `${formatCount(co
 
 /** `12.5 %` of 0.125. */
 export const percent = (part: number): string => `${(100 * part).toFixed(1)} %`;
+
+/** A moment, with the zone it is of: without one it would depend on where the command runs. */
+export function parseTime(text: string, what: string): number {
+  const atMs = /^\d{4}-\d\d-\d\dT\d\d:\d\d(:\d\d(\.\d+)?)?(Z|[+-]\d\d:\d\d)$/.test(text)
+    ? Date.parse(text)
+    : Number.NaN;
+  if (!Number.isNaN(atMs)) return atMs;
+  throw new RingraftError('BAD_REQUEST', `${what} is a time such as 2026-12-18T10:15:00Z, not ${text}`);
+}

@@ -8,7 +8,17 @@
  * 4. After a failed write nothing is written ever again (poison): whether it is on disk is unknowable (docs/pitfalls.md 34).
  * 5. A segment goes only when no group needs a record in it.
  */
-import { assert, messageOf, type ReplicaId, RingraftError, type ShardId, type Timer } from '../base/index.js';
+import {
+  assert,
+  LatencyCounts,
+  type LatencyFigures,
+  messageOf,
+  momentOf,
+  type ReplicaId,
+  RingraftError,
+  type ShardId,
+  type Timer,
+} from '../base/index.js';
 import type { Entry, HardState, SnapshotMetadata } from '../raft/index.js';
 import { BatchWriter } from './batch-writer.js';
 import type { Disk } from './disk.js';
@@ -53,6 +63,7 @@ class SegmentedWal implements Wal {
   private closed = false;
   private idle: (() => void) | undefined;
   private totals = { bytesWritten: 0, records: 0, syncs: 0, writingMs: 0 };
+  private readonly syncTimes = new LatencyCounts();
   writingSinceMs: number | undefined;
   fullSinceMs: number | undefined;
 
@@ -75,9 +86,17 @@ class SegmentedWal implements Wal {
     return this.full;
   }
 
+  get isOverrun(): boolean {
+    return this.fullSinceMs !== undefined && this.gathering.bytes >= this.options.segmentBytes / 2;
+  }
+
   get statistics(): WalStatistics {
     const { count, bytesOnDisk } = this.segments;
     return { segments: count, bytesOnDisk, ...this.totals };
+  }
+
+  get syncLatencies(): LatencyFigures {
+    return this.syncTimes.figures;
   }
 
   /** What gathers for the next batch. */
@@ -177,7 +196,9 @@ class SegmentedWal implements Wal {
       }
       this.position += bytes;
       this.totals.syncs++;
-      this.totals.writingMs += this.options.clock.nowMs() - beganMs;
+      const nowMs = this.options.clock.nowMs();
+      this.totals.writingMs += nowMs - beganMs;
+      this.syncTimes.note(momentOf(beganMs), momentOf(nowMs));
       if (oldest !== undefined) this.collect(oldest);
       this.finish(callbacks, bytes, records);
     });

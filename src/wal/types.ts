@@ -1,4 +1,4 @@
-import type { Clock, ReplicaId, ShardId } from '../base/index.js';
+import type { Clock, LatencyFigures, ReplicaId, ShardId } from '../base/index.js';
 import type { Entry, HardState, SnapshotMetadata } from '../raft/index.js';
 
 /** What the log holds of one group when it is opened. */
@@ -43,6 +43,8 @@ export type WalStatistics = {
  * `commit` then waits, `isFull` says so, and it goes on once there is room.
  */
 export type Wal = {
+  /** Of synced writes, since the log was opened. */
+  readonly syncLatencies: LatencyFigures;
   readonly recovered: ReadonlyMap<ShardId, RecoveredGroup>;
   /** Some of the log does not read: a group that is not in `recovered` may have been in it. Says what was found. */
   readonly damage: string | undefined;
@@ -77,6 +79,8 @@ export type Wal = {
   readonly isFull: boolean;
   /** Monotonic time since when something waits for room on the disk; undefined when nothing does. */
   readonly fullSinceMs: number | undefined;
+  /** Half a segment waits for room. It all becomes one batch in one file: much more might never find any. */
+  readonly isOverrun: boolean;
   readonly statistics: WalStatistics;
   /** Makes what was appended durable, then closes. */
   close(): Promise<void>;

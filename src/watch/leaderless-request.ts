@@ -9,10 +9,12 @@ import {
   ByteReader,
   ByteWriter,
   type Context,
+  encodeObject,
   type FoundKey,
   type LeaderlessBucket,
   noContext,
   readContext,
+  type SiteEvents,
   shown,
   type WatchedCopies,
   writeContext,
@@ -49,6 +51,56 @@ function common(one: Context, other: Context): Context {
   return both;
 }
 
+/** Whether something of it was written here: `seen` has this site's events alone. What only came from the other site is not told back. */
+const isOfSite = ({ object: { entries, context } }: FoundKey, seen: Context): boolean =>
+  entries.some(({ actor }) => seen.has(actor)) || [...context.keys()].some((actor) => seen.has(actor));
+
+type ToldToken = {
+  readonly bucketId: number;
+  readonly selectionNumber: number;
+  readonly isTold: boolean;
+  /** By shard, in the order of the ring. */
+  readonly seen: readonly Context[];
+  /** While everything is told: keys up to here are. */
+  readonly last: Buffer | undefined;
+};
+
+/** undefined: it is of another version. Throws CORRUPT. */
+function readToken(bytes: Buffer): ToldToken | undefined {
+  const reader = new ByteReader(bytes);
+  if (reader.u8() !== leaderlessVersion) return undefined;
+  const flags = reader.u8();
+  const bucketId = reader.count();
+  const selectionNumber = reader.count();
+  const seen = Array.from({ length: reader.countOf(1) }, () => readContext(reader));
+  const last = Buffer.from(reader.piece());
+  return { bucketId, selectionNumber, isTold: (flags & 1) !== 0, seen, last: (flags & 2) !== 0 ? last : undefined };
+}
+
+/** Whether the token has seen all these events of the bucket; `shards`: in the order of the ring. */
+export function hasSeen(
+  token: string,
+  { id }: { readonly id: BucketId },
+  shards: readonly ShardId[],
+  events: SiteEvents,
+): boolean {
+  try {
+    const told = readToken(Buffer.from(token, 'base64url'));
+    // Whoever is being told everything has seen nothing for certain.
+    if (told === undefined || told.last !== undefined || told.bucketId !== id) return false;
+    const { seen } = told;
+    return (
+      seen.length === shards.length &&
+      shards.every((shardId, at) =>
+        [...(events.get(shardId)?.stretches() ?? [])].every(([actor, , last]) => (seen[at]?.get(actor) ?? 0) >= last),
+      )
+    );
+  } catch (error) {
+    if (error instanceof RingraftError) return false;
+    throw error;
+  }
+}
+
 export class LeaderlessRequest {
   private readonly endsMs: number;
   private readonly shards: readonly ShardId[];
@@ -71,25 +123,17 @@ export class LeaderlessRequest {
   }
 
   private goOn(token: Buffer): void {
-    const reader = new ByteReader(token);
     try {
-      if (reader.u8() !== leaderlessVersion) {
-        // Of a bucket of this name that was another one.
+      const told = readToken(token);
+      if (told !== undefined && told.selectionNumber !== this.parts.selectionNumber) throw wrong();
+      // Of a bucket of this name that was another one.
+      if (told?.bucketId !== this.question.bucket.id || told.seen.length !== this.shards.length) {
         this.isReset = true;
         return;
       }
-      const flags = reader.u8();
-      const bucketId = reader.count();
-      if (reader.count() !== this.parts.selectionNumber) throw wrong();
-      const seen = Array.from({ length: reader.countOf(1) }, () => readContext(reader));
-      const last = Buffer.from(reader.piece());
-      if (bucketId !== this.question.bucket.id || seen.length !== this.shards.length) {
-        this.isReset = true;
-        return;
-      }
-      this.seen = new Map(this.shards.map((shardId, at) => [shardId, seen[at] as Context]));
-      this.isTold = (flags & 1) !== 0;
-      this.last = (flags & 2) !== 0 ? last : undefined;
+      this.seen = new Map(this.shards.map((shardId, at) => [shardId, told.seen[at] as Context]));
+      this.isTold = told.isTold;
+      this.last = told.last;
     } catch (error) {
       throw error instanceof RingraftError && error.code === 'CORRUPT' ? wrong() : error;
     }
@@ -104,7 +148,9 @@ export class LeaderlessRequest {
     writer.count(this.shards.length);
     for (const shardId of this.shards) writeContext(writer, this.seen.get(shardId) ?? noContext);
     writer.piece(this.last ?? Buffer.alloc(0));
-    return { since: writer.finish().toString('base64url'), isCaughtUp, isReset: this.isReset };
+    const { isForSite, bucket } = this.question;
+    const merge = isForSite === true ? { merge: bucket.merging.kind } : {};
+    return { since: writer.finish().toString('base64url'), isCaughtUp, isReset: this.isReset, ...merge };
   }
 
   private get leftMs(): number {
@@ -184,6 +230,7 @@ export class LeaderlessRequest {
     const before = this.question.events.count;
     for (const { shardId, seen } of found.shards) {
       for (const one of byShard.get(shardId) ?? []) {
+        if (this.question.isForSite === true && !isOfSite(one, seen)) continue;
         if (this.question.events.add(this.eventOf(one))) continue;
         // What a shard has to tell is told as a whole. Too much for any answer is read in the order of the keys.
         const isStuck = before === 0 && [...byShard.keys()][0] === shardId;
@@ -195,6 +242,10 @@ export class LeaderlessRequest {
   }
 
   private eventOf({ key, object }: FoundKey): WatchEvent {
+    // Also what is said of a deleted key: the other site may have it.
+    if (this.question.isForSite === true) {
+      return { op: 'put', key, value: encodeObject(object), revision: 0, expiresAtMs: 0 };
+    }
     const { kind } = this.question.bucket.merging;
     const view = shown(object, kind, '', this.parts.clock.wallMs());
     if (!view.found) return { op: 'del', key, revision: 0, expiresAtMs: 0 };

@@ -40,7 +40,13 @@ export type EventSink<Message = unknown> = {
 export type Pages<Message = unknown> = { begin(): EventSink<Message> };
 
 /** What an answer has beside its events. */
-export type WatchAnswer = { readonly since: string; readonly isCaughtUp: boolean; readonly isReset: boolean };
+export type WatchAnswer = {
+  readonly since: string;
+  readonly isCaughtUp: boolean;
+  readonly isReset: boolean;
+  /** Of an answer for another site: how the bucket merges. */
+  readonly merge?: string;
+};
 
 export type WatchQuestion<Message = unknown> = {
   readonly bucket: MapBucket;
@@ -50,6 +56,10 @@ export type WatchQuestion<Message = unknown> = {
   readonly timeoutMs: number;
   /** What was committed when it was asked is in the answer before it says `isCaughtUp`. */
   readonly isFresh: boolean;
+  /** Another site that writes the bucket as well is told what keys hold, as nodes keep it. */
+  readonly isForSite?: boolean;
+  /** With `isForSite`: up to here every node of the other site has everything. */
+  readonly settled?: string | undefined;
   readonly pages: Pages<Message>;
 };
 

@@ -158,3 +158,13 @@ function readingIn(reader: Reader, shards: number, hasLast: boolean): Reading {
   const removals = shard < 0 ? undefined : { shard, revision };
   return { targets, removals, last: hasLast ? reader.piece() : undefined };
 }
+
+/** A token from which on all behind `since` is told, and nothing that is older than what was told up to `told`. Both are of one watch. */
+export function joinedTokens(since: string, told: string): string {
+  const [first, last] = [decodePlace(since), decodePlace(told)];
+  if (first === undefined || last === undefined || first.since.length !== last.since.length) return since;
+  const ahead = first.since.map((revision, at) =>
+    Math.max(revision, first.ahead?.[at] ?? 0, last.since[at] as number, last.ahead?.[at] ?? 0),
+  );
+  return encodePlace({ ...first, ahead });
+}

@@ -34,6 +34,8 @@ export type WatchedMap = ShardHomes & {
   readonly shards: readonly ShardId[];
   /** The bucket is there no more. */
   isRemoved(bucket: Pick<MapBucket, 'id'>): boolean;
+  /** The bucket follows one of another cluster. */
+  follows(bucket: Pick<MapBucket, 'id'>): boolean;
 };
 
 export type WatchesParts = ChangeQuestionsParts & {
@@ -41,9 +43,21 @@ export type WatchesParts = ChangeQuestionsParts & {
   readonly client: Pick<RingraftClient, 'getMany' | 'scan'>;
   /** Memory of what was told lately, a bucket. */
   readonly recentBytes?: number;
+  /** Told when another site asks, and what it was answered. */
+  readonly otherSites?: {
+    heard(bucket: MapBucket, since: string | undefined, settled: string | undefined): void;
+    told(bucket: MapBucket, answer: WatchAnswer): void;
+  };
   /** Of leaderless buckets; undefined: this node serves none. */
   readonly copies?: WatchedCopies | undefined;
 };
+
+/** Who writes the bucket as well has to be followed from here: else its clocks would say nothing of what came from there. */
+function checkSite({ name, merging }: MapBucket, isFollowing: boolean): void {
+  if (merging === undefined) throw new RingraftError('BAD_REQUEST', `bucket ${name} has leaders: one site writes it`);
+  if (isFollowing) return;
+  throw new RingraftError('BAD_REQUEST', `bucket ${name} follows nobody there: run kvctl mirror create there as well`);
+}
 
 export class Watches {
   private readonly questions: ChangeQuestions;
@@ -95,6 +109,9 @@ export class Watches {
       throw new RingraftError('BUSY', `watches begin at feature level ${removalsLevel}: some node is not updated yet`);
     }
     const { bucket, selection, pages, timeoutMs } = question;
+    // Whoever looked the bucket up may know an older map. No other map would end his watch.
+    if (this.parts.map.isRemoved(bucket)) throw new RingraftError('NOT_FOUND', `bucket ${bucket.name} was removed`);
+    if (question.isForSite === true) checkSite(bucket, this.parts.map.follows(bucket));
     if (isLeaderless(bucket)) {
       const events = pages.begin();
       this.answerLeaderless({ ...question, bucket, events })
@@ -158,9 +175,13 @@ export class Watches {
     if (copies === undefined) throw new RingraftError('BUSY', 'this node has only begun to start');
     const { shardAt, shards } = map;
     const parts = { clock, copies, shardAt, shards, selectionNumber: selectionOf(cluster, selection) };
-    return this.listeners.during(bucket.id, selection, (listener) =>
-      new LeaderlessRequest({ ...parts, listener }, question).answer(),
-    );
+    const otherSites = question.isForSite === true ? this.parts.otherSites : undefined;
+    otherSites?.heard(bucket, question.since, question.settled);
+    return this.listeners.during(bucket.id, selection, async (listener) => {
+      const answer = await new LeaderlessRequest({ ...parts, listener }, question).answer();
+      otherSites?.told(bucket, answer);
+      return answer;
+    });
   }
 
   private partsOf(bucket: MapBucket): WatchRequestParts {

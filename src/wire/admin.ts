@@ -1,8 +1,12 @@
 /** Administration of one node: JSON request and answer on `adminSubject`. */
-import type { ErrorCode, Happened, NodeId, ReplicaId, ShardId } from '../base/index.js';
+
+import type { ErrorCode, Happened, LatencyFigures, NodeId, ReplicaId, ShardId } from '../base/index.js';
+import type { BackupAnswer, BackupRequest } from './backups.js';
+import type { bucketLevels } from './buckets.js';
 import type { ClusterMap } from './cluster-map.js';
 import type { DigestAnswer, NodeComparisons, ReplicaDifference } from './comparisons.js';
 import type { ComparedDiskSpeed } from './disk-speed.js';
+import type { NodeTraffic } from './traffic.js';
 
 /** What a leader knows of one other member. */
 export type FollowerStatus = {
@@ -48,6 +52,8 @@ export type ShardStatus = {
   readonly damage: string | null;
   /** Neither heartbeats nor timers until something happens. Absent: an older node, which does not tell. */
   readonly isQuiet?: boolean;
+  /** On a leader: replicas on nodes that say nothing. Absent: none, or an older node, which does not tell. */
+  readonly silentReplicas?: number;
   /** On a leader: its replicas do not hold the same. Absent: they do, or nobody has looked. */
   readonly difference?: Pick<ReplicaDifference, 'sides' | 'isDecided'>;
   readonly detail?: ShardDetail;
@@ -64,6 +70,22 @@ export type PeerStatus = {
 
 /** `full`: writes are refused, to keep the reserve. `nearlyFull`: there is less than twice the reserve. */
 export type RoomState = 'roomy' | 'nearlyFull' | 'full';
+
+/** Of reads with their level; without one: of writes. */
+export type OperationLatencies = LatencyFigures & {
+  readonly bucketKind: 'raft' | 'leaderless';
+  readonly level?: (typeof bucketLevels)[number];
+};
+
+/** Since the start. */
+export type NodeLatencies = {
+  /** From the message that brought an operation to its answer. */
+  readonly operations: readonly OperationLatencies[];
+  /** Synced writes of the log. */
+  readonly logSyncs: LatencyFigures;
+  /** How late the node came to what was due: it does one thing at a time. */
+  readonly eventLoop: LatencyFigures;
+};
 
 export type NodeStatus = {
   readonly nodeId: NodeId;
@@ -99,6 +121,8 @@ export type NodeStatus = {
     /** Writes that bring in a value of another key are refused in all of its shards here. */
     readonly isUnique?: boolean;
   }[];
+  /** Absent: an older node, which does not tell. */
+  readonly latencies?: NodeLatencies;
   /** Monotonic counters since the start, by name. */
   readonly counters: Readonly<Record<string, number>>;
 };
@@ -158,8 +182,11 @@ export type AdminRequest =
   | { readonly op: 'comparisons'; readonly order?: readonly number[]; readonly leaderlessOrder?: readonly number[] }
   /** The leases of a bucket in the shards that are led here. */
   | { readonly op: 'leases'; readonly bucket: number }
+  | BackupRequest
   /** Prometheus text. */
-  | { readonly op: 'metrics' };
+  | { readonly op: 'metrics' }
+  /** Busy keys, slow operations. An older node knows no such operation. */
+  | { readonly op: 'traffic' };
 
 export type ListedLease = {
   /** Base64. */
@@ -194,10 +221,12 @@ export type AdminAnswer =
   /** The replica is a member, and that is committed. `level`: what its directory must be marked for; absent: the first. */
   | { readonly member: number; readonly level?: number }
   | { readonly metrics: string }
+  | { readonly traffic: NodeTraffic }
   | { readonly map: ClusterMap }
   | { readonly founding: FoundingState }
   | { readonly digest: DigestAnswer }
   | ListedLeases
   | NodeComparisons
   | NodeLevel
+  | BackupAnswer
   | { readonly error: ErrorBody };

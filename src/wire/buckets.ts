@@ -3,6 +3,7 @@
  * ever gets it; its name is free. The map remembers it by its id alone, and up to feature level 2 as a marked bucket.
  */
 import { type BucketId, firstFeatureLevel, type IdRange, IdRanges } from '../base/index.js';
+import type { Mirroring } from './mirrors.js';
 
 export const bucketModes = ['consistent', 'available', 'leaderless'] as const;
 export type BucketMode = (typeof bucketModes)[number];
@@ -24,6 +25,8 @@ export type Merging = {
   readonly isStrict: boolean;
   /** Epoch of the first map that has the bucket: who was here before knows that nothing of it is missing. */
   readonly since?: number;
+  /** Epoch of the first map in which another site wrote the bucket as well. It stays, also where that is over. Absent: none ever did. */
+  readonly sharedSince?: number;
 };
 
 export const bucketLevels = ['linearizable', 'lease', 'quorum', 'one'] as const;
@@ -46,10 +49,14 @@ export type BucketSettings = {
   readonly announce?: boolean;
   /** Of a leaderless bucket, and there alone. */
   readonly merging?: Merging;
+  /** It follows another bucket. */
+  readonly mirror?: Mirroring;
 };
 
 /** What an order or a configuration says of a bucket. The rest is as it was, or as usual. */
-export type BucketWish = Partial<Omit<BucketSettings, 'merging'>> & {
+export type BucketWish = Partial<Omit<BucketSettings, 'merging' | 'mirror'>> & {
+  /** null: it follows nobody any more. */
+  readonly mirror?: Mirroring | null;
   readonly merge?: MergeKind;
   readonly writeQuorum?: number;
   readonly readQuorum?: number;
@@ -114,6 +121,7 @@ export const wholeBucket = (bucket: Pick<MapBucket, 'id' | 'name'> & Partial<Map
   ...((bucket.history ?? 1) > 1 ? { history: bucket.history as number } : {}),
   ...(bucket.announce === true ? { announce: true } : {}),
   ...(bucket.merging === undefined ? {} : { merging: bucket.merging }),
+  ...(bucket.mirror ? { mirror: bucket.mirror } : {}),
   ...((bucket.indexes?.length ?? 0) > 0 ? { indexes: bucket.indexes as readonly BucketIndex[] } : {}),
   isRemoved: bucket.isRemoved ?? false,
 });
@@ -154,6 +162,7 @@ export const settingsOfBucket = ({
   history,
   announce,
   merging,
+  mirror,
 }: MapBucket): BucketSettings => ({
   mode,
   defaultLevel,
@@ -163,6 +172,7 @@ export const settingsOfBucket = ({
   ...(history === undefined ? {} : { history }),
   ...(announce === undefined ? {} : { announce }),
   ...(merging === undefined ? {} : { merging }),
+  ...(mirror === undefined ? {} : { mirror }),
 });
 
 /** The bucket that has this name now. */

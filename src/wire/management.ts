@@ -144,6 +144,11 @@ export type ManagerRequest =
   /** CONFLICT when there is one of that name. What is not said is as usual. */
   | ({ readonly op: 'createBucket'; readonly name: string } & BucketWish)
   | ({ readonly op: 'configureBucket'; readonly name: string } & BucketWish)
+  /**
+   * From feature level 10 on. CONFLICT when there is a bucket of the new name; with `replace` that one goes, with all it holds, in the same
+   * moment.
+   */
+  | { readonly op: 'renameBucket'; readonly name: string; readonly to: string; readonly replace?: boolean }
   /** With all it holds, for good. */
   | { readonly op: 'removeBucket'; readonly name: string }
   /** From feature level 7 on. CONFLICT when the bucket has one of that name over something else. */

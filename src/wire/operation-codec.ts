@@ -32,7 +32,8 @@ const operationBytes = (operation: Operation): number =>
   numberFieldBytes(operation.maxOldValueBytes) +
   // Tags of two bytes.
   (operation.merging.length > 0 ? 1 + bytesFieldBytes(operation.merging) : 0) +
-  (operation.lease === undefined ? 0 : 1 + bytesFieldBytes(operation.lease));
+  (operation.lease === undefined ? 0 : 1 + bytesFieldBytes(operation.lease)) +
+  (operation.trace === undefined ? 0 : 1 + bytesFieldBytes(operation.trace));
 
 function writeOperation(writer: WireWriter, operation: Operation): void {
   writer.numberField(8, operation.requestId);
@@ -52,6 +53,7 @@ function writeOperation(writer: WireWriter, operation: Operation): void {
   writer.numberField(120, operation.maxOldValueBytes);
   writer.bytesField(130, operation.merging);
   if (operation.lease !== undefined) writer.bytesField(162, operation.lease);
+  if (operation.trace !== undefined) writer.bytesField(170, operation.trace);
 }
 
 export function encodeOperationBatch(batch: OperationBatch): Buffer {
@@ -148,6 +150,9 @@ function readOperation(reader: WireReader): Operation {
         break;
       case 162:
         noteLease(operation, reader.view());
+        break;
+      case 170:
+        operation.trace = reader.view();
         break;
       default:
         reader.skip(tag, 1);

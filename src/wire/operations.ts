@@ -8,6 +8,7 @@ import type { BucketId } from '../base/index.js';
 /**
  * `Purge`: the key goes with all its versions. `ExpireLeased`: a key goes whose lease is over. `DropBucket`: the bucket was removed, the
  * shard forgets what it holds of it. `Digest`: changes nothing; the replicas are compared as they are after it. `UniqueFields`: see `unique.ts`.
+ * `Barrier`: changes nothing; a backup has the shard as it is after it. `Restore`: see `backups.ts`.
  */
 export const CommandKind = {
   Put: 1,
@@ -24,13 +25,18 @@ export const CommandKind = {
   DropBucket: 100,
   Digest: 101,
   UniqueFields: 102,
+  Barrier: 103,
+  Restore: 104,
 } as const;
 export type CommandKind = (typeof CommandKind)[keyof typeof CommandKind];
 
 export const ConditionKind = { None: 0, Absent: 1, Revision: 2, Value: 3 } as const;
 export type ConditionKind = (typeof ConditionKind)[keyof typeof ConditionKind];
 
-/** From `Add` to `Disable` they are of leaderless buckets alone, whose values merge. */
+/**
+ * From `Add` to `Disable` they are of leaderless buckets alone, whose values merge. So is `TakeOver`: its value is what another site has of the
+ * key, as nodes keep it.
+ */
 export const OperationKind = {
   Get: 1,
   Put: 2,
@@ -52,6 +58,8 @@ export const OperationKind = {
   RenewLease: 31,
   EndLease: 32,
   ShowLease: 33,
+  Restore: 40,
+  TakeOver: 41,
 } as const;
 export type OperationKind = (typeof OperationKind)[keyof typeof OperationKind];
 
@@ -152,6 +160,8 @@ export type Operation = {
   merging: Buffer;
   /** As in `Command`. */
   lease?: Buffer;
+  /** The caller's step of a trace, as `traces.ts` writes it. Absent: he is in none. */
+  trace?: Buffer;
 };
 
 export type OperationBatch = {

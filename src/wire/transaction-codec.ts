@@ -294,42 +294,56 @@ const blankStep = (): Writable<TransactionStep> => ({
 
 const bytesLength = ({ length }: Buffer): number => length;
 
-const stepBytes = (step: TransactionStep): number =>
-  numberFieldBytes(step.kind) +
-  bytesFieldBytes(step.attempt) +
-  (step.home === null ? 0 : lengthFieldBytes(nameBytes(step.home))) +
-  listBytes(step.comparisons, comparisonBytes) +
-  listBytes(step.thenDo, operationBytes) +
-  listBytes(step.elseDo, operationBytes) +
-  bytesFieldBytes(step.requestClient) +
-  numberFieldBytes(step.requestSequence) +
-  numberFieldBytes(step.notAfterMs) +
-  flagFieldBytes(step.othersHold) +
-  listBytes(step.othersThen, outcomeBytes) +
-  listBytes(step.othersElse, outcomeBytes) +
-  listBytes(step.keys, nameBytes) +
-  numberFieldBytes(step.branch) +
-  listBytes(step.attempts, bytesLength);
-
 /** What is left out has its default. */
-export function encodeStep(some: Partial<TransactionStep>): Buffer {
-  const step: TransactionStep = { ...blankStep(), ...some };
-  const writer = new WireWriter(Buffer.allocUnsafe(stepBytes(step)));
-  writer.numberField(8, step.kind);
-  writer.bytesField(18, step.attempt);
-  if (step.home !== null) writeList(writer, 26, [step.home], nameBytes, writeName);
-  writeList(writer, 34, step.comparisons, comparisonBytes, writeComparison);
-  writeList(writer, 42, step.thenDo, operationBytes, writeOperation);
-  writeList(writer, 50, step.elseDo, operationBytes, writeOperation);
-  writer.bytesField(58, step.requestClient);
-  writer.numberField(64, step.requestSequence);
-  writer.numberField(72, step.notAfterMs);
-  writer.flagField(80, step.othersHold);
-  writeList(writer, 90, step.othersThen, outcomeBytes, writeOutcome);
-  writeList(writer, 98, step.othersElse, outcomeBytes, writeOutcome);
-  writeList(writer, 106, step.keys, nameBytes, writeName);
-  writer.numberField(112, step.branch);
-  writeList(writer, 122, step.attempts, bytesLength, (_, attempt) => writer.append(attempt));
+export function encodeStep({
+  kind = 0 as StepKind,
+  attempt = emptyBytes,
+  home = null,
+  comparisons = none,
+  thenDo = none,
+  elseDo = none,
+  requestClient = emptyBytes,
+  requestSequence = 0,
+  notAfterMs = 0,
+  othersHold = false,
+  othersThen = none,
+  othersElse = none,
+  keys = none,
+  branch = 0,
+  attempts = none,
+}: Partial<TransactionStep>): Buffer {
+  const bytes =
+    numberFieldBytes(kind) +
+    bytesFieldBytes(attempt) +
+    (home === null ? 0 : lengthFieldBytes(nameBytes(home))) +
+    listBytes(comparisons, comparisonBytes) +
+    listBytes(thenDo, operationBytes) +
+    listBytes(elseDo, operationBytes) +
+    bytesFieldBytes(requestClient) +
+    numberFieldBytes(requestSequence) +
+    numberFieldBytes(notAfterMs) +
+    flagFieldBytes(othersHold) +
+    listBytes(othersThen, outcomeBytes) +
+    listBytes(othersElse, outcomeBytes) +
+    listBytes(keys, nameBytes) +
+    numberFieldBytes(branch) +
+    listBytes(attempts, bytesLength);
+  const writer = new WireWriter(Buffer.allocUnsafe(bytes));
+  writer.numberField(8, kind);
+  writer.bytesField(18, attempt);
+  if (home !== null) writeList(writer, 26, [home], nameBytes, writeName);
+  writeList(writer, 34, comparisons, comparisonBytes, writeComparison);
+  writeList(writer, 42, thenDo, operationBytes, writeOperation);
+  writeList(writer, 50, elseDo, operationBytes, writeOperation);
+  writer.bytesField(58, requestClient);
+  writer.numberField(64, requestSequence);
+  writer.numberField(72, notAfterMs);
+  writer.flagField(80, othersHold);
+  writeList(writer, 90, othersThen, outcomeBytes, writeOutcome);
+  writeList(writer, 98, othersElse, outcomeBytes, writeOutcome);
+  writeList(writer, 106, keys, nameBytes, writeName);
+  writer.numberField(112, branch);
+  writeList(writer, 122, attempts, bytesLength, (_, one) => writer.append(one));
   return writer.finish();
 }
 
@@ -402,28 +416,35 @@ const blankAnswer = (): Writable<TransactionAnswer> => ({
   expiresAtMs: 0,
 });
 
-const answerBytes = (answer: TransactionAnswer): number =>
-  numberFieldBytes(answer.status) +
-  bytesFieldBytes(answer.attempt) +
-  numberFieldBytes(answer.branch) +
-  listBytes(answer.outcomes, outcomeBytes) +
-  listBytes(answer.elseOutcomes, outcomeBytes) +
-  flagFieldBytes(answer.holds) +
-  numberFieldBytes(answer.timeMs) +
-  numberFieldBytes(answer.expiresAtMs);
-
 /** What is left out has its default. */
-export function encodeTransactionAnswer(some: Partial<TransactionAnswer>): Buffer {
-  const answer: TransactionAnswer = { ...blankAnswer(), ...some };
-  const writer = new WireWriter(Buffer.allocUnsafe(answerBytes(answer)));
-  writer.numberField(8, answer.status);
-  writer.bytesField(18, answer.attempt);
-  writer.numberField(24, answer.branch);
-  writeList(writer, 34, answer.outcomes, outcomeBytes, writeOutcome);
-  writeList(writer, 42, answer.elseOutcomes, outcomeBytes, writeOutcome);
-  writer.flagField(48, answer.holds);
-  writer.numberField(56, answer.timeMs);
-  writer.numberField(64, answer.expiresAtMs);
+export function encodeTransactionAnswer({
+  status = 0 as TransactionStatus,
+  attempt = emptyBytes,
+  branch = 0,
+  outcomes = none,
+  elseOutcomes = none,
+  holds = false,
+  timeMs = 0,
+  expiresAtMs = 0,
+}: Partial<TransactionAnswer>): Buffer {
+  const bytes =
+    numberFieldBytes(status) +
+    bytesFieldBytes(attempt) +
+    numberFieldBytes(branch) +
+    listBytes(outcomes, outcomeBytes) +
+    listBytes(elseOutcomes, outcomeBytes) +
+    flagFieldBytes(holds) +
+    numberFieldBytes(timeMs) +
+    numberFieldBytes(expiresAtMs);
+  const writer = new WireWriter(Buffer.allocUnsafe(bytes));
+  writer.numberField(8, status);
+  writer.bytesField(18, attempt);
+  writer.numberField(24, branch);
+  writeList(writer, 34, outcomes, outcomeBytes, writeOutcome);
+  writeList(writer, 42, elseOutcomes, outcomeBytes, writeOutcome);
+  writer.flagField(48, holds);
+  writer.numberField(56, timeMs);
+  writer.numberField(64, expiresAtMs);
   return writer.finish();
 }
 

@@ -2,7 +2,7 @@
  * Transactions as nodes, and whoever coordinates them, speak of them (docs/protocol.md, "Transactions"), and the records that shards keep
  * of them. Decoders throw BAD_REQUEST for bytes that are no such record. Bytes in what they give are views of the input.
  */
-import type { BucketId } from '../base/index.js';
+import { type BucketId, mapKey } from '../base/index.js';
 import { messages } from '../proto/index.js';
 import { codec, decode, encode } from './message-codec.js';
 import type { OperationKind } from './operations.js';
@@ -34,6 +34,9 @@ export type TransactionStatus = (typeof TransactionStatus)[keyof typeof Transact
 export const attemptBytes = 8;
 
 export type KeyName = { readonly bucketId: BucketId; readonly key: Buffer };
+
+/** A key with its bucket, as one string. */
+export const nameOf = ({ bucketId, key }: KeyName): string => `${bucketId} ${mapKey(key)}`;
 
 export type Comparison = KeyName & {
   readonly part: ComparedPart;
@@ -144,6 +147,17 @@ export const decodeDecision = (payload: Buffer): Decision =>
 export const keysOfStep = ({ kind, keys, comparisons, thenDo, elseDo }: TransactionStep): readonly KeyName[] =>
   // Of a decision `keys` are those of other shards.
   kind === StepKind.Finish ? keys : [...comparisons, ...thenDo, ...elseDo];
+
+/** Those that are compared, read or written, each once, by `nameOf`. */
+export function keysByName({
+  comparisons,
+  thenDo,
+  elseDo,
+}: Pick<TransactionStep, 'comparisons' | 'thenDo' | 'elseDo'>): ReadonlyMap<string, KeyName> {
+  const keys = new Map<string, KeyName>();
+  for (const some of [comparisons, thenDo, elseDo]) for (const name of some) keys.set(nameOf(name), name);
+  return keys;
+}
 
 /** Whether that is so of any key which a step compares, reads or writes. Hot: no list is made. */
 export const isAnyKey = (

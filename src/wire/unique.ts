@@ -22,7 +22,7 @@ export type UniqueRule = {
 export const encodeUniqueRule = (rule: UniqueRule): Buffer => Buffer.from(JSON.stringify(rule));
 export const decodeUniqueRule = (bytes: Buffer): UniqueRule => JSON.parse(bytes.toString()) as UniqueRule;
 
-/** No bucket of users has this id. */
+/** The manager gives this id to no bucket. A cluster whose configuration did has no unique indexes. */
 export const gatesBucketId = 0xffff as BucketId;
 export const gatesBucket: MapBucket = wholeBucket({ id: gatesBucketId, name: 'gates' });
 

@@ -64,6 +64,33 @@ for (const { name, make } of fixtures) {
       t.deepEqual(await drain(engine.iterate({ gte: Buffer.from('x'), lt: Buffer.from('z') })), []);
     }));
 
+  test(`${name}: an iterator goes on where it is told, in the state it was made in`, (t) =>
+    withEngine(async (engine) => {
+      const letters = ['a', 'b', 'c', 'd'];
+      await writeChanges(
+        engine,
+        letters.map((key): Change => [key, 'first']),
+      );
+      const iterator = engine.iterate(everything);
+      await writeChanges(
+        engine,
+        ['b', 'bb', 'c'].map((key): Change => [key, 'later']),
+      );
+      const keysFrom = async (key: string): Promise<readonly string[]> => {
+        iterator.seek(Buffer.from(key));
+        const found: string[] = [];
+        for (let pairs = await nextPairs(iterator, 10); pairs.length > 0; pairs = await nextPairs(iterator, 10)) {
+          for (const [name, value] of pairs) found.push(`${name}=${value}`);
+        }
+        return found;
+      };
+      t.deepEqual(await keysFrom('bb'), ['c=first', 'd=first']);
+      t.deepEqual(await keysFrom('a'), ['a=first', 'b=first', 'c=first', 'd=first']);
+      t.deepEqual(await keysFrom('x'), []);
+      t.deepEqual(await keysFrom('d'), ['d=first']);
+      await new Promise<void>((resolve) => iterator.close(resolve));
+    }));
+
   test(`${name}: the last change of a key in a batch wins, and a batch counts its changes`, (t) =>
     withEngine(async (engine) => {
       const batch = engine.batch();

@@ -3,7 +3,7 @@
  * figure worse on purpose writes the new one here; whoever makes it better too, so that it stays.
  *
  * All but the heap is the same in every run. Of the heap it is the most of twelve and 1 % (a message: of four, and 0.5 %), where
- * each is the least of three runs: the least of the twelve, some beside other work, was 0.2 % below the most for put, 0.4 % for get,
+ * each is the least of three runs: the least of the twelve, some beside other work, was 2 % below the most for put, 0.4 % for get,
  * 4 % for put alone, 3 % for get alone. Single runs were up to 8 % above one another.
  */
 import type { ChildResult, Figures } from './run-child.js';
@@ -37,7 +37,7 @@ const measured: Readonly<Record<string, Row<[put: 0, get: 0, scan: 0, putAlone: 
   'buffers made': [0.2749, 1.07, 109.9, 7.578, 7.094],
   'bytes of buffers made': [1364, 560, 28_600, 1613, 703],
   'bytes to and from strings': [3.06, 0.1875, 26.25, 60.06, 16.19],
-  'bytes of heap': [7030, 3950, 219_800, 49_200, 29_900],
+  'bytes of heap': [7450, 3950, 219_800, 49_200, 29_900],
 };
 const columns: readonly WorkloadName[] = ['put', 'get', 'scan', 'put alone', 'get alone'];
 

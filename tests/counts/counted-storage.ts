@@ -98,6 +98,7 @@ export function countedEngine(loop: EventLoop, counts: StorageCounts): Engine {
             counts.iterated += pairs.length;
             callback(error, pairs);
           }),
+        seek: (key) => iterator.seek(key),
         close: (done) => iterator.close(done),
       };
     },

@@ -18,6 +18,7 @@ type LoadOptions = { readonly [Name in keyof typeof loadSpecs]: number };
 
 export type UnderLoad = {
   readonly client: RingraftClient;
+  readonly data: DataSet;
   readonly load: SteadyLoad;
   /** Before the load began. */
   readonly before: Survey;
@@ -29,6 +30,8 @@ export type UnderLoad = {
 export async function underLoad(
   { options, measured, violations, say }: Stage<LoadOptions>,
   prepare: (client: RingraftClient) => Promise<void> = async () => {},
+  /** `partOfMax`: of what the machine takes, where no rate was asked for. `calmMs`: RocksDB tidies up for so long what was loaded. */
+  { partOfMax = 1 / 2, calmMs = 0 } = {},
 ): Promise<UnderLoad> {
   const client = await measured.startAll(operationTimeoutMs);
   await measured.untilSettled(client);
@@ -36,9 +39,12 @@ export async function underLoad(
   const data = new DataSet(options.keys, options['value-bytes']);
   await withProgress('loading', options.keys, (onDone) => data.write(client, 0, options.keys, onDone));
   const before = await measured.untilSettled(client);
+  await sleep(calmMs);
   const max = options.rate > 0 ? undefined : await maxPerSecond(client, data, violations);
-  const rate = max === undefined ? options.rate : Math.round(max / 2);
-  say(`${formatCount(rate)} operations a second${max === undefined ? '' : `, half of ${formatCount(max)}`}`);
+  const rate = max === undefined ? options.rate : Math.round(max * partOfMax);
+  say(
+    `${formatCount(rate)} operations a second${max === undefined ? '' : `, ${partOfMax * 100} % of ${formatCount(max)}`}`,
+  );
   const load = new SteadyLoad(client, data, rate, violations, measured.givenUp);
   load.begin('before');
   await sleep(options.seconds * 1000);
@@ -47,7 +53,7 @@ export async function underLoad(
     await load.stop();
     await withProgress('checking', options.keys, (onDone) => data.verify(client, violations, onDone));
   };
-  return { client, load, before, verify };
+  return { client, data, load, before, verify };
 }
 
 /** Phase `after`, and its end: the load goes on for a while once everything is done. */

@@ -107,3 +107,43 @@ test(
     t.true(work.counts.ok > 200);
   }),
 );
+
+test(
+  'a follower whose log has no room gathers little of what others commit, and catches up later',
+  scenario(options, async (t, s) => {
+    const node = s.follower();
+    const { raft } = s.group(node, s.shard);
+    const before = raft.lastIndex;
+    node.machine.weather.isFull = true;
+    await s.fill(200, 2000);
+    await s.run(3000);
+    // Two segments that it had, and half of another.
+    t.true(raft.lastIndex - before <= 20, `${raft.lastIndex - before} entries`);
+    node.machine.weather.isFull = false;
+    await s.until(() => raft.appliedIndex === s.group(s.leader(), s.shard).raft.appliedIndex, 5000, 'it catches up');
+  }),
+);
+
+test(
+  'an entry of a shard without a majority stays, and does not keep all that other shards log after it',
+  scenario({ ...options, shards: 2, limits: { trimEveryBytes: 10_000 } }, async (t, s) => {
+    const [stuck = s.shard, busy] = s.shardIds;
+    const node = s.leader(stuck);
+    const deaf = s.followers(stuck).map((follower) => s.group(follower, stuck).raft);
+    for (const raft of deaf) raft.step = () => {};
+    await t.throwsAsync(s.wait(s.client.put(s.keyOf(stuck), 'undecided', { timeoutMs: 300 })));
+    const { lastIndex, commitIndex } = s.group(node, stuck).raft;
+    t.true(lastIndex > commitIndex);
+    for (let round = 0; round < 20; round++) {
+      await s.fill(5, 4000, 'filler', busy);
+      await s.run(300);
+    }
+    const bytes = node.host?.status.wal.bytesOnDisk ?? Number.NaN;
+    t.true(bytes < 150_000, `${bytes} bytes, of 400,000 that were written`);
+    node.crash(true);
+    node.start();
+    await s.until(() => node.isServing, 3000, 'it starts');
+    t.is(s.group(node, stuck).raft.lastIndex, lastIndex);
+    for (const raft of deaf) Reflect.deleteProperty(raft, 'step');
+  }),
+);

@@ -4,6 +4,7 @@ import { foundingMap } from '../../src/meta/index.js';
 import { initHash, ringHash } from '../../src/ring/index.js';
 import {
   type ClusterMap,
+  type MapBucket,
   type MapShard,
   type MergeKind,
   type Operation,
@@ -26,6 +27,8 @@ export type BenchOptions = {
   readonly nodes?: number;
   readonly merge?: MergeKind;
   readonly cacheBytes?: number;
+  /** Another site writes the bucket as well. */
+  readonly isShared?: boolean;
 };
 
 export class LeaderlessBench {
@@ -36,7 +39,13 @@ export class LeaderlessBench {
   readonly lines: string[] = [];
   private requests = 1;
 
-  private constructor({ seed = 1, nodes = 3, merge = 'siblings', cacheBytes = 1_000_000 }: BenchOptions) {
+  private constructor({
+    seed = 1,
+    nodes = 3,
+    merge = 'siblings',
+    cacheBytes = 1_000_000,
+    isShared = false,
+  }: BenchOptions) {
     const world = new World(seed);
     this.world = world;
     this.network = new Network(world);
@@ -55,7 +64,11 @@ export class LeaderlessBench {
         raft: usualTimings,
       }),
     );
-    this.map = founding;
+    const shared = ({ merging, ...bucket }: MapBucket): MapBucket => ({
+      ...bucket,
+      ...(merging && { merging: { ...merging, since: 1, sharedSince: 1 } }),
+    });
+    this.map = isShared ? { ...founding, buckets: founding.buckets.map(shared) } : founding;
     const checks = new Checks(
       () => {},
       () => {},
@@ -115,6 +128,14 @@ export class LeaderlessBench {
   async get(node: SimNode, key: string): Promise<string | undefined> {
     const [result] = await this.ask(node, [{ key: Buffer.from(key), kind: OperationKind.Get, value: Buffer.alloc(0) }]);
     return result?.found === true ? result.value.toString() : undefined;
+  }
+
+  /** On how many nodes something is kept of the key. */
+  holders(key: string): number {
+    return this.nodes.filter(({ objects }) => {
+      const found = objects?.getNow(benchBucket, Buffer.from(key), 0);
+      return typeof found === 'object' && found.value !== undefined;
+    }).length;
   }
 
   /** Whether a key lies on the arc of a shard. */

@@ -33,6 +33,13 @@ export function bucketsWith(writeQuorum: number, readQuorum: number): readonly M
   );
 }
 
+/** Another site writes them as well, since the map of this epoch; they began with the first one. */
+export const sharedSince = (buckets: readonly MapBucket[], epoch: number): readonly MapBucket[] =>
+  buckets.map(({ merging, ...bucket }) => ({
+    ...bucket,
+    ...(merging && { merging: { ...merging, since: 1, sharedSince: epoch } }),
+  }));
+
 /** As an order, or a configuration, asks for them. */
 export const wishesOf = (
   buckets: readonly MapBucket[],

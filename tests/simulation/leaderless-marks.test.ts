@@ -4,16 +4,10 @@
  */
 import test from 'ava';
 import { OperationKind } from '../../src/wire/index.js';
-import { benchBucket, LeaderlessBench } from './leaderless-bench.js';
+import { LeaderlessBench } from './leaderless-bench.js';
 import type { SimNode } from './sim-node.js';
 
 const key = Buffer.from('gone');
-
-const held = (bench: LeaderlessBench): number =>
-  bench.nodes.filter(({ objects }) => {
-    const found = objects?.getNow(benchBucket, key, 0);
-    return typeof found === 'object' && found.value !== undefined;
-  }).length;
 
 async function deleted(): Promise<LeaderlessBench> {
   const bench = await LeaderlessBench.begin({ merge: 'newest' });
@@ -25,9 +19,9 @@ async function deleted(): Promise<LeaderlessBench> {
 
 test('the mark of a deletion goes by itself', async (t) => {
   const bench = await deleted();
-  t.is(held(bench), 3, 'it keeps older writes away');
+  t.is(bench.holders('gone'), 3, 'it keeps older writes away');
   await bench.run(300_000);
-  t.is(held(bench), 0);
+  t.is(bench.holders('gone'), 0);
   t.is(await bench.get(bench.nodes[2] as SimNode, 'gone'), undefined);
 });
 
@@ -36,8 +30,8 @@ test('it stays while a node is away', async (t) => {
   const away = bench.nodes[2] as SimNode;
   away.crash(false);
   await bench.run(300_000);
-  t.is(held(bench), 2);
+  t.is(bench.holders('gone'), 2);
   away.start();
   await bench.run(400_000);
-  t.is(held(bench), 0);
+  t.is(bench.holders('gone'), 0);
 });

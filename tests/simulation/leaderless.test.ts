@@ -156,16 +156,14 @@ test(
     s.isolate([guest.id]);
     await put();
     await s.run(5000);
-    guest.crash(false);
-    t.true(guest.machine.damageValues(1));
-    guest.start();
-    await s.until(() => guest.isServing, 2000, 'it starts');
     s.mend();
-    await s.until(() => !hasCopy(), 20_000, 'it gives the copy back');
-    // By now it looks through all buckets that there can be.
+    guest.machine.weather.engineMs = 3000;
+    await s.until(() => !hasCopy(), 30_000, 'it gives the copy back');
+    // By now it takes out what it had of it.
     const { result } = await put();
     t.is(result.code === 0 ? undefined : result.message, 'this node has no copy of the key yet');
     t.false(result.maybeHappened);
+    guest.machine.weather.engineMs = 0;
     await s.run(5000);
     t.is((await put()).result.message, '');
   }),

@@ -39,7 +39,8 @@ const bugs: readonly (readonly [mutant: MutantName, kinds: readonly FaultKind[],
   ['progress-before-events', ['kill', 'partition']],
   ['ring-kept-over-snapshot', ['kill', 'partition', 'loss']],
   ['decide-after-abort', ['kill', 'partition', 'loss']],
-  ['read-past-a-lock', ['kill', 'partition', 'delay']],
+  ['barrier-of-another-term', ['kill', 'delay']],
+  ['finish-during-hold', ['kill', 'delay']],
   ['clock-before-disk', ['power-loss', 'slow-disk', 'partition'], 61],
 ];
 /** Every change of the product gives a seed another story: a bug that one seed in sixty shows is found in this many. */

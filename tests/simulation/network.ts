@@ -46,6 +46,8 @@ const usualDelayMs = 0.4;
 export class Network {
   readonly weather: NetworkWeather = { loss: 0, duplication: 0, reorder: 0, jitterMs: 0, damage: 0 };
   private readonly listeners = new Set<Listener>();
+  /** By subject, until one comes or goes. */
+  private readonly found = new Map<string, readonly Listener[]>();
   /** `from>to` of links that are cut, and since when. */
   private readonly cuts = new Map<string, { readonly noticedAtMs: number }>();
   private readonly lastArrivalMs = new Map<string, number>();
@@ -89,25 +91,36 @@ export class Network {
   }
 
   add(listener: Listener): void {
+    this.found.clear();
     this.listeners.add(listener);
   }
 
   remove(listener: Listener): void {
+    this.found.clear();
     this.listeners.delete(listener);
+  }
+
+  private listenersTo(subject: string): readonly Listener[] {
+    const known = this.found.get(subject);
+    if (known !== undefined) return known;
+    const tokens = subject.split('.');
+    const listeners = [...this.listeners].filter(({ pattern }) => matches(pattern, tokens));
+    this.found.set(subject, listeners);
+    return listeners;
   }
 
   /** The process is gone, and so are its subscriptions. */
   disconnect(endpoint: Endpoint): void {
+    this.found.clear();
     for (const listener of this.listeners) if (listener.owner === endpoint) this.listeners.delete(listener);
   }
 
   publish(from: Endpoint, lane: Lane, subject: string, payload: Buffer, options: PublishOptions): void {
     this.counts.messages++;
-    const tokens = subject.split('.');
     const found: Listener[] = [];
     const queues = new Map<string, Listener[]>();
-    for (const listener of this.listeners) {
-      if (!matches(listener.pattern, tokens) || !this.isReachable(from.name, listener.owner.name)) continue;
+    for (const listener of this.listenersTo(subject)) {
+      if (!this.isReachable(from.name, listener.owner.name)) continue;
       if (listener.queue === undefined) {
         found.push(listener);
         continue;
@@ -128,10 +141,9 @@ export class Network {
 
   private refuse(from: Endpoint, replyTo: string): void {
     this.counts.refused++;
-    const tokens = replyTo.split('.');
     const message = { subject: replyTo, payload: emptyBytes, replyTo: undefined, headers: undefined };
-    for (const listener of this.listeners) {
-      if (listener.owner !== from || !matches(listener.pattern, tokens)) continue;
+    for (const listener of this.listenersTo(replyTo)) {
+      if (listener.owner !== from) continue;
       from.life.schedule(2 * minDelayMs, () => this.deliver(listener, { ...message, noResponders: true }));
     }
   }

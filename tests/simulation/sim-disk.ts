@@ -21,6 +21,8 @@ type WriteUnderway = { readonly inode: Inode; readonly bytes: Buffer; readonly p
 export type DiskWeather = {
   /** Longest time of a write. */
   slowMs: number;
+  /** What each write to the engine takes. */
+  engineMs: number;
   /** There is no room for new files of the log. */
   isFull: boolean;
   /** What the engine can write before it meets the end of the disk, which it must not. */
@@ -33,6 +35,7 @@ export type DiskWeather = {
 
 export const fairWeather: DiskWeather = {
   slowMs: 0.5,
+  engineMs: 0,
   isFull: false,
   leftBytes: Number.POSITIVE_INFINITY,
   hangsUntilMs: 0,
@@ -298,7 +301,9 @@ export class Machine {
             if (this.weather.leftBytes < 0)
               this.world.fail(new Violation('reserve', 'the engine has met the end of the disk'));
             this.unsyncedBatches = sync ? 0 : this.unsyncedBatches + 1;
-            batch.write(sync, callback);
+            const { engineMs } = this.weather;
+            if (engineMs === 0) batch.write(sync, callback);
+            else this.after(engineMs, () => batch.write(sync, callback));
           },
         };
       },

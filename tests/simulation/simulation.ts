@@ -22,7 +22,7 @@ import { Checks, Violation } from './checks.js';
 import { drawFaults, type Fault, type FaultKind, faultKinds } from './faults.js';
 import { type IndexJudge, indexedParts } from './index-judge.js';
 import { Injection } from './injection.js';
-import { drawBuckets, withBuckets } from './leaderless-buckets.js';
+import { drawBuckets, sharedSince, withBuckets } from './leaderless-buckets.js';
 import { LeaderlessLoad } from './leaderless-load.js';
 import { LeaderlessWatchers } from './leaderless-watchers.js';
 import { Life } from './life.js';
@@ -43,6 +43,8 @@ export type RunOptions = {
   readonly hasResidents?: boolean;
   /** Leaderless buckets beside the other one; of bare hosts there are five then, and three replicas of each shard. */
   readonly isLeaderless?: boolean;
+  /** With that: another site writes the buckets as well, since the map of this epoch. */
+  readonly sharedSince?: number;
   /** Watchers of a bucket of their own. */
   readonly isWatched?: boolean;
   /** The bucket has indexes: one that stays, one that comes, one that goes. */
@@ -151,7 +153,9 @@ class Simulation {
         raft: usualTimings,
       }),
     );
-    const map = isLeaderless ? withBuckets(founding, buckets) : founding;
+    const { sharedSince: since } = options;
+    const asFounded = since === undefined ? buckets : sharedSince(buckets, since);
+    const map = isLeaderless ? withBuckets(founding, asFounded) : founding;
     // Of the first release for good, from the beginning by the present rules, or risen under load.
     const drawnRise = world.pick([Number.POSITIVE_INFINITY, 0, 0, 1500]);
     const levelRisesAtMs = isLeaderless ? Number.POSITIVE_INFINITY : drawnRise;

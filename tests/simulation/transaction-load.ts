@@ -8,6 +8,7 @@ import { connectClient, type RingraftClient } from '../../src/client/index.js';
 import type { Coordinator } from '../../src/client/transactions/coordinator.js';
 import type { Submit } from '../../src/client/transactions/steps.js';
 import { decodeStep, type MapBucket, StepKind, wholeBucket } from '../../src/wire/index.js';
+import { BackupLoad } from './backup-load.js';
 import { Violation } from './checks.js';
 import { Life } from './life.js';
 import type { Network } from './network.js';
@@ -19,7 +20,7 @@ export const bankBucket: MapBucket = wholeBucket({
   ...{ id: 3 as MapBucket['id'], name: 'bank' },
   indexes: [emailIndex],
 });
-export const noTransactions = { done: 0, refused: 0, unknown: 0, totals: 0 };
+export const noTransactions = { done: 0, refused: 0, unknown: 0, totals: 0, backups: 0, increments: 0 };
 
 export type TransactionLoadParts = {
   readonly world: World;
@@ -39,6 +40,7 @@ export class TransactionLoad {
   private readonly askedOnce = new Set<Transfer>();
   private readonly thinkMs: number;
   private readonly members: UniqueMembers;
+  private readonly backups: BackupLoad;
   private isStopped = false;
   private isFounded = false;
   /** Of clients that may be at work. */
@@ -53,6 +55,13 @@ export class TransactionLoad {
     this.ledger = new Ledger(accounts, 'no-number', 't');
     this.thinkMs = this.between(5, 150);
     const judge = (what: string | undefined): void => this.judgeThat('unique', what);
+    this.backups = new BackupLoad({
+      random: parts.world.fork(),
+      bucket: bankBucket,
+      ledger: this.ledger,
+      judge: (what) => this.judgeThat('backup', what),
+      fail: (error) => parts.world.fail(error),
+    });
     this.members = new UniqueMembers({ random: this.random, bucket: bankBucket, nodes: parts.nodes, judge });
   }
 
@@ -107,6 +116,7 @@ export class TransactionLoad {
     connectClient(bus, { cluster: 'sim', clock, random: this.random, timeoutMs }).then(
       (client) => {
         if (isLasting) this.client = client;
+        if (isLasting) this.backUpOnceFounded(client, life);
         this.sendLateCopies(client, life);
         void this.work(client, life);
       },
@@ -141,8 +151,16 @@ export class TransactionLoad {
     };
   }
 
+  private backUpOnceFounded(client: RingraftClient, life: Life): void {
+    if (this.isFounded) this.backups.start(client, life.clock);
+    else life.clock.after(100, () => this.backUpOnceFounded(client, life));
+  }
+
   stop(): void {
     this.isStopped = true;
+    this.backups.stop();
+    this.counts.backups = this.backups.taken;
+    this.counts.increments = this.backups.increments;
   }
 
   get isIdle(): boolean {

@@ -1,5 +1,8 @@
 /** Mistakes that transactions could have, and others' have had, switched on by name; see `mutants.ts`. */
 import { UniqueChecks } from '../../src/client/unique/checks.js';
+import { Holds } from '../../src/host/backups/holds.js';
+import type { Group } from '../../src/host/groups/group.js';
+import { Writes } from '../../src/host/operations/writes.js';
 import { Settling } from '../../src/host/transactions/settling.js';
 import { Applier } from '../../src/kv/commands/apply.js';
 import { EntryMemory } from '../../src/kv/commands/entry-memory.js';
@@ -83,6 +86,31 @@ function uniqueRuleForgotten(): void {
   UniqueFields.decode = () => new UniqueFields();
 }
 
+/** A leader that was deposed and leads again takes the barrier, though others have written meanwhile. */
+function barrierOfAnotherTerm(): void {
+  type IsHeldFor = (this: Holds, group: Group, cut: string, term: number) => boolean;
+  replace<IsHeldFor>(
+    Holds.prototype,
+    'isHeldFor',
+    () => (group, cut) => group.hold?.cut === cut && group.raft.isLeader && group.leaderTerm === group.raft.currentTerm,
+  );
+}
+
+const isFinish = (command: Command): boolean => isStep(command, StepKind.Finish);
+
+/** What was decided elsewhere is done at once, though the shard is held, and what has gathered with it. */
+function finishDuringHold(): void {
+  const { propose } = Writes.prototype;
+  Writes.prototype.propose = function (this: Writes, group: Group) {
+    type Gathered = readonly { readonly batch: { readonly commands: readonly Command[] } }[];
+    const gathered = Reflect.get(group.builder, 'building') as Gathered;
+    const { hold } = group;
+    if (gathered.some(({ batch }) => batch.commands.some(isFinish))) group.hold = undefined;
+    propose.call(this, group);
+    group.hold = hold;
+  };
+}
+
 export const transactionMutants = {
   'decide-after-abort': decideAfterAbort,
   'read-past-a-lock': readPastALock,
@@ -91,6 +119,8 @@ export const transactionMutants = {
   'partly-applied': partlyApplied,
   'looked-for-once': lookedForOnce,
   'unique-rule-forgotten': uniqueRuleForgotten,
+  'barrier-of-another-term': barrierOfAnotherTerm,
+  'finish-during-hold': finishDuringHold,
 } as const;
 
 /** Whether only transactions show it. */

@@ -20,4 +20,6 @@ test(`seeds 1 to ${seeds} with transactions pass every check, and seed ${seeds},
     t.false(isUnstable, `seed ${seed} was another run the second time`);
   }
   t.true(results.reduce((sum, { transactions }) => sum + transactions.done, 0) > 100);
+  t.true(results.reduce((sum, { transactions }) => sum + transactions.backups, 0) > 5);
+  t.true(results.some(({ transactions }) => transactions.increments > 0));
 });

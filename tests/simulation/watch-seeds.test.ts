@@ -23,7 +23,12 @@ test(`watched seeds 1 to ${seeds} pass every check, and seed ${seeds}, run twice
   t.true(results.reduce((sum, { watches }) => sum + watches.events, 0) > 500);
 });
 
-test('a key whose long value is deleted while a watcher is told of it was there until then', async (t) => {
+test.serial('a key whose long value is deleted while a watcher is told of it was there until then', async (t) => {
   const { failure } = await runSeed(30330, { isWatched: true, kinds: faultKinds });
+  t.is(failure, undefined);
+});
+
+test.serial('a snapshot that began before the disk was mended has what the disk has', async (t) => {
+  const { failure } = await runSeed(209784, { isWatched: true, kinds: faultKinds });
   t.is(failure, undefined);
 });

@@ -68,5 +68,8 @@ class StoreChanges implements Changes {
 
 export const changesOf = (store: ChaosStore, host: string): ChangesConnection => ({
   read: (watched, since) => new StoreChanges(store, host, watched, since),
+  readForSite() {
+    throw new RangeError('a store has one site');
+  },
   close: async () => {},
 });

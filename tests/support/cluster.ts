@@ -206,6 +206,13 @@ export class TestCluster {
     });
   }
 
+  /** What kvctl prints. Throws where it fails. */
+  async output(...args: string[]): Promise<string> {
+    const { code, stdout, stderr } = await this.kvctl(args);
+    if (code !== 0) throw new Error(`kvctl ${args.join(' ')}: exit code ${code}\n${stderr}`);
+    return stdout.toString();
+  }
+
   async stop(keepDirectory = false): Promise<void> {
     for (const client of this.clients) await client.close();
     for (const { child } of this.processes.values()) if (child.exitCode === null) child.kill('SIGKILL');

@@ -33,6 +33,7 @@ import type {
   MapBucket,
   NodeComparisons,
   NodeStatus,
+  NodeTraffic,
 } from '../../src/wire/index.js';
 
 const bytes = (key: Key): Buffer => Buffer.from(key as string);
@@ -67,6 +68,17 @@ export class FakeClient extends KeyMethods implements RingraftClient {
 
   protected override ask(): never {
     throw new RangeError('kvctl asks for nothing else');
+  }
+
+  askForBackup(): never {
+    throw new RangeError('a fake has no copies');
+  }
+
+  takeOverMany(): never {
+    throw new RangeError('a fake has one site');
+  }
+  restoreMany(): never {
+    throw new RangeError('a fake has no revisions of its own');
   }
 
   override async get(bucket: string, key: Key, options: object = {}): Promise<GetResult | undefined> {
@@ -276,6 +288,17 @@ export class FakeClient extends KeyMethods implements RingraftClient {
   }
 
   hasSingleServer = false;
+
+  trafficOf: (nodeId: string) => NodeTraffic = () => ({ seconds: 0, keys: [], shards: [], slow: [] });
+
+  async mapEpoch(): Promise<number> {
+    return (await this.map()).map.epoch;
+  }
+
+  async traffic(nodeId: string): Promise<NodeTraffic> {
+    this.note('traffic', nodeId);
+    return this.trafficOf(nodeId);
+  }
 
   async metrics(nodeId: string): Promise<string> {
     this.note('metrics', nodeId);

@@ -106,5 +106,10 @@ export function checkContents(t: Test, directory: string): void {
   const files = filesIn(join(directory, 'node_modules', 'ringraft'));
   const unwanted = files.filter((path) => /^tests\/|\.test\.|\.map$|cities|(?<!\.d)\.ts$/.test(path));
   t.same(unwanted, [], 'no tests, sources or data sets');
-  t.ok(files.includes('LICENSE') && files.includes('dist/bin/LICENSES.txt'), 'licences, also of what is bundled');
+  const licences = ['LICENSE', 'dist/bin/LICENSES.txt', 'dist/console/LICENSES.txt'];
+  t.same(
+    licences.filter((path) => !files.includes(path)),
+    [],
+    'licences, also of what is bundled',
+  );
 }

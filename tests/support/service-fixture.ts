@@ -11,10 +11,10 @@ export type ServiceFixture = Fixture & {
 };
 export type Asked = { readonly body: string; readonly headers: Record<string, string>; readonly message: BusMessage };
 
-type ServiceFixtureOptions = FixtureOptions & Pick<ServiceOptions, 'limits'>;
+type ServiceFixtureOptions = FixtureOptions & Pick<ServiceOptions, 'limits' | 'tracer'>;
 
 export async function startServiceFixture(options: ServiceFixtureOptions = {}): Promise<ServiceFixture> {
-  const { limits, ...fixtureOptions } = options;
+  const { limits, tracer, ...fixtureOptions } = options;
   const fixture = await startFixture(fixtureOptions);
   const { bus, client, clock } = fixture;
   const identity = { prefix: 'kv', cluster: 'test', version: '1.2.3', nodeId: nodeId('n1') };
@@ -25,6 +25,7 @@ export async function startServiceFixture(options: ServiceFixtureOptions = {}): 
       stop: () => {},
     },
     clock,
+    tracer,
     ...(limits === undefined ? {} : { limits }),
   });
   const ask: ServiceFixture['ask'] = async (subject, body = '', headers) => {

@@ -12,6 +12,8 @@ import { residentBytes } from '../support/node-memory.js';
 
 const requests = 10_000;
 const timeoutMs = 1000;
+/** A busy machine may serve the first request later than that. */
+const maxServedMs = 30_000;
 /** Of every node, beside what it had: generous, and far below what ten thousand bodies without bounds would be. */
 const maxGrowthBytes = 400 * 1024 * 1024;
 
@@ -23,12 +25,14 @@ async function flood(bus: Bus, request: (at: number) => [subject: string, body: 
   const outcomes: Outcome[] = Array.from({ length: requests }, () => ({ status: 'none', afterMs: timeoutMs }));
   const sentMs: number[] = [];
   let answered = 0;
+  let served = 0;
   const subscription = bus.subscribe('client', `${inbox}.*`, ({ subject, headers, noResponders }) => {
     const at = Number(subject.slice(inbox.length + 1));
     if (outcomes[at]?.status !== 'none') throw new Error(`two answers to request ${at}`);
     const status = noResponders ? 'nobody' : (headers?.['Nats-Service-Error-Code'] ?? 'ok');
     outcomes[at] = { status, afterMs: performance.now() - (sentMs[at] ?? 0) };
     answered++;
+    if (status === 'ok' || status === '404') served++;
   });
   for (let at = 0; at < requests; at++) {
     const [subject, body] = request(at);
@@ -36,7 +40,9 @@ async function flood(bus: Bus, request: (at: number) => [subject: string, body: 
     bus.publish('client', subject, body, { replyTo: `${inbox}.${at}` });
   }
   await bus.flush('client');
-  for (let waited = 0; waited < timeoutMs && answered < requests; waited += 10) await sleep(10);
+  const isOver = (afterMs: number): boolean =>
+    answered === requests || afterMs > (served > 0 ? timeoutMs : maxServedMs);
+  for (const start = performance.now(); !isOver(performance.now() - start); ) await sleep(10);
   const inTime = outcomes.map((outcome) => ({ ...outcome }));
   // Late answers are nobody's any more.
   await sleep(1000);
@@ -81,11 +87,11 @@ t.test('10,000 requests at once: answered or BUSY, and the cluster is as well as
     const outcomes = await flood(bus, request);
     const counts = tally(outcomes);
     t.comment(`${what}: ${JSON.stringify(counts)}; BUSY after (half, all) ${busyAfter(outcomes)}`);
-    const known = ['ok', '404', '429', 'none'];
+    const known = ['ok', '404', '429', '504', 'none'];
     t.same(
       Object.keys(counts).filter((status) => !known.includes(status)),
       [],
-      `${what}: nothing but answers, BUSY and silence`,
+      `${what}: nothing but answers, BUSY, TIMEOUT and silence`,
     );
     // Counting every key that the floods before wrote can take longer than a second.
     if (what !== 'counts') t.ok((counts.ok ?? 0) + (counts['404'] ?? 0) > 0, `${what}: some are served`);

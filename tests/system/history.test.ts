@@ -16,11 +16,7 @@ const cluster = await TestCluster.start({ shards: 2 });
 t.teardown(() => cluster.stop());
 const client = await cluster.client();
 
-async function kvctl(...args: string[]): Promise<string> {
-  const { code, stdout, stderr } = await cluster.kvctl(args);
-  if (code !== 0) throw new Error(`kvctl ${args.join(' ')}: exit code ${code}\n${stderr}`);
-  return stdout.toString();
-}
+const kvctl = (...args: string[]): Promise<string> => cluster.output(...args);
 
 t.test('buckets have a history, or none', async (t) => {
   await kvctl('bucket', 'create', 'notes', '--history', '3');

@@ -20,11 +20,7 @@ type User = { readonly name: string; readonly age: number; readonly tags?: reado
 const users = store.bucket('users', { codec: json<User>() });
 const count = 300;
 
-async function kvctl(...args: string[]): Promise<string> {
-  const { code, stdout, stderr } = await cluster.kvctl(args);
-  if (code !== 0) throw new Error(`kvctl ${args.join(' ')}: exit code ${code}\n${stderr}`);
-  return stdout.toString();
-}
+const kvctl = (...args: string[]): Promise<string> => cluster.output(...args);
 
 async function keysOf(items: AsyncIterable<{ readonly key: string }>): Promise<string[]> {
   const keys: string[] = [];

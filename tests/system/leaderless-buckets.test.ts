@@ -18,11 +18,7 @@ t.teardown(async () => {
   await cluster.stop();
 });
 
-async function kvctl(...argv: string[]): Promise<string> {
-  const { code, stdout, stderr } = await cluster.kvctl(argv);
-  if (code !== 0) throw new Error(`kvctl ${argv.join(' ')}: ${stderr}`);
-  return stdout.toString();
-}
+const kvctl = (...args: string[]): Promise<string> => cluster.output(...args);
 
 /** What a file of each kind holds, as an export writes it. */
 const contents = {

@@ -7,14 +7,9 @@ import { existsSync, readdirSync, readFileSync, rmSync, statSync, writeFileSync 
 import { join } from 'node:path';
 import { setTimeout as sleep } from 'node:timers/promises';
 import t from 'tap';
-import { bucketId, isRingraftError } from '../../src/base/index.js';
+import { isRingraftError } from '../../src/base/index.js';
 import type { RingraftClient } from '../../src/client/index.js';
-import type { Engine } from '../../src/engine/index.js';
 import { leaderlessPart } from '../../src/kv/index.js';
-import { writeChecksum } from '../../src/kv/records/checksums.js';
-import { dataKey } from '../../src/kv/records/keys.js';
-import { writeBatch } from '../../src/kv/records/ranges.js';
-import { readAllSoundly } from '../../src/kv/records/sound-reads.js';
 import { initHash, ringHash } from '../../src/ring/index.js';
 import type { NodeStatus, ReplicaDifference, ShardStatus } from '../../src/wire/index.js';
 import { until } from '../support/broker-cluster.js';
@@ -22,6 +17,7 @@ import { TestCluster } from '../support/cluster.js';
 import { engineIn } from '../support/engine-calls.js';
 import { hangGuardMs } from '../support/hang-guard.js';
 import { missingKeys } from '../support/missing-keys.js';
+import { changeSilently } from '../support/silent-change.js';
 import { bend, removeTable, tablesIn } from '../support/table-damage.js';
 
 const shards = 4;
@@ -283,29 +279,6 @@ t.test('a node that comes upon damage while it serves lets others answer, and re
   await cluster.signal('n1', 'SIGKILL');
   t.same(await missingKeys(client, written), [], 'n2 and the renewed n3 are a majority');
 });
-
-/** Changes a value, with the checksum that belongs to it, and takes a key away; of a node that has stopped. */
-async function changeSilently(
-  state: string,
-  [changed, removed]: readonly [string, string],
-  { bucket = 1, partOf = (engine: Engine): Engine => engine } = {},
-): Promise<void> {
-  const keyOf = (name: string): Buffer => dataKey(bucketId(bucket), ringHash(Buffer.from(name)), Buffer.from(name));
-  await engineIn('rocksdb', state, async (whole) => {
-    const engine = partOf(whole);
-    const key = keyOf(changed);
-    const [value] = await readAllSoundly(engine, [key]);
-    if (value === undefined) throw new Error(`${changed} is not in the state`);
-    const record = Buffer.concat([key, value]);
-    const at = record.length - 10;
-    record[at] = (record[at] as number) ^ 1;
-    writeChecksum(record, 0, record.length);
-    const batch = engine.batch();
-    batch.put(key, record.subarray(key.length));
-    batch.delete(keyOf(removed));
-    await writeBatch(batch, true);
-  });
-}
 
 t.test('a replica that reads well and holds something else is found, and replaced while writes go on', async (t) => {
   const cluster = await TestCluster.start({ shards, settings });

@@ -23,11 +23,7 @@ const [users, others] = stores.map((store) => store.bucket('users', { codec: jso
 type Users = ReturnType<typeof administrators.bucket<User>>;
 const taken = { code: 'NOT_UNIQUE', happened: 'no' };
 
-async function kvctl(...args: string[]): Promise<string> {
-  const { code, stdout, stderr } = await cluster.kvctl(args);
-  if (code !== 0) throw new Error(`kvctl ${args.join(' ')}: exit code ${code}\n${stderr}`);
-  return stdout.toString();
-}
+const kvctl = (...args: string[]): Promise<string> => cluster.output(...args);
 
 t.test('equal values are named, and the index stays a plain one until there are none', async (t) => {
   await kvctl('bucket', 'create', 'users');

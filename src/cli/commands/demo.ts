@@ -59,7 +59,7 @@ export const demo: Command = {
         stateDirectory: directory,
         data: () => makeOrders(count),
         afterwards: keep ? 'stay' : 'end',
-        next: [`${kvctl} scan -b orders --prefix oslo/ --limit 10`, `${kvctl} status`, `${kvctl} down`],
+        next: [`${kvctl} scan -b orders --prefix oslo/ --limit 10`, `${kvctl} ui`, `${kvctl} status`, `${kvctl} down`],
         isThrownAway: true,
       });
       return code;

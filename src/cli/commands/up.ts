@@ -251,6 +251,8 @@ export const up: Command = {
     const founded = wanted.fresh ? undefined : readFounded(stateDirectory, context.configPath);
     const state = (await startAgain(context, founded, wanted)) ?? (await startFresh(context, args, founded, wanted));
     await write(io.out, `${serverText(state)}\n`);
+    // Scripts take the address alone.
+    if (io.out.isTTY === true) io.err.write('`kvctl ui` shows it in a browser\n');
     if (!flag(args, 'foreground')) return exitCodes.ok;
     io.err.write('running; Ctrl-C stops it all\n');
     // A timer: nothing else keeps this process there.

@@ -57,6 +57,8 @@ const defaultConfig = 'cluster.config.json';
 export const defaultTimeout = '5s';
 const usualStallMs = 30_000;
 
+const longMs = 3_600_000;
+
 export class Context {
   private client: RingraftClient | undefined;
 
@@ -123,6 +125,11 @@ export class Context {
   /** Resolves after so long, or at Ctrl-C. */
   pause(ms: number): Promise<void> {
     return pauseUnlessAborted(this.clock, ms, this.signal);
+  }
+
+  /** Resolves at Ctrl-C, and keeps the process there until then. */
+  async untilStopped(): Promise<void> {
+    while (!this.signal.aborted) await this.pause(longMs);
   }
 
   /** The cluster: at the servers asked for, else the local one that runs, else at the servers of the configuration named. */
@@ -215,11 +222,15 @@ export class Context {
     since: string | undefined,
     signal: AbortSignal = this.signal,
   ): AsyncIterable<ChangePage> {
+    return this.changesIn({ ...keys, bucket: this.args.bucket }, signal, since);
+  }
+
+  /** The same of any bucket. */
+  changesIn(watched: Watched, signal: AbortSignal, since?: string): AsyncIterable<ChangePage> {
     const request = { ...this.target(), timeoutMs: this.timeoutMs };
     const onFailing = ({ code, message }: RingraftError): void => {
       this.io.err.write(`kvctl: ${code}: ${inLines(message)}; trying again\n`);
     };
-    const watched = { ...keys, bucket: this.args.bucket };
     return this.dependencies.readChanges(request, watched, since, { signal, onFailing });
   }
 

@@ -7,7 +7,6 @@ import { UsageError } from './failure.js';
 /** What etcdctl, redis-cli, `nats kv` and others have words for, and what does it here. */
 export const otherTools: Readonly<Record<string, string>> = {
   auth: 'init --secure DIRECTORY',
-  backup: 'export',
   benchmark: 'bench',
   buckets: 'bucket ls',
   check: 'bench',
@@ -34,12 +33,12 @@ export const otherTools: Readonly<Record<string, string>> = {
   ping: 'status',
   pttl: 'ttl KEY -o raw',
   purge: 'del',
-  restore: 'import',
+  restore: 'backup restore',
   setex: 'put KEY VALUE --ttl 30s',
   setnx: 'cas KEY VALUE --absent',
   shards: 'shard ls',
-  snapshot: 'export',
-  'snapshot restore': 'import',
+  snapshot: 'backup create',
+  'snapshot restore': 'backup restore',
   start: 'up',
   stop: 'down',
   unlink: 'del',

@@ -96,7 +96,9 @@ async function play(
   there: RingraftClient,
 ): Promise<void> {
   const clients = [here, there];
-  await orderBucket(here, { op: 'createBucket', name: bucket, mode: 'leaderless', merge: 'siblings' }, timeoutMs);
+  const order = { op: 'createBucket', name: bucket, mode: 'leaderless', merge: 'siblings' } as const;
+  const { epoch } = await orderBucket(here, order, timeoutMs);
+  await untilAllKnow(here, state, epoch);
   say(`  bucket ${bucket} is leaderless: it takes reads and writes whatever is cut`);
   const first = 'tea';
   await here.put(bucket, key, first);
@@ -143,6 +145,17 @@ function havingSeen(found: GetResult | undefined): { readonly context: string } 
 
 const isSame = (some: readonly string[], others: readonly string[]): boolean =>
   some.length === others.length && some.every((value) => others.includes(value));
+
+/** A node that is cut off hears of no new bucket. Each is asked itself: what the manager knows of it may be ten seconds old. */
+async function untilAllKnow(client: RingraftClient, { nodes }: LocalState, epoch: number): Promise<void> {
+  const look = async (): Promise<boolean> => {
+    const answers = await Promise.allSettled(nodes.map(({ id }) => client.mapEpoch(id)));
+    return answers.every((answer) => answer.status === 'fulfilled' && answer.value >= epoch);
+  };
+  for (const deadlineMs = performance.now() + timeoutMs; !(await look()); await pause(systemClock, pollMs)) {
+    if (performance.now() > deadlineMs) throw new CheckFailed(`not every node has heard of bucket ${bucket}`);
+  }
+}
 
 async function untilBothHold(clients: readonly RingraftClient[], wanted: readonly string[]): Promise<void> {
   const deadlineMs = performance.now() + timeoutMs;

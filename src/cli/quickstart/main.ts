@@ -4,12 +4,13 @@
  */
 import { existsSync, readFileSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
-import { packageRoot } from '../../base/index.js';
-import { connect } from '../../connection/index.js';
-import { isRunning, readState, serversOf, stopLocalCluster } from '../../localhost/index.js';
+import { packageRoot, systemClock } from '../../base/index.js';
+import { type ConnectRequest, connect, readChanges } from '../../connection/index.js';
+import { isRunning, type LocalState, readState, serversOf, stopLocalCluster } from '../../localhost/index.js';
+import { openConsole } from '../parts/web-console.js';
 import { loadCities } from './cities.js';
 import { endCutCluster } from './cut.js';
-import { runTour } from './tour.js';
+import { runTour, type Tour } from './tour.js';
 
 const root = packageRoot();
 const stateDirectory = join(root, '.ringraft');
@@ -21,6 +22,27 @@ const next = [
   'npx kvctl status --shards',
   'npx kvctl bench -b bench --op get',
 ];
+
+const consoleTimeoutMs = 5000;
+
+const requestFor = (state: LocalState, timeoutMs: number): ConnectRequest => ({
+  config: undefined,
+  servers: serversOf(state),
+  cluster: state.cluster,
+  timeoutMs,
+});
+
+const consoleOf: NonNullable<Tour['openConsole']> = (client, state) =>
+  openConsole(
+    {
+      client,
+      clock: systemClock,
+      timeoutMs: consoleTimeoutMs,
+      changes: (watched, signal) =>
+        readChanges(requestFor(state, consoleTimeoutMs), watched, undefined, { signal, onFailing: () => {} }),
+    },
+    0,
+  );
 
 async function stopEarlier(): Promise<void> {
   await endCutCluster(stateDirectory);
@@ -38,8 +60,8 @@ async function main(): Promise<number> {
   await stopEarlier();
   return runTour({
     io: { out, err, in: stdin, env, signal: interrupt.signal },
-    connect: (state, timeoutMs) =>
-      connect({ config: undefined, servers: serversOf(state), cluster: state.cluster, timeoutMs }),
+    connect: (state, timeoutMs) => connect(requestFor(state, timeoutMs)),
+    openConsole: consoleOf,
     configPath: join(root, 'cluster.config.json'),
     stateDirectory,
     data: loadCities,

@@ -19,6 +19,8 @@ import { showCut } from './cut.js';
 import type { DataSet } from './data-set.js';
 import { CheckFailed, compareAndSwap, killLeader, load, type Stage, untilCaughtUp, verify } from './steps.js';
 
+type WebConsole = { readonly url: string; close(): Promise<void> };
+
 export type Tour = {
   /** Its signal ends the tour. */
   readonly io: Io;
@@ -32,6 +34,8 @@ export type Tour = {
   readonly afterwards: 'end' | 'wait' | 'stay';
   /** Commands to go on with. */
   readonly next: readonly string[];
+  /** It is open while the tour waits. */
+  readonly openConsole?: (client: RingraftClient, state: LocalState) => Promise<WebConsole>;
   /** Whether a second cluster is shown that is cut in two. */
   readonly hasCut?: boolean;
   /** Its data are wanted no more: it need not stop in good order. */
@@ -135,6 +139,7 @@ export async function runTour(tour: Tour): Promise<number> {
   });
   aborted.catch(() => {});
   let client: RingraftClient | undefined;
+  let webConsole: WebConsole | undefined;
   let isLeft = false;
   try {
     say(colors.bold('Ringraft: a strongly consistent, sharded key-value store over NATS'));
@@ -154,6 +159,8 @@ export async function runTour(tour: Tour): Promise<number> {
     say(next.map((line) => `  ${line}`).join('\n'));
     isLeft = afterwards === 'stay';
     if (isLeft) return exitCodes.ok;
+    webConsole = await tour.openConsole?.(client, state);
+    if (webConsole !== undefined) say(`\nThe web console: ${webConsole.url}`);
     say('\nCtrl-C stops it all.');
     await aborted;
     return exitCodes.ok;
@@ -165,6 +172,7 @@ export async function runTour(tour: Tour): Promise<number> {
     reportFailure(error, io);
     return exitCodes.error;
   } finally {
+    await webConsole?.close().catch(() => {});
     await client?.close().catch(() => {});
     if (!isLeft) await (isThrownAway ? killLocalCluster : stopLocalCluster)(stateDirectory);
   }

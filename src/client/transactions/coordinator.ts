@@ -9,13 +9,13 @@
 import {
   type Clock,
   emptyBytes,
+  GrowingRest,
   isRingraftError,
   lowest,
-  pause,
   type Random,
   RingraftError,
-  randomBetween,
   type ShardId,
+  type Timer,
 } from '../../base/index.js';
 import { ringHash } from '../../ring/index.js';
 import {
@@ -32,6 +32,7 @@ import type { KnownTransaction } from './request.js';
 import {
   answerIn,
   type Identity,
+  keyIn,
   keysByShard,
   keysIn,
   partsByShard,
@@ -41,16 +42,15 @@ import {
   tellsValues,
 } from './steps.js';
 
-/** Between attempts: random up to this, growing with each. */
-const firstPauseMs = 4;
-const maxPauseMs = 200;
 /** Home remembers for an hour at least that an attempt was given up. */
 const maxAttemptMs = 1_800_000;
 /** Clocks of leaders may differ by so much: what is about to end is waited for. */
 const maxSkewMs = 200;
 /** For what follows a decision. The shards see to it themselves where it fails. */
 const finishTimeoutMs = 5000;
-const forgetAfterMs = 100;
+/** Home is told of many at once, where there are many: each time takes an entry in its log. */
+const forgetAfterMs = 1000;
+const forgottenTogether = 32;
 
 export type CoordinatorParts = {
   readonly clock: Clock;
@@ -68,6 +68,13 @@ type Prepared = {
   readonly notAfterMs: number;
 };
 
+type Finished = {
+  /** Of one of them. */
+  readonly home: KeyName;
+  readonly attempts: Buffer[];
+  readonly timer: Timer;
+};
+
 const locked = (): RingraftError =>
   new RingraftError('BUSY', 'other transactions have the keys; nothing was changed', { happened: 'no' });
 
@@ -75,7 +82,7 @@ export class Coordinator {
   /** Of attempts: other shards are being told what was decided. */
   readonly endings = new Set<Promise<void>>();
   /** Attempts by their home: every shard has done its part. */
-  private readonly finished = new Map<ShardId, Buffer[]>();
+  private readonly finished = new Map<ShardId, Finished>();
 
   constructor(private readonly parts: CoordinatorParts) {}
 
@@ -87,7 +94,8 @@ export class Coordinator {
   ): Promise<TransactionAnswer> {
     const { clock, random, routes, submit } = this.parts;
     const deadlineMs = clock.nowMs() + timeoutMs;
-    for (let longestMs = firstPauseMs; ; longestMs = Math.min(2 * longestMs, maxPauseMs)) {
+    const between = new GrowingRest(clock, random);
+    for (;;) {
       const leftMs = deadlineMs - clock.nowMs();
       if (leftMs <= 0) throw locked();
       const [own, ...others] = partsByShard(transaction, routes) as [ShardPart, ...ShardPart[]];
@@ -102,7 +110,7 @@ export class Coordinator {
       }
       const answer = await this.attempt(transaction.home, own, others, request, leftMs);
       if (answer !== undefined) return answer;
-      await pause(clock, randomBetween(random, 0, longestMs));
+      await between.rest();
     }
   }
 
@@ -133,7 +141,8 @@ export class Coordinator {
         kind: StepKind.Decide,
         attempt,
         ...own,
-        ...(request === undefined ? {} : { requestClient: request.clientId, requestSequence: request.sequence }),
+        requestClient: request?.clientId ?? emptyBytes,
+        requestSequence: request?.sequence ?? 0,
         notAfterMs: prepared.notAfterMs,
         othersHold: prepared.hold,
         othersThen: told.thenOutcomes,
@@ -146,13 +155,18 @@ export class Coordinator {
       if (answer.status === TransactionStatus.Aborted) return undefined;
       return told === prepared ? answer : withOthers(answer, prepared);
     } finally {
-      // Nobody waits for it, and where it fails the shards see to it themselves.
-      const decided = branch === unknown ? this.settle(home, attempt, finishTimeoutMs) : Promise.resolve(branch);
-      const ending = decided
-        .then((known) => this.finish(home, attempt, keys, known))
-        .catch(() => {})
-        .finally(() => this.endings.delete(ending));
+      // Nobody waits for it.
+      const ending = this.end(home, attempt, keys, branch).finally(() => this.endings.delete(ending));
       this.endings.add(ending);
+    }
+  }
+
+  private async end(home: KeyName, attempt: Buffer, keys: readonly KeyName[], branch: Branch): Promise<void> {
+    try {
+      const decided = branch === unknown ? await this.settle(home, attempt, finishTimeoutMs) : branch;
+      await this.finish(home, attempt, keys, decided);
+    } catch {
+      // The shards see to it themselves.
     }
   }
 
@@ -165,9 +179,8 @@ export class Coordinator {
   ): Promise<Prepared | 'outdated' | undefined> {
     const { submit } = this.parts;
     const asked = others.map(async (part) => {
-      const [about] = keysIn(part) as [KeyName];
       const step = { kind: StepKind.Prepare, attempt, home, ...part };
-      return answerIn(await submit(stepOperation(about, step, this.identityFor(part)), timeoutMs));
+      return answerIn(await submit(stepOperation(keyIn(part), step, this.identityFor(part)), timeoutMs));
     });
     // All of them: what is still under way would lock keys after they were let go.
     const settled = await Promise.allSettled(asked);
@@ -210,21 +223,26 @@ export class Coordinator {
     if (branch !== Branch.None) this.forgetLater(home, attempt);
   }
 
-  /** Home is told of many at once: nobody waits for it, and it asks by itself where it is not told. */
+  /** Nobody waits for it, and home asks by itself where it is not told. */
   private forgetLater(home: KeyName, attempt: Buffer): void {
-    const { clock, routes, submit } = this.parts;
+    const { clock, routes } = this.parts;
     const shard = routes.routeAt(ringHash(home.key)).id;
     const known = this.finished.get(shard);
-    if (known !== undefined) {
-      known.push(attempt);
-      return;
-    }
-    const attempts = [attempt];
-    this.finished.set(shard, attempts);
-    clock.after(forgetAfterMs, () => {
-      this.finished.delete(shard);
-      submit(stepOperation(home, { kind: StepKind.Forget, attempts }), finishTimeoutMs).catch(() => {});
-    });
+    if (known === undefined) {
+      const finished: Finished = {
+        home,
+        attempts: [attempt],
+        timer: clock.after(forgetAfterMs, () => this.forget(shard)),
+      };
+      this.finished.set(shard, finished);
+    } else if (known.attempts.push(attempt) >= forgottenTogether) this.forget(shard);
+  }
+
+  private forget(shard: ShardId): void {
+    const { home, attempts, timer } = this.finished.get(shard) as Finished;
+    timer.cancel();
+    this.finished.delete(shard);
+    this.parts.submit(stepOperation(home, { kind: StepKind.Forget, attempts }), finishTimeoutMs).catch(() => {});
   }
 }
 

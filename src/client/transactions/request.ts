@@ -1,5 +1,5 @@
 /** From a transaction as it is asked for to what nodes are told, and back. Throws BAD_REQUEST for what is wrong with it. */
-import { emptyBytes, mapKey, RingraftError } from '../../base/index.js';
+import { emptyBytes, RingraftError } from '../../base/index.js';
 import {
   ComparedPart,
   type Comparison,
@@ -7,6 +7,7 @@ import {
   codeOf,
   type KeyName,
   type MapBucket,
+  nameOf,
   OperationKind,
   type OperationOutcome,
   okCode,
@@ -62,15 +63,20 @@ export type BucketOf = (name: string | undefined) => MapBucket;
 
 function comparisonOf(asked: TransactionComparison, bucketOf: BucketOf): Comparison {
   const { bucket, key, is = '=', revision, value, number } = asked;
-  const given = [revision, value, number].filter((part) => part !== undefined);
-  if (given.length !== 1) throw badRequest('a comparison has one of revision, value and number');
+  const given = Number(revision !== undefined) + Number(value !== undefined) + Number(number !== undefined);
+  if (given !== 1) throw badRequest('a comparison has one of revision, value and number');
   if (!comparisonSigns.includes(is)) throw badRequest(`a comparison is one of ${comparisonSigns.join(' ')}`);
-  const name = { bucketId: bucketOf(bucket).id, key: keyBytes(key), operator: operators[is] };
-  if (revision !== undefined) {
-    return { ...name, part: ComparedPart.Revision, revision: checkedRevision(revision, 0), value: emptyBytes };
-  }
-  if (value !== undefined) return { ...name, part: ComparedPart.Value, revision: 0, value: toBytes(value, 'value') };
-  return { ...name, part: ComparedPart.Number, revision: 0, value: Buffer.from(amountOf(number as number)) };
+  const compared = (part: ComparedPart, wanted: number, bytes: Buffer): Comparison => ({
+    bucketId: bucketOf(bucket).id,
+    key: keyBytes(key),
+    part,
+    operator: operators[is],
+    revision: wanted,
+    value: bytes,
+  });
+  if (revision !== undefined) return compared(ComparedPart.Revision, checkedRevision(revision, 0), emptyBytes);
+  if (value !== undefined) return compared(ComparedPart.Value, 0, toBytes(value, 'value'));
+  return compared(ComparedPart.Number, 0, Buffer.from(amountOf(number as number)));
 }
 
 function bytesOf(work: TransactionWork): Buffer {
@@ -98,10 +104,12 @@ const isWrite = ({ kind }: TransactionOperation): boolean => kind !== OperationK
 
 /** With two writes of a key it would matter which is first, and all see what was there before. */
 function checkBranch(operations: readonly TransactionOperation[]): void {
+  if (operations.length < 2) return;
   const written = new Set<string>();
-  for (const { bucketId, key } of operations.filter(isWrite)) {
-    const name = `${bucketId} ${mapKey(key)}`;
-    if (written.has(name)) throw badRequest(`a transaction writes a key once: ${key}`);
+  for (const operation of operations) {
+    if (!isWrite(operation)) continue;
+    const name = nameOf(operation);
+    if (written.has(name)) throw badRequest(`a transaction writes a key once: ${operation.key}`);
     written.add(name);
   }
 }

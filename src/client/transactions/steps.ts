@@ -5,6 +5,7 @@ import {
   decodeTransactionAnswer,
   encodeStep,
   type KeyName,
+  keysByName,
   type Operation,
   OperationKind,
   type OperationResult,
@@ -44,8 +45,12 @@ export type ShardPart = Pick<KnownTransaction, 'comparisons' | 'thenDo' | 'elseD
 
 const shardOf = (routes: RoutingTable, { key }: KeyName): ShardId => routes.routeAt(ringHash(key)).id;
 
-export const keysIn = ({ comparisons, thenDo, elseDo }: ShardPart): readonly KeyName[] =>
-  [...comparisons, ...thenDo, ...elseDo].map(({ bucketId, key }) => ({ bucketId, key }));
+/** Each once, though it may be compared and written: every replica is told of them, and keeps them for a while. */
+export const keysIn = (part: ShardPart): readonly KeyName[] => [...keysByName(part).values()];
+
+/** One of them. */
+export const keyIn = ({ comparisons, thenDo, elseDo }: ShardPart): KeyName =>
+  (comparisons[0] ?? thenDo[0] ?? elseDo[0]) as KeyName;
 
 /** That of home first. */
 export function partsByShard(transaction: KnownTransaction, routes: RoutingTable): readonly ShardPart[] {

@@ -35,7 +35,7 @@ export class Transactions {
     checkOptions(options, transactionOptions);
     const { clock, coordinator, unique } = this.parts;
     const { requestId, timeoutMs = this.parts.timeoutMs } = options;
-    await this.untilKnown(timeoutMs);
+    if (levelOf(this.parts.routes.map) < transactionsLevel) await this.untilKnown(timeoutMs);
     const bucketOf = await this.findBuckets(bucket, request);
     const transaction = knownTransaction(request, bucketOf);
     const identity = requestId === undefined ? undefined : identityOf(requestId);
@@ -67,15 +67,17 @@ export class Transactions {
   }
 
   private async findBuckets(bucket: string, request: TransactionRequest): Promise<BucketOf> {
-    const parts = [...(request.if ?? []), ...(request.do ?? []), ...(request.else ?? [])];
-    const names = new Set(parts.map((part) => part.bucket ?? bucket));
+    const { buckets } = this.parts;
     const found = new Map<string, MapBucket>();
-    for (const name of names) {
-      const known = await this.parts.buckets.find(name);
-      if (known.merging !== undefined) {
-        throw new RingraftError('BAD_REQUEST', `bucket ${name} is leaderless: it has no transactions`);
+    for (const parts of [request.if, request.do, request.else]) {
+      for (const { bucket: name = bucket } of parts ?? []) {
+        if (found.has(name)) continue;
+        const known = buckets.known(name) ?? (await buckets.find(name));
+        if (known.merging !== undefined) {
+          throw new RingraftError('BAD_REQUEST', `bucket ${name} is leaderless: it has no transactions`);
+        }
+        found.set(name, known);
       }
-      found.set(name, known);
     }
     return (name = bucket) => found.get(name) as MapBucket;
   }

@@ -2,11 +2,11 @@
 import {
   type Clock,
   emptyBytes,
+  GrowingRest,
   isRingraftError,
   pause,
   type Random,
   RingraftError,
-  randomBetween,
 } from '../../base/index.js';
 import {
   Branch,
@@ -32,8 +32,6 @@ import type { Identity } from '../transactions/steps.js';
 import { type Checked, notUnique, revisionIs, type UniqueChecks } from './checks.js';
 import { nextIdentity } from './identity.js';
 
-const firstPauseMs = 4;
-const maxPauseMs = 200;
 /** The nodes know of a unique index before this client does. */
 const mapPauseMs = 100;
 const refusedCode = codeNumber('NOT_UNIQUE');
@@ -69,11 +67,12 @@ export class UniqueWrites {
     };
     await this.untilMapKnows(asked, leftMs);
     const name = identity === undefined ? undefined : nextIdentity(identity);
-    for (let longestMs = firstPauseMs; ; longestMs = Math.min(2 * longestMs, maxPauseMs)) {
+    const between = new GrowingRest(clock, random);
+    for (;;) {
       const checked = await checks.check(asked, leftMs());
       const answer = await coordinator.run(checked.transaction, name, leftMs());
       if (answer.status !== TransactionStatus.Outdated) return notTaken(answer, asked, checked);
-      await pause(clock, randomBetween(random, 0, longestMs));
+      await between.rest();
     }
   }
 

@@ -1,8 +1,10 @@
 /** Requests to a node's administration, from people and from other nodes. */
 import {
   type AdminRequest,
+  type Check,
   isCount,
   isFlag,
+  isObject,
   isPositive,
   isReplicaId,
   isShardId,
@@ -18,9 +20,19 @@ const shardId = required('the number of a shard', isShardId);
 const shardIds = optional('a list of numbers of shards', listOf(isShardId));
 const node = required('the name of a node', isText);
 
+const cut = required('the name of a cut', isText);
+const cuts = optional('a list of names of cuts', listOf(isText));
+const isHeldShard: Check = (value) =>
+  isObject(value) &&
+  isShardId(value.shardId) &&
+  isCount(value.term) &&
+  (value.nodeId === undefined || isText(value.nodeId));
+const isDecided: Check = (value) => Array.isArray(value) && isText(value[0]) && isCount(value[1]);
+
 const operations: OperationChecks & Readonly<Record<AdminRequest['op'], unknown>> = {
   status: { shardId: optional('the number of a shard', isShardId) },
   metrics: {},
+  traffic: {},
   transferLeader: { shardId, to: node },
   replaceReplica: {
     shardId,
@@ -48,6 +60,23 @@ const operations: OperationChecks & Readonly<Record<AdminRequest['op'], unknown>
   },
   comparisons: { order: shardIds, leaderlessOrder: shardIds },
   leases: { bucket: required('the number of a bucket', isPositive) },
+  hold: { cut, forMs: required('milliseconds above 0', isPositive) },
+  cut: { cut, shards: required('a list of shards with their terms', listOf(isHeldShard)), over: cuts },
+  copies: { cut, base: optional('the name of a cut', isText) },
+  copyPart: {
+    cut,
+    shardId,
+    part: required('a part of a copy', isText),
+    after: optional('where the last answer ended', isText),
+    decided: optional('a list of attempts and branches', listOf(isDecided)),
+    since: optional('a revision', isCount),
+    whole: optional('a list of numbers of buckets', listOf(isPositive)),
+  },
+  mergedKeys: {
+    bucket: required('the number of a bucket', isPositive),
+    after: optional('where the last answer ended', isText),
+  },
+  letGo: { cut },
   map: {},
   founding: {},
   featureLevel: { prepare: optional('a feature level', isPositive) },

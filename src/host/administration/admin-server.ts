@@ -14,17 +14,21 @@ import {
   type ShardId,
 } from '../../base/index.js';
 import type { Store } from '../../kv/index.js';
+import { metricsText } from '../../metrics/index.js';
 import type { Bus, BusSubscription } from '../../transport/index.js';
 import {
   type AdminAnswer,
   type AdminRequest,
   adminSubject,
   encodeAnswer,
+  encodeCopyPiece,
   errorAnswer,
   type NodeLevel,
   type NodeStatus,
+  type NodeTraffic,
   slowDiskWords,
 } from '../../wire/index.js';
+import type { BackupServer } from '../backups/backup-server.js';
 import type { Comparisons } from '../digests/comparisons.js';
 import { digestAnswer } from '../digests/digest-answers.js';
 import type { SlowDiskOf } from '../disks/slow-disk.js';
@@ -37,7 +41,6 @@ import type { DirectoryLevel } from '../replicas/directory-level.js';
 import { takeInLearner } from '../replicas/membership.js';
 import type { Replicas } from '../replicas/replicas.js';
 import { parseAdminRequest } from './admin-requests.js';
-import { metricsText } from './metrics.js';
 import type { SystemShard } from './system-shard.js';
 
 export type AdminServerParts = {
@@ -55,10 +58,12 @@ export type AdminServerParts = {
   readonly compareLeaderless: Comparisons['tell'];
   /** See `StateDamage`. */
   readonly onOutvoted: (group: Group, index: number, mayGo: boolean) => void;
+  readonly backups: Pick<BackupServer, 'answer'>;
   readonly leases: Pick<LeaseKeeper, 'list'>;
   readonly slowDisks: () => readonly SlowDiskOf[];
   /** With `only`: of that shard alone, in detail. */
   readonly status: (only?: ShardId) => NodeStatus;
+  readonly traffic: () => NodeTraffic;
 };
 
 export class AdminServer {
@@ -71,8 +76,12 @@ export class AdminServer {
     this.subscription = bus.subscribe('client', adminSubject(options.cluster, options.nodeId), (message) => {
       const { replyTo } = message;
       void this.answer(message.payload).then((answer) => {
-        if (replyTo !== undefined)
-          bus.publish('client', replyTo, encodeAnswer(answer, bus.maxPayloadBytes, 'ask for one shard'));
+        if (replyTo === undefined) return;
+        const bytes =
+          'lines' in answer
+            ? encodeCopyPiece(answer.piece, answer.lines)
+            : encodeAnswer(answer, bus.maxPayloadBytes, 'ask for one shard');
+        bus.publish('client', replyTo, bytes);
       });
     });
   }
@@ -95,7 +104,9 @@ export class AdminServer {
       case 'status':
         return { status: this.parts.status(request.shardId as ShardId | undefined) };
       case 'metrics':
-        return { metrics: await metricsText(this.parts.status()) };
+        return { metrics: await metricsText([this.parts.status()]) };
+      case 'traffic':
+        return { traffic: this.parts.traffic() };
       case 'transferLeader':
         this.transferLeader(request.shardId, request.to);
         return { done: true };
@@ -129,6 +140,13 @@ export class AdminServer {
         const led = this.parts.comparisons.tell(order as readonly ShardId[]);
         return { ...led, leaderless: this.parts.compareLeaderless(leaderlessOrder as readonly ShardId[]) };
       }
+      case 'hold':
+      case 'cut':
+      case 'copies':
+      case 'copyPart':
+      case 'mergedKeys':
+      case 'letGo':
+        return this.parts.backups.answer(request);
       case 'leases':
         return this.parts.leases.list(request.bucket as BucketId);
       case 'hostReplica':

@@ -2,7 +2,14 @@
 import { highest, type NodeId, type ShardId } from '../../base/index.js';
 import type { Role } from '../../raft/index.js';
 import type { Wal } from '../../wal/index.js';
-import type { ComparedDiskSpeed, NodeStatus, PeerStatus, ShardDetail, ShardStatus } from '../../wire/index.js';
+import type {
+  ComparedDiskSpeed,
+  NodeLatencies,
+  NodeStatus,
+  PeerStatus,
+  ShardDetail,
+  ShardStatus,
+} from '../../wire/index.js';
 import type { DiskRoom } from '../disks/disk-room.js';
 import type { Group } from '../groups/group.js';
 import type { HostOptions } from '../groups/options.js';
@@ -42,11 +49,12 @@ const roleOf = (role: Role, isVoter: boolean, damage: string | undefined): Shard
   return isVoter ? role : 'learner';
 };
 
-const shardStatus = (group: Group): ShardStatus => {
+const shardStatus = (group: Group, silentNodes: ReadonlySet<NodeId>): ShardStatus => {
   const { difference } = group;
   const { status } = group.raft;
   const others = status.progress.filter((peer) => peer.replicaId !== group.replicaId);
   const { voters, outgoing } = status.configuration;
+  const silentReplicas = others.filter(({ replicaId }) => silentNodes.has(group.nodes.get(replicaId) as NodeId)).length;
   const isVoter = [voters, outgoing].every((half) => half.length === 0 || half.includes(group.replicaId));
   return {
     shardId: group.shardId,
@@ -67,6 +75,7 @@ const shardStatus = (group: Group): ShardStatus => {
         : null,
     damage: group.damage ?? null,
     isQuiet: group.raft.isQuiescent,
+    ...(silentReplicas > 0 && { silentReplicas }),
     ...(difference && { difference: { sides: difference.sides, isDecided: difference.isDecided } }),
   };
 };
@@ -107,6 +116,7 @@ export type StatusParts = {
   readonly startedAtMs: number;
   readonly uptimeMs: number;
   readonly peers: readonly PeerStatus[];
+  readonly latencies: NodeLatencies;
   readonly counters: Readonly<Record<string, number>>;
   readonly indexes: NonNullable<NodeStatus['indexes']>;
 };
@@ -115,8 +125,9 @@ export type StatusParts = {
 export function nodeStatus(parts: StatusParts, only?: ShardId): NodeStatus {
   const { options, program, wal, room } = parts;
   const isWanted = ({ shardId }: { readonly shardId: ShardId }): boolean => only === undefined || shardId === only;
+  const silentNodes = new Set(parts.peers.filter(({ isSilent }) => isSilent).map(({ nodeId }) => nodeId));
   const groups = [...parts.groups].filter(isWanted).map((group) => {
-    const status = shardStatus(group);
+    const status = shardStatus(group, silentNodes);
     return only === undefined ? status : { ...status, detail: shardDetail(group) };
   });
   return {
@@ -137,6 +148,7 @@ export function nodeStatus(parts: StatusParts, only?: ShardId): NodeStatus {
     ...(options.engine === undefined ? {} : { engine: options.engine }),
     memory: program.memory,
     ...(parts.indexes.length === 0 ? {} : { indexes: parts.indexes }),
+    latencies: parts.latencies,
     counters: parts.counters,
   };
 }

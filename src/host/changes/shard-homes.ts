@@ -46,4 +46,8 @@ export class ShardHomes {
   isRemoved({ id }: Pick<MapBucket, 'id'>): boolean {
     return this.maps.removedBuckets.has(id);
   }
+
+  follows({ id }: Pick<MapBucket, 'id'>): boolean {
+    return this.maps.bucket(id)?.mirror !== undefined;
+  }
 }

@@ -44,6 +44,10 @@ export class Disks implements Fitness, Duty {
     return this.watch.isStalled;
   }
 
+  get takesEntries(): boolean {
+    return !this.parts.wal.isOverrun;
+  }
+
   refusesToLead(by: NodeId): boolean {
     return this.full.isFull || this.slow.isPushedToLead(by);
   }

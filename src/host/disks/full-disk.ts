@@ -45,7 +45,7 @@ export class FullDisk {
 
   private relieve(group: Group, nowMs: number): void {
     const { raft, roomier, nodes } = group;
-    if (roomier.isNew(raft.currentTerm, nowMs)) group.whileFull = 'elsewhere';
+    if (roomier.isNew(raft.currentTerm)) group.whileFull = 'elsewhere';
     if (!roomier.isDue(nowMs)) return;
     const hasRoom = (id: ReplicaId): boolean => !this.isFullOn(nodes.get(id) as NodeId);
     const next = roomier.candidates(group).find(hasRoom);

@@ -26,14 +26,19 @@ const commandKinds = {
   [OperationKind.Purge]: CommandKind.Purge,
   [OperationKind.GrantLease]: CommandKind.GrantLease,
   [OperationKind.Transaction]: CommandKind.Transaction,
+  [OperationKind.Restore]: CommandKind.Restore,
 } as const;
 
 /** The mutation an operation asks for; undefined for reads, and for what is unknown here. */
 export const commandKindOf = (kind: OperationKind): CommandKind | undefined =>
   commandKinds[kind as keyof typeof commandKinds];
 
-/** Nothing is left of what is purged, and a lease has no value. */
-const hasVersions = (kind: OperationKind): boolean => kind !== OperationKind.Purge && kind !== OperationKind.GrantLease;
+/** Nothing is left of what is purged, a lease has no value, and what is restored has all its versions with it. */
+const withoutVersions: ReadonlySet<OperationKind> = new Set([
+  OperationKind.Purge,
+  OperationKind.GrantLease,
+  OperationKind.Restore,
+]);
 
 type Building = {
   readonly batch: CommandBatch;
@@ -45,7 +50,11 @@ type Building = {
   bytes: number;
 };
 
-export type BuiltEntry = { readonly data: Buffer; readonly operations: readonly PendingOperation[] };
+export type BuiltEntry = {
+  readonly data: Buffer;
+  readonly batch: CommandBatch;
+  readonly operations: readonly PendingOperation[];
+};
 
 /** The place, from 1 on, of the client's session among those of the entry. */
 function sessionIn(building: Building, clientId: string, ackedBelow: number): number {
@@ -112,7 +121,7 @@ export class CommandBuilder {
       sequence: operation.sequence,
       maxValueBytes: operation.kind === OperationKind.Append ? maxValueBytes : 0,
       maxOldValueBytes: operation.maxOldValueBytes,
-      maxVersions: hasVersions(operation.kind) ? maxVersions : 0,
+      maxVersions: withoutVersions.has(operation.kind) ? 0 : maxVersions,
       versionsTtlMs: 0,
     };
     if (lease !== undefined) command.lease = lease;
@@ -121,11 +130,20 @@ export class CommandBuilder {
     current.bytes += bytes;
   }
 
+  /** What has gathered had to wait: to the state machine it is of now, and has as long to live as it was given. */
+  restamp(nowMs: number): void {
+    for (const { batch } of this.building) {
+      const lateMs = nowMs - batch.timeStampMs;
+      batch.timeStampMs = nowMs;
+      for (const command of batch.commands) if (command.expiresAtMs > 0) command.expiresAtMs += lateMs;
+    }
+  }
+
   /** The entries of this turn, by the rules of a feature level; the builder is empty afterwards. */
   take(featureLevel = 0): readonly BuiltEntry[] {
     const built = this.building.map(({ batch, operations }) => {
       batch.featureLevel = featureLevel;
-      return { data: encodeCommandBatch(batch), operations };
+      return { data: encodeCommandBatch(batch), batch, operations };
     });
     this.building = [];
     return built;

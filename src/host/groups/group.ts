@@ -7,7 +7,7 @@
  * 3. While `installing`, the core's output is not taken: the state machine is being replaced.
  * 4. Once `isRemoved`, nothing of it reaches the log, the state machine or the network any more.
  */
-import { type NodeId, noReplica, type ReplicaId, type ShardId } from '../../base/index.js';
+import { type Moment, type NodeId, noReplica, type ReplicaId, type ShardId } from '../../base/index.js';
 import type { AppliedEntry } from '../../kv/index.js';
 import type { Configuration, Raft } from '../../raft/index.js';
 import type { ReplicaDifference } from '../../wire/index.js';
@@ -36,6 +36,8 @@ export class Group {
   /** Of snapshots, begun. */
   installations = 0;
   isRemoved = false;
+  /** A backup is about to cut the shard in this term: nothing that changes data is proposed meanwhile (`backups/holds.ts`). */
+  hold: { readonly cut: string; readonly term: number } | undefined;
   /** Writes of this group handed to the log and not yet durable. */
   persisting = 0;
   /** The term in which this replica leads as far as the host has noticed; 0: it does not. */
@@ -90,6 +92,24 @@ export class Group {
     waitingReads.splice(at, 0, waiting);
   }
 
+  /** The log here has the entries up to `index`. Hot. */
+  noteDurable(index: number, at: Moment): void {
+    const { proposals } = this;
+    for (let n = 0; n < proposals.length && (proposals[n] as PendingProposal).index <= index; n++) {
+      const steps = proposals[n]?.steps;
+      if (steps !== undefined) steps.durableAt ??= at;
+    }
+  }
+
+  /** The state machine is given the entries up to `index`. Hot. */
+  noteCommitted(index: number, at: Moment): void {
+    const { proposals } = this;
+    for (let n = 0; n < proposals.length && (proposals[n] as PendingProposal).index <= index; n++) {
+      const steps = proposals[n]?.steps;
+      if (steps !== undefined) steps.committedAt ??= at;
+    }
+  }
+
   /**
    * Whether the state machine holds what the log says is applied: not while it is being replaced, nor where it is damaged and another
    * replica can answer.
@@ -101,6 +121,10 @@ export class Group {
   /** Whether this replica is damaged and others answer, lead and are copied from in its stead. */
   get isStoodInFor(): boolean {
     return this.damage !== undefined && this.hasStandIn;
+  }
+
+  get isHeld(): boolean {
+    return this.hold !== undefined && this.hold.term === this.raft.currentTerm;
   }
 
   /** Takes note of where the members of the configuration in force live; whether it is another one than before. */

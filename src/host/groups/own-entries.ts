@@ -11,11 +11,12 @@ export type OwnEntryParts = {
 /** undefined: the group does not take it now. */
 export function proposeOwn(
   { clock, maps }: OwnEntryParts,
-  { raft }: Group,
+  group: Group,
   commands: Command[],
 ): { readonly index: number; readonly term: number } | undefined {
+  if (group.isHeld) return undefined;
   const { featureLevel } = maps;
-  const proposed = raft.propose(
+  const proposed = group.raft.propose(
     encodeCommandBatch({ timeStampMs: clock.wallMs(), featureLevel, sessions: [], commands }),
   );
   return typeof proposed === 'string' ? undefined : proposed;

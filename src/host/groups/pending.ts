@@ -1,10 +1,39 @@
 /**
  * What the host remembers of operations it has accepted and not yet answered. Hot: plain mutable objects.
  */
+import type { Moment } from '../../base/index.js';
 import type { ReplyTo } from '../../transport/index.js';
 import type { ConsistencyLevel, Operation, SessionReference } from '../../wire/index.js';
 
-export type PendingOperation = { readonly operation: Operation; readonly replyTo: ReplyTo };
+export type PendingOperation = {
+  readonly operation: Operation;
+  readonly replyTo: ReplyTo;
+  /** When the message came that brought it. */
+  readonly takenAt: Moment;
+  /** How far it got: the same object for all that got there together. Undefined: not yet. Of a leaderless bucket it has no such steps. */
+  steps: WriteSteps | ReadSteps | 'leaderless' | undefined;
+  /** When the transaction was over that had its key, if one had. */
+  freeAt?: Moment;
+};
+
+/** When the writes in an entry got ahead; undefined: not yet. */
+export type WriteSteps = {
+  readonly proposedAt: Moment;
+  /** In the log here. */
+  durableAt: Moment | undefined;
+  /** A majority had it as well, and the state machine was given it. */
+  committedAt: Moment | undefined;
+};
+
+/** When the reads in one question to the other replicas got ahead; undefined: not yet. */
+export type ReadSteps = {
+  /** This replica was known to lead when they came. */
+  readonly confirmedAt: Moment;
+  /** The state here was new enough. */
+  appliedAt: Moment | undefined;
+  /** Of a large value alone: it was found, and began to wait for its turn to be sent. */
+  readonly foundAt?: Moment;
+};
 
 /** A write that did nothing when it was applied: a transaction had its key. */
 export type LockedWrite = {
@@ -19,6 +48,8 @@ export type PendingProposal = {
   readonly index: number;
   readonly term: number;
   readonly operations: readonly PendingOperation[];
+  /** Those of its operations. */
+  readonly steps?: WriteSteps;
   /** Told once what became of the entry, when it came from this node itself. */
   readonly settle?: (fate: ProposalFate) => void;
 };
@@ -32,6 +63,8 @@ export type WaitingReads = {
   readonly level: ConsistencyLevel;
   readonly reads: readonly PendingOperation[];
   readonly confirmations: readonly Confirmation[];
+  /** Those of its reads. */
+  readonly steps?: ReadSteps;
 };
 
 /** Told once the read index, once it is applied: a read of the whole shard that began before may be served. Undefined: never. */

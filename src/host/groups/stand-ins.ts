@@ -1,13 +1,15 @@
 /**
  * Who was asked to lead in the stead of a replica that should not. One that should not either does not take it, so each is asked in
- * turn; after the last one the replica is alone, and all are asked again now and then. Whoever only begins to answer is asked at once.
+ * turn; after the last one the replica is alone, and all are asked again: soon, since some only had a slow disk or were behind, and then
+ * more and more rarely, since nothing is written while one is asked. Whoever only begins to answer is asked at once.
  *
  * Whoever is alone tells users what it cannot do for them. So silence for a moment, or an election, must not look like that.
  */
 import { noReplica, type ReplicaId } from '../../base/index.js';
 import type { Group } from './group.js';
 
-const askAgainMs = 30_000;
+const minAskAgainMs = 1000;
+const maxAskAgainMs = 30_000;
 const lookAgainMs = 100;
 /** Elections take no longer, as a rule. */
 const electionTimeouts = 2;
@@ -17,15 +19,16 @@ export class StandIns {
   private term = 0;
   private dueMs = 0;
   private askAllAgainMs = 0;
+  private restMs = minAskAgainMs;
   /** When the group was last seen to have a leader. */
   private ledMs: number | undefined;
 
   /** A leadership begins: nobody was asked in it. */
-  isNew(term: number, nowMs: number): boolean {
+  isNew(term: number): boolean {
     if (term === this.term) return false;
     this.term = term;
     this.dueMs = 0;
-    this.askAllAgainMs = nowMs + askAgainMs;
+    this.restMs = minAskAgainMs;
     this.asked.clear();
     return true;
   }
@@ -38,15 +41,16 @@ export class StandIns {
   /** There is no candidate now. */
   lookAgain(nowMs: number): void {
     this.dueMs = nowMs + lookAgainMs;
-    if (nowMs < this.askAllAgainMs) return;
+    if (this.asked.size === 0 || nowMs < this.askAllAgainMs) return;
     this.asked.clear();
-    this.askAllAgainMs = nowMs + askAgainMs;
+    this.restMs = Math.min(2 * this.restMs, maxAskAgainMs);
   }
 
   /** It has time to answer until then. */
   noteAsked(replica: ReplicaId, dueMs: number): void {
     this.asked.add(replica);
     this.dueMs = dueMs;
+    this.askAllAgainMs = dueMs + this.restMs;
   }
 
   /** Voters that answered lately and were not asked yet: one of them may yet take over. */

@@ -11,6 +11,7 @@ import type { HostOptions } from '../groups/options.js';
 import type { PendingOperation } from '../groups/pending.js';
 import type { ResultOutbox } from './result-outbox.js';
 import { errorResult } from './results.js';
+import type { TimedOperations } from './timed-operations.js';
 
 const stuckMessage =
   'the shard cannot go on: a write needs a value that cannot be read on this node, and no other has it';
@@ -18,6 +19,7 @@ const stuckMessage =
 export type AnswersParts = {
   readonly outbox: ResultOutbox;
   readonly options: Pick<HostOptions, 'nodeId'>;
+  readonly times: Pick<TimedOperations, 'note' | 'flush'>;
 };
 
 export class Answers {
@@ -35,8 +37,12 @@ export class Answers {
   /** `isInTurn`: it waited for its turn to be sent, and goes at once. */
   answer(pending: PendingOperation, result: OperationResult, isInTurn = false): void {
     this.inflight--;
-    if (isInTurn) this.parts.outbox.sendNow(pending.replyTo, result);
-    else this.parts.outbox.add(pending.replyTo, result);
+    const { outbox, times } = this.parts;
+    times.note(pending, result);
+    if (isInTurn) {
+      outbox.sendNow(pending.replyTo, result);
+      times.flush();
+    } else outbox.add(pending.replyTo, result);
   }
 
   answerAll(operations: readonly PendingOperation[], result: (requestId: number) => OperationResult): void {

@@ -7,6 +7,7 @@ import { emptyBytes, type NodeId } from '../../base/index.js';
 import { numberIn, type Store } from '../../kv/index.js';
 import type { Wal } from '../../wal/index.js';
 import {
+  backupLevel,
   ConditionKind,
   ConsistencyLevel,
   isLeaseKind,
@@ -32,7 +33,8 @@ import { errorResult } from './results.js';
 
 export const isRead = ({ kind }: Operation): boolean => isReadKind(kind);
 /** Of leaderless buckets alone. */
-const isMergeKind = (kind: OperationKind): boolean => kind >= OperationKind.Add && kind <= OperationKind.Disable;
+const isMergeKind = (kind: OperationKind): boolean =>
+  kind === OperationKind.TakeOver || (kind >= OperationKind.Add && kind <= OperationKind.Disable);
 export const isWrite = ({ kind }: Operation): boolean => commandKindOf(kind) !== undefined;
 
 /** Writes that begin a time to live where the bucket has one for all its keys. */
@@ -92,6 +94,10 @@ export function faultOfSize(
 }
 
 /** To whoever wanted to write. */
+export const followsWords = ({ name, mirror }: MapBucket): string =>
+  `bucket ${name} follows bucket ${mirror?.bucket} of ${mirror?.from} and takes no other writes; kvctl mirror promote ends that`;
+
+/** The same. */
 function fullDiskWords(node: NodeId, isLogFull: boolean): string {
   const taken = isLogFull ? 'not even deletes are taken' : 'only reads and deletes are taken';
   return `nothing was written: the disk of ${node} is full, and ${taken} until there is room`;
@@ -120,8 +126,11 @@ export class Judge {
       return errorResult(requestId, code, message);
     }
     if (operation.key.length === 0) return errorResult(requestId, 'BAD_REQUEST', 'the key is empty');
-    // The values of a transaction are looked at one by one.
-    const sized = isOfTransaction(operation) ? { ...operation, value: emptyBytes } : operation;
+    // The values of a transaction are looked at one by one. What is restored was taken before.
+    const sized =
+      isOfTransaction(operation) || operation.kind >= OperationKind.Restore
+        ? { ...operation, value: emptyBytes }
+        : operation;
     const size = bucket === undefined ? undefined : faultOfSize(sized, bucket, options.limits);
     if (size !== undefined) return errorResult(requestId, 'TOO_LARGE', size);
     const delay = this.delayOf(operation);
@@ -141,6 +150,9 @@ export class Judge {
     if (needsLeases(operation) && maps.featureLevel < leaseLevel) {
       return `this node has not heard yet that every node knows leases (feature level ${leaseLevel})`;
     }
+    if (operation.kind === OperationKind.Restore && maps.featureLevel < backupLevel) {
+      return `this node has not heard yet that every node restores keys (feature level ${backupLevel})`;
+    }
     if (isOfTransaction(operation) && maps.featureLevel < transactionsLevel) {
       return `this node has not heard yet that every node knows transactions (feature level ${transactionsLevel})`;
     }
@@ -151,7 +163,11 @@ export class Judge {
   }
 
   /** Why a bucket with a leader has no such operation. */
-  misfitOf({ requestId, kind, merging }: Operation, bucket: MapBucket): OperationResult | undefined {
+  misfitOf(operation: Operation, bucket: MapBucket): OperationResult | undefined {
+    const { requestId, kind, merging } = operation;
+    if (bucket.mirror !== undefined && isWrite(operation) && !isOfTransaction(operation)) {
+      return errorResult(requestId, 'BAD_REQUEST', followsWords(bucket));
+    }
     if (!isMergeKind(kind) && merging.length === 0) return undefined;
     return errorResult(
       requestId,

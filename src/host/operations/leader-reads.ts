@@ -4,13 +4,13 @@
  * Invariant: what one turn copies is bounded, however many large values are asked for at once. Copying a hundred megabytes would keep
  * everybody waiting for seconds, other leaders' heartbeats too. So a large value is read when it is its turn to be sent.
  */
-import { type Clock, emptyBytes } from '../../base/index.js';
+import { type Clock, emptyBytes, momentOf } from '../../base/index.js';
 import type { ReadValue, Store } from '../../kv/index.js';
 import type { Bus, LargeAnswers } from '../../transport/index.js';
 import { type ConsistencyLevel, OperationKind } from '../../wire/index.js';
 import type { Group } from '../groups/group.js';
 import type { Groups } from '../groups/groups.js';
-import type { PendingOperation } from '../groups/pending.js';
+import type { PendingOperation, ReadSteps } from '../groups/pending.js';
 import type { Answers } from './answers.js';
 import { largeValueBytes } from './result-outbox.js';
 import { busyResult, okResult, readKeyOf, readResult } from './results.js';
@@ -90,6 +90,7 @@ export class LeaderReads {
     const { store, clock, largeAnswers, answers } = this.parts;
     const { pending, group } = read;
     const { operation, replyTo } = pending;
+    pending.steps = { ...(pending.steps as ReadSteps), foundAt: momentOf(clock.nowMs()) };
     const refuse = (): void => answers.answer(pending, busyResult(operation.requestId), true);
     const send = (): void => {
       const hit = group.isReadable ? store.getNow(operation.bucketId, operation.key, clock.wallMs()) : undefined;

@@ -20,7 +20,9 @@ const hasTag = (key: Buffer): boolean => placementBytes(key).length < key.length
 export function faultOfLease(operation: Operation): string | undefined {
   const { kind, key, lease, condition, ttlMs } = operation;
   if (lease !== undefined)
-    return kind === OperationKind.Put ? faultOfReference(key, lease) : 'a put alone takes a lease';
+    return kind === OperationKind.Put || kind === OperationKind.Restore
+      ? faultOfReference(key, lease)
+      : 'a put alone takes a lease';
   if (!hasTag(key)) return 'the name of a lease has a {tag}, which the keys that hang on it share';
   if (kind !== OperationKind.GrantLease) {
     const isFit = condition === ConditionKind.None || condition === ConditionKind.Revision;

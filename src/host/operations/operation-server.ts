@@ -1,5 +1,5 @@
 /** Operations on their way in: each is refused, or handed to the writes or reads of its group. */
-import { type Clock, isRingraftError, type Logger } from '../../base/index.js';
+import { type Clock, isRingraftError, type Logger, momentOf } from '../../base/index.js';
 import { type Leaderless, type LeaderlessBucket, tooLate } from '../../leaderless/index.js';
 import { ringHash } from '../../ring/index.js';
 import type { Bus, BusMessage, BusSubscription, NodeDoor, ReplyTo } from '../../transport/index.js';
@@ -10,12 +10,12 @@ import {
   type MapBucket,
   maxToldBytes,
   nodeSubject,
-  type Operation,
   type OperationBatch,
   OperationKind,
 } from '../../wire/index.js';
 import type { Groups } from '../groups/groups.js';
 import type { HostOptions } from '../groups/options.js';
+import type { PendingOperation } from '../groups/pending.js';
 import type { LocalMap } from '../map/local-map.js';
 import type { Answers } from './answers.js';
 import { faultOfBatch, isOfTransaction, isRead, isWrite, type Judge } from './judging.js';
@@ -89,7 +89,9 @@ export class OperationServer {
     if (fault === undefined) {
       this.counters.batches++;
       const wallMs = clock.wallMs();
-      for (const operation of batch.operations) this.accept(operation, batch, replyTo, wallMs);
+      const takenAt = momentOf(clock.nowMs());
+      for (const operation of batch.operations)
+        this.accept({ operation, replyTo, takenAt, steps: undefined }, batch, wallMs);
     } else {
       for (const { requestId } of batch.operations) {
         answers.refuse(replyTo, errorResult(requestId, 'BAD_REQUEST', fault));
@@ -99,7 +101,8 @@ export class OperationServer {
   }
 
   /** Every node takes every one of them. */
-  private acceptLeaderless(operation: Operation, bucket: LeaderlessBucket, replyTo: ReplyTo, isLate: boolean): void {
+  private acceptLeaderless(pending: PendingOperation, bucket: LeaderlessBucket, isLate: boolean): void {
+    const { operation, replyTo } = pending;
     const { groups, maps, answers, leaderless, room } = this.parts;
     if (isLate && !isRead(operation)) {
       answers.refuse(replyTo, tooLate(operation.requestId));
@@ -111,15 +114,16 @@ export class OperationServer {
       answers.refuse(replyTo, answers.notLeader(operation.requestId, undefined, false));
       return;
     }
-    const pending = { operation, replyTo };
     answers.inflight++;
+    pending.steps = 'leaderless';
     here.take(operation, bucket, (result) => {
       answers.answer(pending, result);
       groups.schedule();
     });
   }
 
-  private accept(operation: Operation, batch: OperationBatch, replyTo: ReplyTo, wallMs: number): void {
+  private accept(pending: PendingOperation, batch: OperationBatch, wallMs: number): void {
+    const { operation, replyTo } = pending;
     const { bus, maps, groups, judge, stepJudge, answers, writes, reads } = this.parts;
     const bucket = maps.bucket(operation.bucketId);
     const refusal = judge.refusalOf(operation, bucket, batch.mapEpoch);
@@ -129,7 +133,7 @@ export class OperationServer {
     }
     if (bucket?.merging !== undefined && !isOfTransaction(operation)) {
       const { notAfterMs = 0 } = batch;
-      this.acceptLeaderless(operation, bucket as LeaderlessBucket, replyTo, notAfterMs > 0 && wallMs > notAfterMs);
+      this.acceptLeaderless(pending, bucket as LeaderlessBucket, notAfterMs > 0 && wallMs > notAfterMs);
       return;
     }
     const misfit = judge.misfitOf(operation, bucket as MapBucket);
@@ -142,7 +146,6 @@ export class OperationServer {
       answers.refuse(replyTo, errorResult(operation.requestId, 'WRONG_SHARD', 'this node holds no replica of the key'));
       return;
     }
-    const pending = { operation, replyTo };
     const { level } = operation;
     const isForAnyReplica = level === ConsistencyLevel.Quorum || level === ConsistencyLevel.One;
     if (isForAnyReplica && isRead(operation) && !isLeaseKind(operation.kind) && reads.takeForReplica(group, pending))

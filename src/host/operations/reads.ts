@@ -6,14 +6,14 @@
  * 1. A read that asks for it is served only after the core vouched for an index (ReadIndex or lease) that is applied.
  * 2. It shows all that was decided for its key before it came, also where another shard has decided that.
  */
-import { append, type Clock } from '../../base/index.js';
+import { append, type Clock, type Moment, momentOf } from '../../base/index.js';
 import type { Store } from '../../kv/index.js';
 import type { ReadState } from '../../raft/index.js';
 import type { Bus, LargeAnswers } from '../../transport/index.js';
 import { ConsistencyLevel, isLeaseKind } from '../../wire/index.js';
 import type { Group } from '../groups/group.js';
 import type { Groups } from '../groups/groups.js';
-import type { Confirmation, PendingOperation, ReadRound } from '../groups/pending.js';
+import type { Confirmation, PendingOperation, ReadRound, ReadSteps } from '../groups/pending.js';
 import { mayHide, type Settling } from '../transactions/settling.js';
 import type { AppliedFollower, ReadAsker, TurnEnder } from '../turn/subscribers.js';
 import type { Answers } from './answers.js';
@@ -36,6 +36,13 @@ export type ReadsParts = {
   readonly answers: Answers;
   readonly settling: Pick<Settling, 'reveal'>;
 };
+
+/** Of reads that are known to have come while this replica led. */
+function confirmedSteps(reads: readonly PendingOperation[], confirmedAt: Moment): ReadSteps {
+  const steps: ReadSteps = { confirmedAt, appliedAt: undefined };
+  for (const pending of reads) pending.steps = steps;
+  return steps;
+}
 
 export class Reads implements ReadAsker, AppliedFollower, TurnEnder {
   readonly counters = { gets: 0 };
@@ -80,6 +87,7 @@ export class Reads implements ReadAsker, AppliedFollower, TurnEnder {
     // Nothing there may mean that the old value is over by now, and a new one decided since. Once it is over nothing more is decided.
     if (asked > 1 || (asked === 1 && this.isThere(pending))) return false;
     settling.reveal(group, [lock], (isKnown) => {
+      pending.freeAt = this.now;
       this.informed.set(pending, asked + 1);
       if (isKnown) this.takeAgain(group, pending);
       else answers.answer(pending, errorResult(pending.operation.requestId, 'NO_QUORUM', unsettled));
@@ -147,25 +155,34 @@ export class Reads implements ReadAsker, AppliedFollower, TurnEnder {
       append(group.newReads, reads);
       return;
     }
-    group.addWaiting({ index: raft.leaseReadIndex, level: ConsistencyLevel.Lease, reads, confirmations: [] });
-    this.serveWaiting(group);
+    const now = momentOf(nowMs);
+    const steps = confirmedSteps(reads, now);
+    group.addWaiting({ index: raft.leaseReadIndex, level: ConsistencyLevel.Lease, reads, confirmations: [], steps });
+    this.serveWaiting(group, now);
   }
 
   onReadStates(group: Group, readStates: readonly ReadState[], dropped: readonly unknown[]): void {
+    for (const context of dropped) this.drop(context as ReadRound, group);
+    if (readStates.length === 0) return;
+    const { now } = this;
     for (const { context, index } of readStates) {
       const { reads, confirmations } = context as ReadRound;
-      group.addWaiting({ index, level: ConsistencyLevel.Linearizable, reads, confirmations });
+      const steps = confirmedSteps(reads, now);
+      group.addWaiting({ index, level: ConsistencyLevel.Linearizable, reads, confirmations, steps });
     }
-    for (const context of dropped) this.drop(context as ReadRound, group);
-    if (readStates.length > 0) this.serveWaiting(group);
+    this.serveWaiting(group, now);
   }
 
   onApplied(group: Group): void {
-    this.serveWaiting(group);
+    if (group.waitingReads.length > 0) this.serveWaiting(group, this.now);
+  }
+
+  private get now(): Moment {
+    return momentOf(this.parts.clock.nowMs());
   }
 
   /** Takes the reads whose index is applied out of the group's line; they are served at the end of the turn. */
-  serveWaiting(group: Group): void {
+  serveWaiting(group: Group, now = this.now): void {
     const { waitingReads } = group;
     const { appliedIndex } = group.raft;
     let served = 0;
@@ -175,6 +192,7 @@ export class Reads implements ReadAsker, AppliedFollower, TurnEnder {
     }
     if (served === 0) return;
     for (const waiting of waitingReads.splice(0, served)) {
+      if (waiting.steps !== undefined) waiting.steps.appliedAt = now;
       for (const pending of waiting.reads) {
         if (isLeaseKind(pending.operation.kind)) this.parts.leases.serve(group, pending);
         else this.leaderReads.add({ pending, level: waiting.level, group });

@@ -16,6 +16,7 @@ import {
   keysOfStep,
   type MapBucket,
   maxTtlMs,
+  mirrorsBucket,
   type Operation,
   OperationKind,
   type OperationResult,
@@ -25,7 +26,7 @@ import {
 } from '../../wire/index.js';
 import type { HostLimits } from '../groups/options.js';
 import type { LocalMap } from '../map/local-map.js';
-import { faultOfSize, givesTime } from './judging.js';
+import { faultOfSize, followsWords, givesTime } from './judging.js';
 import { errorResult } from './results.js';
 
 const identityBytes = 8;
@@ -103,6 +104,9 @@ export class StepJudge {
       const bucket = this.parts.maps.bucket(bucketId) as MapBucket;
       const size = faultOfSize({ key, value, expectedValue: emptyBytes }, bucket, this.parts.options.limits);
       if (size !== undefined) return errorResult(requestId, 'TOO_LARGE', size);
+      if (bucket.mirror !== undefined && kind !== OperationKind.Get && !this.isOfMirror(step)) {
+        return errorResult(requestId, 'BAD_REQUEST', followsWords(bucket));
+      }
       const isToldTime = ttlMs === 0 && givesTime(kind) && bucket.ttlMs > 0;
       const isToldMore = kind === OperationKind.Append || (bucket.history ?? 0) > 1;
       if (!isToldTime && !isToldMore) continue;
@@ -112,6 +116,11 @@ export class StepJudge {
     // Nearly never.
     if (isChanged) operation.value = encodeStep(step);
     return undefined;
+  }
+
+  /** Whether it also writes down how far a mirror is: then it is of whoever follows. */
+  private isOfMirror({ thenDo }: TransactionStep): boolean {
+    return thenDo.some(({ bucketId }) => this.parts.maps.bucket(bucketId)?.name === mirrorsBucket);
   }
 
   private refusalOfKey(

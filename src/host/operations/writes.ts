@@ -7,10 +7,11 @@
  * 2. A write whose fate this node cannot know (leadership lost after it was proposed) is answered NOT_LEADER with
  *    `maybeHappened`; every other refusal means that it did not and will not happen.
  * 3. A write whose key a transaction has waits until it is free.
- * 4. A write that came twice is answered by what becomes of the copy that may take effect: who hears that one was refused would take it
+ * 4. While a backup holds the shard nothing is proposed: it gathers.
+ * 5. A write that came twice is answered by what becomes of the copy that may take effect: who hears that one was refused would take it
  *    for both.
  */
-import { type Clock, emptyBytes } from '../../base/index.js';
+import { type Clock, emptyBytes, momentOf } from '../../base/index.js';
 import { type AppliedEntry, lockedOutcome, type Outcome, type Store } from '../../kv/index.js';
 import type { Entry } from '../../raft/index.js';
 import {
@@ -24,7 +25,7 @@ import {
 import type { Group } from '../groups/group.js';
 import type { Groups } from '../groups/groups.js';
 import type { HostOptions } from '../groups/options.js';
-import type { PendingOperation, PendingProposal } from '../groups/pending.js';
+import type { PendingOperation, PendingProposal, WriteSteps } from '../groups/pending.js';
 import type { LocalMap } from '../map/local-map.js';
 import type { AppliedFollower, Proposer, RoleFollower } from '../turn/subscribers.js';
 import type { Answers } from './answers.js';
@@ -36,7 +37,7 @@ import { proposedAsWell } from './twin-writes.js';
 export type WritesParts = {
   readonly clock: Clock;
   readonly options: Pick<HostOptions, 'limits'>;
-  readonly store: Pick<Store, 'transactionsIn'>;
+  readonly store: Pick<Store, 'foresee' | 'transactionsIn'>;
   readonly groups: Groups;
   readonly maps: LocalMap;
   readonly answers: Answers;
@@ -81,6 +82,7 @@ export class Writes implements Proposer, AppliedFollower, RoleFollower {
     if (group.lockedWrites.length === 0) return;
     const free = takeFree(group, store);
     for (const { pending, session } of free) {
+      pending.freeAt = momentOf(clock.nowMs());
       this.gather(group, pending, session, maps.bucket(pending.operation.bucketId), clock.wallMs());
     }
     if (free.length > 0) groups.mark(group);
@@ -90,6 +92,7 @@ export class Writes implements Proposer, AppliedFollower, RoleFollower {
     for (const group of this.parts.groups) {
       if (group.lockedWrites.length === 0) continue;
       const operations = takeGivenUp(group, nowMs).map(({ pending }) => pending);
+      for (const pending of operations) pending.freeAt = momentOf(nowMs);
       this.refuse(operations, group, (id) => errorResult(id, 'BUSY', 'a transaction has the key'));
       if (operations.length > 0) this.parts.groups.schedule();
     }
@@ -105,12 +108,16 @@ export class Writes implements Proposer, AppliedFollower, RoleFollower {
   }
 
   propose(group: Group): void {
-    if (group.builder.isEmpty) return;
+    if (group.builder.isEmpty || group.isHeld) return;
     const { raft } = group;
-    for (const { data, operations } of group.builder.take(this.parts.maps.featureLevel)) {
+    for (const { data, batch, operations } of group.builder.take(this.parts.maps.featureLevel)) {
       const proposed = raft.propose(data);
       if (typeof proposed !== 'string') {
-        group.proposals.push({ index: proposed.index, term: proposed.term, operations });
+        const proposedAt = momentOf(this.parts.clock.nowMs());
+        const steps: WriteSteps = { proposedAt, durableAt: undefined, committedAt: undefined };
+        for (const pending of operations) pending.steps = steps;
+        group.proposals.push({ index: proposed.index, term: proposed.term, operations, steps });
+        this.parts.store.foresee(group.shardId, batch);
       } else if (proposed === 'busy') {
         this.refuse(operations, group, (id) => errorResult(id, 'BUSY', 'too much is waiting for a majority'));
       } else {

@@ -160,7 +160,7 @@ export class StateDamage {
       group.hasStandIn = isLed;
       return;
     }
-    if (standIns.isNew(raft.currentTerm, nowMs)) group.hasStandIn = true;
+    if (standIns.isNew(raft.currentTerm)) group.hasStandIn = true;
     if (!standIns.isDue(nowMs)) return;
     const [next] = standIns.candidates(group);
     if (next === undefined) {

@@ -38,8 +38,8 @@ export type SettlingParts = {
 const lookEveryMs = 100;
 /** A coordinator that lives needs some milliseconds. */
 const maxLockMs = 500;
-/** Until the others are told what was decided here. */
-const maxDecisionMs = 1000;
+/** Until the others are told what was decided here. Coordinators say that they know within a second or so. */
+const maxDecisionMs = 3000;
 
 type Answer = (isKnown: boolean) => void;
 

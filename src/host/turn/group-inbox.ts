@@ -11,6 +11,8 @@ import type { Ticker } from './ticker.js';
 export type Fitness = {
   /** The disk does not answer: the node turns a deaf ear to its peers. */
   readonly isStalled: boolean;
+  /** False: the log has no room. Entries count as lost, and the leader sends them again. */
+  readonly takesEntries: boolean;
   /** Asked to lead by that node, this one should not. */
   refusesToLead(by: NodeId): boolean;
 };
@@ -26,6 +28,8 @@ export type GroupInboxParts = {
 };
 
 export class GroupInbox implements PeersEvents {
+  readonly counters = { connectionsLost: 0 };
+
   constructor(private readonly parts: GroupInboxParts) {}
 
   start(): void {
@@ -49,6 +53,7 @@ export class GroupInbox implements PeersEvents {
     if (groups.hasEnded) return;
     // Asked to lead, a replica that should not says nothing.
     if (message.type === 'TimeoutNow' && (group.damage !== undefined || fitness.refusesToLead(from))) return;
+    if (message.type === 'AppendRequest' && message.entries.length > 0 && !fitness.takesEntries) return;
     const { raft } = group;
     // As `guard` does, without a closure for each message.
     try {
@@ -97,6 +102,7 @@ export class GroupInbox implements PeersEvents {
   }
 
   private onConnectionChange(lane: string, connected: boolean): void {
+    if (!connected) this.counters.connectionsLost++;
     const { logger, groups } = this.parts;
     logger[connected ? 'info' : 'warn']({ lane }, connected ? 'connected to NATS' : 'lost NATS');
     if (lane === 'raft' && !connected) for (const group of groups) group.raft.voidLease();

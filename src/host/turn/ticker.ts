@@ -3,7 +3,7 @@
  *
  * Where every group is quiet, as where nobody asks for anything, it is looked more rarely.
  */
-import type { Clock, Timer } from '../../base/index.js';
+import { type Clock, LatencyCounts, type LatencyFigures, momentOf, type Timer } from '../../base/index.js';
 import type { Groups } from '../groups/groups.js';
 import type { Peers } from './peers.js';
 
@@ -27,6 +27,8 @@ const quietKeepalives = 2;
 export class Ticker {
   private timer: Timer | undefined;
   private tickedMs = Number.NEGATIVE_INFINITY;
+  private dueMs: number | undefined;
+  private readonly lateness = new LatencyCounts();
 
   constructor(private readonly parts: TickerParts) {}
 
@@ -43,8 +45,14 @@ export class Ticker {
     this.arm(tickMs);
   }
 
+  /** How much later than it was due each tick came: so long something else kept the node busy. */
+  get delays(): LatencyFigures {
+    return this.lateness.figures;
+  }
+
   private arm(delayMs: number): void {
     this.timer?.cancel();
+    this.dueMs = this.parts.clock.nowMs() + delayMs;
     this.timer = this.parts.clock.after(delayMs, () => this.tick());
   }
 
@@ -53,6 +61,7 @@ export class Ticker {
     let isQuiet = true;
     groups.guard(() => {
       const nowMs = clock.nowMs();
+      if (this.dueMs !== undefined) this.lateness.note(momentOf(this.dueMs), momentOf(nowMs));
       isQuiet = this.tickGroups(nowMs);
       for (const duty of duties) duty.check(nowMs);
       peers.slowDown(isQuiet ? quietKeepalives : 1);

@@ -10,7 +10,16 @@
  * 2. What is applied was durable here before, and the applied position travels in the same engine batch.
  * 3. Per group, writes reach the log in the order the core handed them out.
  */
-import { assert, type Clock, type Logger, type NodeId, noReplica, type ShardId } from '../../base/index.js';
+import {
+  assert,
+  type Clock,
+  type Logger,
+  type Moment,
+  momentOf,
+  type NodeId,
+  noReplica,
+  type ShardId,
+} from '../../base/index.js';
 import type { AppliedEntry } from '../../kv/index.js';
 import type { Entry, Message, Ready, SnapshotRequest } from '../../raft/index.js';
 import type { Wal } from '../../wal/index.js';
@@ -61,6 +70,8 @@ export class TurnLoop {
   private running = false;
   private persistWaiters: PersistWaiter[] = [];
   private commitWanted = false;
+  /** Of the turn that runs, or of the last one. */
+  private beganAt: Moment = 0;
   private commits = 0;
   private commitsAtProposal = 0;
   /** Groups whose commands wait for the write under way. */
@@ -83,6 +94,7 @@ export class TurnLoop {
     const { clock, groups, subscribers } = this.parts;
     const { proposers, readAsker, turnEnders } = subscribers;
     const nowMs = clock.nowMs();
+    this.beganAt = momentOf(nowMs);
     const mayPropose = this.mayPropose();
     for (const group of groups.takeMarked()) {
       group.isMarked = false;
@@ -190,7 +202,7 @@ export class TurnLoop {
     this.commitWanted = false;
     const waiters = this.persistWaiters;
     this.persistWaiters = [];
-    const { groups, wal } = this.parts;
+    const { clock, groups, wal } = this.parts;
     wal.commit((error) => {
       if (groups.hasEnded) return;
       if (error !== undefined) {
@@ -198,17 +210,21 @@ export class TurnLoop {
         return;
       }
       this.commits++;
-      for (const waiter of waiters) this.onPersisted(waiter);
+      const now = momentOf(clock.nowMs());
+      for (const waiter of waiters) this.onPersisted(waiter, now);
       for (const group of this.gated.splice(0)) groups.mark(group);
     });
   }
 
-  private onPersisted(waiter: PersistWaiter): void {
+  private onPersisted(waiter: PersistWaiter, now: Moment): void {
     const { group } = waiter;
     group.persisting--;
     if (group.isRemoved) return;
     if (waiter.snapshotIndex > 0) group.raft.snapshotPersisted(waiter.snapshotIndex);
-    if (waiter.lastIndex > 0) group.raft.persisted(waiter.lastIndex, waiter.lastTerm);
+    if (waiter.lastIndex > 0) {
+      group.raft.persisted(waiter.lastIndex, waiter.lastTerm);
+      group.noteDurable(waiter.lastIndex, now);
+    }
     this.route(group, waiter.messages);
     // What a follower wrote leaves nothing to do as a rule, before it hears that it is committed; its answer must leave.
     if (group.raft.hasReady()) this.parts.groups.mark(group);
@@ -217,6 +233,7 @@ export class TurnLoop {
 
   private apply(group: Group, entries: readonly Entry[]): void {
     group.onApplied ??= (applied) => this.noteApplied(group, applied);
+    group.noteCommitted((entries[entries.length - 1] as Entry).index, this.beganAt);
     this.parts.store.apply(group.shardId, entries, group.onApplied);
   }
 

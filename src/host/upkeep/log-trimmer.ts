@@ -114,11 +114,23 @@ export class LogTrimmer {
     const { wal } = this.parts;
     const durable = { index: appliedIndex, term: appliedTerm, configuration };
     // What memory keeps for followers need not stay on disk, where a quiet group would pin old segments for ever.
-    if (wal.segmentsBehind(shardId) > maxSegmentsBehind) wal.release(shardId, durable);
-    else if (index > group.releasedIndex) {
+    if (wal.segmentsBehind(shardId) > maxSegmentsBehind) {
+      wal.release(shardId, durable);
+      if (wal.segmentsBehind(shardId) > maxSegmentsBehind) this.logAgain(group, appliedIndex);
+    } else if (index > group.releasedIndex) {
       wal.release(shardId, index === appliedIndex ? durable : group.raft.takeSnapshotMetadata(index));
       group.releasedIndex = index;
     }
+  }
+
+  /**
+   * Entries that wait for a majority move to the newest segment. Segments go from the front alone: these entries would keep all that other
+   * shards log meanwhile, until the disk is full.
+   */
+  private logAgain({ raft, shardId, persisting }: Group, releasedIndex: number): void {
+    const isAsOnDisk = persisting === 0 && !raft.hasReady();
+    if (!isAsOnDisk || raft.commitIndex !== releasedIndex || raft.lastIndex === releasedIndex) return;
+    this.parts.wal.appendEntries(shardId, raft.entries(releasedIndex + 1, raft.lastIndex), releasedIndex);
   }
 
   /** The last entry that no member is expected to need from here. */

@@ -47,16 +47,27 @@ const noValue = 0xffff_ffff;
 const maxKeptValueBytes = 1024;
 /** Untouched memory takes none. */
 const usualBytes = 8 * 1024 * 1024;
+const maxBytes = 64 * 1024 * 1024;
 
 export class ChangeRing {
-  private readonly bytes: Buffer;
+  private bytes: Buffer;
   /** Where the next change goes. Places only grow; the bytes of one are at its remainder. */
   private next = 0;
+  /** What came before is forgotten. */
+  private first = 0;
   /** Somebody watches. Else values are not worth their bytes: what is asked about later is read. */
   keepsValues = false;
 
   constructor(size = usualBytes) {
     this.bytes = Buffer.allocUnsafeSlow(size);
+  }
+
+  /** Somebody asks again and again for more than there is room for: from now on there is twice as much, within bounds, and nothing in it. */
+  grow(): void {
+    const wasFull = this.next - this.first >= this.bytes.length;
+    if (!wasFull || this.bytes.length * 2 > maxBytes) return;
+    this.bytes = Buffer.allocUnsafeSlow(this.bytes.length * 2);
+    this.first = this.next;
   }
 
   /** `head.revision` is that of the change. */
@@ -91,7 +102,7 @@ export class ChangeRing {
   }
 
   private isKept(place: number): boolean {
-    return place >= 0 && place >= this.next - this.bytes.length;
+    return place >= this.first && place >= this.next - this.bytes.length;
   }
 
   /** Every change of the shard after `revision`, in order, or those of one bucket; undefined: not all are known any more. */
@@ -107,6 +118,28 @@ export class ChangeRing {
     buckets: { has(bucketId: BucketId): boolean },
   ): readonly ChangedKey[] | undefined {
     return this.collect(head, revision, (at) => (buckets.has(this.bucketAt(at)) ? this.readKey(at) : undefined));
+  }
+
+  /**
+   * Some of the changes after `since` and up to `head`, the newest first, and the head for those that are left: so many can be read a few at a
+   * time, while others come. undefined: one of them is not known any more.
+   */
+  keysBefore(
+    { lastChange, revision }: ChangeHead,
+    since: number,
+    count: number,
+  ): { readonly changes: readonly ChangedKey[]; readonly head: ChangeHead } | undefined {
+    const changes: ChangedKey[] = [];
+    let place = lastChange - 1;
+    let wanted = revision;
+    for (; wanted > since && changes.length < count; wanted--) {
+      if (!this.isKept(place)) return undefined;
+      const at = place % this.bytes.length;
+      if (u48At(this.bytes, at) !== wanted) return undefined;
+      changes.push(this.readKey(at));
+      place = u48At(this.bytes, at + previousAt) - 1;
+    }
+    return { changes, head: { lastChange: place + 1, revision: wanted } };
   }
 
   private collect<Kind>(

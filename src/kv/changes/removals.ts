@@ -1,11 +1,15 @@
 /**
  * What is left of keys that went: a small record each, under the revision of their removal. Whoever comes back to watch is told of them
- * when memory has forgotten, for an hour at least.
+ * when memory has forgotten, for an hour at least; and a backup, of all since the one that it builds on.
  *
- * Invariant: of a shard every removal after `removalsFrom` has its record. It is `unknown` where rules were in force that kept none.
+ * Invariants:
+ * 1. Of a shard every removal after `removalsFrom` has its record. It is `unknown` where rules were in force that kept none.
+ * 2. What went since a moment that the shard remembers (`RememberedCuts`) stays for as long as that, but for what is too many. Where
+ *    anything of it was let go of, `removalsFrom` says so.
  *
  *   removal = kind:u8 log time:u48 bucket:u16 key
- *   the first record, under revision 0 = revision:u48, after which all are kept
+ *   the first record, under revision 0 = revision:u48, after which all are kept [1:u8, and of that one some are not]
+ *   of versions that were forgotten after their key had gone: the same, under the last revision given, bucket:u16 and key
  */
 import type { BucketId, ShardId } from '../../base/index.js';
 import type { Engine, EngineBatch } from '../../engine/index.js';
@@ -13,6 +17,7 @@ import type { KeyChange } from '../../wire/index.js';
 import { copyBytes, SystemKind, systemKey, systemRange } from '../records/keys.js';
 import { u48At, writeU16, writeU48 } from '../records/numbers.js';
 import { pages, writeBatch } from '../records/ranges.js';
+import type { RememberedCuts } from './remembered-cuts.js';
 
 /** From this feature level on. */
 export const removalsLevel = 6;
@@ -20,8 +25,11 @@ export const removalsLevel = 6;
 const keptMs = 3_600_000;
 /** Of one shard. Beyond it the oldest go, however young. */
 export const maxRemovals = 100_000;
+/** Of those that a backup may ask for. */
+const maxForBackups = 1_000_000;
 const headerBytes = 9;
 const revisionInKey = 4;
+const removalKeyBytes = 10;
 
 export type Removal = {
   readonly revision: number;
@@ -33,6 +41,16 @@ export type Removal = {
 export const removalKey = (shardId: ShardId, revision: number): Buffer =>
   systemKey(shardId, SystemKind.Removals, revision);
 
+/** Nobody but backups is told of these: whoever watches knows that the key went. */
+export const forgottenKey = (shardId: ShardId, revision: number, bucketId: BucketId, key: Buffer): Buffer => {
+  const bucket = Buffer.alloc(2);
+  writeU16(bucket, bucketId, 0);
+  return Buffer.concat([removalKey(shardId, revision), bucket, key]);
+};
+
+/** Of a record's key. */
+export const isForgotten = (key: Buffer): boolean => key.length > removalKeyBytes;
+
 export function encodeRemoval(kind: KeyChange, timeMs: number, bucketId: BucketId, key: Buffer): Buffer {
   const bytes = Buffer.allocUnsafe(headerBytes + key.length);
   bytes[0] = kind;
@@ -42,13 +60,25 @@ export function encodeRemoval(kind: KeyChange, timeMs: number, bucketId: BucketI
   return bytes;
 }
 
-export function encodeRemovalsFrom(revision: number): Buffer {
-  const bytes = Buffer.allocUnsafe(6);
+/** `isInPart`: also of that revision some went that a backup may have asked for. */
+export function encodeRemovalsFrom(revision: number, isInPart = false): Buffer {
+  const bytes = Buffer.alloc(isInPart ? 7 : 6, 1);
   writeU48(bytes, revision, 0);
   return bytes;
 }
 
 export const decodeRemovalsFrom = (bytes: Buffer): number => u48At(bytes, 0);
+
+/** Whether all is known that went after a cut at this revision: versions are forgotten without a new one. */
+export const isKnownSince = (bytes: Buffer, revision: number): boolean =>
+  decodeRemovalsFrom(bytes) < revision || (decodeRemovalsFrom(bytes) === revision && bytes.length === 6);
+
+export const decodeRemoval = (key: Buffer, bytes: Buffer): Removal => ({
+  revision: u48At(key, revisionInKey),
+  kind: bytes[0] as KeyChange,
+  bucketId: bytes.readUInt16BE(7) as BucketId,
+  key: Buffer.from(bytes.subarray(headerBytes)),
+});
 
 /** Those of the shard that are in the engine, after a revision; at most `count`. */
 export async function readRemovals(
@@ -61,12 +91,8 @@ export async function readRemovals(
   const range = { ...systemRange(shardId, SystemKind.Removals), gte: removalKey(shardId, after + 1) };
   for await (const pairs of pages(engine, range, Math.min(count, 1024))) {
     for (const [key, bytes] of pairs) {
-      found.push({
-        revision: u48At(key, revisionInKey),
-        kind: bytes[0] as KeyChange,
-        bucketId: bytes.readUInt16BE(7) as BucketId,
-        key: Buffer.from(bytes.subarray(headerBytes)),
-      });
+      if (isForgotten(key)) continue;
+      found.push(decodeRemoval(key, bytes));
       if (found.length === count) return found;
     }
   }
@@ -77,11 +103,12 @@ type Trimmed = {
   readonly shardId: ShardId;
   /** Log time. */
   readonly timeMs: number;
+  readonly cuts: RememberedCuts;
   removalsFrom: number;
 };
 
 /**
- * Lets the oldest go: those of more than an hour ago, and what is too many. `rest` between the pages; false from `goesOn`: the rest stays.
+ * Lets the oldest go: those of more than an hour ago that no backup will ask for, and what is too many. `rest` between the pages; false from `goesOn`: the rest stays.
  */
 export async function trimRemovals(
   engine: Engine,
@@ -90,6 +117,7 @@ export async function trimRemovals(
   rest: () => Promise<void>,
 ): Promise<void> {
   const range = { ...systemRange(shard.shardId, SystemKind.Removals), gte: removalKey(shard.shardId, 1) };
+  const neededFrom = shard.cuts.oldestRevision(shard.timeMs);
   let left = 0;
   for await (const pairs of pages(engine, { ...range, keysOnly: true })) {
     left += pairs.length;
@@ -100,9 +128,14 @@ export async function trimRemovals(
     if (!goesOn()) return;
     const batch: EngineBatch = engine.batch();
     let from = shard.removalsFrom;
+    let isInPart = false;
     for (const [key, bytes] of pairs) {
-      if (left <= maxRemovals && u48At(bytes, 1) >= shard.timeMs - keptMs) break;
-      from = u48At(key, revisionInKey);
+      const revision = u48At(key, revisionInKey);
+      const isNeeded = revision >= neededFrom;
+      const isYoung = u48At(bytes, 1) >= shard.timeMs - keptMs;
+      if (left <= (isNeeded ? maxForBackups : maxRemovals) && (isNeeded || isYoung)) break;
+      from = revision;
+      isInPart = isForgotten(key);
       batch.delete(key);
       left--;
     }
@@ -110,7 +143,7 @@ export async function trimRemovals(
     const isWhole = batch.size === pairs.length;
     // Said before they are gone: nobody may take what is left for all there was.
     shard.removalsFrom = Math.max(shard.removalsFrom, from);
-    batch.put(removalKey(shard.shardId, 0), encodeRemovalsFrom(shard.removalsFrom));
+    batch.put(removalKey(shard.shardId, 0), encodeRemovalsFrom(shard.removalsFrom, isInPart));
     await writeBatch(batch, false);
     if (!isWhole) return;
     await rest();

@@ -11,17 +11,18 @@
  */
 import { assert } from '../../base/index.js';
 import { decodeConfiguration, type Entry, EntryType } from '../../raft/index.js';
-import { ringHash } from '../../ring/index.js';
 import {
+  type Barrier,
   type Command,
   CommandKind,
   ConditionKind,
   codeNumber,
   type KeyName,
+  nameOf,
   okCode,
   type TransactionStep,
 } from '../../wire/index.js';
-import { dataName, SystemKind, systemKey } from '../records/keys.js';
+import { SystemKind, systemKey } from '../records/keys.js';
 import { writeU48 } from '../records/numbers.js';
 import { isLive, type StoredValue, valueIn } from '../records/stored-values.js';
 import { lockedOutcome, type Outcome } from '../sessions/outcome.js';
@@ -73,6 +74,8 @@ export class Applier {
     private readonly onSlotOver: (shard: ShardState) => void,
     /** The shard is as it is after an entry that wants a digest. */
     private readonly onDigest: (shard: ShardState) => void,
+    /** The same of one that a backup is to have. */
+    private readonly onBarrier: (shard: ShardState, barrier: Barrier) => void,
     /** Commands on several keys. */
     private readonly transactions: StepApplier,
   ) {}
@@ -110,11 +113,16 @@ export class Applier {
       shard.wantsDigest = false;
       this.onDigest(shard);
     }
+    if (shard.barrier !== undefined) {
+      const { barrier } = shard;
+      shard.barrier = undefined;
+      this.onBarrier(shard, barrier);
+    }
     return { entry, outcomes, revisionBefore };
   }
 
   private applyAll(shard: ShardState, { commands, steps }: PreparedEntry, lookedUp: LookedUp): Outcome[] {
-    return commands.map((command) => this.applyCommand(shard, command, lookedUp, steps?.get(command)));
+    return commands.map((command, at) => this.applyCommand(shard, command, lookedUp, steps?.[at]));
   }
 
   /** Those of its commands that somebody may ask for again are remembered, and take effect the first time alone. */
@@ -125,7 +133,7 @@ export class Applier {
     for (let at = 0; at < commands.length; at++) {
       const command = commands[at] as Command;
       const remembered = memory.recall(command);
-      const outcome = remembered ?? this.applyCommand(shard, command, lookedUp, steps?.get(command), memory);
+      const outcome = remembered ?? this.applyCommand(shard, command, lookedUp, steps?.[at], memory);
       outcomes[at] = outcome;
       if (remembered === undefined && outcome !== lockedOutcome) memory.remember(command, outcome);
     }
@@ -156,9 +164,9 @@ export class Applier {
   }
 
   /** What a key holds, whether its time is over or not. */
-  private before({ bucketId, key }: KeyName, lookedUp: LookedUp): StoredValue | undefined {
-    const known = this.reader.peek(bucketId, key);
-    return known === undefined ? lookedUp.values.get(dataName(bucketId, ringHash(key), key)) : (known ?? undefined);
+  private before(name: KeyName, lookedUp: LookedUp): StoredValue | undefined {
+    const known = this.reader.peek(name.bucketId, name.key);
+    return known === undefined ? lookedUp.values.get(nameOf(name)) : (known ?? undefined);
   }
 
   /** A command whose outcome depends on what its key held before: here alone the two are known together. */

@@ -2,6 +2,7 @@
 import { assert } from '../../base/index.js';
 import { type Command, CommandKind, ConditionKind } from '../../wire/index.js';
 import { append } from './append.js';
+import { barrier } from './barrier.js';
 import { deleteKey } from './delete.js';
 import { digest } from './digest.js';
 import { dropBucket } from './drop-bucket.js';
@@ -13,6 +14,7 @@ import { increment } from './increment.js';
 import { purge } from './purge.js';
 import { put } from './put.js';
 import { reclaim } from './reclaim.js';
+import { restore } from './restore.js';
 import { setUniqueFields } from './set-unique-fields.js';
 import { touch } from './touch.js';
 
@@ -31,6 +33,8 @@ const effects: Readonly<Partial<Record<CommandKind, Effect>>> = {
   [CommandKind.DropBucket]: dropBucket,
   [CommandKind.Digest]: digest,
   [CommandKind.UniqueFields]: setUniqueFields,
+  [CommandKind.Barrier]: barrier,
+  [CommandKind.Restore]: restore,
 };
 
 export function effectOf(kind: CommandKind): Effect {
@@ -44,13 +48,14 @@ const isOfLease = (kind: CommandKind): boolean => kind === CommandKind.GrantLeas
 
 /** Whether the outcome of a command depends on what its key held before. */
 export const needsOldValue = ({ kind, condition, maxOldValueBytes, maxVersions }: Command): boolean =>
-  (kind !== CommandKind.Put && !isOfLease(kind)) ||
+  (kind !== CommandKind.Put && kind !== CommandKind.Restore && !isOfLease(kind)) ||
   condition !== ConditionKind.None ||
   maxOldValueBytes > 0 ||
   maxVersions > 1;
 
 /** Whether it is about one key. */
-export const hasKey = ({ kind }: Command): boolean => kind !== CommandKind.Transaction && kind < CommandKind.DropBucket;
+export const hasKey = ({ kind }: Command): boolean =>
+  kind === CommandKind.Restore || (kind !== CommandKind.Transaction && kind < CommandKind.DropBucket);
 
 /** Whether it has something to do although its bucket was dropped; the others do nothing then. */
 export const outlivesBucket = ({ kind }: Command): boolean =>

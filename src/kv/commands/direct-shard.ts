@@ -25,32 +25,37 @@ export const copyEventsKey = (shardId: ShardId, index: number): Buffer =>
 
 export type CopyEvents = { readonly index: number; readonly bytes: Buffer };
 
-/** The numbered records from this one on, at most `count`; an empty list: there are no more. */
-export async function readCopyEvents(
-  engine: Engine,
-  shardId: ShardId,
-  from: number,
-  count: number,
-): Promise<readonly CopyEvents[]> {
-  const range = { ...systemRange(shardId, SystemKind.CopyEvents), gte: copyEventsKey(shardId, from) };
-  for await (const pairs of pages(engine, range, count)) {
-    await new PairCheck(engine).check(pairs);
-    return pairs.map(([key, bytes]) => ({ index: key.readUIntBE(indexAt, 6), bytes: Buffer.from(bytes) }));
-  }
-  return [];
-}
+export class CopyRecords {
+  constructor(private readonly engine: Engine) {}
 
-/** The epoch that was told when the store was first used: told once, and kept. */
-export async function keepFirstEpoch(engine: Engine, epoch: number): Promise<number> {
-  const key = copyKey(systemShardId);
-  const [known] = await readAllSoundly(engine, [key]);
-  if (known !== undefined) return known.readUIntBE(0, 6);
-  const batch = engine.batch();
-  const record = Buffer.alloc(6);
-  record.writeUIntBE(epoch, 0, 6);
-  batch.put(key, record);
-  await writeBatch(batch, true);
-  return epoch;
+  /** The record that such a shard has of itself. */
+  async of(shardId: ShardId): Promise<Buffer | undefined> {
+    const [record] = await readAllSoundly(this.engine, [copyKey(shardId)]);
+    return record;
+  }
+
+  /** The numbered records from this one on, at most `count`; an empty list: there are no more. */
+  async events(shardId: ShardId, from: number, count: number): Promise<readonly CopyEvents[]> {
+    const range = { ...systemRange(shardId, SystemKind.CopyEvents), gte: copyEventsKey(shardId, from) };
+    for await (const pairs of pages(this.engine, range, count)) {
+      await new PairCheck(this.engine).check(pairs);
+      return pairs.map(([key, bytes]) => ({ index: key.readUIntBE(indexAt, 6), bytes: Buffer.from(bytes) }));
+    }
+    return [];
+  }
+
+  /** The epoch of the cluster map when the store was first used: told once, and kept. */
+  async firstEpoch(epoch: number): Promise<number> {
+    const key = copyKey(systemShardId);
+    const [known] = await readAllSoundly(this.engine, [key]);
+    if (known !== undefined) return known.readUIntBE(0, 6);
+    const batch = this.engine.batch();
+    const record = Buffer.alloc(6);
+    record.writeUIntBE(epoch, 0, 6);
+    batch.put(key, record);
+    await writeBatch(batch, true);
+    return epoch;
+  }
 }
 
 export class DirectShard {

@@ -20,8 +20,20 @@ export type Effect<Writer = KeyWriter> = (
 /** Takes the changes of keys: the shard, or whoever wants to know them first. */
 export type ChangeTaker = Pick<KeyWriter, 'put' | 'remove' | 'expire'>;
 
-/** That of a write which a transaction can have, too. */
-export type KeyEffect = Effect<ChangeTaker>;
+/** What a write says that a transaction can have, too. */
+export type KeyWrite = Pick<
+  Command,
+  'bucketId' | 'key' | 'value' | 'expiresAtMs' | 'maxValueBytes' | 'maxVersions' | 'versionsTtlMs'
+>;
+
+/** The effect of one. */
+export type KeyEffect = (
+  writer: ChangeTaker,
+  shard: ShardState,
+  write: KeyWrite,
+  before?: StoredValue,
+  current?: StoredValue,
+) => Outcome;
 
 /** There was no such key, and there is none. */
 export const notFound: Outcome = { code: 0, revision: 0, found: false };

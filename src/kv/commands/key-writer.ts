@@ -4,9 +4,9 @@
  */
 import { type BucketId, emptyBytes, systemBucketId } from '../../base/index.js';
 import { ringHash } from '../../ring/index.js';
-import { type Command, KeyChange } from '../../wire/index.js';
+import { type Barrier, type Command, incrementLevel, KeyChange, type Version } from '../../wire/index.js';
 import type { ChangeRing } from '../changes/change-ring.js';
-import { encodeRemoval, encodeRemovalsFrom, removalKey, removalsLevel } from '../changes/removals.js';
+import { encodeRemoval, encodeRemovalsFrom, forgottenKey, removalKey, removalsLevel } from '../changes/removals.js';
 import { type Held, heldIn } from '../indexes/field-entries.js';
 import type { Lease } from '../leases/lease-table.js';
 import { dataKey, expiryKey, indexValue, SystemKind, systemKey } from '../records/keys.js';
@@ -62,6 +62,24 @@ export class KeyWriter {
     changes.note(shard, KeyChange.Put, bucketId, key, value, expiresAtMs);
     if (shard.hasIndexOf(bucketId)) this.index(shard, of, before as StoredValue | undefined, { value, expiresAtMs });
     return revision;
+  }
+
+  /** The key is as it was elsewhere, with its revision: nobody is told of a change. */
+  restore(shard: ShardState, of: KeyOf, newest: Version, endMs: number, versions: Buffer): void {
+    const { values, pipeline, reader, buckets } = this.parts;
+    const { bucketId, key } = of;
+    const { revision, value, writtenAtMs } = newest;
+    const reference = values.find(bucketId, key);
+    const isAdded = reference === 0 || values.isDeleted(reference);
+    const pending = pipeline.pendingOf(shard);
+    const { hasChecksums } = shard;
+    values.put(pending.values, reference, bucketId, key, revision, endMs, value, isAdded, hasChecksums, versions);
+    buckets.noteWritten(bucketId);
+    if (isAdded) pipeline.noteAdded(bucketId, key);
+    if (endMs > 0) this.addHint(shard, of, endMs === removedAtMs ? writtenAtMs : endMs);
+    reader.noteMutation(bucketId, key);
+    if (shard.leases.keyCount > 0) shard.leases.letGo(pending, bucketId, key);
+    if (shard.hasIndexOf(bucketId)) this.index(shard, of, undefined, { value, expiresAtMs: endMs });
   }
 
   /** Somebody removes a key that is there. Gives the revision. `before`: what it held. */
@@ -130,8 +148,16 @@ export class KeyWriter {
   /** The key was removed before, and nobody is told of it again. */
   private expireVersions(shard: ShardState, of: KeyOf, left: StoredValue): void {
     const endMs = versionsEndMs(left, of);
-    if (endMs <= shard.timeMs) this.forget(shard, of);
+    if (endMs <= shard.timeMs) this.forgetVersions(shard, of);
     else if (Number.isFinite(endMs)) this.addHint(shard, of, endMs);
+  }
+
+  /** Who watches knows that the key went. A backup has its versions, and one that builds on it has to know that they are there no more. */
+  private forgetVersions(shard: ShardState, of: KeyOf): void {
+    this.forget(shard, of);
+    if (shard.featureLevel < incrementLevel) return;
+    const record = encodeRemoval(KeyChange.Expire, shard.timeMs, of.bucketId, of.key);
+    this.parts.pipeline.pendingOf(shard).put(forgottenKey(shard.shardId, shard.revision, of.bucketId, of.key), record);
   }
 
   private noteRemoval(shard: ShardState, of: KeyOf, kind: KeyChange): number {
@@ -186,6 +212,12 @@ export class KeyWriter {
   /** The key was just written, with this revision, and hangs on the lease from here on. */
   hang(shard: ShardState, lease: Lease, { bucketId, key }: KeyOf, revision: number): void {
     shard.leases.hang(this.parts.pipeline.pendingOf(shard), lease, { bucketId, key, revision });
+  }
+
+  /** A backup has the shard as it is now. */
+  noteCut(shard: ShardState, { cut, over }: Barrier): void {
+    shard.cuts = shard.cuts.with({ name: cut, revision: shard.revision, timeMs: shard.timeMs }, over);
+    this.parts.pipeline.pendingOf(shard).put(systemKey(shard.shardId, SystemKind.Cuts), shard.cuts.encode());
   }
 
   noteUniqueFields(shard: ShardState): void {

@@ -9,15 +9,18 @@ import { type BucketId, mapKey } from '../../base/index.js';
 import type { Engine } from '../../engine/index.js';
 import { ringHash } from '../../ring/index.js';
 import {
+  type Command,
+  type CommandBatch,
   CommandKind,
   type KeyName,
   type KeyPlan,
+  nameOf,
   OperationKind,
   StepKind,
   type TransactionOperation,
   type TransactionStep,
 } from '../../wire/index.js';
-import { dataKey, dataName } from '../records/keys.js';
+import { dataKey } from '../records/keys.js';
 import { parkedKey, requestKey } from '../records/remembered-keys.js';
 import type { StoredValue } from '../records/stored-values.js';
 import { isRequest, slotsThatCount } from '../sessions/write-memory.js';
@@ -25,11 +28,11 @@ import type { ShardState } from '../shards/shard-state.js';
 import type { Reader } from '../values/reader.js';
 import { hasKey, needsOldValue } from './command-kinds.js';
 import { type KnownRecords, lastingMemoryLevel } from './entry-memory.js';
-import type { PreparedEntry } from './prepared-entry.js';
+import { type PreparedEntry, stepsIn } from './prepared-entry.js';
 
 /** What only the engine knew, and what decides something. */
 export type LookedUp = {
-  /** By data key as a map key; undefined: there was none. */
+  /** By `nameOf`; undefined: there was none. */
   readonly values: ReadonlyMap<string, StoredValue | undefined>;
   readonly records: KnownRecords;
 };
@@ -50,13 +53,17 @@ function needsIn(shard: ShardState, prepared: readonly PreparedEntry[]): KnowsNe
   return { needsBefore: (bucketId) => shard.needsBefore(bucketId) || told.has(bucketId) };
 }
 
+const needsOldValues = (shard: ShardState, commands: readonly Command[]): boolean => {
+  if (commands.some(needsOldValue)) return true;
+  const mayNeedBefore = shard.indexes !== undefined || !shard.uniqueFields.isEmpty;
+  return mayNeedBefore && commands.some(({ bucketId }) => shard.needsBefore(bucketId));
+};
+
 /** Whether anything has to be known at all; nearly never, where clients only put. */
 export function needsLookUps(shard: ShardState, prepared: readonly PreparedEntry[]): boolean {
   let { featureLevel } = shard;
-  const mayNeedBefore = shard.indexes !== undefined || !shard.uniqueFields.isEmpty;
   for (const entry of prepared) {
-    if (entry.commands.some(needsOldValue)) return true;
-    if (mayNeedBefore && entry.commands.some(({ bucketId }) => shard.needsBefore(bucketId))) return true;
+    if (needsOldValues(shard, entry.commands)) return true;
     featureLevel = Math.max(featureLevel, entry.featureLevel);
     if (featureLevel < lastingMemoryLevel) continue;
     for (const caller of entry.sessions)
@@ -98,8 +105,34 @@ function lookAt(
   }
 }
 
+/** The same of all commands of an entry. */
+function lookAtAll(
+  shard: ShardState,
+  needs: KnowsNeeds,
+  { commands, steps = [] }: Pick<PreparedEntry, 'commands' | 'steps'>,
+  note: (name: KeyName) => void,
+): void {
+  for (const command of commands) {
+    const isNeeded = needsOldValue(command) || needs.needsBefore(command.bucketId);
+    if (isNeeded && hasKey(command)) note(command);
+  }
+  for (const step of steps) if (step !== undefined) lookAt(shard, needs, step, note);
+}
+
+/** Reads into memory what is going to decide about commands that are not applied yet. */
+export function foresee(shard: ShardState, { commands }: CommandBatch, reader: Reader): void {
+  if (!needsOldValues(shard, commands)) return;
+  const wanted = new Map<string, Buffer>();
+  const note = (name: KeyName): void => {
+    if (reader.peek(name.bucketId, name.key) !== undefined) return;
+    wanted.set(nameOf(name), dataKey(name.bucketId, ringHash(name.key), name.key));
+  };
+  lookAtAll(shard, shard, { commands, steps: stepsIn(commands) }, note);
+  if (wanted.size > 0) reader.foresee([...wanted.values()]);
+}
+
 export class LookUps implements LookedUp {
-  /** Values by data key as a map key; undefined: there was none. */
+  /** Values by `nameOf`; undefined: there was none. */
   readonly values = new Map<string, StoredValue | undefined>();
   /** Records of `write-memory.ts` by their keys as map keys, where there are any. */
   readonly records = new Map<string, Buffer>();
@@ -111,13 +144,7 @@ export class LookUps implements LookedUp {
     const needs = needsIn(shard, prepared);
     for (const entry of prepared) {
       featureLevel = Math.max(featureLevel, entry.featureLevel);
-      for (const command of entry.commands) {
-        const isNeeded = needsOldValue(command) || needs.needsBefore(command.bucketId);
-        if (isNeeded && hasKey(command)) this.noteValue(command, reader);
-      }
-      entry.steps?.forEach((step) => {
-        lookAt(shard, needs, step, (name) => this.noteValue(name, reader));
-      });
+      lookAtAll(shard, needs, entry, (name) => this.noteValue(name, reader));
       if (featureLevel >= lastingMemoryLevel) this.noteRecords(shard, entry);
     }
   }
@@ -127,12 +154,11 @@ export class LookUps implements LookedUp {
     return this.wantedValues.size === 0 && this.wantedRecords.size === 0;
   }
 
-  private noteValue({ bucketId, key }: KeyName, reader: Reader): void {
-    const ring = ringHash(key);
-    const name = dataName(bucketId, ring, key);
+  private noteValue(about: KeyName, reader: Reader): void {
+    const { bucketId, key } = about;
     const known = reader.peek(bucketId, key);
-    if (known === undefined) this.wantedValues.set(name, dataKey(bucketId, ring, key));
-    else this.values.set(name, known ?? undefined);
+    if (known === undefined) this.wantedValues.set(nameOf(about), dataKey(bucketId, ringHash(key), key));
+    else this.values.set(nameOf(about), known ?? undefined);
   }
 
   private noteRecords(shard: ShardState, { sessions, commands, steps }: PreparedEntry): void {
@@ -143,10 +169,11 @@ export class LookUps implements LookedUp {
       else if (shard.sessions.find(caller.clientId) === undefined)
         for (const slot of slots) this.noteRecord(shard, parkedKey(shard.shardId, caller.clientId, slot));
     }
-    for (const [command, { kind, requestClient }] of steps ?? []) {
-      if (kind !== StepKind.Decide || requestClient.length === 0) continue;
-      for (const slot of slots) this.noteRecord(shard, requestKey(command, mapKey(requestClient), slot));
-    }
+    steps?.forEach((step, at) => {
+      if (step?.kind !== StepKind.Decide || step.requestClient.length === 0) return;
+      const client = mapKey(step.requestClient);
+      for (const slot of slots) this.noteRecord(shard, requestKey(commands[at] as Command, client, slot));
+    });
     if (!hasRequests) return;
     for (const command of commands) {
       const caller = sessions[command.session - 1];

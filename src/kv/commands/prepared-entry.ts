@@ -9,18 +9,15 @@ export type PreparedEntry = {
   readonly featureLevel: number;
   readonly sessions: readonly SessionTouch[];
   readonly commands: readonly Command[];
-  /** Of the commands that are one; undefined: none is. */
-  readonly steps: ReadonlyMap<Command, TransactionStep> | undefined;
+  /** By the places of the commands that are one; undefined: none is. */
+  readonly steps: readonly (TransactionStep | undefined)[] | undefined;
 };
 
-function stepsIn(commands: readonly Command[]): PreparedEntry['steps'] {
-  let steps: Map<Command, TransactionStep> | undefined;
-  for (const command of commands) {
-    if (command.kind !== CommandKind.Transaction) continue;
-    steps ??= new Map();
-    steps.set(command, decodeStep(command.value));
-  }
-  return steps;
+const isStep = ({ kind }: Command): boolean => kind === CommandKind.Transaction;
+
+export function stepsIn(commands: readonly Command[]): PreparedEntry['steps'] {
+  if (!commands.some(isStep)) return undefined;
+  return commands.map((command) => (isStep(command) ? decodeStep(command.value) : undefined));
 }
 
 export function prepare(entry: Entry): PreparedEntry {

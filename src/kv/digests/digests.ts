@@ -11,10 +11,11 @@
 import { BackgroundWork, type BucketId, type Clock, messageOf, type ShardId, TokenBucket } from '../../base/index.js';
 import type { Engine, EnginePair } from '../../engine/index.js';
 import { hash64 } from '../../ring/index.js';
-import { bucketOfDataKey, dataRange, ringOfDataKey } from '../records/keys.js';
+import { bucketOfDataKey, ringOfDataKey } from '../records/keys.js';
 import { writeU48 } from '../records/numbers.js';
 import { PairCheck } from '../records/pair-check.js';
-import { pagesOf } from '../records/ranges.js';
+import { iterateAll } from '../records/range-list.js';
+import { dataRanges, pagesOf } from '../records/ranges.js';
 import { isUnreadable } from '../records/sound-reads.js';
 import { decodeValue, valueIn, versionsIn } from '../records/stored-values.js';
 import type { DamagedShards } from '../shards/damaged-shards.js';
@@ -107,12 +108,12 @@ export class Digests {
   ): Promise<void> {
     const { engine, clock } = this.parts;
     const { arc } = shard;
-    const iterators = bucketIds.map((id) => engine.iterate(dataRange(id, arc.start, arc.end)));
+    const data = iterateAll(engine, dataRanges(arc, bucketIds));
     const tree = new HashTree(arc);
     const buckets = new Map<BucketId, bigint>();
     const check = new PairCheck(engine);
     const work = new BackgroundWork(clock);
-    for await (const pairs of pagesOf(iterators)) {
+    for await (const pairs of pagesOf([data])) {
       await check.check(pairs);
       if (!this.isWanted(shard, index)) return;
       let bytes = 0;

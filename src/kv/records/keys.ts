@@ -54,6 +54,7 @@ export const SystemKind = {
   Leases: 30,
   LeasedKeys: 31,
   UniqueFields: 32,
+  Cuts: 33,
 } as const;
 export type SystemKind = (typeof SystemKind)[keyof typeof SystemKind];
 
@@ -70,6 +71,7 @@ export const shardRecords = [
   SystemKind.Leases,
   SystemKind.LeasedKeys,
   SystemKind.UniqueFields,
+  SystemKind.Cuts,
 ] as const;
 
 /** What this replica alone has: removed with the shard, and in no snapshot. */
@@ -143,6 +145,7 @@ export const userKeyOfDataKey = (bytes: Buffer): Buffer => bytes.subarray(dataHe
 export const userKeyOfName = (name: string): string => name.slice(dataHeaderBytes);
 /** In data keys: from here on it is a place on the ring, and the key there. */
 export const ringPlaceAt = 3;
+export const isSystemKey = (bytes: Buffer): boolean => bytes[0] === systemTag;
 export const isDataKey = (bytes: Buffer): boolean => bytes[0] === dataTag;
 
 /** The data of one bucket on the arc [start, end). */

@@ -1,6 +1,6 @@
 /** Ranges of the engine, a slice at a time. */
 import { append, type BackgroundWork, type BucketId, type ShardId, systemShardId } from '../../base/index.js';
-import type { Engine, EngineBatch, EngineIterator, EnginePair, EngineRange } from '../../engine/index.js';
+import type { Engine, EngineBatch, EnginePair, EngineRange } from '../../engine/index.js';
 import {
   type Arc,
   bucketOfDataKey,
@@ -13,6 +13,7 @@ import {
   userKeyOfDataKey,
 } from './keys.js';
 import { checkKey, PairCheck } from './pair-check.js';
+import type { PairSource } from './range-list.js';
 import { requestRange } from './remembered-keys.js';
 import { unreadable } from './sound-reads.js';
 import { transactionRange } from './transaction-records.js';
@@ -30,11 +31,15 @@ export const isEnough = ({ size }: EngineBatch, bytes: number): boolean =>
 export const writeBatch = (batch: EngineBatch, sync: boolean): Promise<void> =>
   new Promise((resolve, reject) => batch.write(sync, (error) => (error === undefined ? resolve() : reject(error))));
 
+/** In their order, whatever that of the buckets is. */
+export const dataRanges = (arc: Arc, bucketIds: readonly BucketId[]): readonly EngineRange[] =>
+  [...bucketIds].sort((one, other) => one - other).map((bucketId) => dataRange(bucketId, arc.start, arc.end));
+
 /** Everything that a shard has in the engine, but for what follows from it: the ordered index, and hints of what expires. */
 export function rangesOfShard(shardId: ShardId, arc: Arc, bucketIds: readonly BucketId[]): readonly EngineRange[] {
   return [
     ...shardRecords.map((kind) => systemRange(shardId, kind)),
-    ...bucketIds.map((bucketId) => dataRange(bucketId, arc.start, arc.end)),
+    ...dataRanges(arc, bucketIds),
     // The system shard has no part of the ring.
     ...(shardId === systemShardId ? [] : [requestRange(arc), transactionRange(arc)]),
   ];
@@ -61,7 +66,7 @@ export async function* pages(
 
 /** What the iterators have, one after another. All are closed at the end, wherever that is. */
 export async function* pagesOf(
-  iterators: readonly EngineIterator[],
+  iterators: readonly PairSource[],
   perPage = pairsPerSlice,
 ): AsyncGenerator<readonly EnginePair[]> {
   let at = 0;
@@ -80,7 +85,7 @@ export async function* pagesOf(
   }
 }
 
-const closed = (iterator: EngineIterator | undefined): Promise<void> =>
+export const closed = (iterator: PairSource | undefined): Promise<void> =>
   new Promise((resolve) => (iterator === undefined ? resolve() : iterator.close(resolve)));
 
 export type Clearing = {

@@ -86,6 +86,15 @@ function writeOlder(
   return at + value.copy(bytes, at);
 }
 
+/** Those that go with the first of them, which is the newest. */
+export function versionsBehind([newest, ...older]: readonly [Version, ...Version[]]): Buffer {
+  if (older.length === 0 && newest.writtenAtMs === 0 && newest.kind === KeyChange.Put) return emptyBytes;
+  const bytes = Buffer.allocUnsafe(older.reduce((sum, { value }) => sum + olderBytes + value.length, headBytes));
+  let at = writeHead(bytes, 0, newest);
+  for (const version of older) at = writeOlder(bytes, at, version.revision, version, version.value);
+  return bytes;
+}
+
 /** All versions of a key, the newest first; views. */
 export function* versionsOf(stored: StoredValue): Generator<Version> {
   const versions = versionsIn(stored);

@@ -7,8 +7,7 @@
 import { type BucketId, IdRanges, messageOf, type ShardId, systemBucketId, systemShardId } from '../../base/index.js';
 import type { Engine } from '../../engine/index.js';
 import { ringSize } from '../../ring/index.js';
-import { maxBucketsEver } from '../../wire/index.js';
-import { dataRange } from '../records/keys.js';
+import { dataRange, lastBucketId } from '../records/keys.js';
 import { bucketsIn, firstKey } from '../records/ranges.js';
 import { isUnreadable } from '../records/sound-reads.js';
 import type { DamagedShards } from './damaged-shards.js';
@@ -16,7 +15,9 @@ import type { ShardState } from './shard-state.js';
 
 export class HeldBuckets {
   /** Buckets of users that may have data here. */
-  private readonly ids = new Set<BucketId>();
+  private ids = new Set<BucketId>();
+  /** Those that data have come for since `damageOfAll`. */
+  private readonly written = new Set<BucketId>();
   /** How often these were looked for. */
   private searches = 0;
   /** Buckets that some shard here has dropped. */
@@ -34,21 +35,30 @@ export class HeldBuckets {
   /** `isChecked`: what is there is from an earlier life. */
   async find(isChecked = false): Promise<void> {
     this.searches++;
+    const wasDamaged = this.damageOfAll !== undefined;
     try {
-      for (const id of await bucketsIn(this.engine, isChecked)) this.ids.add(id);
+      const found = await bucketsIn(this.engine, isChecked || wasDamaged);
+      // The key that did not read went with the state it was in.
+      if (wasDamaged && this.damageOfAll !== undefined) {
+        this.ids = new Set(this.written);
+        this.damageOfAll = undefined;
+      }
+      for (const id of found) this.ids.add(id);
     } catch (error) {
       if (!isUnreadable(error)) throw error;
       if (this.damageOfAll !== undefined) return;
       this.damageOfAll = messageOf(error);
       for (const shardId of this.shards.keys()) this.damage.note(shardId, this.damageOfAll);
-      // The key may be of any bucket there can be.
-      for (let id = 1; id <= maxBucketsEver; id++) this.ids.add(id as BucketId);
+      // The key may be of any bucket there can be, also of that which keeps unique values.
+      for (let id = 1; id <= lastBucketId; id++) this.ids.add(id as BucketId);
     }
   }
 
   /** Data of the bucket come into the engine. Hot. */
   noteWritten(bucketId: BucketId): void {
-    if (bucketId !== systemBucketId) this.ids.add(bucketId);
+    if (bucketId === systemBucketId) return;
+    this.ids.add(bucketId);
+    if (this.damageOfAll !== undefined) this.written.add(bucketId);
   }
 
   /** The shard is being opened: what is wrong with all of them is wrong with it. */
@@ -84,6 +94,18 @@ export class HeldBuckets {
   }): readonly BucketId[] {
     if (shardId === systemShardId) return [systemBucketId];
     return [...this.ids].filter((id) => droppedBuckets?.has(id) !== true);
+  }
+
+  /** Those that the shard has data of, as far as the engine shows any: quick where every bucket there can be may have some. */
+  async seen({ shardId }: { readonly shardId: ShardId }): Promise<readonly BucketId[]> {
+    const all = this.of({ shardId });
+    if (this.damageOfAll === undefined || shardId === systemShardId) return all;
+    try {
+      return await bucketsIn(this.engine, false);
+    } catch (error) {
+      if (!isUnreadable(error)) throw error;
+      return all;
+    }
   }
 
   /** Of a removed bucket, once no shard has anything of it: of all there ever were a node would know too many. */

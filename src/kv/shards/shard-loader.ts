@@ -1,6 +1,7 @@
 /** Reads back what a shard's state is beside its data. */
 import { systemShardId } from '../../base/index.js';
 import type { Engine } from '../../engine/index.js';
+import { RememberedCuts } from '../changes/remembered-cuts.js';
 import { decodeRemovalsFrom, removalKey } from '../changes/removals.js';
 import type { KnownIndexes } from '../indexes/known-indexes.js';
 import { ShardIndexes } from '../indexes/shard-indexes.js';
@@ -17,14 +18,15 @@ import type { ShardState } from './shard-state.js';
 export async function loadShard(engine: Engine, shard: ShardState, known: KnownIndexes): Promise<boolean> {
   const { shardId } = shard;
   const kinds = [SystemKind.Position, SystemKind.SessionTable, SystemKind.DroppedBuckets] as const;
-  const ofIndexes = [SystemKind.FieldIndexes, SystemKind.UniqueFields] as const;
-  const keys = [...[...kinds, ...ofIndexes].map((kind) => systemKey(shardId, kind)), removalKey(shardId, 0)];
-  const [position, table, dropped, indexes, unique, removalsFrom] = await readAllSoundly(engine, keys);
+  const others = [SystemKind.FieldIndexes, SystemKind.UniqueFields, SystemKind.Cuts] as const;
+  const keys = [...[...kinds, ...others].map((kind) => systemKey(shardId, kind)), removalKey(shardId, 0)];
+  const [position, table, dropped, indexes, unique, cuts, removalsFrom] = await readAllSoundly(engine, keys);
   if (position === undefined) return false;
   shard.decodePosition(position);
   if (dropped !== undefined) shard.droppedBuckets = decodeDroppedBuckets(dropped);
   if (indexes !== undefined) shard.indexes = ShardIndexes.decode(indexes, (bucketId) => known.of(bucketId));
   if (unique !== undefined) shard.uniqueFields = UniqueFields.decode(unique);
+  if (cuts !== undefined) shard.cuts = RememberedCuts.decode(cuts);
   if (removalsFrom !== undefined) shard.removalsFrom = decodeRemovalsFrom(removalsFrom);
   shard.sessionTableIndex = 0;
   if (table !== undefined) {

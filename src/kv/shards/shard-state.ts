@@ -11,6 +11,8 @@ import {
 } from '../../base/index.js';
 import type { EngineBatch } from '../../engine/index.js';
 import type { Configuration } from '../../raft/index.js';
+import type { Barrier } from '../../wire/index.js';
+import { RememberedCuts } from '../changes/remembered-cuts.js';
 import { removalsLevel } from '../changes/removals.js';
 import { encodeShardIndexes, type ShardIndexes } from '../indexes/shard-indexes.js';
 import { UniqueFields } from '../indexes/unique-fields.js';
@@ -95,6 +97,8 @@ export class ShardState {
   /** Of its buckets; undefined: no bucket has had one since the shard was opened. */
   indexes: ShardIndexes | undefined;
   uniqueFields = new UniqueFields();
+  /** At which backups had it. Replaced, never changed. */
+  cuts = new RememberedCuts();
   /** Its state is going to be replaced, or removed: nobody else writes anything of it. */
   isLeaving = false;
   readonly leases: LeaseTable;
@@ -110,6 +114,8 @@ export class ShardState {
   isApplying = false;
   /** An entry wants a digest of the state after it (`Digests`). */
   wantsDigest = false;
+  /** An entry wants a copy of the state after it (`FixedCopies`). */
+  barrier: Barrier | undefined;
   /** The next entry needs a value that the engine cannot give. */
   isStuck = false;
 

@@ -15,6 +15,7 @@ import {
   encodeKeyLock,
   type KeyLock,
   type KeyName,
+  nameOf,
 } from '../../wire/index.js';
 import { decisionKey, lockKey } from '../records/transaction-records.js';
 
@@ -23,9 +24,6 @@ export type KnownDecision = Decision & { readonly attempt: Buffer };
 
 /** An attempt that home was told not to decide for any more, under its record's key. */
 export type GivenUp = { readonly key: Buffer; readonly atMs: number };
-
-/** A key with its bucket, as one string. */
-export const nameOf = ({ bucketId, key }: KeyName): string => `${bucketId} ${mapKey(key)}`;
 
 export class TransactionTable {
   private readonly locked = new Map<string, LockedKey>();

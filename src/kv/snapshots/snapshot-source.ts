@@ -8,11 +8,12 @@
  */
 import { crc32 } from 'node:zlib';
 import type { BucketId } from '../../base/index.js';
-import type { Engine, EngineIterator, EnginePair } from '../../engine/index.js';
+import type { Engine, EnginePair } from '../../engine/index.js';
 import { encodeConfiguration } from '../../raft/index.js';
 import { type Arc, singleRecords, systemKey } from '../records/keys.js';
 import { PairCheck } from '../records/pair-check.js';
-import { rangesOfShard } from '../records/ranges.js';
+import { iterateAll, type PairSource } from '../records/range-list.js';
+import { closed, dataRanges, rangesOfShard } from '../records/ranges.js';
 import { isUnreadable, readAllSoundly, unreadable } from '../records/sound-reads.js';
 import type { ShardPosition } from '../shards/shard-state.js';
 
@@ -70,8 +71,8 @@ export function openSnapshotSource(
   // They change with every batch: asked for later they would be those of another position.
   const records = readAllSoundly(engine, keys);
   records.catch(() => {});
-  const ranges = rangesOfShard(shardId, arc, bucketIds).filter(({ gte }) => !keys.some((key) => key.equals(gte)));
-  const iterators = ranges.map((range) => engine.iterate(range));
+  const others = rangesOfShard(shardId, arc, []).filter(({ gte }) => !keys.some((key) => key.equals(gte)));
+  const iterators = [...others.map((range) => engine.iterate(range)), iterateAll(engine, dataRanges(arc, bucketIds))];
   const begin = async (): Promise<EnginePair[]> => {
     const values = await records;
     return keys.flatMap((key, at) => (values[at] === undefined ? [] : [[key, values[at]] as const]));
@@ -90,7 +91,7 @@ class RangeSource implements SnapshotSource {
     readonly position: ShardPosition,
     /** The pairs before those of the iterators. */
     private readonly begin: () => Promise<EnginePair[]>,
-    private readonly iterators: EngineIterator[],
+    private readonly iterators: PairSource[],
     private readonly pairCheck: PairCheck,
     private readonly onDamage: (error: Error) => void,
   ) {}
@@ -155,7 +156,7 @@ class RangeSource implements SnapshotSource {
       this.ahead = [...pairs];
       if (pairs.length === 0) {
         this.iterators.shift();
-        await closeIterator(iterator);
+        await closed(iterator);
       }
     }
     return this.ahead.shift();
@@ -163,8 +164,6 @@ class RangeSource implements SnapshotSource {
 
   async close(): Promise<void> {
     this.finished = true;
-    for (const iterator of this.iterators.splice(0)) await closeIterator(iterator);
+    for (const iterator of this.iterators.splice(0)) await closed(iterator);
   }
 }
-
-const closeIterator = (iterator: EngineIterator): Promise<void> => new Promise((resolve) => iterator.close(resolve));

@@ -53,7 +53,7 @@ export class StateReplacer {
     const replacement = reader.beginReplacing((name) => isOfShard(name, { shardId, arc }));
     const onCleared = replacement.forget;
     try {
-      const bucketIds = buckets.of({ shardId });
+      const bucketIds = await buckets.seen({ shardId });
       return await replace({ engine, files, shardId, arc, bucketIds, indexes, work, onCleared });
     } finally {
       await buckets.find();

@@ -16,7 +16,7 @@ import {
 } from '../../wire/index.js';
 import { append } from '../commands/append.js';
 import { deleteKey } from '../commands/delete.js';
-import { type ChangeTaker, type KeyEffect, refused } from '../commands/effect.js';
+import { type ChangeTaker, type KeyEffect, type KeyWrite, refused } from '../commands/effect.js';
 import { increment } from '../commands/increment.js';
 import { dependsOnOld } from '../commands/look-ups.js';
 import { plannedChange } from '../commands/planned-change.js';
@@ -49,18 +49,18 @@ export type BranchPlan = {
 
 const notUnique = codeNumber('NOT_UNIQUE');
 
-const writes: Readonly<Partial<Record<OperationKind, readonly [CommandKind, KeyEffect]>>> = {
-  [OperationKind.Put]: [CommandKind.Put, plainPut],
-  [OperationKind.Delete]: [CommandKind.Delete, deleteKey],
-  [OperationKind.Increment]: [CommandKind.Increment, increment],
-  [OperationKind.Append]: [CommandKind.Append, append],
-  [OperationKind.Touch]: [CommandKind.Touch, touch],
+const effects: Readonly<Partial<Record<OperationKind, KeyEffect>>> = {
+  [OperationKind.Put]: plainPut,
+  [OperationKind.Delete]: deleteKey,
+  [OperationKind.Increment]: increment,
+  [OperationKind.Append]: append,
+  [OperationKind.Touch]: touch,
 };
 
 /** Whether an operation of a transaction writes; undefined: no transaction has such an operation. */
 export function isWriteInTransaction(kind: OperationKind): boolean | undefined {
   if (kind === OperationKind.Get) return false;
-  return writes[kind] === undefined ? undefined : true;
+  return effects[kind] === undefined ? undefined : true;
 }
 
 export const liveIn = (shard: ShardState, before: StoredValue | undefined): StoredValue | undefined =>
@@ -75,17 +75,11 @@ const readOutcome = (place: number, current: StoredValue | undefined): Operation
   expiresAtMs: current?.expiresAtMs ?? 0,
 });
 
-/** The command that does alone what the operation does in a transaction. */
-function commandOf(
-  shard: ShardState,
-  kind: CommandKind,
-  operation: TransactionOperation,
-): ReturnType<typeof ownCommand> {
+/** What a command would say that does the same alone. */
+function writeOf(shard: ShardState, operation: TransactionOperation): KeyWrite {
   const { bucketId, key, value, ttlMs, maxVersions, maxValueBytes } = operation;
   const expiresAtMs = ttlMs > 0 ? shard.timeMs - shard.aheadMs + ttlMs : 0;
-  const command = ownCommand(kind, bucketId, key, { value, expiresAtMs, maxVersions });
-  command.maxValueBytes = maxValueBytes;
-  return command;
+  return { bucketId, key, value, expiresAtMs, maxVersions, maxValueBytes, versionsTtlMs: 0 };
 }
 
 /** When a value ends, in log time. */
@@ -102,10 +96,9 @@ export function planBranch(shard: ShardState, operations: readonly TransactionOp
     const held = dependsOnOld(shard, operation) ? before(operation) : undefined;
     const current = liveIn(shard, held);
     endMs = Math.min(endMs, endOf(current));
-    const write = writes[kind];
-    if (write === undefined) return readOutcome(place, current);
-    const [commandKind, effect] = write;
-    const { outcome, plan } = plannedChange(effect, shard, commandOf(shard, commandKind, operation), held, current);
+    const effect = effects[kind];
+    if (effect === undefined) return readOutcome(place, current);
+    const { outcome, plan } = plannedChange(effect, shard, writeOf(shard, operation), held, current);
     // Whoever coordinates says of each write whether it has looked for them.
     const isRefused =
       plan?.isRemoved === false && operation.isUnique !== true && isUnlookedFor(shard, operation, held, plan.value);

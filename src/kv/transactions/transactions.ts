@@ -18,6 +18,8 @@ import {
   type KeyLock,
   type KeyName,
   type KeyPlan,
+  keysByName,
+  nameOf,
   type OperationOutcome,
   okCode,
   StepKind,
@@ -31,7 +33,6 @@ import { planDependsOnOld } from '../commands/look-ups.js';
 import { givenUpKey } from '../records/transaction-records.js';
 import { lockedOutcome, type Outcome } from '../sessions/outcome.js';
 import type { ShardState } from '../shards/shard-state.js';
-import { nameOf } from '../shards/transaction-table.js';
 import type { WritePipeline } from '../shards/write-pipeline.js';
 import { comparisonHolds } from './comparisons.js';
 import { type Before, type BranchPlan, carryOut, endOf, liveIn, planBranch } from './plans.js';
@@ -122,14 +123,11 @@ export class Transactions {
     if (!fits(outcome, command)) return refused(tooLarge, undefined);
     const [thenPlans, elsePlans] = [plansIn(thenPlan), plansIn(elsePlan)];
     const sinceMs = shard.timeMs;
-    const lock = (key: KeyName): void => {
-      const name = nameOf(key);
-      const [thenDo, elseDo] = [thenPlans.get(name) ?? null, elsePlans.get(name) ?? null];
-      shard.transactions.lock(name, key, { attempt, home, sinceMs, thenPlan: thenDo, elsePlan: elseDo });
-    };
-    comparisons.forEach(lock);
-    step.thenDo.forEach(lock);
-    step.elseDo.forEach(lock);
+    keysByName(step).forEach((key, name) => {
+      const thenPlan = thenPlans.get(name) ?? null;
+      const elsePlan = elsePlans.get(name) ?? null;
+      shard.transactions.lock(name, key, { attempt, home, sinceMs, thenPlan, elsePlan });
+    });
     return outcome;
   }
 
@@ -226,7 +224,9 @@ function keepDecision(shard: ShardState, command: Command, { attempt, keys }: Tr
 
 /** What the outcome tells is its old value: it is remembered, and sent, as one. */
 const answered = (answer: Partial<TransactionAnswer>): Outcome => ({
-  ...done,
+  code: okCode,
+  revision: 0,
+  found: true,
   oldValue: encodeTransactionAnswer(answer),
 });
 
@@ -253,8 +253,12 @@ const isOutdated = (asked: StepCase): boolean =>
 const clockOf = ({ timeMs, aheadMs }: ShardState): number => timeMs - aheadMs;
 
 const noPlans: ReadonlyMap<string, KeyPlan> = new Map();
-const plansIn = ({ changes }: BranchPlan): ReadonlyMap<string, KeyPlan> =>
-  changes.length === 0 ? noPlans : new Map(changes.map((change) => [nameOf(change), change.plan]));
+function plansIn({ changes }: BranchPlan): ReadonlyMap<string, KeyPlan> {
+  if (changes.length === 0) return noPlans;
+  const plans = new Map<string, KeyPlan>();
+  for (const change of changes) plans.set(nameOf(change), change.plan);
+  return plans;
+}
 
 const planOf = ({ thenPlan, elsePlan }: KeyLock, branch: Branch): KeyPlan | null => {
   if (branch === Branch.None) return null;

@@ -25,6 +25,9 @@ export type ReadKey = {
 
 export type ReadValue = { readonly value: Buffer; readonly revision: number; readonly expiresAtMs: number } | undefined;
 
+/** Each makes mutations a little slower. */
+const maxAbsent = 1024;
+
 /** Data that are replaced as a whole. */
 export type Replacement = {
   /** The engine holds the key no more, or soon. */
@@ -43,6 +46,8 @@ export type FoundNow = { readonly value: ReadValue } | number | undefined;
 export class Reader {
   /** Keys being read from the engine; false once a mutation came in between. */
   private readonly filling = new Map<string, { valid: boolean; readers: number }>();
+  /** Of these it is known that the engine does not have them; the longest known first. */
+  private readonly absent = new Set<string>();
   /** Arcs whose data are being replaced. */
   private readonly replacing = new Set<(name: string) => boolean>();
   readonly statistics = { hits: 0, misses: 0 };
@@ -57,8 +62,11 @@ export class Reader {
   /** The state machine mutated this key. */
   noteMutation(bucketId: BucketId, key: Buffer): void {
     if (this.filling.size === 0) return;
-    const filling = this.filling.get(dataName(bucketId, ringHash(key), key));
-    if (filling !== undefined) filling.valid = false;
+    const name = dataName(bucketId, ringHash(key), key);
+    const filling = this.filling.get(name);
+    if (filling === undefined) return;
+    filling.valid = false;
+    this.forgetAbsent(name);
   }
 
   /**
@@ -67,7 +75,11 @@ export class Reader {
    */
   beginReplacing(isOnArc: (name: string) => boolean): Replacement {
     this.replacing.add(isOnArc);
-    for (const [name, filling] of this.filling) if (isOnArc(name)) filling.valid = false;
+    for (const [name, filling] of this.filling) {
+      if (!isOnArc(name)) continue;
+      filling.valid = false;
+      this.forgetAbsent(name);
+    }
     return {
       forget: (dataKey) => this.values.forget(dataKey),
       end: () => this.replacing.delete(isOnArc),
@@ -76,7 +88,9 @@ export class Reader {
 
   /** What memory knows, for whoever is going to mutate the key: to look is no use of it. */
   peek(bucketId: BucketId, key: Buffer): Known {
-    return this.known(this.values.find(bucketId, key));
+    const known = this.known(this.values.find(bucketId, key));
+    if (known !== undefined || this.absent.size === 0) return known;
+    return this.absent.has(dataName(bucketId, ringHash(key), key)) ? null : undefined;
   }
 
   private known(reference: number): Known {
@@ -151,6 +165,28 @@ export class Reader {
     });
   }
 
+  /** Reads what will be peeked at soon. Also that a key is absent is known then, for a while. */
+  foresee(dataKeys: readonly Buffer[]): void {
+    // From here on a mutation is noticed.
+    for (const key of dataKeys) this.beginFill(key);
+    this.fetch(dataKeys, (_, stored, damaged) => {
+      dataKeys.forEach((key, at) => {
+        const name = mapKey(key);
+        const isAbsent = stored[at] === undefined && !damaged.has(at) && this.filling.get(name)?.valid === true;
+        if (isAbsent && !this.absent.has(name)) this.absent.add(name);
+        else this.release(name);
+      });
+      for (const name of this.absent) {
+        if (this.absent.size <= maxAbsent) break;
+        this.forgetAbsent(name);
+      }
+    });
+  }
+
+  private forgetAbsent(name: string): void {
+    if (this.absent.delete(name)) this.release(name);
+  }
+
   private beginFill(key: Buffer): void {
     const name = mapKey(key);
     const filling = this.filling.get(name);
@@ -168,7 +204,12 @@ export class Reader {
     const filling = this.filling.get(name);
     if (filling === undefined) return;
     if (filling.valid && encoded !== undefined) this.values.fill(key, encoded);
-    if (--filling.readers === 0) this.filling.delete(name);
+    this.release(name);
+  }
+
+  private release(name: string): void {
+    const filling = this.filling.get(name);
+    if (filling !== undefined && --filling.readers === 0) this.filling.delete(name);
   }
 }
 

@@ -2,11 +2,13 @@
 import type { Clock, Logger, Random, ShardId } from '../../base/index.js';
 import type { Store } from '../../kv/index.js';
 import type { ClusterMap } from '../../wire/index.js';
+import { newActor } from './actors.js';
 import { decodeCopyRecord } from './copy-record.js';
 import { HeldCopy } from './held-copy.js';
 import type { Journal } from './journal.js';
 import { LookUps } from './look-ups.js';
 import type { ObjectKey } from './object-key.js';
+import type { SharedBuckets } from './shared.js';
 
 export type CopiesParts = {
   readonly store: Store;
@@ -17,8 +19,14 @@ export type CopiesParts = {
   /** Whether nothing can ever have been written to the shard's replica here, which is as old as the map of this epoch. */
   readonly isNew: (shardId: ShardId, firstEpoch: number) => boolean;
   readonly isReplica: (shardId: ShardId) => boolean;
+  /** Buckets that another site writes as well, by the map of now. */
+  readonly shared: () => SharedBuckets;
   readonly onFatal: (error: unknown) => void;
 };
+
+/** That every replica has, and somebody who watches may not: of all copies together, and of one at least. Each takes some 40 bytes. */
+const recentEvents = 262_144;
+const leastRecentEvents = 2048;
 
 export class Copies implements Iterable<HeldCopy> {
   private readonly held = new Map<ShardId, HeldCopy>();
@@ -28,6 +36,7 @@ export class Copies implements Iterable<HeldCopy> {
   private readonly changing = new Map<ShardId, ((copy: HeldCopy) => void)[]>();
 
   private firstEpoch = 0;
+  private shards = 1;
   /** A copy has begun, and does not know what others have. */
   onBegun: () => void = () => {};
   /** Told of every key that is written to, before it holds what came of it. */
@@ -68,7 +77,8 @@ export class Copies implements Iterable<HeldCopy> {
   /** Brings back what earlier lives held. */
   async open(map: ClusterMap): Promise<void> {
     const { journal, store } = this.parts;
-    this.firstEpoch = await store.firstEpoch(map.epoch);
+    this.shards = map.shards.length;
+    this.firstEpoch = await store.copyRecords.firstEpoch(map.epoch);
     for (const { id } of map.shards) {
       const isHere = journal.has(id) || (await store.hasStateOf(id));
       if (isHere || this.isLacking(id)) this.held.set(id, await this.openCopy(id));
@@ -97,20 +107,30 @@ export class Copies implements Iterable<HeldCopy> {
     return this.held.get(shardId)?.isWhole ?? !this.isLacking(shardId);
   }
 
+  /** Every copy gives out events under a new name. */
+  renewActors(): void {
+    const { random, clock } = this.parts;
+    for (const held of this.held.values()) {
+      held.copy.beginActor(newActor(random));
+      held.sinceMs = clock.wallMs();
+    }
+  }
+
   private async openCopy(shardId: ShardId): Promise<HeldCopy> {
     const { store, journal, logger } = this.parts;
     const { appliedIndex } = await store.openShard(shardId);
-    const record = await store.copyRecord(shardId);
+    const record = await store.copyRecords.of(shardId);
     const copy = new HeldCopy(
       shardId,
       { ...this.parts, lookUps: this.lookUps, onDamage: (id, error) => this.noteDamage(id, error.message) },
       record === undefined ? undefined : decodeCopyRecord(record),
     );
+    copy.events.maxRecentEvents = Math.max(leastRecentEvents, Math.floor(recentEvents / this.shards));
     copy.events.onEvent = (key) => this.onEvent(shardId, key);
     if (record === undefined && !journal.has(shardId)) copy.isWhole = this.parts.isNew(shardId, this.firstEpoch);
     if (record === undefined && appliedIndex > 0) copy.copy.mentions.forget();
     for (let from = 1; ; ) {
-      const records = await store.copyEvents(shardId, from, 64);
+      const records = await store.copyRecords.events(shardId, from, 64);
       for (const { index, bytes } of records) copy.restoreEvents(index, bytes);
       const last = records.at(-1);
       if (last === undefined) break;

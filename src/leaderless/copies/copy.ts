@@ -15,7 +15,7 @@
 import { assert } from '../../base/index.js';
 import { type MergeKind, OperationKind } from '../../wire/index.js';
 import { type Change, type Changed, changed } from '../values/changes.js';
-import { beyond, type Context, covers, joined, noContext } from '../values/context.js';
+import { beyond, type Context, covers, joined, noContext, withEvent } from '../values/context.js';
 import { countOf, isCountMark } from '../values/counts.js';
 import type { Entry } from '../values/entry.js';
 import { EventClock } from '../values/event-clock.js';
@@ -26,12 +26,15 @@ import type { ToldContext } from '../values/told-context.js';
 import { Mentions } from './mentions.js';
 import type { ObjectKey } from './object-key.js';
 import type { Parcel, ParcelItem } from './parcel.js';
+import { havingSeen, type SharedBuckets, type Sharing } from './shared.js';
 
 /** What was looked up before: both are immediate. */
 export type Objects = {
   find(key: ObjectKey): MergeObject;
   /** An object without entries and context is none. Gives it, encoded perhaps. */
   keep(key: ObjectKey, object: MergeObject): MergeObject;
+  /** Of now. */
+  readonly shared: SharedBuckets;
 };
 
 export type EventFollower = {
@@ -88,7 +91,13 @@ export class Copy {
     return this.seenNow(key, this.clock.base);
   }
 
+  protected sharingOf({ bucketId }: ObjectKey): Sharing | undefined {
+    const { shared } = this.objects;
+    return shared.size === 0 ? undefined : shared.get(bucketId);
+  }
+
   protected seenNow(key: ObjectKey, base = this.clock.baseNow): Context {
+    if (this.sharingOf(key) === 'always') return noContext;
     const floor = this.fillFloor;
     return floor?.isDone(key) === true ? joined(base, floor.seen) : base;
   }
@@ -104,17 +113,19 @@ export class Copy {
 
   /**
    * Whether the events of all entries are in the clock: then whoever gets the object, with what was seen, has them too. Else only an entry may
-   * be here, and not what its event replaced.
+   * be here, and not what its event replaced. Of a shared bucket the object says that.
    */
-  hasEventsOf({ entries }: MergeObject): boolean {
-    return entries.every(({ actor, number }) => this.clock.has(actor, number));
+  hasEventsOf(key: ObjectKey, { entries }: MergeObject): boolean {
+    return this.sharingOf(key) !== undefined || entries.every(({ actor, number }) => this.clock.has(actor, number));
   }
 
   /** Gives it as it is kept. `encoded`: of these entries without a context. */
   protected keep(key: ObjectKey, { entries, context }: MergeObject, encoded?: Buffer): MergeObject {
-    const left = this.stripped(context);
+    const isShared = this.sharingOf(key) !== undefined;
+    const left = isShared ? context : this.stripped(context);
     const object = { entries, context: left, encoded: left.size === 0 ? encoded : undefined };
-    this.mentions.note(object, this.clock.baseNow);
+    // What a shared bucket holds is always looked at.
+    if (!isShared) this.mentions.note(object, this.clock.baseNow);
     return this.objects.keep(key, object);
   }
 
@@ -139,14 +150,39 @@ export class Copy {
 
   /** A write that is taken here. `timeUs`: later than all that this node has seen. */
   write(key: ObjectKey, merge: MergeKind, change: Change, nowMs: number, timeUs: number): Written | Refusal {
-    const own = this.isAllReplaced(merge, change, timeUs) ? noObject : this.current(this.objects.find(key), nowMs);
+    const sharing = this.sharingOf(key);
+    const isLooked = sharing !== undefined || !this.isAllReplaced(merge, change, timeUs);
+    const own = isLooked ? this.current(this.objects.find(key), nowMs) : noObject;
     const event = { actor: this.actor, number: this.given + 1, timeUs };
-    const done = changed(own, this.clock.baseNow, merge, change, event, nowMs);
+    const done = changed(own, sharing === 'always' ? noContext : this.clock.baseNow, merge, change, event, nowMs);
     if ('code' in done) return done;
     const { wasThere, total } = done;
     if (done.object === own) return { object: own, wasThere, total, events: noEvents };
     const events = this.nextEvent(key);
-    return { object: this.keep(key, done.object), wasThere, total, events };
+    const object = sharing === undefined ? done.object : this.explained(done.object, own, events);
+    return { object: this.keep(key, object), wasThere, total, events };
+  }
+
+  private explained({ entries, context }: MergeObject, own: MergeObject, events: readonly number[]): MergeObject {
+    const [actor, number] = events as [number, number];
+    return { entries, context: withEvent(havingSeen(context, own.entries), actor, number) };
+  }
+
+  /**
+   * What another site has of a key of a shared bucket. Where something of it is new here, that is an event of this copy, by which the others
+   * here get it: clocks of a site know no events of another one. Done twice it changes nothing.
+   */
+  takeOver(key: ObjectKey, sent: MergeObject, nowMs: number): Written {
+    const own = this.current(this.objects.find(key), nowMs);
+    const theirs = this.current(sent, nowMs);
+    const both = this.merged(own, this.seenNow(key), theirs, noContext);
+    // What the clock knows to be deleted is said, too: else the other site would keep it.
+    const context = havingSeen(both.context, own.entries, theirs.entries);
+    const isKnown = hasSameEntries(own, both) && beyond(context, own.context).size === 0;
+    const nothing = { wasThere: true, total: 0 };
+    if (isKnown) return { ...nothing, object: own, events: noEvents };
+    const events = this.nextEvent(key);
+    return { ...nothing, object: this.keep(key, { entries: both.entries, context }), events };
   }
 
   /** Whether the write comes to the same, whatever the key holds: it need not be looked up. */
@@ -169,7 +205,9 @@ export class Copy {
   receive({ seen, items }: Pick<Parcel, 'seen' | 'items'>): void {
     // Whoever sent it has seen all that there is here: what is new replaces what its key held.
     const isAhead = this.isPlain && beyond(this.clock.baseNow, seen).size === 0;
-    const all = items.map((item) => (isAhead && this.isNew(item.object) ? item.object : this.mergedWith(item, seen)));
+    const isAllNew = ({ key, object }: ParcelItem): boolean =>
+      isAhead && this.isNew(object) && this.sharingOf(key) === undefined;
+    const all = items.map((item) => (isAllNew(item) ? item.object : this.mergedWith(item, seen)));
     // Not before: what the clock has, and no object shows, was replaced.
     for (const { key, events } of items) this.count(key, events);
     // Who sent it knew the events that replaced what is missing in it; here they may be yet to come.
@@ -178,7 +216,9 @@ export class Copy {
       const { key, object: sent } = items[at] as ParcelItem;
       if (object === undefined || sent === undefined) continue;
       const isAsSent = object.entries === sent.entries && sent.context.size === 0;
-      const context = joined(object.context, news);
+      const sharing = this.sharingOf(key);
+      const isSaid = sharing !== undefined && sharing !== 'lately';
+      const context = isSaid ? object.context : joined(object.context, news);
       this.keep(key, { entries: object.entries, context }, isAsSent ? sent.encoded : undefined);
     }
   }
@@ -190,7 +230,12 @@ export class Copy {
 
   protected mergedWith({ key, object }: ParcelItem, seen: Context): MergeObject | undefined {
     if (object === undefined) return undefined;
-    return this.merged(this.objects.find(key), this.seenNow(key), object, seen);
+    return this.merged(this.objects.find(key), this.seenNow(key), object, this.wordOf(key, seen));
+  }
+
+  /** What another copy's clock says of a key. */
+  private wordOf(key: ObjectKey, seen: Context): Context {
+    return this.sharingOf(key) === 'always' ? noContext : seen;
   }
 
   protected merged(own: MergeObject, ownSeen: Context, object: MergeObject, seen: Context): MergeObject {
@@ -209,12 +254,14 @@ export class Copy {
       !covers(seen, actor, number) && !this.clock.has(actor, number);
     const fill = (key: ObjectKey, theirs: MergeObject): void => {
       const before = this.objects.find(key);
+      const isShared = this.sharingOf(key) !== undefined;
       // All that they had seen is for `floor` to say: for each key it would be the same. Of one event theirs counts: this copy may be damaged.
-      const both = this.merged(theirs, seen, before, this.seenNow(key));
+      const both = this.merged(theirs, this.wordOf(key, seen), before, this.seenNow(key));
       const isAsBefore = both === theirs && before.encoded?.equals(encodeObject(theirs)) === true;
-      if (isAsBefore) this.mentions.note(before, this.clock.baseNow);
+      if (isAsBefore && !isShared) this.mentions.note(before, this.clock.baseNow);
       const object = isAsBefore ? before : this.keep(key, both);
-      if (!hasSameEntries(object, theirs) || object.entries.some(isLoose)) differing.push(key);
+      // No clock here has the events of another site.
+      if (!hasSameEntries(object, theirs) || (!isShared && object.entries.some(isLoose))) differing.push(key);
     };
     for (const { key, object = noObject } of items) fill(key, object);
     for (const key of own) fill(key, noObject);
@@ -243,20 +290,42 @@ export class Copy {
     return true;
   }
 
+  beginActor(actor: number): void {
+    this.actor = actor;
+    this.given = 0;
+  }
+
   /** Some objects were lost, or the clock: it begins anew. The copy has to be filled, so that what only it has gets to others. */
   doubt(actor: number): void {
     this.clock = new EventClock();
     this.mentions.forget();
-    this.actor = actor;
-    this.given = 0;
+    this.beginActor(actor);
     this.floor = undefined;
     this.events.clear();
+  }
+
+  /**
+   * Of a shared bucket: lets go of what is said of events that are gone. Every node of both sites has had that, and none of them can come any
+   * more. Gives whether anything changed.
+   */
+  forget(key: ObjectKey): boolean {
+    const own = this.objects.find(key);
+    const entries = own.entries.filter(
+      (entry) => !entry.isDeleted || (isCountMark(entry) && countOf(entry, own.entries) !== undefined),
+    );
+    if (entries.length === own.entries.length && own.context.size === 0) return false;
+    this.objects.keep(key, { entries, context: noContext });
+    return true;
   }
 
   /** Takes out what is over, and what need not be kept any more. Gives whether anything changed. */
   tidy(key: ObjectKey, nowMs: number, isForgettable: (entry: Entry) => boolean = () => false): boolean {
     const own = this.objects.find(key);
     const left = this.current(own, nowMs);
+    if (this.sharingOf(key) !== undefined) {
+      if (left !== own) this.objects.keep(key, left);
+      return left !== own;
+    }
     const base = this.clock.baseNow;
     const isKept = (entry: Entry): boolean =>
       !entry.isDeleted ||

@@ -72,8 +72,8 @@ const leastEventBytes = 10;
 const firstBytes = 1024;
 /** Of closed chunks that are on the disk as well. */
 const maxEventsInMemory = 65_536;
-/** Of a shard. */
-const maxRecentEvents = 2048;
+/** A chunk takes more than its events: small ones become one. */
+const maxJoinedEvents = 256;
 
 export type IsKnownToAll = (actor: number, number: number) => boolean;
 
@@ -90,6 +90,8 @@ export class EventLog {
   /** What every replica has, and whoever watches may not: the last ones of them, for as long as there is room. */
   private recent: EventChunk[] = [];
   private recentEvents = 0;
+  /** For whoever watches, and was cut off for a while. */
+  maxRecentEvents = 2048;
   /** Told of every event, before the key holds what came of it. */
   onEvent: ((key: ObjectKey) => void) | undefined;
   private closed: Closed[] = [];
@@ -128,10 +130,26 @@ export class EventLog {
     this.open = new EventChunk();
   }
 
+  /** Every replica has everything. */
+  release(): void {
+    for (const { index, chunk } of this.closed) {
+      this.removed.push(index);
+      if (chunk !== undefined) this.keepRecent(chunk);
+    }
+    this.closed = [];
+    this.inMemory = 0;
+    if (this.open.size === 0) return;
+    this.keepRecent(this.open);
+    this.open = new EventChunk();
+  }
+
   private keepRecent(chunk: EventChunk): void {
-    this.recent.push(chunk);
+    const last = this.recent.at(-1);
+    if (last !== undefined && last.size + chunk.size <= maxJoinedEvents) {
+      chunk.each((actor, number, key) => last.add(actor, number, key));
+    } else this.recent.push(chunk);
     this.recentEvents += chunk.size;
-    while (this.recentEvents > maxRecentEvents && this.recent.length > 1) {
+    while (this.recentEvents > this.maxRecentEvents && this.recent.length > 1) {
       this.recentEvents -= this.recent.shift()?.size ?? 0;
     }
   }
@@ -161,7 +179,7 @@ export class EventLog {
     return this.nextIndex;
   }
 
-  /** Everything is known to everybody. */
+  /** What was noted is not certain any more. */
   clear(): void {
     for (const { index } of this.closed) this.removed.push(index);
     this.closed = [];

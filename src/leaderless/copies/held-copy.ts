@@ -14,13 +14,16 @@ import type { Entry } from '../values/entry.js';
 import type { EventClock } from '../values/event-clock.js';
 import { nextExpiryMs } from '../values/expiry.js';
 import { decodeObject, encodeObject, type MergeObject, noObject } from '../values/merge-object.js';
+import { newActor } from './actors.js';
 import { Copy } from './copy.js';
 import { type CopyRecord, decodeCopyRecord, encodeCopyRecord } from './copy-record.js';
 import { EventChunk, EventLog, type IsKnownToAll } from './event-log.js';
 import type { Hurry, Journal } from './journal.js';
+import { KeptWords } from './kept-words.js';
 import type { LookUps } from './look-ups.js';
 import { nameOf, type ObjectKey } from './object-key.js';
 import { encodeParcel, type Parcel, type ParcelItem, parcelFormat, readParcel } from './parcel.js';
+import type { SharedBuckets } from './shared.js';
 
 type Leaving = { readonly key: ObjectKey; readonly events: number[]; object: MergeObject };
 type Task = { readonly keys: readonly ObjectKey[]; readonly run: () => void };
@@ -41,15 +44,13 @@ const entryKinds = { clock: 2, stretch: 3, doubt: 4, mark: 5 } as const;
 const scratch = new ByteWriter();
 const nothingLookedUp: ReadonlyMap<string, ReadValue> = new Map();
 
-/** 53 bits, never 0. */
-const newActor = (random: Random): number => (random.nextU32() >>> 11) * 0x1_0000_0000 + random.nextU32() + 1;
-
 export type HeldCopyParts = {
   readonly store: Store;
   readonly lookUps: LookUps;
   readonly journal: Journal;
   readonly clock: Clock;
   readonly random: Random;
+  readonly shared: () => SharedBuckets;
   /** A value cannot be read: the copy has to be filled anew. */
   readonly onDamage: (shardId: ShardId, error: Error) => void;
 };
@@ -73,6 +74,7 @@ export class HeldCopy {
   private isTrimming = false;
   private lastCommit = 0;
   private lookedUp = nothingLookedUp;
+  readonly kept = new KeptWords();
   /** Keys with marks of what was deleted, by name. */
   readonly marked = new Map<string, ObjectKey>();
   /** When its actor began, by the wall clock. */
@@ -93,6 +95,9 @@ export class HeldCopy {
     const objects = {
       find: (key: ObjectKey) => this.find(key),
       keep: (key: ObjectKey, object: MergeObject): MergeObject => this.keep(key, object),
+      get shared() {
+        return parts.shared();
+      },
     };
     this.copy = new Copy(objects, this.events, newActor(random));
     if (record !== undefined) {
@@ -201,7 +206,8 @@ export class HeldCopy {
   private store(key: ObjectKey, object: MergeObject): void {
     const { droppedBuckets } = this.direct;
     if (droppedBuckets.size > 0 && droppedBuckets.has(key.bucketId)) return;
-    if (object.entries.length === 0 && object.context.size > 0) this.loose.set(nameOf(key), key);
+    if (this.parts.shared().has(key.bucketId)) this.kept.note(key, object, this.parts.clock.wallMs());
+    else if (object.entries.length === 0 && object.context.size > 0) this.loose.set(nameOf(key), key);
     if (object.entries.some(({ isDeleted }) => isDeleted)) this.marked.set(nameOf(key), key);
     else if (this.marked.size > 0) this.marked.delete(nameOf(key));
     if (object.entries.length > 0 || object.context.size > 0) {
@@ -432,10 +438,11 @@ export class HeldCopy {
     const buckets = removed.without(this.direct.droppedBuckets);
     if (buckets.length === 0) return;
     for (const bucketId of buckets) this.direct.drop(bucketId);
-    this.journalMark();
+    this.noteChange();
   }
 
-  private journalMark(): void {
+  /** Of something that every start finds out by itself. */
+  noteChange(): void {
     this.append(entryKinds.mark, Buffer.alloc(0));
   }
 
@@ -448,7 +455,7 @@ export class HeldCopy {
   ): void {
     this.do([key], () => {
       const isChanged = this.copy.tidy(key, nowMs, isForgettable);
-      if (isChanged) this.journalMark();
+      if (isChanged) this.noteChange();
       done(isChanged);
     });
   }
@@ -467,7 +474,7 @@ export class HeldCopy {
     const found = this.events.from(index);
     if (found === undefined || found.chunk !== undefined)
       return found as { index: number; chunk: EventChunk } | undefined;
-    const [record] = await this.parts.store.copyEvents(this.shardId, found.index, 1);
+    const [record] = await this.parts.store.copyRecords.events(this.shardId, found.index, 1);
     return record === undefined ? undefined : { index: record.index, chunk: EventChunk.decode(record.bytes) };
   }
 
@@ -477,8 +484,8 @@ export class HeldCopy {
     const index = this.events.oldestOnDisk;
     if (index === undefined || this.isTrimming) return;
     this.isTrimming = true;
-    this.parts.store
-      .copyEvents(this.shardId, index, trimmedTogether)
+    this.parts.store.copyRecords
+      .events(this.shardId, index, trimmedTogether)
       .then((records) => {
         for (const record of records) this.events.bringBack(record.index, EventChunk.decode(record.bytes));
         this.events.trim(isKnownToAll);

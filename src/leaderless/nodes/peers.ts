@@ -37,6 +37,10 @@ export const Question = {
   KeepInTime: 10,
   /** What has changed in some shards, or all there is, for somebody who watches. */
   Watched: 11,
+  /** A page of all keys that a node has of a bucket, for whoever stands in as well. From feature level 10 on. */
+  Gathered: 12,
+  /** What was said of deletions in a bucket that two sites write. From feature level 12 on. */
+  Forget: 13,
 } as const;
 export type Question = (typeof Question)[keyof typeof Question];
 

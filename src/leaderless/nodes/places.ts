@@ -1,7 +1,12 @@
 /** Which nodes a shard's leaderless copies belong on, by the map of now, and who stands in for one that is away. */
-import { lowest, type NodeId, type ShardId } from '../../base/index.js';
+import { type BucketId, type Clock, lowest, type NodeId, type ShardId } from '../../base/index.js';
 import { ringHash } from '../../ring/index.js';
 import type { ClusterMap, MapBucket, MapShard } from '../../wire/index.js';
+import { nothingShared, type SharedBuckets, type Sharing } from '../copies/shared.js';
+import { parcelPatienceMs } from './hybrid-clock.js';
+
+/** What was written before is here by then, or refused. */
+const latelyMs = 2 * parcelPatienceMs;
 
 /** This node's copy of the cluster map. */
 export type Maps = {
@@ -16,10 +21,16 @@ export class Places {
   /** Nodes in the order of the ring, by the places of their names on it. */
   private ring: readonly { readonly id: NodeId; readonly position: number }[] = [];
   private readonly replicas = new Map<ShardId, readonly NodeId[]>();
+  private sharedBuckets = nothingShared;
+  /** When this node heard that a bucket is shared. */
+  private readonly heardMs = new Map<BucketId, number>();
+  /** Something that is shared lately is not any more from then on. */
+  private staleMs = Number.POSITIVE_INFINITY;
 
   constructor(
     private readonly maps: Maps,
     readonly nodeId: NodeId,
+    private readonly clock: Pick<Clock, 'nowMs'>,
   ) {}
 
   private refresh(): void {
@@ -27,9 +38,32 @@ export class Places {
     if (current.epoch === this.epoch) return;
     this.epoch = current.epoch;
     this.replicas.clear();
+    this.lookForShared(current.buckets);
     this.ring = current.nodes
       .map(({ id }) => ({ id, position: ringHash(Buffer.from(id)) }))
       .sort((one, other) => one.position - other.position || (one.id < other.id ? -1 : 1));
+  }
+
+  get shared(): SharedBuckets {
+    this.refresh();
+    if (this.staleMs < Number.POSITIVE_INFINITY && this.clock.nowMs() > this.staleMs)
+      this.lookForShared(this.maps.current.buckets);
+    return this.sharedBuckets;
+  }
+
+  private lookForShared(buckets: readonly MapBucket[]): void {
+    const nowMs = this.clock.nowMs();
+    const shared = new Map<BucketId, Sharing>();
+    this.staleMs = Number.POSITIVE_INFINITY;
+    for (const { id, merging, isRemoved } of buckets) {
+      if (merging?.sharedSince === undefined || isRemoved) continue;
+      const sinceMs = this.heardMs.get(id) ?? nowMs;
+      this.heardMs.set(id, sinceMs);
+      const isLate = nowMs >= sinceMs + latelyMs;
+      if (!isLate) this.staleMs = Math.min(this.staleMs, sinceMs + latelyMs);
+      shared.set(id, merging.sharedSince === merging.since ? 'always' : isLate ? 'later' : 'lately');
+    }
+    this.sharedBuckets = shared;
   }
 
   replicasOf(shardId: ShardId): readonly NodeId[] {

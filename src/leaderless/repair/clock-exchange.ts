@@ -193,7 +193,7 @@ export class ClockExchange {
       else if (copy.isWhole) copy.adopt(new EventClock(), false);
       return;
     }
-    if (clocks.every((known) => known?.includes(clock) === true)) copy.events.clear();
+    if (clocks.every((known) => known?.includes(clock) === true)) copy.events.release();
     else if (!clocks.includes(undefined)) {
       copy.trimEvents((actor, number) => clocks.every((known) => (known as EventClock).has(actor, number)));
     }

@@ -13,6 +13,7 @@ import {
   type OperationResult,
 } from '../../wire/index.js';
 import type { ObjectKey } from '../copies/object-key.js';
+import type { MergeObject } from '../values/merge-object.js';
 import { nothingSeen } from '../values/told-context.js';
 
 export type Asked = {
@@ -21,6 +22,8 @@ export type Asked = {
   readonly bucket: MapBucket & { readonly merging: Merging };
   readonly request: MergeRequest;
   readonly isStrict: boolean;
+  /** Of `TakeOver`: what the other site has. */
+  readonly sent?: MergeObject;
   readonly answer: (result: OperationResult) => void;
 };
 

@@ -96,7 +96,7 @@ export class Reads {
   look({ key, bucket }: Asked, done: () => void): void {
     this.read(key, bucket.merging.readQuorum, (reading) => {
       const { object, seen } = this.together(reading, reading.found);
-      const events = eventsOf(object, reading.found);
+      const events = this.eventsOf(key, object, reading.found);
       this.parts.copies.with(reading.shardId, (copy) => {
         const parcel: Parcel = { shardId: reading.shardId, seen, items: [{ key, events, object }] };
         copy.receive(parcel, encodeParcel(parcel), done);
@@ -157,7 +157,7 @@ export class Reads {
           object,
           seen: copy.copy.seenOf(key),
           isWhole: copy.isWhole && isReplica,
-          isLasting: copy.isDurable && copy.copy.hasEventsOf(object),
+          isLasting: copy.isDurable && copy.copy.hasEventsOf(key, object),
         }),
       ),
     );
@@ -292,16 +292,23 @@ export class Reads {
     return { ...together(believed), isCertain: false };
   }
 
+  /** Those that come with the object, with all they did. Of a shared bucket they may be another site's, which are in no clock here. */
+  private eventsOf(key: ObjectKey, object: MergeObject, found: readonly Found[]): readonly number[] {
+    return this.parts.places.shared.has(key.bucketId) ? [] : eventsOf(object, found);
+  }
+
   /** Gives what was put together to those that have something else. */
   private repair(reading: Reading): void {
     const { key, shardId, found } = reading;
+    // What a shared bucket holds comes with an event, or nobody could say when all nodes have it.
+    if (this.parts.places.shared.has(key.bucketId)) return;
     const lasting = found.filter(({ isLasting }) => isLasting);
     const { object, seen, isCertain } = this.together(reading, lasting);
     if (!isCertain) return;
     const behind = lasting.filter((one) => one.isWhole && !hasSameEntries(one.object, object));
     if (behind.length === 0 || this.repairs >= maxRepairs) return;
     const { peers, places, copies } = this.parts;
-    const events = eventsOf(object, lasting);
+    const events = this.eventsOf(key, object, lasting);
     const parcel: Parcel = { shardId, seen, items: [{ key, events, object }] };
     const encoded = encodeParcel(parcel);
     const sentMs = this.parts.clock.wallMs();
@@ -334,7 +341,6 @@ function together(found: readonly Found[]): { readonly object: MergeObject; read
   return { object, seen };
 }
 
-/** Those that come with the object, with all they did. */
 function eventsOf({ entries }: MergeObject, found: readonly Found[]): readonly number[] {
   const complete = found.filter(({ isLasting }) => isLasting).flatMap(({ object }) => object.entries);
   return entries.flatMap(({ actor, number }) =>

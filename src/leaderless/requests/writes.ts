@@ -12,11 +12,13 @@ import type { Copies } from '../copies/copies.js';
 import { isRefusal, type Written } from '../copies/copy.js';
 import type { HeldCopy } from '../copies/held-copy.js';
 import type { Journal } from '../copies/journal.js';
+import type { ObjectKey } from '../copies/object-key.js';
 import { encodeParcel } from '../copies/parcel.js';
 import type { HybridClock } from '../nodes/hybrid-clock.js';
 import { type Peers, Question } from '../nodes/peers.js';
 import type { Places } from '../nodes/places.js';
 import { noContext } from '../values/context.js';
+import type { MergeObject } from '../values/merge-object.js';
 import {
   contextOf,
   decodeToldContext,
@@ -230,7 +232,10 @@ export class Writes {
       context,
       maxBytes: this.parts.peers.maxBytes / maxSides,
     };
-    const written = copy.copy.write(key, bucket.merging.kind, change, wallMs, times.next());
+    const written =
+      asked.sent !== undefined
+        ? this.takeOver(copy, key, asked.sent, wallMs)
+        : copy.copy.write(key, bucket.merging.kind, change, wallMs, times.next());
     if (isRefusal(written)) {
       const all = contextOf(copy.objectOf(key), copy.copy.seenOf(key));
       const seen = written.code === 'CONFLICT' ? encodeToldContext(all, key) : undefined;
@@ -250,6 +255,12 @@ export class Writes {
     if (known === undefined) this.gathered.set(copy, [waiting]);
     else known.push(waiting);
     this.parts.journal.flushSoon();
+  }
+
+  /** What another site has of the key. */
+  private takeOver({ copy }: HeldCopy, key: ObjectKey, sent: MergeObject, wallMs: number): Written {
+    for (const { timeUs } of sent.entries) if (timeUs > 0) this.parts.times.see(timeUs);
+    return copy.takeOver(key, sent, wallMs);
   }
 
   /** At the end of a turn: what was written becomes part of the log, and leaves for the other replicas. */

@@ -98,7 +98,29 @@ export class WatchedCopies {
         return node === this.parts.places.nodeId ? this.here(asked) : this.ask(node, asked);
       }),
     );
-    return after === undefined ? joinedFound(all) : mergedPages(all);
+    return after === undefined ? this.recalled(keys, shards, joinedFound(all)) : mergedPages(all);
+  }
+
+  /** A node that has just begun remembers little: another one may know what changed. */
+  private async recalled(keys: WatchedKeys, shards: Asked['shards'], found: Found): Promise<Found> {
+    const { places, peers } = this.parts;
+    const forgotten = new Set(found.shards.flatMap(({ shardId, isForgotten }) => (isForgotten ? shardId : [])));
+    if (forgotten.size === 0) return found;
+    const recalled = new Map<ShardId, Found>();
+    for (const node of places.others.filter((each) => !peers.isAway(each))) {
+      const asked = shards.filter(
+        ({ shardId }) => forgotten.has(shardId) && !recalled.has(shardId) && places.isReplica(shardId, node),
+      );
+      if (asked.length === 0) continue;
+      const answer = await this.ask(node, { keys, shards: asked, after: undefined });
+      for (const shard of answer.shards) {
+        const of = answer.keys.filter(({ key }) => places.shardOf({ key }) === shard.shardId);
+        if (!shard.isForgotten) recalled.set(shard.shardId, { keys: of, shards: [shard], last: undefined });
+      }
+    }
+    const others = found.shards.filter(({ shardId }) => !recalled.has(shardId));
+    const kept = found.keys.filter(({ key }) => !recalled.has(places.shardOf({ key })));
+    return joinedFound([{ keys: kept, shards: others, last: undefined }, ...recalled.values()]);
   }
 
   private nodeFor(shardId: ShardId): NodeId {
@@ -231,7 +253,7 @@ function readAsked(reader: ByteReader): Asked {
   return { keys, shards, after: isPage ? after : undefined };
 }
 
-function writeFound(writer: ByteWriter, { keys, shards, last }: Found): void {
+export function writeFound(writer: ByteWriter, { keys, shards, last }: Found): void {
   writer.count(shards.length);
   for (const { shardId, seen, isForgotten } of shards) {
     writer.count(shardId);
@@ -247,7 +269,7 @@ function writeFound(writer: ByteWriter, { keys, shards, last }: Found): void {
   }
 }
 
-function readFound(reader: ByteReader): Found {
+export function readFound(reader: ByteReader): Found {
   const shards: FoundShard[] = [];
   for (let left = reader.countOf(3); left > 0; left--) {
     shards.push({ shardId: reader.count() as ShardId, seen: readContext(reader), isForgotten: reader.u8() === 1 });

@@ -233,7 +233,7 @@ test('help and version go to standard output with exit code 0', async (t) => {
 });
 
 test('help has one line for a command, with its other names, and says all of one that is named', async (t) => {
-  for (const words of [[], ['cluster'], ['node'], ['shard'], ['bucket'], ['fault']]) {
+  for (const words of [[], ['cluster'], ['node'], ['shard'], ['bucket'], ['backup'], ['fault']]) {
     const help = (await kvctl([...words, '--help'])).out.toString();
     const [, list = ''] = help.split('\nCommands:\n');
     for (const line of list.split('\n\n', 1)[0]?.split('\n') ?? []) t.regex(line, /^ {2}kvctl /, words.join(' '));

@@ -19,6 +19,7 @@ const repeat = (perSecond: number, more: Partial<Repeat> = {}): Repeat => ({
   perSecond,
   p50Ms: 1000 / perSecond,
   p99Ms: 4000 / perSecond,
+  p999Ms: 5000 / perSecond,
   errors: {},
   missed: 0,
   clientCores: 0.4,
@@ -62,7 +63,15 @@ function comparison(): Comparison {
 
 test('figures are medians, with what they lie between', (t) => {
   const [put] = comparison().workloads;
-  t.like(put?.results.ringraft, { perSecond: 1000, p50Ms: 1, p99Ms: 4, errors: 0, residentMb: 210, serverCores: 1.5 });
+  t.like(put?.results.ringraft, {
+    perSecond: 1000,
+    p50Ms: 1,
+    p99Ms: 4,
+    p999Ms: 5,
+    errors: 0,
+    residentMb: 210,
+    serverCores: 1.5,
+  });
   t.deepEqual(put?.results.ringraft?.range.perSecond, [900, 1300]);
   t.is(put?.results.ringraft?.serverMicrosPerOperation, 1500);
   t.is(put?.results.ringraft?.repeats.length, 3);
@@ -91,7 +100,7 @@ test('a workload without a result has a note, or is left out', (t) => {
 
 test('the tables say what was found, what went wrong, and what to doubt', (t) => {
   const text = tablesOf(comparison(), colorsFor({}, {}));
-  t.regex(text, /put@1 +Ringraft +1,000 +900-1,300 +1\.00 +4\.00 +- /);
+  t.regex(text, /put@1 +Ringraft +1,000 +900-1,300 +1\.00 +4\.00 +5\.00 +- /);
   t.regex(text, /\n +etcd +250 +240-260 .* 4\.0x .* 6\n/);
   t.regex(text, /\nput@1 +JetStream KV +2,000 +- .* 0\.50x .* 0, 3 missed\n/);
   t.regex(text, /note: etcd: errors were TIMEOUT \(put@1\)/);
@@ -109,7 +118,7 @@ test('figures in the page are replaced, the rest stays', (t) => {
   t.true(once.startsWith('# Title\n\nwords\n') && once.endsWith('<!-- end of figures -->\n\nmore\n'));
   t.false(once.includes('stale words'));
   t.regex(once, /\| put@1 \| \*\*1,000\*\* \(900 to 1,300\) \| 250 \(240 to 260\) \| 2,000 \|/);
-  t.regex(once, /\| put@1 \| 1\.00 \/ 4\.00; 1500 \| 4\.00 \/ 16\.0; 6000 \|/);
+  t.regex(once, /\| put@1 \| 1\.00 \/ 4\.00 \/ 5\.00; 1500 \| 4\.00 \/ 16\.0 \/ 20\.0; 6000 \|/);
   t.regex(once, /\| put@256 \| 20,000 \| - \| - \|/);
   t.regex(once, /!\[.*\]\(benchmarks-throughput\.svg\)/);
   t.throws(() => withFigures('# Title', figures), { message: /no place for figures/ });

@@ -18,7 +18,7 @@ function system(perSecond: Readonly<Record<string, number>>, busy: number): { tr
   const trial: Trial = async (setting) => {
     const name = `${setting.route} ${setting.processes}`;
     tried.push(name);
-    const figures = { p50Ms: 1, p99Ms: 2, errors: {}, missed: 0, clientCores: 1, serverCores: 1 };
+    const figures = { p50Ms: 1, p99Ms: 2, p999Ms: 3, errors: {}, missed: 0, clientCores: 1, serverCores: 1 };
     const measured: Measured = { ...figures, perSecond: perSecond[name] ?? 0, clientBusy: busy, setting };
     return measured;
   };

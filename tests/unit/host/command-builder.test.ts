@@ -19,7 +19,12 @@ test('each client has one session in an entry, with the highest of what it has i
     const acked = new Map<string, number>();
     for (const { client, ackedBelow, sequence, isItsOwn } of writes) {
       const clientId = isItsOwn ? Buffer.from(client) : emptyBytes;
-      const pending = { operation: putOperation({ sequence, clientId }), replyTo: 'inbox' };
+      const pending = {
+        operation: putOperation({ sequence, clientId }),
+        replyTo: 'inbox',
+        takenAt: 0,
+        steps: undefined,
+      };
       builder.add(pending, { clientId: client, ackedBelow }, 1000, 0);
       // One that an operation names itself comes without what it has acknowledged.
       if (sequence > 0) acked.set(client, Math.max(acked.get(client) ?? 0, isItsOwn ? 0 : ackedBelow));

@@ -42,7 +42,11 @@ async function started() {
   group.leaderTerm = raft.currentTerm;
   const answered: OperationResult[] = [];
   const outbox = { add: (_: string, result: OperationResult) => answered.push(result) };
-  const answers = new Answers({ outbox: outbox as never, options: { nodeId: nodeId('n1') } });
+  const answers = new Answers({
+    outbox: outbox as never,
+    options: { nodeId: nodeId('n1') },
+    times: { note: () => {}, flush: () => {} },
+  });
   const groups = { isParting: false, mark: () => {}, [Symbol.iterator]: () => [group][Symbol.iterator]() };
   const maps = { featureLevel: newestFeatureLevel, bucket: () => undefined };
   const keeper = new LeaseKeeper({
@@ -56,7 +60,7 @@ async function started() {
     const condition = revision > 0 ? ConditionKind.Revision : ConditionKind.None;
     const fields = { kind, key: Buffer.from(name), expectedRevision: revision, condition };
     answers.inflight++;
-    keeper.serve(group, { operation: putOperation(fields), replyTo: 'me' });
+    keeper.serve(group, { operation: putOperation(fields), replyTo: 'me', takenAt: 0, steps: undefined });
   };
   return {
     ...{ clock, fixture, raft, group, keeper, proposed },

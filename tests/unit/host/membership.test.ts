@@ -44,6 +44,7 @@ test('a new replica shows as a learner until no majority needs the one it replac
       options,
       groups: [group],
       damaged: [],
+      peers: [],
       wal,
       program: {},
       startedAtMs: 0,

@@ -82,7 +82,7 @@ async function outcomeOf(
       schedule: () => outbox.flush(),
     },
   };
-  const answers = new Answers({ outbox, options: parts.options });
+  const answers = new Answers({ outbox, options: parts.options, times: { note: () => {}, flush: () => {} } });
   const rest = { ...parts, answers } as never;
   const rooms = { answers, judge: new Judge(rest), writes: new Writes(rest), reads: new Reads(rest) };
   new OperationServer({ ...parts, ...rooms } as unknown as OperationServerParts).start();

@@ -28,7 +28,12 @@ function aRead(level: ConsistencyLevel): PendingOperation {
     level,
     atLeastIndex: 0,
   };
-  return { operation: { ...operation, value: emptyBytes, maxStalenessMs: 0 } as unknown as Operation, replyTo: 'me' };
+  return {
+    operation: { ...operation, value: emptyBytes, maxStalenessMs: 0 } as unknown as Operation,
+    replyTo: 'me',
+    takenAt: 0,
+    steps: undefined,
+  };
 }
 
 /** A group that has applied 10, and a store that answers after it has applied 12. */

@@ -16,7 +16,7 @@ function fixture() {
     isResponsive: (id: ReplicaId) => answering.has(id),
   };
   const standIns = new StandIns();
-  standIns.isNew(1, 0);
+  standIns.isNew(1);
   return { answering, active, standIns, raft, group: { raft, replicaId: 1 } as unknown as Group };
 }
 
@@ -33,19 +33,22 @@ test('whoever did not answer for a moment is asked as soon as it does', (t) => {
   t.deepEqual(standIns.candidates(group), [second]);
 });
 
-test('whoever did not take it is asked again half a minute later', (t) => {
+test('whoever did not take it is asked again, more and more rarely', (t) => {
   const { answering, standIns, group } = fixture();
   answering.add(second);
-  standIns.noteAsked(second, 1000);
-  t.false(standIns.isDue(500));
-  for (let nowMs = 1000; nowMs < 30_000; nowMs += 100) {
-    t.true(standIns.isDue(nowMs));
-    t.deepEqual(standIns.candidates(group), []);
-    t.deepEqual(standIns.expected(group), [third]);
-    standIns.lookAgain(nowMs);
+  const askedMs: number[] = [];
+  for (let nowMs = 0; nowMs < 100_000; nowMs += 100) {
+    if (!standIns.isDue(nowMs)) continue;
+    const [next] = standIns.candidates(group);
+    if (next === undefined) {
+      t.deepEqual(standIns.expected(group), [third]);
+      standIns.lookAgain(nowMs);
+      continue;
+    }
+    askedMs.push(nowMs);
+    standIns.noteAsked(next, nowMs + 1000);
   }
-  standIns.lookAgain(30_000);
-  t.deepEqual(standIns.candidates(group), [second]);
+  t.deepEqual(askedMs, [0, 2100, 5200, 10_300, 19_400, 36_500, 67_600, 98_700]);
 });
 
 test('a group is without a leader only once an election would have given it one', (t) => {

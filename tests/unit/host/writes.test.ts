@@ -24,9 +24,13 @@ function fixture() {
   group.leaderTerm = state.term;
   const answered: OperationResult[] = [];
   const outbox = { add: (_: string, result: OperationResult) => answered.push(result) };
-  const answers = new Answers({ outbox: outbox as never, options: { nodeId: nodeId('n1') } });
+  const answers = new Answers({
+    outbox: outbox as never,
+    options: { nodeId: nodeId('n1') },
+    times: { note: () => {}, flush: () => {} },
+  });
   const writes = new Writes({
-    ...{ clock: systemClock, store: undefined as never, groups: [] as never },
+    ...{ clock: systemClock, store: { foresee: () => {} } as never, groups: [] as never },
     options: { limits: { maxValueBytes: 100 } } as never,
     maps: { featureLevel: 0 } as never,
     answers,
@@ -34,7 +38,7 @@ function fixture() {
   const take = (requestId: number): void => {
     const operation = { ...putOperation(), requestId };
     const batch: OperationBatch = { clientId: '12345678', ackedBelow: 0, mapEpoch: 1, operations: [operation] };
-    writes.take(group, { operation, replyTo: 'me' }, batch, undefined, 0);
+    writes.take(group, { operation, replyTo: 'me', takenAt: 0, steps: undefined }, batch, undefined, 0);
   };
   const apply = (index: number, term: number): void => {
     const outcomes = [{ code: ok, revision: index, found: false }];

@@ -23,6 +23,7 @@ test('all changes after a revision, in order, or none where some are forgotten',
     const heads: ChangeHead[] = [0, 1, 2].map((at) => ({ lastChange: 0, revision: 10 * at }));
     const all = heads.map(() => [] as { revision: number; key: string; valueBytes: number | undefined }[]);
     for (const { shard, key, value, ask } of steps) {
+      if (ask === 30) ring.grow();
       const head = heads[shard] as ChangeHead;
       head.revision++;
       const kind = value === undefined ? KeyChange.Delete : KeyChange.Put;

@@ -21,6 +21,7 @@ test('a scan that comes upon a bent key of the index fails, and says what is dam
     const pairs = shown.filter(([key]) => Buffer.compare(key, gte) >= 0 && Buffer.compare(key, lt) < 0);
     return {
       next: (count, callback) => setImmediate(callback, undefined, pairs.splice(0, count)),
+      seek: () => {},
       close: (callback = () => {}) => setImmediate(callback),
     };
   };

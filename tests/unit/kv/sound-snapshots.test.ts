@@ -49,6 +49,7 @@ test('a key that the engine shows in order and does not find by its name is dama
     const pairs = shown.filter(([key]) => Buffer.compare(key, gte) >= 0 && Buffer.compare(key, lt) < 0);
     return {
       next: (count, callback) => setImmediate(callback, undefined, pairs.splice(0, count)),
+      seek: () => {},
       close: (callback = () => {}) => setImmediate(callback),
     };
   };

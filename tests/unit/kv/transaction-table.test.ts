@@ -2,9 +2,9 @@
 import test from 'ava';
 import { mapKey } from '../../../src/base/index.js';
 import { readTransactionKey } from '../../../src/kv/records/transaction-records.js';
-import { nameOf, TransactionTable } from '../../../src/kv/shards/transaction-table.js';
+import { TransactionTable } from '../../../src/kv/shards/transaction-table.js';
 import { initHash } from '../../../src/ring/index.js';
-import { Branch } from '../../../src/wire/index.js';
+import { Branch, nameOf } from '../../../src/wire/index.js';
 
 test.before(() => initHash());
 

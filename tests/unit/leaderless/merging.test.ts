@@ -8,6 +8,7 @@ import { type BucketId, type ErrorCode, isRingraftError, type ShardId } from '..
 import { Copy } from '../../../src/leaderless/copies/copy.js';
 import { nameOf } from '../../../src/leaderless/copies/object-key.js';
 import { encodeParcel, type Parcel, readParcel } from '../../../src/leaderless/copies/parcel.js';
+import { nothingShared } from '../../../src/leaderless/copies/shared.js';
 import { ByteReader, ByteWriter } from '../../../src/leaderless/values/bytes.js';
 import { type Context, joined, noContext } from '../../../src/leaderless/values/context.js';
 import { EventClock } from '../../../src/leaderless/values/event-clock.js';
@@ -38,7 +39,7 @@ function statesAfter(merge: MergeKind, all: readonly (readonly [number, number, 
       return object;
     };
     const find = (at: typeof key): MergeObject => objects.get(nameOf(at)) ?? noObject;
-    return new Copy({ find, keep }, { note: () => {}, clear: () => {} }, actor);
+    return new Copy({ find, keep, shared: nothingShared }, { note: () => {}, clear: () => {} }, actor);
   });
   const stateOf = (copy: Copy): State => ({
     object: (Reflect.get(copy, 'objects') as { find(at: typeof key): MergeObject }).find(key),

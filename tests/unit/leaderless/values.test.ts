@@ -3,6 +3,7 @@ import test from 'ava';
 import type { BucketId } from '../../../src/base/index.js';
 import { Copy, isRefusal, type Written } from '../../../src/leaderless/copies/copy.js';
 import { forgettable, type ToldOfShard } from '../../../src/leaderless/copies/forgetting.js';
+import { nothingShared } from '../../../src/leaderless/copies/shared.js';
 import { type MergeObject, noObject } from '../../../src/leaderless/values/merge-object.js';
 import { contains, type Shown, shown } from '../../../src/leaderless/values/shown.js';
 import {
@@ -38,7 +39,11 @@ class Side {
       this.object = object;
       return object;
     };
-    this.copy = new Copy({ find: () => this.object, keep }, { note: () => {}, clear: () => {} }, actor);
+    this.copy = new Copy(
+      { find: () => this.object, keep, shared: nothingShared },
+      { note: () => {}, clear: () => {} },
+      actor,
+    );
   }
 
   try(kind: OperationKind, value: string | Buffer = '', more: More = {}): ReturnType<Copy['write']> {

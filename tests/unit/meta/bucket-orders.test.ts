@@ -1,7 +1,7 @@
 /** Goal: an order about a bucket does what it says, and a wrong one is refused with a code and words that say why. */
 import test from 'ava';
 import { bucketId, isRingraftError } from '../../../src/base/index.js';
-import { configureBucket, createBucket, removeBucket } from '../../../src/meta/bucket-orders.js';
+import { configureBucket, createBucket, removeBucket, renameBucket } from '../../../src/meta/bucket-orders.js';
 import { applyChange } from '../../../src/meta/map-changes.js';
 import type { ChangeDraft } from '../../../src/meta/map-keeper.js';
 import type { BucketWish, ClusterMap, MapBucket } from '../../../src/wire/index.js';
@@ -210,4 +210,19 @@ test('a history is kept from feature level 6 on, and never without leaders', (t)
   t.throws(() => createBucket(next, { op: 'createBucket', name: 'likes', mode: 'leaderless', history: 2 }), {
     message: /a leaderless bucket takes no history: its writes have no order/,
   });
+});
+
+test('a bucket takes the name, and the place, of another one in one change', (t) => {
+  const map = aMap(1, [n1, n2, n3], {
+    buckets: [aBucket(), aBucket({ id: bucketId(2), name: 'restored', history: 3 })],
+    level: 10,
+  });
+  const order = { op: 'renameBucket', name: 'restored', to: 'default' } as const;
+  t.throws(() => renameBucket(map, order), { code: 'CONFLICT' });
+  const next = after(map, renameBucket(map, { ...order, replace: true }));
+  t.deepEqual(next.buckets, [aBucket({ id: bucketId(2), name: 'default', history: 3 })]);
+  t.is(after(map, renameBucket(map, { ...order, to: 'then' })).buckets[1]?.name, 'then');
+  t.is(renameBucket(map, { ...order, to: 'restored' }), undefined);
+  t.throws(() => renameBucket(map, { ...order, to: 'A' }), { code: 'BAD_REQUEST' });
+  t.throws(() => renameBucket({ ...map, level: 9 }, order), { message: /from feature level 10 on/ });
 });

@@ -3,7 +3,14 @@ import test from 'ava';
 import fc from 'fast-check';
 import { formatDuration, nodeId } from '../../../src/base/index.js';
 import { parseNodeId, parseWeight } from '../../../src/text/nodes.js';
-import { formatBytes, formatSize, parseCount, parseDuration, parseSize } from '../../../src/text/quantities.js';
+import {
+  formatBytes,
+  formatSize,
+  parseCount,
+  parseDuration,
+  parseSize,
+  parseTime,
+} from '../../../src/text/quantities.js';
 import { parseSwitch } from '../../../src/text/switches.js';
 
 test('durations are read as people write them; a plain number is seconds', (t) => {
@@ -90,4 +97,12 @@ test('switches, weights and names are what they should be or an error that says 
   }
   t.is(parseNodeId('n4', 'x'), nodeId('n4'));
   t.throws(() => parseNodeId('N 4', 'the node'), { message: /the node: "N 4" is no node id: lower-case/ });
+});
+
+test('a moment has the zone it is of', (t) => {
+  t.is(parseTime('2026-12-18T10:15:00Z', '--at'), Date.UTC(2026, 11, 18, 10, 15));
+  t.is(parseTime('2026-12-18T10:15+02:00', '--at'), Date.UTC(2026, 11, 18, 8, 15));
+  for (const text of ['2026-12-18T10:15:00', '2026-12-18', 'yesterday', '2026-13-18T10:15:00Z']) {
+    t.throws(() => parseTime(text, '--at'), { message: /^--at is a time such as/ });
+  }
 });

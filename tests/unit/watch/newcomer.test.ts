@@ -51,7 +51,13 @@ test('what was missed is asked for of all shards at once', async (t) => {
     new Watches({
       ...{ bus, clock, cluster: 'test', nodeId: nodeId(name), own: { ask: () => t.fail() } },
       map: {
-        ...{ level: newestFeatureLevel, shardAt: () => 1 as ShardId, shards, isRemoved: () => false },
+        ...{
+          level: newestFeatureLevel,
+          shardAt: () => 1 as ShardId,
+          shards,
+          isRemoved: () => false,
+          follows: () => false,
+        },
         ...{ leaderOf, replicasOf: (shard) => [leaderOf(shard)], followLeaders: () => {} },
       },
       client: { getMany: async () => [], scan: async function* () {} },

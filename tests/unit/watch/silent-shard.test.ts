@@ -58,7 +58,7 @@ class Shards {
     own: { ask: (request, done) => this.ask(request, done) },
     map: {
       level: newestFeatureLevel,
-      ...{ shardAt: () => 1 as ShardId, shards: [1, 2] as ShardId[], isRemoved: () => false },
+      ...{ shardAt: () => 1 as ShardId, shards: [1, 2] as ShardId[], isRemoved: () => false, follows: () => false },
       ...{ leaderOf: () => node, replicasOf: () => [node], followLeaders: () => {} },
     },
     client: {

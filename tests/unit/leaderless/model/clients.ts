@@ -57,8 +57,9 @@ export class Clients {
     this.known.push({ key, context: contextOf(object, seen), entries, writes, isRead: true });
 
     const isLasting = (node: ModelNode): boolean =>
-      node.isDurable && node.copy?.hasEventsOf(node.objectOf(key.key)) === true;
-    if (this.chance(50) || !copies.every(isLasting)) return;
+      node.isDurable && node.copy?.hasEventsOf(key.key, node.objectOf(key.key)) === true;
+    const isShared = this.world.shared?.has(key.key.bucketId) === true;
+    if (this.chance(50) || isShared || !copies.every(isLasting)) return;
     const events = object.entries.flatMap(({ actor, number }) => [actor, number]);
     for (const node of copies) {
       node.receive({ oldestUs: 0, parcel: { seen, items: [{ key: key.key, events, object }] } });

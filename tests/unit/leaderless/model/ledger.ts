@@ -34,6 +34,7 @@ export type Write = {
 export class Ledger {
   readonly all: Write[] = [];
   private readonly byActor = new Map<number, Write[]>();
+  private readonly carried = new Map<string, readonly Write[]>();
   private increments = 0;
 
   nextAmount(): number {
@@ -49,6 +50,16 @@ export class Ledger {
 
   find(actor: number, number: number): Write | undefined {
     return this.byActor.get(actor)?.find((write) => write.number === number);
+  }
+
+  /** An event that is no write brings these from another site. */
+  noteCarried(actor: number, number: number, writes: readonly Write[]): void {
+    this.carried.set(`${actor} ${number}`, writes);
+  }
+
+  carriedBy(actor: number, number: number): readonly Write[] {
+    const write = this.find(actor, number);
+    return write === undefined ? (this.carried.get(`${actor} ${number}`) ?? []) : [write];
   }
 
   /** The writes that an entry shows. */

@@ -5,6 +5,7 @@ import type { ToldOfShard } from '../../../../src/leaderless/copies/forgetting.j
 import { Mentions } from '../../../../src/leaderless/copies/mentions.js';
 import { nameOf, type ObjectKey } from '../../../../src/leaderless/copies/object-key.js';
 import type { Parcel, ParcelItem } from '../../../../src/leaderless/copies/parcel.js';
+import { nothingShared, type SharedBuckets } from '../../../../src/leaderless/copies/shared.js';
 import { EventClock } from '../../../../src/leaderless/values/event-clock.js';
 import { type MergeObject, noObject } from '../../../../src/leaderless/values/merge-object.js';
 import type { Ledger, Write } from './ledger.js';
@@ -39,6 +40,7 @@ export type World = {
   readonly ledger: Ledger;
   readonly rules: Rules;
   readonly trace: (line: () => string) => void;
+  readonly shared?: SharedBuckets;
 };
 
 export class ModelNode {
@@ -104,6 +106,7 @@ export class ModelNode {
         else this.objects.set(nameOf(key), object);
         return object;
       },
+      shared: this.world.shared ?? nothingShared,
     };
     const events = {
       note: (actor: number, number: number, key: ObjectKey) => {
@@ -226,14 +229,16 @@ export class ModelNode {
     this.open().receive(parcel);
     for (const { events, key, object } of parcel.items) {
       this.noteAll(events);
-      this.trace(() => `n${this.id} gets (${events}) ${key.key}: ${brief(object)} -> ${brief(this.objectOf(key))}`);
+      this.trace(
+        () =>
+          `n${this.id} gets (${events}) ${key.key}: ${brief(object)} [${[...parcel.seen]}] -> ${brief(this.objectOf(key))}`,
+      );
     }
   }
 
   private noteAll(events: readonly number[]): void {
     for (let at = 0; at < events.length; at += 2) {
-      const write = this.world.ledger.find(events[at] as number, events[at + 1] as number);
-      if (write !== undefined) this.note(write);
+      for (const write of this.world.ledger.carriedBy(events[at] as number, events[at + 1] as number)) this.note(write);
     }
   }
 

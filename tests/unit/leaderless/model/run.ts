@@ -3,12 +3,13 @@
  * power and what their disks did not have yet, disks lose objects, replicas are replaced, nodes are cut off and come back. Clients write with
  * what they have read elsewhere. Then everything is exchanged, and judged.
  */
-import { type Random, randomBetween, seededRandom } from '../../../../src/base/index.js';
+import { randomBetween } from '../../../../src/base/index.js';
 import { nameOf } from '../../../../src/leaderless/copies/object-key.js';
 import { noContext } from '../../../../src/leaderless/values/context.js';
 import { totalOf } from '../../../../src/leaderless/values/counts.js';
 import { encodeObject } from '../../../../src/leaderless/values/merge-object.js';
 import { mergeKinds } from '../../../../src/wire/index.js';
+import { Chances } from './chances.js';
 import { Clients } from './clients.js';
 import { Fill } from './fill.js';
 import { Ledger } from './ledger.js';
@@ -34,7 +35,7 @@ export type Focus = Readonly<Partial<Record<Happening, number>>>;
 type Late = { readonly to: ModelNode; readonly sent: Sent };
 
 export class Run {
-  private readonly random: Random;
+  private readonly chances: Chances;
   private readonly world: World;
   private readonly nodes: readonly ModelNode[];
   private readonly keys: readonly ModelKey[];
@@ -51,14 +52,14 @@ export class Run {
     late: () => this.deliverLate(),
     repair: () => this.repairSome(),
     fill: () => this.fillSome(),
-    crash: () => this.crash(this.pick(this.nodes)),
-    damage: () => this.damage(this.pick(this.nodes)),
+    crash: () => this.crash(this.chances.pick(this.nodes)),
+    damage: () => this.damage(this.chances.pick(this.nodes)),
     replace: () => this.replace(),
-    cut: () => this.cutOff(this.pick(this.nodes)),
+    cut: () => this.cutOff(this.chances.pick(this.nodes)),
     letGo: () => this.letGoOfSome(),
-    tidy: () => this.tidy(this.pick(this.nodes), this.pick(this.keys)),
+    tidy: () => this.tidy(this.chances.pick(this.nodes), this.chances.pick(this.keys)),
     tell: () => this.tellAll(),
-    remove: () => this.removeBucket(this.pick(this.nodes)),
+    remove: () => this.removeBucket(this.chances.pick(this.nodes)),
   };
   private readonly weights: readonly (readonly [Happening, number])[];
 
@@ -68,38 +69,30 @@ export class Run {
     focus: Focus = {},
     private readonly trace: (line: () => string) => void = () => {},
   ) {
-    this.random = seededRandom(seed);
+    this.chances = new Chances(seed);
     this.world = { nowUs: 1_000_000_000, lastActor: 100, ledger: new Ledger(), rules, trace };
     this.nodes = Array.from(
       { length: nodeCount },
-      (_, id) => new ModelNode(id, this.world, tickUs * randomBetween(this.random, 0, 2)),
+      (_, id) => new ModelNode(id, this.world, tickUs * randomBetween(this.chances.random, 0, 2)),
     );
     this.replicas = this.nodes.slice(0, 3);
-    const some = [this.pick(mergeKinds), this.pick(mergeKinds)];
-    this.keys = Array.from({ length: randomBetween(this.random, 1, maxKeys) }, (_, at) =>
-      modelKey(at, this.pick(some)),
+    const some = [this.chances.pick(mergeKinds), this.chances.pick(mergeKinds)];
+    this.keys = Array.from({ length: randomBetween(this.chances.random, 1, maxKeys) }, (_, at) =>
+      modelKey(at, this.chances.pick(some)),
     );
-    this.clients = new Clients(this.world, this.random);
+    this.clients = new Clients(this.world, this.chances.random);
     // Some things happen often in one run, and never in another.
     this.weights = Object.entries(usualWeights).map(([name, weight]) => {
       const happening = name as Happening;
-      const factor = happening === 'write' ? 1 : this.pick([0, 1, 1, 1, 5]);
+      const factor = happening === 'write' ? 1 : this.chances.pick([0, 1, 1, 1, 5]);
       return [happening, weight * (focus[happening] ?? factor)];
     });
-  }
-
-  private pick<T>(list: readonly T[]): T {
-    return list[randomBetween(this.random, 0, list.length - 1)] as T;
-  }
-
-  private chance(percent: number): boolean {
-    return randomBetween(this.random, 1, 100) <= percent;
   }
 
   /** What is wrong in the end; undefined: nothing. */
   play(steps = 60): string | undefined {
     for (let step = 0; step < steps; step++) {
-      this.world.nowUs += tickUs * randomBetween(this.random, 0, 4);
+      this.world.nowUs += tickUs * randomBetween(this.chances.random, 0, 4);
       const wrong = this.step();
       if (wrong !== undefined) return wrong;
     }
@@ -107,15 +100,9 @@ export class Run {
   }
 
   private step(): string | undefined {
-    const sum = this.weights.reduce((all, [, weight]) => all + weight, 0);
-    let left = randomBetween(this.random, 0, sum - 1);
-    for (const [happening, weight] of this.weights) {
-      left -= weight;
-      if (left >= 0) continue;
-      const wrong = this.happenings[happening]();
-      return typeof wrong === 'string' ? wrong : undefined;
-    }
-    return undefined;
+    const happening = this.chances.draw(this.weights);
+    const wrong = happening === undefined ? undefined : this.happenings[happening]();
+    return typeof wrong === 'string' ? wrong : undefined;
   }
 
   private areCut(one: ModelNode, other: ModelNode): boolean {
@@ -127,22 +114,22 @@ export class Run {
   }
 
   private repairSome(): void {
-    this.repair(this.pick(this.nodes), this.pick(this.nodes), false);
+    this.repair(this.chances.pick(this.nodes), this.chances.pick(this.nodes), false);
   }
 
   private fillSome(): void {
-    const into = this.pick(this.replicas);
-    const from = this.pick(this.nodes);
-    if (this.chance(40) && from !== into) this.fill(into, from);
+    const into = this.chances.pick(this.replicas);
+    const from = this.chances.pick(this.nodes);
+    if (this.chances.of(40) && from !== into) this.fill(into, from);
     for (const fill of this.fills) this.fillOn(fill);
   }
 
   private cutOff(node: ModelNode): void {
-    node.isAway = this.chance(50);
+    node.isAway = this.chances.of(50);
   }
 
   private letGoOfSome(): void {
-    this.letGo(this.pick(this.nodes));
+    this.letGo(this.chances.pick(this.nodes));
   }
 
   private tellAll(): void {
@@ -158,16 +145,19 @@ export class Run {
   }
 
   private read(): void {
-    const first = this.pick(this.nodes);
-    const second = this.pick(this.nodes);
-    this.clients.read(this.pick(this.keys), this.areCut(first, second) || first === second ? [first] : [first, second]);
+    const first = this.chances.pick(this.nodes);
+    const second = this.chances.pick(this.nodes);
+    this.clients.read(
+      this.chances.pick(this.keys),
+      this.areCut(first, second) || first === second ? [first] : [first, second],
+    );
   }
 
   private write(): string | undefined {
-    const node = this.pick(this.nodes);
-    const wrong = this.clients.write(node, this.pick(this.keys), (key) => this.isRemoved(key));
-    if (this.chance(75)) this.send(node);
-    if (this.chance(60)) node.sync();
+    const node = this.chances.pick(this.nodes);
+    const wrong = this.clients.write(node, this.chances.pick(this.keys), (key) => this.isRemoved(key));
+    if (this.chances.of(75)) this.send(node);
+    if (this.chances.of(60)) node.sync();
     return wrong;
   }
 
@@ -177,26 +167,26 @@ export class Run {
     const sent = node.takeLeaving();
     let isMissed = false;
     for (const to of this.replicas) if (to !== node) isMissed = !this.post(node, to, sent) || isMissed;
-    const guest = this.pick(this.nodes);
-    if (isMissed && guest !== node && this.chance(40)) this.post(node, guest, sent);
+    const guest = this.chances.pick(this.nodes);
+    if (isMissed && guest !== node && this.chances.of(40)) this.post(node, guest, sent);
   }
 
   /** Gives whether it arrived at once. */
   private post(from: ModelNode, to: ModelNode, sent: Sent): boolean {
     const isCut = this.areCut(from, to);
-    if (!isCut && this.chance(55)) {
+    if (!isCut && this.chances.of(55)) {
       to.receive(sent);
-      if (this.chance(50)) to.sync();
-      if (this.chance(5)) this.late.push({ to, sent });
+      if (this.chances.of(50)) to.sync();
+      if (this.chances.of(5)) this.late.push({ to, sent });
       return true;
     }
-    if (this.chance(60)) this.late.push({ to, sent });
+    if (this.chances.of(60)) this.late.push({ to, sent });
     return false;
   }
 
   private deliverLate(): void {
     if (this.late.length === 0) return;
-    const { to, sent } = this.pick(this.late);
+    const { to, sent } = this.chances.pick(this.late);
     if (!to.isAway) to.receive(sent);
   }
 
@@ -208,13 +198,13 @@ export class Run {
     const theirs = from.copy.clock;
     const own = into.open().clock;
     if (own.includes(theirs)) return false;
-    const [first, second] = from.missing(own, this.chance(30));
-    if (isCertain || this.chance(80)) {
+    const [first, second] = from.missing(own, this.chances.of(30));
+    if (isCertain || this.chances.of(80)) {
       into.receive(first);
-      if (isCertain || this.chance(80)) into.receive(second);
-    } else if (this.chance(50)) this.late.push({ to: into, sent: first });
+      if (isCertain || this.chances.of(80)) into.receive(second);
+    } else if (this.chances.of(50)) this.late.push({ to: into, sent: first });
     // Nobody remembers what the others were about.
-    if (!into.open().clock.includes(theirs) && (isCertain || this.chance(60))) this.fill(into, from);
+    if (!into.open().clock.includes(theirs) && (isCertain || this.chances.of(60))) this.fill(into, from);
     return true;
   }
 
@@ -228,9 +218,10 @@ export class Run {
       this.breakOff(fill.into);
       return;
     }
-    const another = this.pick(this.replicas).copy?.clock;
+    const another = this.chances.pick(this.replicas).copy?.clock;
     const adopted = this.rules.adoptsAnotherClock ? another : undefined;
-    if (fill.goOn(randomBetween(this.random, 1, 2), adopted)) this.fills = this.fills.filter((each) => each !== fill);
+    if (fill.goOn(randomBetween(this.chances.random, 1, 2), adopted))
+      this.fills = this.fills.filter((each) => each !== fill);
     this.send(fill.into);
   }
 
@@ -249,18 +240,18 @@ export class Run {
   private damage(node: ModelNode): void {
     this.trace(() => `n${node.id} is damaged`);
     this.breakOff(node);
-    node.damage(() => this.chance(40));
+    node.damage(() => this.chances.of(40));
     this.wasDamaged = true;
   }
 
   private replace(): void {
-    const out = this.pick(this.replicas);
+    const out = this.chances.pick(this.replicas);
     const others = this.nodes.filter((node) => !this.replicas.includes(node));
-    const next = this.pick(others);
+    const next = this.chances.pick(others);
     this.trace(() => `n${next.id} takes the place of n${out.id}`);
     this.replicas = this.replicas.map((node) => (node === out ? next : node));
     next.open();
-    if (this.chance(70)) this.fill(next, this.pick(this.replicas.filter((node) => node !== next)));
+    if (this.chances.of(70)) this.fill(next, this.chances.pick(this.replicas.filter((node) => node !== next)));
   }
 
   /** A copy that does not belong here goes once every replica has all its events on disk. */

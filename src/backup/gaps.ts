@@ -1,0 +1,29 @@
+/** Where an archive has nothing for long, by names alone. */
+import { idsIn } from './manifest.js';
+import { timeOfId } from './moments.js';
+import { pointsIn } from './points.js';
+
+export type Gap = { readonly fromMs: number; readonly toMs: number };
+
+/** Who is late by less than this has not missed anything. */
+const patienceMs = 5000;
+const usualTimes = 3;
+
+/** Stretches after a point, or after a backup that points stand on, which are far longer than points are apart as a rule. */
+export function gapsIn(names: readonly string[]): readonly Gap[] {
+  const points = pointsIn(names);
+  const distances = points.map(({ takenAtMs, afterMs }) => takenAtMs - afterMs).sort((one, other) => one - other);
+  const usualMs = distances[Math.floor(distances.length / 2)];
+  if (usualMs === undefined) return [];
+  const stoodOn = new Set(points.map(({ backup }) => backup));
+  const moments = [
+    ...points.map(({ takenAtMs }) => ({ atMs: takenAtMs, isArchived: true })),
+    ...idsIn(names).map((id) => ({ atMs: timeOfId(id), isArchived: stoodOn.has(id) })),
+  ]
+    .filter(({ atMs }) => Number.isFinite(atMs))
+    .sort((one, other) => one.atMs - other.atMs);
+  return moments.slice(1).flatMap(({ atMs: toMs }, at): readonly Gap[] => {
+    const { atMs: fromMs, isArchived } = moments[at] as (typeof moments)[number];
+    return isArchived && toMs - fromMs > usualTimes * usualMs + patienceMs ? [{ fromMs, toMs }] : [];
+  });
+}

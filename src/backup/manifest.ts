@@ -1,0 +1,149 @@
+/** What says that a backup is whole, and what it holds (docs/data-format.md, "Backups"). Written last. */
+import { RingraftError } from '../base/index.js';
+import type { ShownBucket } from '../management/index.js';
+import { isSealed, type Storage } from '../storage/index.js';
+import { inOrder } from './in-order.js';
+
+/** Of what builds on other backups. One that has everything itself is of the first, as it always was. */
+export const formatVersion = 2;
+export const fullFormatVersion = 1;
+
+/**
+ * `keys` of buckets with leaders, `leases` with the keys that hang on them, `merging`: keys of leaderless buckets. `gone`: keys of which
+ * older backups count no more.
+ */
+export type Holds = 'keys' | 'leases' | 'merging' | 'gone';
+
+export type BackupFile = {
+  readonly name: string;
+  readonly holds: Holds;
+  readonly records: number;
+  readonly bytes: number;
+  readonly sha256: string;
+  /** Ids of the buckets that it has something of. */
+  readonly buckets: readonly number[];
+};
+
+/** What is here as a whole, so that nothing counts which older backups have of it: parts of the ring, and buckets by their ids. */
+export type Whole = {
+  readonly arcs: readonly (readonly [start: number, end: number])[];
+  readonly buckets: readonly number[];
+};
+
+export type Manifest = {
+  readonly format: 'ringraft-backup';
+  readonly version: number;
+  readonly id: string;
+  readonly cluster: string;
+  /** When all shards were so, by the clock of whoever took it. */
+  readonly takenAtMs: number;
+  readonly shards: number;
+  /** No shard had given a greater one. */
+  readonly revision: number;
+  readonly buckets: readonly ShownBucket[];
+  /** By this name the shards know the moment. Absent: no other backup can build on this one. */
+  readonly cut?: string;
+  /** Ids of the backups that it builds on, the newest first. Absent: it has everything itself. */
+  readonly bases?: readonly string[];
+  readonly whole?: Whole;
+  /** Leaderless buckets are as the newest backup has them that it builds on. */
+  readonly isLedAlone?: boolean;
+  /** Why it has everything itself, where it was to build on another one. */
+  readonly fullBecause?: string;
+  /** They did not answer while leaderless buckets were read: what they alone had is not here. Absent: all did. */
+  readonly silentNodes?: readonly string[];
+  readonly files: readonly BackupFile[];
+};
+
+/** What a bucket is called until all of it is restored. `run`: 16 hex digits that no other restore has. */
+export const interimName = (id: number, run: string): string => `restoring-${id}-${run}`;
+export const isInterim = (name: string): boolean => /^restoring-\d+-[0-9a-f]{16}$/.test(name);
+
+const manifestName = 'manifest.json';
+const unfinishedName = 'unfinished.json';
+
+export const manifestOf = (id: string): string => `${id}/${manifestName}`;
+export const unfinishedOf = (id: string): string => `${id}/${unfinishedName}`;
+export const fileOf = (id: string, name: string): string => `${id}/${name}`;
+
+export const keysIn = ({ files }: Pick<Manifest, 'files'>): number =>
+  files.reduce((sum, { holds, records }) => (holds === 'gone' ? sum : sum + records), 0);
+export const bytesIn = ({ files }: Pick<Manifest, 'files'>): number => files.reduce((sum, { bytes }) => sum + bytes, 0);
+
+export const encodeJson = (value: object): Buffer => Buffer.from(`${JSON.stringify(value, undefined, 2)}\n`);
+
+/** undefined: there is none. Throws CORRUPT for one that does not read. */
+export async function readManifest(files: Storage, id: string): Promise<Manifest | undefined> {
+  const bytes = await files.get(manifestOf(id));
+  return bytes === undefined ? undefined : manifestIn(bytes, manifestOf(id));
+}
+
+/** `name`: where it stands. Throws CORRUPT, and CONFIG for one of a later version. */
+export function manifestIn(bytes: Buffer, name: string): Manifest {
+  let manifest: Partial<Manifest>;
+  try {
+    manifest = JSON.parse(bytes.toString()) as Partial<Manifest>;
+  } catch (cause) {
+    if (isSealed(bytes)) throw new RingraftError('CONFIG', `backup ${idOf(name)} is encrypted: give --key-file`);
+    throw new RingraftError('CORRUPT', `${name} does not read`, { cause });
+  }
+  if (manifest.format !== 'ringraft-backup' || !Array.isArray(manifest.files) || !Array.isArray(manifest.buckets)) {
+    throw new RingraftError('CORRUPT', `${name} is not that of a backup`);
+  }
+  if ((manifest.version ?? 0) > formatVersion) {
+    const message = `backup ${idOf(name)} has format ${manifest.version}, this kvctl reads ${formatVersion}: take a newer one`;
+    throw new RingraftError('CONFIG', message);
+  }
+  return manifest as Manifest;
+}
+
+const idOf = (name: string): string => name.slice(0, name.lastIndexOf('/'));
+
+export type KnownBackup = {
+  readonly id: string;
+  readonly manifest: Manifest | undefined;
+  /** Of one that is not finished: what it is going to build on. */
+  readonly bases?: readonly string[];
+};
+
+/** Names begin with the time: in order. Those that are not finished included. */
+export function idsIn(names: readonly string[]): readonly string[] {
+  const ids = names
+    .filter((name) => name.endsWith(`/${manifestName}`) || name.endsWith(`/${unfinishedName}`))
+    .map(idOf);
+  return [...new Set(ids)].sort();
+}
+
+/** Those without a manifest. */
+export function unfinishedIn(names: readonly string[]): readonly string[] {
+  const there = new Set(names);
+  return idsIn(names).filter((id) => !there.has(manifestOf(id)));
+}
+
+/** In their order. */
+export const readManifests = (files: Storage, ids: readonly string[]): Promise<readonly KnownBackup[]> =>
+  inOrder(ids, async (id) => {
+    const manifest = await readManifest(files, id);
+    return manifest === undefined ? { id, manifest, bases: await basesOfUnfinished(files, id) } : { id, manifest };
+  });
+
+async function basesOfUnfinished(files: Storage, id: string): Promise<readonly string[]> {
+  const bytes = await files.get(unfinishedOf(id));
+  try {
+    return (JSON.parse(bytes?.toString() ?? '{}') as { manifest?: Partial<Manifest> }).manifest?.bases ?? [];
+  } catch {
+    return [];
+  }
+}
+
+/** The oldest first. Without a manifest: it is not finished. `names`: of all files, where somebody has listed them. */
+export const listBackups = async (files: Storage, names?: readonly string[]): Promise<readonly KnownBackup[]> =>
+  readManifests(files, idsIn(names ?? (await files.list(''))));
+
+/** Throws NOT_FOUND. */
+export async function findBackup(files: Storage, id: string): Promise<Manifest> {
+  const isThere = idsIn(await files.list('')).includes(id);
+  const found = isThere ? await readManifest(files, id) : undefined;
+  if (found !== undefined) return found;
+  throw new RingraftError('NOT_FOUND', isThere ? `backup ${id} is not finished` : `there is no ${id} backup`);
+}

@@ -1,0 +1,82 @@
+/** What all shards are copied at, and what a manifest says of that moment: on which earlier one it builds, and what is copied as a whole. */
+import { highest } from '../base/index.js';
+import type { RingraftClient } from '../client/index.js';
+import { askBuckets, type ShownBucket, shownBucket } from '../management/index.js';
+import { type Cut, type CutParts, takeCut } from './cut.js';
+import { formatVersion, fullFormatVersion, isInterim, type Manifest, type Whole } from './manifest.js';
+
+const managerMs = 10_000;
+/** Of moments between which buckets came and went. */
+const maxTries = 3;
+
+export type Base = Pick<Manifest, 'id' | 'cut' | 'bases' | 'buckets'>;
+
+export type ChosenBase = {
+  /** undefined: there is none. */
+  readonly base: Base | undefined;
+  /** Cuts of backups that none will build on once this one is there. */
+  readonly over: readonly string[];
+  /** Why there is no base although there are backups. */
+  readonly fullBecause: string | undefined;
+};
+
+export type MomentParts = Omit<CutParts, 'client'> & { readonly client: RingraftClient; readonly cluster: string };
+export type Moment = { readonly manifest: Omit<Manifest, 'files' | 'id'>; readonly cut: Cut };
+
+export async function takeMoment(parts: MomentParts, chosen: ChosenBase): Promise<Moment> {
+  const { client, cluster } = parts;
+  for (let tries = 1; ; tries++) {
+    const before = await askBuckets(client, managerMs);
+    const cut = await takeCut({ ...parts, base: chosen.base?.cut, over: chosen.over });
+    const after = await askBuckets(client, managerMs);
+    // A bucket that came or went meanwhile may be in some shards and not in others.
+    if (JSON.stringify(before.buckets) !== JSON.stringify(after.buckets) && tries < maxTries) {
+      letGo(client, cut);
+      continue;
+    }
+    const { takenAtMs, copies } = cut;
+    const buckets = before.buckets.map(shownBucket);
+    const manifest = {
+      ...{ format: 'ringraft-backup' as const, version: fullFormatVersion },
+      ...{ cluster, cut: cut.name },
+      takenAtMs,
+      shards: copies.length,
+      revision: highest(copies.map(({ revision }) => revision)) + 1,
+      buckets,
+      ...(await builtOn(client, chosen, cut, buckets)),
+    };
+    return { manifest, cut };
+  }
+}
+
+/** What the manifest says of the base. */
+async function builtOn(
+  client: Pick<RingraftClient, 'map'>,
+  { base, fullBecause }: ChosenBase,
+  { copies }: Cut,
+  buckets: readonly ShownBucket[],
+): Promise<Partial<Manifest>> {
+  if (base === undefined) return fullBecause === undefined ? {} : { fullBecause };
+  const unknown = new Set(copies.filter(({ since }) => since === undefined).map(({ shardId }) => shardId));
+  if (unknown.size === copies.length)
+    return { fullBecause: `the cluster does not know what has changed since ${base.id}` };
+  const { map } = await client.map();
+  const arcs = map.shards
+    .filter(({ id }) => unknown.has(id))
+    .map(({ arcStart, arcEnd }): Whole['arcs'][number] => [arcStart, arcEnd]);
+  const whole = { arcs, buckets: wholeBuckets(base, buckets) };
+  return { version: formatVersion, bases: [base.id, ...(base.bases ?? [])], whole };
+}
+
+/** Those of which nothing counts that the base has. What was being restored then has revisions of another time. */
+export function wholeBuckets(base: Pick<Base, 'buckets'>, buckets: readonly ShownBucket[]): readonly number[] {
+  const known = new Set(base.buckets.filter(({ name }) => !isInterim(name)).map(({ id }) => id));
+  return buckets.map(({ id }) => id).filter((id) => !known.has(id));
+}
+
+/** Nobody needs the copies any more. */
+export function letGo(client: RingraftClient, { name: cut, copies }: Cut): void {
+  for (const node of new Set(copies.map(({ nodeId }) => nodeId))) {
+    client.askForBackup(node, { op: 'letGo', cut }).catch(() => {});
+  }
+}

@@ -1,0 +1,189 @@
+/**
+ * Brings back what a backup has: whole buckets, into a cluster of any shape, or keys of one bucket that begin alike.
+ *
+ * Invariants:
+ * 1. A bucket that is restored as a whole gets its name once all of it is there. Until then nothing that users see has changed.
+ * 2. No two restores fill the same bucket. A later one removes what an earlier one has of it, and that one fails.
+ */
+import { isRingraftError, messageOf, type Random, RingraftError, randomId } from '../base/index.js';
+import type { RingraftClient } from '../client/index.js';
+import { askBuckets, createUniqueIndex, orderBucket, type ShownBucket } from '../management/index.js';
+import { type BucketWish, liveBucket, type MapBucket } from '../wire/index.js';
+import type { Chain } from './chain.js';
+import { interimName, isInterim } from './manifest.js';
+import { keyLines, mergingLines } from './reading.js';
+import { putRecords } from './restored-records.js';
+import { RestoringKeys, type RestoringParts } from './restoring-keys.js';
+
+const managerMs = 10_000;
+
+export type RestoreOptions = {
+  /** Absent: all that the backup has. */
+  readonly bucket: string | undefined;
+  /** What the bucket is to be called; absent: as it was. */
+  readonly as: string | undefined;
+  /** Keys that begin so alone, as new writes to a bucket that is there. */
+  readonly prefix: Buffer | undefined;
+  /** Buckets of that name go, with all they hold. */
+  readonly replaces: boolean;
+};
+
+export type Restored = { readonly bucket: string; readonly keys: number };
+
+type Wanted = {
+  readonly bucket: ShownBucket;
+  /** What it will be called, and what it is called until then. */
+  readonly name: string;
+  readonly interim: string;
+};
+
+const isLeaderless = ({ bucket }: Wanted): boolean => bucket.mode === 'leaderless';
+
+export async function restoreBackup(
+  parts: RestoringParts & { readonly random: Random },
+  chain: Chain,
+  options: RestoreOptions,
+): Promise<readonly Restored[]> {
+  const { bucket, as, prefix } = options;
+  const { manifest } = chain.newest;
+  const chosen = manifest.buckets.filter(({ name }) => (bucket === undefined ? !isInterim(name) : name === bucket));
+  if (chosen.length === 0) throw new RingraftError('NOT_FOUND', `backup ${manifest.id} has no bucket ${bucket}`);
+  const run = randomId(parts.random).toString('hex');
+  const wanted = chosen.map(
+    (one): Wanted => ({ bucket: one, name: as ?? one.name, interim: interimName(one.id, run) }),
+  );
+  if (prefix !== undefined) return [await restoreKeys(parts, chain, wanted[0] as Wanted, prefix)];
+  const known = await checkNames(parts.client, wanted, options.replaces);
+  try {
+    for (const one of wanted) await createInterim(parts.client, one, known);
+    const counts = await fill(parts, chain, wanted).catch(async (error: unknown) => {
+      if (isRingraftError(error, 'NOT_FOUND')) await checkInterims(parts.client, wanted);
+      throw error;
+    });
+    for (const one of wanted) await addIndexes(parts, one);
+    if (parts.signal.aborted) throw new RingraftError('CLOSED', 'interrupted');
+    // Somebody may have begun to use an empty one.
+    await checkNames(parts.client, wanted, options.replaces);
+    await checkInterims(parts.client, wanted);
+    await giveNames(parts.client, wanted);
+    return wanted.map((one) => ({ bucket: one.name, keys: counts.get(one.bucket.id) ?? 0 }));
+  } catch (error) {
+    for (const { interim } of wanted) await removeIfThere(parts.client, interim).catch(() => {});
+    throw error;
+  }
+}
+
+async function checkInterims(client: RingraftClient, wanted: readonly Wanted[]): Promise<void> {
+  const { buckets } = await askBuckets(client, managerMs);
+  const gone = wanted.find(({ interim }) => liveBucket(buckets, interim) === undefined);
+  if (gone === undefined) return;
+  throw new RingraftError('CONFLICT', `nothing was restored: another restore, or somebody, removed ${gone.interim}`);
+}
+
+/** One bucket after the other: an error says how far it came. */
+async function giveNames(client: RingraftClient, wanted: readonly Wanted[]): Promise<void> {
+  const named: string[] = [];
+  for (const { name, interim } of wanted) {
+    try {
+      await orderBucket(client, { op: 'renameBucket', name: interim, to: name, replace: true }, managerMs);
+    } catch (cause) {
+      if (!isRingraftError(cause)) throw cause;
+      // An order whose answer was lost is given again, and finds no bucket then.
+      const message = `${messageOf(cause)}; restored: ${[...named, `perhaps ${name}`].join(', ')}`;
+      throw new RingraftError(cause.code, message, { happened: 'unknown', cause });
+    }
+    named.push(name);
+  }
+}
+
+async function restoreKeys(parts: RestoringParts, chain: Chain, wanted: Wanted, prefix: Buffer): Promise<Restored> {
+  const { bucket, name } = wanted;
+  const { merging } = await parts.client.bucketNamed(name);
+  const lines = isLeaderless(wanted)
+    ? mergingLines(chain, bucket.id, parts.onFile)
+    : keyLines(chain, bucket.id, parts.onFile);
+  return { bucket: name, keys: await putRecords(parts, name, { lines, prefix, merge: merging?.kind }) };
+}
+
+/** What is in use is not replaced unless somebody says so. */
+async function checkNames(
+  client: RingraftClient,
+  wanted: readonly Wanted[],
+  replaces: boolean,
+): Promise<readonly MapBucket[]> {
+  const { buckets } = await askBuckets(client, managerMs);
+  for (const { name } of wanted) {
+    if (replaces || liveBucket(buckets, name) === undefined) continue;
+    for await (const _ of client.scan(name, { keysOnly: true, limit: 1 })) {
+      const message = `there is a bucket ${name} already, and it has keys: replace it, or restore under another name`;
+      throw new RingraftError('CONFLICT', message);
+    }
+  }
+  return buckets;
+}
+
+async function removeIfThere(client: RingraftClient, name: string): Promise<void> {
+  try {
+    await orderBucket(client, { op: 'removeBucket', name }, managerMs);
+  } catch (error) {
+    if (!isRingraftError(error, 'NOT_FOUND')) throw error;
+  }
+}
+
+async function createInterim(
+  client: RingraftClient,
+  { bucket, interim }: Wanted,
+  known: readonly MapBucket[],
+): Promise<void> {
+  // Of a restore that was broken off.
+  const left = known.filter(({ name }) => isInterim(name) && name.startsWith(interimName(bucket.id, '')));
+  for (const { name } of left) await removeIfThere(client, name);
+  const { map } = await client.map();
+  await orderBucket(client, { op: 'createBucket', name: interim, ...wishOf(bucket, map.replication) }, managerMs);
+}
+
+/** As an order has it: a leaderless bucket has none of what only leaders can do. There may be fewer replicas here. */
+function wishOf(bucket: ShownBucket, replication: number): BucketWish {
+  const { mode, ttlMs, maxValueBytes, cacheShare, defaultLevel, history, announce } = bucket;
+  const common = { mode, ttlMs, maxValueBytes, cacheShare };
+  if (mode !== 'leaderless')
+    return { ...common, defaultLevel, ...(history === undefined ? {} : { history }), announce };
+  const { merge, strict } = bucket;
+  const writeQuorum = Math.min(bucket.writeQuorum ?? replication, replication);
+  const readQuorum = Math.min(bucket.readQuorum ?? replication, replication);
+  return {
+    ...{ ...common, writeQuorum, readQuorum },
+    ...(merge === undefined ? {} : { merge }),
+    ...(strict === undefined ? {} : { strict }),
+  };
+}
+
+/** Gives how many keys each bucket got. */
+async function fill(
+  parts: RestoringParts,
+  chain: Chain,
+  wanted: readonly Wanted[],
+): Promise<ReadonlyMap<number, number>> {
+  const led = wanted.filter((one) => !isLeaderless(one));
+  const targets = new Map(led.map(({ bucket, interim }) => [bucket.id, interim]));
+  const restoring = new RestoringKeys(parts, chain, targets);
+  await restoring.raiseFloors();
+  await restoring.restore();
+  const counts = new Map(restoring.counts);
+  for (const { bucket, interim } of wanted.filter(isLeaderless)) {
+    const lines = mergingLines(chain, bucket.id, parts.onFile);
+    counts.set(bucket.id, await putRecords(parts, interim, { lines, prefix: Buffer.alloc(0), merge: bucket.merge }));
+  }
+  // Their time runs from here on.
+  await restoring.restoreLeases();
+  for (const [id, count] of restoring.counts) counts.set(id, count);
+  return counts;
+}
+
+async function addIndexes({ client, clock, signal }: RestoringParts, { bucket, interim: name }: Wanted): Promise<void> {
+  for (const { name: index, on, unique } of bucket.indexes ?? []) {
+    const order = { name, index, on };
+    if (unique === undefined) await orderBucket(client, { op: 'createIndex', ...order }, managerMs);
+    else await createUniqueIndex(client, order, { clock, signal, timeoutMs: managerMs });
+  }
+}

@@ -1,0 +1,56 @@
+/** Keys of a backup as new writes: they get new revisions, and whoever watches the bucket is told. */
+import { type Clock, RingraftError } from '../base/index.js';
+import type { RingraftClient } from '../client/index.js';
+import { type ImportedRecord, mergedKinds, storeRecords } from '../transfer/index.js';
+import type { MergeKind } from '../wire/index.js';
+import { keyIn, type Line, leaseIn, valueIn } from './records.js';
+
+export type RecordParts = {
+  readonly client: RingraftClient;
+  readonly clock: Clock;
+  readonly signal: AbortSignal;
+};
+
+export type WantedRecords = {
+  readonly lines: AsyncIterable<readonly Line[]>;
+  readonly prefix: Buffer;
+  /** Of a leaderless bucket. */
+  readonly merge: MergeKind | undefined;
+};
+
+const writeMs = 30_000;
+
+/** What has no value any more is left out, and what hung on a lease: nobody would end it. */
+function recordIn(line: Line, number: number): ImportedRecord | undefined {
+  const key = keyIn(line);
+  if (key === undefined || line.gone === true || line.op !== undefined || leaseIn(line) !== undefined) return undefined;
+  const { siblings, expiresAtMs } = line;
+  const several = siblings === undefined ? {} : { siblings: siblings.map(valueIn) };
+  return { key, value: valueIn(line), line: number, ...several, ...(expiresAtMs === undefined ? {} : { expiresAtMs }) };
+}
+
+/** Gives how many were written. */
+export async function putRecords(
+  { client, clock, signal }: RecordParts,
+  target: string,
+  { lines, prefix, merge }: WantedRecords,
+): Promise<number> {
+  async function* groups(): AsyncGenerator<readonly ImportedRecord[]> {
+    let number = 0;
+    for await (const some of lines) {
+      const records = some.flatMap((line) => recordIn(line, ++number) ?? []);
+      yield records.filter(({ key }) => key.subarray(0, prefix.length).equals(prefix));
+    }
+  }
+  const done = await storeRecords(client, target, groups(), {
+    timeoutMs: writeMs,
+    signal,
+    merge: mergedKinds.find((kind) => kind === merge),
+    holdsSiblings: merge === 'siblings',
+    wallMs: () => clock.wallMs(),
+  });
+  if (done.failure !== undefined) throw done.failure;
+  // It ends without a failure then, and not all is there.
+  if (signal.aborted) throw new RingraftError('CLOSED', 'interrupted');
+  return done.stored;
+}

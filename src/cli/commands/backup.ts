@@ -1,0 +1,14 @@
+/** kvctl backup: its commands, in the order of the help. */
+import type { Group } from '../frame/command.js';
+import { archive } from './backup/archive.js';
+import { create } from './backup/create.js';
+import { ls } from './backup/ls.js';
+import { prune } from './backup/prune.js';
+import { restore } from './backup/restore.js';
+import { verify } from './backup/verify.js';
+
+export const backup: Group = {
+  name: 'backup',
+  describe: 'Take backups of a cluster, and bring back what they have',
+  commands: [create, archive, ls, verify, restore, prune],
+};

@@ -1,0 +1,67 @@
+/** kvctl backup restore: buckets of a backup, or keys of one, in a cluster of any shape. */
+import { findChain, restoreBackup } from '../../../backup/index.js';
+import { RingraftError, systemRandom } from '../../../base/index.js';
+import { exitCodes, json, write } from '../../../terminal/index.js';
+import { counted, parseTime } from '../../../text/index.js';
+import { type Command, flag, optionalText } from '../../frame/command.js';
+import { fileProgress, storageIn, withId } from '../../parts/backup-options.js';
+
+export const restore: Command = {
+  command: 'restore <directory> [name]',
+  describe: 'Bring back all buckets of a backup, or one; each is there once it is whole',
+  builder: (parser) =>
+    withId(parser)
+      .positional('name', { type: 'string', describe: 'This bucket alone [default: all]' })
+      .option('at', {
+        type: 'string',
+        requiresArg: true,
+        describe: 'As it was then: 2026-12-18T10:15:00Z. The last moment before that there is; it is said which',
+      })
+      .option('as', { type: 'string', requiresArg: true, describe: 'Give the bucket another name' })
+      .option('prefix', {
+        alias: 'p',
+        type: 'string',
+        requiresArg: true,
+        describe: 'Write keys that begin with this into the bucket that is there',
+      })
+      .option('replace', { type: 'boolean', describe: 'Remove buckets of the same name, with all they hold' })
+      .example('$0 backup restore /backups', 'into a new cluster, with any number of nodes and shards')
+      .example('$0 backup restore /backups orders --as orders-then', 'beside the one that is there')
+      .example('$0 backup restore /backups orders --prefix eu.', 'some keys: their values and times to live'),
+  async run(context, args) {
+    const { io, clock, signal } = context;
+    const [bucket, as, prefix] = ['name', 'as', 'prefix'].map((name) => optionalText(args, name));
+    if (bucket === undefined && (as !== undefined || prefix !== undefined)) {
+      throw new RingraftError('BAD_REQUEST', '--as and --prefix are for one bucket: name it behind the directory');
+    }
+    const store = storageIn({ io }, args);
+    const at = optionalText(args, 'at');
+    const id = optionalText(args, 'id');
+    if (id !== undefined && at !== undefined) throw new RingraftError('BAD_REQUEST', 'give --id or --at');
+    const chain = await findChain(store, id, at === undefined ? undefined : parseTime(at, '--at'));
+    const { manifest } = chain.newest;
+    const client = await context.connect();
+    const progress = fileProgress({ io }, 'restoring', chain);
+    const options = {
+      ...{ bucket, as, replaces: flag(args, 'replace') },
+      prefix: prefix === undefined ? undefined : context.key(prefix),
+    };
+    const onFile = ({ bytes }: { readonly bytes: number }): void => progress.advance(bytes);
+    try {
+      const restored = await restoreBackup({ client, clock, signal, onFile, random: systemRandom }, chain, options);
+      progress.stop();
+      const lines = restored.map(({ bucket: name, keys }) => `${name}: ${counted(keys, 'key')}\n`);
+      const { takenAtMs } = manifest;
+      if (at !== undefined) io.err.write(`as it was at ${new Date(takenAtMs).toISOString()}\n`);
+      const shown =
+        context.args.output === 'json' ? json({ id: manifest.id, takenAtMs, buckets: restored }) : lines.join('');
+      await write(io.out, shown);
+      return exitCodes.ok;
+    } catch (error) {
+      progress.stop();
+      if (!signal.aborted) throw error;
+      io.err.write(prefix === undefined ? 'nothing was restored\n' : 'not all keys were restored\n');
+      return exitCodes.interrupted;
+    }
+  },
+};

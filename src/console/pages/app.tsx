@@ -1,0 +1,67 @@
+/** The frame around all views: what cluster it is, how it is, and the way to each view. */
+import { useEffect } from 'preact/hooks';
+import { type Address, addressOf, useAddress } from './address.js';
+import { BucketsView } from './buckets-view.js';
+import { ClusterView } from './cluster-view.js';
+import { KeysView } from './keys-view.js';
+import { type Looks, useLooks } from './looks.js';
+
+const views = [
+  { name: '', title: 'Cluster' },
+  { name: 'keys', title: 'Keys' },
+  { name: 'buckets', title: 'Buckets' },
+] as const;
+
+const stateOf = ({ cluster, failure }: Looks): 'unknown' | 'well' | 'unwell' => {
+  if (failure !== undefined) return 'unwell';
+  if (cluster === undefined) return 'unknown';
+  return cluster.isWell ? 'well' : 'unwell';
+};
+
+function View({ view, query, looks }: Address & { readonly looks: Looks }) {
+  const { cluster } = looks;
+  if (cluster === undefined || (view !== 'keys' && view !== 'buckets')) return <ClusterView {...looks} />;
+  const { buckets } = cluster;
+  return (
+    <>
+      {looks.failure === undefined ? null : <p class="failure">{looks.failure}</p>}
+      {view === 'keys' ? <KeysView buckets={buckets} query={query} /> : <BucketsView buckets={buckets} />}
+    </>
+  );
+}
+
+export function App() {
+  const { view, query } = useAddress();
+  const looks = useLooks();
+  const name = looks.cluster?.cluster;
+  const state = stateOf(looks);
+  useEffect(() => {
+    document.title = `${state === 'unwell' ? '⚠ ' : ''}${name ?? 'Ringraft'}`;
+  }, [name, state]);
+  return (
+    <>
+      <header class="frame">
+        <a class="name" href={addressOf('')}>
+          <img src="icon.svg" alt="" width="24" height="24" />
+          <span>{name ?? 'Ringraft'}</span>
+          <span
+            class={`light ${state}`}
+            role="img"
+            aria-label={state}
+            title={looks.failure ?? looks.cluster?.sentence}
+          />
+        </a>
+        <nav>
+          {views.map(({ name: each, title }) => (
+            <a key={each} href={addressOf(each)} aria-current={each === view ? 'page' : undefined}>
+              {title}
+            </a>
+          ))}
+        </nav>
+      </header>
+      <main>
+        <View view={view} query={query} looks={looks} />
+      </main>
+    </>
+  );
+}

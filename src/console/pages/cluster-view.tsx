@@ -1,0 +1,104 @@
+/** How the cluster is. */
+import type { ClusterNews } from '../messages/cluster.js';
+import { addressOf } from './address.js';
+import type { Looks } from './looks.js';
+import { NodesTable } from './nodes-table.js';
+import { clockText, countText } from './quantities.js';
+import { Ring } from './ring.js';
+import { Traffic } from './traffic.js';
+
+function Health({ cluster, failure }: { readonly cluster: ClusterNews; readonly failure: string | undefined }) {
+  const isWell = cluster.isWell && failure === undefined;
+  const [only] = cluster.findings;
+  // One that is alone stands in the sentence.
+  const listed = cluster.findings.length === 1 && only?.severity === 'problem' ? [] : cluster.findings;
+  return (
+    <section class={`health ${isWell ? 'well' : 'unwell'}`}>
+      <h1>{failure === undefined ? cluster.sentence : 'The cluster cannot be seen at the moment.'}</h1>
+      {failure === undefined ? null : <p>{failure}. Below is what was seen last.</p>}
+      {listed.length === 0 ? null : (
+        <ul>
+          {listed.map(({ severity, text }) => (
+            <li key={text} class={severity}>
+              {text}
+            </li>
+          ))}
+        </ul>
+      )}
+    </section>
+  );
+}
+
+/** Where nothing is asked for there is nothing to show. */
+function BusyKeys({ keys, advice }: ClusterNews['busy']) {
+  if (keys.length === 0) return null;
+  return (
+    <section class="card">
+      <h2>Busy keys</h2>
+      <table class="rows">
+        <thead>
+          <tr>
+            <th scope="col">Key</th>
+            <th scope="col">Bucket</th>
+            <th scope="col" class="figure">
+              Reads/s
+            </th>
+            <th scope="col" class="figure">
+              Writes/s
+            </th>
+          </tr>
+        </thead>
+        <tbody>
+          {keys.map(({ id, name, bucket, reads, writes }) => (
+            <tr key={`${bucket} ${id}`}>
+              <th scope="row" class="key">
+                <a href={addressOf('keys', { bucket, key: id })}>{name}</a>
+              </th>
+              <td data-title="Bucket">{bucket}</td>
+              <td data-title="Reads/s" class="figure">
+                {countText(reads)}
+              </td>
+              <td data-title="Writes/s" class="figure">
+                {countText(writes)}
+              </td>
+            </tr>
+          ))}
+        </tbody>
+      </table>
+      {advice.map((sentence) => (
+        <p key={sentence}>{sentence}</p>
+      ))}
+    </section>
+  );
+}
+
+function Lately({ lately }: Pick<ClusterNews, 'lately'>) {
+  return (
+    <section class="card">
+      <h2>Lately</h2>
+      <ol class="lately">
+        {lately.map(({ atMs, text }) => (
+          <li key={`${atMs} ${text}`}>
+            <time dateTime={new Date(atMs).toISOString()}>{clockText(atMs)}</time> {text}
+          </li>
+        ))}
+      </ol>
+    </section>
+  );
+}
+
+export function ClusterView({ cluster, failure, samples }: Looks) {
+  if (cluster === undefined) return <p class="waiting">{failure ?? 'Looking at the cluster ...'}</p>;
+  return (
+    <>
+      <Health cluster={cluster} failure={failure} />
+      <div class="overview">
+        <Ring cluster={cluster} />
+        <Traffic samples={samples} />
+      </div>
+      <NodesTable nodes={cluster.nodes} manager={cluster.manager} />
+      <BusyKeys {...cluster.busy} />
+      {cluster.lately.length === 0 ? null : <Lately lately={cluster.lately} />}
+    </>
+  );
+}

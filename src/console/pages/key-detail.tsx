@@ -1,0 +1,182 @@
+/** One key: its value as what it is, what else is known of it, and what can be done with it. */
+import { useEffect, useState } from 'preact/hooks';
+import type { BucketNews, KeyRow, KeyValue } from '../messages/keys.js';
+import { ask, messageOf, order, pathOf, Refused } from './ask.js';
+import { EditForm } from './edit-form.js';
+import { MergingValue } from './merging-value.js';
+import { ageText, bytesText, counted, countText } from './quantities.js';
+import { Value } from './shown-value.js';
+import { TypedConsent } from './typed-consent.js';
+import { Versions } from './versions.js';
+
+type Found = { readonly value?: KeyValue; readonly failure?: string; readonly isGone?: boolean };
+
+/** `version`: when it is another one the value is read again. */
+function useValue(bucket: string, id: string, version: string): [Found, () => void] {
+  const [found, setFound] = useState<Found>({});
+  const [reads, setReads] = useState(0);
+  // It is read again whenever one of these is another.
+  useEffect(() => {
+    const control = new AbortController();
+    ask<KeyValue>('value', { bucket, key: id }, control.signal).then(
+      (value) => setFound({ value }),
+      (error: unknown) => {
+        if (control.signal.aborted) return;
+        const isGone = error instanceof Refused && error.code === 'NOT_FOUND';
+        setFound((old) => ({ ...old, failure: messageOf(error), isGone }));
+      },
+    );
+    return () => control.abort();
+  }, [bucket, id, version, reads]);
+  return [found, () => setReads((count) => count + 1)];
+}
+
+/** Counts down. */
+function Life({ expiresAtMs }: { readonly expiresAtMs: number }) {
+  const [nowMs, setNowMs] = useState(Date.now);
+  useEffect(() => {
+    const timer = setInterval(() => setNowMs(Date.now()), 1000);
+    return () => clearInterval(timer);
+  }, []);
+  return <>{expiresAtMs > nowMs ? `expires in ${ageText(expiresAtMs - nowMs)}` : 'its time is over'}</>;
+}
+
+/** How much of what it is. */
+function sizeText({ values, bytes, shown }: KeyValue, merge: BucketNews['merge']): string {
+  if (merge !== null && merge !== 'siblings' && merge !== 'newest') return `a ${merge}`;
+  if (values > 1) return `${values} values side by side`;
+  const type = { text: ' of text', json: ' of JSON', bytes: '' }[shown[0]?.type ?? 'text'];
+  return `${bytesText(bytes)}${type}`;
+}
+
+function Facts({ value, merge }: { readonly value: KeyValue; readonly merge: BucketNews['merge'] }) {
+  const { revision, expiresAtMs } = value;
+  return (
+    <p class="facts">
+      {revision === 0 ? null : <span>revision {countText(revision)}</span>}
+      <span>{sizeText(value, merge)}</span>
+      <span>{expiresAtMs === null ? 'no time to live' : <Life expiresAtMs={expiresAtMs} />}</span>
+    </p>
+  );
+}
+
+/** Of values that were written without knowing of one another; one takes the place of all. */
+function SideBySide({ bucket, value, onDone }: { bucket: string; value: KeyValue; onDone: () => void }) {
+  const [failure, setFailure] = useState<string>();
+  const keep = async (at: number): Promise<void> => {
+    const { type, data } = value.shown[at] as KeyValue['shown'][number];
+    try {
+      const content = type === 'bytes' ? { base64: data } : { text: data };
+      const { id: key, context, expiresAtMs } = value;
+      await order('put', { bucket, key, context, expiresAtMs, ...content });
+      onDone();
+    } catch (error) {
+      setFailure(messageOf(error));
+    }
+  };
+  return (
+    <>
+      <p>Written without knowing of one another. Keep one of them, or edit to put another in their place.</p>
+      <div class="beside">
+        {value.shown.map((each, at) => (
+          <article key={each.data}>
+            <Value value={each} file={pathOf('file', { bucket, key: value.id, value: String(at) })} />
+            <button type="button" disabled={each.isCut} onClick={() => keep(at)}>
+              Keep this one
+            </button>
+          </article>
+        ))}
+      </div>
+      {failure === undefined ? null : <p class="failure">{failure}</p>}
+    </>
+  );
+}
+
+function Shown({ bucket, value, onDone }: { bucket: BucketNews; value: KeyValue; onDone: () => void }) {
+  const [only] = value.shown;
+  if (bucket.merge !== null && !['siblings', 'newest'].includes(bucket.merge)) {
+    return <MergingValue bucket={bucket} value={value} onDone={onDone} />;
+  }
+  if (value.shown.length > 1 || only === undefined) {
+    return <SideBySide bucket={bucket.name} value={value} onDone={onDone} />;
+  }
+  return <Value value={only} file={pathOf('file', { bucket: bucket.name, key: value.id })} />;
+}
+
+type Props = {
+  readonly id: string;
+  readonly bucket: BucketNews;
+  /** As the list has it; undefined: it does not show it. */
+  readonly row: KeyRow | undefined;
+  readonly close: string;
+};
+
+export function KeyDetail({ id, bucket, row, close }: Props) {
+  const version = row === undefined ? '' : `${row.revision} ${row.bytes} ${row.preview}`;
+  const [{ value, failure, isGone }, reload] = useValue(bucket.name, id, version);
+  const [doing, setDoing] = useState<'edit' | 'delete' | 'versions'>();
+  const done = (): void => {
+    setDoing(undefined);
+    reload();
+  };
+  if (value === undefined) return <p class="quiet hint">{failure ?? 'Reading ...'}</p>;
+  const canEdit = bucket.merge === null || bucket.merge === 'siblings' || bucket.merge === 'newest';
+  return (
+    <>
+      <header>
+        <a class="back" href={close} aria-label="Back to the keys">
+          ←
+        </a>
+        <h2 class="key">{value.name}</h2>
+      </header>
+      <Facts value={value} merge={bucket.merge} />
+      {failure === undefined ? null : <p class="failure">{isGone ? 'It is gone. This was its value.' : failure}</p>}
+      {doing === 'edit' ? (
+        <EditForm bucket={bucket} value={value} onDone={done} onCancel={() => setDoing(undefined)} />
+      ) : (
+        <>
+          <Shown bucket={bucket} value={value} onDone={reload} />
+          <footer class="actions">
+            {canEdit && !isGone ? (
+              <button type="button" class="main" onClick={() => setDoing('edit')}>
+                {value.shown.some(({ isCut }) => isCut) ? 'Replace' : 'Edit'}
+              </button>
+            ) : null}
+            <a class="button" href={pathOf('file', { bucket: bucket.name, key: id })}>
+              Download
+            </a>
+            {bucket.history > 1 ? (
+              <button
+                type="button"
+                aria-expanded={doing === 'versions'}
+                onClick={() => setDoing(doing === 'versions' ? undefined : 'versions')}
+              >
+                Versions
+              </button>
+            ) : null}
+            <button type="button" class="danger" disabled={isGone} onClick={() => setDoing('delete')}>
+              Delete ...
+            </button>
+          </footer>
+          {doing === 'versions' ? (
+            <Versions bucket={bucket.name} value={value} isGone={isGone === true} onDone={reload} />
+          ) : null}
+        </>
+      )}
+      {doing === 'delete' ? (
+        <TypedConsent
+          title="Delete this key?"
+          text={`With its value, of ${counted(value.bytes, 'byte')}.`}
+          name={value.name}
+          button="Delete"
+          onConsent={async (typed) => {
+            const { revision, context } = value;
+            await order('delete', { bucket: bucket.name, key: id, revision, context, typed });
+            location.replace(close);
+          }}
+          onClose={() => setDoing(undefined)}
+        />
+      ) : null}
+    </>
+  );
+}

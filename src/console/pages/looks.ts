@@ -1,0 +1,54 @@
+/** What the console sees of the cluster, every other second for as long as somebody looks at the page. */
+import { useEffect, useState } from 'preact/hooks';
+import type { ClusterNews, Look, Sample } from '../messages/cluster.js';
+
+const keptMs = 10 * 60_000;
+
+export type Looks = {
+  readonly samples: readonly Sample[];
+  /** As it was seen last; undefined: not yet. */
+  readonly cluster: ClusterNews | undefined;
+  /** Why nothing is seen now. */
+  readonly failure: string | undefined;
+};
+
+/** Runs while the page is visible: a browser has few connections for all of its pages. */
+export function whileVisible(begin: () => () => void): () => void {
+  let end: (() => void) | undefined;
+  const look = (): void => {
+    if (document.hidden) {
+      end?.();
+      end = undefined;
+    } else end ??= begin();
+  };
+  document.addEventListener('visibilitychange', look);
+  look();
+  return () => {
+    document.removeEventListener('visibilitychange', look);
+    end?.();
+  };
+}
+
+const withLook = ({ samples, cluster }: Looks, { sample, ...look }: Look): Looks => ({
+  samples: [...samples.filter(({ atMs }) => atMs > sample.atMs - keptMs && atMs < sample.atMs), sample],
+  cluster: look.cluster ?? cluster,
+  failure: look.failure,
+});
+
+export function useLooks(): Looks {
+  const [looks, setLooks] = useState<Looks>({ samples: [], cluster: undefined, failure: undefined });
+  useEffect(
+    () =>
+      whileVisible(() => {
+        const source = new EventSource('looks');
+        source.addEventListener('samples', ({ data }) => setLooks((old) => ({ ...old, samples: JSON.parse(data) })));
+        source.addEventListener('look', ({ data }) => setLooks((old) => withLook(old, JSON.parse(data))));
+        source.addEventListener('error', () =>
+          setLooks((old) => ({ ...old, failure: 'kvctl ui does not answer: has it ended?' })),
+        );
+        return () => source.close();
+      }),
+    [],
+  );
+  return looks;
+}

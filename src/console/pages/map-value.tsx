@@ -1,0 +1,108 @@
+/** The fields of a map, each with what can be done to its kind. */
+import { useState } from 'preact/hooks';
+import { type Change, Counter, Flag, type Member, MemberSet } from './merging-parts.js';
+
+type Field = boolean | number | Member | readonly Member[];
+
+function Text({ value, change }: { readonly value: string; readonly change: Change }) {
+  const [typed, setTyped] = useState(value);
+  const save = async (event: Event): Promise<void> => {
+    event.preventDefault();
+    await change({ op: 'put', text: typed });
+  };
+  return (
+    <form class="actions" onSubmit={save}>
+      <textarea
+        aria-label="Value"
+        rows={Math.min(8, value.split('\n').length)}
+        value={typed}
+        onInput={({ currentTarget }) => setTyped(currentTarget.value)}
+      />
+      <button type="submit" disabled={typed === value}>
+        Save
+      </button>
+    </form>
+  );
+}
+
+function Part({ value, change }: { readonly value: Field; readonly change: Change }) {
+  if (typeof value === 'string') return <Text key={value} value={value} change={change} />;
+  if (typeof value === 'number') return <Counter data={String(value)} change={change} />;
+  if (typeof value === 'boolean') return <Flag data={String(value)} change={change} />;
+  if ('base64' in value) return <code>{value.base64} (base64)</code>;
+  return <MemberSet data={JSON.stringify(value)} change={change} />;
+}
+
+const kinds = {
+  value: { label: 'Value', fields: (text: string) => ({ op: 'put', text }) },
+  counter: { label: 'Count', fields: (text: string) => ({ op: 'incr', by: Number(text) }) },
+  set: { label: 'First member', fields: (member: string) => ({ op: 'add', member }) },
+  flag: { label: undefined, fields: () => ({ op: 'enable' }) },
+} as const;
+
+/** A field that is not there yet. */
+export function NewField({ change }: { readonly change: Change }) {
+  const [kind, setKind] = useState<keyof typeof kinds>('value');
+  const [field, setField] = useState('');
+  const [typed, setTyped] = useState('');
+  const { label, fields } = kinds[kind];
+  const save = async (event: Event): Promise<void> => {
+    event.preventDefault();
+    await change({ field, ...fields(typed) });
+    setField('');
+    setTyped('');
+  };
+  return (
+    <form class="actions" onSubmit={save}>
+      <input
+        aria-label="New field"
+        placeholder="New field"
+        required
+        value={field}
+        onInput={({ currentTarget }) => setField(currentTarget.value)}
+      />
+      <select
+        aria-label="Kind"
+        value={kind}
+        onChange={({ currentTarget }) => setKind(currentTarget.value as keyof typeof kinds)}
+      >
+        {Object.keys(kinds).map((each) => (
+          <option key={each}>{each}</option>
+        ))}
+      </select>
+      {label === undefined ? null : (
+        <input
+          aria-label={label}
+          placeholder={label}
+          value={typed}
+          onInput={({ currentTarget }) => setTyped(currentTarget.value)}
+        />
+      )}
+      <button type="submit">Add</button>
+    </form>
+  );
+}
+
+export function MapValue({ data, change }: { readonly data: string; readonly change: Change }) {
+  const fields = Object.entries(JSON.parse(data) as Readonly<Record<string, Field>>);
+  return (
+    <>
+      <dl class="fields">
+        {fields.map(([field, value]) => (
+          <div key={field}>
+            <dt class="key">
+              {field}
+              <button type="button" aria-label={`Remove ${field}`} onClick={() => change({ op: 'drop', field })}>
+                ×
+              </button>
+            </dt>
+            <dd>
+              <Part value={value} change={(order) => change({ field, ...order })} />
+            </dd>
+          </div>
+        ))}
+      </dl>
+      <NewField change={change} />
+    </>
+  );
+}

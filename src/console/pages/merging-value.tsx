@@ -1,0 +1,129 @@
+/** Values of leaderless buckets that merge: counters, sets, flags and maps, each with what can be done to it. */
+import { useState } from 'preact/hooks';
+import type { BucketNews, KeyValue } from '../messages/keys.js';
+import { messageOf, order, pathOf } from './ask.js';
+import { MapValue, NewField } from './map-value.js';
+import { type Change, Counter, Flag, MemberSet } from './merging-parts.js';
+import { Value } from './shown-value.js';
+
+type Props = { readonly bucket: BucketNews; readonly value: KeyValue; readonly onDone: () => void };
+const parts = { counter: Counter, set: MemberSet, flag: Flag, map: MapValue };
+
+export function MergingValue({ bucket, value, onDone }: Props) {
+  const [failure, setFailure] = useState<string>();
+  const [shown] = value.shown;
+  const Part = parts[bucket.merge as keyof typeof parts];
+  if (shown === undefined) return null;
+  if (Part === undefined || shown.isCut) {
+    return <Value value={shown} file={pathOf('file', { bucket: bucket.name, key: value.id })} />;
+  }
+  const change: Change = async (fields) => {
+    try {
+      await order('merge', { bucket: bucket.name, key: value.id, ...fields });
+      setFailure(undefined);
+      onDone();
+    } catch (error) {
+      setFailure(messageOf(error));
+    }
+  };
+  return (
+    <>
+      <Part data={shown.data} change={change} />
+      {failure === undefined ? null : <p class="failure">{failure}</p>}
+    </>
+  );
+}
+
+type Beginning = {
+  /** What a new key begins with; absent: there is nothing to say. */
+  readonly label?: string;
+  readonly fields: (value: string) => object;
+};
+
+const beginnings: Readonly<Record<string, Beginning>> = {
+  counter: { label: 'Count', fields: (value) => ({ op: 'incr', by: Number(value) }) },
+  set: { label: 'First member', fields: (member) => ({ op: 'add', member }) },
+  flag: { fields: () => ({ op: 'enable' }) },
+};
+
+/** Whether a key of such a bucket begins with something else than a value. */
+export const canBegin = ({ merge }: BucketNews): boolean => merge !== null && (merge === 'map' || merge in beginnings);
+
+type NewProps = {
+  readonly bucket: BucketNews;
+  readonly onDone: (id: string) => void;
+  readonly onCancel: () => void;
+};
+
+/** A map begins with a field. */
+function NewMap({ bucket, onDone, onCancel }: NewProps) {
+  const [name, setName] = useState('');
+  const [failure, setFailure] = useState<string>();
+  const begin: Change = async (fields) => {
+    try {
+      if (name === '') throw new Error('Which key?');
+      onDone((await order<{ id: string }>('merge', { bucket: bucket.name, name, ...fields })).id);
+    } catch (error) {
+      setFailure(messageOf(error));
+    }
+  };
+  return (
+    <div class="edit">
+      <h2>New key in {bucket.name}</h2>
+      <label>
+        <span>Key</span>
+        <input class="key" value={name} onInput={({ currentTarget }) => setName(currentTarget.value)} />
+      </label>
+      <NewField change={begin} />
+      {failure === undefined ? null : <p class="failure">{failure}</p>}
+      <footer class="actions">
+        <button type="button" onClick={onCancel}>
+          Cancel
+        </button>
+      </footer>
+    </div>
+  );
+}
+
+export const NewMergingKey = (props: NewProps) =>
+  props.bucket.merge === 'map' ? <NewMap {...props} /> : <NewWhole {...props} />;
+
+function NewWhole({ bucket, onDone, onCancel }: NewProps) {
+  const [name, setName] = useState('');
+  const [value, setValue] = useState('');
+  const [failure, setFailure] = useState<string>();
+  const { label, fields } = beginnings[bucket.merge as string] as Beginning;
+  const save = async (event: Event): Promise<void> => {
+    event.preventDefault();
+    try {
+      const { id } = await order<{ id: string }>('merge', { bucket: bucket.name, name, ...fields(value) });
+      onDone(id);
+    } catch (error) {
+      setFailure(messageOf(error));
+    }
+  };
+  return (
+    <form class="edit" onSubmit={save}>
+      <h2>New key in {bucket.name}</h2>
+      <label>
+        <span>Key</span>
+        <input class="key" required value={name} onInput={({ currentTarget }) => setName(currentTarget.value)} />
+      </label>
+      {label === undefined ? null : (
+        <label>
+          <span>{label}</span>
+          <input required value={value} onInput={({ currentTarget }) => setValue(currentTarget.value)} />
+        </label>
+      )}
+      {failure === undefined ? null : <p class="failure">{failure}</p>}
+      <footer class="actions">
+        <button type="submit" class="main">
+          {label === undefined ? 'Turn it on' : 'Save'}
+        </button>
+        <button type="button" onClick={onCancel}>
+          Cancel
+        </button>
+      </footer>
+    </form>
+  );
+}

@@ -1,0 +1,145 @@
+/** The nodes, one a row; on a narrow screen one a card. */
+import type { ComponentChildren } from 'preact';
+import { useState } from 'preact/hooks';
+import type { NodeNews } from '../messages/cluster.js';
+import { messageOf, order } from './ask.js';
+import { Swatch } from './node-mark.js';
+import { ageText, bytesText, countText } from './quantities.js';
+import { TypedConsent } from './typed-consent.js';
+
+type Column = {
+  readonly title: string;
+  readonly isText?: boolean;
+  readonly show: (node: NodeNews) => ComponentChildren;
+};
+
+const figure = (value: number | null, text: (value: number) => string = countText): string =>
+  value === null ? '–' : text(value);
+
+const columns: readonly Column[] = [
+  { title: 'Zone', isText: true, show: ({ zone }) => zone },
+  { title: 'Operations/s', show: ({ operationsPerSecond }) => figure(operationsPerSecond) },
+  { title: 'Leads', show: ({ leaders }) => figure(leaders) },
+  { title: 'Replicas', show: ({ replicas }) => figure(replicas) },
+  { title: 'Memory', show: ({ memoryBytes }) => figure(memoryBytes, bytesText) },
+  { title: 'Disk free', show: ({ diskFreeBytes }) => figure(diskFreeBytes, bytesText) },
+  { title: 'Up for', show: ({ uptimeMs }) => figure(uptimeMs, ageText) },
+  { title: 'Version', show: ({ version }) => version ?? '–' },
+];
+
+/** What of a node is not as usual, else that it is up. */
+function stateOf({ state, condition, leaving }: NodeNews): { readonly text: string; readonly kind: string } {
+  if (condition === 'draining') return { text: `draining, ${leaving} to go`, kind: 'busy' };
+  if (condition === 'drained') return { text: state === 'up' ? 'drained' : 'drained, stopped', kind: 'busy' };
+  if (state === 'silent') return { text: 'does not answer', kind: 'bad' };
+  if (state === 'down') return { text: condition === 'down' ? 'down, being replaced' : 'down', kind: 'bad' };
+  return { text: 'up', kind: 'good' };
+}
+
+type Doing = 'drain' | 'decommission';
+
+const consents = {
+  drain: {
+    title: 'Drain this node?',
+    text: 'Its replicas and leaderships move to the others. Then it can be stopped. Recommission it to take that back.',
+    button: 'Drain',
+  },
+  decommission: {
+    title: 'Remove this node for good?',
+    text: 'It leaves the cluster. One that holds something still is drained first: remove it again once it is.',
+    button: 'Remove',
+  },
+} as const;
+
+function NodeOrders({ id, condition, state }: NodeNews) {
+  const [doing, setDoing] = useState<Doing>();
+  const [failure, setFailure] = useState<string>();
+  const recommission = async (): Promise<void> => {
+    try {
+      await order('recommission', { node: id });
+      setFailure(undefined);
+    } catch (error) {
+      setFailure(messageOf(error));
+    }
+  };
+  return (
+    <td class="orders">
+      {failure === undefined ? null : <span class="failure">{failure}</span>}
+      {condition === 'draining' || condition === 'drained' ? (
+        <button type="button" onClick={recommission}>
+          Recommission
+        </button>
+      ) : null}
+      {condition === 'up' && state === 'up' ? (
+        <button type="button" onClick={() => setDoing('drain')}>
+          Drain ...
+        </button>
+      ) : (
+        <button type="button" class="danger" onClick={() => setDoing('decommission')}>
+          Remove ...
+        </button>
+      )}
+      {doing === undefined ? null : (
+        <TypedConsent
+          {...consents[doing]}
+          name={id}
+          onConsent={(typed) => order(doing, { node: id, typed })}
+          onClose={() => setDoing(undefined)}
+        />
+      )}
+    </td>
+  );
+}
+
+function NodeRow({ node, place, isManager }: { node: NodeNews; place: number; isManager: boolean }) {
+  const { text, kind } = stateOf(node);
+  return (
+    <tr>
+      <th scope="row">
+        <Swatch place={place} />
+        {node.id}
+        {isManager ? (
+          <span class="tag" title="It decides what is moved where">
+            manages
+          </span>
+        ) : null}
+      </th>
+      <td data-title="State">
+        <span class={`state ${kind}`}>{text}</span>
+      </td>
+      {columns.map(({ title, isText, show }) => (
+        <td key={title} data-title={title} class={isText ? undefined : 'figure'}>
+          {show(node)}
+        </td>
+      ))}
+      <NodeOrders {...node} />
+    </tr>
+  );
+}
+
+export function NodesTable({ nodes, manager }: { nodes: readonly NodeNews[]; manager: string | null }) {
+  return (
+    <section class="card">
+      <h2>Nodes</h2>
+      <table class="rows">
+        <thead>
+          <tr>
+            <th scope="col">Node</th>
+            <th scope="col">State</th>
+            {columns.map(({ title, isText }) => (
+              <th key={title} scope="col" class={isText ? undefined : 'figure'}>
+                {title}
+              </th>
+            ))}
+            <th scope="col" aria-label="Orders" />
+          </tr>
+        </thead>
+        <tbody>
+          {nodes.map((node, place) => (
+            <NodeRow key={node.id} node={node} place={place} isManager={node.id === manager} />
+          ))}
+        </tbody>
+      </table>
+    </section>
+  );
+}

@@ -1,0 +1,34 @@
+/** Figures as people read them. */
+const unitOf = (unit: string, maximumFractionDigits: number): Intl.NumberFormat =>
+  new Intl.NumberFormat('en', { style: 'unit', unit, unitDisplay: 'short', maximumFractionDigits });
+
+const byteUnits = ['kilobyte', 'megabyte', 'gigabyte', 'terabyte'];
+
+export function bytesText(bytes: number): string {
+  if (bytes < 1000) return counted(bytes, 'byte');
+  const power = Math.min(byteUnits.length, Math.floor(Math.log10(bytes) / 3));
+  const value = bytes / 1000 ** power;
+  return unitOf(byteUnits[power - 1] as string, value < 10 ? 1 : 0).format(value);
+}
+
+export const countText = (count: number): string => count.toLocaleString('en');
+
+/** `1 replica`, `3 replicas`. */
+export const counted = (count: number, one: string): string => `${countText(count)} ${one}${count === 1 ? '' : 's'}`;
+
+export const msText = (ms: number): string => `${ms > 0 && ms < 10 ? ms.toFixed(1) : Math.round(ms)} ms`;
+
+const ageUnits = [
+  ['day', 2 * 86_400_000, 86_400_000],
+  ['hour', 2 * 3_600_000, 3_600_000],
+  ['minute', 120_000, 60_000],
+  ['second', 0, 1000],
+] as const;
+
+/** `5 hr`: how long something lasts, or lasted. */
+export function ageText(ms: number): string {
+  const [unit, , size] = ageUnits.find(([, least]) => ms >= least) ?? ageUnits[3];
+  return unitOf(unit, 0).format(Math.floor(Math.max(0, ms) / size));
+}
+
+export const clockText = (atMs: number): string => new Date(atMs).toLocaleTimeString('en-GB');

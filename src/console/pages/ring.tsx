@@ -1,0 +1,211 @@
+/** The ring: each shard a slice, its leader outside, its other replicas within. */
+import { useState } from 'preact/hooks';
+import type { ClusterNews, MoveNews, ShardNews } from '../messages/cluster.js';
+import { arcPath } from './arcs.js';
+import { messageOf, order } from './ask.js';
+import { MarkedPath, Patterns, Swatch } from './node-mark.js';
+import { counted } from './quantities.js';
+
+const outerRadius = 108;
+const leaderWidth = 22;
+const replicaWidth = 10;
+const gap = 2;
+
+type Track = { readonly inner: number; readonly outer: number };
+
+/** The leader's first. */
+const trackAt = (place: number): Track => {
+  if (place === 0) return { inner: outerRadius - leaderWidth, outer: outerRadius };
+  const outer = outerRadius - leaderWidth - gap - (place - 1) * (replicaWidth + gap);
+  return { inner: outer - replicaWidth, outer };
+};
+
+type Held = { readonly node: string | null; readonly kind: 'stays' | 'comes' | 'goes' };
+
+/** Who holds the shard, the leader first; then who is to give it up. */
+function holdersOf({ leader, replicas, leaving }: ShardNews, move: MoveNews | undefined): readonly Held[] {
+  const others = replicas.filter((node) => node !== leader);
+  const kindOf = (node: string): Held['kind'] => (move?.to.includes(node) ? 'comes' : 'stays');
+  return [
+    { node: leader, kind: 'stays' },
+    ...others.map((node) => ({ node, kind: kindOf(node) })),
+    ...leaving.filter((node) => node !== leader).map((node) => ({ node, kind: 'goes' as const })),
+  ];
+}
+
+type SliceProps = {
+  readonly shard: ShardNews;
+  readonly move: MoveNews | undefined;
+  readonly placeOf: (node: string) => number;
+  readonly isChosen: boolean;
+  readonly isThin: boolean;
+  readonly choose: () => void;
+};
+
+function Slice({ shard, move, placeOf, isChosen, isThin, choose }: SliceProps) {
+  const { id, start, end, leader } = shard;
+  const space = isThin ? 0 : 0.0012;
+  return (
+    // biome-ignore lint/a11y/noStaticElementInteractions: for the mouse; keys go through the ring as a whole.
+    <g class={isChosen ? 'slice chosen' : 'slice'} onClick={choose}>
+      <title>{`Shard ${id}: ${leader === null ? 'no leader' : `${leader} leads`}`}</title>
+      {holdersOf(shard, move).map(({ node, kind }, place) => {
+        const { inner, outer } = trackAt(place);
+        const path = arcPath(inner, outer, start + space, end - space);
+        return (
+          <g key={`${place} ${node}`} class={node === null ? 'nobody' : kind}>
+            {node === null ? <path d={path} /> : <MarkedPath place={placeOf(node)} d={path} />}
+          </g>
+        );
+      })}
+    </g>
+  );
+}
+
+const shardText = ({ id, leader, replicas }: ShardNews): string =>
+  `shard ${id}, ${leader === null ? 'without a leader' : `${leader} leads`}, replicas on ${replicas.join(', ')}`;
+
+type Chosen = { readonly chosen: ShardNews | undefined; readonly choose: (shard: ShardNews | undefined) => void };
+
+function Picture({ cluster, chosen, choose }: { readonly cluster: ClusterNews } & Chosen) {
+  const { shards, moves, nodes, waitingMoves } = cluster;
+  const placeOf = (node: string): number => nodes.findIndex(({ id }) => id === node);
+  const at = shards.findIndex(({ id }) => id === chosen?.id);
+  const turn = (event: KeyboardEvent): void => {
+    const step = { ArrowRight: 1, ArrowDown: 1, ArrowLeft: -1, ArrowUp: -1 }[event.key];
+    if (event.key === 'Escape') choose(undefined);
+    if (step === undefined) return;
+    event.preventDefault();
+    choose(shards[(at + step + shards.length + (at < 0 && step < 0 ? 1 : 0)) % shards.length]);
+  };
+  const moving = moves.length + waitingMoves;
+  return (
+    <div
+      class="picture"
+      role="slider"
+      tabIndex={0}
+      aria-label="Shards on the ring"
+      aria-valuemin={shards[0]?.id ?? 0}
+      aria-valuemax={shards.at(-1)?.id ?? 0}
+      aria-valuenow={chosen?.id ?? 0}
+      aria-valuetext={chosen === undefined ? 'none chosen' : shardText(chosen)}
+      onKeyDown={turn}
+    >
+      <svg viewBox="-112 -112 224 224" aria-hidden="true">
+        <Patterns />
+        {shards.map((shard) => (
+          <Slice
+            key={shard.id}
+            shard={shard}
+            move={moves.find((move) => move.shard === shard.id)}
+            placeOf={placeOf}
+            isChosen={shard.id === chosen?.id}
+            isThin={shards.length > 128}
+            choose={() => choose(shard.id === chosen?.id ? undefined : shard)}
+          />
+        ))}
+        <text class="large" y={moving > 0 ? -2 : 2}>
+          {chosen === undefined ? counted(shards.length, 'shard') : `Shard ${chosen.id}`}
+        </text>
+        <text y={moving > 0 ? 13 : 17}>{moving > 0 ? `${moving} moving` : ''}</text>
+      </svg>
+    </div>
+  );
+}
+
+function Shard({ cluster, shard }: { readonly cluster: ClusterNews; readonly shard: ShardNews }) {
+  const [said, setSaid] = useState<string>();
+  const { id, leader, replicas, start, end } = shard;
+  const handOver = async (to: string): Promise<void> => {
+    setSaid(`Handing over to ${to} ...`);
+    try {
+      await order('lead', { shard: id, to });
+      const [preferred] = replicas;
+      setSaid(preferred === to ? undefined : `${preferred} is preferred here, and takes over again when it is well.`);
+    } catch (error) {
+      setSaid(messageOf(error));
+    }
+  };
+  return (
+    <div class="shard">
+      <h3>Shard {id}</h3>
+      <p class="quiet">{(100 * (end - start)).toFixed(1)} % of the ring</p>
+      <ul>
+        {replicas.map((node) => (
+          <li key={node}>
+            <Swatch place={cluster.nodes.findIndex((each) => each.id === node)} />
+            <span>{node}</span>
+            {node === leader ? (
+              <span class="tag">leads</span>
+            ) : (
+              <button type="button" onClick={() => handOver(node)}>
+                Let it lead
+              </button>
+            )}
+          </li>
+        ))}
+      </ul>
+      {said === undefined ? null : <p role="status">{said}</p>}
+    </div>
+  );
+}
+
+const phases: Readonly<Record<MoveNews['phase'], string>> = {
+  waiting: 'asks for a replica',
+  copying: 'catches up',
+  swapping: 'changes its voters',
+  cleaning: 'clears the old one away',
+};
+
+function pathText(from: readonly string[], to: readonly string[]): string {
+  if (to.length === 0) return `off ${from.join(', ')}`;
+  return from.length === 0 ? `also to ${to.join(', ')}` : `${from.join(', ')} → ${to.join(', ')}`;
+}
+
+function Moves({ moves, waitingMoves }: Pick<ClusterNews, 'moves' | 'waitingMoves'>) {
+  return (
+    <ul class="moves">
+      {moves.map(({ shard, from, to, phase, part }) => (
+        <li key={shard}>
+          {shard === 0 ? 'The cluster map' : `Shard ${shard}`}: {pathText(from, to)}
+          <small>{phases[phase]}</small>
+          <progress value={part ?? undefined} />
+        </li>
+      ))}
+      {waitingMoves === 0 ? null : <li class="quiet">{counted(waitingMoves, 'other')} to come</li>}
+    </ul>
+  );
+}
+
+/** Whose colour is which. */
+function Keepers({ nodes }: Pick<ClusterNews, 'nodes'>) {
+  return (
+    <div>
+      <p class="quiet">Each slice is a shard: outside who leads it, within who else holds it. Choose one.</p>
+      <ul class="keepers">
+        {nodes.map(({ id, leaders }, place) => (
+          <li key={id}>
+            <Swatch place={place} />
+            {id} {leaders === null ? '' : `leads ${leaders}`}
+          </li>
+        ))}
+      </ul>
+    </div>
+  );
+}
+
+export function Ring({ cluster }: { readonly cluster: ClusterNews }) {
+  const [chosenId, setChosenId] = useState<number>();
+  const chosen = cluster.shards.find(({ id }) => id === chosenId);
+  const isMoving = cluster.moves.length + cluster.waitingMoves > 0;
+  return (
+    <section class="card ring">
+      <h2>Ring</h2>
+      <Picture cluster={cluster} chosen={chosen} choose={(shard) => setChosenId(shard?.id)} />
+      <div class="beside-ring">
+        {chosen === undefined ? <Keepers {...cluster} /> : <Shard key={chosen.id} cluster={cluster} shard={chosen} />}
+        {isMoving ? <Moves {...cluster} /> : null}
+      </div>
+    </section>
+  );
+}

@@ -1,0 +1,110 @@
+/** Where a value is typed: as text, as hex or base64, or taken from a file. */
+import { useState } from 'preact/hooks';
+import type { KeyValue } from '../messages/keys.js';
+import { messageOf } from './ask.js';
+import { bytesText } from './quantities.js';
+import { bytesIn, type Form, fromBase64, written } from './value-forms.js';
+
+export type Content =
+  | { readonly form: Form; readonly typed: string; readonly lineEnd: string }
+  /** undefined: none is chosen yet. */
+  | { readonly form: 'file'; readonly file: Uint8Array | undefined };
+
+/** What no value may have by far, and no order of a page either. */
+const maxFileBytes = 4_000_000;
+
+const contentIn = (form: Form, bytes: Uint8Array): Content | undefined => {
+  const typed = written(form, bytes);
+  return typed === undefined ? undefined : { form, typed, lineEnd: typed.includes('\r\n') ? '\r\n' : '\n' };
+};
+
+/** What a value is edited as to begin with. Values side by side are put together, to be made one. */
+export function contentOf(value: KeyValue | undefined): Content {
+  const shown = value?.shown ?? [];
+  if (shown.some(({ isCut }) => isCut)) return { form: 'file', file: undefined };
+  const [first] = shown;
+  const bytes =
+    first?.type === 'bytes'
+      ? fromBase64(first.data)
+      : new TextEncoder().encode(shown.map(({ data }) => data).join('\n'));
+  const asText = first?.type === 'bytes' ? undefined : contentIn('text', bytes);
+  return asText ?? (contentIn('hex', bytes) as Content);
+}
+
+/** Throws what is wrong with it. */
+export function bytesOf(content: Content): Uint8Array {
+  if (content.form !== 'file') return bytesIn(content.form, content.typed, content.lineEnd);
+  if (content.file === undefined) throw new Error('Choose a file.');
+  return content.file;
+}
+
+const names = { text: 'Text', hex: 'Hex', base64: 'Base64', file: 'A file' } as const;
+
+type Props = {
+  readonly content: Content;
+  readonly onContent: (content: Content) => void;
+  readonly hasFocus: boolean;
+};
+
+export function ValueField({ content, onContent, hasFocus }: Props) {
+  const [failure, setFailure] = useState<string>();
+  const choose = (form: Content['form']): void => {
+    setFailure(undefined);
+    if (form === 'file') {
+      onContent({ form, file: undefined });
+      return;
+    }
+    try {
+      const bytes = content.form === 'file' && content.file === undefined ? new Uint8Array() : bytesOf(content);
+      const next = contentIn(form, bytes);
+      if (next === undefined) setFailure('As text these bytes would come back as others.');
+      else onContent(next);
+    } catch (error) {
+      setFailure(messageOf(error));
+    }
+  };
+  const take = async (file: File | undefined): Promise<void> => {
+    const isTooLarge = file !== undefined && file.size > maxFileBytes;
+    setFailure(isTooLarge ? `It has ${bytesText(file.size)}: no value may be so large.` : undefined);
+    const bytes = file === undefined || isTooLarge ? undefined : new Uint8Array(await file.arrayBuffer());
+    onContent({ form: 'file', file: bytes });
+  };
+  return (
+    <div class="value-field">
+      <select
+        aria-label="Written as"
+        value={content.form}
+        onChange={({ currentTarget }) => {
+          const form = currentTarget.value as Content['form'];
+          // It shows what is, until that is another.
+          currentTarget.value = content.form;
+          choose(form);
+        }}
+      >
+        {Object.entries(names).map(([form, name]) => (
+          <option key={form} value={form}>
+            {name}
+          </option>
+        ))}
+      </select>
+      {content.form === 'file' ? (
+        <label>
+          <span>Value</span>
+          <input type="file" onChange={({ currentTarget }) => take(currentTarget.files?.[0])} />
+        </label>
+      ) : (
+        <label>
+          <span>Value</span>
+          <textarea
+            rows={12}
+            value={content.typed}
+            onInput={({ currentTarget }) => onContent({ ...content, typed: currentTarget.value })}
+            ref={(area) => (hasFocus && document.activeElement === document.body ? area?.focus() : undefined)}
+            spellcheck={false}
+          />
+        </label>
+      )}
+      {failure === undefined ? null : <p class="failure">{failure}</p>}
+    </div>
+  );
+}

@@ -1,0 +1,68 @@
+/** What was written under a key before, where its bucket keeps that. Any of it can be put back. */
+import { useEffect, useState } from 'preact/hooks';
+import type { KeyValue, KeyVersion } from '../messages/keys.js';
+import { ask, messageOf, order, pathOf } from './ask.js';
+import { countText } from './quantities.js';
+import { Value } from './shown-value.js';
+
+const whatOf = ({ op, preview }: KeyVersion): string =>
+  ({ put: preview === '' ? 'empty' : preview, del: 'deleted', expire: 'its time was over' })[op];
+
+type Props = {
+  readonly bucket: string;
+  readonly value: KeyValue;
+  readonly isGone: boolean;
+  readonly onDone: () => void;
+};
+
+export function Versions({ bucket, value, isGone, onDone }: Props) {
+  const { id: key, revision, expiresAtMs } = value;
+  const [versions, setVersions] = useState<readonly KeyVersion[]>([]);
+  const [old, setOld] = useState<KeyValue>();
+  const [failure, setFailure] = useState<string>();
+  const fail = (error: unknown): void => setFailure(messageOf(error));
+  // Each write adds one.
+  useEffect(() => {
+    ask<readonly KeyVersion[]>('versions', { bucket, key }).then(setVersions, fail);
+  }, [bucket, key, revision, isGone]);
+  const open = (one: KeyVersion): void => {
+    ask<KeyValue>('value', { bucket, key, revision: String(one.revision) }).then(setOld, fail);
+  };
+  const putBack = (): void => {
+    const from = old?.revision;
+    order('put-back', { bucket, key, from, revision: isGone ? 0 : revision, expiresAtMs }).then(onDone, fail);
+  };
+  const [shown] = old?.shown ?? [];
+  return (
+    <section class="versions">
+      <h3>Versions</h3>
+      <ol>
+        {versions.map((one) => (
+          <li key={one.revision}>
+            <button
+              type="button"
+              disabled={one.op !== 'put'}
+              aria-pressed={one.revision === old?.revision}
+              onClick={() => open(one)}
+            >
+              <span class="quiet">{countText(one.revision)}</span>
+              <time>{one.writtenAtMs === null ? '' : new Date(one.writtenAtMs).toLocaleString('en-GB')}</time>
+              <span class={one.op === 'put' ? 'preview' : 'preview quiet'}>{whatOf(one)}</span>
+            </button>
+          </li>
+        ))}
+      </ol>
+      {old === undefined || shown === undefined ? null : (
+        <>
+          <Value value={shown} file={pathOf('file', { bucket, key, revision: String(old.revision) })} />
+          <div class="actions">
+            <button type="button" disabled={old.revision === revision && !isGone} onClick={putBack}>
+              Put it back
+            </button>
+          </div>
+        </>
+      )}
+      {failure === undefined ? null : <p class="failure">{failure}</p>}
+    </section>
+  );
+}

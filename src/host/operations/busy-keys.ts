@@ -1,0 +1,116 @@
+/**
+ * Which keys and shards are asked for most, told from one of sixteen operations: which one is random, since traffic may have a beat of its own.
+ *
+ * Of keys a bounded number is counted (Misra and Gries, "Finding repeated elements", 1982): where a new one finds no room, each counted one
+ * loses a count. So a key that has more than one in `maxCounted` of all operations is always there.
+ */
+import { crc32 } from 'node:zlib';
+import type { Clock, ShardId } from '../../base/index.js';
+import { ringHash } from '../../ring/index.js';
+import type { KeyTraffic, NodeTraffic, Operation, ShardTraffic } from '../../wire/index.js';
+import type { LocalMap } from '../map/local-map.js';
+import { isRead } from './judging.js';
+
+const maxSkipped = 32;
+/** Each that is counted stands for so many. */
+const countedPart = (1 + maxSkipped) / 2;
+const maxCounted = 256;
+const maxTold = 32;
+const windowMs = 30_000;
+
+type Counts = { reads: number; writes: number };
+/** `key` is there from the second time on: most are seen once, and need no copy. */
+type CountedKey = Counts & { readonly bucketId: number; key?: Buffer };
+type Told = Pick<NodeTraffic, 'seconds' | 'keys' | 'shards'>;
+
+const sumOf = ({ reads, writes }: Counts): number => reads + writes;
+const busiestFirst = (a: Counts, b: Counts): number => sumOf(b) - sumOf(a);
+
+export class BusyKeys {
+  private skipped = 1;
+  private random = 1;
+  private sinceMs: number;
+  /** By a hash: in few cases two keys count as one. */
+  private keys = new Map<number, CountedKey>();
+  private shards = new Map<ShardId, Counts>();
+  private last: Told | undefined;
+
+  constructor(
+    private readonly clock: Pick<Clock, 'nowMs'>,
+    private readonly maps: Pick<LocalMap, 'shardAt'>,
+  ) {
+    this.sinceMs = clock.nowMs();
+  }
+
+  /** Hot. */
+  note(operation: Operation): void {
+    if (--this.skipped > 0) return;
+    this.random = (Math.imul(this.random, 1664525) + 1013904223) >>> 0;
+    this.skipped = 1 + Math.floor((this.random / 2 ** 32) * maxSkipped);
+    this.count(operation);
+  }
+
+  private count(operation: Operation): void {
+    if (this.clock.nowMs() - this.sinceMs >= windowMs) this.beginWindow();
+    const { bucketId, key } = operation;
+    const name = crc32(key, bucketId);
+    const known = this.keys.get(name);
+    // The bytes are part of a message, which would stay with them.
+    if (known !== undefined) known.key ??= Buffer.from(key);
+    const counts = known ?? this.makeRoomFor(name, bucketId);
+    const shardId = this.maps.shardAt(ringHash(key));
+    const ofShard = this.shards.get(shardId) ?? { reads: 0, writes: 0 };
+    this.shards.set(shardId, ofShard);
+    for (const each of [counts, ofShard]) {
+      if (each === undefined) continue;
+      if (isRead(operation)) each.reads++;
+      else each.writes++;
+    }
+  }
+
+  /** undefined: there was none, and it is not counted either. */
+  private makeRoomFor(name: number, bucketId: number): CountedKey | undefined {
+    if (this.keys.size < maxCounted) {
+      const counts = { bucketId, reads: 0, writes: 0 };
+      this.keys.set(name, counts);
+      return counts;
+    }
+    for (const [other, counts] of this.keys) {
+      if (counts.reads > counts.writes) counts.reads--;
+      else counts.writes--;
+      if (sumOf(counts) <= 0) this.keys.delete(other);
+    }
+    return undefined;
+  }
+
+  private beginWindow(): void {
+    this.last = this.counted();
+    this.sinceMs = this.clock.nowMs();
+    this.keys = new Map();
+    this.shards = new Map();
+  }
+
+  private counted(): Told {
+    const seconds = (this.clock.nowMs() - this.sinceMs) / 1000;
+    const rate = (count: number): number => (seconds > 0 ? (count * countedPart) / seconds : 0);
+    const rates = ({ reads, writes }: Counts) => ({ readsPerSecond: rate(reads), writesPerSecond: rate(writes) });
+    const keys = [...this.keys.values()].sort(busiestFirst).slice(0, maxTold);
+    return {
+      seconds,
+      keys: keys.flatMap((one): readonly KeyTraffic[] => {
+        const { bucketId, key } = one;
+        return key === undefined ? [] : [{ bucketId, key: key.toString('base64'), ...rates(one) }];
+      }),
+      shards: [...this.shards]
+        .sort(([, a], [, b]) => busiestFirst(a, b))
+        .map(([shardId, counts]): ShardTraffic => ({ shardId, ...rates(counts) })),
+    };
+  }
+
+  /** Of the last whole window, where there was traffic lately; else of what there is by now. */
+  get traffic(): Told {
+    const isOld = this.clock.nowMs() - this.sinceMs >= windowMs;
+    if (isOld) this.beginWindow();
+    return this.last ?? this.counted();
+  }
+}

@@ -1,0 +1,40 @@
+/**
+ * Many ranges of the engine in one iterator, as it is now. A node of which a key does not read may have data of any bucket there can be: an
+ * iterator for each of 65,000 would take its memory.
+ */
+import type { Engine, EngineCallback, EngineIterator, EnginePair, EngineRange } from '../../engine/index.js';
+
+/** What gives pairs, and is closed. */
+export type PairSource = Pick<EngineIterator, 'next' | 'close'>;
+
+/** The ranges are apart, and in order. */
+export function iterateAll(engine: Engine, ranges: readonly EngineRange[]): PairSource {
+  const [first] = ranges;
+  const last = ranges.at(-1);
+  if (first === undefined || last === undefined) return nothing;
+  const iterator = engine.iterate({ ...first, lt: last.lt });
+  let at = 0;
+
+  const next = (count: number, callback: EngineCallback<readonly EnginePair[]>): void =>
+    iterator.next(count, (error, pairs) => {
+      const { lt } = ranges[at] as EngineRange;
+      const end = pairs.findIndex(([key]) => Buffer.compare(key, lt) >= 0);
+      const beyond = pairs[end]?.[0];
+      if (error !== undefined || beyond === undefined) {
+        callback(error, pairs);
+        return;
+      }
+      while (at < ranges.length - 1 && Buffer.compare((ranges[at] as EngineRange).lt, beyond) <= 0) at++;
+      const { gte } = ranges[at] as EngineRange;
+      // What was read of this range is read again: the iterator may be ahead of it.
+      iterator.seek(Buffer.compare(beyond, gte) < 0 ? gte : Buffer.from(beyond));
+      if (end > 0) callback(undefined, pairs.slice(0, end));
+      else next(count, callback);
+    });
+  return { next, close: (callback) => iterator.close(callback) };
+}
+
+const nothing: PairSource = {
+  next: (_, callback) => queueMicrotask(() => callback(undefined, [])),
+  close: (callback = () => {}) => queueMicrotask(callback),
+};

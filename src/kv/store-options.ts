@@ -1,0 +1,28 @@
+/** What a store is opened with, and what it tells of itself. */
+import type { Clock } from '../base/index.js';
+import type { SessionLimits } from './sessions/sessions.js';
+import type { PendingLimits } from './shards/write-pipeline.js';
+import type { SnapshotFiles } from './snapshots/snapshot-files.js';
+
+export type StoreOptions = {
+  readonly clock: Clock;
+  readonly cacheBytes: number;
+  readonly files: SnapshotFiles;
+  readonly sessions?: SessionLimits;
+  readonly pending?: PendingLimits;
+  /** Memory of what changed lately. */
+  readonly changeBytes?: number;
+  /** The engine failed to write: the node must stop. */
+  readonly onFailure: (error: Error) => void;
+  /** What the disk has left; absent: enough. */
+  readonly freeBytes?: () => Promise<number>;
+};
+
+export type StoreStatistics = {
+  readonly unwrittenEntries: number;
+  readonly cachedBytes: number;
+  readonly cacheHits: number;
+  readonly cacheMisses: number;
+  readonly engineBatches: number;
+  readonly engineMutations: number;
+};

@@ -1,0 +1,5 @@
+export { ClusterTarget, otherKeyOf, statusKeyOf } from './cluster-target.js';
+export { MirrorKeeper, type MirrorKeeperParts } from './keeper.js';
+export { decodeOtherSite, type OtherSite, OtherSites } from './other-sites.js';
+export { endMirror } from './promotion.js';
+export { decodeStatus, type MirrorStatus } from './status.js';

@@ -1,0 +1,80 @@
+/** What `etcdctl snapshot` takes for as many keys, on the same machine: the backup of one member, and its restore into another one. */
+import { execFile } from 'node:child_process';
+import { mkdirSync, mkdtempSync, rmSync, statSync } from 'node:fs';
+import { join } from 'node:path';
+import { promisify } from 'node:util';
+import { seededRandom } from '../../src/base/index.js';
+import { unpackedPackages } from '../../src/compare/debian-packages.js';
+import { connectEtcd } from '../../src/compare/etcd/client.js';
+import { EtcdPeer } from '../../src/compare/etcd/peer.js';
+import { serverPrograms } from '../../src/compare/server-programs.js';
+import { inPieces, numberedKey, randomValue } from '../../src/load/index.js';
+import { withProgress } from './progress.js';
+
+const keysPerBatch = 100;
+const batchesInFlight = 16;
+
+const run = promisify(execFile);
+
+export type SnapshotTimes = {
+  readonly version: string;
+  readonly saveMs: number;
+  readonly restoreMs: number;
+  readonly bytes: number;
+};
+
+async function timed(program: string, args: readonly string[]): Promise<number> {
+  const beganMs = performance.now();
+  await run(program, [...args], { env: { ...process.env, ETCDCTL_API: '3' } });
+  return performance.now() - beganMs;
+}
+
+/** undefined: there is no etcd here, and none to be had. */
+export async function etcdSnapshot(
+  root: string,
+  keys: number,
+  valueBytes: number,
+  say: (text: string) => void,
+): Promise<SnapshotTimes | undefined> {
+  const program = serverPrograms(['etcd'], true, say).etcd;
+  if (program === undefined) return undefined;
+  const [tools, clients] = unpackedPackages(['etcd-server', 'etcd-client'], say);
+  const directory = mkdtempSync(join(root, 'etcd-'));
+  mkdirSync(join(directory, 'logs'));
+  const peer = new EtcdPeer(program);
+  try {
+    const { servers } = await peer.start({ directory, shards: 0 });
+    const client = await connectEtcd(servers);
+    const value = randomValue(valueBytes, seededRandom(1));
+    await withProgress('loading etcd', keys, (onDone) =>
+      inPieces({ count: keys, perPiece: keysPerBatch, atOnce: batchesInFlight }, async (from, to) => {
+        await client.putMany(
+          Array.from({ length: to - from }, (_, at) => numberedKey('data', from + at)),
+          value,
+        );
+        onDone(to - from);
+      }),
+    );
+    await client.close();
+    const file = join(directory, 'snapshot.db');
+    const saveMs = await timed(join(clients as string, 'usr/bin/etcdctl'), [
+      '--endpoints',
+      servers[0] as string,
+      'snapshot',
+      'save',
+      file,
+    ]);
+    const to = join(directory, 'restored');
+    const restoreMs = await timed(join(tools as string, 'usr/bin/etcdutl'), [
+      'snapshot',
+      'restore',
+      file,
+      '--data-dir',
+      to,
+    ]);
+    return { version: program.version, saveMs, restoreMs, bytes: statSync(file).size };
+  } finally {
+    await peer.stop();
+    rmSync(directory, { recursive: true, force: true });
+  }
+}

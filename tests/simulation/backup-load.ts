@@ -1,0 +1,168 @@
+/**
+ * Backups in the midst of transactions and faults. The judge: what one has was so at one moment that the history allows. The accounts together
+ * hold what they must, and of keys in several shards that somebody writes one after the other none has more than the one before it.
+ * Each is also taken as changes, whichever replica has the copy: these must restore to the same.
+ */
+
+import { decidedAt } from '../../src/backup/contents.js';
+import { linesOf, streamOf } from '../../src/backup/copying.js';
+import { type ShardCopy, takeCut } from '../../src/backup/cut.js';
+import { keyIn, type Line, valueIn } from '../../src/backup/records.js';
+import { type Clock, isRingraftError, pause, type Random, randomBetween } from '../../src/base/index.js';
+import type { Ledger } from '../../src/chaos/judges/index.js';
+import type { RingraftClient } from '../../src/client/index.js';
+import type { CopyPart, MapBucket } from '../../src/wire/index.js';
+import { type Copied, fullCopy, restoredLines, textOfLines } from '../support/restored-lines.js';
+
+export type BackupLoadParts = {
+  readonly random: Random;
+  readonly bucket: MapBucket;
+  readonly ledger: Ledger;
+  readonly judge: (what: string | undefined) => void;
+  readonly fail: (error: unknown) => void;
+};
+
+/** Between these goes what they have: together it is nothing. */
+const purses = ['purse-0', 'purse-1', 'purse-2', 'purse-3', 'purse-4', 'purse-5'];
+const busyHands = 3;
+const chain = ['chain-0', 'chain-1', 'chain-2', 'chain-3', 'chain-4'];
+
+export class BackupLoad {
+  private readonly ending = new AbortController();
+  /** What every key of the chain has, at least. */
+  private written = 0;
+  private isTaking = false;
+  /** The last one that was whole, by shard with those that it builds on. */
+  private base: { readonly cut: string; readonly chains: ReadonlyMap<number, readonly Copied[]> } | undefined;
+  /** Shards that were copied as changes. */
+  increments = 0;
+  /** That were whole. */
+  taken = 0;
+
+  constructor(private readonly parts: BackupLoadParts) {}
+
+  /** Once there are accounts. */
+  start(client: RingraftClient, clock: Clock): void {
+    // Much at once shows more, and takes long.
+    const isBusy = this.between(0, 3) === 0;
+    this.again(clock, isBusy ? 20 : 100, () => this.writeChain(client));
+    for (let hand = 0; hand < (isBusy ? busyHands : 1); hand++)
+      this.again(clock, isBusy ? 10 : 50, () => this.pass(client));
+    this.again(clock, isBusy ? 600 : 3000, async () => {
+      this.isTaking = true;
+      await this.backUp(client, clock).finally(() => {
+        this.isTaking = false;
+      });
+    });
+  }
+
+  stop(): void {
+    this.ending.abort();
+  }
+
+  private again(clock: Clock, mostMs: number, work: () => Promise<void>): void {
+    const goOn = async (): Promise<void> => {
+      while (!this.ending.signal.aborted) {
+        await pause(clock, randomBetween(this.parts.random, 1, mostMs));
+        await work().catch((error: unknown) => {
+          if (!isRingraftError(error)) throw error;
+        });
+      }
+    };
+    goOn().catch(this.parts.fail);
+  }
+
+  private async writeChain(client: RingraftClient): Promise<void> {
+    // Between backups a little is enough.
+    if (!this.isTaking && this.between(0, 9) > 0) return;
+    const next = this.written + 1;
+    for (const key of chain) await client.put(this.parts.bucket.name, key, String(next));
+    this.written = next;
+  }
+
+  /** While it matters. */
+  private async pass(client: RingraftClient): Promise<void> {
+    if (!this.isTaking) return;
+    const at = this.between(0, purses.length - 1);
+    const [from, to] = [purses[at], purses[(at + this.between(1, purses.length - 1)) % purses.length]] as [
+      string,
+      string,
+    ];
+    const moves = [
+      { op: 'incr', key: from, by: -1 },
+      { op: 'incr', key: to, by: 1 },
+    ] as const;
+    await client.transact(this.parts.bucket.name, { do: moves });
+  }
+
+  private readonly between = (min: number, max: number): number => randomBetween(this.parts.random, min, max);
+
+  /**
+   * Holds last as long as they may. Meanwhile some shards are cut late, and some leaders come back after another one has led: between two
+   * messages of a quick client that would hardly ever happen.
+   */
+  private slow(client: RingraftClient, clock: Clock): Pick<RingraftClient, 'map' | 'askForBackup'> {
+    const meddle = async (shardId: number, leader: string): Promise<void> => {
+      const { map } = await client.map();
+      const other = map.shards.find(({ id }) => id === shardId)?.replicas.find(({ nodeId }) => nodeId !== leader);
+      if (other === undefined) return;
+      await client.transferLeader(shardId, other.nodeId, 400);
+      await client.transferLeader(shardId, leader, 400);
+    };
+    return {
+      map: () => client.map(),
+      askForBackup: async (node, request, timeoutMs) => {
+        if (request.op === 'hold') return client.askForBackup(node, { ...request, forMs: 1000 }, timeoutMs);
+        const [shard] = request.op === 'cut' ? request.shards : [];
+        const what = shard === undefined ? 0 : this.between(0, 5);
+        if (what > 2) await pause(clock, this.between(1, 200));
+        if (what === 5 && shard !== undefined) await meddle(shard.shardId, node).catch(() => {});
+        return client.askForBackup(node, request, timeoutMs);
+      },
+    };
+  }
+
+  private async copyShard(
+    copy: ShardCopy,
+    read: (copy: ShardCopy, part: CopyPart) => Promise<readonly Line[]>,
+  ): Promise<readonly Copied[]> {
+    const { since, ...whole } = copy;
+    const keysOf = async (asked: ShardCopy) => [...(await read(asked, 'keys')), ...(await read(asked, 'settled'))];
+    const full = [fullCopy(await keysOf(whole))];
+    const older = this.base?.chains.get(copy.shardId);
+    if (since === undefined || older === undefined) return full;
+    const built = [{ lines: await keysOf(copy), gone: await read(copy, 'gone'), whole: [] }, ...older];
+    const [found, expected] = [built, full].map((copied) => textOfLines(restoredLines(copied, copy.timeMs)));
+    this.parts.judge(found === expected ? undefined : `changes lead to\n${found}\nand it is\n${expected}`);
+    this.increments++;
+    return built;
+  }
+
+  private async backUp(client: RingraftClient, clock: Clock): Promise<void> {
+    const { random, ledger, judge } = this.parts;
+    const { signal } = this.ending;
+    const [paidIn, written] = [ledger.paidIn, this.written];
+    const cut = await takeCut({ client: this.slow(client, clock), clock, random, signal, base: this.base?.cut });
+    const decided = await decidedAt({ client, clock, signal }, cut);
+    const found = new Map<string, number>();
+    const chains = new Map<number, readonly Copied[]>();
+    const read = (copy: ShardCopy, part: CopyPart) =>
+      linesOf<Line>(streamOf({ client, clock, signal }, cut.name, copy, part, decided.get(copy.shardId)));
+    for (const copy of cut.copies) {
+      const copied = await this.copyShard(copy, read);
+      chains.set(copy.shardId, copied);
+      for (const line of restoredLines(copied, copy.timeMs)) {
+        if (line.bucket === this.parts.bucket.id) found.set(String(keyIn(line)), Number(String(valueIn(line))));
+      }
+    }
+    this.base = { cut: cut.name, chains };
+    this.taken++;
+    const amounts = ledger.accounts.map((account) => found.get(account) ?? Number.NaN);
+    judge(ledger.wrongTotal(amounts, paidIn));
+    const left = purses.reduce((sum, purse) => sum + (found.get(purse) ?? 0), 0);
+    judge(left === 0 ? undefined : `${left} was made of nothing`);
+    const links = chain.map((key) => found.get(key) ?? 0);
+    const isInOrder = links.every((link, at) => link >= written && link <= (links[at - 1] ?? Number.POSITIVE_INFINITY));
+    judge(isInOrder ? undefined : `keys that were written one after the other have ${links}, of ${written} before`);
+  }
+}

@@ -1,0 +1,50 @@
+/**
+ * Goal: what a bucket that two sites write says of its deletions stays until every node has had them and its keeper says so, and goes then.
+ * Method: simulated nodes, one of which is away for a while, and what their stores hold.
+ */
+import test from 'ava';
+import { OperationKind } from '../../src/wire/index.js';
+import { benchBucket, LeaderlessBench } from './leaderless-bench.js';
+import type { SimNode } from './sim-node.js';
+
+const key = Buffer.from('gone');
+
+/** From now on everything is settled; then all are told to forget. */
+function forget(bench: LeaderlessBench): () => boolean {
+  const node = bench.nodes[0] as SimNode;
+  const atMs = bench.nodes[0]?.life?.clock.wallMs() ?? 0;
+  let isSettled = false;
+  const { sites } = node.host ?? {};
+  node.life?.run(() => {
+    void sites?.settled(new AbortController().signal).then((events) => {
+      isSettled = events !== undefined;
+      if (isSettled) node.life?.run(() => sites.forget(benchBucket, atMs));
+    });
+  });
+  return () => isSettled;
+}
+
+for (const merge of ['siblings', 'newest'] as const) {
+  test(`a deletion in a bucket of kind ${merge} is said until all nodes have had it`, async (t) => {
+    const bench = await LeaderlessBench.begin({ merge, isShared: true });
+    const away = bench.nodes[2] as SimNode;
+    await bench.put(bench.nodes[0] as SimNode, 'gone', 'value');
+    await bench.ask(bench.nodes[1] as SimNode, [{ kind: OperationKind.Delete, key, value: Buffer.alloc(0) }]);
+    await bench.run(40_000);
+    t.is(bench.holders('gone'), 3, 'the other site may have it');
+    away.crash(false);
+    await bench.run(2000);
+    const isSettled = forget(bench);
+    await bench.run(400_000);
+    t.false(isSettled(), 'a node is away');
+    t.is(bench.holders('gone'), 2);
+    away.start();
+    await bench.run(400_000);
+    t.true(isSettled());
+    t.is(bench.holders('gone'), 1, 'a node that began anew has found it lying there');
+    forget(bench);
+    await bench.run(300_000);
+    t.is(bench.holders('gone'), 0, 'nobody says anything of it');
+    t.is(await bench.get(away, 'gone'), undefined);
+  });
+}

@@ -1,0 +1,25 @@
+/** A kvd whose patience is short: what it waits for by the minute takes seconds. It runs unbundled, as builds do that are broken on purpose. */
+import { cpSync, mkdtempSync, readFileSync, rmSync, writeFileSync } from 'node:fs';
+import { dirname, join } from 'node:path';
+import { fileURLToPath } from 'node:url';
+
+const distribution = join(dirname(fileURLToPath(import.meta.url)), '..', '..');
+
+/** By file of `src`: constants, with what they are to be. */
+export type Haste = Readonly<Record<string, Readonly<Record<string, number>>>>;
+
+export function hastyBuild(haste: Haste): { readonly kvd: string; remove(): void } {
+  const directory = mkdtempSync(join(distribution, 'hasty-'));
+  cpSync(join(distribution, 'src'), join(directory, 'src'), { recursive: true });
+  for (const [file, constants] of Object.entries(haste)) {
+    const path = join(directory, 'src', file.replace(/\.ts$/, '.js'));
+    let text = readFileSync(path, 'utf8');
+    for (const [name, value] of Object.entries(constants)) {
+      const next = text.replace(new RegExp(`(const ${name} = )[\\d_]+;`), `$1${value};`);
+      if (next === text) throw new Error(`${file} has no constant ${name}`);
+      text = next;
+    }
+    writeFileSync(path, text);
+  }
+  return { kvd: join(directory, 'src', 'main.js'), remove: () => rmSync(directory, { recursive: true, force: true }) };
+}

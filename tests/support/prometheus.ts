@@ -1,0 +1,95 @@
+/** A real Prometheus for tests: that of the machine, else Debian's package unpacked into the checkout, where nothing is installed. */
+import { type ChildProcess, spawn, spawnSync } from 'node:child_process';
+import { existsSync, mkdirSync, readdirSync, writeFileSync } from 'node:fs';
+import { join } from 'node:path';
+import { setTimeout as sleep } from 'node:timers/promises';
+import { packageRoot } from '../../src/base/index.js';
+import { freePorts, programPath } from '../../src/localhost/index.js';
+
+const unpacked = join(packageRoot(), '.build', 'prometheus');
+const unpackedPrograms = join(unpacked, 'usr', 'bin');
+
+/** undefined: there is none on this machine, and apt does not give one. */
+export function findProgram(name: 'prometheus' | 'promtool'): string | undefined {
+  const installed = programPath(name, process.env);
+  if (installed !== undefined) return installed;
+  const path = join(unpackedPrograms, name);
+  if (!existsSync(path)) unpack();
+  return existsSync(path) ? path : undefined;
+}
+
+function unpack(): void {
+  mkdirSync(unpacked, { recursive: true });
+  const options = { cwd: unpacked, stdio: 'ignore' } as const;
+  if (spawnSync('apt-get', ['download', 'prometheus'], options).status !== 0) {
+    spawnSync('apt-get', ['update'], options);
+    spawnSync('apt-get', ['download', 'prometheus'], options);
+  }
+  const archive = readdirSync(unpacked).find((name) => name.endsWith('.deb'));
+  if (archive !== undefined) spawnSync('dpkg', ['-x', archive, '.'], options);
+}
+
+export type Series = { readonly metric: Readonly<Record<string, string>>; readonly value: readonly [number, string] };
+
+export class Prometheus {
+  private constructor(
+    private readonly url: string,
+    private readonly child: ChildProcess,
+  ) {}
+
+  /** Asks `target` every three seconds, since a node that is silent is waited for, and judges the rules every second. */
+  static async start(program: string, directory: string, target: string, ruleFile: string): Promise<Prometheus> {
+    const [port] = await freePorts(1);
+    const config = {
+      global: { scrape_interval: '3s', scrape_timeout: '3s', evaluation_interval: '1s' },
+      rule_files: [ruleFile],
+      scrape_configs: [{ job_name: 'ringraft', static_configs: [{ targets: [target] }] }],
+    };
+    // JSON is YAML.
+    writeFileSync(join(directory, 'prometheus.yml'), JSON.stringify(config));
+    const flags = [
+      `--config.file=prometheus.yml`,
+      '--storage.tsdb.path=data',
+      `--web.listen-address=127.0.0.1:${port}`,
+    ];
+    const child = spawn(program, flags, { cwd: directory, stdio: 'ignore' });
+    const prometheus = new Prometheus(`http://127.0.0.1:${port}`, child);
+    while (!(await prometheus.isReady())) {
+      if (child.exitCode !== null) throw new Error(`prometheus ended with exit code ${child.exitCode}`);
+      await sleep(100);
+    }
+    return prometheus;
+  }
+
+  private isReady(): Promise<boolean> {
+    return fetch(`${this.url}/-/ready`).then(
+      ({ ok }) => ok,
+      () => false,
+    );
+  }
+
+  private async ask(path: string): Promise<{ readonly status: string; readonly error?: string; readonly data: never }> {
+    return (await (await fetch(`${this.url}/api/v1/${path}`)).json()) as never;
+  }
+
+  async query(expression: string): Promise<readonly Series[]> {
+    const { status, error, data } = await this.ask(`query?query=${encodeURIComponent(expression)}`);
+    if (status !== 'success') throw new Error(`${expression}: ${error}`);
+    return (data as { readonly result: readonly Series[] }).result;
+  }
+
+  /** Names of the alerts that fire now. */
+  async firing(): Promise<ReadonlySet<string>> {
+    const { data } = await this.ask('alerts');
+    const { alerts } = data as {
+      readonly alerts: readonly { readonly state: string; readonly labels: { readonly alertname: string } }[];
+    };
+    return new Set(alerts.filter(({ state }) => state === 'firing').map(({ labels }) => labels.alertname));
+  }
+
+  async stop(): Promise<void> {
+    const ended = new Promise((resolve) => this.child.once('exit', resolve));
+    this.child.kill();
+    await ended;
+  }
+}

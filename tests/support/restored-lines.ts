@@ -1,0 +1,34 @@
+/** What a restore makes of backups that build on each other. */
+import { LatestLines } from '../../src/backup/latest-lines.js';
+import type { Line } from '../../src/backup/records.js';
+
+/** Of one backup. `whole`: buckets of which older ones count for nothing. */
+export type Copied = {
+  readonly lines: readonly Line[];
+  readonly gone: readonly Line[];
+  readonly whole: readonly number[];
+};
+
+export const fullCopy = (lines: readonly Line[]): Copied => ({ lines, gone: [], whole: [] });
+
+/** The newest of the chain comes first. */
+export function restoredLines(chain: readonly Copied[], nowMs: number): readonly Line[] {
+  const latest = new LatestLines(chain.length - 1);
+  const found: Line[] = [];
+  for (const { lines, gone, whole } of chain) {
+    found.push(...lines.filter((line) => latest.take(line)));
+    for (const line of gone) latest.forget(line);
+    latest.next({ whole: { arcs: [], buckets: whole } });
+  }
+  return found.filter(
+    ({ gone, expiresAtMs = Number.POSITIVE_INFINITY, history = [] }) =>
+      gone !== true && (expiresAtMs > nowMs || history.length > 0),
+  );
+}
+
+/** The same text for the same lines, in whatever order. */
+export const textOfLines = (lines: readonly Line[]): string =>
+  lines
+    .map((line) => JSON.stringify(line))
+    .sort()
+    .join('\n');

@@ -1,0 +1,117 @@
+/** A server that speaks as much S3 as backups need, strictly: it takes no request whose signature or checksum is wrong. */
+import { createHash, createHmac } from 'node:crypto';
+import { createServer, type IncomingMessage, type ServerResponse } from 'node:http';
+import type { AddressInfo } from 'node:net';
+
+export const s3Env = {
+  AWS_ACCESS_KEY_ID: 'reader',
+  AWS_SECRET_ACCESS_KEY: 'secret of the reader',
+  AWS_REGION: 'eu-test-1',
+};
+
+const sha256 = (bytes: Buffer | string): string => createHash('sha256').update(bytes).digest('hex');
+const hmac = (key: Buffer | string, text: string): Buffer => createHmac('sha256', key).update(text).digest();
+
+/** As AWS describes its Signature Version 4. */
+function signatureOf(request: IncomingMessage, signedHeaders: string): string {
+  const { pathname, searchParams } = new URL(request.url ?? '/', 'http://host');
+  const encode = (text: string): string =>
+    encodeURIComponent(text).replace(/[!'()*]/g, (one) => `%${one.charCodeAt(0).toString(16).toUpperCase()}`);
+  const query = [...searchParams].map(([name, value]) => `${encode(name)}=${encode(value)}`).sort();
+  const headers = signedHeaders.split(';').map((name) => `${name}:${request.headers[name]}\n`);
+  const path = decodeURIComponent(pathname).split('/').map(encode).join('/');
+  const content = String(request.headers['x-amz-content-sha256']);
+  const asked = [request.method, path, query.join('&'), headers.join(''), signedHeaders, content].join('\n');
+  const time = String(request.headers['x-amz-date']);
+  const scope = [time.slice(0, 8), s3Env.AWS_REGION, 's3', 'aws4_request'];
+  const key = scope.reduce<Buffer | string>((made, one) => hmac(made, one), `AWS4${s3Env.AWS_SECRET_ACCESS_KEY}`);
+  return hmac(key as Buffer, ['AWS4-HMAC-SHA256', time, scope.join('/'), sha256(asked)].join('\n')).toString('hex');
+}
+
+export class S3Server {
+  /** By `bucket/key`. */
+  readonly objects = new Map<string, Buffer>();
+  /** So many of the next requests are answered with 503. */
+  refusals = 0;
+  /** So many of the next connections end without an answer. */
+  cuts = 0;
+  requests = 0;
+  private readonly server = createServer((request, response) => void this.take(request, response));
+
+  static async start(): Promise<S3Server> {
+    const started = new S3Server();
+    await new Promise<void>((resolve) => started.server.listen(0, '127.0.0.1', resolve));
+    return started;
+  }
+
+  get url(): string {
+    return `http://127.0.0.1:${(this.server.address() as AddressInfo).port}`;
+  }
+
+  stop(): Promise<void> {
+    this.server.closeAllConnections();
+    return new Promise((resolve) => this.server.close(() => resolve()));
+  }
+
+  private async take(request: IncomingMessage, response: ServerResponse): Promise<void> {
+    const chunks: Buffer[] = [];
+    for await (const chunk of request) chunks.push(chunk as Buffer);
+    const body = Buffer.concat(chunks);
+    this.requests++;
+    if (this.cuts > 0) {
+      this.cuts--;
+      request.socket.destroy();
+      return;
+    }
+    const answer = (status: number, content: Buffer | string = ''): void =>
+      void response.writeHead(status).end(content);
+    const refuse = (status: number, code: string): void =>
+      answer(status, `<Error><Code>${code}</Code><Message>as the server says</Message></Error>`);
+    if (this.refusals > 0) {
+      this.refusals--;
+      refuse(503, 'SlowDown');
+      return;
+    }
+    const [, signed = '', signature] =
+      /SignedHeaders=([^,]+), *Signature=(\w+)/.exec(request.headers.authorization ?? '') ?? [];
+    if (signature !== signatureOf(request, signed)) refuse(403, 'SignatureDoesNotMatch');
+    else if (sha256(body) !== request.headers['x-amz-content-sha256']) refuse(400, 'XAmzContentSHA256Mismatch');
+    else this.serve(request, body, answer, refuse);
+  }
+
+  private serve(
+    { method, url }: IncomingMessage,
+    body: Buffer,
+    answer: (status: number, content?: Buffer | string) => void,
+    refuse: (status: number, code: string) => void,
+  ): void {
+    const { pathname, searchParams } = new URL(url ?? '/', this.url);
+    const name = decodeURIComponent(pathname.slice(1));
+    const [bucket, ...key] = name.split('/');
+    const known = this.objects.get(name);
+    if (bucket !== 'backups') refuse(404, 'NoSuchBucket');
+    else if (method === 'GET' && key.join('/') === '') answer(200, this.page(searchParams));
+    else if (method === 'GET' && known === undefined) refuse(404, 'NoSuchKey');
+    else if (method === 'GET') answer(200, known);
+    else if (method === 'PUT') {
+      this.objects.set(name, body);
+      answer(200);
+    } else {
+      this.objects.delete(name);
+      answer(204);
+    }
+  }
+
+  /** Two keys a page. */
+  private page(query: URLSearchParams): string {
+    const keys = [...this.objects.keys()].map((name) => name.slice('backups/'.length)).sort();
+    const after = query.get('continuation-token') ?? '';
+    const left = keys.filter((key) => key.startsWith(query.get('prefix') ?? '') && key > after);
+    const shown = left.slice(0, 2);
+    const next = left.length > shown.length ? `<NextContinuationToken>${shown.at(-1)}</NextContinuationToken>` : '';
+    const contents = shown.map(
+      (key) => `<Contents><Key>${encodeURIComponent(key).replace(/%20/g, '+')}</Key></Contents>`,
+    );
+    return `<ListBucketResult><EncodingType>url</EncodingType><IsTruncated>${next !== ''}</IsTruncated>${next}${contents.join('')}</ListBucketResult>`;
+  }
+}

@@ -1,0 +1,33 @@
+/** Damage that no checksum shows. */
+import { bucketId } from '../../src/base/index.js';
+import type { Engine } from '../../src/engine/index.js';
+import { writeChecksum } from '../../src/kv/records/checksums.js';
+import { dataKey } from '../../src/kv/records/keys.js';
+import { writeBatch } from '../../src/kv/records/ranges.js';
+import { readAllSoundly } from '../../src/kv/records/sound-reads.js';
+import { initHash, ringHash } from '../../src/ring/index.js';
+import { engineIn } from './engine-calls.js';
+
+/** Changes a value, with the checksum that belongs to it, and takes a key away; of a node that has stopped. */
+export async function changeSilently(
+  state: string,
+  [changed, removed]: readonly [string, string],
+  { bucket = 1, partOf = (engine: Engine): Engine => engine } = {},
+): Promise<void> {
+  await initHash();
+  const keyOf = (name: string): Buffer => dataKey(bucketId(bucket), ringHash(Buffer.from(name)), Buffer.from(name));
+  await engineIn('rocksdb', state, async (whole) => {
+    const engine = partOf(whole);
+    const key = keyOf(changed);
+    const [value] = await readAllSoundly(engine, [key]);
+    if (value === undefined) throw new Error(`${changed} is not in the state`);
+    const record = Buffer.concat([key, value]);
+    const at = record.length - 10;
+    record[at] = (record[at] as number) ^ 1;
+    writeChecksum(record, 0, record.length);
+    const batch = engine.batch();
+    batch.put(key, record.subarray(key.length));
+    batch.delete(keyOf(removed));
+    await writeBatch(batch, true);
+  });
+}

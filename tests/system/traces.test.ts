@@ -1,0 +1,90 @@
+/**
+ * Goal: a call that a program makes within a trace is told to the collector by the node that did it, as a step of that trace.
+ * Method: a node with a collector of the test's own, asked by both kinds of client.
+ */
+import { AsyncLocalStorage } from 'node:async_hooks';
+import { createServer } from 'node:http';
+import type { AddressInfo } from 'node:net';
+import { setTimeout as sleep } from 'node:timers/promises';
+import t from 'tap';
+import { connectRequests } from '../../src/requests/index.js';
+import { connect } from '../../src/store/index.js';
+import { connectNats } from '../../src/transport/index.js';
+import { TestCluster } from '../support/cluster.js';
+import { hangGuardMs } from '../support/hang-guard.js';
+
+t.setTimeout(hangGuardMs);
+
+type Told = {
+  readonly traceId: string;
+  readonly parentSpanId: string;
+  readonly name: string;
+  readonly status?: object;
+};
+type Message = { readonly resourceSpans: readonly { readonly scopeSpans: readonly { readonly spans: Told[] }[] }[] };
+
+const told: Told[] = [];
+const collector = createServer((request, response) => {
+  let text = '';
+  request.on('data', (bytes) => (text += bytes));
+  request.on('end', () => {
+    for (const { scopeSpans } of (JSON.parse(text) as Message).resourceSpans) {
+      for (const { spans } of scopeSpans) told.push(...spans);
+    }
+    response.end('{}');
+  });
+});
+await new Promise<void>((resolve) => collector.listen(0, '127.0.0.1', resolve));
+const { port } = collector.address() as AddressInfo;
+const cluster = await TestCluster.start({
+  ...{ nodes: 1, shards: 2 },
+  environment: { OTEL_EXPORTER_OTLP_ENDPOINT: `http://127.0.0.1:${port}` },
+});
+t.teardown(async () => {
+  await cluster.stop();
+  collector.close();
+});
+
+const spanId = '00f067aa0ba902b7';
+const callers = new AsyncLocalStorage<string>();
+const traceparent = (): string | undefined => callers.getStore();
+const within = <T>(traceId: string, call: () => Promise<T>): Promise<T> =>
+  callers.run(`00-${traceId}-${spanId}-01`, call);
+
+async function stepsOf(traceId: string, count: number): Promise<readonly string[]> {
+  const found = (): readonly Told[] => told.filter((span) => span.traceId === traceId && span.parentSpanId === spanId);
+  while (found().length < count) await sleep(50);
+  return found()
+    .map(({ name, status }) => `${name}${status === undefined ? '' : ' failed'}`)
+    .sort();
+}
+
+t.test('of a client that asks the nodes themselves', async (t) => {
+  const store = await connect({ servers: cluster.nats.url, traceparent });
+  const bucket = store.bucket('default');
+  const [one, other] = ['1'.repeat(32), '2'.repeat(32)];
+  await bucket.put('untraced', 'x');
+  await Promise.all([
+    within(one, () => bucket.put('a', '1')),
+    within(other, async () => {
+      await bucket.getMany(['a', 'b']);
+      await bucket.put('a', '2', { ifRevision: 999 }).catch(() => {});
+    }),
+  ]);
+  t.same(await stepsOf(one, 1), ['put default']);
+  t.same(await stepsOf(other, 3), ['get default', 'get default', 'put default failed']);
+  await store.close();
+});
+
+t.test('of an application on the public subjects', async (t) => {
+  const bus = await connectNats({ servers: [cluster.nats.url], name: 'test' }, ['client']);
+  const client = connectRequests(bus, { prefix: 'kv', ownsBus: true, traceparent });
+  const traceId = '3'.repeat(32);
+  await within(traceId, () => client.put('default', 'a', '3'));
+  t.same(await stepsOf(traceId, 1), ['put default']);
+  await client.close();
+});
+
+t.test('and nobody else is told of', async (t) => {
+  t.equal(told.length, 5);
+});

@@ -36,6 +36,8 @@ export class Listener {
   private question: Question | undefined;
   private timers: Timer[] = [];
   private mayLeave = true;
+  /** Every other time, from the first on: so a short run has such questions, too. */
+  private asks = false;
   private isOver = false;
 
   constructor(private readonly parts: ListenerParts) {}
@@ -69,7 +71,8 @@ export class Listener {
       if (this.mayLeave) this.leave();
     });
     this.timers = [leave];
-    if (chance(random, 40)) this.askLater(changes);
+    this.asks = !this.asks;
+    if (this.asks) this.askLater(changes);
     for (;;) {
       const page = await changes.next();
       // What it was not told in time it is told when it comes back.

@@ -42,9 +42,10 @@ export async function copyContents(parts: ContentsParts, unfinished: Unfinished)
   const { cut } = unfinished;
   const copying = new Copying(parts, unfinished);
   const decided = await decidedAt(parts, cut);
-  const { whole } = unfinished.manifest;
+  const { whole, buckets } = unfinished.manifest;
+  const wanted = { whole: whole?.buckets, buckets: buckets.map(({ id }) => id) };
   const of = (part: 'leases' | 'keys' | 'settled' | 'gone', copies = cut.copies) =>
-    copies.map((copy) => streamOf(parts, cut.name, copy, part, decided.get(copy.shardId), whole?.buckets));
+    copies.map((copy) => streamOf(parts, cut.name, copy, part, { ...wanted, decided: decided.get(copy.shardId) }));
   await copying.copy('leases', of('leases'));
   await copying.copy('keys', of('keys'), onShard);
   await copying.copy('keys', of('settled'));

@@ -112,18 +112,30 @@ export class Copying {
   }
 }
 
+type Wanted = {
+  readonly decided?: readonly DecidedAttempt[] | undefined;
+  /** Buckets of which all is wanted, where else it is only what has changed. */
+  readonly whole?: readonly number[] | undefined;
+  /** Absent: all. */
+  readonly buckets?: readonly number[];
+};
+
 /** A part of what a node has of a shard. */
 export const streamOf = (
   parts: AskingParts,
   cut: string,
   copy: ShardCopy,
   part: CopyPart,
-  decided: readonly DecidedAttempt[] = [],
-  /** Buckets of which all is wanted, where else it is only what has changed. */
-  whole: readonly number[] = [],
+  { decided = [], whole = [], buckets }: Wanted = {},
 ): Stream => {
   const { nodeId, shardId, since } = copy;
-  const about = { cut, shardId, part, ...(since === undefined ? {} : { since, whole }) };
+  const about = {
+    cut,
+    shardId,
+    part,
+    ...(since === undefined ? {} : { since, whole }),
+    ...(buckets === undefined ? {} : { buckets }),
+  };
   return { name: `${shardId}/${part}`, read: (after) => askOn(parts, nodeId, { ...about, after, decided }) };
 };
 
@@ -135,6 +147,7 @@ type Question = {
   readonly decided: readonly DecidedAttempt[];
   readonly since?: number;
   readonly whole?: readonly number[];
+  readonly buckets?: readonly number[];
 };
 
 async function askOn(

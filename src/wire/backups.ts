@@ -56,6 +56,8 @@ export type BackupRequest =
       /** What was written after this revision alone; but all of the buckets in `whole`. */
       readonly since?: number;
       readonly whole?: readonly number[];
+      /** Keys and leases of these alone; absent: of all that the shard holds. */
+      readonly buckets?: readonly number[];
     }
   /** Keys of a leaderless bucket, merged from the copies of all nodes. Any node tells. */
   | { readonly op: 'mergedKeys'; readonly bucket: number; readonly after?: string }

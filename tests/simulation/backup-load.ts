@@ -147,7 +147,12 @@ export class BackupLoad {
     const found = new Map<string, number>();
     const chains = new Map<number, readonly Copied[]>();
     const read = (copy: ShardCopy, part: CopyPart) =>
-      linesOf<Line>(streamOf({ client, clock, signal }, cut.name, copy, part, decided.get(copy.shardId)));
+      linesOf<Line>(
+        streamOf({ client, clock, signal }, cut.name, copy, part, {
+          decided: decided.get(copy.shardId),
+          buckets: [this.parts.bucket.id],
+        }),
+      );
     for (const copy of cut.copies) {
       const copied = await this.copyShard(copy, read);
       chains.set(copy.shardId, copied);

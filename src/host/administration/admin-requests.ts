@@ -71,6 +71,7 @@ const operations: OperationChecks & Readonly<Record<AdminRequest['op'], unknown>
     decided: optional('a list of attempts and branches', listOf(isDecided)),
     since: optional('a revision', isCount),
     whole: optional('a list of numbers of buckets', listOf(isPositive)),
+    buckets: optional('a list of numbers of buckets', listOf(isPositive)),
   },
   mergedKeys: {
     bucket: required('the number of a bucket', isPositive),

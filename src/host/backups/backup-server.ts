@@ -12,7 +12,6 @@ import {
   type CopyPart,
   type CopyPieceHead,
   copyParts,
-  gatesBucket,
   levelOf,
   type MapBucket,
 } from '../../wire/index.js';
@@ -93,11 +92,10 @@ export class BackupServer {
     decided = [],
     since,
     whole = [],
+    buckets,
   }: PartQuestion): Promise<BackupAnswer> {
-    const { store, maps } = this.parts;
-    // A configuration may have given that id to a bucket of users.
-    const hiddenBucket = maps.bucket(gatesBucket.id) === gatesBucket ? gatesBucket.id : undefined;
-    const question = { part: partNamed(part), after, decided, since, whole, hiddenBucket };
+    const { store } = this.parts;
+    const question = { part: partNamed(part), after, decided, since, whole, buckets };
     const piece = await store.copies.read(cut, shardId as ShardId, question, this.usualBytes);
     if (piece === undefined) {
       throw new RingraftError('NOT_FOUND', `this node has no copy of shard ${shardId} for the backup, or no more`);

@@ -76,8 +76,8 @@ export type CopyQuestion = {
   /** Only what has changed after this revision; but all of these buckets. */
   readonly since?: number | undefined;
   readonly whole?: readonly number[];
-  /** The store's own: no user has it, and no backup. */
-  readonly hiddenBucket?: BucketId | undefined;
+  /** Nothing is told of others: the store has one of its own, and a shard drops a removed one a moment later. Absent: all. */
+  readonly buckets?: readonly number[] | undefined;
 };
 
 export type FixedCopyParts = {
@@ -96,6 +96,7 @@ export type FixedCopyParts = {
 /** `isOneKey`: nothing else can be there. */
 type Range = EngineRange & { readonly isOneKey?: boolean };
 
+type IsWanted = (bucketId: BucketId) => boolean;
 type LineOf = (pair: EnginePair) => Promise<string | undefined> | string | undefined;
 type Leases = {
   /** By the revisions of their grants, those that are not over. */
@@ -173,21 +174,23 @@ export class FixedCopy {
   }
 
   private async readPart(question: CopyQuestion, maxBytes: number): Promise<CopyPiece> {
-    const { part, after, decided, since, whole = [], hiddenBucket } = question;
+    const { part, after, decided, since, whole = [], buckets } = question;
     const { arc, bucketIds, facts } = this.parts;
     const branches = new Map(decided);
+    const wanted = new Set(buckets);
+    const isWanted: IsWanted = (id) => buckets === undefined || wanted.has(id);
     switch (part) {
       case 'transactions':
         return this.collect([transactionRange(arc)], after, maxBytes, transactionLine);
       case 'settled':
         return this.collect([transactionRange(arc)], after, maxBytes, (pair) =>
-          this.settledLine(pair, branches, hiddenBucket),
+          this.settledLine(pair, branches, isWanted),
         );
       case 'leases': {
         const ranges = [SystemKind.Leases, SystemKind.LeasedKeys].map((kind) => systemRange(facts.shardId, kind));
         const leases = await this.leasesHere();
         const settled = await this.settledKeys(branches);
-        return this.collect(ranges, after, maxBytes, (pair) => this.leasedLine(pair, leases, settled));
+        return this.collect(ranges, after, maxBytes, (pair) => this.leasedLine(pair, leases, settled, isWanted));
       }
       case 'gone': {
         const { shardId } = facts;
@@ -198,7 +201,7 @@ export class FixedCopy {
         const ranges = [removals, systemRange(shardId, SystemKind.LeasedKeys), transactionRange(arc)];
         return this.collect(ranges, after, maxBytes, (pair) => {
           const name = goneIn(pair, branches, since ?? 0);
-          return name === undefined || name.bucketId === hiddenBucket ? undefined : goneLine(name);
+          return name !== undefined && isWanted(name.bucketId) ? goneLine(name) : undefined;
         });
       }
       default: {
@@ -207,7 +210,7 @@ export class FixedCopy {
         const settled = await this.settledKeys(branches);
         const changed = since === undefined ? undefined : await this.changedKeys(since);
         const ranges = [...bucketIds]
-          .filter((id) => id !== hiddenBucket)
+          .filter(isWanted)
           .sort((one, other) => one - other)
           .flatMap((id) => {
             const all = dataRange(id, arc.start, arc.end);
@@ -357,12 +360,14 @@ export class FixedCopy {
     [key, record]: EnginePair,
     { names }: Leases,
     settled: ReadonlySet<string>,
+    isWanted: IsWanted,
   ): Promise<string | undefined> {
     if (key[3] === SystemKind.Leases) {
       const { bucketId, name, ttlMs, isOver } = decodeLeaseRecord(key, record);
-      return isOver ? undefined : leaseLine(bucketId, name, ttlMs);
+      return isOver || !isWanted(bucketId) ? undefined : leaseLine(bucketId, name, ttlMs);
     }
     const { leaseRevision, ...name } = decodeHangingKey(key, record);
+    if (!isWanted(name.bucketId)) return undefined;
     // The transaction has let go of it.
     if (settled.has(nameOf(name))) return undefined;
     const lease = names.get(leaseRevision);
@@ -384,10 +389,10 @@ export class FixedCopy {
   private async settledLine(
     pair: EnginePair,
     branches: ReadonlyMap<string, number>,
-    hiddenBucket: BucketId | undefined,
+    isWanted: IsWanted,
   ): Promise<string | undefined> {
     const settled = settledIn(pair, branches);
-    if (settled === undefined || settled.name.bucketId === hiddenBucket) return undefined;
+    if (settled === undefined || !isWanted(settled.name.bucketId)) return undefined;
     const { name, plan } = settled;
     const stored = settledValue(plan, await this.valueOf(name), this.parts.facts);
     return stored === undefined ? undefined : this.lineOfKey(name, stored);

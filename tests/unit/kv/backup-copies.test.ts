@@ -192,3 +192,13 @@ test('a read that fails leaves nothing out when it is asked for again', async (t
   const rest = await store.copies.read(cut, theShard, { ...question, after: first?.next }, 1_000_000);
   t.is(rest?.records, keys.length - 64);
 });
+
+test('a copy tells nothing of a bucket that the shard holds and the backup does not have', async (t) => {
+  const fixture = await started(t, { commands: [{ key: 'of a removed bucket' }] });
+  await takeCopy(fixture);
+  const recordsOf = async (buckets: readonly number[]) =>
+    (await fixture.store.copies.read(cut, theShard, { part: 'keys', after: undefined, decided: [], buckets }, 1000))
+      ?.records;
+  t.is(await recordsOf([1, 2]), 1);
+  t.is(await recordsOf([2]), 0);
+});

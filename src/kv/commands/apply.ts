@@ -18,7 +18,6 @@ import {
   ConditionKind,
   codeNumber,
   type KeyName,
-  nameOf,
   okCode,
   type TransactionStep,
 } from '../../wire/index.js';
@@ -164,9 +163,10 @@ export class Applier {
   }
 
   /** What a key holds, whether its time is over or not. */
-  private before(name: KeyName, lookedUp: LookedUp): StoredValue | undefined {
-    const known = this.reader.peek(name.bucketId, name.key);
-    return known === undefined ? lookedUp.values.get(nameOf(name)) : (known ?? undefined);
+  private before({ bucketId, key }: KeyName, lookedUp: LookedUp): StoredValue | undefined {
+    const held = lookedUp.values.get(bucketId, key);
+    const known = this.reader.peek(bucketId, key, held);
+    return known === undefined ? held : (known ?? undefined);
   }
 
   /** A command whose outcome depends on what its key held before: here alone the two are known together. */

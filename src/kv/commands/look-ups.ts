@@ -20,6 +20,7 @@ import {
   type TransactionOperation,
   type TransactionStep,
 } from '../../wire/index.js';
+import { KeyMap } from '../records/key-map.js';
 import { dataKey } from '../records/keys.js';
 import { parkedKey, requestKey } from '../records/remembered-keys.js';
 import type { StoredValue } from '../records/stored-values.js';
@@ -32,12 +33,14 @@ import { type PreparedEntry, stepsIn } from './prepared-entry.js';
 
 /** What only the engine knew, and what decides something. */
 export type LookedUp = {
-  /** By `nameOf`; undefined: there was none. */
-  readonly values: ReadonlyMap<string, StoredValue | undefined>;
+  /** undefined: there was none. */
+  readonly values: Pick<KeyMap<StoredValue | undefined>, 'get'>;
   readonly records: KnownRecords;
 };
 
-export const nothingKnown: LookedUp = { values: new Map(), records: new Map() };
+export const nothingKnown: LookedUp = { values: new KeyMap<undefined>(), records: new Map() };
+
+const dataKeyOf = ({ bucketId, key }: KeyName): Buffer => dataKey(bucketId, ringHash(key), key);
 
 /** Says whether a put in a bucket has to know what its key held. */
 type KnowsNeeds = Pick<ShardState, 'needsBefore'>;
@@ -124,19 +127,18 @@ export function foresee(shard: ShardState, { commands }: CommandBatch, reader: R
   if (!needsOldValues(shard, commands)) return;
   const wanted = new Map<string, Buffer>();
   const note = (name: KeyName): void => {
-    if (reader.peek(name.bucketId, name.key) !== undefined) return;
-    wanted.set(nameOf(name), dataKey(name.bucketId, ringHash(name.key), name.key));
+    if (reader.knows(name.bucketId, name.key)) return;
+    wanted.set(nameOf(name), dataKeyOf(name));
   };
   lookAtAll(shard, shard, { commands, steps: stepsIn(commands) }, note);
   if (wanted.size > 0) reader.foresee([...wanted.values()]);
 }
 
 export class LookUps implements LookedUp {
-  /** Values by `nameOf`; undefined: there was none. */
-  readonly values = new Map<string, StoredValue | undefined>();
+  readonly values = new KeyMap<StoredValue | undefined>();
   /** Records of `write-memory.ts` by their keys as map keys, where there are any. */
   readonly records = new Map<string, Buffer>();
-  private readonly wantedValues = new Map<string, Buffer>();
+  private readonly wantedValues = new Map<string, KeyName>();
   private readonly wantedRecords = new Map<string, Buffer>();
 
   constructor(shard: ShardState, prepared: readonly PreparedEntry[], reader: Reader) {
@@ -157,8 +159,8 @@ export class LookUps implements LookedUp {
   private noteValue(about: KeyName, reader: Reader): void {
     const { bucketId, key } = about;
     const known = reader.peek(bucketId, key);
-    if (known === undefined) this.wantedValues.set(nameOf(about), dataKey(bucketId, ringHash(key), key));
-    else this.values.set(nameOf(about), known ?? undefined);
+    if (known === undefined) this.wantedValues.set(nameOf(about), about);
+    else this.values.set(bucketId, key, known ?? undefined);
   }
 
   private noteRecords(shard: ShardState, { sessions, commands, steps }: PreparedEntry): void {
@@ -197,12 +199,12 @@ export class LookUps implements LookedUp {
       failure ??= error;
       if (--open === 0) done(failure);
     };
-    const names = [...this.wantedValues.keys()];
+    const names = [...this.wantedValues.values()];
     if (names.length === 0) finish(undefined);
     else
-      reader.fetch([...this.wantedValues.values()], (error, stored) => {
-        names.forEach((name, at) => {
-          this.values.set(name, stored[at]);
+      reader.fetch(names.map(dataKeyOf), (error, stored) => {
+        names.forEach(({ bucketId, key }, at) => {
+          this.values.set(bucketId, key, stored[at]);
         });
         finish(error);
       });

@@ -15,8 +15,8 @@ import {
   encodeKeyLock,
   type KeyLock,
   type KeyName,
-  nameOf,
 } from '../../wire/index.js';
+import { KeyMap } from '../records/key-map.js';
 import { decisionKey, lockKey } from '../records/transaction-records.js';
 
 export type LockedKey = KeyName & { readonly lock: KeyLock };
@@ -26,10 +26,9 @@ export type KnownDecision = Decision & { readonly attempt: Buffer };
 export type GivenUp = { readonly key: Buffer; readonly atMs: number };
 
 export class TransactionTable {
-  private readonly locked = new Map<string, LockedKey>();
+  private readonly locked = new KeyMap<LockedKey & { readonly isInEngine: boolean }>();
   private readonly decided = new Map<string, KnownDecision>();
   /** Of these, what the engine does not have. */
-  private readonly newLocks = new Set<string>();
   private readonly newDecisions = new Set<string>();
   /** What it has, and is to have no more. */
   private over: Buffer[] = [];
@@ -40,26 +39,24 @@ export class TransactionTable {
 
   /** Whether nothing is under way. */
   get isEmpty(): boolean {
-    return this.locked.size === 0 && this.decided.size === 0;
+    return this.locked.isEmpty && this.decided.size === 0;
   }
 
   get hasLocks(): boolean {
-    return this.locked.size > 0;
+    return !this.locked.isEmpty;
   }
 
-  lockOf(name: KeyName): KeyLock | undefined {
-    return this.locked.size === 0 ? undefined : this.locked.get(nameOf(name))?.lock;
+  lockOf({ bucketId, key }: KeyName): KeyLock | undefined {
+    return this.locked.get(bucketId, key)?.lock;
   }
 
   /** The one that has locked a key is the only one until it lets go. Bytes may be views of an entry, until the engine has the lock. */
-  lock(name: string, { bucketId, key }: KeyName, lock: KeyLock): void {
-    this.locked.set(name, { bucketId, key, lock });
-    this.newLocks.add(name);
+  lock({ bucketId, key }: KeyName, lock: KeyLock): void {
+    this.locked.set(bucketId, key, { bucketId, key, lock, isInEngine: false });
   }
 
-  unlock(key: KeyName): void {
-    const name = nameOf(key);
-    if (this.locked.delete(name) && !this.newLocks.delete(name)) this.over.push(lockKey(key));
+  unlock(name: KeyName): void {
+    if (this.locked.delete(name.bucketId, name.key)?.isInEngine === true) this.over.push(lockKey(name));
   }
 
   get locks(): IterableIterator<LockedKey> {
@@ -86,8 +83,8 @@ export class TransactionTable {
   }
 
   /** The engine had this record of a lock. */
-  loadLock(name: KeyName, record: Buffer): void {
-    this.locked.set(nameOf(name), { ...name, lock: decodeKeyLock(record) });
+  loadLock({ bucketId, key }: KeyName, record: Buffer): void {
+    this.locked.set(bucketId, key, { bucketId, key, lock: decodeKeyLock(record), isInEngine: true });
   }
 
   /** The same of a decision. */
@@ -99,8 +96,8 @@ export class TransactionTable {
   writeTo(batch: EngineBatch): void {
     for (const key of this.over) batch.delete(key);
     this.over = [];
-    for (const name of this.newLocks) {
-      const { bucketId, key, lock } = this.locked.get(name) as LockedKey;
+    for (const { bucketId, key, lock, isInEngine } of this.locked.values()) {
+      if (isInEngine) continue;
       const record = encodeKeyLock(lock);
       const kept = { bucketId, key: Buffer.from(key) };
       batch.put(lockKey(kept), record);
@@ -112,7 +109,6 @@ export class TransactionTable {
       batch.put(decisionKey(decision.home, decision.attempt), record);
       this.loadDecision(Buffer.from(decision.attempt), record);
     }
-    this.newLocks.clear();
     this.newDecisions.clear();
   }
 

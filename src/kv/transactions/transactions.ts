@@ -18,8 +18,7 @@ import {
   type KeyLock,
   type KeyName,
   type KeyPlan,
-  keysByName,
-  nameOf,
+  keysOfStep,
   type OperationOutcome,
   okCode,
   StepKind,
@@ -42,6 +41,7 @@ const tooLarge = codeNumber('TOO_LARGE');
 const rememberedMs = 7_200_000;
 /** Longer than any there will be: an answer is measured before its revisions are known. */
 const longestRevision = 2 ** 48;
+const noOutcomes: readonly OperationOutcome[] = [];
 const done: Outcome = { code: okCode, revision: 0, found: true };
 
 /** What was remembered of a request that other attempts may have been made for. */
@@ -89,7 +89,7 @@ export class Transactions {
     const { shard, step } = asked;
     if (isLocked(asked)) return lockedOutcome;
     if (isOfDroppedBucket(asked)) return ofDroppedBucket;
-    if (isOutdated(asked)) return answered({ status: TransactionStatus.Outdated });
+    if (isOutdated(asked)) return answered(TransactionStatus.Outdated, emptyBytes);
     const branch = allHold(asked) ? Branch.Then : Branch.Else;
     const plan = planBranch(shard, branch === Branch.Then ? step.thenDo : step.elseDo, asked.before);
     return this.carryOutAll(asked, branch, plan, []);
@@ -98,9 +98,9 @@ export class Transactions {
   private prepare(asked: StepCase): Outcome {
     const { shard, command, step, before } = asked;
     const { attempt, home, comparisons } = step;
-    if (isLocked(asked)) return answered({ status: TransactionStatus.Blocked, attempt });
+    if (isLocked(asked)) return answered(TransactionStatus.Blocked, attempt);
     if (isOfDroppedBucket(asked)) return ofDroppedBucket;
-    if (isOutdated(asked)) return answered({ status: TransactionStatus.Outdated, attempt });
+    if (isOutdated(asked)) return answered(TransactionStatus.Outdated, attempt);
     assert(home !== null, 'a transaction over several shards has a home');
     const thenPlan = planBranch(shard, step.thenDo, before);
     const elsePlan = planBranch(shard, step.elseDo, before);
@@ -111,23 +111,18 @@ export class Transactions {
       endMs = Math.min(endMs, endOf(current));
       holds &&= comparisonHolds(comparison, current);
     }
-    const outcome = answered({
+    const outcome = telling({
       status: TransactionStatus.Prepared,
       attempt,
-      holds,
+      branch: Branch.None,
       outcomes: thenPlan.outcomes,
       elseOutcomes: elsePlan.outcomes,
+      holds,
       timeMs: clockOf(shard),
       expiresAtMs: Number.isFinite(endMs) ? endMs - shard.aheadMs : 0,
     });
     if (!fits(outcome, command)) return refused(tooLarge, undefined);
-    const [thenPlans, elsePlans] = [plansIn(thenPlan), plansIn(elsePlan)];
-    const sinceMs = shard.timeMs;
-    keysByName(step).forEach((key, name) => {
-      const thenPlan = thenPlans.get(name) ?? null;
-      const elsePlan = elsePlans.get(name) ?? null;
-      shard.transactions.lock(name, key, { attempt, home, sinceMs, thenPlan, elsePlan });
-    });
+    lockAll(shard, step, home, thenPlan, elsePlan);
     return outcome;
   }
 
@@ -140,9 +135,9 @@ export class Transactions {
     if (known !== undefined) return known;
     if (isOfDroppedBucket(asked)) return ofDroppedBucket;
     if (clockOf(shard) > notAfterMs || shard.transactions.isGivenUp(attempt) || isLocked(asked)) {
-      return answered({ status: TransactionStatus.Aborted, attempt });
+      return answered(TransactionStatus.Aborted, attempt);
     }
-    if (isOutdated(asked)) return answered({ status: TransactionStatus.Outdated, attempt });
+    if (isOutdated(asked)) return answered(TransactionStatus.Outdated, attempt);
     const branch = step.othersHold && allHold(asked) ? Branch.Then : Branch.Else;
     const isThen = branch === Branch.Then;
     const plan = planBranch(shard, isThen ? step.thenDo : step.elseDo, asked.before);
@@ -156,7 +151,7 @@ export class Transactions {
     const { attempt } = step;
     const { transactions, timeMs } = shard;
     const decision = transactions.decisionFor(attempt);
-    if (decision !== undefined) return answered({ status: TransactionStatus.Done, attempt, branch: decision.branch });
+    if (decision !== undefined) return answered(TransactionStatus.Done, attempt, decision.branch);
     const pending = this.pipeline.pendingOf(shard);
     for (const key of transactions.forgetGivenUp(timeMs - rememberedMs)) pending.delete(key);
     if (!transactions.isGivenUp(attempt)) {
@@ -166,7 +161,7 @@ export class Transactions {
       transactions.giveUp(Buffer.from(attempt), { key, atMs: timeMs });
       pending.put(key, record);
     }
-    return answered({ status: TransactionStatus.Aborted, attempt });
+    return answered(TransactionStatus.Aborted, attempt);
   }
 
   /** `others`: what was found out elsewhere, and is done there once it is decided here. */
@@ -180,19 +175,19 @@ export class Transactions {
     const all = others.length === 0 ? outcomes : [...outcomes, ...others].sort((one, other) => one.place - other.place);
     const impossible = all.find(({ code }) => code !== okCode);
     if (impossible !== undefined) {
-      return answered({ status: TransactionStatus.Impossible, attempt, branch, outcomes: [impossible] });
+      return answered(TransactionStatus.Impossible, attempt, branch, [impossible]);
     }
-    const answer = { status: TransactionStatus.Done, attempt, branch };
     // Only values make it long.
     if (all.some(({ value }) => value.length > 0)) {
       const longest = all.map((outcome) => ({ ...outcome, revision: longestRevision }));
-      if (!fits(answered({ ...answer, outcomes: longest }), command)) return refused(tooLarge, undefined);
+      if (!fits(answered(TransactionStatus.Done, attempt, branch, longest), command))
+        return refused(tooLarge, undefined);
     }
     for (const change of changes) {
       change.outcome.revision = carryOut(this.writer, shard, change, change.plan, change.held);
     }
     if (step.kind === StepKind.Decide) keepDecision(shard, command, step, branch);
-    return answered({ ...answer, outcomes: all });
+    return answered(TransactionStatus.Done, attempt, branch, all);
   }
 
   /** Keys that another attempt has, or none, stay as they are: so it may come late, and twice. */
@@ -223,12 +218,20 @@ function keepDecision(shard: ShardState, command: Command, { attempt, keys }: Tr
 }
 
 /** What the outcome tells is its old value: it is remembered, and sent, as one. */
-const answered = (answer: Partial<TransactionAnswer>): Outcome => ({
+const telling = (answer: TransactionAnswer): Outcome => ({
   code: okCode,
   revision: 0,
   found: true,
   oldValue: encodeTransactionAnswer(answer),
 });
+
+const answered = (
+  status: TransactionStatus,
+  attempt: Buffer,
+  branch: Branch = Branch.None,
+  outcomes = noOutcomes,
+): Outcome =>
+  telling({ status, attempt, branch, outcomes, elseOutcomes: noOutcomes, holds: false, timeMs: 0, expiresAtMs: 0 });
 
 const fits = ({ oldValue = emptyBytes }: Outcome, { maxOldValueBytes }: Command): boolean =>
   oldValue.length <= maxOldValueBytes;
@@ -252,12 +255,15 @@ const isOutdated = (asked: StepCase): boolean =>
 /** What the leader's clock said: log time of a shard may be ahead, where one was wrong once, and is not comparable with another's. */
 const clockOf = ({ timeMs, aheadMs }: ShardState): number => timeMs - aheadMs;
 
-const noPlans: ReadonlyMap<string, KeyPlan> = new Map();
-function plansIn({ changes }: BranchPlan): ReadonlyMap<string, KeyPlan> {
-  if (changes.length === 0) return noPlans;
-  const plans = new Map<string, KeyPlan>();
-  for (const change of changes) plans.set(nameOf(change), change.plan);
-  return plans;
+/** Every key of the step, with what becomes of it in either branch. None of them is locked yet. */
+function lockAll(shard: ShardState, step: TransactionStep, home: KeyName, then: BranchPlan, other: BranchPlan): void {
+  const { transactions, timeMs: sinceMs } = shard;
+  const { attempt } = step;
+  const lock = (name: KeyName, thenPlan: KeyPlan | null, elsePlan: KeyPlan | null): void =>
+    transactions.lock(name, { attempt, home, sinceMs, thenPlan, elsePlan });
+  for (const change of then.changes) lock(change, change.plan, null);
+  for (const change of other.changes) lock(change, transactions.lockOf(change)?.thenPlan ?? null, change.plan);
+  for (const name of keysOfStep(step)) if (transactions.lockOf(name) === undefined) lock(name, null, null);
 }
 
 const planOf = ({ thenPlan, elsePlan }: KeyLock, branch: Branch): KeyPlan | null => {

@@ -86,11 +86,21 @@ export class Reader {
     };
   }
 
-  /** What memory knows, for whoever is going to mutate the key: to look is no use of it. */
-  peek(bucketId: BucketId, key: Buffer): Known {
-    const known = this.known(this.values.find(bucketId, key));
-    if (known !== undefined || this.absent.size === 0) return known;
-    return this.absent.has(dataName(bucketId, ringHash(key), key)) ? null : undefined;
+  /** What memory knows, for whoever is going to mutate the key: to look is no use of it. `held`: what it had earlier, and may still have. */
+  peek(bucketId: BucketId, key: Buffer, held?: StoredValue): Known {
+    const reference = this.values.find(bucketId, key);
+    if (held !== undefined && reference !== 0 && this.values.isStill(reference, held)) return held;
+    const known = this.known(reference);
+    return known === undefined && this.isAbsent(bucketId, key) ? null : known;
+  }
+
+  /** Whether the engine need not be asked. */
+  knows(bucketId: BucketId, key: Buffer): boolean {
+    return this.values.find(bucketId, key) !== 0 || this.isAbsent(bucketId, key);
+  }
+
+  private isAbsent(bucketId: BucketId, key: Buffer): boolean {
+    return this.absent.size > 0 && this.absent.has(dataName(bucketId, ringHash(key), key));
   }
 
   private known(reference: number): Known {

@@ -17,7 +17,7 @@
  */
 import { assert, type BucketId, emptyBytes } from '../../base/index.js';
 import type { EngineBatch } from '../../engine/index.js';
-import { isRecordIntact, writeChecksum } from '../records/checksums.js';
+import { hasChecksum, isRecordIntact, writeChecksum } from '../records/checksums.js';
 import {
   bucketOfDataKey,
   dataKeyBytes,
@@ -27,7 +27,9 @@ import {
   userKeyOfDataKey,
   writeDataKey,
 } from '../records/keys.js';
+import { u32At } from '../records/numbers.js';
 import {
+  checksumBytes,
   encodedValueBytes,
   expiryOfValueAt,
   revisionOfValueAt,
@@ -176,6 +178,17 @@ export class ValueTable {
     assert(!this.isUnwritten(reference), 'memory keeps what was written to it');
     this.drop(reference);
     return false;
+  }
+
+  /** Whether the record is the one that this is a copy of: by its revision, its length and its checksum. */
+  isStill(reference: number, { revision, encoded }: StoredValue): boolean {
+    const segment = this.arena.segmentOf(reference);
+    const word = wordOf(reference);
+    const { length } = encoded;
+    if (segment.has(word, RecordFlag.Deleted) || segment.encodedBytes(word) !== length) return false;
+    const at = segment.valueAt(word);
+    if (!hasChecksum(encoded) || revisionOfValueAt(segment.bytes, at) !== revision) return false;
+    return u32At(segment.bytes, at + length - checksumBytes) === u32At(encoded, length - checksumBytes);
   }
 
   /** A copy. */

@@ -4,7 +4,7 @@ import { mapKey } from '../../../src/base/index.js';
 import { readTransactionKey } from '../../../src/kv/records/transaction-records.js';
 import { TransactionTable } from '../../../src/kv/shards/transaction-table.js';
 import { initHash } from '../../../src/ring/index.js';
-import { Branch, nameOf } from '../../../src/wire/index.js';
+import { Branch } from '../../../src/wire/index.js';
 
 test.before(() => initHash());
 
@@ -19,7 +19,7 @@ class Shard {
 
   lock(key: string): void {
     const lock = { attempt, home, sinceMs: 5, thenPlan: plan, elsePlan: null };
-    this.table.lock(nameOf(name(key)), name(key), lock);
+    this.table.lock(name(key), lock);
   }
 
   decide(): void {

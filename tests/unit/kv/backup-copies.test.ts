@@ -194,7 +194,7 @@ test('a read that fails leaves nothing out when it is asked for again', async (t
 });
 
 test('a copy tells nothing of a bucket that the shard holds and the backup does not have', async (t) => {
-  const fixture = await started(t, { commands: [{ key: 'of a removed bucket' }] });
+  const fixture = await started(t, { commands: [{ key: 'of a removed bucket', value: 'x' }] });
   await takeCopy(fixture);
   const recordsOf = async (buckets: readonly number[]) =>
     (await fixture.store.copies.read(cut, theShard, { part: 'keys', after: undefined, decided: [], buckets }, 1000))

@@ -1,21 +1,39 @@
 /** Gathers lines into files of a backup: each is whole by itself, packed with gzip, and known by its checksum. */
 import { createHash } from 'node:crypto';
-import { promisify } from 'node:util';
-import { gzip } from 'node:zlib';
+import { buffer } from 'node:stream/consumers';
+import { createGzip } from 'node:zlib';
 import type { Storage } from '../storage/index.js';
 import { type BackupFile, fileOf, type Holds } from './manifest.js';
 
-const packed = promisify(gzip);
 /** Of lines, before they are packed. */
 const fileBytes = 8 * 1024 * 1024;
 const bucketPattern = /^\{"bucket":(\d+)/gm;
 
 export const sha256Of = (bytes: Buffer): string => createHash('sha256').update(bytes).digest('hex');
 
+/** Packed as its lines come: to pack a whole file at once takes a core from nodes on the same machine for too long. */
+class BegunFile {
+  private readonly gzip = createGzip({ level: 4 });
+  private readonly packed = buffer(this.gzip);
+  readonly buckets = new Set<number>();
+  lineBytes = 0;
+  records = 0;
+
+  add(lines: Buffer, records: number): Promise<void> {
+    for (const [, id] of lines.toString('latin1').matchAll(bucketPattern)) this.buckets.add(Number(id));
+    this.lineBytes += lines.length;
+    this.records += records;
+    return new Promise((resolve, reject) => this.gzip.write(lines, (error) => (error ? reject(error) : resolve())));
+  }
+
+  end(): Promise<Buffer> {
+    this.gzip.end();
+    return this.packed;
+  }
+}
+
 export class FileWriter {
-  private pieces: Buffer[] = [];
-  private bytes = 0;
-  private records = 0;
+  private begun: BegunFile | undefined;
 
   constructor(
     private readonly files: Storage,
@@ -27,23 +45,19 @@ export class FileWriter {
 
   /** Gives the file that is full with this. */
   async add(lines: Buffer, records: number): Promise<BackupFile | undefined> {
-    if (records > 0) this.pieces.push(lines);
-    this.bytes += lines.length;
-    this.records += records;
-    return this.bytes >= fileBytes ? this.finish() : undefined;
+    if (records === 0) return undefined;
+    this.begun ??= new BegunFile();
+    await this.begun.add(lines, records);
+    return this.begun.lineBytes >= fileBytes ? this.finish() : undefined;
   }
 
   /** Gives the file with the rest; undefined: there is none. */
   async finish(): Promise<BackupFile | undefined> {
-    if (this.records === 0) return undefined;
-    const lines = Buffer.concat(this.pieces);
-    const { records } = this;
-    this.pieces = [];
-    this.bytes = 0;
-    this.records = 0;
-    const buckets = new Set<number>();
-    for (const [, id] of lines.toString('latin1').matchAll(bucketPattern)) buckets.add(Number(id));
-    const bytes = await packed(lines, { level: 4 });
+    const { begun } = this;
+    if (begun === undefined) return undefined;
+    this.begun = undefined;
+    const { records, buckets } = begun;
+    const bytes = await begun.end();
     const name = this.nextName();
     await this.files.put(fileOf(this.id, name), bytes);
     return {

@@ -2,12 +2,16 @@
 import { isUtf8 } from 'node:buffer';
 import type { BucketId } from '../../base/index.js';
 import { changeWords, KeyChange, type Version } from '../../wire/index.js';
-import type { StoredValue } from '../records/stored-values.js';
+import { type StoredValue, valueIn, versionsIn } from '../records/stored-values.js';
 import { versionsOf } from '../records/versions.js';
 
 /** Text where it is text, else base64, as everywhere in the API. */
 const bytesField = (name: string, bytes: Buffer): object =>
   isUtf8(bytes) ? { [name]: bytes.toString() } : { [`${name}B64`]: bytes.toString('base64') };
+
+/** The same field as it stands in a line. */
+const bytesText = (name: string, bytes: Buffer): string =>
+  isUtf8(bytes) ? `"${name}":${JSON.stringify(bytes.toString())}` : `"${name}B64":"${bytes.toString('base64')}"`;
 
 /** `op` is there where the version is no value, but the end of one. */
 const versionFields = ({ revision, writtenAtMs, kind, value }: Version): object => ({
@@ -20,6 +24,11 @@ export type KeyOfLine = { readonly bucketId: BucketId; readonly key: Buffer };
 
 /** `lease`: the name of the one that the key hangs on. */
 export function keyLine({ bucketId, key }: KeyOfLine, stored: StoredValue, lease?: Buffer): string {
+  if (lease === undefined && stored.expiresAtMs === 0 && versionsIn(stored).length === 0) {
+    // Nearly all keys: the same line, and no objects are made for it.
+    const value = bytesText('value', valueIn(stored));
+    return `{"bucket":${bucketId},${bytesText('key', key)},"revision":${stored.revision},${value}}`;
+  }
   const [newest, ...older] = [...versionsOf(stored)] as [Version, ...Version[]];
   const isValue = newest.kind === KeyChange.Put;
   return JSON.stringify({

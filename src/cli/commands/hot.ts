@@ -26,7 +26,7 @@ async function run(context: Context): Promise<number> {
     await write(io.out, json({ ...traffic, keys: shownKeys, advice, silent }));
     return exitCodes.ok;
   }
-  if (keys.length === 0) {
+  if (traffic.shards.length === 0) {
     await write(io.out, 'nobody asks for anything, or too little to tell\n');
     return exitCodes.ok;
   }
@@ -34,7 +34,9 @@ async function run(context: Context): Promise<number> {
   const keyRows = keys.slice(0, maxKeys).map((one) => [shown(one.key), one.bucket, ...ratesIn(one)]);
   const shardRows = traffic.shards.slice(0, maxShards).map((one) => [String(one.shardId), ...ratesIn(one)]);
   const parts = [
-    table([{ name: 'KEY' }, { name: 'BUCKET' }, ...rateColumns], keyRows, colors),
+    keys.length === 0
+      ? 'no key stands out\n'
+      : table([{ name: 'KEY' }, { name: 'BUCKET' }, ...rateColumns], keyRows, colors),
     '\n',
     table([{ name: 'SHARD' }, ...rateColumns], shardRows, colors),
     ...(advice.length === 0 ? [] : ['\n', ...advice.map((sentence) => `${sentence}\n`)]),

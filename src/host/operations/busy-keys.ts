@@ -17,6 +17,8 @@ const countedPart = (1 + maxSkipped) / 2;
 const maxCounted = 256;
 const maxTold = 32;
 const windowMs = 30_000;
+/** A window that has just begun says too little. */
+const minToldMs = 5000;
 
 type Counts = { reads: number; writes: number };
 /** `key` is there from the second time on: most are seen once, and need no copy. */
@@ -84,7 +86,8 @@ export class BusyKeys {
   }
 
   private beginWindow(): void {
-    this.last = this.counted();
+    const isLongOver = this.clock.nowMs() - this.sinceMs >= 2 * windowMs;
+    this.last = isLongOver ? undefined : this.counted();
     this.sinceMs = this.clock.nowMs();
     this.keys = new Map();
     this.shards = new Map();
@@ -107,10 +110,11 @@ export class BusyKeys {
     };
   }
 
-  /** Of the last whole window, where there was traffic lately; else of what there is by now. */
+  /** Of the window that has begun; at its beginning of the one before, where that was lately. */
   get traffic(): Told {
     const isOld = this.clock.nowMs() - this.sinceMs >= windowMs;
     if (isOld) this.beginWindow();
-    return this.last ?? this.counted();
+    const isYoung = this.clock.nowMs() - this.sinceMs < minToldMs;
+    return (isYoung ? this.last : undefined) ?? this.counted();
   }
 }

@@ -32,6 +32,13 @@ test('hot: keys of all nodes together, and what helps where one stands out', asy
   t.notRegex(text, /smaller tags/);
 });
 
+test('hot: where all keys are asked for alike, shards are told all the same', async (t) => {
+  const client = clientOf();
+  const shards = [{ shardId: 1, readsPerSecond: 0, writesPerSecond: 100 }];
+  client.trafficOf = () => ({ seconds: 30, keys: [], shards, slow: [] });
+  t.regex((await kvctl(['hot'], { client })).out.toString(), /^no key stands out\n\nSHARD .*\n1 +0 +300\n$/);
+});
+
 test('slow: the slowest first, with what they waited for', async (t) => {
   const client = clientOf();
   const one = { atMs: 1_790_000_000_000, bucketId: 1, key: Buffer.from('a').toString('base64'), shardId: 3 };

@@ -37,6 +37,25 @@ test('keys with a fiftieth of all operations are found among many thousand, with
   t.true(Math.abs(all - operations / 30) < operations / 300, `${all} operations a second`);
 });
 
+test('what is told is of now: after a quiet hour, and where another key has become busy', (t) => {
+  let nowMs = 0;
+  const busy = new BusyKeys({ nowMs: () => nowMs }, maps);
+  const ask = (key: string, forMs: number): void => {
+    for (const endMs = nowMs + forMs; nowMs < endMs; nowMs++) busy.note(put(key));
+  };
+  const told = () =>
+    busy.traffic.keys.map(({ key, writesPerSecond }) => [atob(key), Math.round(writesPerSecond / 500) * 500]);
+  ask('morning', 10_000);
+  nowMs += 3_600_000;
+  ask('noon', 2000);
+  t.deepEqual(told(), [['noon', 1000]]);
+  ask('noon', 28_000);
+  ask('evening', 10_000);
+  t.deepEqual(told()[0], ['evening', 1000]);
+  nowMs += 3_600_000;
+  t.deepEqual(told(), []);
+});
+
 test('the slowest of an hour are kept, and older ones go', (t) => {
   let nowMs = 0;
   const slow = new SlowOperations({ nowMs: () => nowMs, wallMs: () => 1_000_000 + nowMs }, maps);

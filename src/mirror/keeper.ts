@@ -27,9 +27,9 @@ import { ClusterTarget, otherKeyOf, placeKeyOf, statusKeyOf } from './cluster-ta
 import { Follower, type FollowerParts, Superseded } from './follower.js';
 import { decodeOtherSite, type OtherSite, settledWord } from './other-sites.js';
 import { type Remote, RemoteBucket } from './remote-bucket.js';
+import { Said } from './said.js';
 import { SiteFollower } from './site-follower.js';
 import { SiteForgetting } from './site-forgetting.js';
-import { encodeStatus } from './status.js';
 
 export type MirrorKeeperParts = {
   readonly clock: Clock;
@@ -53,7 +53,6 @@ export type MirrorKeeperParts = {
 };
 
 const lookEveryMs = 500;
-const sayEveryMs = 1000;
 /** Of keys of another site, some at a time. */
 const takeOverTimeoutMs = 10_000;
 /** After something went wrong. */
@@ -150,7 +149,7 @@ export class MirrorKeeper {
             { bucket: name, from: mirror.from, error: problem },
             'could not follow a bucket of another cluster',
           );
-          await said.say({ problem });
+          await said.fail(problem);
         }
         await pauseUnlessAborted(clock, restMs, signal);
       } finally {
@@ -161,7 +160,7 @@ export class MirrorKeeper {
 
   private async followOnce(bucket: Mirrored, said: Said, settled: Settled, signal: AbortSignal): Promise<void> {
     const { from } = bucket.mirror;
-    const remote = await this.parts.connect(from, (error) => void said.say({ problem: error.message }));
+    const remote = await this.parts.connect(from, (error) => void said.fail(error.message));
     try {
       await (bucket.merging === undefined
         ? this.followLeaders(bucket, remote, said, signal)
@@ -213,7 +212,7 @@ export class MirrorKeeper {
     const { clock, random, client, map, joined } = this.parts;
     const { from, bucket: source } = bucket.mirror;
     const silent = (silentMs: number): void =>
-      void said.say({ problem: `${from} has not answered for ${formatDuration(silentMs)}` });
+      void said.fail(`${from} has not answered for ${formatDuration(silentMs)}`);
     const watched = { bucket: source, prefix: emptyBytes, isExact: false };
     const follower: Follower = new Follower({
       random,
@@ -231,44 +230,5 @@ export class MirrorKeeper {
     const all = [...this.followed.values()];
     for (const { control } of all) control.abort();
     await Promise.all(all.map(({ end }) => end));
-  }
-}
-
-type Saying = {
-  readonly wholeMs: number;
-  readonly isCopying: boolean;
-  readonly changes: number;
-  readonly problem?: string;
-};
-
-/** What is said of a mirror: now and then, and at once where something is wrong. */
-class Said {
-  private saying: Saying = { wholeMs: 0, isCopying: false, changes: 0 };
-  private confirmed = 0;
-  private timer: { cancel(): void } | undefined;
-
-  constructor(
-    private readonly parts: MirrorKeeperParts,
-    private readonly bucket: MapBucket,
-  ) {}
-
-  note(saying: Saying): void {
-    if (saying.wholeMs > this.saying.wholeMs) this.confirmed++;
-    this.saying = saying;
-    this.timer ??= this.parts.clock.after(sayEveryMs, () => {
-      this.timer = undefined;
-      void this.say({});
-    });
-  }
-
-  /** Where that fails there is somebody else to ask, or nobody. */
-  async say(more: { readonly problem?: string }): Promise<void> {
-    const { clock, client, nodeId: node } = this.parts;
-    const status = { node, saidMs: clock.wallMs(), confirmed: this.confirmed, ...this.saying, ...more };
-    await client.put(mirrorsBucket, statusKeyOf(this.bucket), encodeStatus(status)).catch(() => {});
-  }
-
-  stop(): void {
-    this.timer?.cancel();
   }
 }

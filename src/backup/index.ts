@@ -7,4 +7,5 @@ export { findChain, findMoment } from './moments.js';
 export { type Point, pointsIn } from './points.js';
 export { type Keeping, pruneBackups } from './prune.js';
 export { type Restored, type RestoreOptions, restoreBackup } from './restore.js';
+export { restoreSettings } from './settings.js';
 export { verifyLayer, type WrongFile } from './verify.js';

@@ -3,6 +3,7 @@ import { RingraftError } from '../base/index.js';
 import type { ShownBucket } from '../management/index.js';
 import { isSealed, type Storage } from '../storage/index.js';
 import { inOrder } from './in-order.js';
+import type { KeptSettings } from './settings.js';
 
 /** Of what builds on other backups. One that has everything itself is of the first, as it always was. */
 export const formatVersion = 2;
@@ -41,6 +42,8 @@ export type Manifest = {
   /** No shard had given a greater one. */
   readonly revision: number;
   readonly buckets: readonly ShownBucket[];
+  /** How the cluster managed itself. Absent: that is not known. */
+  readonly settings?: KeptSettings;
   /** By this name the shards know the moment. Absent: no other backup can build on this one. */
   readonly cut?: string;
   /** Ids of the backups that it builds on, the newest first. Absent: it has everything itself. */

@@ -2,8 +2,10 @@
 import { highest } from '../base/index.js';
 import type { RingraftClient } from '../client/index.js';
 import { askBuckets, type ShownBucket, shownBucket } from '../management/index.js';
+import type { ClusterMap } from '../wire/index.js';
 import { type Cut, type CutParts, takeCut } from './cut.js';
 import { formatVersion, fullFormatVersion, isInterim, type Manifest, type Whole } from './manifest.js';
+import { keptSettings } from './settings.js';
 
 const managerMs = 10_000;
 /** Of moments between which buckets came and went. */
@@ -36,6 +38,7 @@ export async function takeMoment(parts: MomentParts, chosen: ChosenBase): Promis
     }
     const { takenAtMs, copies } = cut;
     const buckets = before.buckets.map(shownBucket);
+    const { map } = await client.map();
     const manifest = {
       ...{ format: 'ringraft-backup' as const, version: fullFormatVersion },
       ...{ cluster, cut: cut.name },
@@ -43,24 +46,24 @@ export async function takeMoment(parts: MomentParts, chosen: ChosenBase): Promis
       shards: copies.length,
       revision: highest(copies.map(({ revision }) => revision)) + 1,
       buckets,
-      ...(await builtOn(client, chosen, cut, buckets)),
+      settings: keptSettings(map.settings),
+      ...builtOn(map, chosen, cut, buckets),
     };
     return { manifest, cut };
   }
 }
 
 /** What the manifest says of the base. */
-async function builtOn(
-  client: Pick<RingraftClient, 'map'>,
+function builtOn(
+  map: ClusterMap,
   { base, fullBecause }: ChosenBase,
   { copies }: Cut,
   buckets: readonly ShownBucket[],
-): Promise<Partial<Manifest>> {
+): Partial<Manifest> {
   if (base === undefined) return fullBecause === undefined ? {} : { fullBecause };
   const unknown = new Set(copies.filter(({ since }) => since === undefined).map(({ shardId }) => shardId));
   if (unknown.size === copies.length)
     return { fullBecause: `the cluster does not know what has changed since ${base.id}` };
-  const { map } = await client.map();
   const arcs = map.shards
     .filter(({ id }) => unknown.has(id))
     .map(({ arcStart, arcEnd }): Whole['arcs'][number] => [arcStart, arcEnd]);

@@ -8,7 +8,7 @@
 import { isRingraftError, messageOf, type Random, RingraftError, randomId } from '../base/index.js';
 import type { RingraftClient } from '../client/index.js';
 import { askBuckets, createUniqueIndex, orderBucket, type ShownBucket } from '../management/index.js';
-import { type BucketWish, liveBucket, type MapBucket } from '../wire/index.js';
+import { type BucketWish, liveBucket, type MapBucket, mirrorsBucket } from '../wire/index.js';
 import type { Chain } from './chain.js';
 import { interimName, isInterim } from './manifest.js';
 import { keyLines, mergingLines } from './reading.js';
@@ -28,7 +28,12 @@ export type RestoreOptions = {
   readonly replaces: boolean;
 };
 
-export type Restored = { readonly bucket: string; readonly keys: number };
+export type Restored = {
+  readonly bucket: string;
+  readonly keys: number;
+  /** The cluster that it followed as a mirror. It follows none now. */
+  readonly followed?: string;
+};
 
 type Wanted = {
   readonly bucket: ShownBucket;
@@ -36,6 +41,9 @@ type Wanted = {
   readonly name: string;
   readonly interim: string;
 };
+
+/** How far mirrors are is true of the buckets that were, and of no others. */
+const isOfUsers = (name: string): boolean => !isInterim(name) && name !== mirrorsBucket;
 
 const isLeaderless = ({ bucket }: Wanted): boolean => bucket.mode === 'leaderless';
 
@@ -46,7 +54,7 @@ export async function restoreBackup(
 ): Promise<readonly Restored[]> {
   const { bucket, as, prefix } = options;
   const { manifest } = chain.newest;
-  const chosen = manifest.buckets.filter(({ name }) => (bucket === undefined ? !isInterim(name) : name === bucket));
+  const chosen = manifest.buckets.filter(({ name }) => (bucket === undefined ? isOfUsers(name) : name === bucket));
   if (chosen.length === 0) throw new RingraftError('NOT_FOUND', `backup ${manifest.id} has no bucket ${bucket}`);
   const run = randomId(parts.random).toString('hex');
   const wanted = chosen.map(
@@ -66,7 +74,11 @@ export async function restoreBackup(
     await checkNames(parts.client, wanted, options.replaces);
     await checkInterims(parts.client, wanted);
     await giveNames(parts.client, wanted);
-    return wanted.map((one) => ({ bucket: one.name, keys: counts.get(one.bucket.id) ?? 0 }));
+    return wanted.map(({ name, bucket: { id, mirror } }) => ({
+      bucket: name,
+      keys: counts.get(id) ?? 0,
+      ...(mirror && { followed: mirror.from }),
+    }));
   } catch (error) {
     for (const { interim } of wanted) await removeIfThere(parts.client, interim).catch(() => {});
     throw error;

@@ -58,6 +58,7 @@ t.test('a backup is taken while money moves', async (t) => {
   t.teardown(() => store.close());
   const client = await cluster.client();
   await openAccounts(client);
+  await kvctl(cluster, 'cluster', 'set', 'maxMoves=7', 'leaderZones=elsewhere');
   const texts = store.bucket('texts');
   for (const value of ['one', 'two', 'three']) await texts.put('text', value);
   await texts.put('gone', 'x');
@@ -88,7 +89,8 @@ t.test('a backup is taken while money moves', async (t) => {
 t.test('it comes back in a cluster with another number of nodes and shards', async (t) => {
   const other = await TestCluster.start({ nodes: 1, shards: 3 });
   t.teardown(() => other.stop());
-  await kvctl(other, 'backup', 'restore', directory);
+  t.match(await kvctl(other, 'backup', 'restore', directory), /^settings: maxMoves=7$/m, 'not zones that it lacks');
+  t.match(await kvctl(other, 'cluster', 'settings'), /maxMoves +7/);
   const bank = await scanned(other, 'bank');
   t.equal(bank.length, accounts.length);
   t.equal(

@@ -2,6 +2,7 @@
  * Goal: a bucket follows one of another cluster through the death of the node that follows, and takes its place with nothing lost.
  * Method: two real clusters, each with a NATS of its own; a writer that goes on meanwhile.
  */
+import { join } from 'node:path';
 import { setTimeout as sleep } from 'node:timers/promises';
 import t from 'tap';
 import type { RingraftClient } from '../../src/client/index.js';
@@ -94,6 +95,8 @@ t.test('where the source is gone, a mirror says what it has', async (t) => {
     const status = await statusOf(oslo);
     return status.state === 'follows' || status;
   });
+  const backups = join(oslo.directory, 'backups');
+  await oslo.output('backup', 'create', backups);
   await paris.stop();
   await until('it says that it cannot', async () => {
     const status = await statusOf(oslo);
@@ -108,4 +111,7 @@ t.test('where the source is gone, a mirror says what it has', async (t) => {
   const target = await oslo.client();
   t.equal((await target.get('copy', 'k'))?.value.toString(), 'v');
   await target.put('copy', 'k', 'mine');
+  const restored = await oslo.output('backup', 'restore', backups, '--replace');
+  t.match(restored, `copy: 1 key; it was a mirror of ${from}, and is none now`);
+  t.notMatch(restored, 'ringraft-mirrors', 'how far it was is not restored');
 });

@@ -60,10 +60,11 @@ const names = keys.map((key) => settings[key].name);
 export type SettingRow = { readonly name: string; readonly value: string; readonly meaning: string };
 
 /** A setting the answering node does not know is left out. */
-export const settingRows = (values: ClusterSettings): readonly SettingRow[] =>
-  keys
-    .filter((key) => values[key] !== undefined)
-    .map((key) => rowOf(settings[key] as Setting<ClusterSettings[typeof key]>, values[key]));
+export const settingRows = (values: Partial<ClusterSettings>): readonly SettingRow[] =>
+  keys.flatMap((key) => {
+    const value = values[key];
+    return value === undefined ? [] : [rowOf(settings[key] as Setting<ClusterSettings[typeof key]>, value)];
+  });
 
 const rowOf = <Value>({ name, meaning, format }: Setting<Value>, value: Value): SettingRow => ({
   name,
@@ -72,7 +73,7 @@ const rowOf = <Value>({ name, meaning, format }: Setting<Value>, value: Value): 
 });
 
 /** Can be given to `cluster set` again. */
-export const settingsLine = (values: ClusterSettings): string =>
+export const settingsLine = (values: Partial<ClusterSettings>): string =>
   settingRows(values)
     .map(({ name, value }) => `${name}=${value}`)
     .join(' ');

@@ -1,10 +1,27 @@
 /** kvctl backup restore: buckets of a backup, or keys of one, in a cluster of any shape. */
-import { findChain, restoreBackup } from '../../../backup/index.js';
-import { RingraftError, systemRandom } from '../../../base/index.js';
+import { findChain, type Manifest, type Restored, restoreBackup, restoreSettings } from '../../../backup/index.js';
+import { isRingraftError, RingraftError, systemRandom } from '../../../base/index.js';
 import { exitCodes, json, write } from '../../../terminal/index.js';
 import { counted, parseTime } from '../../../text/index.js';
+import type { ClusterSettings } from '../../../wire/index.js';
 import { type Command, flag, optionalText } from '../../frame/command.js';
+import type { Context } from '../../frame/context.js';
 import { fileProgress, storageIn, withId } from '../../parts/backup-options.js';
+import { settingsLine } from '../../parts/cluster-settings.js';
+
+const lineOf = ({ bucket, keys, followed }: Restored): string =>
+  `${bucket}: ${counted(keys, 'key')}${followed === undefined ? '' : `; it was a mirror of ${followed}, and is none now`}\n`;
+
+/** The buckets are there by now, whatever becomes of this. */
+async function settingsBack(context: Context, kept: Manifest['settings']): Promise<Partial<ClusterSettings>> {
+  try {
+    return kept === undefined ? {} : await restoreSettings(await context.connect(), kept);
+  } catch (cause) {
+    if (!isRingraftError(cause)) throw cause;
+    const message = `all buckets are restored, the settings perhaps not: ${cause.message}`;
+    throw new RingraftError(cause.code, message, { happened: 'unknown', cause });
+  }
+}
 
 export const restore: Command = {
   command: 'restore <directory> [name]',
@@ -25,6 +42,10 @@ export const restore: Command = {
         describe: 'Write keys that begin with this into the bucket that is there',
       })
       .option('replace', { type: 'boolean', describe: 'Remove buckets of the same name, with all they hold' })
+      .option('settings', {
+        type: 'boolean',
+        describe: 'With all buckets come the settings of the cluster; --no-settings: they do not',
+      })
       .example('$0 backup restore /backups', 'into a new cluster, with any number of nodes and shards')
       .example('$0 backup restore /backups orders --as orders-then', 'beside the one that is there')
       .example('$0 backup restore /backups orders --prefix eu.', 'some keys: their values and times to live'),
@@ -50,11 +71,16 @@ export const restore: Command = {
     try {
       const restored = await restoreBackup({ client, clock, signal, onFile, random: systemRandom }, chain, options);
       progress.stop();
-      const lines = restored.map(({ bucket: name, keys }) => `${name}: ${counted(keys, 'key')}\n`);
+      const isAll = bucket === undefined && args.settings !== false;
+      const settings = isAll ? await settingsBack(context, manifest.settings) : {};
+      const lines = restored.map(lineOf);
+      if (Object.keys(settings).length > 0) lines.push(`settings: ${settingsLine(settings)}\n`);
       const { takenAtMs } = manifest;
       if (at !== undefined) io.err.write(`as it was at ${new Date(takenAtMs).toISOString()}\n`);
       const shown =
-        context.args.output === 'json' ? json({ id: manifest.id, takenAtMs, buckets: restored }) : lines.join('');
+        context.args.output === 'json'
+          ? json({ id: manifest.id, takenAtMs, buckets: restored, settings })
+          : lines.join('');
       await write(io.out, shown);
       return exitCodes.ok;
     } catch (error) {

@@ -1,0 +1,24 @@
+/** How a cluster manages itself, in a backup and out of it. */
+import type { RingraftClient } from '../client/index.js';
+import { askMap, order } from '../management/index.js';
+import type { ClusterSettings } from '../wire/index.js';
+
+const managerMs = 10_000;
+
+/** A feature level is held for the sake of the programs that run, not of the data. */
+export type KeptSettings = Omit<ClusterSettings, 'level'>;
+
+export const keptSettings = ({ level: _, ...kept }: ClusterSettings): KeptSettings => kept;
+
+/** Gives those that were otherwise here. Zones in which this cluster has no node are left out, and so are settings that it does not know. */
+export async function restoreSettings(client: RingraftClient, kept: KeptSettings): Promise<Partial<KeptSettings>> {
+  const { nodes, settings } = await askMap(client, managerMs);
+  const leaderZones = kept.leaderZones.filter((zone) => nodes.some((node) => node.zone === zone));
+  const wanted: Readonly<Record<string, unknown>> = { ...kept, leaderZones };
+  const others = Object.entries(keptSettings(settings)).filter(
+    ([name, value]) => name in wanted && JSON.stringify(wanted[name]) !== JSON.stringify(value),
+  );
+  const set: Partial<KeptSettings> = Object.fromEntries(others.map(([name]) => [name, wanted[name]]));
+  if (others.length > 0) await order(client, { op: 'settings', set }, managerMs);
+  return set;
+}

@@ -1,7 +1,7 @@
 /** Which backups stay, and which go. */
 import type { Clock } from '../base/index.js';
 import type { Storage } from '../storage/index.js';
-import { type KnownBackup, listBackups } from './manifest.js';
+import { type KnownBackup, listBackups, type Manifest } from './manifest.js';
 import { pointsIn } from './points.js';
 import { isUnderWay, removeBackup } from './unfinished.js';
 
@@ -23,13 +23,8 @@ const periods: Readonly<Record<Exclude<keyof Keeping, 'newest'>, (takenAtMs: num
   monthly: (takenAtMs) => new Date(takenAtMs).toISOString().slice(0, 7),
 };
 
-/** `needed`: ids of others that stay. By UTC. What another one builds on stays with that. One that is not finished goes, unless it is the last of all: it may be under way. */
-export function chooseOld(
-  known: readonly KnownBackup[],
-  keeping: Keeping,
-  needed: ReadonlySet<string> = new Set(),
-): { readonly chosen: ReadonlySet<string>; readonly old: readonly string[] } {
-  const whole = known.flatMap(({ manifest }) => manifest ?? []).reverse();
+/** `whole`: the backups of one cluster, the newest first. */
+function keptOf(whole: readonly Manifest[], keeping: Keeping): ReadonlySet<string> {
   const kept = new Set(whole.slice(0, keeping.newest).map(({ id }) => id));
   for (const [name, periodOf] of Object.entries(periods)) {
     const newest = new Map<number | string, string>();
@@ -39,6 +34,25 @@ export function chooseOld(
     }
     for (const id of [...newest.values()].slice(0, keeping[name as keyof typeof periods])) kept.add(id);
   }
+  return kept;
+}
+
+/** Of each cluster by itself. `needed`: ids of others that stay. By UTC. What another one builds on stays with that. One that is not finished goes, unless it is the last of all: it may be under way. */
+export function chooseOld(
+  known: readonly KnownBackup[],
+  keeping: Keeping,
+  needed: ReadonlySet<string> = new Set(),
+): { readonly chosen: ReadonlySet<string>; readonly old: readonly string[] } {
+  const whole = known.flatMap(({ manifest }) => manifest ?? []).reverse();
+  const clusters = [...new Set(whole.map(({ cluster }) => cluster))];
+  const kept = new Set(
+    clusters.flatMap((name) => [
+      ...keptOf(
+        whole.filter(({ cluster }) => cluster === name),
+        keeping,
+      ),
+    ]),
+  );
   for (const id of needed) kept.add(id);
   const chosen = new Set(kept);
   const last = known.at(-1);

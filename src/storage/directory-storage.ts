@@ -1,9 +1,10 @@
 /** Files in a directory. A file gets its name once all of it is on the disk. */
 import { randomUUID } from 'node:crypto';
-import { mkdir, open, readdir, readFile, rename, rm } from 'node:fs/promises';
-import { dirname, join, relative } from 'node:path';
+import type { Dirent } from 'node:fs';
+import { mkdir, open, readdir, readFile, rename, rm, rmdir } from 'node:fs/promises';
+import { dirname, join } from 'node:path';
 import { messageOf, RingraftError, syncDirectory } from '../base/index.js';
-import { assertName, type Storage } from './storage.js';
+import { assertName, isName, type Storage } from './storage.js';
 
 const unfinished = '.part';
 
@@ -14,6 +15,33 @@ const codes: Readonly<Record<string, 'DENIED' | 'DISK_FULL'>> = {
   EPERM: 'DENIED',
   ENOSPC: 'DISK_FULL',
 };
+
+/** With all above it that are missing, durably. */
+async function makeDirectory(path: string): Promise<void> {
+  const isMade = await mkdir(path).then(
+    () => true,
+    async (error: unknown) => {
+      if ((error as NodeJS.ErrnoException).code === 'EEXIST') return false;
+      if (!isMissing(error) || dirname(path) === path) throw error;
+      await makeDirectory(dirname(path));
+      await mkdir(path, { recursive: true });
+      return true;
+    },
+  );
+  if (isMade) await syncDirectory(dirname(path));
+}
+
+/** None where the directory is not there, or no more. */
+async function entriesIn(path: string): Promise<readonly Dirent[]> {
+  try {
+    return await readdir(path, { withFileTypes: true });
+  } catch (error) {
+    if (isMissing(error)) return [];
+    throw error;
+  }
+}
+
+const isWhole = (entry: Dirent): boolean => entry.isFile() && !entry.name.endsWith(unfinished);
 
 export class DirectoryStorage implements Storage {
   readonly shown: string;
@@ -37,7 +65,7 @@ export class DirectoryStorage implements Storage {
     // Of two who write it at once the last one has it, whole.
     const part = `${path}.${randomUUID()}${unfinished}`;
     try {
-      await mkdir(dirname(path), { recursive: true });
+      await makeDirectory(dirname(path));
       const file = await open(part, 'w', 0o600);
       try {
         await file.writeFile(bytes);
@@ -64,19 +92,32 @@ export class DirectoryStorage implements Storage {
 
   async list(prefix: string): Promise<readonly string[]> {
     try {
-      const found = await readdir(this.root, { recursive: true, withFileTypes: true });
-      const files = found.filter((one) => one.isFile() && !one.name.endsWith(unfinished));
-      const names = files.map((one) => relative(this.root, join(one.parentPath, one.name)));
-      return names.filter((name) => name.startsWith(prefix)).sort();
+      const names: string[] = [];
+      for (const entry of await entriesIn(this.root)) {
+        const { name } = entry;
+        if (isWhole(entry)) names.push(name);
+        // Not `lost+found`, which only root may read.
+        if (!entry.isDirectory() || !isName(name)) continue;
+        for (const below of await entriesIn(join(this.root, name)))
+          if (isWhole(below)) names.push(`${name}/${below.name}`);
+      }
+      return names.filter((name) => name.startsWith(prefix) && isName(name)).sort();
     } catch (error) {
-      if (isMissing(error)) return [];
       throw this.failure(`${this.shown} was not listed`, error);
     }
   }
 
+  /** With its last file a directory goes, and what was never finished in it. */
   async delete(name: string): Promise<void> {
     try {
-      await rm(this.pathOf(name), { force: true });
+      const path = this.pathOf(name);
+      await rm(path, { force: true });
+      if (!name.includes('/')) return;
+      const left = await entriesIn(dirname(path));
+      if (!left.every((entry) => entry.isFile() && !isWhole(entry))) return;
+      for (const entry of left) await rm(join(dirname(path), entry.name), { force: true });
+      // Somebody may have written into it meanwhile.
+      await rmdir(dirname(path)).catch(() => {});
     } catch (error) {
       throw this.failure(`${this.shown}${name} was not deleted`, error);
     }

@@ -1,7 +1,7 @@
 /** Files as objects in a bucket of a server that speaks S3, under a prefix. */
 import { type Clock, RingraftError } from '../base/index.js';
 import { elementIn, refusalIn, type S3Credentials, S3Requests } from './s3-requests.js';
-import { assertName, type Storage } from './storage.js';
+import { assertName, isName, type Storage } from './storage.js';
 
 export type S3Place = {
   readonly bucket: string;
@@ -117,6 +117,6 @@ export class S3Storage implements Storage {
       const next = elementIn(xml, 'IsTruncated') === 'true' ? elementIn(xml, 'NextContinuationToken') : undefined;
       token = next === undefined ? undefined : unescapedXml(next);
     } while (token !== undefined);
-    return names.sort();
+    return names.filter(isName).sort();
   }
 }

@@ -15,7 +15,7 @@ export type Storage = {
   put(name: string, bytes: Buffer): Promise<void>;
   /** undefined: there is none. */
   get(name: string): Promise<Buffer | undefined>;
-  /** Names that begin so, in order. */
+  /** Names that begin so, in order. What lies deeper, or is called otherwise than `isName` allows, is somebody else's. */
   list(prefix: string): Promise<readonly string[]>;
   /** One that is not there is no error. */
   delete(name: string): Promise<void>;
@@ -23,10 +23,12 @@ export type Storage = {
 
 const part = /^[\w-][\w.-]*$/;
 
-/** Such names are the same in a directory, a URL and an XML document. */
+/** A file at the top, or in a directory there. Such names are the same in a directory, a URL and an XML document. */
+export function isName(name: string): boolean {
+  const parts = name.split('/');
+  return parts.length <= 2 && parts.every((one) => part.test(one));
+}
+
 export function assertName(name: string): void {
-  assert(
-    name.split('/').every((one) => part.test(one)),
-    () => `a file is not called ${name}`,
-  );
+  assert(isName(name), () => `a file is not called ${name}`);
 }

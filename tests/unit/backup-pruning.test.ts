@@ -40,6 +40,14 @@ test('the newest ones stay, and the newest of each day, week and month', (t) => 
   t.deepEqual(old({ newest: 100 }), []);
 });
 
+test('backups of one cluster do not count for another one', (t) => {
+  const known = [20, 21, 22, 23].map((day) => {
+    const { id, manifest } = backupAt(`2026-12-${day}T09:00:00`);
+    return { id, manifest: Object.assign(manifest, { cluster: day < 22 ? 'oslo' : 'paris' }) };
+  });
+  t.deepEqual(chooseOld(known, { ...none, newest: 1 }).old, ['2026-12-20T09-00-00Z', '2026-12-22T09-00-00Z']);
+});
+
 test('what is not finished goes, but for the last, which may be under way', (t) => {
   const broken = { id: idOf('2026-12-20T09:00:00'), manifest: undefined };
   const now = { id: idOf('2026-12-23T10:00:00'), manifest: undefined };

@@ -1,5 +1,5 @@
 /** Goal: files of backups are there whole or not at all, wherever they lie, and an encrypted one is no use without its key and name. */
-import { mkdtempSync, readdirSync, readFileSync, writeFileSync } from 'node:fs';
+import { mkdirSync, mkdtempSync, readdirSync, readFileSync, writeFileSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import test from 'ava';
@@ -53,6 +53,32 @@ test('a directory has no file under its name before it is whole', async (t) => {
   await t.throwsAsync(() => files.put('whole/below', Buffer.from('x')), { message: /whole\/below was not written/ });
   t.throws(() => sealKeyIn(Buffer.from('short'), 'k'), { message: /openssl/ });
   await t.throwsAsync(() => files.get('../elsewhere'), { message: /is not called/ });
+});
+
+test('what lies deeper in a place is not of it: other backups, and what a file system keeps', async (t) => {
+  const { server, env } = await withS3();
+  t.teardown(() => server.stop());
+  const root = inDirectory();
+  mkdirSync(join(root, 'lost+found'));
+  writeFileSync(join(root, 'lost+found', 'manifest.json'), '');
+  for (const place of [root, 's3://backups/all']) {
+    const [outer, inner] = [openStorage(place, { env }), openStorage(`${place}/oslo`, { env })];
+    await outer.put('a/manifest.json', Buffer.from('1'));
+    await inner.put('b/manifest.json', Buffer.from('2'));
+    t.deepEqual(await outer.list(''), ['a/manifest.json'], place);
+    t.deepEqual(await inner.list(''), ['b/manifest.json'], place);
+  }
+});
+
+test('a directory goes with its last file, and so does what was left of broken writes there', async (t) => {
+  const root = inDirectory();
+  const files = openStorage(root, { env: {} });
+  for (const name of ['a/1', 'a/2']) await files.put(name, Buffer.from('x'));
+  writeFileSync(join(root, 'a', '3.part'), 'half');
+  await files.delete('a/1');
+  t.deepEqual(readdirSync(join(root, 'a')).sort(), ['2', '3.part']);
+  await files.delete('a/2');
+  t.deepEqual(readdirSync(root), []);
 });
 
 test('a server that has no time, or breaks off, is asked again; what it refuses for good is told in its words', async (t) => {

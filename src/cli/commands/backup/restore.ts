@@ -62,6 +62,7 @@ export const restore: Command = {
     const chain = await findChain(store, id, at === undefined ? undefined : parseTime(at, '--at'));
     const { manifest } = chain.newest;
     const client = await context.connect();
+    if (manifest.cluster !== context.cluster) io.err.write(`backup ${manifest.id} is of cluster ${manifest.cluster}\n`);
     const progress = fileProgress({ io }, 'restoring', chain);
     const options = {
       ...{ bucket, as, replaces: flag(args, 'replace') },

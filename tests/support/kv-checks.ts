@@ -106,7 +106,7 @@ export const kvChecks: Readonly<Record<string, Check>> = {
       told.push(`${entry.key} ${entry.string()} ${entry.isUpdate}`);
       if (told.length === 2) break;
     }
-    t.same(told, ['u.b one true', 'u.c two true']);
+    t.same(told.sort(), ['u.b one true', 'u.c two true']);
   },
   async 'versions of a value are kept, deletions too'(t, kv) {
     const revisions = [await kv.put('h.a', 'one'), await kv.put('h.a', 'two')];

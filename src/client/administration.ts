@@ -179,6 +179,7 @@ export class Administration {
     const target = asNodeId(toNode);
     const deadlineMs = this.clock.nowMs() + timeoutMs;
     let begun = false;
+    let askMs = 0;
     let refusal: unknown;
     for (;;) {
       const leftMs = deadlineMs - this.clock.nowMs();
@@ -186,9 +187,11 @@ export class Administration {
       try {
         const replica = await this.replicaOn(target, shard, leftMs);
         if (replica?.role === 'leader') return;
-        if (!begun) {
+        if (!begun || this.clock.nowMs() >= askMs) {
           refusal = await this.beginTransfer(shard, target, replica, leftMs);
-          begun = refusal === undefined;
+          begun ||= refusal === undefined;
+          // A transfer may be given up, and a node that should not lead may have handed back between two looks.
+          askMs = this.clock.nowMs() + transferAttemptMs;
         }
       } catch (error) {
         // The time was up in the middle of a question: what was learned before says more.

@@ -189,6 +189,17 @@ test('administration: status, metrics, and a transfer that resolves once the tar
   t.true(isRingraftError(await rejection(clock, client.nodeStatus('no such!')), 'BAD_REQUEST'));
 });
 
+test('administration: a transfer is asked for again where the target has handed back before anybody saw it lead', async (t) => {
+  const { clock, cluster, client } = await startFixture();
+  const { leaders } = cluster;
+  const first = leaders[0] as (typeof leaders)[number];
+  const transfer = client.transferLeader(1, 'n3', 5000);
+  while (leaders[0] === first) await clock.advance(1);
+  leaders[0] = first;
+  await clock.until(transfer);
+  t.is(leaders[0] as string, 'n3');
+});
+
 test('administration: a rebuild is asked of the node, unless there is no such shard or no majority without it', async (t) => {
   const { clock, cluster, client } = await startFixture();
   await clock.until(client.rebuildReplica(2, 'n3'));

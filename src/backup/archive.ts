@@ -8,12 +8,12 @@
  */
 import { append, isRingraftError, pauseUnlessAborted, RingraftError } from '../base/index.js';
 import { MemoryStorage, type Storage } from '../storage/index.js';
-import { incrementLevel, levelOf } from '../wire/index.js';
+import { incrementLevel } from '../wire/index.js';
 import { openPoint } from './chain.js';
 import { whyFull } from './choose-base.js';
 import { copyContents } from './contents.js';
 import { type CreateParts, createBackup } from './create.js';
-import type { Cut } from './cut.js';
+import { type Cut, mapOfLevel } from './cut.js';
 import { foldPoints } from './fold-points.js';
 import { idsIn, type Manifest, readManifest } from './manifest.js';
 import { type Base, letGo, takeMoment } from './moment.js';
@@ -81,12 +81,8 @@ export class Archive {
 
   /** Until the signal. Rejects with what no other try would change. */
   async run(): Promise<void> {
-    const { client, clock, signal, everyMs } = this.parts;
-    const { map } = await client.map();
-    if (levelOf(map) < incrementLevel) {
-      const message = `an archive needs feature level ${incrementLevel}, and the cluster has ${levelOf(map)}: kvctl cluster status says what it waits for`;
-      throw new RingraftError('CONFIG', message);
-    }
+    const { clock, signal, everyMs } = this.parts;
+    await mapOfLevel(this.parts, incrementLevel, 'an archive needs');
     while (!signal.aborted) {
       const beganMs = clock.nowMs();
       const isDone = await this.attempt(() => this.step());
@@ -239,7 +235,12 @@ export class Archive {
     if (this.standing?.backup === backup) {
       this.standing = { backup, last: manifest };
       this.taken?.push({ name, manifest, copies: cut.copies });
-    } else append(this.over, cutsOf(manifest));
+    } else {
+      // A new backup was finished meanwhile. The next point stands on that, and has what this one had.
+      append(this.over, cutsOf(manifest));
+      await store.delete(name);
+      return;
+    }
     const records = manifest.files.reduce((sum, file) => sum + file.records, 0);
     onPoint({ takenAtMs, lagMs: clock.wallMs() - takenAtMs, records, bytes: bytes.length });
   }

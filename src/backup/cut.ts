@@ -40,6 +40,8 @@ const answerMs = 1000;
 /** A follower hears a moment later that the barrier is committed. */
 const maxCopyMs = 5000;
 const lookEveryMs = 50;
+/** A new cluster has its feature level a moment after it can be written to. */
+const maxLevelWaitMs = 3000;
 
 type Answers = ReadonlyMap<string, BackupAnswer>;
 type Held = { readonly term: number; readonly nodeId: string };
@@ -48,18 +50,29 @@ const nodesOf = ({ shards }: ClusterMap): readonly string[] => [
   ...new Set(shards.flatMap(({ replicas, leaving }) => [...replicas.map(({ nodeId }) => nodeId), ...leaving])),
 ];
 
+/** Rejects with CONFIG where the cluster has a lower level, and goes on having it. `needs`: who needs it, in words. */
+export async function mapOfLevel(
+  { client, clock }: Pick<CutParts, 'client' | 'clock'>,
+  level: number,
+  needs: string,
+): Promise<ClusterMap> {
+  for (const untilMs = clock.nowMs() + maxLevelWaitMs; ; await pause(clock, lookEveryMs)) {
+    const { map } = await client.map();
+    if (levelOf(map) >= level) return map;
+    if (clock.nowMs() < untilMs) continue;
+    const message = `${needs} feature level ${level}, and the cluster has ${levelOf(map)}: kvctl cluster status says what it waits for`;
+    throw new RingraftError('CONFIG', message);
+  }
+}
+
 /** Rejects with what stood in the way the last time. */
 export async function takeCut(parts: CutParts): Promise<Cut> {
-  const { client, clock, signal } = parts;
+  const { clock, signal } = parts;
   let failure: unknown;
   // What came of earlier attempts nobody needs.
   const over = [...(parts.over ?? [])];
   for (let tries = 0; tries < maxTries && !signal.aborted; tries++) {
-    const { map } = await client.map();
-    if (levelOf(map) < backupLevel) {
-      const message = `backups need feature level ${backupLevel}, and the cluster has ${levelOf(map)}: kvctl cluster status says what it waits for`;
-      throw new RingraftError('CONFIG', message);
-    }
+    const map = await mapOfLevel(parts, backupLevel, 'backups need');
     const attempt = new Attempt({ ...parts, over }, map, tries);
     try {
       return await attempt.run();

@@ -5,6 +5,7 @@
  * A collector that is away costs nothing but the steps: no more than so many wait, and no request waits for them.
  */
 import { randomBytes } from 'node:crypto';
+import { unescape as unescaped } from 'node:querystring';
 import { type Clock, type Logger, messageOf, type Timer } from '../base/index.js';
 import type { Span, Tracer } from '../service/index.js';
 
@@ -34,6 +35,16 @@ function targetIn(env: Environment): string | undefined {
   return exact || (base && `${base.replace(/\/$/, '')}/v1/traces`) || undefined;
 }
 
+type Collector = { readonly url: string; readonly login: Readonly<Record<string, string>> };
+
+/** `fetch` takes no address with a password, and the log is not to have it. */
+function collectorAt(address: string): Collector {
+  const [, scheme, login, rest] = /^(\w+:\/\/)([^/]*)@(.*)$/.exec(address) ?? [];
+  if (login === undefined) return { url: address, login: {} };
+  const basic = Buffer.from(unescaped(login.includes(':') ? login : `${login}:`)).toString('base64');
+  return { url: `${scheme}${rest}`, login: { authorization: `Basic ${basic}` } };
+}
+
 const headersIn = ({ OTEL_EXPORTER_OTLP_HEADERS: text = '' }: Environment): Record<string, string> =>
   Object.fromEntries(
     text
@@ -52,12 +63,12 @@ export class SpanExporter implements Tracer {
 
   private constructor(
     private readonly parts: SpanExporterParts,
-    private readonly target: string,
+    private readonly collector: Collector,
   ) {}
 
   static askedFor(parts: SpanExporterParts): SpanExporter | undefined {
     const target = targetIn(parts.env);
-    return target === undefined ? undefined : new SpanExporter(parts, target);
+    return target === undefined ? undefined : new SpanExporter(parts, collectorAt(target));
   }
 
   note(span: Span): void {
@@ -75,9 +86,9 @@ export class SpanExporter implements Tracer {
     this.waiting = [];
     const { logger, env } = this.parts;
     try {
-      const { ok, status } = await fetch(this.target, {
+      const { ok, status } = await fetch(this.collector.url, {
         method: 'POST',
-        headers: { ...headersIn(env), 'content-type': 'application/json' },
+        headers: { ...this.collector.login, ...headersIn(env), 'content-type': 'application/json' },
         body: JSON.stringify(this.message(spans)),
         signal: AbortSignal.timeout(timeoutMs),
       });
@@ -85,7 +96,8 @@ export class SpanExporter implements Tracer {
       this.hasFailed = false;
     } catch (error) {
       // Once: it may be away for long.
-      if (!this.hasFailed) logger.warn({ to: this.target, error: messageOf(error) }, 'steps of traces were lost');
+      if (!this.hasFailed)
+        logger.warn({ to: this.collector.url, error: messageOf(error) }, 'steps of traces were lost');
       this.hasFailed = true;
     }
   }

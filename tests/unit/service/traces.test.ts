@@ -29,23 +29,30 @@ test('a traced request is noted with its caller, whether it does well or not', a
 });
 
 test('steps go to the collector that is asked for, and are lost where it is away', async (t) => {
-  const asked: { url: string | undefined; key: unknown; body: never }[] = [];
+  const asked: { url: string | undefined; key: unknown; login: unknown; body: never }[] = [];
   const server = createServer((request, response) => {
     let text = '';
     request.on('data', (bytes) => (text += bytes));
     request.on('end', () => {
-      asked.push({ url: request.url, key: request.headers['api-key'], body: JSON.parse(text) as never });
+      asked.push({
+        url: request.url,
+        key: request.headers['api-key'],
+        login: request.headers.authorization,
+        body: JSON.parse(text) as never,
+      });
       response.end('{}');
     });
   });
   await new Promise<void>((resolve) => server.listen(0, '127.0.0.1', resolve));
   const { port } = server.address() as AddressInfo;
   const warnings: string[] = [];
-  const logger = { warn: (_: object, words: string) => warnings.push(words) } as never;
+  const logger = {
+    warn: (fields: object, words: string) => warnings.push(`${words} ${JSON.stringify(fields)}`),
+  } as never;
   const parts = { clock: systemClock, logger, nodeId: 'n1', cluster: 'main', version: '1' };
   t.is(SpanExporter.askedFor({ ...parts, env: {} }), undefined);
   const env = {
-    OTEL_EXPORTER_OTLP_ENDPOINT: `http://127.0.0.1:${port}/`,
+    OTEL_EXPORTER_OTLP_ENDPOINT: `http://me:top%20secret@127.0.0.1:${port}/`,
     OTEL_EXPORTER_OTLP_HEADERS: 'api-key=a%20b',
   };
   const exporter = SpanExporter.askedFor({ ...parts, env }) as SpanExporter;
@@ -54,7 +61,7 @@ test('steps go to the collector that is asked for, and are lost where it is away
   exporter.note({ ...span, tookMs: 2, error: 'CONFLICT: it was another' });
   await exporter.send();
   t.is(asked.length, 1);
-  t.like(asked[0], { url: '/v1/traces', key: 'a b' });
+  t.like(asked[0], { url: '/v1/traces', key: 'a b', login: `Basic ${btoa('me:top secret')}` });
   type Sent = { resourceSpans: [{ scopeSpans: [{ spans: object[] }] }] };
   const [{ scopeSpans }] = (asked[0] as unknown as { body: Sent }).body.resourceSpans;
   t.like(scopeSpans[0].spans[0], {
@@ -68,5 +75,7 @@ test('steps go to the collector that is asked for, and are lost where it is away
     exporter.note({ ...span, tookMs: 1, error: undefined });
     await exporter.send();
   }
-  t.deepEqual(warnings, ['steps of traces were lost']);
+  t.is(warnings.length, 1);
+  t.regex(warnings.join(), /^steps of traces were lost/);
+  t.notRegex(warnings.join(), /secret/);
 });

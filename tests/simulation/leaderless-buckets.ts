@@ -67,7 +67,8 @@ export const withBuckets = (map: ClusterMap, buckets: readonly MapBucket[]): Clu
 });
 
 /** The part of a node that has them; undefined: it is about to begin. */
-const leaderlessOf = (host: Host): Leaderless | undefined => Reflect.get(host, 'leaderless') as Leaderless | undefined;
+export const leaderlessOf = (host: Host): Leaderless | undefined =>
+  Reflect.get(host, 'leaderless') as Leaderless | undefined;
 
 /** The copies that a node holds, by shard. */
 export function copiesOf(host: Host | undefined): ReadonlyMap<ShardId, HeldCopy> {

@@ -206,9 +206,10 @@ export class HeldCopy {
   private store(key: ObjectKey, object: MergeObject): void {
     const { droppedBuckets } = this.direct;
     if (droppedBuckets.size > 0 && droppedBuckets.has(key.bucketId)) return;
-    if (this.parts.shared().has(key.bucketId)) this.kept.note(key, object, this.parts.clock.wallMs());
+    const isShared = this.parts.shared().has(key.bucketId);
+    if (isShared) this.kept.note(key, object, this.parts.clock.wallMs());
     else if (object.entries.length === 0 && object.context.size > 0) this.loose.set(nameOf(key), key);
-    if (object.entries.some(({ isDeleted }) => isDeleted)) this.marked.set(nameOf(key), key);
+    if (!isShared && object.entries.some(({ isDeleted }) => isDeleted)) this.marked.set(nameOf(key), key);
     else if (this.marked.size > 0) this.marked.delete(nameOf(key));
     if (object.entries.length > 0 || object.context.size > 0) {
       const before = this.lookedUp.size === 0 ? undefined : this.lookedUp.get(nameOf(key));

@@ -7,6 +7,7 @@
  * 2. Where memory has not every event in between, it says so: `isForgotten`.
  */
 import {
+  append,
   type BucketId,
   type Clock,
   emptyBytes,
@@ -58,6 +59,8 @@ export type WatchedCopiesParts = {
 const patienceMs = 1000;
 const maxKeys = 1000;
 const maxBytes = 256 * 1024;
+/** At most, for a shard, an actor, or the lengths of a key and its object. */
+const headBytes = 16;
 const nothing: Found = { keys: [], shards: [], last: undefined };
 
 /** What a watcher has seen of shards; `after` where he is being told everything: keys up to it he knows. */
@@ -70,7 +73,10 @@ export type Asked = {
 export class WatchedCopies {
   constructor(private readonly parts: WatchedCopiesParts) {
     parts.peers.answer(Question.Watched, (_, question, answer) => {
-      this.here(readAsked(question)).then((found) => answer((writer) => writeFound(writer, found)), parts.onFatal);
+      this.here(readAsked(question), parts.peers.maxBytes).then(
+        (found) => answer((writer) => writeFound(writer, found)),
+        parts.onFatal,
+      );
     });
   }
 
@@ -142,10 +148,11 @@ export class WatchedCopies {
     );
   }
 
-  private async here(asked: Asked): Promise<Found> {
+  /** `roomBytes`: of the message that is to carry it. */
+  private async here(asked: Asked, roomBytes?: number): Promise<Found> {
     const shards = asked.shards.filter(({ shardId }) => this.isHere(shardId));
     const found = await (asked.after === undefined
-      ? this.changes(asked.keys, shards)
+      ? this.changes(asked.keys, shards, roomBytes)
       : this.page({ ...asked, shards }));
     // What the log may not have kept is told to nobody.
     const isDurable = shards.every(({ shardId }) => this.parts.copies.get(shardId)?.isDurable !== false);
@@ -153,14 +160,25 @@ export class WatchedCopies {
     return found;
   }
 
-  private async changes(keys: WatchedKeys, asked: Asked['shards']): Promise<Found> {
+  /** A shard whose changes find no room counts as one that has forgotten them: then everything is told, in pages. */
+  private async changes(keys: WatchedKeys, asked: Asked['shards'], roomBytes: number | undefined): Promise<Found> {
+    const { copies } = this.parts;
     const found: FoundKey[] = [];
     const shards: FoundShard[] = [];
+    const heads = asked.reduce((sum, { shardId }) => sum + 2 + (copies.get(shardId)?.copy.clock.base.size ?? 0), 0);
+    let leftBytes = Math.max(0, (roomBytes ?? 0) - heads * headBytes);
     for (const { shardId, seen } of asked) {
-      const copy = this.parts.copies.get(shardId);
+      const copy = copies.get(shardId);
       const news = copy === undefined ? { keys: [], seen, isForgotten: false } : newsOf(copy, keys, seen);
-      const isTooMuch = news.keys.length > maxKeys;
-      if (copy !== undefined && !isTooMuch) for (const key of news.keys) found.push(await look(copy, key));
+      const some: FoundKey[] = [];
+      if (copy !== undefined && news.keys.length <= maxKeys)
+        for (const key of news.keys) some.push(await look(copy, key));
+      const bytes = roomBytes === undefined ? 0 : some.reduce((sum, one) => sum + bytesOf(one), 0);
+      const isTooMuch = news.keys.length > maxKeys || bytes > leftBytes;
+      if (!isTooMuch) {
+        append(found, some);
+        leftBytes -= bytes;
+      }
       shards.push({ shardId, seen: news.seen, isForgotten: news.isForgotten || isTooMuch });
     }
     return { keys: found, shards, last: undefined };
@@ -209,6 +227,8 @@ function newsOf({ copy, events }: HeldCopy, { bucketId, prefix, isExact }: Watch
   });
   return { keys: [...keys.values()], seen, isForgotten: missing > 0 };
 }
+
+const bytesOf = ({ key, object }: FoundKey): number => headBytes + key.length + encodeObject(object).length;
 
 const look = (copy: HeldCopy, key: ObjectKey): Promise<FoundKey> =>
   new Promise((resolve) => copy.look(key, (object) => resolve({ key: key.key, object })));

@@ -1,0 +1,50 @@
+/** Goal: what a node keeps and sends for watchers and for another site stays within its bounds. Method: `LeaderlessBench`. */
+import test from 'ava';
+import { emptyBytes } from '../../src/base/index.js';
+import type { Found } from '../../src/leaderless/watching/watched-copies.js';
+import { OperationKind } from '../../src/wire/index.js';
+import { benchBucket, LeaderlessBench } from './leaderless-bench.js';
+import { copiesOf, leaderlessOf } from './leaderless-buckets.js';
+import type { SimNode } from './sim-node.js';
+
+test.serial('changes that are more than a message are told as forgotten, and not passed over in silence', async (t) => {
+  const bench = await LeaderlessBench.begin({ nodes: 5 });
+  const shard = bench.map.shards[0] as (typeof bench.map.shards)[number];
+  const stranger = bench.nodes.find(({ id }) => shard.replicas.every(({ nodeId }) => nodeId !== id)) as SimNode;
+  const keys = Array.from({ length: 200 }, (_, at) => `k${at}`).filter((key) => bench.isOn(shard, key));
+  const find = async (): Promise<Found> => {
+    let found: Found | undefined;
+    const asked = {
+      keys: { bucketId: benchBucket, prefix: emptyBytes, isExact: false },
+      shards: [{ shardId: shard.id, seen: new Map() }],
+      after: undefined,
+    };
+    stranger.life?.run(async () => {
+      found = await leaderlessOf(stranger.host as never)?.watched.find(asked);
+    });
+    await bench.until(() => found !== undefined, 10_000);
+    return found as Found;
+  };
+  const put = async (some: readonly string[]): Promise<void> => {
+    for (const key of some) await bench.put(stranger, key, 'x'.repeat(5000));
+  };
+  await put(keys.slice(0, 2));
+  t.like(await find(), { keys: { length: 2 }, shards: [{ isForgotten: false }] });
+  await put(keys.slice(2, 30));
+  t.like(await find(), { keys: { length: 0 }, shards: [{ isForgotten: true }] });
+});
+
+test.serial(
+  'deletions of a bucket that two sites write wait in no list of marks: nothing would take them from it',
+  async (t) => {
+    const marksAfterDeletion = async (isShared: boolean): Promise<number> => {
+      const bench = await LeaderlessBench.begin({ merge: 'newest', isShared });
+      const [node] = bench.nodes as [SimNode];
+      await bench.put(node, 'k', 'v');
+      await bench.ask(node, [{ kind: OperationKind.Delete, key: Buffer.from('k'), value: emptyBytes }]);
+      return [...copiesOf(node.host).values()].reduce((sum, { marked }) => sum + marked.size, 0);
+    };
+    t.is(await marksAfterDeletion(false), 1);
+    t.is(await marksAfterDeletion(true), 0);
+  },
+);

@@ -1,4 +1,5 @@
 export { ClusterTarget, otherKeyOf, statusKeyOf } from './cluster-target.js';
+export { checkJoin, noteJoined } from './joined-before.js';
 export { MirrorKeeper, type MirrorKeeperParts } from './keeper.js';
 export { decodeOtherSite, type OtherSite, OtherSites } from './other-sites.js';
 export { endMirror } from './promotion.js';

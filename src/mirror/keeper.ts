@@ -70,10 +70,13 @@ const isMirror = (bucket: MapBucket): bucket is Mirrored => bucket.mirror !== un
 /** Two sites write it, or did: what they deleted is to be forgotten. */
 const isShared = ({ merging }: MapBucket): boolean => merging?.sharedSince !== undefined;
 
+/** Where this changes, whoever keeps the bucket begins anew. */
+const taskOf = ({ name, mirror }: MapBucket): string => JSON.stringify([name, mirror?.from, mirror?.bucket]);
+
 export class MirrorKeeper {
   private readonly followed = new Map<
     BucketId,
-    { readonly control: AbortController; readonly end: Promise<void>; readonly isFollowing: boolean }
+    { readonly control: AbortController; readonly end: Promise<void>; readonly task: string }
   >();
   private timer: { cancel(): void } | undefined;
 
@@ -89,15 +92,15 @@ export class MirrorKeeper {
         .map((bucket) => [bucket.id, bucket]),
     );
     for (const [id, bucket] of mine) if (!leadsAt(ringHash(Buffer.from(statusKeyOf(bucket))))) mine.delete(id);
-    for (const [id, { control, isFollowing }] of this.followed) {
+    for (const [id, { control, task }] of this.followed) {
       const bucket = mine.get(id);
-      if (bucket === undefined || isMirror(bucket) !== isFollowing) control.abort();
+      if (bucket === undefined || taskOf(bucket) !== task) control.abort();
     }
     for (const [id, bucket] of mine) {
       if (this.followed.has(id)) continue;
       const control = new AbortController();
       const end = this.keep(bucket, control.signal).finally(() => this.followed.delete(id));
-      this.followed.set(id, { control, end, isFollowing: isMirror(bucket) });
+      this.followed.set(id, { control, end, task: taskOf(bucket) });
     }
     this.timer = clock.after(lookEveryMs, this.look);
   };

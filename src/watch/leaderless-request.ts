@@ -125,9 +125,11 @@ export class LeaderlessRequest {
   private goOn(token: Buffer): void {
     try {
       const told = readToken(token);
-      if (told !== undefined && told.selectionNumber !== this.parts.selectionNumber) throw wrong();
+      const isOfOthers = told !== undefined && told.selectionNumber !== this.parts.selectionNumber;
+      // A site may have followed another cluster before.
+      if (isOfOthers && this.question.isForSite !== true) throw wrong();
       // Of a bucket of this name that was another one.
-      if (told?.bucketId !== this.question.bucket.id || told.seen.length !== this.shards.length) {
+      if (isOfOthers || told?.bucketId !== this.question.bucket.id || told.seen.length !== this.shards.length) {
         this.isReset = true;
         return;
       }

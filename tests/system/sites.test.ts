@@ -150,6 +150,20 @@ t.test('two sites write the same buckets', async (t) => {
     Math.min(100, counts[0] as number),
   );
 
+  // One of them has lost its bucket. A plain one in its place would take all that was written here for deleted.
+  await kvctl(paris, 'bucket', 'rm', 'set', '--yes');
+  await kvctl(paris, 'bucket', 'create', 'set', '--mode', 'leaderless', '--merge', 'set');
+  t.match(await paris.kvctl(['mirror', 'create', 'set', '--from', 'oslo']), { code: 4, stderr: /--merge set/ });
+  await kvctl(paris, 'bucket', 'rm', 'set', '--yes');
+  await kvctl(paris, 'mirror', 'create', 'set', '--from', 'oslo', '--source', 'sett', '--merge', 'set');
+  await until('a name that was mistyped fails', async () => {
+    const found = (await mirrorsOf(paris)).find(({ bucket }) => bucket === 'set');
+    return found?.state === 'fails' || found;
+  });
+  await kvctl(paris, 'mirror', 'create', 'set', '--from', 'oslo');
+  await until('it has all again', areEqual);
+  t.same(await contentOf(here, 'set'), { tags: ['["blue","red"]'] });
+
   // One of them follows no more.
   const promoted = await kvctl(paris, 'mirror', 'promote', 'siblings');
   t.match(promoted, /bucket siblings follows no more: it has all that its source had/);

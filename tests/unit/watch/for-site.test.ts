@@ -33,7 +33,7 @@ const changed: Record<string, MergeObject> = {
   },
 };
 
-async function ask(since: string | undefined) {
+async function ask(since: string | undefined, selectionNumber = 5) {
   await initHash();
   const clock = new VirtualClock();
   const told: { readonly key: Buffer; readonly value?: Buffer }[] = [];
@@ -53,7 +53,7 @@ async function ask(since: string | undefined) {
       copies: { isHere: () => true, find: async () => ({ keys, shards, last: undefined }) },
       shardAt: () => shard,
       shards: [shard],
-      selectionNumber: 5,
+      selectionNumber,
       listener: new Listener(clock),
     },
     {
@@ -85,6 +85,11 @@ test('a site is told all there is at first, then what was written here', async (
     [...(changed.deleted as MergeObject).context],
     'a deletion says what it replaced',
   );
+});
+
+test('a site that has followed another cluster before is told all there is', async (t) => {
+  const { told } = await ask((await ask(undefined)).answer.since, 6);
+  t.is(told.length, Object.keys(changed).length);
 });
 
 test('a token says which events it has seen', async (t) => {

@@ -2,6 +2,7 @@
 import { isRingraftError, parseNatsAddress, RingraftError } from '../../../base/index.js';
 import type { RingraftClient } from '../../../client/index.js';
 import { askBuckets, orderBucket, shownBucket } from '../../../management/index.js';
+import { checkJoin, noteJoined } from '../../../mirror/index.js';
 import { exitCodes, json, write } from '../../../terminal/index.js';
 import { type MergeKind, type Mirroring, mergeKinds, mirrorsBucket } from '../../../wire/index.js';
 import { type Command, optionalText, text } from '../../frame/command.js';
@@ -35,6 +36,7 @@ async function ordered(client: RingraftClient, wish: MirrorWish, timeoutMs: numb
   const { buckets } = await askBuckets(client, timeoutMs);
   const known = buckets.find((bucket) => bucket.name === name);
   if (known?.merging !== undefined) {
+    await checkJoin(client, known, mirror, buckets);
     return orderBucket(client, { op: 'configureBucket', name, mirror, ...(merge && { merge }) }, timeoutMs);
   }
   const merging = merge && ({ mode: 'leaderless', merge } as const);
@@ -71,6 +73,7 @@ export const create: Command = {
     const merge = optionalText(args, 'merge') as MergeKind | undefined;
     const made = await ordered(client, { name, mirror: { from, bucket }, merge }, timeoutMs);
     const isShared = made.bucket.merging !== undefined;
+    if (isShared) await noteJoined(client, made.bucket, { from, bucket });
     const next = isShared
       ? `both sites may write it once that one follows this one, too: run there\n  kvctl mirror create ${bucket} --from <this cluster>${name === bucket ? '' : ` --source ${name}`}`
       : 'kvctl mirror status says how far it is';

@@ -8,6 +8,7 @@ import { tmpdir } from 'node:os';
 import { dirname, join } from 'node:path';
 import { setTimeout as sleep } from 'node:timers/promises';
 import { fileURLToPath } from 'node:url';
+import { newestFeatureLevel } from '../../src/base/index.js';
 import { connectClient, type RingraftClient } from '../../src/client/index.js';
 import { initHash } from '../../src/ring/index.js';
 import { connectNats } from '../../src/transport/index.js';
@@ -221,5 +222,8 @@ export class TestCluster {
     if (!keepDirectory) rmSync(this.directory, { recursive: true, force: true });
   }
 }
+
+/** A new cluster has its feature level a moment after it can be written to. */
+export const allNew = (answer: ClusterMapAnswer): boolean => allLed(answer) && answer.map.level === newestFeatureLevel;
 
 export const allLed = ({ leaders }: ClusterMapAnswer): boolean => leaders.every((leader) => leader !== null);

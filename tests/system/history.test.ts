@@ -7,13 +7,14 @@ import t from 'tap';
 import { json } from '../../src/store/codecs.js';
 import { connect } from '../../src/store/index.js';
 import { connectNats } from '../../src/transport/index.js';
-import { TestCluster } from '../support/cluster.js';
+import { allNew, TestCluster } from '../support/cluster.js';
 import { hangGuardMs } from '../support/hang-guard.js';
 import { historyOf, versionChecks } from '../support/version-checks.js';
 
 t.setTimeout(hangGuardMs);
 const cluster = await TestCluster.start({ shards: 2 });
 t.teardown(() => cluster.stop());
+await cluster.untilLed(allNew);
 const client = await cluster.client();
 
 const kvctl = (...args: string[]): Promise<string> => cluster.output(...args);

@@ -13,7 +13,7 @@ import { hangGuardMs } from '../support/hang-guard.js';
 t.setTimeout(hangGuardMs);
 const cluster = await TestCluster.start({ shards: 5 });
 t.teardown(() => cluster.stop());
-const store = await connect({ config: cluster.configPath, servers: [cluster.nats.url] });
+const store = await connect({ config: cluster.configPath, servers: [cluster.nats.url], timeout: '30s' });
 t.teardown(() => store.close());
 
 type User = { readonly name: string; readonly age: number; readonly tags?: readonly string[] };
@@ -85,9 +85,9 @@ t.test('what is written is found at once, and what is gone is not', async (t) =>
     t.same(await keysOf(users.find({ age: { gte: 1000 } })), ['eu.moving']);
     t.same(await keysOf(users.find({ age: 999 + at })), []);
   }
-  await users.put('eu.moving', { name: 'moving', age: 2000 }, { ttl: 300 });
+  await users.put('eu.moving', { name: 'moving', age: 2000 }, { ttl: 3000 });
   t.equal(await users.findCount({ age: 2000 }), 1);
-  await sleep(600);
+  await sleep(3300);
   t.equal(await users.findCount({ age: 2000 }), 0);
 });
 

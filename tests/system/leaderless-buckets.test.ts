@@ -4,14 +4,16 @@
  */
 import { writeFileSync } from 'node:fs';
 import { join } from 'node:path';
+import { isDeepStrictEqual } from 'node:util';
 import t from 'tap';
 import { connect } from '../../src/store/index.js';
-import { TestCluster } from '../support/cluster.js';
+import { allNew, TestCluster } from '../support/cluster.js';
 import { hangGuardMs } from '../support/hang-guard.js';
 
 t.setTimeout(hangGuardMs);
 
 const cluster = await TestCluster.start({ shards: 4 });
+await cluster.untilLed(allNew);
 const store = await connect({ servers: cluster.nats.url });
 t.teardown(async () => {
   await store.close();
@@ -67,12 +69,15 @@ for (const [kind, values] of Object.entries(contents)) {
     writeFileSync(path, values.map((value, at) => `${JSON.stringify({ key: `k${at}`, value })}\n`).join(''));
     for (const time of ['once', 'twice']) {
       await kvctl('import', '-b', kind, path);
-      const exported = (await kvctl('export', '-b', kind, '-')).trimEnd().split('\n');
-      t.same(
-        exported.map((line) => (JSON.parse(line) as { readonly value: string }).value),
-        values,
-        time,
-      );
+      const exported = async () =>
+        (await kvctl('export', '-b', kind, '-'))
+          .split('\n')
+          .slice(0, -1)
+          .map((line) => (JSON.parse(line) as { readonly value: string }).value);
+      // An export shows one copy, which may get a write a moment after its answer.
+      let found = await exported();
+      for (let again = 0; again < 5 && !isDeepStrictEqual(found, values); again++) found = await exported();
+      t.same(found, values, time);
     }
   });
 }

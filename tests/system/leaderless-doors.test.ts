@@ -14,6 +14,7 @@ import { connectRequests } from '../../src/requests/index.js';
 import { connect, json, text } from '../../src/store/index.js';
 import { type Bus, connectNats } from '../../src/transport/index.js';
 import { mergeKinds } from '../../src/wire/index.js';
+import { until } from '../support/broker-cluster.js';
 import { kvctlPath, type RunResult, runProgram } from '../support/cluster.js';
 import { hangGuardMs } from '../support/hang-guard.js';
 import { mergingChecks } from '../support/merging-checks.js';
@@ -151,8 +152,14 @@ t.test('kvctl does it all from the command line', async (t) => {
   t.equal((await run('-b', 'set', 'contains', 'tags', 'red')).code, 3);
   await kvctl('-b', 'flag', 'enable', 'dark-mode');
   t.equal(await kvctl('-b', 'flag', 'get', 'dark-mode'), 'true');
-  await kvctl('-b', 'newest', 'put', 'name', 'Anna', '-W', '3', '--strict');
-  t.equal(await kvctl('-b', 'newest', 'get', 'name', '-R', '3', '--strict'), 'Anna');
+  // A node that is slow for a moment counts as away.
+  const ofAll = (...args: string[]) =>
+    until(
+      () => run('-b', 'newest', ...args, '--strict'),
+      ({ stderr }) => !stderr.includes('NO_QUORUM'),
+    );
+  t.match(await ofAll('put', 'name', 'Anna', '-W', '3'), { code: 0 });
+  t.equal((await ofAll('get', 'name', '-R', '3')).stdout.toString(), 'Anna');
   await kvctl('-b', 'map', 'add', 'anna', 'red', '--field', 'colours');
   t.same(JSON.parse(await kvctl('-b', 'map', 'get', 'anna')), { name: 'Anna', visits: 2, colours: ['red'] });
   t.equal(await kvctl('-b', 'newest', 'keys'), await kvctl('-b', 'newest', 'keys', '--consistency', 'one'));

@@ -2,12 +2,13 @@
 import { setTimeout as sleep } from 'node:timers/promises';
 import t from 'tap';
 import { connectNats } from '../../src/transport/index.js';
-import { TestCluster } from '../support/cluster.js';
+import { allNew, TestCluster } from '../support/cluster.js';
 import { hangGuardMs } from '../support/hang-guard.js';
 
 t.setTimeout(hangGuardMs);
 const cluster = await TestCluster.start({ shards: 2 });
 t.teardown(() => cluster.stop());
+await cluster.untilLed(allNew);
 const client = await cluster.client();
 const bus = await connectNats({ servers: [cluster.nats.url], name: 'asker' }, ['client']);
 t.teardown(() => bus.close());

@@ -8,6 +8,7 @@ import { join } from 'node:path';
 import { setTimeout as sleep } from 'node:timers/promises';
 import t from 'tap';
 import { connect } from '../../src/store/index.js';
+import { until } from '../support/broker-cluster.js';
 import { kvctlPath, TestCluster } from '../support/cluster.js';
 import { hangGuardMs } from '../support/hang-guard.js';
 
@@ -63,7 +64,11 @@ t.test('who does not let go in time is told, and so is who waits in vain', async
   await sleep(300);
   const lost = new Promise((resolve) => held.signal.addEventListener('abort', resolve));
   // As an administrator would who knows that its holder hangs.
-  const { leases } = JSON.parse((await cluster.kvctl(['lease', 'ls', '-o', 'json'])).stdout.toString());
+  // While a shard is handed over nobody lists its leases.
+  const { leases } = await until(
+    async () => JSON.parse((await cluster.kvctl(['lease', 'ls', '-o', 'json'])).stdout.toString()),
+    (shown) => shown.leases.some(({ key }: { key: string }) => key.includes('report')),
+  );
   const [first] = leases.toSorted(
     (one: { revision: number }, other: { revision: number }) => one.revision - other.revision,
   );

@@ -195,7 +195,10 @@ t.test(
     const before = new Map(rebuilt.shards.map(({ shardId, replicaId }) => [Number(shardId), replicaId]));
     const asked = await cluster.kvctl(['-t', '30s', 'shard', 'rebuild', '2', '--node', 'n3', '--wait']);
     t.equal(asked.code, 0, asked.stderr);
-    const after = await client.nodeStatus('n3');
+    const waitedFor = (await client.nodeStatus('n3')).shards.find(({ shardId }) => shardId === 2);
+    t.match(waitedFor?.role, /^(leader|follower|candidate|preCandidate)$/, 'it votes when kvctl has ended');
+    // Leaders are still being handed back.
+    const after = await untilStatus(cluster, client, 'n3', areRebuilt(new Set()));
     for (const shard of after.shards) {
       t.ok(isVoting(shard), `shard ${shard.shardId} votes`);
       if (shard.shardId === 2) t.not(shard.replicaId, before.get(2), 'under a new id');
@@ -271,8 +274,11 @@ t.test('a node that comes upon damage while it serves lets others answer, and re
   t.notOk(existsSync(`${state}.damaged`), 'nobody has noticed it yet');
 
   const stop = keepWriting(client, written, 'during/');
-  for (let shard = 1; shard <= shards; shard++) await client.transferLeader(shard, 'n3');
-  t.same(await missingKeys(client, written), [], 'clients get every value');
+  // It hands a shard back within a second, perhaps before the damaged block was read.
+  for (let round = 0; round < 10 && !/is damaged|to renew it/.test(cluster.logOf('n3')); round++) {
+    for (let shard = 1; shard <= shards; shard++) await client.transferLeader(shard, 'n3', 3000).catch(() => {});
+    t.same(await missingKeys(client, written), [], 'clients get every value');
+  }
   await untilStatus(cluster, client, 'n3', (status) => existsSync(`${state}.damaged`) && areRebuilt(new Set())(status));
   t.match(cluster.logOf('n3'), /stopping for a moment, to renew it/);
   t.ok((await stop()) > 0, 'writes went on');

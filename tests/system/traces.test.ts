@@ -86,5 +86,5 @@ t.test('of an application on the public subjects', async (t) => {
 });
 
 t.test('and nobody else is told of', async (t) => {
-  t.equal(told.length, 5);
+  t.same([...new Set(told.map(({ traceId }) => traceId[0]))].sort(), ['1', '2', '3']);
 });

@@ -86,7 +86,7 @@ t.test('conditions, times to live, old values and transactions mean what they do
     fields: { revision },
   });
   await users.put('kim', { email: 'k2@x' }, { ifRevision: revision });
-  await users.put('lea', { email: 'l@x' }, { ttl: 300 });
+  await users.put('lea', { email: 'l@x' }, { ttl: 3000 });
   await t.rejects(users.put('leo', { email: 'l@x' }), taken);
   while ((await users.put('leo', { email: 'l@x' }).catch((error: unknown) => error)) instanceof Error) await sleep(50);
   t.equal(await users.get('lea'), undefined);

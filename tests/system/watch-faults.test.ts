@@ -4,6 +4,7 @@
  * Method: real nodes; keys that are written, removed and expire at random. What was told is compared with a scan in the end.
  */
 import { setTimeout as sleep } from 'node:timers/promises';
+import { isDeepStrictEqual } from 'node:util';
 import t from 'tap';
 import { randomBetween, seededRandom } from '../../src/base/index.js';
 import { connect, text } from '../../src/store/index.js';
@@ -91,8 +92,9 @@ t.test(`nodes die and hang under writers (SEED=${seed})`, async (t) => {
   t.equal(copy.size, truth.size);
   // Keys whose time is over are removed in no hurry, and then it is told.
   const left = () => [...told].filter(([, { type }]) => type === 'put');
-  for (let waits = 0; left().length > truth.size && waits < 100; waits++) await sleep(200);
-  t.same(sorted(left().map(([key, { revision }]) => [key, revision] as const)), sorted(truth));
+  const known = () => sorted(left().map(([key, { revision }]) => [key, revision] as const));
+  for (let waits = 0; !isDeepStrictEqual(known(), sorted(truth)) && waits < 100; waits++) await sleep(200);
+  t.same(known(), sorted(truth));
   t.same(older, []);
   t.same(stale, []);
   control.abort();

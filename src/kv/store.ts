@@ -67,6 +67,7 @@ export class Store {
   private readonly pipeline: WritePipeline;
   private readonly reader: Reader;
   private readonly entries: EntryQueue;
+  private entryCount = 0;
   private readonly writer: KeyWriter;
   private readonly replacer: StateReplacer;
   private readonly cleaner: ShardCleaner;
@@ -111,7 +112,8 @@ export class Store {
     this.writer = writer;
     const digests = new Digests({ engine, clock, pipeline, buckets, damage, shards, onFailure });
     this.digests = digests;
-    const copies = new FixedCopies({ engine, clock, pipeline, buckets, damage, changes: this.changes });
+    const demand = (): number => this.entryCount + reader.statistics.hits + reader.statistics.misses;
+    const copies = new FixedCopies({ engine, clock, pipeline, buckets, damage, changes: this.changes, demand });
     this.copies = copies;
     const onSlotOver = (shard: ShardState): void => this.cleaner.forgetWrites(shard);
     const transactions = new Transactions(writer, pipeline);
@@ -243,6 +245,7 @@ export class Store {
    * up, and in the order of the calls for one shard. Never, from the first entry on that needs a value which cannot be read (`damage`).
    */
   apply(shardId: ShardId, entries: readonly Entry[], done: (applied: readonly AppliedEntry[]) => void): void {
+    this.entryCount += entries.length;
     this.entries.apply(this.shard(shardId), entries, done);
   }
 

@@ -6,7 +6,7 @@
  * 2. Copies are bounded: of `maxCuts` moments at most, and let go of when nobody asked for any of that moment for `maxIdleMs`. The engine
  *    cannot give back what they hold.
  */
-import { BackgroundWork, type Clock, messageOf, type ShardId, type Timer, TokenBucket } from '../../base/index.js';
+import { type Clock, messageOf, type ShardId, type Timer, TokenBucket } from '../../base/index.js';
 import type { Engine } from '../../engine/index.js';
 import type { Barrier, CopyFacts } from '../../wire/index.js';
 import type { ChangeRing } from '../changes/change-ring.js';
@@ -32,6 +32,8 @@ export type FixedCopiesParts = {
   readonly buckets: HeldBuckets;
   readonly damage: DamagedShards;
   readonly changes: ChangeRing;
+  /** Rises with reads and writes. */
+  readonly demand: () => number;
 };
 
 export class FixedCopies {
@@ -53,7 +55,7 @@ export class FixedCopies {
 
   /** The shard is as it is after the barrier. Returns at once. */
   take(shard: ShardState, { cut, replicaId }: Barrier): void {
-    const { engine, clock, pipeline, buckets, damage, changes } = this.parts;
+    const { engine, clock, pipeline, buckets, damage, changes, demand } = this.parts;
     const { shardId, arc, position, revision, timeMs } = shard;
     if (this.isStopped || this.replicaHere(shardId) !== replicaId || damage.reasonOf(shardId) !== undefined) return;
     const { copies } = this.cutNamed(cut);
@@ -61,10 +63,12 @@ export class FixedCopies {
     const facts = { shardId, index: position.appliedIndex, term: position.appliedTerm, revision, timeMs };
     pipeline.whenWrittenAlone(shard, () => {
       if (this.isStopped || this.cuts.get(cut)?.copies !== copies) return;
-      const newWork = (): BackgroundWork => new BackgroundWork(clock);
       const bucketIds = buckets.of(position);
       void copies.get(shardId)?.close();
-      copies.set(shardId, new FixedCopy({ engine, facts, arc, bucketIds, pace: this.pace, newWork, changes, head }));
+      copies.set(
+        shardId,
+        new FixedCopy({ engine, facts, arc, bucketIds, pace: this.pace, clock, demand, changes, head }),
+      );
     });
   }
 

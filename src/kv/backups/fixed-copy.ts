@@ -13,8 +13,9 @@
  *    - a key that was restored has an old revision, and a bucket has its name only once it is restored: until then all of it counts.
  */
 import {
-  type BackgroundWork,
+  BackgroundWork,
   type BucketId,
+  type Clock,
   emptyBytes,
   keyBehind,
   mapKey,
@@ -59,8 +60,8 @@ import { settledIn, settledValue } from './settled-keys.js';
 const pairsPerRead = 64;
 const changesPerRead = 1000;
 const recentMs = 120_000;
-/** Of what has not changed: whoever asks is not to wait for long. */
-const maxPassedBytes = 8 * 1024 * 1024;
+/** Whoever asks is not to wait for long, however slowly it is read and however little has changed. */
+const maxPieceMs = 2000;
 
 export type CopyPiece = {
   readonly lines: string;
@@ -87,7 +88,9 @@ export type FixedCopyParts = {
   readonly bucketIds: readonly BucketId[];
   /** Waited for while data are read. */
   readonly pace: TokenBucket;
-  readonly newWork: () => BackgroundWork;
+  readonly clock: Clock;
+  /** Rises with reads and writes of others. */
+  readonly demand: () => number;
   readonly changes: ChangeRing;
   /** Where the changes of the shard end that it has. */
   readonly head: ChangeHead;
@@ -237,8 +240,8 @@ export class FixedCopy {
    */
   private async changedKeys(since: number): Promise<ReadonlyMap<BucketId, readonly Range[]> | undefined> {
     if (this.changed?.since === since) return this.changed.keys;
-    const { changes, newWork } = this.parts;
-    const work = newWork();
+    const { changes, clock } = this.parts;
+    const work = new BackgroundWork(clock);
     const found = new Map<string, Buffer>();
     let { head } = this.parts;
     while (head.revision > since) {
@@ -272,12 +275,13 @@ export class FixedCopy {
     maxBytes: number,
     lineOf: LineOf,
   ): Promise<CopyPiece> {
-    const { engine, pace, newWork } = this.parts;
+    const { engine, pace, clock, demand } = this.parts;
     const last = after === undefined ? emptyBytes : Buffer.from(after, 'base64');
-    const work = newWork();
+    // Single keys are what changed lately: an archive has to keep up with those who write.
+    const work = new BackgroundWork(clock, ranges[0]?.isOneKey === true ? undefined : demand);
+    const untilMs = clock.nowMs() + maxPieceMs;
     const lines: string[] = [];
     let bytes = 0;
-    let passedBytes = 0;
     let told: Buffer | undefined;
     for (const { gte, lt, isOneKey = false } of ranges) {
       if (Buffer.compare(last, lt) >= 0) continue;
@@ -301,8 +305,7 @@ export class FixedCopy {
         await work.rest();
         const readBytes = pairs.reduce((sum, [key, value]) => sum + key.length + value.length, 0);
         await pace.take(readBytes);
-        passedBytes += readBytes;
-        if (passedBytes >= maxPassedBytes && from !== undefined) return pieceOf(lines, from);
+        if (clock.nowMs() >= untilMs && from !== undefined) return pieceOf(lines, from);
         from = from === undefined || isOneKey ? undefined : keyBehind(from);
       }
     }

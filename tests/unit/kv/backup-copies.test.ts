@@ -202,3 +202,17 @@ test('a copy tells nothing of a bucket that the shard holds and the backup does 
   t.is(await recordsOf([1, 2]), 1);
   t.is(await recordsOf([2]), 0);
 });
+
+test('a piece that is read slowly ends before whoever asked gives up, and the next one goes on there', async (t) => {
+  const commands = Array.from({ length: 400 }, (_, at) => ({ key: `key-${at}`, value: 'x'.repeat(1000) }));
+  const fixture = await started(t, { commands });
+  await takeCopy(fixture);
+  const { copies } = fixture.store;
+  const read = (after: string | undefined) =>
+    copies.read(cut, theShard, { part: 'keys', after, decided: [] }, 10_000_000);
+  copies.setRate(65_536);
+  const first = await read(undefined);
+  t.not(first?.next, undefined);
+  copies.setRate(2 ** 30);
+  t.is((first?.records ?? 0) + ((await read(first?.next))?.records ?? 0), 400);
+});

@@ -5,6 +5,7 @@
 import test from 'ava';
 import { faultKinds } from './faults.js';
 import { runPool } from './pool.js';
+import { runSeed } from './simulation.js';
 import type { WorkerAnswer } from './worker.js';
 
 const seeds = 5;
@@ -22,4 +23,9 @@ test(`seeds 1 to ${seeds} with transactions pass every check, and seed ${seeds},
   t.true(results.reduce((sum, { transactions }) => sum + transactions.done, 0) > 100);
   t.true(results.reduce((sum, { transactions }) => sum + transactions.backups, 0) > 5);
   t.true(results.some(({ transactions }) => transactions.increments > 0));
+});
+
+test.serial('an attempt that was given up stays so where clocks jump ahead by hours, and back', async (t) => {
+  t.timeout(300_000);
+  t.is((await runSeed(306_619, { hasTransactions: true })).failure, undefined);
 });

@@ -149,7 +149,8 @@ export class Transactions {
   /** Unless it has decided by then, home never will. What it has decided for others to do is there until they have done it. */
   private abort({ shard, command, step }: StepCase): Outcome {
     const { attempt } = step;
-    const { transactions, timeMs } = shard;
+    // Log time follows a clock that jumps ahead, and the attempt may still be decided once that is back.
+    const { transactions, sessionTimeMs: timeMs } = shard;
     const decision = transactions.decisionFor(attempt);
     if (decision !== undefined) return answered(TransactionStatus.Done, attempt, decision.branch);
     const pending = this.pipeline.pendingOf(shard);

@@ -6,4 +6,4 @@
 /** The rules of the first release. A map or a log entry that names no level has this one. */
 export const firstFeatureLevel = 1;
 /** The greatest that this version speaks. */
-export const newestFeatureLevel = 12;
+export const newestFeatureLevel = 13;

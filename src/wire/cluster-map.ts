@@ -5,6 +5,9 @@
 import { firstFeatureLevel, type IdRange, type NodeId, type ShardId } from '../base/index.js';
 import type { MapBucket } from './buckets.js';
 
+/** From this feature level on shards split, the number of replicas changes, nodes name hosts and regions, and buckets evict. */
+export const growthLevel = 13;
+
 /**
  * `up`: gets replicas. `draining`: its replicas are being moved away. `drained`: holds none, and gets none. `down`: it
  * was gone for `downAfterMs`, and others take over what it held; `up` again once it is back.
@@ -16,6 +19,10 @@ export type MapNode = {
   readonly zone: string;
   readonly weight: number;
   readonly condition: NodeCondition;
+  /** The machine that it shares with other nodes; absent: it has one of its own. */
+  readonly host?: string;
+  /** The data centre that its zone is in; absent: the cluster has one only. */
+  readonly region?: string;
 };
 export type MapReplica = { readonly nodeId: NodeId };
 export type MapShard = {

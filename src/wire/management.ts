@@ -124,6 +124,8 @@ export type ManagerRequest =
         readonly id: string;
         readonly zone: string;
         readonly weight: number;
+        readonly host?: string;
+        readonly region?: string;
         /** The greatest feature level that it speaks; absent: the first. */
         readonly level?: number;
       };

@@ -2,7 +2,9 @@
  * Keeps a node's copy of the cluster map up to date: takes the changes the manager announces, and fetches the whole from
  * whoever has a newer one when a change was missed.
  *
- * Invariant: a map that was adopted is saved soon, so that a restart begins from it.
+ * Invariants:
+ * 1. A map that was adopted is saved soon, so that a restart begins from it.
+ * 2. A change that comes before the map it follows is applied once that is here: the node may be cut off before it can ask again.
  */
 import { gunzipSync, gzipSync } from 'node:zlib';
 import {
@@ -31,6 +33,7 @@ import { applyChange, checkMap } from './map-changes.js';
 
 const fetchEveryMs = 500;
 const askEveryMs = 500;
+const maxEarlyChanges = 64;
 
 export type MapFollowerParts = {
   readonly bus: Bus;
@@ -55,6 +58,8 @@ export function decodeSavedMap(bytes: Buffer): ClusterMap {
 export class MapFollower {
   private readonly subscriptions: BusSubscription[] = [];
   private readonly inbox: string;
+  /** By their epochs, in the order in which they came. */
+  private readonly early = new Map<number, MapChange>();
   private isConfirmed = false;
   private asker: Timer | undefined;
   private nextFetchMs = Number.NEGATIVE_INFINITY;
@@ -116,19 +121,41 @@ export class MapFollower {
   }
 
   private receiveChange({ payload }: BusMessage): void {
-    let next: ClusterMap | undefined;
     try {
       const change = JSON.parse(payload.toString()) as MapChange;
       if (!Number.isSafeInteger(change.epoch) || change.epoch <= this.epoch) return;
       // Only nodes of the first release need the whole map where the level rises.
-      const isWhole = change.kind !== 'founded' || change.level !== undefined;
-      if (isWhole && change.epoch === this.epoch + 1) next = applyChange(this.map, change);
+      if (change.kind !== 'founded' || change.level !== undefined) this.keepEarly(change);
+      this.applyEarly();
+      if (change.epoch <= this.epoch) return;
     } catch (error) {
-      // Whatever it was: the whole map will tell.
-      this.parts.logger.warn({ error: messageOf(error) }, 'dropped a change of the map that does not fit');
+      this.noteMisfit(error);
     }
-    if (next === undefined) this.fetch();
-    else this.adopt(next);
+    this.fetch();
+  }
+
+  private keepEarly(change: MapChange): void {
+    this.early.set(change.epoch, change);
+    const [oldest] = this.early.keys();
+    if (this.early.size > maxEarlyChanges) this.early.delete(oldest as number);
+  }
+
+  /** All that follow the map of now, one after another. */
+  private applyEarly(): void {
+    for (let change = this.early.get(this.epoch + 1); change !== undefined; change = this.early.get(this.epoch + 1)) {
+      this.early.delete(change.epoch);
+      try {
+        this.adopt(applyChange(this.map, change));
+      } catch (error) {
+        this.noteMisfit(error);
+      }
+    }
+    for (const epoch of this.early.keys()) if (epoch <= this.epoch) this.early.delete(epoch);
+  }
+
+  /** Whatever it was: the whole map will tell. */
+  private noteMisfit(error: unknown): void {
+    this.parts.logger.warn({ error: messageOf(error) }, 'dropped a change of the map that does not fit');
   }
 
   /** From any node, now and then: it may be one that has nothing newer either. */
@@ -149,6 +176,7 @@ export class MapFollower {
       const whole = withWholeBuckets(map);
       checkMap(whole);
       this.adopt(whole, subject.endsWith('.manager'));
+      this.applyEarly();
     } catch (error) {
       this.parts.logger.warn({ error: messageOf(error) }, 'dropped a map that does not read');
     }

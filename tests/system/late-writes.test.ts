@@ -5,6 +5,7 @@
 import { writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import t from 'tap';
+import type { NodeId } from '../../src/base/index.js';
 import { connect } from '../../src/connection/index.js';
 import { brokerOf, injectFault, removeFault } from '../../src/faults/index.js';
 import {
@@ -23,8 +24,8 @@ import { inDirectory } from '../support/temporary-directory.js';
 t.setTimeout(hangGuardMs);
 
 const timeoutMs = 10_000;
-const connectTo = (state: LocalState) =>
-  connect({ config: undefined, servers: serversOf(state), cluster: state.cluster, timeoutMs });
+const connectTo = (state: LocalState, node?: NodeId) =>
+  connect({ config: undefined, servers: serversOf(state), cluster: state.cluster, timeoutMs, node });
 
 /** The cluster ends before its directory goes: the directory says which processes are its own. */
 const withCluster = (work: (stateDirectory: string, state: LocalState) => Promise<void>) =>
@@ -41,15 +42,23 @@ const withCluster = (work: (stateDirectory: string, state: LocalState) => Promis
 
 t.test('what both sides of a cut have written is there when it heals', (t) =>
   withCluster(async (stateDirectory, state) => {
-    await untilReady(stateDirectory, state, connectTo);
-    const beside = (node: string) =>
-      connectTo({ ...state, brokers: state.brokers.filter(({ name }) => name === brokerOf(node)) });
+    await untilReady(stateDirectory, state, (ready) => connectTo(ready));
+    const beside = async (node: string, only?: NodeId) => {
+      const client = await connectTo(
+        { ...state, brokers: state.brokers.filter(({ name }) => name === brokerOf(node)) },
+        only,
+      );
+      t.teardown(() => client.close());
+      return client;
+    };
     const [here, there] = await Promise.all([beside('n1'), beside('n2')]);
     await orderBucket(here, { op: 'createBucket', name: 'carts', mode: 'leaderless' }, timeoutMs);
     const keys = Array.from({ length: 20 }, (_, at) => `cart ${at}`);
     const putAll = (client: typeof here, value: string) =>
       Promise.all(keys.map((key) => client.put('carts', key, value, { timeoutMs })));
     await putAll(here, 'old');
+    // A node that is cut off before it has heard of a bucket takes no write of it.
+    for (const { id } of state.nodes) await (await beside(id, id as NodeId)).get('carts', 'cart 0', { timeoutMs });
 
     const ground = localFaultGround(stateDirectory, state, systemPorts);
     const groups = [['n1'], ['n2', 'n3']];
@@ -67,7 +76,6 @@ t.test('what both sides of a cut have written is there when it heals', (t) =>
         }
         t.same([...values].sort(), ['one', 'two'], key);
       }
-      await client.close();
     }
   }),
 );

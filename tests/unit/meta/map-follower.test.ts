@@ -89,6 +89,19 @@ test('after a gap the whole map is fetched, not more often than every half secon
   t.is(asked(mapSubject('test')), 2);
 });
 
+test('changes that came while the map before them was being fetched are applied without another question', async (t) => {
+  const { clock, bus, announce, epoch, asked } = await start();
+  let replyTo = '';
+  bus.subscribe('client', mapSubject('test'), (question) => {
+    replyTo = question.replyTo ?? '';
+  });
+  for (const each of [4, 5, 6]) await announce(changeTo(each));
+  t.is(epoch(), 1);
+  bus.publish('client', replyTo, Buffer.from(JSON.stringify({ map: mapAt(4) })));
+  await clock.advance(10);
+  t.deepEqual([epoch(), asked(mapSubject('test'))], [6, 1]);
+});
+
 test('a change that founds is fetched whole', async (t) => {
   const { announce, serve, epoch } = await start({ ...first, epoch: 0 });
   serve(mapSubject('test'), () => first);

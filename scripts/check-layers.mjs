@@ -121,6 +121,7 @@ export const rooms = {
   kv: {
     records: [],
     sessions: ['records'],
+    splits: ['changes', 'commands', 'indexes', 'records', 'sessions', 'shards'],
     values: ['indexes', 'records'],
     changes: ['records'],
     indexes: ['records'],

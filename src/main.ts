@@ -402,7 +402,7 @@ async function serve(setting: Setting, opened: Opened, stopping: AbortSignal): P
     joined: joinedTokens,
     sites: {
       settled: async (signal) => host.sites?.settled(signal),
-      hasSeen: (token, bucket, events) => hasSeen(token, bucket, host.homes.shards, events as SiteEvents),
+      hasSeen: (token, bucket, events) => hasSeen(token, bucket, host.homes.founding.shards, events as SiteEvents),
       forget: (bucketId, beforeMs) => host.sites?.forget(bucketId, beforeMs),
     },
   });

@@ -5,6 +5,7 @@
  * Invariants:
  * 1. No barrier is asked for before every shard is held.
  * 2. A cut counts only where each shard has its barrier in the term of its hold, and the copy after it is there.
+ * 3. The copies have the arcs of one map: where a shard was split meanwhile, a half would be missing.
  */
 import { type Clock, isRingraftError, messageOf, pause, type Random, RingraftError, randomId } from '../base/index.js';
 import type { RingraftClient } from '../client/index.js';
@@ -17,6 +18,7 @@ import {
   type CutShard,
   incrementLevel,
   levelOf,
+  type MapShard,
 } from '../wire/index.js';
 
 export type CutParts = {
@@ -30,7 +32,7 @@ export type CutParts = {
   readonly over?: readonly string[] | undefined;
 };
 
-export type ShardCopy = CopyFacts & { readonly nodeId: string };
+export type ShardCopy = CopyFacts & { readonly nodeId: string; readonly arc: readonly [start: number, end: number] };
 export type Cut = { readonly name: string; readonly takenAtMs: number; readonly copies: readonly ShardCopy[] };
 
 const leastHoldMs = 50;
@@ -176,7 +178,7 @@ class Attempt {
     const keepers = [...new Set<string>(barriers.map(({ nodeId }) => nodeId))];
     const untilMs = clock.nowMs() + maxCopyMs;
     for (;;) {
-      const found: ShardCopy[] = [];
+      const found: Omit<ShardCopy, 'arc'>[] = [];
       for (const [nodeId, answer] of await this.askAll(keepers, () => question)) {
         for (const copy of 'copies' in answer ? answer.copies : []) found.push({ ...copy, nodeId });
       }
@@ -184,12 +186,18 @@ class Attempt {
         ({ shardId, index, term }) =>
           found.find((copy) => copy.shardId === shardId && copy.index === index && copy.term === term) ?? [],
       );
-      if (copies.length === barriers.length) return copies;
+      if (copies.length === barriers.length) return copies.map((copy) => ({ ...copy, arc: this.arcOf(copy) }));
       if (clock.nowMs() >= untilMs) {
         this.expectAll('has no copy', (id) => copies.some(({ shardId }) => shardId === id));
       }
       await pause(clock, lookEveryMs);
     }
+  }
+
+  private arcOf({ shardId, arcEnd }: CopyFacts): ShardCopy['arc'] {
+    const shard = this.map.shards.find(({ id }) => id === shardId) as MapShard;
+    if (arcEnd !== undefined && arcEnd !== shard.arcEnd) throw new RingraftError('BUSY', `shard ${shardId} was split`);
+    return [shard.arcStart, shard.arcEnd];
   }
 
   /** Those that answer. Rejects only with what no other try would change. */

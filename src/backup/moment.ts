@@ -2,9 +2,8 @@
 import { highest } from '../base/index.js';
 import type { RingraftClient } from '../client/index.js';
 import { askBuckets, type ShownBucket, shownBucket } from '../management/index.js';
-import type { ClusterMap } from '../wire/index.js';
 import { type Cut, type CutParts, takeCut } from './cut.js';
-import { formatVersion, fullFormatVersion, isInterim, type Manifest, type Whole } from './manifest.js';
+import { formatVersion, fullFormatVersion, isInterim, type Manifest } from './manifest.js';
 import { keptSettings } from './settings.js';
 
 const managerMs = 10_000;
@@ -47,7 +46,7 @@ export async function takeMoment(parts: MomentParts, chosen: ChosenBase): Promis
       revision: highest(copies.map(({ revision }) => revision)) + 1,
       buckets,
       settings: keptSettings(map.settings),
-      ...builtOn(map, chosen, cut, buckets),
+      ...builtOn(chosen, cut, buckets),
     };
     return { manifest, cut };
   }
@@ -55,18 +54,15 @@ export async function takeMoment(parts: MomentParts, chosen: ChosenBase): Promis
 
 /** What the manifest says of the base. */
 function builtOn(
-  map: ClusterMap,
   { base, fullBecause }: ChosenBase,
   { copies }: Cut,
   buckets: readonly ShownBucket[],
 ): Partial<Manifest> {
   if (base === undefined) return fullBecause === undefined ? {} : { fullBecause };
-  const unknown = new Set(copies.filter(({ since }) => since === undefined).map(({ shardId }) => shardId));
-  if (unknown.size === copies.length)
+  const unknown = copies.filter(({ since }) => since === undefined);
+  if (unknown.length === copies.length)
     return { fullBecause: `the cluster does not know what has changed since ${base.id}` };
-  const arcs = map.shards
-    .filter(({ id }) => unknown.has(id))
-    .map(({ arcStart, arcEnd }): Whole['arcs'][number] => [arcStart, arcEnd]);
+  const arcs = unknown.map(({ arc }) => arc).sort(([one], [other]) => one - other);
   const whole = { arcs, buckets: wholeBuckets(base, buckets) };
   return { version: formatVersion, bases: [base.id, ...(base.bases ?? [])], whole };
 }

@@ -82,11 +82,15 @@ export class BucketScans {
     onLevel(isOne ? 'one' : 'linearizable');
     // Places in an index say nothing of where keys lie.
     const place = query === undefined ? oneOfSamePlace(bounds) : undefined;
+    const isMerging = merging !== undefined;
+    const allRoutes = isMerging ? routes.mergingShards : routes.shards;
+    const routeAt = (position: number) => (isMerging ? routes.mergingRouteAt(position) : routes.routeAt(position));
     return mergedScan(
       {
         cluster,
         bucketId,
-        shards: place === undefined ? routes.shards : [routes.routeAt(ringHash(place))],
+        isMerging,
+        shards: place === undefined ? allRoutes : [routeAt(ringHash(place))],
         query,
         keysOnly: options.keysOnly ?? false,
         reverse: options.reverse ?? false,

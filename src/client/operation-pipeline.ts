@@ -70,7 +70,11 @@ export class OperationPipeline {
   private readonly noteSent = (pending: PendingOperation): void => this.attempts.begin(pending);
 
   constructor(private readonly parts: PipelineParts) {
-    parts.routes.onNewArcs = () => this.sequences.noteNewArcs();
+    parts.routes.onNewArcs = (halves) => {
+      this.sequences.noteNewArcs();
+      // The log of a half goes on from that of the whole.
+      for (const [half, whole] of halves) parts.seen.note(half, parts.seen.at(whole));
+    };
     this.anyNode = new AnyNode(parts.routes, parts.door?.nodeId, parts.node);
     const post = new NodePost({ ...parts, mapEpoch: () => parts.routes.map.epoch }, (link, batch) => {
       if (this.closed) return;
@@ -162,9 +166,9 @@ export class OperationPipeline {
 
   private choose(pending: PendingOperation, nowMs: number): NodeLink | undefined {
     const { routes } = this.parts;
-    const route = routes.routeAt(pending.ringPosition);
-    if (pending.isMerging) return this.anyNode.choose(route, pending.link, nowMs, !pending.isRepeatable);
-    return routes.choose(route, pending.link, nowMs);
+    const { ringPosition, link } = pending;
+    if (!pending.isMerging) return routes.choose(routes.routeAt(ringPosition), link, nowMs);
+    return this.anyNode.choose(routes.mergingRouteAt(ringPosition), link, nowMs, !pending.isRepeatable);
   }
 
   /** A message on the reply subject of `link`. */

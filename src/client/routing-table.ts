@@ -31,10 +31,13 @@ export class RoutingTable {
   private clusterMap: ClusterMap;
   private arcStarts: readonly number[] = [];
   private routes: readonly ShardRoute[] = [];
+  /** Of the shards that the cluster was founded with. */
+  private founding: readonly ShardRoute[] = [];
+  private foundingStarts: readonly number[] = [];
   private buckets: ReadonlyMap<string, MapBucket> = new Map();
   private nextCover = 0;
-  /** Told when a newer map gives shards other arcs. */
-  onNewArcs: () => void = () => {};
+  /** Told when a newer map gives shards other arcs, with each new one and the shard that had its keys. */
+  onNewArcs: (halves: readonly (readonly [half: ShardId, whole: ShardId])[]) => void = () => {};
 
   constructor(
     answer: ClusterMapAnswer,
@@ -63,17 +66,25 @@ export class RoutingTable {
     const known = new Map(this.routes.map((route) => [route.id, route.leader]));
     const shards = [...map.shards].sort((a, b) => a.arcStart - b.arcStart);
     this.clusterMap = map;
-    this.arcStarts = shards.map((shard) => shard.arcStart);
     const before = this.routes;
+    const startsBefore = this.arcStarts;
+    const wholeOf = ({ arcStart }: { readonly arcStart: number }): ShardRoute | undefined =>
+      before[arcAt(startsBefore, arcStart)];
+    this.arcStarts = shards.map((shard) => shard.arcStart);
     this.routes = shards.map((shard) => {
       const homes = [...shard.replicas.map(({ nodeId }) => nodeId), ...shard.leaving];
       const replicas = homes.map((nodeId) => this.link(nodeId));
-      const leader = known.get(shard.id);
+      const leader = known.has(shard.id) ? known.get(shard.id) : wholeOf(shard)?.leader;
       const keep = leader !== undefined && replicas.includes(leader);
       const { id, arcStart, arcEnd } = shard;
       return { id, arcStart, arcEnd, replicas, leader: keep ? leader : undefined, nextReplica: id };
     });
-    if (before.length > 0 && !haveSameArcs(before, this.routes)) this.onNewArcs();
+    this.founding = this.routes.filter((_, at) => shards[at]?.split === undefined);
+    this.foundingStarts = this.founding.map(({ arcStart }) => arcStart);
+    if (before.length > 0 && !haveSameArcs(before, this.routes)) {
+      const halves = this.routes.filter(({ id }) => !known.has(id));
+      this.onNewArcs(halves.map((half) => [half.id, (wholeOf(half) as ShardRoute).id]));
+    }
     const live = map.buckets.filter(({ isRemoved }) => !isRemoved);
     this.buckets = new Map(live.map((bucket) => [bucket.name, bucket]));
   }
@@ -114,6 +125,15 @@ export class RoutingTable {
 
   routeAt(ringPosition: number): ShardRoute {
     return this.routes[arcAt(this.arcStarts, ringPosition)] as ShardRoute;
+  }
+
+  /** Leaderless buckets are not split: their keys stay with the shards that the cluster was founded with. */
+  get mergingShards(): readonly ShardRoute[] {
+    return this.founding;
+  }
+
+  mergingRouteAt(ringPosition: number): ShardRoute {
+    return this.founding[arcAt(this.foundingStarts, ringPosition)] as ShardRoute;
   }
 
   /** The shards that have now what these have, or had by an older map. */

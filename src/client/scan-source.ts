@@ -35,6 +35,8 @@ import { PageWait, type ScanProgress } from './scan-progress.js';
 export type ScanContext = {
   readonly cluster: string;
   readonly bucketId: BucketId;
+  /** The bucket is leaderless. */
+  readonly isMerging: boolean;
   /** All that may have something of the interval. */
   readonly shards: readonly ShardRoute[];
   /** undefined: keys are asked for, in their order. */
@@ -187,11 +189,13 @@ export class ScanSource {
   }
 
   private async fetchWithin(part: ScanPart, limitMs: number): Promise<PageOutcome> {
-    const { clock, random, progress } = this.context;
+    const { clock, random, progress, isMerging, routes: table } = this.context;
     const attempt = new PageAttempt(this.context, part, new PageWait(progress, limitMs));
     for (let backOffs = 0; ; ) {
       // A scan may take longer than its map holds.
-      attempt.routes = this.context.routes.present(attempt.routes);
+      attempt.routes = isMerging
+        ? attempt.routes.map(({ arcStart }) => table.mergingRouteAt(arcStart))
+        : table.present(attempt.routes);
       const { replica, routes } = attempt;
       const [group, ...others] =
         replica === undefined ? groupByLeaders(this.context, routes, attempt.avoid) : [{ link: replica, routes }];
@@ -285,6 +289,7 @@ class PageAttempt {
       shards: this.routes.map((route) => route.id),
       maxBytes: pageBytes,
       mapEpoch: this.context.routes.map.epoch,
+      shardCount: this.context.routes.shards.length,
       withOver,
       ...(query === undefined ? {} : { query }),
     };

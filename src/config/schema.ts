@@ -137,7 +137,12 @@ const shape = z.strictObject({
   jetstreamDomain: token
     .exactOptional()
     .describe('JetStream domain under which clients of JetStream key-value buckets reach this cluster'),
-  shards: z.int().min(1).max(4096).default(16).describe('Number of shards; fixed once there are data'),
+  shards: z
+    .int()
+    .min(1)
+    .max(4096)
+    .default(16)
+    .describe('Number of shards that the cluster is founded with; splits add more'),
   replication: z.literal([1, 3, 5]).default(3).describe('Replicas of every shard'),
   nodes: z.array(node).min(1),
   buckets: z

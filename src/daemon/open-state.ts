@@ -7,20 +7,12 @@
  * 2. A renewal that cannot be finished changes nothing.
  * 3. One process at a time renews: while the engine itself cannot be locked, `state.lock` is.
  */
-import {
-  type Clock,
-  isRingraftError,
-  type Logger,
-  messageOf,
-  RingraftError,
-  type ShardId,
-  systemShardId,
-} from '../base/index.js';
+import { type Clock, isRingraftError, type Logger, messageOf, RingraftError, type ShardId } from '../base/index.js';
 import { type Engine, isWantOfRoom, type KeyRange, unreadableRanges, writtenBy, wrongTables } from '../engine/index.js';
-import { allShards, arcOf, type LogFacts } from '../host/index.js';
+import { allShards, LocalMap, type LogFacts } from '../host/index.js';
 import { copyReadable, leaderlessPart, rangesOfPart, savedMapIn } from '../kv/index.js';
 import { decodeSavedMap } from '../meta/index.js';
-import type { ClusterMap } from '../wire/index.js';
+import { type ClusterMap, foundingShards } from '../wire/index.js';
 import type { StateDirectory } from './state-directory.js';
 
 /** After so many lives that ended soon every block is looked at: both engines end the process over some that are damaged. */
@@ -157,11 +149,13 @@ async function build(
     const damaged = await unreadableRanges(old, goesOn);
     const map = await mapIn(old, damaged);
     if (map === undefined) return undefined;
-    const shards = allShards(map).map((shard) => ({ shardId: shard.id, arc: arcOf(shard) }));
+    const maps = new LocalMap(map);
+    const shards = allShards(map).map(({ id }) => ({ shardId: id, arc: maps.firstArcOf(id) }));
     const leftOut = await copyReadable({ clock, from: old, to: next, damaged, shards, goesOn });
+    const founding = new Set(foundingShards(map).map(({ id }) => id));
     // What is left out of these other nodes give back.
     const part = { from: leaderlessPart(old), to: leaderlessPart(next), damaged: rangesOfPart(damaged, old.tables()) };
-    await copyReadable({ clock, ...part, shards: shards.filter(({ shardId }) => shardId !== systemShardId), goesOn });
+    await copyReadable({ clock, ...part, shards: shards.filter(({ shardId }) => founding.has(shardId)), goesOn });
     return leftOut;
   } finally {
     await next.close();

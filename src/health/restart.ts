@@ -6,7 +6,14 @@
  * holds of leaderless copies: those count that are complete, and as many are needed as writes and reads ask for.
  */
 import { highest, type NodeId, type ShardId } from '../base/index.js';
-import type { ClusterMap, ClusterView, Liveness, MapShard, ShardStatus } from '../wire/index.js';
+import {
+  type ClusterMap,
+  type ClusterView,
+  foundingShards,
+  type Liveness,
+  type MapShard,
+  type ShardStatus,
+} from '../wire/index.js';
 import { waitingCopiesOf } from './copies.js';
 import { usualLagEntries } from './finding.js';
 import { leaderAmong, replicaOf, type SurveyedNode } from './survey.js';
@@ -122,7 +129,7 @@ export function reasonToKeep(id: string, situation: Situation): Needed | undefin
 function copiesNeeding(id: string, situation: Situation): Needed | undefined {
   const asked = copiesAsked(situation.map);
   if (asked === 0) return undefined;
-  for (const { id: shard, replicas } of situation.map.shards) {
+  for (const { id: shard, replicas } of foundingShards(situation.map)) {
     const others = replicas.filter(({ nodeId }) => nodeId !== id);
     if (others.length === replicas.length) continue;
     const lacking = others.flatMap(({ nodeId: node }) => {

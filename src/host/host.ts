@@ -34,7 +34,7 @@ import type { Group } from './groups/group.js';
 import { Groups } from './groups/groups.js';
 import type { HostOptions } from './groups/options.js';
 import { LeaseKeeper } from './leases/lease-keeper.js';
-import type { LocalMap } from './map/local-map.js';
+import { foundingView, type LocalMap } from './map/local-map.js';
 import { MapSaver } from './map/map-saver.js';
 import { Answers } from './operations/answers.js';
 import { Judge } from './operations/judging.js';
@@ -61,6 +61,7 @@ import { TurnLoop } from './turn/turn.js';
 import { BucketDrops } from './upkeep/bucket-drops.js';
 import { ExpirySweeper } from './upkeep/expiry-sweeper.js';
 import { LogTrimmer } from './upkeep/log-trimmer.js';
+import { SplitNews } from './upkeep/split-news.js';
 import { UniqueRules } from './upkeep/unique-rules.js';
 
 export type HostParts = {
@@ -145,7 +146,6 @@ export class Host {
     const { clock, logger, bus, wal, store, maps, directoryLevel = fixedDirectoryLevel } = parts;
     const groups = new Groups(parts);
     const shared = { ...parts, directoryLevel, options, groups };
-    store.useArcs((shardId) => maps.arcOf(shardId));
 
     const peers = new Peers(bus, clock, options, logger);
     const disks = new Disks({ ...shared, peers });
@@ -175,18 +175,23 @@ export class Host {
 
     const saver = new MapSaver(maps, parts.saveMap);
     const keepMap = (): Promise<void> => saver.save();
-    const replicas = new Replicas({ ...shared, removalFollowers: [writes, reads, leases], keepMap }, options);
+    const followers = { removalFollowers: [writes, reads, leases], cutFollowers: [leases] };
+    const replicas = new Replicas({ ...shared, ...followers, keepMap }, options);
+    const { claims, halves } = replicas;
+    store.useArcs((shardId) => claims.arcOf(shardId));
+    store.followSplits(halves);
     const damage = new StateDamage({ ...shared, replicas, reads, peers });
     const onOutvoted = (group: Group, index: number, mayGo: boolean): void =>
       damage.outvote(group, index, mayGo, clock.nowMs());
     const comparisons = new Comparisons({ ...shared, onOutvoted });
     const onReports = (reports: readonly ShardReport[]): void => this.onReports(reports);
     const placement = new Placement({ ...shared, replicas, isUnfit, onReports });
-    const snapshots = new SnapshotMover({ ...shared, files: parts.snapshotFiles });
+    const snapshots = new SnapshotMover({ ...shared, files: parts.snapshotFiles, halves });
     const trimmer = new LogTrimmer(shared);
-    const sweeper = new ExpirySweeper(shared);
+    const sweeper = new ExpirySweeper({ ...shared, halves });
     const bucketDrops = new BucketDrops(shared);
     const uniqueRules = new UniqueRules(shared);
+    const splitNews = new SplitNews(shared);
     const announcer = new Announcer(shared);
     const homes = new ShardHomes(maps, groups);
 
@@ -208,10 +213,11 @@ export class Host {
     // What is wrong here is known before others are looked at, and both before replicas and leaders are moved.
     const duties = [
       ...[trimmer, disks, damage, peers, readIndexes, changes, leases, bucketDrops, comparisons, placement],
-      ...[settling, writes, uniqueRules],
+      ...[settling, writes, uniqueRules, splitNews],
     ];
     const ticker = new Ticker({ clock, groups, peers, duties });
-    const inbox = new GroupInbox({ ...shared, peers, ticker, fitness: disks });
+    const wasSplit = (shardId: ShardId): boolean => maps.halvesOf(shardId).length > 0;
+    const inbox = new GroupInbox({ ...shared, peers, ticker, fitness: disks, wasSplit });
 
     const backups = new BackupServer({ ...shared, leaderless });
     const system = new SystemShard({ ...shared, reads });
@@ -252,6 +258,8 @@ export class Host {
       { onMap: (map) => useBuckets(parts, map) },
       bucketDrops,
       uniqueRules,
+      splitNews,
+      changes,
       announcer,
       backups,
       placement,
@@ -281,7 +289,8 @@ export class Host {
     useBuckets(parts, host.maps.current);
     await host.held.open();
     const { objects: store } = parts;
-    if (store !== undefined) host.leaderless = await Leaderless.start({ ...parts, store }, options);
+    if (store !== undefined)
+      host.leaderless = await Leaderless.start({ ...parts, store, maps: foundingView(parts.maps) }, options);
     for (const part of host.living) part.start();
     return host;
   }

@@ -20,6 +20,7 @@ export * from './snapshots/renewal.js';
 export * from './snapshots/snapshot-files.js';
 export { SnapshotCheck } from './snapshots/snapshot-parser.js';
 export type { SnapshotSource } from './snapshots/snapshot-source.js';
+export type { SplitFollower } from './splits/splitter.js';
 export { Store } from './store.js';
 export type { StoreOptions, StoreStatistics } from './store-options.js';
 export { isWriteInTransaction } from './transactions/plans.js';

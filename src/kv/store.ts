@@ -41,6 +41,7 @@ import type { TransactionTable } from './shards/transaction-table.js';
 import { pendingLimits, WritePipeline } from './shards/write-pipeline.js';
 import { openSnapshotSource, type SnapshotSource } from './snapshots/snapshot-source.js';
 import { StateReplacer } from './snapshots/state-replacer.js';
+import { type SplitFollower, Splitter } from './splits/splitter.js';
 import type { StoreOptions, StoreStatistics } from './store-options.js';
 import { Transactions } from './transactions/transactions.js';
 import { Compactor } from './upkeep/compactor.js';
@@ -67,6 +68,7 @@ export class Store {
   private readonly pipeline: WritePipeline;
   private readonly reader: Reader;
   private readonly entries: EntryQueue;
+  private readonly splitter: Splitter;
   private entryCount = 0;
   private readonly writer: KeyWriter;
   private readonly replacer: StateReplacer;
@@ -120,10 +122,12 @@ export class Store {
     const onDigest = (shard: ShardState): void => digests.take(shard);
     const onBarrier: FixedCopies['take'] = (shard, barrier) => copies.take(shard, barrier);
     const applier = new Applier(pipeline, reader, writer, onSlotOver, onDigest, onBarrier, transactions);
-    this.entries = new EntryQueue(engine, reader, applier, damage);
+    const sync = (): Promise<void> => this.syncApplied();
+    const openHalf = (shardId: ShardId, lastChange: number): Promise<void> => this.openHalf(shardId, lastChange);
+    this.splitter = new Splitter({ engine, clock, pipeline, applier, damage, sync, openHalf, onFailure });
+    this.entries = new EntryQueue(engine, reader, applier, damage, this.splitter);
     const { knownIndexes: known } = this;
     this.replacer = new StateReplacer({ engine, clock, files, reader, buckets, indexes: known });
-    const sync = (): Promise<void> => this.syncApplied();
     this.indexes = new IndexKeeper({ engine, clock, pipeline, damage, shards, known, sync, onFailure });
     const { deletions } = engine;
     this.compactor = deletions && new Compactor({ engine, deletions, clock, freeBytes });
@@ -138,9 +142,32 @@ export class Store {
     return store;
   }
 
-  /** Asked whenever it matters where a shard lies. Before this no shard can be opened. */
+  /** Asked whenever it matters where a shard lies that no split has cut. Before this no shard can be opened. */
   useArcs(arcOf: ArcOf): void {
     this.arcOf = arcOf;
+  }
+
+  followSplits(follower: SplitFollower): void {
+    this.splitter.follower = follower;
+  }
+
+  /** The part of the ring that the state of a shard takes here; undefined: it is not open. */
+  openArcOf(shardId: ShardId): Arc | undefined {
+    return this.shards.get(shardId)?.arc;
+  }
+
+  isOpen(shardId: ShardId): boolean {
+    return this.shards.has(shardId);
+  }
+
+  /** What the shard has applied, whether the engine has it or not. */
+  positionOf(shardId: ShardId): ShardPosition {
+    return this.shard(shardId).position;
+  }
+
+  /** Whether a split has given the key to another shard. */
+  hasLost(shardId: ShardId, key: Buffer): boolean {
+    return this.shards.get(shardId)?.hasLost(key) === true;
   }
 
   /** How the cache is divided among the buckets there are. */
@@ -225,6 +252,11 @@ export class Store {
       this.shards.set(shardId, empty);
       return empty.position;
     }
+  }
+
+  private async openHalf(shardId: ShardId, lastChange: number): Promise<void> {
+    await this.openShard(shardId);
+    this.shard(shardId).lastChange = lastChange;
   }
 
   private async load(shard: ShardState): Promise<void> {
@@ -392,6 +424,7 @@ export class Store {
    */
   createSnapshot(shardId: ShardId): Promise<SnapshotSource> {
     const shard = this.shard(shardId);
+    const uncut = shard.arc;
     return new Promise((resolve, reject) => {
       this.pipeline.whenWritten(shard, () => {
         const position = this.pipeline.writtenPosition(shardId);
@@ -399,7 +432,8 @@ export class Store {
           reject(new RingraftError('NOT_FOUND', `shard ${shardId} has no state to take a snapshot of`));
         } else {
           const onDamage = (error: Error): void => this.damage.note(shardId, error.message);
-          resolve(openSnapshotSource(this.engine, position, shard.arc, this.buckets.of(position), onDamage));
+          const arc = position.keptArc ?? uncut;
+          resolve(openSnapshotSource(this.engine, position, arc, this.buckets.of(position), onDamage));
         }
       });
     });
@@ -414,6 +448,7 @@ export class Store {
     const shard = this.shard(shardId);
     shard.isLeaving = true;
     try {
+      await this.untilApplied(shard);
       await this.written(shard);
       await this.replacer.install(shard, path, expected);
     } finally {
@@ -424,6 +459,11 @@ export class Store {
     this.shards.set(shardId, fresh);
     await this.load(fresh);
     this.indexes.adopt(fresh);
+  }
+
+  private async untilApplied(shard: ShardState): Promise<void> {
+    while (shard.isApplying)
+      await (shard.splitting ?? new Promise<void>((resolve) => this.options.clock.defer(resolve)));
   }
 
   /** Resolves once the engine has what the shard has applied by now, and nothing is under way. */
@@ -439,7 +479,7 @@ export class Store {
     const old = this.shards.get(shardId);
     if (old !== undefined) {
       old.isLeaving = true;
-      while (old.isApplying) await new Promise<void>((resolve) => this.options.clock.defer(resolve));
+      await this.untilApplied(old);
       await this.written(old);
     }
     const fresh = this.newShard(shardId);
@@ -464,6 +504,7 @@ export class Store {
 
   /** Writes what was applied. The engine stays open. */
   async close(): Promise<void> {
+    await this.splitter.stop();
     await this.indexes.stop();
     await this.cleaner.stop();
     await this.digests.stop();

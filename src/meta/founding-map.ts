@@ -8,6 +8,7 @@ import {
   type BucketWish,
   type ClusterMap,
   type ClusterSettings,
+  foundingShards,
   type MapReplica,
   type RaftTimings,
   wholeBucket,
@@ -74,7 +75,8 @@ export function foundingMap(input: FoundingInput): ClusterMap {
 export function checkConfiguration(own: ClusterMap, founded: ClusterMap): void {
   // Before the cluster is founded its buckets are as fixed as everything else: the other founders have them, too.
   const facts = (map: ClusterMap) => [...fixedFacts(map), ...(founded.epoch === 0 ? [namesOf(map)] : [])];
-  const wanted = facts(own);
+  // It may say how many shards there are by now.
+  const wanted = facts(own.shards.length === founded.shards.length ? { ...own, shards: founded.shards } : own);
   const texts = facts(founded).flatMap(([name, value], at) =>
     value === wanted[at]?.[1] ? [] : [`${name}: founded with ${value}, the configuration says ${wanted[at]?.[1]}`],
   );
@@ -83,7 +85,7 @@ export function checkConfiguration(own: ClusterMap, founded: ClusterMap): void {
 }
 
 const fixedFacts = ({ shards, replication, raft }: ClusterMap): readonly (readonly [string, unknown])[] => [
-  ['shards', shards.length],
+  ['shards', foundingShards({ shards }).length],
   ['replication', replication],
   ['raft.electionTimeoutMs', raft.electionTimeoutMs],
   ['raft.heartbeatIntervalMs', raft.heartbeatIntervalMs],

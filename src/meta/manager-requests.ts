@@ -101,6 +101,7 @@ const operations: OperationChecks & Readonly<Record<ManagerRequest['op'], unknow
   setNode: { node, zone: optional('a text', isText), weight: optional('a number', isNumber) },
   move: { shard, from: node, to: node },
   cancelMove: { shard },
+  split: { shard, at: required('a position on the ring', isCount) },
   settings: { set: required('an object of settings', isObject) },
   createBucket: {
     name: bucketName,

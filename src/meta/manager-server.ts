@@ -22,6 +22,7 @@ import {
   type ClusterView,
   encodeAnswer,
   errorAnswer,
+  growthLevel,
   indexesLevel,
   levelOf,
   type ManagerAnswer,
@@ -43,6 +44,7 @@ import type { ChangeDraft } from './map-keeper.js';
 import type { NodeWatch } from './node-watch.js';
 import * as orders from './orders.js';
 import { holdsNothing } from './planning.js';
+import { split } from './splits.js';
 import { clusterView } from './views.js';
 
 const lookEveryMs = 100;
@@ -296,6 +298,9 @@ export class ManagerServer {
         return change((map) =>
           ofShard(request.shard, orders.cancelMove(map, request.shard, manager.reports.get(request.shard as ShardId))),
         );
+      case 'split':
+        await this.untilLevel(manager, growthLevel);
+        return change((map) => ofShard(request.shard, split(map, request.shard, request.at)));
       case 'settings': {
         const answer = await change((map) => orders.settings(map, request.set));
         // What held the level may hold it no more.

@@ -19,7 +19,7 @@ import {
   type Timer,
 } from '../base/index.js';
 import { allShards } from '../host/index.js';
-import type { ClusterMap, MapNode, MapShard, ShardReport } from '../wire/index.js';
+import { type ClusterMap, type MapNode, type MapShard, type ShardReport, splittingShards } from '../wire/index.js';
 import { type ChangeDraft, MapKeeper, type MapKeeperParts, shardsPerChange } from './map-keeper.js';
 import type { NodeWatch } from './node-watch.js';
 import {
@@ -35,6 +35,7 @@ import {
   redirected,
 } from './planning.js';
 import { ShardLoads } from './shard-loads.js';
+import { AutoSplits, growthSplits, splitsDone } from './splits.js';
 
 const stepEveryMs = 250;
 /** While nothing moves. */
@@ -52,6 +53,7 @@ export class Manager {
   readonly reports = new Map<ShardId, ShardReport>();
   readonly moveBeganMs = new Map<ShardId, number>();
   readonly loads: ShardLoads;
+  private readonly autoSplits = new AutoSplits({ ofShard: (shardId) => this.loads.ofShard(shardId) });
   private planned: PlannedShard[] = [];
   /** What the plan was made from; another plan is made when it changes. */
   private plannedFor = '';
@@ -122,7 +124,7 @@ export class Manager {
   }
 
   private get isIdle(): boolean {
-    return this.planned.length === 0 && movesUnderWay(this.map) === 0;
+    return this.planned.length === 0 && movesUnderWay(this.map) === 0 && splittingShards(this.map).size === 0;
   }
 
   private failed(error: unknown): void {
@@ -152,9 +154,25 @@ export class Manager {
     await this.keeper.change((map) => this.nodesChanged(map));
     await this.keeper.change((map) => this.movesDone(map));
     await this.keeper.change((map) => this.nodeDrained(map));
+    if (this.mayHaveSplits) await this.splitShards();
     this.plan();
     await this.keeper.change((map) => this.movesBegin(map));
     await this.keeper.change((map) => this.leadersMove(map));
+  }
+
+  private get mayHaveSplits(): boolean {
+    const { shards, settings } = this.map;
+    return (
+      splittingShards(this.map).size > 0 ||
+      settings.autoSplit !== undefined ||
+      shards.length < (settings.minShards ?? 0)
+    );
+  }
+
+  private async splitShards(): Promise<void> {
+    await this.keeper.change((map) => splitsDone(map, this.reports));
+    await this.keeper.change(growthSplits);
+    await this.keeper.change((map) => this.autoSplits.draft(map, this.parts.clock.nowMs()));
   }
 
   /** Nodes that have been gone for too long, or are back. */
@@ -221,6 +239,7 @@ export class Manager {
     const { rebalance } = map.settings;
     const key = JSON.stringify([
       rebalance,
+      map.shards.length,
       map.nodes.map(({ id, zone, weight, condition }) => [id, zone, weight, condition]),
     ]);
     if (key === this.plannedFor) return;
@@ -243,6 +262,7 @@ export class Manager {
     const waiting: PlannedShard[] = [];
     const byId = new Map(allShards(map).map((shard) => [shard.id, shard]));
     const up = new Set(receivers(map).map(({ id }) => id));
+    const splitting = splittingShards(map);
     const isOnItsWay = ({ shardId }: PlannedShard): boolean => {
       const shard = byId.get(shardId);
       return shard !== undefined && isMoving(shard);
@@ -250,7 +270,7 @@ export class Manager {
     for (const planned of [...this.planned].sort((a, b) => Number(isOnItsWay(b)) - Number(isOnItsWay(a)))) {
       const { shardId, homes } = planned;
       const shard = byId.get(shardId);
-      if (shard === undefined || !isStillRight(shard, homes, up)) {
+      if (shard === undefined || splitting.has(shardId) || !isStillRight(shard, homes, up)) {
         this.isPlanPartial = true;
         continue;
       }
@@ -276,7 +296,7 @@ export class Manager {
 
   /** Once nothing moves, leaders are spread over the nodes anew. */
   private leadersMove(map: ClusterMap): ChangeDraft | undefined {
-    if (this.planned.length > 0 || movesUnderWay(map) > 0) return undefined;
+    if (!this.isIdle) return undefined;
     const key = JSON.stringify([this.plannedFor, map.settings.leaderZones]);
     if (key === this.leadersSpreadFor) return undefined;
     const shards = leadersToSpread(map);

@@ -25,12 +25,19 @@ export function applyChange(map: ClusterMap, change: MapChange): ClusterMap {
     epoch: change.epoch,
     nodes: added.length === 0 ? kept : [...kept, ...added].sort(byId),
     system: changed.get(systemShardId) ?? map.system,
-    shards: changed.size === 0 ? map.shards : map.shards.map(shardAfter),
+    shards: changed.size === 0 ? map.shards : withHalves(map.shards.map(shardAfter), change.shards ?? []),
     settings: change.settings ?? map.settings,
     buckets: bucketsAfter(map.buckets, change.buckets ?? []),
   });
   checkMap(next);
   return next;
+}
+
+/** In the order of their arcs. */
+function withHalves(shards: readonly MapShard[], changed: readonly MapShard[]): readonly MapShard[] {
+  const known = new Set(shards.map(({ id }) => id));
+  const halves = changed.filter(({ id, split }) => split !== undefined && !known.has(id));
+  return halves.length === 0 ? shards : [...shards, ...halves].sort((a, b) => a.arcStart - b.arcStart);
 }
 
 function bucketsAfter(buckets: readonly MapBucket[], changed: readonly MapBucket[]): readonly MapBucket[] {
@@ -44,6 +51,7 @@ export function checkMap(map: ClusterMap): void {
   const nodes = new Set(map.nodes.map(({ id }) => id));
   assert(nodes.size === map.nodes.length, 'a node is in the map twice');
   checkBuckets(map);
+  checkHalves(map);
   for (const { id, replicas, leaving } of [map.system, ...map.shards]) {
     const homes = replicas.map(({ nodeId }) => nodeId);
     assert(homes.length > 0, () => `shard ${id} has no replica`);
@@ -53,6 +61,17 @@ export function checkMap(map: ClusterMap): void {
     );
     for (const home of [...homes, ...leaving])
       assert(nodes.has(home), () => `shard ${id} is on ${home}, which is not there`);
+  }
+}
+
+function checkHalves({ shards }: ClusterMap): void {
+  for (const [at, { id, split, arcStart, arcEnd }] of shards.entries()) {
+    if (split === undefined) continue;
+    assert(id <= shards.length && split.from < id, () => `shard ${id} has no id of a half`);
+    assert(
+      arcStart < arcEnd && shards[at - 1]?.arcEnd === arcStart,
+      () => `shard ${id} does not begin where another one ends`,
+    );
   }
 }
 

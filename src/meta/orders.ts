@@ -8,7 +8,9 @@ import {
   type ManagerRequest,
   type MapNode,
   type MapShard,
+  maxShardCount,
   type ShardReport,
+  splittingShards,
 } from '../wire/index.js';
 import type { ChangeDraft } from './map-keeper.js';
 import { holdsNothing, homesOf, isMoving, receivers, redirected } from './planning.js';
@@ -23,7 +25,7 @@ export function nodeOf(map: ClusterMap, id: string): MapNode {
   throw new RingraftError('NOT_FOUND', `cluster ${map.cluster} has no node ${JSON.stringify(id)}`);
 }
 
-function shardOf(map: ClusterMap, id: number): MapShard {
+export function shardOf(map: ClusterMap, id: number): MapShard {
   const shard = allShards(map).find((known) => known.id === id);
   if (shard !== undefined) return shard;
   throw new RingraftError('WRONG_SHARD', `cluster ${map.cluster} has no shard ${id}`);
@@ -114,6 +116,7 @@ export function move(map: ClusterMap, order: Extract<ManagerRequest, { op: 'move
   if (homes.includes(to.id)) throw bad(`shard ${shard.id} has a replica on ${to.id} already`);
   if (to.condition !== 'up') throw bad(`${to.id} is ${to.condition}`);
   if (isMoving(shard)) throw new RingraftError('BUSY', `shard ${shard.id} is being moved already`);
+  if (splittingShards(map).has(shard.id)) throw new RingraftError('BUSY', `shard ${shard.id} is being split`);
   const moved = redirected(
     shard,
     homes.map((id) => (id === from.id ? to.id : id)),
@@ -159,6 +162,8 @@ const settingChecks: Readonly<Record<keyof ClusterSettings, (value: unknown) => 
     Array.isArray(value) && value.every((zone) => typeof zone === 'string' && tokenPattern.test(zone)),
   rebalance: (value) => typeof value === 'boolean',
   level: positive(0),
+  minShards: (value) => positive(0)(value) && (value as number) <= maxShardCount,
+  autoSplit: (value) => typeof value === 'boolean',
 };
 
 export function settings(map: ClusterMap, set: Partial<ClusterSettings>): ChangeDraft | undefined {

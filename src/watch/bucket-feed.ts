@@ -32,7 +32,7 @@ export type ShardFeed = {
 
 export type BucketFeedParts = {
   readonly clock: Clock;
-  readonly questions: ChangeQuestions;
+  readonly questions: Pick<ChangeQuestions, 'ask'>;
   readonly leaders: Leaders;
   readonly bucketId: BucketId;
   /** In the order of the ring. */

@@ -12,6 +12,7 @@ import type { ShardFeed } from './bucket-feed.js';
 import type { BucketWatch, ShardAt } from './bucket-watch.js';
 import type { ChangeQuestions } from './change-questions.js';
 import type { Leaders } from './leaders.js';
+import { afterSplits } from './split-places.js';
 import { decodePlace, encodePlace, type Reading } from './token.js';
 import type { Selection } from './waiting.js';
 
@@ -78,9 +79,11 @@ export type StandingQuestion = AnsweredQuestion & {
 export type WatchRequestParts = {
   readonly clock: Clock;
   readonly client: Pick<RingraftClient, 'getMany' | 'scan'>;
-  readonly questions: ChangeQuestions;
+  readonly questions: Pick<ChangeQuestions, 'ask'>;
   readonly leaders: Leaders;
   readonly shardAt: ShardAt;
+  /** So many the cluster was founded with. */
+  readonly minShards: number;
   readonly watch: BucketWatch;
   /** Reads of much are a few at a time. */
   readonly inTurn: <T>(read: () => Promise<T>) => Promise<T>;
@@ -100,6 +103,8 @@ export class Standing {
   isReset = false;
   /** Nothing was told yet. */
   isNew: boolean;
+  /** Places of shards whose leaders have to say how far they are before anything is told. */
+  readonly unsure: readonly number[] = [];
 
   constructor(
     readonly parts: WatchRequestParts,
@@ -114,10 +119,13 @@ export class Standing {
     this.since = this.shards.map((shard) => (woken === undefined ? 0 : (woken.get(shard) ?? shard.revision)));
     this.ahead = [...this.since];
     this.isTold = woken !== undefined;
-    const place = since === undefined ? undefined : decodePlace(since);
-    if (place !== undefined && place.selection !== selectionNumber) {
+    const given = since === undefined ? undefined : decodePlace(since);
+    if (given !== undefined && given.selection !== selectionNumber) {
       throw new RingraftError('BAD_REQUEST', '"since" is the token of a watch of other keys, or of another cluster');
     }
+    const ids = this.shards.map(({ shardId }) => shardId);
+    const { place, unsure } = afterSplits(given?.bucketId === bucket.id ? given : undefined, ids, parts.minShards);
+    this.unsure = unsure;
     const isSame = place?.bucketId === bucket.id && place.since.length === this.shards.length;
     this.isNew = woken === undefined && !isSame;
     this.isReset = since !== undefined && this.isNew;

@@ -48,8 +48,10 @@ export class WatchRequest {
 
   /** undefined: the watcher waits. */
   async answer(): Promise<WatchAnswer | undefined> {
+    const { unsure, question } = this.standing;
+    if (unsure.length > 0 && !(await this.standing.reachNow(unsure))) throw this.noLeader(unsure);
     if (this.standing.isNew && !(await this.catchingUp.begin())) throw this.noLeader();
-    const { isFresh, events } = this.standing.question;
+    const { isFresh, events } = question;
     if (isFresh) {
       this.unreached = this.standing.places;
       // To hear that nothing is new is an answer, too.
@@ -79,9 +81,11 @@ export class WatchRequest {
     timer?.cancel();
   }
 
-  private noLeader(): RingraftError {
+  private noLeader(asked: readonly number[] = []): RingraftError {
     const { feed } = this.standing.parts.watch;
-    const silent = this.standing.shards.filter((shard) => !feed.isHeard(shard)).map(({ shardId }) => shardId);
+    const silent = this.standing.shards
+      .filter((shard, at) => !feed.isHeard(shard) || asked.includes(at))
+      .map(({ shardId }) => shardId);
     return new RingraftError('NO_LEADER', `no node that leads shard ${silent.join(', ')} answers`);
   }
 

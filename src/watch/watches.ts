@@ -8,7 +8,7 @@ import { removalsLevel } from '../kv/index.js';
 import { isLeaderless, type LeaderlessBucket, type WatchedCopies } from '../leaderless/index.js';
 import type { MapBucket } from '../wire/index.js';
 import { type Asker, Audience, type Woken } from './audiences.js';
-import { BucketWatch, type ShardAt } from './bucket-watch.js';
+import { BucketWatch, isPassing, type ShardAt } from './bucket-watch.js';
 import { ChangeQuestions, type ChangeQuestionsParts } from './change-questions.js';
 import { LeaderlessRequest } from './leaderless-request.js';
 import { Leaders, type ShardHomes } from './leaders.js';
@@ -26,12 +26,20 @@ const beginnersPatienceMs = 100;
 const keptMs = 60_000;
 const sweepMs = 10_000;
 
-/** What the cluster map says at the moment. */
-export type WatchedMap = ShardHomes & {
-  readonly level: number;
+/** Where shards lie. */
+export type Layout = {
   readonly shardAt: ShardAt;
   /** Those of users' keys, in the order of the ring. */
   readonly shards: readonly ShardId[];
+};
+
+/** What the cluster map says at the moment. */
+export type WatchedMap = ShardHomes & {
+  readonly level: number;
+  /** It stays as it is when a shard is split. */
+  readonly layout: Layout;
+  /** Before any split: copies of leaderless buckets go by it. */
+  readonly founding: Layout;
   /** The bucket is there no more. */
   isRemoved(bucket: Pick<MapBucket, 'id'>): boolean;
   /** The bucket follows one of another cluster. */
@@ -144,6 +152,7 @@ export class Watches {
     const { watch, clock } = parts;
     const { selection, pages, waiters } = audience;
     const events = pages.begin();
+    const beganMs = clock.nowMs();
     watch.users++;
     try {
       const request = new WatchRequest(parts, {
@@ -162,18 +171,27 @@ export class Watches {
       const message = events.finish(answer);
       for (const { asker } of waiters) asker.answer(message);
     } catch (error) {
-      for (const { asker } of waiters) asker.fail(error);
+      const leftMs = timeoutMs - (clock.nowMs() - beganMs);
+      // Nothing was told yet, and the shards are others now.
+      if (woken === undefined && leftMs > 0 && isPassing(error) && this.wasSplit(watch)) {
+        await this.serve(this.partsOf(watch.bucket), audience, { since, timeoutMs: leftMs, isFresh });
+      } else for (const { asker } of waiters) asker.fail(error);
     } finally {
       watch.users--;
       watch.usedMs = clock.nowMs();
     }
   }
 
+  private wasSplit({ feed, bucket }: BucketWatch): boolean {
+    const { map } = this.parts;
+    return !this.isStopped && !map.isRemoved(bucket) && feed.shards.length !== map.layout.shards.length;
+  }
+
   private answerLeaderless(question: AnsweredQuestion & { readonly bucket: LeaderlessBucket }): Promise<WatchAnswer> {
     const { clock, copies, map, cluster } = this.parts;
     const { bucket, selection } = question;
     if (copies === undefined) throw new RingraftError('BUSY', 'this node has only begun to start');
-    const { shardAt, shards } = map;
+    const { shardAt, shards } = map.founding;
     const parts = { clock, copies, shardAt, shards, selectionNumber: selectionOf(cluster, selection) };
     const otherSites = question.isForSite === true ? this.parts.otherSites : undefined;
     otherSites?.heard(bucket, question.since, question.settled);
@@ -195,7 +213,9 @@ export class Watches {
 
   private newParts(bucket: MapBucket): WatchRequestParts {
     const { clock, client, map, recentBytes } = this.parts;
-    const questions = this.questions;
+    const questions: WatchRequestParts['questions'] = {
+      ask: (node, request) => this.questions.ask(node, { ...request, shardCount: shards.length }),
+    };
     const leaders = this.leaders;
     const onWoken = (audience: Audience, woken: Woken): void => {
       // Whose time ends first has the answer in time, and with him all.
@@ -203,10 +223,10 @@ export class Watches {
       const timeoutMs = Math.max(0, endsMs - clock.nowMs());
       void this.serve(parts, audience, { since: undefined, timeoutMs, isFresh: false }, woken);
     };
-    const { shards, shardAt } = map;
+    const { shards, shardAt } = map.layout;
     const watch = new BucketWatch({ clock, client, questions, leaders, bucket, shards, recentBytes, onWoken });
     const inTurn: WatchRequestParts['inTurn'] = (read) => this.inTurn(read);
-    const parts = { clock, client, watch, questions, leaders, shardAt, inTurn };
+    const parts = { clock, client, watch, questions, leaders, shardAt, inTurn, minShards: map.founding.shards.length };
     return parts;
   }
 
@@ -245,6 +265,8 @@ export class Watches {
     }
     for (const [id, { watch }] of this.buckets) {
       const { bucket } = watch;
+      // Everybody is answered with a token of the shards as they were, and asks again.
+      if (this.wasSplit(watch)) this.end(id, watch);
       if (!this.parts.map.isRemoved(bucket)) continue;
       this.end(id, watch, new RingraftError('NOT_FOUND', `bucket ${bucket.name} was removed`));
     }

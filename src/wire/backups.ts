@@ -74,6 +74,8 @@ export type CopyFacts = HeldShard & {
   readonly revision: number;
   /** Of the shard, when the barrier was applied. */
   readonly timeMs: number;
+  /** Past its last position on the ring; absent: it was never split. */
+  readonly arcEnd?: number;
   /** About what its keys take; absent: not known. */
   readonly bytes?: number;
   /** The greatest that it had given at the `base` that was asked about. Absent: not all is known that has changed since. */

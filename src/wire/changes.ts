@@ -19,6 +19,8 @@ export type ChangesRequest = {
   bucketId: number;
   /** Of one shard: keys that are still there though their time is over, which no read shows. */
   isOver: boolean;
+  /** In the map of whoever asks: it says where the shards lie. 0 or absent: not told. */
+  shardCount?: number;
 };
 
 export type ShardChange = {

@@ -37,6 +37,10 @@ export type MapShard = {
   readonly leaving: readonly NodeId[];
   /** Epoch of the map in which this entry got its present form. */
   readonly epoch: number;
+  /** It was the upper half of the shard `from`, up to the map before that of `epoch`. Absent: the cluster was founded with it. */
+  readonly split?: { readonly from: ShardId; readonly epoch: number };
+  /** It has had no leader yet: the log of the other half may not have the split. */
+  readonly isSplitting?: true;
 };
 
 /** What can be changed while the cluster runs. */
@@ -53,6 +57,10 @@ export type ClusterSettings = {
   readonly rebalance: boolean;
   /** The feature level stays at this one, though all nodes speak greater ones. 0 or absent: it rises. */
   readonly level?: number;
+  /** The widest shard is split until there are so many. */
+  readonly minShards?: number;
+  /** Shards that stay hot or large are split. Absent: none is. */
+  readonly autoSplit?: boolean;
 };
 
 /** What all nodes must agree in, or leases would outlive the promises they rest on. */
@@ -99,6 +107,8 @@ export type ChangeKind =
   | 'moveBegan'
   | 'moveDone'
   | 'moveCancelled'
+  | 'splitBegan'
+  | 'splitDone'
   | 'leadersSpread'
   | 'settingsChanged'
   | 'levelRaised'

@@ -26,6 +26,7 @@ export * from './request-weights.js';
 export * from './result-codec.js';
 export * from './scan-codec.js';
 export * from './service-codec.js';
+export * from './splits.js';
 export * from './subjects.js';
 export * from './traces.js';
 export * from './traffic.js';

@@ -147,6 +147,8 @@ export type ManagerRequest =
   | { readonly op: 'setNode'; readonly node: string; readonly zone?: string; readonly weight?: number }
   | { readonly op: 'move'; readonly shard: number; readonly from: string; readonly to: string }
   | { readonly op: 'cancelMove'; readonly shard: number }
+  /** From feature level 13 on. `at`: the first position of the new half; asked again with the same one, it is done once. */
+  | { readonly op: 'split'; readonly shard: number; readonly at: number }
   | { readonly op: 'settings'; readonly set: Partial<ClusterSettings> }
   /** CONFLICT when there is one of that name. What is not said is as usual. */
   | ({ readonly op: 'createBucket'; readonly name: string } & BucketWish)

@@ -27,6 +27,7 @@ export const CommandKind = {
   UniqueFields: 102,
   Barrier: 103,
   Restore: 104,
+  Split: 110,
 } as const;
 export type CommandKind = (typeof CommandKind)[keyof typeof CommandKind];
 
@@ -245,6 +246,8 @@ export type ScanRequest = {
   maxBytes: number;
   /** Of the client's map; 0: not told. */
   mapEpoch: number;
+  /** In the client's map: it says where the shards lie that are asked for. 0 or absent: not told. */
+  shardCount?: number;
   /** Keys whose time is over are asked for, too. */
   withOver: boolean;
   query?: IndexQuery | null;

@@ -11,6 +11,8 @@
 import { crc32 } from 'node:zlib';
 import type { ShardId } from '../../src/base/index.js';
 import type { Group, Host } from '../../src/host/index.js';
+import { prepare } from '../../src/kv/commands/prepared-entry.js';
+import { splitOrderIn } from '../../src/kv/commands/split.js';
 import { type Configuration, decodeConfiguration, type Entry, EntryType } from '../../src/raft/index.js';
 
 export class Violation extends Error {
@@ -178,6 +180,7 @@ export class Checks {
       committed.push(news);
       this.note(crc);
       if (entry.type === EntryType.Configuration) this.onConfiguration(shardId, decodeConfiguration(entry.data));
+      this.noteSplit(shardId, entry);
       this.onCommitted(shardId, entry);
       return news;
     }
@@ -189,6 +192,22 @@ export class Checks {
     }
     return known;
   }
+
+  /** The log of the new half goes on from that of the whole, with its voters. */
+  private noteSplit(shardId: ShardId, entry: Entry): void {
+    const order = this.maySplit ? splitOrderIn(prepare(entry)) : undefined;
+    if (order === undefined || this.committed.has(order.into)) return;
+    // Its first leader may have a term in which the whole had one, too.
+    this.committed.set(
+      order.into,
+      (this.committed.get(shardId) ?? []).map((one) => ({ ...one, committedInTerm: 0 })),
+    );
+    this.memberships.set(order.into, { ...(this.memberships.get(shardId) as Configuration), learners: [] });
+    this.splits++;
+  }
+
+  maySplit = false;
+  splits = 0;
 
   /** The membership committed last. */
   private readonly memberships = new Map<ShardId, Configuration>();

@@ -172,7 +172,9 @@ export class ClusterChecks {
       return [membership.voters, membership.outgoing].every((side) => {
         const left = side.filter((id) => {
           const name = nameOf(shard.id, id);
-          return this.homes.get(name) !== node && !this.removed.has(name);
+          // A voter of a half may never have begun.
+          const isThere = shard.split === undefined || this.homes.has(name);
+          return isThere && this.homes.get(name) !== node && !this.removed.has(name);
         });
         return side.length === 0 || 2 * left.length > side.length;
       });

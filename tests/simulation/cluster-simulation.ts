@@ -9,10 +9,10 @@ import type { OperationRecord } from '../../src/checker/index.js';
 import { allShards } from '../../src/host/index.js';
 import { homesOf, isMoving, receivers } from '../../src/meta/planning.js';
 import { initHash } from '../../src/ring/index.js';
-import type { ManagerRequest, MapBucket } from '../../src/wire/index.js';
+import { foundingShards, type ManagerRequest, type MapBucket } from '../../src/wire/index.js';
 import { assertLinearizable, checkLeases, engineDelayMs, isWhole } from './agreement.js';
 import { Violation } from './checks.js';
-import { clusterKinds, drawFaults, type Fault, type FaultKind, faultKinds } from './faults.js';
+import { clusterKinds, drawFaults, type Fault, type FaultKind, faultKinds, splitKinds } from './faults.js';
 import { Injection } from './injection.js';
 import { drawBuckets, wishesOf } from './leaderless-buckets.js';
 import { LeaderlessLoad } from './leaderless-load.js';
@@ -22,6 +22,7 @@ import { ScenarioClient } from './scenario-client.js';
 import { clusterBucket, SimCluster } from './sim-cluster.js';
 import type { SimNode } from './sim-node.js';
 import { drawnTimings, type RunOptions, type RunResult } from './simulation.js';
+import { bucketsOf, companyOf, SplitLoad, splitOrderOf } from './split-load.js';
 import { noTransactions } from './transaction-load.js';
 import { noWatches } from './watch-load.js';
 import { Workload } from './workload.js';
@@ -47,6 +48,7 @@ class ClusterSimulation {
   private readonly cluster: SimCluster;
   private readonly workloads: Workload[] = [];
   private readonly leaderless: LeaderlessLoad | undefined;
+  private readonly splitLoad: SplitLoad | undefined;
   private readonly administrator: ScenarioClient;
   private readonly injection: Injection;
   private readonly faults: readonly Fault[];
@@ -85,18 +87,20 @@ class ClusterSimulation {
       cacheBytes: world.pick([2000, 100_000]),
     };
     const founders = world.pick([3, 3, 4, 5]);
-    const buckets = options.isLeaderless === true ? drawBuckets(world) : [];
+    const company = options.hasSplits === true ? companyOf(seed) : undefined;
+    const buckets = options.isLeaderless === true || company === 'leaderless' ? drawBuckets(world) : [];
     const cluster = new SimCluster(
       world,
       {
         founders,
         spares: world.between(1, 3),
-        shards: world.pick([2, 3, 5]),
+        shards: world.pick(company === undefined ? [2, 3, 5] : [1, 2, 3]),
         replication: 3,
         settings,
         management: { downAfterMs: world.pick([1500, 3000, 6000]), maxMoves: world.pick([1, 2, 4]) },
         gossip: { periodMs: world.pick([250, 500]), pingTimeoutMs: 100 },
-        buckets: wishesOf(buckets),
+        buckets: [...wishesOf(buckets), ...bucketsOf(company)],
+        onServing: (node) => this.splitLoad?.moveIn(node),
       },
       trace,
     );
@@ -108,8 +112,9 @@ class ClusterSimulation {
       this.injection.onElection(node);
     };
     const clients = Array.from({ length: world.between(1, 2) }, (_, at) => `c${at + 1}`);
-    this.faultsEndMs = world.pick([5000, 10_000, 20_000]);
-    const thinkMs = world.pick([60, 200, 500]);
+    // What matters in a split is under way for some milliseconds.
+    this.faultsEndMs = world.pick(company === undefined ? [5000, 10_000, 20_000] : [4000, 6000]);
+    const thinkMs = world.pick(company === undefined ? [60, 200, 500] : [15, 60, 200]);
     const nextStamp = (): number => this.stamp++;
     clients.forEach((name, at) => {
       const life = new Life(name, world, { rate: 1, wallOffsetMs: 0 });
@@ -146,7 +151,10 @@ class ClusterSimulation {
       onCluster: (fault) => this.onCluster(fault),
     });
     if (buckets.length > 0) this.leaderless = this.loadOf(buckets);
-    const drawn = this.draw(options.kinds ?? usualClusterKinds);
+    if (company !== undefined) this.splitLoad = new SplitLoad(company, world, cluster, trace);
+    const kinds = options.kinds ?? usualClusterKinds;
+    const drawn =
+      company === undefined ? this.draw(kinds) : this.withSplits(this.draw(kinds.filter((kind) => kind !== 'update')));
     this.faults = options.faults ?? drawn;
     if (this.faults.some(({ kind }) => kind === 'update')) {
       // All of them, or but for the first few.
@@ -162,7 +170,7 @@ class ClusterSimulation {
         world,
         nodes: () => cluster.nodes.filter((node) => !cluster.dead.has(node)),
         members: () => cluster.members,
-        map: () => cluster.map,
+        map: () => ({ ...cluster.map, shards: foundingShards(cluster.map) }),
         buckets,
         trace: (node, what, fields) => this.trace(node, what, fields),
       },
@@ -203,6 +211,21 @@ class ClusterSimulation {
     ].sort((a, b) => a.atMs - b.atMs);
   }
 
+  /** Most of them right before or after something else. */
+  private withSplits(others: readonly Fault[]): readonly Fault[] {
+    const { world, cluster, faultsEndMs: untilMs } = this;
+    const plan = { untilMs, most: 6, nodes: cluster.nodes.length, kinds: splitKinds };
+    const splits = drawFaults(world, plan).map((split) =>
+      others.length > 0 && world.chance(0.7)
+        ? {
+            ...split,
+            atMs: Math.max(0, world.pick(others).atMs + world.pick([-60, -20, 0, 30, 300]) + world.between(-15, 15)),
+          }
+        : split,
+    );
+    return [...others, ...splits].sort((a, b) => a.atMs - b.atMs);
+  }
+
   /** Whether another machine may lose what it holds. */
   private get isSpare(): boolean {
     const { cluster } = this;
@@ -223,10 +246,18 @@ class ClusterSimulation {
 
   private isConnected = false;
 
+  private prepareLoad(): void {
+    const order = this.splitLoad?.orderFor(this.cluster.map);
+    if (order === undefined || this.isOver) return;
+    this.order(order);
+    this.world.at(300, () => this.prepareLoad());
+  }
+
   private connect(): void {
     this.administrator.connect().then(
       () => {
         this.isConnected = true;
+        this.prepareLoad();
       },
       () => {
         if (!this.isOver) this.world.at(100, () => this.connect());
@@ -260,6 +291,13 @@ class ClusterSimulation {
       case 'move':
       case 'cancel-move':
         return this.moveShard(fault);
+      case 'split':
+      case 'grow': {
+        const order = splitOrderOf(fault, map);
+        if (order === undefined) return undefined;
+        this.order(order);
+        return () => {};
+      }
       case 'set-moves':
         this.order({ op: 'settings', set: { maxMoves: 1 + Math.floor(fault.strength * 4) } });
         return () => {};
@@ -339,6 +377,7 @@ class ClusterSimulation {
   async run(): Promise<RunResult> {
     const error = await this.findFailure();
     this.leaderless?.close();
+    this.splitLoad?.watches?.close();
     let failure: RunResult['failure'];
     if (error !== undefined) {
       const check = error instanceof Violation ? error.check : error instanceof Error ? error.name : 'error';
@@ -364,9 +403,10 @@ class ClusterSimulation {
       configurations: this.cluster.checks.configurations,
       repairs: sum('replicasRebuilt'),
       mapChanges: this.cluster.truth.changes.length,
-      transactions: noTransactions,
+      splits: this.cluster.checks.splits,
+      transactions: this.splitLoad?.transactions?.counts ?? noTransactions,
       leaderless: this.leaderless?.counts ?? { writes: 0, reads: 0 },
-      watches: noWatches,
+      watches: this.splitLoad?.watches?.counts ?? noWatches,
       indexChecks: 0,
       events: this.world.events,
       virtualMs: Math.round(this.world.nowMs),
@@ -399,7 +439,9 @@ class ClusterSimulation {
 
   private async underFaults(): Promise<void> {
     const { world, cluster } = this;
-    for (const node of cluster.founders) world.at(world.pick([0, 50, 4000]) * world.fraction(), () => node.start());
+    const delays = this.splitLoad === undefined ? [0, 50, 4000] : [0, 50];
+    for (const node of cluster.founders) world.at(world.pick(delays) * world.fraction(), () => node.start());
+    this.splitLoad?.start();
     for (const workload of this.workloads) workload.start();
     this.leaderless?.start();
     this.connect();
@@ -422,7 +464,10 @@ class ClusterSimulation {
     await world.runUntil(world.nowMs + 500);
     for (const workload of this.workloads) workload.stop();
     this.leaderless?.clients.stop();
-    await this.until(() => this.workloads.every(({ isIdle }) => isIdle), endMs, 'clients are answered');
+    const transactions = this.splitLoad?.transactions;
+    transactions?.stop();
+    const isIdle = (): boolean => transactions?.isIdle !== false && this.workloads.every((workload) => workload.isIdle);
+    await this.until(isIdle, endMs, 'clients are answered');
     const makeRoom = (): void => {
       const { map } = cluster;
       if (map.settings.level) this.order({ op: 'settings', set: { level: 0 } });
@@ -436,7 +481,9 @@ class ClusterSimulation {
       world.at(4000, makeRoom);
     };
     makeRoom();
+    this.splitLoad?.watches?.stopWriting();
     await this.until(() => cluster.whatIsLeft() === undefined, endMs, 'the cluster comes to rest');
+    await this.splitLoad?.judge();
     let readsLeft = this.workloads.length;
     for (const workload of this.workloads) {
       workload.readAll().then(

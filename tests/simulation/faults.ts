@@ -44,7 +44,9 @@ export const clusterKinds = [
   'lose-disk',
   'update',
 ] as const;
-export type FaultKind = (typeof faultKinds)[number] | (typeof clusterKinds)[number];
+/** The same where shards are split. */
+export const splitKinds = ['split', 'grow'] as const;
+export type FaultKind = (typeof faultKinds | typeof clusterKinds | typeof splitKinds)[number];
 
 export type Fault = {
   readonly kind: FaultKind;
@@ -95,6 +97,8 @@ const weights: Readonly<Record<FaultKind, number>> = {
   die: 3,
   'lose-disk': 2,
   update: 5,
+  split: 12,
+  grow: 3,
 };
 
 export type FaultPlan = {

@@ -286,6 +286,8 @@ export class Injection {
       case 'die':
       case 'lose-disk':
       case 'update':
+      case 'split':
+      case 'grow':
         return this.parts.onCluster?.(fault);
       default:
         return assertNever(fault.kind, 'kind of fault');

@@ -15,6 +15,7 @@ import { minimizeFaults, sumFaults } from './minimize.js';
 import { applyMutant, type MutantName, mutantNames } from './mutants.js';
 import { runPool } from './pool.js';
 import { runSeed } from './simulation.js';
+import { isSplitMutant } from './split-mutants.js';
 import { isTransactionMutant } from './transaction-mutants.js';
 import { isWatchMutant } from './watch-mutants.js';
 import type { WorkerAnswer } from './worker.js';
@@ -27,6 +28,7 @@ safety properties after every event, that all replicas come to agree, and that w
   --seeds N        how many                                   [default: 200]
   --from N         the first one                              [default: 1]
   --cluster        clusters that manage themselves: nodes join, leave and die, shards are moved
+  --splits         the same, and shards are split: beside watchers, transactions or leaderless buckets by turns
   --residents      each node has a client in its own process, too, as behind the public API; not with --cluster
   --leaderless     leaderless buckets of each kind beside the other one, on five nodes; or, with --cluster, there
   --watched        watchers of a bucket of their own; not with --cluster
@@ -52,8 +54,17 @@ type Failure = { readonly seed: number; readonly check: string };
 /** Of how many seeds one is run twice, to see that it is the same run. */
 const checkEvery = 50;
 const keptFailures = 20;
-const noSums = { mapChanges: 0, events: 0, virtualMs: 0 };
-const summed = ['elections', 'snapshots', 'configurations', 'repairs', 'mapChanges', 'events', 'virtualMs'] as const;
+const noSums = { mapChanges: 0, splits: 0, events: 0, virtualMs: 0 };
+const summed = [
+  'elections',
+  'snapshots',
+  'configurations',
+  'repairs',
+  'mapChanges',
+  'splits',
+  'events',
+  'virtualMs',
+] as const;
 
 function options() {
   const { values } = parseArgs({
@@ -61,6 +72,7 @@ function options() {
       seeds: { type: 'string', default: '200' },
       from: { type: 'string', default: '1' },
       cluster: { type: 'boolean', default: false },
+      splits: { type: 'boolean', default: false },
       residents: { type: 'boolean', default: false },
       leaderless: { type: 'boolean', default: false },
       watched: { type: 'boolean', default: false },
@@ -85,13 +97,14 @@ function options() {
   };
   const list = (name: 'faults' | 'without'): readonly FaultKind[] | undefined =>
     values[name]?.split(',').map((kind) => {
-      if (![...faultKinds, ...clusterKinds].includes(kind as FaultKind))
+      if (![...faultKinds, ...clusterKinds].some((known) => known === kind))
         throw new RangeError(`--${name}: no fault is called ${kind}`);
       return kind as FaultKind;
     });
   const mutant = values.mutant as MutantName | undefined;
   if (mutant !== undefined && !mutantNames.includes(mutant)) throw new RangeError(`no mutant is called ${mutant}`);
   if (values.output !== 'text' && values.output !== 'json') throw new RangeError('-o is text or json');
+  const isCluster = values.cluster || values.splits;
   const without = list('without') ?? [];
   return {
     help: values.help,
@@ -100,15 +113,14 @@ function options() {
     jobs: number('jobs', 1),
     most: number('most', 1),
     seed: values.seed === undefined ? undefined : number('seed', 0),
-    isCluster: values.cluster,
+    isCluster,
+    hasSplits: values.splits,
     hasResidents: values.residents,
     isLeaderless: values.leaderless,
     isWatched: values.watched,
     isIndexed: values.indexed,
     hasTransactions: values.transactions,
-    kinds: (list('faults') ?? (values.cluster ? usualClusterKinds : faultKinds)).filter(
-      (kind) => !without.includes(kind),
-    ),
+    kinds: (list('faults') ?? (isCluster ? usualClusterKinds : faultKinds)).filter((kind) => !without.includes(kind)),
     mutant,
     mutants: values.mutants,
     json: values.output === 'json',
@@ -122,8 +134,8 @@ const runOf = ({ isCluster }: Options): typeof runSeed => (isCluster ? runCluste
 const say = (line: string): void => void process.stderr.write(`${line}\n`);
 
 async function oneSeed(given: Options, seed: number): Promise<boolean> {
-  const { kinds, mutant, hasResidents, isLeaderless, isWatched, isIndexed, hasTransactions } = given;
-  const form = { kinds, hasResidents, isLeaderless, isWatched, isIndexed, hasTransactions };
+  const { kinds, mutant, hasResidents, isLeaderless, isWatched, isIndexed, hasTransactions, hasSplits } = given;
+  const form = { kinds, hasResidents, isLeaderless, isWatched, isIndexed, hasTransactions, hasSplits };
   if (mutant !== undefined) applyMutant(mutant);
   const { history, ...result } = await runOf(given)(seed, {
     ...form,
@@ -135,8 +147,8 @@ async function oneSeed(given: Options, seed: number): Promise<boolean> {
 
 /** Writes what happened in a failing run to a directory; returns its path. */
 async function explain(seed: number, given: Options): Promise<void> {
-  const { kinds, mutant, hasResidents, isLeaderless, isWatched, isIndexed, hasTransactions } = given;
-  const form = { kinds, hasResidents, isLeaderless, isWatched, isIndexed, hasTransactions };
+  const { kinds, mutant, hasResidents, isLeaderless, isWatched, isIndexed, hasTransactions, hasSplits } = given;
+  const form = { kinds, hasResidents, isLeaderless, isWatched, isIndexed, hasTransactions, hasSplits };
   const run = runOf(given);
   if (mutant !== undefined) applyMutant(mutant);
   const lines: string[] = [];
@@ -212,7 +224,7 @@ async function manySeeds(given: Options): Promise<boolean> {
     process.stdout.write(
       `${runs} seeds in ${Math.round(seconds)} s (${perSecond}/s), ${virtualHours} hours of cluster time\n` +
         `operations checked for linearizability: ${sums.operations}, of them ${sums.proven} quorum reads and ${sums.aged} of one replica\n` +
-        `elections ${sums.elections}, snapshots ${sums.snapshots}, membership entries ${sums.configurations}, replicas rebuilt ${sums.repairs}${given.isCluster ? `, map changes ${sums.mapChanges}` : ''}\n` +
+        `elections ${sums.elections}, snapshots ${sums.snapshots}, membership entries ${sums.configurations}, replicas rebuilt ${sums.repairs}${given.isCluster ? `, map changes ${sums.mapChanges}` : ''}${given.hasSplits ? `, splits ${sums.splits}` : ''}\n` +
         `leaderless buckets: ${sums.leaderlessWrites} writes, ${sums.leaderlessReads} reads judged\n` +
         `faults: ${kinds.join(', ') || 'none'}\n` +
         `failures: ${failures.map(({ seed, check }) => `${seed} (${check})`).join(', ') || 'none'}\n`,
@@ -228,16 +240,18 @@ async function allMutants(given: Options): Promise<boolean> {
   for (const name of mutantNames) {
     let seen: WorkerAnswer | undefined;
     let seeds = 0;
+    const isCluster = isClusterMutant(name) || isSplitMutant(name);
     await runPool({
       ...given,
       seeds: given.most,
       mutant: name,
-      isCluster: isClusterMutant(name),
+      isCluster,
+      hasSplits: isSplitMutant(name),
       isLeaderless: isLeaderlessMutant(name),
       isWatched: isWatchMutant(name),
       isIndexed: isIndexMutant(name),
       hasTransactions: isTransactionMutant(name),
-      kinds: isClusterMutant(name) ? usualClusterKinds : given.kinds,
+      kinds: isCluster ? usualClusterKinds : given.kinds,
       checkEvery: 0,
       onResult: (result) => {
         seeds++;

@@ -31,6 +31,7 @@ import { clusterMutants } from './cluster-mutants.js';
 import { entriesLater } from './index-mutants.js';
 import { leaderlessMutants } from './leaderless-mutants.js';
 import { quorumMutants } from './quorum-mutants.js';
+import { splitMutants } from './split-mutants.js';
 import { transactionMutants } from './transaction-mutants.js';
 import { mergingWatchMutants, watchMutants } from './watch-mutants.js';
 
@@ -314,6 +315,7 @@ const mutants = {
   'index-after-data': indexAfterData,
   ...quorumMutants,
   ...clusterMutants,
+  ...splitMutants,
   ...leaderlessMutants,
   ...watchMutants,
   ...transactionMutants,

@@ -19,6 +19,7 @@ export type PoolOptions = {
   readonly isWatched?: boolean;
   readonly isIndexed?: boolean;
   readonly hasTransactions?: boolean;
+  readonly hasSplits?: boolean;
   /** Every so many seeds one is run twice, to see that it is the same run. */
   readonly checkEvery: number;
   /** false: no further seeds are begun. */
@@ -56,6 +57,7 @@ export function runPool(options: PoolOptions): Promise<void> {
           isWatched: options.isWatched === true,
           isIndexed: options.isIndexed === true,
           hasTransactions: options.hasTransactions === true,
+          hasSplits: options.hasSplits === true,
         };
         child.send(request);
       };

@@ -37,13 +37,9 @@ export class ServingWatches {
     connectClient(endpoint, { cluster: 'sim', clock, random: this.random, timeoutMs: 1000, door: host.door }).then(
       (client) => {
         const named = { cluster: 'sim', nodeId: id, own: host.changes, map: host.homes, copies: host.watchedCopies };
-
-        this.all.push({
-          id,
-          life,
-          client,
-          watches: new Watches({ bus: endpoint, clock, client, ...named, recentBytes: this.recentBytes }),
-        });
+        const watches = new Watches({ bus: endpoint, clock, client, ...named, recentBytes: this.recentBytes });
+        host.onBuckets = () => watches.onMap();
+        this.all.push({ id, life, client, watches });
       },
       () => life.clock.after(50, () => this.moveIn(node)),
     );

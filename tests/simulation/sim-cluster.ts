@@ -11,6 +11,7 @@ import {
   type BucketWish,
   type ClusterMap,
   type ClusterSettings,
+  growthLevel,
   levelOf,
   type MapChange,
   type MapShard,
@@ -31,6 +32,8 @@ export type SimClusterOptions = {
   readonly settings: NodeSettings;
   readonly management?: Partial<ClusterSettings>;
   readonly gossip?: Partial<FailureDetectorOptions>;
+  /** A life of a node has begun to serve. */
+  readonly onServing?: (node: SimNode) => void;
   /** Beside the usual one. */
   readonly buckets?: readonly ({ readonly name: string; readonly id: number } & BucketWish)[];
 };
@@ -91,7 +94,9 @@ export class SimCluster {
       gossip: options.gossip ?? {},
     };
     const { network, checks } = this;
-    const parts: NodeParts = { world, network, checks, map, settings: options.settings, trace, managed };
+    const { onServing = () => {} } = options;
+    checks.maySplit = true;
+    const parts: NodeParts = { world, network, checks, map, settings: options.settings, trace, managed, onServing };
     const nodes = ids.map((id) => new SimNode(id, parts));
     this.founders = nodes.slice(0, options.founders);
     this.spares = nodes.slice(options.founders);
@@ -170,6 +175,10 @@ export class SimCluster {
     if (this.truth.map === undefined) return 'the cluster is not founded';
     const moving = allShards(map).find(isMoving);
     if (moving !== undefined) return `shard ${moving.id} is being moved off ${moving.leaving}`;
+    const splitting = map.shards.find(({ isSplitting }) => isSplitting);
+    if (splitting !== undefined) return `shard ${splitting.id} is being split off`;
+    if (map.shards.length < (map.settings.minShards ?? 0) && levelOf(map) >= growthLevel)
+      return 'there are too few shards';
     const draining = map.nodes.find(({ condition }) => condition === 'draining');
     if (draining !== undefined) return `${draining.id} is being drained`;
     if (levelOf(map) < newestFeatureLevel && !map.settings.level && map.nodes.every(({ id }) => !this.node(id).isOld)) {
@@ -206,7 +215,8 @@ export class SimCluster {
     const held = [...host.replicas()].map(({ shardId }) => shardId).sort((a, b) => a - b);
     const wanted = allShards(map)
       .filter((shard) => isPlacedOn(shard, node.id))
-      .map(({ id }) => id);
+      .map(({ id }) => id)
+      .sort((a, b) => a - b);
     return isDeepStrictEqual(held, wanted) ? undefined : `it holds ${held}, and should ${wanted}`;
   }
 

@@ -51,6 +51,8 @@ export type RunOptions = {
   readonly isIndexed?: boolean;
   /** Transactions over several shards, in a bucket of their own. */
   readonly hasTransactions?: boolean;
+  /** Of a cluster that manages itself: shards are split, beside watchers, transactions or leaderless buckets by turns. */
+  readonly hasSplits?: boolean;
   /** Called with every line of what happens. */
   readonly onTrace?: (line: string) => void;
 };
@@ -75,6 +77,7 @@ export type RunResult = {
   readonly repairs: number;
   /** Of the cluster map, where the cluster manages itself. */
   readonly mapChanges: number;
+  readonly splits: number;
   /** Of leaderless buckets: writes that were carried out, and reads that were judged. */
   readonly leaderless: { readonly writes: number; readonly reads: number };
   readonly watches: WatchLoad['counts'];
@@ -359,6 +362,7 @@ class Simulation {
       configurations: this.checks.configurations,
       repairs: this.nodes.reduce((sum, node) => sum + (node.host?.status.counters.replicasRebuilt ?? 0), 0),
       mapChanges: 0,
+      splits: 0,
       leaderless: this.leaderless?.counts ?? { writes: 0, reads: 0 },
       watches: this.watches?.counts ?? noWatches,
       indexChecks: this.indexes?.counts.entries ?? 0,

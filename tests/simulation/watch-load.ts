@@ -12,7 +12,14 @@ import { type ChangeHead, ChangeRing, Store } from '../../src/kv/index.js';
 import { arcAt, ringHash } from '../../src/ring/index.js';
 import type { EventSink, Pages, WatchAnswer, WatchEvent } from '../../src/watch/index.js';
 import { decodePlace, type Place } from '../../src/watch/token.js';
-import { type ClusterMap, KeyChange, type MapBucket, wholeBucket } from '../../src/wire/index.js';
+import {
+  type ClusterMap,
+  KeyChange,
+  type MapBucket,
+  type MapShard,
+  shardsAtCount,
+  wholeBucket,
+} from '../../src/wire/index.js';
 import { Violation } from './checks.js';
 import { Life } from './life.js';
 import type { Network } from './network.js';
@@ -42,13 +49,15 @@ type Held = { readonly value: string; readonly revision: number };
 
 /** What every replica of a shard applied: they must not differ. */
 class Truth {
-  readonly made = new Map<ShardId, Map<number, Made>>();
+  private readonly made = new Map<ShardId, Map<number, Made>>();
+  /** The same by key: its revisions go on rising where its shard is split. */
+  readonly ofKeys = new Map<string, Map<number, Made>>();
   /** The newest revision of each shard, whatever bucket it was for. */
   readonly newest = new Map<ShardId, number>();
   private readonly note = ChangeRing.prototype.note;
 
   open(): void {
-    const { note, made, newest } = this;
+    const { note, made, newest, ofKeys } = this;
     ChangeRing.prototype.note = function (this: ChangeRing, head: ChangeHead, kind, bucketId, key, value, expiresAtMs) {
       note.call(this, head, kind, bucketId, key, value, expiresAtMs);
       const { shardId } = head as unknown as { readonly shardId: ShardId };
@@ -64,6 +73,12 @@ class Truth {
         throw new Violation('watch truth', `shard ${shardId}, revision ${revision}: ${what}`);
       }
       all.set(revision, change);
+      const ofKey = ofKeys.get(change.key) ?? new Map<number, Made>();
+      ofKeys.set(change.key, ofKey);
+      if (before === undefined && revision <= Math.max(0, ...ofKey.keys())) {
+        throw new Violation('watch truth', `${change.key} got revision ${revision} after ${[...ofKey.keys()]}`);
+      }
+      ofKey.set(revision, change);
     };
   }
 
@@ -71,16 +86,12 @@ class Truth {
     ChangeRing.prototype.note = this.note;
   }
 
-  /** What the shard held after a revision. */
-  at(shardId: ShardId, revision: number): ReadonlyMap<string, Made & { readonly revision: number }> {
-    const state = new Map<string, Made & { readonly revision: number }>();
-    const changes = [...(this.made.get(shardId) ?? [])].sort(([one], [other]) => one - other);
-    for (const [at, change] of changes) {
-      if (at > revision) break;
-      if (change.kind === KeyChange.Put) state.set(change.key, { ...change, revision: at });
-      else state.delete(change.key);
-    }
-    return state;
+  /** What the key held after a revision of its shard. */
+  at(key: string, revision: number): (Made & { readonly revision: number }) | undefined {
+    const changes = this.ofKeys.get(key);
+    const last = Math.max(0, ...[...(changes?.keys() ?? [])].filter((at) => at <= revision));
+    const change = changes?.get(last);
+    return change?.kind === KeyChange.Put ? { ...change, revision: last } : undefined;
   }
 }
 
@@ -118,6 +129,10 @@ export function pagesOf(max: number): Pages<Told> {
   allPages.set(max, pages);
   return pages;
 }
+
+const positionOf = (key: string): number => ringHash(Buffer.from(key, 'latin1'));
+const holds = ({ arcStart, arcEnd }: MapShard, key: string): boolean =>
+  positionOf(key) >= arcStart && positionOf(key) < arcEnd;
 
 const opKinds = { put: KeyChange.Put, del: KeyChange.Delete, expire: KeyChange.Expire } as const;
 const maxOverdueMs = 1500;
@@ -169,31 +184,42 @@ class Watcher {
     for (const event of events) this.take(event);
     this.since = answer.since;
     const { since } = decodePlace(answer.since) as Place;
-    const back = since.findIndex((revision, at) => revision < (this.revisions[at] ?? 0));
-    if (back >= 0) this.fail(`its token went back from ${this.revisions} to ${since}`);
+    const { truth } = this.load;
+    const keys = [...truth.ofKeys.keys()].filter((key) => this.isMine(key));
+    const positions = this.isExact ? [0] : this.load.shardsOf(since).map(({ arcStart }) => arcStart);
+    const isBack = (at: number): boolean => this.revisionAt(since, at) < this.revisionAt(this.revisions, at);
+    if (positions.some(isBack)) this.fail(`its token went back from ${this.revisions} to ${since}`);
     this.revisions = since;
     this.hasAll = false;
     if (!answer.isCaughtUp) return;
-    this.compare(since);
-    const { shards } = this;
-    for (const [at, shardId] of shards.entries()) {
-      const revision = since[at] as number;
-      if (revision < (asked?.get(shardId) ?? 0)) {
-        this.fail(`it asked for all of shard ${shardId} up to ${asked?.get(shardId)}, and has ${revision}`);
-      }
+    const revisionOf = (key: string): number => this.revisionAt(since, positionOf(key));
+    for (const key of keys) this.compare(key, revisionOf(key));
+    for (const { id, arcStart } of this.shards) {
+      const revision = this.revisionAt(since, arcStart);
+      if (revision < (asked?.get(id) ?? 0))
+        this.fail(`it asked for all of shard ${id} up to ${asked?.get(id)}, and has ${revision}`);
     }
-    this.hasAll = shards.every((shardId, at) => (since[at] as number) >= this.load.lastOf(shardId));
+    const isWatched = (key: string): boolean => !this.isExact || this.shards.some((shard) => holds(shard, key));
+    this.hasAll = [...truth.ofKeys].every(
+      ([key, made]) => !isWatched(key) || revisionOf(key) >= Math.max(...made.keys()),
+    );
   }
 
-  private get shards(): readonly ShardId[] {
-    const all = this.load.shardIds;
-    return this.isExact ? [this.load.shardOf(this.prefix)] : all;
+  /** What a token says of the shard at a position of the ring. */
+  private revisionAt(token: readonly number[], position: number): number {
+    if (this.isExact || token.length === 0) return token[0] ?? 0;
+    const starts = this.load.shardsOf(token).map(({ arcStart }) => arcStart);
+    return token[arcAt(starts, position)] as number;
+  }
+
+  private get shards(): readonly MapShard[] {
+    return this.load.shards.filter((shard) => !this.isExact || holds(shard, this.prefix));
   }
 
   private take({ op, key: bytes, value, revision }: WatchEvent): void {
     const key = bytes.toString('latin1');
     if (!this.isMine(key)) this.fail(`it was told of ${key}`);
-    const made = this.load.truth.made.get(this.load.shardOf(key))?.get(revision);
+    const made = this.load.truth.ofKeys.get(key)?.get(revision);
     const told = value?.toString('latin1');
     // Where its value is not known any more because its time is over, that is what is told of a put.
     const isOver = op === 'expire' && made?.kind === KeyChange.Put && made.expiresAtMs > 0;
@@ -207,26 +233,14 @@ class Watcher {
     else this.held.delete(key);
   }
 
-  private compare(since: readonly number[]): void {
-    const { truth, shardOf, latestMs } = this.load;
-    for (const [at, shardId] of this.shards.entries()) {
-      const state = truth.at(shardId, since[at] as number);
-      for (const [key, { value, revision, expiresAtMs }] of state) {
-        if (!this.isMine(key)) continue;
-        const held = this.held.get(key);
-        const isOver = expiresAtMs > 0 && expiresAtMs <= latestMs;
-        if (held?.revision === revision && held.value === value) continue;
-        if (held === undefined && isOver) continue;
-        this.fail(
-          `shard ${shardId} at ${since[at]} has ${key} ${value} ${revision}, the watcher ${JSON.stringify(held)}`,
-        );
-      }
-      for (const [key, held] of this.held) {
-        if (shardOf(key) === shardId && !state.has(key)) {
-          this.fail(`shard ${shardId} at ${since[at]} has no ${key}, the watcher ${JSON.stringify(held)}`);
-        }
-      }
-    }
+  private compare(key: string, since: number): void {
+    const { truth, latestMs } = this.load;
+    const [made, held] = [truth.at(key, since), this.held.get(key)];
+    if (held?.revision === made?.revision && held?.value === made?.value) return;
+    if (held === undefined && made !== undefined && made.expiresAtMs > 0 && made.expiresAtMs <= latestMs) return;
+    this.fail(
+      `at ${since} the shard of ${key} has ${made?.value} ${made?.revision}, the watcher ${JSON.stringify(held)}`,
+    );
   }
 }
 
@@ -246,22 +260,13 @@ export class WatchLoad {
     this.random = parts.world.fork();
   }
 
-  get shardIds(): readonly ShardId[] {
-    return this.parts
-      .map()
-      .shards.toSorted((one, other) => one.arcStart - other.arcStart)
-      .map(({ id }) => id);
+  get shards(): readonly MapShard[] {
+    return this.parts.map().shards;
   }
 
-  readonly shardOf = (key: string): ShardId => {
-    const shards = this.parts.map().shards.toSorted((one, other) => one.arcStart - other.arcStart);
-    const starts = shards.map(({ arcStart }) => arcStart);
-    return shards[arcAt(starts, ringHash(Buffer.from(key, 'latin1')))]?.id as ShardId;
-  };
-
-  /** The last change of the watched bucket in the shard. */
-  lastOf(shardId: ShardId): number {
-    return Math.max(0, ...(this.truth.made.get(shardId)?.keys() ?? []));
+  /** As they lay when a token was made that has a revision of each. */
+  shardsOf(token: readonly number[]): readonly MapShard[] {
+    return shardsAtCount(this.parts.map(), token.length);
   }
 
   private between(min: number, max: number): number {
@@ -400,10 +405,14 @@ export class WatchLoad {
     });
   }
 
+  stopWriting(): void {
+    this.isWriting = false;
+  }
+
   /** Nothing is wrong any more: everybody gets everything. */
   async judge(): Promise<void> {
     const { world } = this.parts;
-    this.isWriting = false;
+    this.stopWriting();
     await world.runUntil(world.nowMs + 2000);
     await world.runUntil(world.nowMs + maxBehindMs, () => this.watchers.every(({ hasAll }) => hasAll));
     const behind = this.watchers.filter(({ hasAll }) => !hasAll).length;

@@ -15,6 +15,7 @@ export type WorkerRequest = {
   readonly isWatched: boolean;
   readonly isIndexed: boolean;
   readonly hasTransactions: boolean;
+  readonly hasSplits: boolean;
 };
 /** A result without its history, which only a failure needs, and `main.ts` runs that again. */
 export type WorkerAnswer = Omit<RunResult, 'history'> & {

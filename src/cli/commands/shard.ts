@@ -6,10 +6,11 @@ import { ls } from './shard/ls.js';
 import { move } from './shard/move.js';
 import { moves } from './shard/moves.js';
 import { rebuild } from './shard/rebuild.js';
+import { split } from './shard/split.js';
 import { transferLeader } from './shard/transfer-leader.js';
 
 export const shard: Group = {
   name: 'shard',
   describe: 'Look at and steer single shards',
-  commands: [ls, info, check, moves, move, transferLeader, rebuild],
+  commands: [ls, info, check, moves, move, split, transferLeader, rebuild],
 };

@@ -1,5 +1,5 @@
 /** Arcs of the ring as people read them. */
-import { systemShardId } from '../../base/index.js';
+import { RingraftError, systemShardId } from '../../base/index.js';
 import type { MapShard } from '../../wire/index.js';
 
 const hex = (position: number): string => position.toString(16).padStart(8, '0');
@@ -10,3 +10,10 @@ export const arcRange = (start: number, end: number): string => `${hex(start)}-$
 /** The system shard has no part of the ring. */
 export const arcText = ({ id, arcStart, arcEnd }: MapShard): string =>
   id === systemShardId ? 'system' : arcRange(arcStart, arcEnd);
+
+/** As they are shown: `6c000000`, with `0x` or without. */
+export function parsePosition(text: string, what: string): number {
+  const digits = /^(?:0x)?([0-9a-f]{8})$/i.exec(text.trim())?.[1];
+  if (digits !== undefined) return Number.parseInt(digits, 16);
+  throw new RingraftError('BAD_REQUEST', `${what} is a position of eight hex digits, such as 6c000000, not ${text}`);
+}

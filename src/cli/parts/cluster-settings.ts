@@ -45,6 +45,18 @@ const settings: Settings = {
     parse: (text) => parseSwitch(text, 'rebalance'),
     format: (value) => (value ? 'on' : 'off'),
   },
+  minShards: {
+    name: 'minShards',
+    meaning: 'the widest shard is split until there are so many',
+    parse: (text) => parseCount(text, 'minShards', 0),
+    format: String,
+  },
+  autoSplit: {
+    name: 'autoSplit',
+    meaning: 'on: shards that stay hot or large are split',
+    parse: (text) => parseSwitch(text, 'autoSplit'),
+    format: (value) => (value ? 'on' : 'off'),
+  },
   level: {
     name: 'level',
     meaning: 'the feature level stays at this one; newest: it rises once every node speaks the next',

@@ -106,10 +106,13 @@ export class Coordinator {
           { kind: StepKind.Transact, ...own },
           request ?? this.identityFor(own),
         );
-        return answerIn(await submit(step, leftMs));
+        const answer = answerIn(await submit(step, leftMs));
+        // Else a split has parted its keys.
+        if (answer.status !== TransactionStatus.Aborted) return answer;
+      } else {
+        const answer = await this.attempt(transaction.home, own, others, request, leftMs);
+        if (answer !== undefined) return answer;
       }
-      const answer = await this.attempt(transaction.home, own, others, request, leftMs);
-      if (answer !== undefined) return answer;
       await between.rest();
     }
   }

@@ -6,9 +6,11 @@
  * 1. Every question is answered once, or its node has stopped.
  * 2. What is told of a shard is all that was applied after what the asker knows, up to the revision in the answer; or it says that some of
  *    it is forgotten.
+ * 3. Nothing is told of a shard that lies otherwise in the asker's map: its revisions would be taken for those of the other half.
  */
 import type { BucketId, Clock, Logger, ShardId } from '../../base/index.js';
 import type { Change, Removal, Store } from '../../kv/index.js';
+import { ringHash } from '../../ring/index.js';
 import type { Bus, BusMessage, BusSubscription } from '../../transport/index.js';
 import {
   type ChangesAnswer,
@@ -23,6 +25,7 @@ import {
 import type { Group } from '../groups/group.js';
 import type { Groups } from '../groups/groups.js';
 import type { HostOptions } from '../groups/options.js';
+import type { LocalMap } from '../map/local-map.js';
 import type { Reads } from '../operations/reads.js';
 
 /** A follower that went away is not waited with for longer. */
@@ -57,6 +60,7 @@ export type ChangeServerParts = {
   readonly options: Pick<HostOptions, 'cluster' | 'nodeId'>;
   readonly groups: Groups;
   readonly store: Store;
+  readonly maps: LocalMap;
   readonly reads: Pick<Reads, 'confirm'>;
 };
 
@@ -107,6 +111,18 @@ export class ChangeServer {
   private ledGroup(shardId: number): Group | undefined {
     const group = this.parts.groups.get(shardId as ShardId);
     return group?.isReadable === true && group.raft.isLeader ? group : undefined;
+  }
+
+  private liesAsAsked(shardId: ShardId, { shardCount = 0 }: ChangesRequest): boolean {
+    if (shardCount === 0) return true;
+    const { maps } = this.parts;
+    return shardCount <= maps.current.shards.length && maps.halvesOf(shardId, shardCount).length === 0;
+  }
+
+  /** Both halves of a split remember what changed in the whole. */
+  private ownOf<Kind extends { readonly key: Buffer }>(shardId: ShardId, changes: readonly Kind[]): readonly Kind[] {
+    const { maps } = this.parts;
+    return maps.hasSplits ? changes.filter(({ key }) => maps.shardAt(ringHash(key)) === shardId) : changes;
   }
 
   /**
@@ -179,6 +195,13 @@ export class ChangeServer {
     for (const question of this.byShard.get(shardId) ?? []) this.stirred.add(question);
   }
 
+  /** Another map is in force. */
+  onMap(): void {
+    if (!this.parts.maps.hasSplits) return;
+    for (const question of this.waiting) this.stirred.add(question);
+    this.parts.groups.schedule();
+  }
+
   flush(): void {
     if (this.stirred.size === 0) return;
     for (const question of [...this.stirred]) {
@@ -206,7 +229,7 @@ export class ChangeServer {
     const { since, isFresh, bucketId } = request;
     let room = this.parts.bus.maxPayloadBytes - answerOverheadBytes;
     for (const [at, shard] of (request.shards as ShardId[]).entries()) {
-      if (!isLed(shard)) {
+      if (!isLed(shard) || !this.liesAsAsked(shard, request)) {
         question.hasNews = true;
         answer.notLed.push(shard);
         answer.leaders.push(this.parts.groups.get(shard)?.leaderNode ?? '');
@@ -229,7 +252,12 @@ export class ChangeServer {
     const changes = known < 0 ? [] : store.changesSince(shardId, known, bucketId);
     if (changes === undefined) return { shard: shardId, revision, isForgotten: true, changes: [] };
     return cut(
-      { shard: shardId, revision, isForgotten: false, changes: changes.map((change) => this.told(change)) },
+      {
+        shard: shardId,
+        revision,
+        isForgotten: false,
+        changes: this.ownOf(shardId, changes).map((change) => this.told(change)),
+      },
       room,
     );
   }
@@ -244,7 +272,8 @@ export class ChangeServer {
     return value.length > maxValueBytes ? told : { ...told, value: Buffer.from(value), lacksValue: false };
   }
 
-  private async tellRemovals({ shards, since, bucketId, isOver }: ChangesRequest, done: Done): Promise<void> {
+  private async tellRemovals(request: ChangesRequest, done: Done): Promise<void> {
+    const { shards, since, bucketId, isOver } = request;
     const shardId = shards[0] as ShardId;
     if (this.ledGroup(shardId) === undefined) {
       done({ shards: [], notLed: [shardId], leaders: [''] });
@@ -257,9 +286,15 @@ export class ChangeServer {
       const removals = isOver
         ? await store.overSince(shardId, bucketId as BucketId, known)
         : await store.removalsSince(shardId, known, maxRemovalsATime);
+      if (!this.liesAsAsked(shardId, request)) {
+        done({ shards: [], notLed: [shardId], leaders: [''] });
+        return;
+      }
       const last = removals?.at(-1)?.revision ?? newest;
       const revision = (removals?.length ?? 0) < maxRemovalsATime ? Math.max(newest, last) : last;
-      const changes = (removals ?? []).filter((removal) => removal.bucketId === bucketId).map(toldRemoval);
+      const changes = this.ownOf(shardId, removals ?? [])
+        .filter((removal) => removal.bucketId === bucketId)
+        .map(toldRemoval);
       const told = { shard: shardId, revision, isForgotten: removals === undefined, changes };
       done({ shards: [cut(told, bus.maxPayloadBytes - answerOverheadBytes)], notLed: [], leaders: [] });
     } catch (error) {

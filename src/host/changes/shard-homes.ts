@@ -3,7 +3,12 @@ import type { NodeId, ShardId } from '../../base/index.js';
 import { levelOf, type MapBucket } from '../../wire/index.js';
 import type { Group } from '../groups/group.js';
 import type { Groups } from '../groups/groups.js';
-import type { LocalMap } from '../map/local-map.js';
+import { LocalMap } from '../map/local-map.js';
+
+type Layout = { readonly shards: readonly ShardId[]; readonly shardAt: (ringPosition: number) => ShardId };
+
+const idsIn = ({ current }: LocalMap): readonly ShardId[] =>
+  current.shards.toSorted((one, other) => one.arcStart - other.arcStart).map(({ id }) => id);
 
 export class ShardHomes {
   private tell: (shardId: ShardId) => void = () => {};
@@ -29,10 +34,22 @@ export class ShardHomes {
 
   /** Those of users' keys, in the order of the ring. */
   get shards(): readonly ShardId[] {
-    return this.maps.current.shards.toSorted((one, other) => one.arcStart - other.arcStart).map(({ id }) => id);
+    return idsIn(this.maps);
   }
 
   readonly shardAt = (ringPosition: number): ShardId => this.maps.shardAt(ringPosition);
+
+  /** The same two as they are at this moment, whatever is split later. */
+  get layout(): Layout {
+    const fixed = new LocalMap(this.maps.current);
+    return { shards: idsIn(fixed), shardAt: (ringPosition) => fixed.shardAt(ringPosition) };
+  }
+
+  /** The same before any split. */
+  get founding(): Layout {
+    const { maps } = this;
+    return { shards: idsIn(maps.founding), shardAt: (ringPosition) => maps.founding.shardAt(ringPosition) };
+  }
 
   /** undefined: no replica of it is here, or it knows of no leader. */
   leaderOf(shardId: ShardId): NodeId | undefined {

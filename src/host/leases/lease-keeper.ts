@@ -28,7 +28,7 @@ import type { PendingOperation } from '../groups/pending.js';
 import { keptVersions } from '../map/kept-versions.js';
 import type { LocalMap } from '../map/local-map.js';
 import type { Answers } from '../operations/answers.js';
-import { errorResult, okResult } from '../operations/results.js';
+import { elsewhereResult, errorResult, okResult } from '../operations/results.js';
 import type { AppliedFollower, RoleFollower } from '../turn/subscribers.js';
 import { LedLeases } from './led-leases.js';
 
@@ -43,7 +43,7 @@ const maxShownBytes = 64 * 1024;
 
 export type LeaseKeeperParts = {
   readonly clock: Clock;
-  readonly store: Pick<Store, 'leasesOf'>;
+  readonly store: Pick<Store, 'leasesOf' | 'hasLost'>;
   readonly maps: LocalMap;
   readonly groups: Groups;
   readonly answers: Answers;
@@ -146,6 +146,11 @@ export class LeaseKeeper implements AppliedFollower, RoleFollower {
     this.giveUp(group, led);
   }
 
+  /** Leases that are the other half's now have not ended. */
+  onCut(group: Group): void {
+    this.onRemoved(group);
+  }
+
   onRemoved(group: Group): void {
     const led = this.led.get(group);
     this.led.delete(group);
@@ -165,6 +170,10 @@ export class LeaseKeeper implements AppliedFollower, RoleFollower {
     const { requestId, kind, bucketId, key, condition, expectedRevision } = pending.operation;
     if (!this.leads(group)) {
       answers.answer(pending, answers.notLeader(requestId, group.leaderNode, false));
+      return;
+    }
+    if (store.hasLost(group.shardId, key)) {
+      answers.answer(pending, elsewhereResult(requestId));
       return;
     }
     const wanted = condition === ConditionKind.Revision ? expectedRevision : 0;

@@ -1,9 +1,8 @@
 /**
  * This node's copy of the cluster map, and what is looked up in it often.
  *
- * Invariants: 1. A copy is replaced whole, by one of a greater epoch only. 2. Which shard a ring position belongs to is
- * the same in every copy, for now: data were placed by it. Who needs to know asks the present copy all the same. The times that leases
- * rest on are the same, too. 3. Buckets come, and are marked
+ * Invariants: 1. A copy is replaced whole, by one of a greater epoch only. 2. A newer copy has the shards of the older one, where they
+ * were, but for what splits have cut off. The times that leases rest on are the same. 3. Buckets come, and are marked
  * as removed; none is ever missing in a newer copy, and none that was removed is back.
  */
 import {
@@ -18,11 +17,14 @@ import type { Arc } from '../../kv/index.js';
 import { arcAt, ringSize } from '../../ring/index.js';
 import {
   type ClusterMap,
+  foundingShards,
   gatesBucket,
   gatesBucketId,
+  isAmong,
   type MapBucket,
   type MapShard,
   removedBucketsOf,
+  shardsAtCount,
 } from '../../wire/index.js';
 
 /** Every shard, the system shard first. */
@@ -34,6 +36,7 @@ export class LocalMap {
   private places: Places;
   private buckets: ReadonlyMap<BucketId, MapBucket>;
   private removed: IdRanges<BucketId>;
+  private unsplit: LocalMap | undefined;
 
   constructor(map: ClusterMap) {
     this.map = map;
@@ -75,6 +78,42 @@ export class LocalMap {
     return arc;
   }
 
+  get hasSplits(): boolean {
+    return this.places.hasSplits;
+  }
+
+  /** Whether a split is under way. */
+  get isSplitting(): boolean {
+    return this.places.isSplitting;
+  }
+
+  /** The same map as if no shard had been split. */
+  get founding(): LocalMap {
+    if (!this.hasSplits) return this;
+    this.unsplit ??= new LocalMap({ ...this.map, shards: foundingShards(this.map) });
+    return this.unsplit;
+  }
+
+  /** The shards that were cut off this one since the cluster had so many, and off those, in the order of the ring. */
+  halvesOf(id: ShardId, shardCount: number = id): readonly MapShard[] {
+    if (!this.hasSplits || id === systemShardId) return [];
+    const { starts, ids } = this.places;
+    const halves: MapShard[] = [];
+    for (let at = arcAt(starts, this.arcOf(id).start) + 1; at < ids.length; at++) {
+      const next = this.shards.get(ids[at] as ShardId) as MapShard;
+      if (isAmong(next, shardCount)) break;
+      halves.push(next);
+    }
+    return halves;
+  }
+
+  /** Where the shard lay when it began. */
+  firstArcOf(id: ShardId): Arc {
+    const arc = this.arcOf(id);
+    const last = this.halvesOf(id).at(-1);
+    return last === undefined ? arc : { start: arc.start, end: last.arcEnd };
+  }
+
   /** Undefined: there is none, or none any more. */
   bucket(id: BucketId): MapBucket | undefined {
     const bucket = this.buckets.get(id) ?? (id === gatesBucketId ? gatesBucket : undefined);
@@ -104,7 +143,7 @@ export class LocalMap {
     const places = placesOf(map);
     const isSame =
       map.cluster === this.map.cluster &&
-      placingOf(places) === placingOf(this.places) &&
+      placingOf(placesOf({ ...map, shards: shardsAtCount(map, this.map.shards.length) })) === placingOf(this.places) &&
       this.keepsBuckets(map) &&
       JSON.stringify(timesOf(map)) === JSON.stringify(timesOf(this.map));
     if (!isSame) {
@@ -114,6 +153,7 @@ export class LocalMap {
     const known = this.map.buckets;
     this.map = map;
     this.places = places;
+    this.unsplit = undefined;
     this.shards = byId(map);
     if (map.buckets !== known) {
       this.buckets = bucketsById(map);
@@ -143,6 +183,8 @@ type Places = {
   readonly ids: readonly ShardId[];
   /** Of every shard. */
   readonly arcs: ReadonlyMap<ShardId, Arc>;
+  readonly hasSplits: boolean;
+  readonly isSplitting: boolean;
 };
 
 function placesOf(map: ClusterMap): Places {
@@ -151,6 +193,8 @@ function placesOf(map: ClusterMap): Places {
     starts: shards.map(({ arcStart }) => arcStart),
     ids: shards.map(({ id }) => id),
     arcs: new Map(allShards(map).map((shard) => [shard.id, arcOf(shard)])),
+    hasSplits: shards.some(({ split }) => split !== undefined),
+    isSplitting: shards.some(({ isSplitting }) => isSplitting === true),
   };
 }
 
@@ -176,3 +220,13 @@ const byId = (map: ClusterMap): ReadonlyMap<ShardId, MapShard> =>
 /** Whether the map places, or still tolerates, a replica of the shard on the node. */
 export const isPlacedOn = ({ replicas, leaving }: MapShard, node: NodeId): boolean =>
   leaving.includes(node) || replicas.some(({ nodeId }) => nodeId === node);
+
+/** Follows the map, as if no shard were ever split. */
+export const foundingView = (maps: LocalMap): Pick<LocalMap, 'current' | 'shard' | 'shardAt' | 'bucket'> => ({
+  get current() {
+    return maps.founding.current;
+  },
+  shard: (id) => maps.founding.shard(id),
+  shardAt: (ringPosition) => maps.founding.shardAt(ringPosition),
+  bucket: (id) => maps.bucket(id),
+});

@@ -13,7 +13,7 @@ import type { Groups } from '../groups/groups.js';
 import type { PendingOperation, ReadSteps } from '../groups/pending.js';
 import type { Answers } from './answers.js';
 import { largeValueBytes } from './result-outbox.js';
-import { busyResult, okResult, readKeyOf, readResult } from './results.js';
+import { busyResult, elsewhereResult, okResult, readKeyOf, readResult } from './results.js';
 
 export type ServableRead = {
   readonly pending: PendingOperation;
@@ -73,12 +73,20 @@ export class LeaderReads {
   }
 
   private answer({ pending, level, group }: ServableRead, value: ReadValue, isInTurn = false): void {
+    const { store, answers } = this.parts;
+    const { operation } = pending;
+    if (store.hasLost(group.shardId, operation.key))
+      answers.answer(pending, elsewhereResult(operation.requestId), isInTurn);
     // As of now: the value may show what was applied while it was fetched, and its reader must not go back behind that.
-    this.parts.answers.answer(pending, readResult(pending.operation, value, level, group.raft.appliedIndex), isInTurn);
+    else answers.answer(pending, readResult(operation, value, level, group.raft.appliedIndex), isInTurn);
   }
 
   private answerDecision({ pending, level, group }: ServableRead): void {
-    const { requestId, value } = pending.operation;
+    const { requestId, key, value } = pending.operation;
+    if (this.parts.store.hasLost(group.shardId, key)) {
+      this.parts.answers.answer(pending, elsewhereResult(requestId));
+      return;
+    }
     const decision = this.parts.store.transactionsIn(group.shardId).decisionFor(value);
     const result = okResult(requestId, 0, decision !== undefined, emptyBytes, level);
     result.number = decision?.branch ?? 0;

@@ -15,6 +15,7 @@ import type { Store } from '../../kv/index.js';
 import { type Entry, EntryType } from '../../raft/index.js';
 import type { Bus, LargeAnswers } from '../../transport/index.js';
 import {
+  type Command,
   CommandKind,
   ConsistencyLevel,
   decodeCommandBatch,
@@ -31,7 +32,7 @@ import type { PendingOperation } from '../groups/pending.js';
 import { mayHide } from '../transactions/settling.js';
 import type { Answers } from './answers.js';
 import { largeValueBytes } from './result-outbox.js';
-import { busyResult, errorResult, readKeyOf, readResult } from './results.js';
+import { busyResult, elsewhereResult, errorResult, readKeyOf, readResult } from './results.js';
 
 export type ReplicaReadsParts = {
   readonly bus: Pick<Bus, 'maxPayloadBytes'>;
@@ -64,12 +65,18 @@ export class ReplicaReads {
       answers.answer(pending, errorResult(requestId, 'BUSY', `the replica ${why}`));
       return true;
     }
+    if (store.hasLost(group.shardId, operation.key)) {
+      answers.answer(pending, elsewhereResult(requestId), isInTurn);
+      return true;
+    }
     const isHidden = mayHide(store.transactionsIn(group.shardId).lockOf(operation));
     const { appliedIndex } = group.raft;
     const ageMs = group.raft.dataAgeMs(clock.nowMs());
     if (level === ConsistencyLevel.One) {
       // A session that has been here may have seen what the transaction was decided to do.
       if (appliedIndex < operation.atLeastIndex || (isHidden && operation.atLeastIndex > 0)) {
+        // The index may be one of the other half of a split, which this one need never reach. Whoever leads has all there is.
+        if (group.raft.isLeader && store.positionOf(group.shardId).keptArc !== undefined) return false;
         answers.answer(pending, errorResult(requestId, 'BUSY', 'the replica is behind what this session has seen'));
         return true;
       }
@@ -95,7 +102,8 @@ export class ReplicaReads {
       return true;
     }
     store.getMany([readKeyOf(operation, bus.maxPayloadBytes)], wallMs, (error, [value]) => {
-      if (error === undefined) {
+      if (store.hasLost(group.shardId, operation.key)) answers.answer(pending, elsewhereResult(requestId));
+      else if (error === undefined) {
         const shownIndex = group.raft.appliedIndex;
         answers.answer(pending, { ...readResult(operation, value, level, appliedIndex), ...facts, shownIndex });
       } else answers.answer(pending, errorResult(requestId, group.hasStandIn ? 'BUSY' : 'CORRUPT', error.message));
@@ -141,7 +149,8 @@ export class ReplicaReads {
     const entries = group.raft.unapplied;
     for (let at = entries.length - 1; at >= 0; at--) {
       const entry = entries[at] as Entry;
-      if (this.keysOf(entry).has(name)) return entry.index;
+      const keys = this.keysOf(entry);
+      if (keys === anyKey || keys.has(name)) return entry.index;
     }
     return 0;
   }
@@ -150,7 +159,9 @@ export class ReplicaReads {
     if (entry.type !== EntryType.Normal) return noKeys;
     let keys = this.touched.get(entry);
     if (keys === undefined) {
-      keys = new Set(Array.from(keysIn(entry), ({ bucketId, key }) => nameOf(bucketId, key)));
+      const { commands } = decodeCommandBatch(entry.data);
+      const names = Array.from(keysIn(commands), ({ bucketId, key }) => nameOf(bucketId, key));
+      keys = commands[0]?.kind === CommandKind.Split ? anyKey : new Set(names);
       this.touched.set(entry, keys);
     }
     return keys;
@@ -159,8 +170,11 @@ export class ReplicaReads {
 
 const noKeys: ReadonlySet<string> = new Set();
 
-function* keysIn({ data }: Entry): Generator<KeyName> {
-  for (const command of decodeCommandBatch(data).commands) {
+/** Of a split: the other half may have written a key since. */
+const anyKey: ReadonlySet<string> = new Set();
+
+function* keysIn(commands: readonly Command[]): Generator<KeyName> {
+  for (const command of commands) {
     if (command.kind === CommandKind.Transaction) yield* keysOfStep(decodeStep(command.value));
     else yield command;
   }

@@ -98,6 +98,7 @@ const tooMuchToTell = 'what the transaction reads does not fit into one message;
 
 /** What the state machine refused, where the code alone does not say it. */
 export const messageOfOutcome = (code: number, { maxOldValueBytes, kind, lease }: Operation): string => {
+  if (codeOf(code) === 'WRONG_SHARD') return splitWords;
   if (kind === OperationKind.Transaction) return codeOf(code) === 'TOO_LARGE' ? tooMuchToTell : '';
   switch (codeOf(code)) {
     case 'LEASE_OVER':
@@ -112,3 +113,8 @@ export const messageOfOutcome = (code: number, { maxOldValueBytes, kind, lease }
   }
   return refusalWords(code) ?? '';
 };
+
+const splitWords = 'the shard was split, and the key is in the other half';
+
+export const elsewhereResult = (requestId: number): OperationResult =>
+  errorResult(requestId, 'WRONG_SHARD', splitWords);

@@ -5,6 +5,7 @@
  * 1. Every shard in a page was vouched for by its leader's ReadIndex in that page's request, or, at level `one`, has a whole
  *    replica here; a shard that was not is named in `notLed` and none of its keys is in the page.
  * 2. No replica's state was replaced, not even in part, while the page was read.
+ * 3. A shard is what it is in the client's map: one that was split since is answered for with all its halves, or not at all.
  */
 import { type Clock, emptyBytes, isRingraftError, type Logger, messageOf, type ShardId } from '../../base/index.js';
 import type { ScanPageResult, Store } from '../../kv/index.js';
@@ -32,6 +33,7 @@ import type { HostOptions } from '../groups/options.js';
 import type { LocalMap } from '../map/local-map.js';
 import { type AskedIndex, IndexQueries } from './index-queries.js';
 import type { ReadIndexes } from './read-indexes.js';
+import { ScanLayouts } from './scan-layouts.js';
 
 /** Room left in a message for what surrounds the pairs. */
 const pageOverheadBytes = 16 * 1024;
@@ -58,6 +60,7 @@ export class ScanServer {
   readonly counters = { scans: 0 };
 
   private readonly queries: IndexQueries;
+  private readonly layouts = new ScanLayouts();
 
   constructor(private readonly parts: ScanServerParts) {
     this.queries = new IndexQueries(parts);
@@ -78,7 +81,7 @@ export class ScanServer {
     if (replyTo === undefined) return;
     const answer = (page: ScanPage): void => this.answer(replyTo, page);
     try {
-      this.serve(decodeScanRequest(message.payload), answer);
+      this.serve(decodeScanRequest(message.payload), replyTo, answer);
     } catch (error) {
       if (!isRingraftError(error)) throw error;
       answer(failure(error.code, error.message));
@@ -97,7 +100,7 @@ export class ScanServer {
     largeAnswers.add(replyTo, { bytes: payload.length, heldBytes: payload.length, send, refuse });
   }
 
-  private serve(request: ScanRequest, answer: (page: ScanPage) => void): void {
+  private serve(request: ScanRequest, replyTo: string, answer: (page: ScanPage) => void): void {
     this.counters.scans++;
     if (request.level > ConsistencyLevel.One || request.level === ConsistencyLevel.Quorum) {
       answer(failure('BAD_REQUEST', `a scan is linearizable or of level one, not ${request.level}`));
@@ -114,22 +117,46 @@ export class ScanServer {
       this.scanLeaderless(request, bucket as LeaderlessBucket, answer);
       return;
     }
+    const shardCount = this.layouts.shardCountOf(request, replyTo, maps.current);
+    if (request.shards.length === 0) answer(failure('BAD_REQUEST', 'a scan names its shards'));
+    else if (shardCount === undefined) answer(emptyPage(request.shards));
+    else {
+      this.scanShards(request, shardCount, (page) => {
+        if (page.code === 0 && page.notLed.length < request.shards.length)
+          this.layouts.notePage(request, replyTo, shardCount, page);
+        answer(page);
+      });
+    }
+  }
+
+  private scanShards(request: ScanRequest, shardCount: number, answer: (page: ScanPage) => void): void {
+    const { maps, groups, readIndexes } = this.parts;
     const asked = this.queries.asked(request);
     const confirmed: Confirmed = new Map();
-    const notLed: number[] = [];
-    let waiting = request.shards.length;
-    if (waiting === 0) answer(failure('BAD_REQUEST', 'a scan names its shards'));
-    for (const shard of request.shards) {
-      const group = this.parts.groups.get(shard as ShardId);
-      const settle = (isConfirmed: boolean): void => {
-        if (isConfirmed && group !== undefined) confirmed.set(shard, { group, installations: group.installations });
-        else notLed.push(shard);
-        if (--waiting === 0) this.readPage(request, asked, confirmed, notLed, answer);
-      };
-      if (group?.isReadable !== true || this.isForOthers(group)) settle(false);
-      else if (asked !== undefined && !this.queries.mayAnswer(group, asked)) settle(false);
-      else if (request.level === ConsistencyLevel.One) settle(true);
-      else this.parts.readIndexes.confirm(group, settle);
+    const notLed = new Set<number>();
+    const countHere = maps.current.shards.length;
+    const partsOf = (shard: ShardId): readonly ShardId[] =>
+      maps.shard(shard) === undefined ? [shard] : [shard, ...maps.halvesOf(shard, shardCount).map(({ id }) => id)];
+    const wholes = (request.shards as ShardId[]).map((shard) => ({ shard, parts: partsOf(shard) }));
+    const read = (): void => {
+      for (const { shard, parts } of wholes) if (notLed.has(shard)) for (const part of parts) confirmed.delete(part);
+      const isAsAsked = (): boolean => maps.current.shards.length === countHere && isUnchanged(confirmed);
+      this.readPage(request, asked, { confirmed, notLed: [...notLed], isAsAsked }, answer);
+    };
+    let waiting = wholes.reduce((sum, { parts }) => sum + parts.length, 0);
+    for (const { shard, parts } of wholes) {
+      for (const part of parts) {
+        const group = groups.get(part);
+        const settle = (isConfirmed: boolean): void => {
+          if (isConfirmed && group !== undefined) confirmed.set(part, { group, installations: group.installations });
+          else notLed.add(shard);
+          if (--waiting === 0) read();
+        };
+        if (group?.isReadable !== true || this.isForOthers(group)) settle(false);
+        else if (asked !== undefined && !this.queries.mayAnswer(group, asked)) settle(false);
+        else if (request.level === ConsistencyLevel.One) settle(true);
+        else readIndexes.confirm(group, settle);
+      }
     }
   }
 
@@ -152,20 +179,11 @@ export class ScanServer {
   private readPage(
     request: ScanRequest,
     asked: AskedIndex | undefined,
-    confirmed: Confirmed,
-    notLed: number[],
+    { confirmed, notLed, isAsAsked }: Vouched,
     answer: (page: ScanPage) => void,
   ): void {
-    const empty: ScanPage = {
-      code: 0,
-      message: '',
-      pairs: [],
-      more: false,
-      resumeAfter: emptyBytes,
-      notLed,
-      tellsExpiry: true,
-    };
-    if (confirmed.size === 0 || !isUnchanged(confirmed)) {
+    const empty = emptyPage(notLed);
+    if (confirmed.size === 0 || !isAsAsked()) {
       answer({ ...empty, notLed: request.shards });
       return;
     }
@@ -189,7 +207,7 @@ export class ScanServer {
     const give = (error: Error | undefined, { pairs, more, resumeAfter }: ScanPageResult): void => {
       // Also one that was found damaged just now, where others can answer for it.
       const isElsewhere = readFrom.some((group) => this.isForOthers(group)) || !isWhole();
-      if (!isUnchanged(confirmed) || isElsewhere) answer({ ...empty, notLed: request.shards });
+      if (!isAsAsked() || isElsewhere) answer({ ...empty, notLed: request.shards });
       else if (error !== undefined) answer(failure('CORRUPT', messageOf(error)));
       else answer({ ...empty, pairs: [...pairs], more, resumeAfter });
     };
@@ -206,6 +224,9 @@ export class ScanServer {
 
 /** The replicas a page is read from, and how often their state had been replaced before. */
 type Confirmed = Map<number, { readonly group: Group; readonly installations: number }>;
+
+/** `isAsAsked`: no shard was split, and no state replaced, since the request came. */
+type Vouched = { readonly confirmed: Confirmed; readonly notLed: number[]; readonly isAsAsked: () => boolean };
 
 function isUnchanged(confirmed: Confirmed): boolean {
   for (const { group, installations } of confirmed.values()) {
@@ -224,12 +245,13 @@ function encodeFitting(page: ScanPage, maxPayloadBytes: number): Buffer {
   return encodeScanPage(failure('TOO_LARGE', message));
 }
 
+const emptyPage = (notLed: number[]): ScanPage => ({
+  ...{ code: 0, message: '', pairs: [], more: false },
+  ...{ resumeAfter: emptyBytes, notLed, tellsExpiry: true },
+});
+
 const failure = (code: Parameters<typeof codeNumber>[0], message: string): ScanPage => ({
+  ...emptyPage([]),
   code: codeNumber(code),
   message,
-  pairs: [],
-  more: false,
-  resumeAfter: emptyBytes,
-  notLed: [],
-  tellsExpiry: true,
 });

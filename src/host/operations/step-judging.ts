@@ -139,7 +139,8 @@ export class StepJudge {
       return errorResult(requestId, 'BAD_REQUEST', `bucket ${bucket.name} is leaderless: it has no transactions`);
     }
     if (key.length === 0) return errorResult(requestId, 'BAD_REQUEST', 'the key is empty');
-    return maps.shardAt(ringHash(key)) === shardId
+    // Of keys that a split has parted the state machine tells: it may have done the step before.
+    return maps.founding.shardAt(ringHash(key)) === maps.founding.shardAt(maps.arcOf(shardId).start)
       ? undefined
       : errorResult(requestId, 'WRONG_SHARD', 'a key of the step lies in another shard');
   }

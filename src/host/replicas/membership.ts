@@ -202,7 +202,7 @@ export function reportOf({ raft, nodes, shardId }: Group, shard: MapShard): Shar
     learners.length === 0 &&
     !isJoint(configuration) &&
     raft.isConfigurationCommitted;
-  if (isSettled && shard.leaving.length === 0) return undefined;
+  if (isSettled && shard.leaving.length === 0 && shard.isSplitting !== true) return undefined;
   const learner = learners[0];
   return {
     shardId,

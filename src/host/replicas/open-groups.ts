@@ -10,6 +10,7 @@
  *    what was applied was committed, so nothing is lost by that.
  * 3. A state behind the log's beginning, or damage in the log: acknowledged entries or votes may be missing here. The
  *    replica never votes nor acknowledges again under its id: it is replaced (`replica-repair.ts`).
+ * 4. A half whose keys another replica here still has: it waits (`halves.ts`).
  */
 import {
   type Clock,
@@ -21,13 +22,14 @@ import {
   replicaId,
   type ShardId,
 } from '../../base/index.js';
-import type { NodeNotebook, ShardPosition, Store } from '../../kv/index.js';
+import { isUnreadable, type NodeNotebook, type ShardPosition, type Store } from '../../kv/index.js';
 import { type Configuration, type Entry, type HardState, Raft, type SnapshotMetadata } from '../../raft/index.js';
 import type { RecoveredGroup, Wal } from '../../wal/index.js';
 import type { ClusterMap, MapShard } from '../../wire/index.js';
 import { Group } from '../groups/group.js';
 import type { HostOptions } from '../groups/options.js';
 import { allShards, type LocalMap } from '../map/local-map.js';
+import type { Claims } from './claims.js';
 
 export type OpenGroupsParts = {
   readonly clock: Clock;
@@ -62,38 +64,96 @@ const newHardState: HardState = { currentTerm: 0, votedFor: noReplica, commitInd
 /** What was found of a shard: a replica to go on with, or the need for another one. */
 type Found = Restored | { readonly damage: string | undefined };
 
+type OpenedGroups = {
+  readonly opened: readonly Group[];
+  readonly damaged: readonly DamagedReplica[];
+  readonly dormant: readonly RecoveredGroup[];
+};
+
 export async function openGroups(
-  parts: OpenGroupsParts,
+  parts: OpenGroupsParts & { readonly claims: Pick<Claims, 'isCovered'> },
   options: HostOptions,
-): Promise<{ readonly opened: readonly Group[]; readonly damaged: readonly DamagedReplica[] }> {
-  const { wal, store, notebook, maps } = parts;
+): Promise<OpenedGroups> {
+  const { wal, store, notebook, claims } = parts;
   const mayFound = await beginFirstStart(parts, options);
   const opened: Group[] = [];
   const damaged: DamagedReplica[] = [];
-  for (const shard of allShards(maps.current)) {
+  const dormant: RecoveredGroup[] = [];
+  for (const shard of await inOrderOfOpening(parts)) {
     const { id: shardId } = shard;
     const isPlaced = shard.replicas.some(({ nodeId }) => nodeId === options.nodeId);
     const recovered = wal.recovered.get(shardId);
+    if (claims.isCovered(shardId)) {
+      if (recovered !== undefined) dormant.push(recovered);
+      continue;
+    }
     if (!isPlaced && recovered === undefined) {
       // A replica was moved away, and the node ended before it had removed everything.
       if (await store.hasStateOf(shardId)) await store.removeShard(shardId);
       continue;
     }
     const position = await store.openShard(shardId);
-    const found = restore(parts, shard, position, mayFound);
-    if ('damage' in found) {
-      damaged.push({ shardId, replicaId: recovered?.replicaId ?? noReplica, reason: found.damage });
-      continue;
-    }
-    const replicaId = recovered?.replicaId ?? foundingReplicaId(maps.current, options.nodeId);
-    if (position.appliedIndex === 0) store.createShard(shardId, found.snapshot.configuration);
-    if (recovered === undefined) wal.appendGroup(shardId, replicaId, found.snapshot);
-    opened.push(buildGroup(parts, options, shard, replicaId, found, position.appliedIndex));
+    const found = resumeGroup(parts, options, shard, recovered, position, mayFound && shard.split === undefined);
+    if ('raft' in found) opened.push(found);
+    else damaged.push(found);
   }
   await commit(wal);
   if ((await notebook.firstStart()) !== 'done') await notebook.noteFirstStart('done');
-  return { opened, damaged };
+  return { opened, damaged, dormant };
 }
+
+/** Halves that have a state come before the shards that they were cut off, and those that have none behind them (`claims.ts`). */
+async function inOrderOfOpening({ maps, store }: OpenGroupsParts): Promise<readonly MapShard[]> {
+  const first: MapShard[] = [];
+  const others: MapShard[] = [];
+  const orDamaged = (error: unknown): boolean => {
+    if (isUnreadable(error)) return true;
+    throw error;
+  };
+  for (const shard of allShards(maps.current)) {
+    const isFirst = shard.split !== undefined && (await store.hasStateOf(shard.id).catch(orDamaged));
+    (isFirst ? first : others).push(shard);
+  }
+  return [...first.reverse(), ...others];
+}
+
+/** The replica of an open shard, or why it has to be begun anew. The caller commits the log. */
+export function resumeGroup(
+  parts: OpenGroupsParts,
+  options: HostOptions,
+  shard: MapShard,
+  recovered: RecoveredGroup | undefined,
+  position: ShardPosition,
+  mayFound = false,
+): Group | DamagedReplica {
+  const { wal, store, maps } = parts;
+  const found = restore(parts, shard, recovered, position, mayFound);
+  if ('damage' in found)
+    return { shardId: shard.id, replicaId: recovered?.replicaId ?? noReplica, reason: found.damage };
+  const replicaId = recovered?.replicaId ?? foundingReplicaId(maps.current, options.nodeId);
+  if (position.appliedIndex === 0) store.createShard(shard.id, found.snapshot.configuration);
+  if (recovered === undefined) wal.appendGroup(shard.id, replicaId, found.snapshot);
+  const group = buildGroup(parts, options, shard, replicaId, found, position.appliedIndex);
+  // The node ended between a split and what follows it.
+  if (position.keptArc !== undefined && found.snapshot.index === 0) releaseUpTo(wal, group, position);
+  return group;
+}
+
+/**
+ * The log of a shard that was split does not begin with its first entry any more: on the disk it begins after this durable position.
+ * Memory keeps what followers may lack, but an empty replica gets a snapshot.
+ */
+export function releaseUpTo(wal: Wal, group: Group, { appliedIndex, appliedTerm, configuration }: ShardPosition): void {
+  wal.release(group.shardId, { index: appliedIndex, term: appliedTerm, configuration });
+  group.releasedIndex = Math.max(group.releasedIndex, appliedIndex);
+  if (group.raft.firstIndex === 1) group.raft.compact(1);
+}
+
+/** What the log has of a replica that has never done anything. */
+export const emptyGroup = (shardId: ShardId, replicaId: ReplicaId): RecoveredGroup => ({
+  ...{ shardId, replicaId, hardState: newHardState },
+  ...{ snapshot: { index: 0, term: 0, configuration: noMembers }, entries: [], damage: undefined },
+});
 
 /**
  * Whether replicas may begin here with the map's first configuration. The first start of a founding node may be broken
@@ -120,11 +180,11 @@ export async function createReplica(
 ): Promise<Group> {
   const { wal, store } = parts;
   await store.clearShard(shard.id);
-  const snapshot: SnapshotMetadata = { index: 0, term: 0, configuration: noMembers };
+  const empty = emptyGroup(shard.id, replicaId);
   store.createShard(shard.id, noMembers);
-  wal.appendGroup(shard.id, replicaId, snapshot);
+  wal.appendGroup(shard.id, replicaId, empty.snapshot);
   await commit(wal);
-  return buildGroup(parts, options, shard, replicaId, { hardState: newHardState, snapshot, entries: [] }, 0);
+  return buildGroup(parts, options, shard, replicaId, empty, 0);
 }
 
 function buildGroup(
@@ -149,10 +209,10 @@ function buildGroup(
 function restore(
   { wal, logger, maps, lostState, store: { damage } }: OpenGroupsParts,
   shard: MapShard,
+  recovered: RecoveredGroup | undefined,
   position: ShardPosition,
   mayFound: boolean,
 ): Found {
-  const recovered = wal.recovered.get(shard.id);
   if (recovered === undefined) {
     if (wal.damage !== undefined) return { damage: wal.damage };
     if (position.appliedIndex > 0) return { damage: 'there is state and no log' };
@@ -173,10 +233,11 @@ function restore(
   if (appliedTerm === position.appliedTerm && position.appliedIndex <= lastIndex) {
     return { hardState: withCommit(recovered.hardState, position.appliedIndex), snapshot, entries };
   }
-  logger.warn(
-    { shardId: shard.id, appliedIndex: position.appliedIndex, lastIndex },
-    'the state is ahead of the log: the log begins after it',
-  );
+  // The log of a half begins so.
+  if (shard.split === undefined || lastIndex > 0) {
+    const fields = { shardId: shard.id, appliedIndex: position.appliedIndex, lastIndex };
+    logger.warn(fields, 'the state is ahead of the log: the log begins after it');
+  }
   const reset = { index: position.appliedIndex, term: position.appliedTerm, configuration: position.configuration };
   wal.appendSnapshot(shard.id, reset);
   const hardState = withCommit(atLeastTerm(recovered.hardState, reset.term), reset.index);

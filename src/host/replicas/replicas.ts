@@ -30,7 +30,9 @@ import type { Group } from '../groups/group.js';
 import type { Groups } from '../groups/groups.js';
 import type { HostOptions } from '../groups/options.js';
 import { allShards, isPlacedOn, type LocalMap } from '../map/local-map.js';
+import { Claims } from './claims.js';
 import type { DirectoryLevel } from './directory-level.js';
+import { Halves } from './halves.js';
 import { checkDispensable, reportOf, stepTowards } from './membership.js';
 import { commit, createReplica, type DamagedReplica, openGroups } from './open-groups.js';
 import { ReplicaRepair } from './replica-repair.js';
@@ -38,6 +40,11 @@ import { ReplicaRepair } from './replica-repair.js';
 export type RemovalFollower = {
   /** The replica takes part no more: what waits for it must be answered. */
   onRemoved(group: Group): void;
+};
+
+export type CutFollower = {
+  /** A split has taken keys from the replica. */
+  onCut(group: Group): void;
 };
 
 export type ReplicasParts = {
@@ -52,6 +59,7 @@ export type ReplicasParts = {
   readonly directoryLevel: DirectoryLevel;
   readonly groups: Groups;
   readonly removalFollowers: readonly RemovalFollower[];
+  readonly cutFollowers?: readonly CutFollower[];
   /** Resolves once the map, or a newer one, is durable. */
   readonly keepMap: () => Promise<void>;
   /** See `HostParts`. */
@@ -63,6 +71,8 @@ export type Invitation = Extract<AdminRequest, { op: 'hostReplica' }>;
 export class Replicas {
   private readonly removing = new Set<ShardId>();
   private readonly repair: ReplicaRepair;
+  readonly claims: Claims;
+  readonly halves: Halves;
   /** Placed here and not there, at the last look. */
   private missing: ReadonlySet<ShardId> = new Set();
   private isConfirmed = false;
@@ -82,11 +92,23 @@ export class Replicas {
       },
       onCreated: (group) => this.begin(group),
     });
+    const isChanging = (id: ShardId): boolean =>
+      this.removing.has(id) || this.repair.isWaiting(id) || this.halves.isChanging(id);
+    this.claims = new Claims({ ...parts, isChanging });
+    this.halves = new Halves({
+      ...{ ...parts, options, claims: this.claims },
+      onCut: (group) => {
+        for (const follower of parts.cutFollowers ?? []) follower.onCut(group);
+      },
+      onBegun: (group) => this.beginHalf(group),
+      onDamaged: (replica) => this.repair.add(replica),
+    });
   }
 
   /** Brings back what the disk holds. */
   async open(): Promise<void> {
-    const { opened, damaged } = await openGroups(this.parts, this.options);
+    const { opened, damaged, dormant } = await openGroups({ ...this.parts, claims: this.claims }, this.options);
+    for (const group of dormant) this.halves.addDormant(group);
     for (const group of opened) this.parts.groups.add(group);
     for (const replica of damaged) this.repair.add(replica);
   }
@@ -98,6 +120,7 @@ export class Replicas {
 
   stop(): void {
     this.repair.stop();
+    this.halves.stop();
   }
 
   /** What waits to be begun anew. */
@@ -112,7 +135,11 @@ export class Replicas {
   }
 
   get counters(): Readonly<Record<string, number>> {
-    return { replicasRebuilt: this.repair.repaired, replicasRemoved: this.removed };
+    return {
+      replicasRebuilt: this.repair.repaired,
+      replicasRemoved: this.removed,
+      splitsApplied: this.halves.splitsApplied,
+    };
   }
 
   private begin(group: Group): void {
@@ -120,6 +147,14 @@ export class Replicas {
     groups.add(group);
     logger.info({ shardId: group.shardId, replicaId: group.replicaId }, 'began a new replica');
     groups.mark(group);
+  }
+
+  /** What was wrong with the whole is wrong with its half. */
+  private beginHalf(group: Group): void {
+    const { damage } = this.parts.store;
+    this.begin(group);
+    const reason = damage.reasonOf(group.shardId);
+    if (reason !== undefined) damage.onDamaged(group.shardId, reason);
   }
 
   /** Takes a newer map over. Throws CONFIG for one of another cluster. */
@@ -143,7 +178,7 @@ export class Replicas {
   }
 
   private removeObsolete(): void {
-    const { maps, groups, logger } = this.parts;
+    const { maps, groups, store, logger } = this.parts;
     if (!this.isConfirmed || !maps.isFounded) return;
     for (const group of [...groups]) {
       const shard = maps.shard(group.shardId);
@@ -157,7 +192,12 @@ export class Replicas {
     }
     for (const { shardId } of [...this.repair.waiting]) {
       const shard = maps.shard(shardId);
-      if (shard !== undefined && !isPlacedOn(shard, this.options.nodeId)) this.repair.drop(shardId);
+      if (shard === undefined || isPlacedOn(shard, this.options.nodeId)) continue;
+      this.repair.drop(shardId);
+      // What is left of it would be in the way of its halves.
+      if (maps.halvesOf(shardId).length === 0 || this.repair.isWaiting(shardId) || !store.isOpen(shardId)) continue;
+      this.removing.add(shardId);
+      this.removeData(shard).catch((error: unknown) => groups.fail(error));
     }
   }
 
@@ -215,7 +255,8 @@ export class Replicas {
   accept({ shardId, term, configurationIndex, members }: Invitation): void {
     const id = shardId as ShardId;
     const shard = this.parts.maps.shard(id);
-    if (shard === undefined || !isPlacedOn(shard, this.options.nodeId) || this.removing.has(id)) {
+    const isInTheWay = this.removing.has(id) || this.halves.isExpected(id);
+    if (shard === undefined || !isPlacedOn(shard, this.options.nodeId) || isInTheWay) {
       throw new RingraftError('BUSY', `the map of this node does not place shard ${shardId} here, or not yet`);
     }
     const group = this.parts.groups.get(id);
@@ -237,6 +278,7 @@ export class Replicas {
   step(nowMs: number): boolean {
     let hasChanged = false;
     this.removeObsolete();
+    this.halves.wake();
     this.beginMissing();
     for (const group of this.parts.groups) {
       if (!group.raft.isLeader) continue;
@@ -256,7 +298,7 @@ export class Replicas {
     const missing = new Set<ShardId>();
     for (const { id, replicas } of this.isConfirmed ? allShards(maps.current) : []) {
       if (this.parts.groups.get(id) !== undefined || this.removing.has(id) || this.repair.isWaiting(id)) continue;
-      if (replicas.every(({ nodeId }) => nodeId !== this.options.nodeId)) continue;
+      if (replicas.every(({ nodeId }) => nodeId !== this.options.nodeId) || this.halves.isExpected(id)) continue;
       missing.add(id);
       if (this.missing.has(id)) this.repair.add({ shardId: id, replicaId: noReplica, reason: undefined });
     }

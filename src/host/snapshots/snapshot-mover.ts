@@ -46,6 +46,7 @@ export type SnapshotMoverParts = {
   readonly options: HostOptions;
   readonly maps: LocalMap;
   readonly groups: Groups;
+  readonly halves: { prepareSnapshot(group: Group, arcEnd: number): Promise<void> };
 };
 
 export class SnapshotMover {
@@ -66,12 +67,29 @@ export class SnapshotMover {
       files: parts.files,
       ...(parts.room === undefined ? {} : { room: parts.room }),
       groups: parts.groups,
+      makeRoom: (group, arcEnd) => this.makeRoom(group, arcEnd),
       onStaged: (group, request) => {
         if (group.isRemoved) return;
         group.raft.step(request, parts.clock.nowMs());
         parts.groups.mark(group);
       },
     });
+  }
+
+  /** Rejects where the snapshot would clear what another replica here has, or leave keys to a half that the map here lacks. */
+  private async makeRoom(group: Group, keptEnd: number | undefined): Promise<void> {
+    const { maps, store, halves } = this.parts;
+    const { shardId } = group;
+    const arcEnd = keptEnd ?? maps.firstArcOf(shardId).end;
+    if (arcEnd < maps.arcOf(shardId).end)
+      throw new RingraftError('BUSY', `shard ${shardId} was split, and this node has not heard of it`);
+    if (arcEnd > (store.openArcOf(shardId)?.end ?? 0)) {
+      throw new RingraftError(
+        'BUSY',
+        `the snapshot is older than a split of shard ${shardId}, whose other half is here`,
+      );
+    }
+    await halves.prepareSnapshot(group, arcEnd);
   }
 
   start(): void {
@@ -166,10 +184,11 @@ export class SnapshotMover {
       },
     });
     try {
-      const { appliedIndex, appliedTerm, configuration } = source.position;
+      const { appliedIndex, appliedTerm, configuration, keptArc } = source.position;
       const snapshot: SnapshotMetadata = { index: appliedIndex, term: appliedTerm, configuration };
       group.raft.snapshotBegun(request.to, appliedIndex);
-      return await transfer.run({ shardId: group.shardId, request: { ...request, snapshot } }, (maxBytes) =>
+      const place = keptArc === undefined ? {} : { arcEnd: keptArc.end };
+      return await transfer.run({ shardId: group.shardId, request: { ...request, snapshot }, ...place }, (maxBytes) =>
         source.nextChunk(maxBytes),
       );
     } finally {

@@ -18,6 +18,7 @@ type Incoming = {
   readonly subject: string;
   readonly group: Group;
   readonly request: SnapshotRequest;
+  readonly arcEnd: number | undefined;
   readonly file: StagingFile;
   readonly check: SnapshotCheck;
   /** Last step staged; begin is 0. */
@@ -30,6 +31,8 @@ export type SnapshotReceiverParts = {
   readonly files: SnapshotFiles;
   readonly room?: Pick<DiskRoom, 'isFull'>;
   readonly groups: Groups;
+  /** Resolves once a snapshot that ends there may be installed; rejects where none may. */
+  readonly makeRoom: (group: Group, arcEnd: number | undefined) => Promise<void>;
   /** A whole, verified snapshot is staged: the core decides. */
   readonly onStaged: (group: Group, request: SnapshotRequest) => void;
 };
@@ -80,7 +83,7 @@ export class SnapshotReceiver {
     });
   }
 
-  private async begin(subject: string, { shardId, request }: SnapshotBegin, answer: Answer): Promise<void> {
+  private async begin(subject: string, { shardId, request, arcEnd }: SnapshotBegin, answer: Answer): Promise<void> {
     const group = this.parts.groups.get(shardId);
     if (group === undefined || group.isRemoved || request.to !== group.replicaId) {
       answer({ error: `no replica ${request.to} of shard ${shardId} on this node` });
@@ -99,11 +102,12 @@ export class SnapshotReceiver {
       answer({ ack: current.staged });
       return;
     }
+    await this.parts.makeRoom(group, arcEnd);
     if (current !== undefined) await current.file.abandon();
     const earlier = this.take(shardId);
     if (earlier !== undefined) await this.parts.files.remove(earlier.path);
     const file = await this.parts.files.create(shardId);
-    this.incoming.set(shardId, { subject, group, request, file, check: new SnapshotCheck(), staged: 0 });
+    this.incoming.set(shardId, { subject, group, request, arcEnd, file, check: new SnapshotCheck(), staged: 0 });
     answer({ ack: 0 });
   }
 
@@ -127,6 +131,8 @@ export class SnapshotReceiver {
     } else if (kind === 'end') {
       const { group, request } = incoming;
       await this.orGiveUp(incoming, () => incoming.check.end(group.shardId, request.snapshot));
+      // Other replicas may have come or gone meanwhile.
+      await this.orGiveUp(incoming, () => this.parts.makeRoom(group, incoming.arcEnd));
       await this.orGiveUp(incoming, async () => {
         this.staged.set(group.shardId, await incoming.file.finish());
       });

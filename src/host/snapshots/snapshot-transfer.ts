@@ -20,7 +20,12 @@ import {
 import type { SnapshotRequest } from '../../raft/index.js';
 import type { Bus, BusMessage, BusSubscription } from '../../transport/index.js';
 
-export type SnapshotBegin = { readonly shardId: ShardId; readonly request: SnapshotRequest };
+export type SnapshotBegin = {
+  readonly shardId: ShardId;
+  readonly request: SnapshotRequest;
+  /** Past its last position on the ring; absent: no split has cut the shard. */
+  readonly arcEnd?: number;
+};
 export type SnapshotAnswer = { readonly ack: number } | { readonly error: string };
 const snapshotKindHeader = 'Snap-Kind';
 const snapshotSequenceHeader = 'Snap-Seq';

@@ -25,6 +25,8 @@ export type GroupInboxParts = {
   readonly peers: Peers;
   readonly ticker: Pick<Ticker, 'hasten'>;
   readonly fitness: Fitness;
+  /** Whether the first entries of the shard's log are about keys that the map gives to others. */
+  readonly wasSplit: (shardId: ShardId) => boolean;
 };
 
 export class GroupInbox implements PeersEvents {
@@ -55,6 +57,7 @@ export class GroupInbox implements PeersEvents {
     if (message.type === 'TimeoutNow' && (group.damage !== undefined || fitness.refusesToLead(from))) return;
     if (message.type === 'AppendRequest' && message.entries.length > 0 && !fitness.takesEntries) return;
     const { raft } = group;
+    if (message.type === 'AppendRequest' && message.prevIndex === 0 && this.needsSnapshot(group)) return;
     // As `guard` does, without a closure for each message.
     try {
       raft.step(message, nowMs, raft.isQuiescent ? this.leaderHeardMs(group) : undefined);
@@ -65,6 +68,11 @@ export class GroupInbox implements PeersEvents {
     } catch (error) {
       groups.fail(error);
     }
+  }
+
+  /** A replica that is no member yet may be here beside the other half. Its leader sends a snapshot once it has applied the split. */
+  private needsSnapshot({ shardId, raft }: Group): boolean {
+    return raft.lastIndex === 0 && raft.configuration.voters.length === 0 && this.parts.wasSplit(shardId);
   }
 
   /** The peer's process is gone, or a partition between NATS servers hides it: only the core may tell what follows. */

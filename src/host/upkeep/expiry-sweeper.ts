@@ -7,7 +7,7 @@
  *    key is still expired is decided when that command is applied.
  * 2. One round of commands is under way at a time, of at most `maxPerRound` keys.
  */
-import type { Clock, Timer } from '../../base/index.js';
+import type { Clock, ShardId, Timer } from '../../base/index.js';
 import type { ExpiredKey, Store } from '../../kv/index.js';
 import { ringHash } from '../../ring/index.js';
 import { type Command, CommandKind, type MapBucket, ownCommand } from '../../wire/index.js';
@@ -29,6 +29,8 @@ export type ExpirySweeperParts = {
   readonly store: Store;
   readonly maps: LocalMap;
   readonly groups: Groups;
+  /** Shards that are about to begin here, with the keys of another one. */
+  readonly halves: { isExpected(shardId: ShardId): boolean };
 };
 
 export class ExpirySweeper {
@@ -75,12 +77,13 @@ export class ExpirySweeper {
   }
 
   private reclaim(keys: readonly ExpiredKey[]): void {
-    const { maps, groups, store, clock } = this.parts;
+    const { maps, groups, store, clock, halves } = this.parts;
     const commands = new Map<Group, Command[]>();
     const strays: ExpiredKey[] = [];
     for (const expired of keys) {
-      const group = groups.get(maps.shardAt(ringHash(expired.key)));
-      if (group === undefined) strays.push(expired);
+      const shardId = maps.shardAt(ringHash(expired.key));
+      const group = groups.get(shardId);
+      if (group === undefined && !halves.isExpected(shardId)) strays.push(expired);
       if (group === undefined || !group.raft.isLeader || group.installing) continue;
       const known = commands.get(group);
       const command = reclaimOf(expired, maps.bucket(expired.bucketId));

@@ -11,7 +11,7 @@ import type { Groups } from '../groups/groups.js';
 import { proposeOwn } from '../groups/own-entries.js';
 import type { LocalMap } from '../map/local-map.js';
 
-const everyMs = 1000;
+const usualEveryMs = 1000;
 /** Some shards were told just now: others may not have taken it. */
 const soonMs = 100;
 
@@ -22,7 +22,10 @@ export abstract class MapNews {
   /** The entries that tell, while they are on their way. */
   private readonly proposed = new WeakMap<Group, { readonly term: number; readonly index: number }>();
 
-  constructor(private readonly told: MapNewsParts) {}
+  constructor(
+    private readonly told: MapNewsParts,
+    private readonly everyMs = usualEveryMs,
+  ) {}
 
   /** Whether any shard may have to be told. */
   protected abstract get mayHaveNews(): boolean;
@@ -37,11 +40,11 @@ export abstract class MapNews {
   check(nowMs: number): void {
     const { groups } = this.told;
     if (!this.mayHaveNews || nowMs < this.dueMs || groups.isParting) return;
-    this.dueMs = nowMs + everyMs;
+    this.dueMs = nowMs + this.everyMs;
     for (const group of groups) {
       if (group.shardId === systemShardId || !group.raft.isLeader || !this.tell(group)) continue;
       groups.mark(group);
-      this.dueMs = nowMs + soonMs;
+      this.dueMs = nowMs + Math.min(soonMs, this.everyMs);
     }
   }
 

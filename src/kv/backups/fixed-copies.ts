@@ -60,7 +60,8 @@ export class FixedCopies {
     if (this.isStopped || this.replicaHere(shardId) !== replicaId || damage.reasonOf(shardId) !== undefined) return;
     const { copies } = this.cutNamed(cut);
     const head = { lastChange: shard.lastChange, revision };
-    const facts = { shardId, index: position.appliedIndex, term: position.appliedTerm, revision, timeMs };
+    const place = shard.keptArc === undefined ? {} : { arcEnd: arc.end };
+    const facts = { shardId, index: position.appliedIndex, term: position.appliedTerm, revision, timeMs, ...place };
     pipeline.whenWrittenAlone(shard, () => {
       if (this.isStopped || this.cuts.get(cut)?.copies !== copies) return;
       const bucketIds = buckets.of(position);

@@ -8,6 +8,7 @@
  *    on every replica alike, and its data may go whenever there is time.
  * 4. A repeated command (same client, same sequence) gets its first answer and changes nothing.
  * 5. A command on a key that a transaction has does nothing, and is not remembered: whoever leads proposes it again.
+ * 6. Nor does one on a key that a split has given away. Its client asks the other half, which remembers what this one did.
  */
 import { assert } from '../../base/index.js';
 import { decodeConfiguration, type Entry, EntryType } from '../../raft/index.js';
@@ -22,13 +23,14 @@ import {
   type TransactionStep,
 } from '../../wire/index.js';
 import { SystemKind, systemKey } from '../records/keys.js';
-import { writeU48 } from '../records/numbers.js';
 import { isLive, type StoredValue, valueIn } from '../records/stored-values.js';
-import { lockedOutcome, type Outcome } from '../sessions/outcome.js';
+import { elsewhereOutcome, lockedOutcome, type Outcome } from '../sessions/outcome.js';
+import { encodeSessionRecord } from '../sessions/sessions.js';
 import type { PendingWrites } from '../shards/pending-writes.js';
 import type { ShardState } from '../shards/shard-state.js';
 import type { WritePipeline } from '../shards/write-pipeline.js';
 import type { Reader } from '../values/reader.js';
+import { isElsewhere, scatteredOutcome, withoutAcknowledgements } from './after-split.js';
 import { effectOf, hasKey, needsOldValue, outlivesBucket } from './command-kinds.js';
 import { holds } from './conditions.js';
 import { ofDroppedBucket, refused } from './effect.js';
@@ -121,20 +123,30 @@ export class Applier {
   }
 
   private applyAll(shard: ShardState, { commands, steps }: PreparedEntry, lookedUp: LookedUp): Outcome[] {
-    return commands.map((command, at) => this.applyCommand(shard, command, lookedUp, steps?.[at]));
+    return commands.map((command, at) =>
+      isElsewhere(shard, command, steps?.[at])
+        ? elsewhereOutcome
+        : this.applyCommand(shard, command, lookedUp, steps?.[at]),
+    );
   }
 
   /** Those of its commands that somebody may ask for again are remembered, and take effect the first time alone. */
   private applyOnce(shard: ShardState, prepared: PreparedEntry, lookedUp: LookedUp): Outcome[] {
-    const { entry, sessions, commands, steps } = prepared;
+    const { entry, commands, steps } = prepared;
+    const sessions = withoutAcknowledgements(shard, prepared.sessions);
     const memory = new EntryMemory(shard, sessions, commands.length, lookedUp.records, this.pendingOf);
     const outcomes = new Array<Outcome>(commands.length);
     for (let at = 0; at < commands.length; at++) {
       const command = commands[at] as Command;
+      if (isElsewhere(shard, command, steps?.[at])) {
+        outcomes[at] = elsewhereOutcome;
+        continue;
+      }
       const remembered = memory.recall(command);
       const outcome = remembered ?? this.applyCommand(shard, command, lookedUp, steps?.[at], memory);
       outcomes[at] = outcome;
-      if (remembered === undefined && outcome !== lockedOutcome) memory.remember(command, outcome);
+      const isFinal = outcome !== lockedOutcome && outcome !== scatteredOutcome;
+      if (remembered === undefined && isFinal) memory.remember(command, outcome);
     }
     memory.finish(entry.index);
     return outcomes;
@@ -187,10 +199,8 @@ export class Applier {
   /** The whole table, in the same batch as what was applied; the records of outcomes that it covers go. */
   private writeSessions(shard: ShardState): void {
     const { shardId } = shard;
-    const head = Buffer.allocUnsafe(6);
-    writeU48(head, shard.appliedIndex, 0);
     const pending = this.pipeline.pendingOf(shard);
-    pending.put(systemKey(shardId, SystemKind.SessionTable), Buffer.concat([head, shard.sessions.encode()]));
+    pending.put(systemKey(shardId, SystemKind.SessionTable), encodeSessionRecord(shard.appliedIndex, shard.sessions));
     for (const index of shard.coverOutcomes()) pending.delete(systemKey(shardId, SystemKind.Outcomes, index));
   }
 }

@@ -16,6 +16,7 @@ import { put } from './put.js';
 import { reclaim } from './reclaim.js';
 import { restore } from './restore.js';
 import { setUniqueFields } from './set-unique-fields.js';
+import { split } from './split.js';
 import { touch } from './touch.js';
 
 /** All but transactions, which are about several keys. */
@@ -35,6 +36,7 @@ const effects: Readonly<Partial<Record<CommandKind, Effect>>> = {
   [CommandKind.UniqueFields]: setUniqueFields,
   [CommandKind.Barrier]: barrier,
   [CommandKind.Restore]: restore,
+  [CommandKind.Split]: split,
 };
 
 export function effectOf(kind: CommandKind): Effect {

@@ -8,15 +8,27 @@
 import { messageOf } from '../../base/index.js';
 import type { Engine } from '../../engine/index.js';
 import type { Entry } from '../../raft/index.js';
+import type { SplitOrder } from '../../wire/index.js';
 import type { DamagedShards } from '../shards/damaged-shards.js';
 import type { ShardState } from '../shards/shard-state.js';
 import type { Reader } from '../values/reader.js';
 import type { AppliedEntry, Applier } from './apply.js';
 import { LookUps, needsLookUps, nothingKnown } from './look-ups.js';
-import { prepare } from './prepared-entry.js';
+import { type PreparedEntry, prepare } from './prepared-entry.js';
+import { splitOrderIn } from './split.js';
 
-/** Told once the effects of the entries are visible to reads. */
+/** Told once the effects of the entries are visible to reads; of those before, at and after a split apart. */
 type Done = (applied: readonly AppliedEntry[]) => void;
+
+/** See `Splitter`. */
+export type SplitApplier = {
+  apply(
+    shard: ShardState,
+    entry: PreparedEntry,
+    order: SplitOrder,
+    done: (applied?: readonly AppliedEntry[]) => void,
+  ): void;
+};
 
 export class EntryQueue {
   constructor(
@@ -24,17 +36,40 @@ export class EntryQueue {
     private readonly reader: Reader,
     private readonly applier: Applier,
     private readonly damage: DamagedShards,
+    private readonly splitter: SplitApplier,
   ) {}
 
   /** `done` runs before this returns unless something has to be looked up. */
   apply(shard: ShardState, entries: readonly Entry[], done: Done): void {
-    if (shard.isStuck) return;
-    if (shard.isApplying) shard.queue.push(() => this.applyNow(shard, entries, done));
-    else this.applyNow(shard, entries, done);
+    const prepared = entries.map(prepare);
+    let from = 0;
+    for (let at = 0; at < prepared.length; at++) {
+      if (splitOrderIn(prepared[at] as PreparedEntry) === undefined) continue;
+      if (at > from) this.applyInTurn(shard, prepared.slice(from, at), done);
+      this.applyInTurn(shard, prepared.slice(at, at + 1), done);
+      from = at + 1;
+    }
+    if (from === 0) this.applyInTurn(shard, prepared, done);
+    else if (from < prepared.length) this.applyInTurn(shard, prepared.slice(from), done);
   }
 
-  private applyNow(shard: ShardState, entries: readonly Entry[], done: Done): void {
-    const prepared = entries.map(prepare);
+  private applyInTurn(shard: ShardState, prepared: readonly PreparedEntry[], done: Done): void {
+    if (shard.isStuck) return;
+    if (shard.isApplying) shard.queue.push(() => this.applyNow(shard, prepared, done));
+    else this.applyNow(shard, prepared, done);
+  }
+
+  private applyNow(shard: ShardState, prepared: readonly PreparedEntry[], done: Done): void {
+    const [first] = prepared;
+    const order = first === undefined ? undefined : splitOrderIn(first);
+    if (first !== undefined && order !== undefined && order.at < shard.arc.end) {
+      shard.isApplying = true;
+      this.splitter.apply(shard, first, order, (applied) => {
+        if (applied === undefined) shard.giveUpApplying();
+        else goOn(shard, applied, done);
+      });
+      return;
+    }
     if (!needsLookUps(shard, prepared)) {
       done(this.applier.apply(shard, prepared, nothingKnown));
       return;
@@ -51,9 +86,14 @@ export class EntryQueue {
         shard.giveUpApplying();
         return;
       }
-      done(this.applier.apply(shard, prepared, lookUps));
-      shard.isApplying = false;
-      while (!shard.isApplying && shard.queue.length > 0) shard.queue.shift()?.();
+      goOn(shard, this.applier.apply(shard, prepared, lookUps), done);
     });
   }
+}
+
+/** What others have waited for is applied. */
+function goOn(shard: ShardState, applied: readonly AppliedEntry[], done: Done): void {
+  done(applied);
+  shard.isApplying = false;
+  while (!shard.isApplying && shard.queue.length > 0) shard.queue.shift()?.();
 }

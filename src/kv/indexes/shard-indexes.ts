@@ -76,6 +76,16 @@ export class ShardIndexes {
     this.isChanged = true;
   }
 
+  /** The keys from this position on are another shard's. Gives how far its indexes are built. What is being read for one counts no more. */
+  giveAway(position: number): readonly Pick<ShardIndex, 'index' | 'upTo'>[] {
+    const all = [...this.all()];
+    const isBeyond = (upTo: Buffer | undefined): boolean =>
+      upTo === undefined || (upTo.length > 0 && upTo.readUInt32BE(0) >= position);
+    this.buckets.clear();
+    for (const { index, upTo } of all) this.add(index, isBeyond(upTo) ? undefined : upTo);
+    return all.map(({ index, upTo }) => ({ index, upTo: isBeyond(upTo) ? upTo : notBegun }));
+  }
+
   removeBucket(bucketId: BucketId): void {
     if (this.buckets.delete(bucketId)) this.isChanged = true;
   }

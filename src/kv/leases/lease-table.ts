@@ -145,12 +145,25 @@ export class LeaseTable implements Iterable<Lease> {
 
   /** The bucket was removed, with all its keys. */
   dropBucket(records: Records, bucketId: BucketId): void {
+    for (const lease of [...this.leases.values()]) if (lease.bucketId === bucketId) this.forget(records, lease);
+  }
+
+  /** Those of these names are another shard's from now on, with the keys that hang on them: both have the same {tag}. */
+  giveAway(records: Records, isGiven: (name: Buffer) => boolean, to: ShardId): void {
+    const theirs = new LeaseTable(to);
     for (const lease of [...this.leases.values()]) {
-      if (lease.bucketId !== bucketId) continue;
-      for (const { key } of [...lease.keys]) this.letGo(records, bucketId, key);
-      this.byName.delete(nameOf(bucketId, lease.name));
-      this.remove(records, lease);
+      if (!isGiven(lease.name)) continue;
+      records.put(theirs.recordKey(lease), encodeLeaseRecord(lease));
+      for (const key of lease.keys) records.put(theirs.keyRecordKey(key), encodeHangingKey(lease, key));
+      this.forget(records, lease);
     }
+    this.changes++;
+  }
+
+  private forget(records: Records, lease: Held): void {
+    for (const { bucketId, key } of [...lease.keys]) this.letGo(records, bucketId, key);
+    if (!lease.isOver) this.byName.delete(nameOf(lease.bucketId, lease.name));
+    this.remove(records, lease);
   }
 
   /** Once, into an empty table: all records of both kinds. */

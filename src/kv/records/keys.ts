@@ -23,6 +23,8 @@ export type Arc = {
   readonly end: number;
 };
 
+export const isOnArc = (ring: number, { start, end }: Arc): boolean => ring >= start && ring < end;
+
 export type ShardPlace = { readonly shardId: ShardId; readonly arc: Arc };
 
 const dataTag = 0x64;
@@ -55,6 +57,7 @@ export const SystemKind = {
   LeasedKeys: 31,
   UniqueFields: 32,
   Cuts: 33,
+  Arc: 40,
 } as const;
 export type SystemKind = (typeof SystemKind)[keyof typeof SystemKind];
 
@@ -72,6 +75,7 @@ export const shardRecords = [
   SystemKind.LeasedKeys,
   SystemKind.UniqueFields,
   SystemKind.Cuts,
+  SystemKind.Arc,
 ] as const;
 
 /** What this replica alone has: removed with the shard, and in no snapshot. */
@@ -85,6 +89,7 @@ export const singleRecords: readonly SystemKind[] = [
   SystemKind.Position,
   SystemKind.SessionTable,
   SystemKind.DroppedBuckets,
+  SystemKind.Arc,
 ];
 
 export const lastBucketId = 0xffff as BucketId;

@@ -43,6 +43,8 @@ function attemptKey(home: KeyName, kind: number, attempt: Buffer): Buffer {
 export const decisionKey = (home: KeyName, attempt: Buffer): Buffer => attemptKey(home, decisionKind, attempt);
 export const givenUpKey = (home: KeyName, attempt: Buffer): Buffer => attemptKey(home, givenUpKind, attempt);
 
+export const ringOfTransactionKey = (key: Buffer): number => key.readUInt32BE(1);
+
 /** What a record is about, by its key. */
 export type TransactionRecordKey =
   | { readonly lock: KeyName }

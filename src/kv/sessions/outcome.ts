@@ -19,6 +19,9 @@ export type Outcome = {
 /** A transaction has the key: nothing was done, and the command is to be proposed again. Nobody remembers or sends it. */
 export const lockedOutcome: Outcome = { code: codeNumber('LOCKED'), revision: 0, found: false };
 
+/** A split has given the key to another shard: nothing was done, and nobody remembers it. */
+export const elsewhereOutcome: Outcome = { code: codeNumber('WRONG_SHARD'), revision: 0, found: false };
+
 const outcomeBytes = 14;
 const numberBytes = 8;
 /** Of an outcome with a number, and without an old value. */

@@ -203,3 +203,10 @@ export function decodeSession(encoded: Buffer, start: number): { readonly sessio
   }
   return { session, end: at };
 }
+
+/** The table as it is after the entry of this index. */
+export function encodeSessionRecord(index: number, sessions: SessionTable): Buffer {
+  const head = Buffer.allocUnsafe(6);
+  writeU48(head, index, 0);
+  return Buffer.concat([head, sessions.encode()]);
+}

@@ -11,18 +11,19 @@ import { readAll } from '../records/ranges.js';
 import { readAllSoundly } from '../records/sound-reads.js';
 import { readTransactionKey, transactionRange } from '../records/transaction-records.js';
 import { replayOutcomes } from '../sessions/outcome-record.js';
-import { decodeDroppedBuckets } from './shard-records.js';
+import { decodeDroppedBuckets, decodeKeptArc } from './shard-records.js';
 import type { ShardState } from './shard-state.js';
 
 /** `shard` is a new one, and stays so where this gives false: there is nothing of it here. Rejects with CORRUPT. */
 export async function loadShard(engine: Engine, shard: ShardState, known: KnownIndexes): Promise<boolean> {
   const { shardId } = shard;
   const kinds = [SystemKind.Position, SystemKind.SessionTable, SystemKind.DroppedBuckets] as const;
-  const others = [SystemKind.FieldIndexes, SystemKind.UniqueFields, SystemKind.Cuts] as const;
+  const others = [SystemKind.FieldIndexes, SystemKind.UniqueFields, SystemKind.Cuts, SystemKind.Arc] as const;
   const keys = [...[...kinds, ...others].map((kind) => systemKey(shardId, kind)), removalKey(shardId, 0)];
-  const [position, table, dropped, indexes, unique, cuts, removalsFrom] = await readAllSoundly(engine, keys);
+  const [position, table, dropped, indexes, unique, cuts, arc, removalsFrom] = await readAllSoundly(engine, keys);
   if (position === undefined) return false;
   shard.decodePosition(position);
+  if (arc !== undefined) shard.keptArc = decodeKeptArc(arc);
   if (dropped !== undefined) shard.droppedBuckets = decodeDroppedBuckets(dropped);
   if (indexes !== undefined) shard.indexes = ShardIndexes.decode(indexes, (bucketId) => known.of(bucketId));
   if (unique !== undefined) shard.uniqueFields = UniqueFields.decode(unique);

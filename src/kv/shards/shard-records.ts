@@ -1,4 +1,4 @@
-/** The records that a shard's state begins with, as bytes (docs/data-format.md): where it stands, and the buckets it has dropped. */
+/** The records that a shard's state begins with, as bytes (docs/data-format.md): where it stands and lies, and the buckets it has dropped. */
 import {
   type BucketId,
   firstFeatureLevel,
@@ -8,6 +8,7 @@ import {
   type ShardId,
 } from '../../base/index.js';
 import { type Configuration, decodeConfiguration, encodeConfiguration } from '../../raft/index.js';
+import type { Arc } from '../records/keys.js';
 import { writeU48 } from '../records/numbers.js';
 
 /** As 3, and the feature level behind the version. Written from the second level on. */
@@ -81,3 +82,22 @@ export function decodeDroppedBuckets(bytes: Buffer): IdRanges<BucketId> {
   for (let at = 1; at < numbers.length; at += 2) ranges.push([numbers[at] as number, numbers[at + 1] as number]);
   return new IdRanges(ranges);
 }
+
+/** Where a shard lies that came of a split, or was split. */
+export type KeptArc = Arc & {
+  /** Session time. Until then nothing is forgotten of a session on its client's word. */
+  readonly keepsOutcomesUntilMs: number;
+};
+
+/** u48s: start, end, `keepsOutcomesUntilMs`. */
+export function encodeKeptArc({ start, end, keepsOutcomesUntilMs }: KeptArc): Buffer {
+  const bytes = Buffer.allocUnsafe(18);
+  writeU48(bytes, keepsOutcomesUntilMs, writeU48(bytes, end, writeU48(bytes, start, 0)));
+  return bytes;
+}
+
+export const decodeKeptArc = (bytes: Buffer): KeptArc => ({
+  start: bytes.readUIntBE(0, 6),
+  end: bytes.readUIntBE(6, 6),
+  keepsOutcomesUntilMs: bytes.readUIntBE(12, 6),
+});

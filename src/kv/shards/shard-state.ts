@@ -11,6 +11,7 @@ import {
 } from '../../base/index.js';
 import type { EngineBatch } from '../../engine/index.js';
 import type { Configuration } from '../../raft/index.js';
+import { ringHash } from '../../ring/index.js';
 import type { Barrier } from '../../wire/index.js';
 import { RememberedCuts } from '../changes/remembered-cuts.js';
 import { removalsLevel } from '../changes/removals.js';
@@ -21,6 +22,7 @@ import {
   type Arc,
   bucketOfDataKey,
   isDataKey,
+  isOnArc,
   ringOfDataKey,
   type ShardPlace,
   SystemKind,
@@ -29,7 +31,7 @@ import {
 import { OutcomeRecord } from '../sessions/outcome-record.js';
 import { type SessionLimits, SessionTable } from '../sessions/sessions.js';
 import type { PendingWrites } from './pending-writes.js';
-import { decodePosition, encodePosition } from './shard-records.js';
+import { decodePosition, encodePosition, type KeptArc } from './shard-records.js';
 import { TransactionTable } from './transaction-table.js';
 
 /** A stamp that is behind by more than this is believed: whoever was ahead had a wrong clock. */
@@ -49,11 +51,13 @@ export type ShardPosition = {
   readonly needsSnapshot: boolean;
   /** Removed buckets: the shard holds nothing of them, or soon nothing. */
   readonly droppedBuckets: IdRanges<BucketId>;
+  /** Absent: no split has cut it. */
+  readonly keptArc?: Arc;
 };
 
 const emptyConfiguration: Configuration = { voters: [], outgoing: [], learners: [], learnersNext: [] };
 
-/** Where a shard lies on the ring now. */
+/** Where a shard lies on the ring whose state does not say so. */
 export type ArcOf = (shardId: ShardId) => Arc;
 
 export class ShardState {
@@ -92,6 +96,10 @@ export class ShardState {
   /** The records of outcomes that are in the engine, or in a batch under write, by the index in their keys. */
   private outcomeRecords: number[] = [];
   needsSnapshot = false;
+  /** As of the log; undefined: no split has cut it. */
+  keptArc: KeptArc | undefined;
+  /** Resolves when the entry that splits it is applied, or given up. */
+  splitting: Promise<void> | undefined;
   /** Buckets that were removed, as of the log: commands on them do nothing any more. Replaced, never changed. */
   droppedBuckets = new IdRanges<BucketId>();
   /** Of its buckets; undefined: no bucket has had one since the shard was opened. */
@@ -128,9 +136,19 @@ export class ShardState {
     this.leases = new LeaseTable(shardId);
   }
 
-  /** By the cluster map of now. Work that takes a while goes on with the arc it began with. */
+  /** Work that takes a while goes on with the arc it began with. */
   get arc(): Arc {
-    return this.arcOf(this.shardId);
+    return this.keptArc ?? this.arcOf(this.shardId);
+  }
+
+  /** Whether a split has given the key to another shard. */
+  hasLost(key: Buffer): boolean {
+    return this.keptArc !== undefined && !isOnArc(ringHash(key), this.keptArc);
+  }
+
+  /** For so long, at least, what was answered is remembered. */
+  get rememberedMs(): number {
+    return this.limits.idleMs;
   }
 
   /** Slots of session time, by which writes are remembered on disk (`write-memory.ts`). */
@@ -147,7 +165,8 @@ export class ShardState {
 
   get position(): ShardPosition {
     const { shardId, appliedIndex, appliedTerm, configuration, needsSnapshot, droppedBuckets } = this;
-    return { shardId, appliedIndex, appliedTerm, configuration, needsSnapshot, droppedBuckets };
+    const position = { shardId, appliedIndex, appliedTerm, configuration, needsSnapshot, droppedBuckets };
+    return this.keptArc === undefined ? position : { ...position, keptArc: this.keptArc };
   }
 
   /** Whether values get a checksum: the first release would take it for a part of them. */
@@ -266,6 +285,5 @@ export function isOfShard(name: string, { shardId, arc }: ShardPlace): boolean {
   const bytes = Buffer.from(name.slice(0, 7), 'latin1');
   if (!isDataKey(bytes)) return false;
   if ((bucketOfDataKey(bytes) === systemBucketId) !== (shardId === systemShardId)) return false;
-  const ring = ringOfDataKey(bytes);
-  return ring >= arc.start && ring < arc.end;
+  return isOnArc(ringOfDataKey(bytes), arc);
 }

@@ -5,8 +5,9 @@
  *
  * Invariant: what is in the engine, or in a batch on its way there, is marked so, and is deleted there once it is over.
  */
-import { lowest, mapKey } from '../../base/index.js';
+import { assert, lowest, mapKey } from '../../base/index.js';
 import type { EngineBatch } from '../../engine/index.js';
+import { ringHash } from '../../ring/index.js';
 import {
   type Decision,
   decodeDecision,
@@ -17,7 +18,8 @@ import {
   type KeyName,
 } from '../../wire/index.js';
 import { KeyMap } from '../records/key-map.js';
-import { decisionKey, lockKey } from '../records/transaction-records.js';
+import { type Arc, isOnArc } from '../records/keys.js';
+import { decisionKey, lockKey, ringOfTransactionKey } from '../records/transaction-records.js';
 
 export type LockedKey = KeyName & { readonly lock: KeyLock };
 export type KnownDecision = Decision & { readonly attempt: Buffer };
@@ -110,6 +112,17 @@ export class TransactionTable {
       this.loadDecision(Buffer.from(decision.attempt), record);
     }
     this.newDecisions.clear();
+  }
+
+  /** The engine has all of it. What lies on the arc is another shard's from now on, and stays there. */
+  giveAway(arc: Arc): void {
+    assert(this.newDecisions.size === 0 && this.over.length === 0, 'a shard is written before it is split');
+    for (const { bucketId, key, isInEngine } of [...this.locked.values()]) {
+      assert(isInEngine, 'a shard is written before it is split');
+      if (isOnArc(ringHash(key), arc)) this.locked.delete(bucketId, key);
+    }
+    for (const [name, { home }] of this.decided) if (isOnArc(ringHash(home.key), arc)) this.decided.delete(name);
+    for (const [name, { key }] of this.givenUp) if (isOnArc(ringOfTransactionKey(key), arc)) this.givenUp.delete(name);
   }
 
   isGivenUp(attempt: Buffer): boolean {

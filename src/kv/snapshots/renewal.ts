@@ -38,7 +38,7 @@ import {
 } from '../records/keys.js';
 import { firstKey, rangesOfShard, writeBatch } from '../records/ranges.js';
 import { readAllSoundly } from '../records/sound-reads.js';
-import { decodeDroppedBuckets, decodePosition } from '../shards/shard-records.js';
+import { decodeDroppedBuckets, decodeKeptArc, decodePosition } from '../shards/shard-records.js';
 import { clearShard, putPair } from './snapshot-install.js';
 import { SnapshotParser } from './snapshot-parser.js';
 import { openSnapshotSource, type SnapshotSource } from './snapshot-source.js';
@@ -52,7 +52,7 @@ export type RenewalParts = {
   readonly to: Engine;
   /** Where the files of `from` do not read (`unreadableRanges`). */
   readonly damaged: readonly KeyRange[];
-  /** Every shard of the cluster, the system shard among them. */
+  /** Every shard of the cluster, the system shard among them, with the arc that it has as long as no split has cut it. */
   readonly shards: readonly ShardPlace[];
   /** Throws when the work is to end. */
   readonly goesOn: () => void;
@@ -77,7 +77,9 @@ export async function copyReadable(parts: RenewalParts): Promise<ReadonlyMap<Sha
   const { from, to, damaged, shards } = parts;
   const buckets = await readableBuckets(from, damaged).catch(() => undefined);
   const leftOut = new Map<ShardId, string>();
-  for (const shard of shards) {
+  for (const uncut of shards) {
+    const kept = await recordIn(from, damaged, systemKey(uncut.shardId, SystemKind.Arc));
+    const shard = kept === undefined ? uncut : { ...uncut, arc: decodeKeptArc(kept) };
     const isTouched = buckets === undefined || damaged.some((range) => mayHold(shard, range));
     const problem = isTouched ? 'files of its state do not read' : await copyShard(parts, shard, buckets);
     if (problem !== undefined) leftOut.set(shard.shardId, problem);

@@ -26,11 +26,12 @@ import {
   TransactionStatus,
   type TransactionStep,
 } from '../../wire/index.js';
+import { isScattered, scatteredOutcome } from '../commands/after-split.js';
 import { ofDroppedBucket, refused } from '../commands/effect.js';
 import type { KeyWriter } from '../commands/key-writer.js';
 import { planDependsOnOld } from '../commands/look-ups.js';
 import { givenUpKey } from '../records/transaction-records.js';
-import { lockedOutcome, type Outcome } from '../sessions/outcome.js';
+import { elsewhereOutcome, lockedOutcome, type Outcome } from '../sessions/outcome.js';
 import type { ShardState } from '../shards/shard-state.js';
 import type { WritePipeline } from '../shards/write-pipeline.js';
 import { comparisonHolds } from './comparisons.js';
@@ -87,6 +88,7 @@ export class Transactions {
 
   private transact(asked: StepCase): Outcome {
     const { shard, step } = asked;
+    if (isScattered(shard, step)) return scatteredOutcome;
     if (isLocked(asked)) return lockedOutcome;
     if (isOfDroppedBucket(asked)) return ofDroppedBucket;
     if (isOutdated(asked)) return answered(TransactionStatus.Outdated, emptyBytes);
@@ -98,6 +100,7 @@ export class Transactions {
   private prepare(asked: StepCase): Outcome {
     const { shard, command, step, before } = asked;
     const { attempt, home, comparisons } = step;
+    if (isScattered(shard, step)) return scatteredOutcome;
     if (isLocked(asked)) return answered(TransactionStatus.Blocked, attempt);
     if (isOfDroppedBucket(asked)) return ofDroppedBucket;
     if (isOutdated(asked)) return answered(TransactionStatus.Outdated, attempt);
@@ -133,6 +136,7 @@ export class Transactions {
     const client = step.requestClient.length === 0 ? undefined : mapKey(step.requestClient);
     const known = client === undefined ? undefined : memory.recallFor(command, client, requestSequence);
     if (known !== undefined) return known;
+    if (isScattered(shard, step)) return scatteredOutcome;
     if (isOfDroppedBucket(asked)) return ofDroppedBucket;
     if (clockOf(shard) > notAfterMs || shard.transactions.isGivenUp(attempt) || isLocked(asked)) {
       return answered(TransactionStatus.Aborted, attempt);
@@ -204,7 +208,8 @@ export class Transactions {
       }
       transactions.unlock(name);
     }
-    return done;
+    // Home must not forget its decision while the other half has keys to let go of.
+    return isScattered(shard, step) ? elsewhereOutcome : done;
   }
 
   private forget({ shard, step }: StepCase): Outcome {

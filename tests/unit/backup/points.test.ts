@@ -105,6 +105,7 @@ test('points that were taken while a backup was made stand on it from then on, b
       revision: 1,
       timeMs: 1,
       nodeId: 'n',
+      arc: [0, 2 ** 32] as const,
     }));
   const taken = pointsIn(await store.list('')).map(({ name, takenAtMs }, number) => ({
     ...{ name, manifest: manifestAt(name, takenAtMs) },

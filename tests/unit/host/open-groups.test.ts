@@ -78,6 +78,7 @@ async function open(disk: MemoryDisk, appliedIndex: number, appliedTerm = 1, fou
     store,
     notebook,
     maps,
+    claims: { isCovered: () => false },
   };
   return openGroups(parts, hostOptions());
 }

@@ -15,6 +15,7 @@ import {
 import { pagesOf } from '../../simulation/watch-load.js';
 import { LocalBus } from '../../support/local-bus.js';
 import { VirtualClock } from '../../support/virtual-clock.js';
+import { unsplit } from './layouts.js';
 
 const shards = Array.from({ length: 100 }, (_, at) => (at + 1) as ShardId);
 const hopMs = 50;
@@ -53,8 +54,7 @@ test('what was missed is asked for of all shards at once', async (t) => {
       map: {
         ...{
           level: newestFeatureLevel,
-          shardAt: () => 1 as ShardId,
-          shards,
+          ...unsplit(shards),
           isRemoved: () => false,
           follows: () => false,
         },

@@ -5,6 +5,7 @@ import { type Pages, Watches } from '../../../src/watch/index.js';
 import { type MergeKind, wholeBucket } from '../../../src/wire/index.js';
 import { LocalBus } from '../../support/local-bus.js';
 import { VirtualClock } from '../../support/virtual-clock.js';
+import { unsplit } from './layouts.js';
 
 const clock = new VirtualClock();
 const node = nodeId('n1');
@@ -12,7 +13,7 @@ const watches = new Watches({
   ...{ bus: new LocalBus(clock), clock, cluster: 'test', nodeId: node },
   own: { ask: () => {} },
   map: {
-    ...{ level: newestFeatureLevel, shardAt: () => 1 as ShardId, shards: [1 as ShardId] },
+    ...{ level: newestFeatureLevel, ...unsplit([1 as ShardId]) },
     ...{ isRemoved: ({ id }) => id === 7, follows: () => false },
     ...{ leaderOf: () => node, replicasOf: () => [node], followLeaders: () => {} },
   },

@@ -14,6 +14,7 @@ import {
 } from '../../../src/wire/index.js';
 import { LocalBus } from '../../support/local-bus.js';
 import { VirtualClock } from '../../support/virtual-clock.js';
+import { unsplit } from './layouts.js';
 
 const node = nodeId('n1');
 const bucket = wholeBucket({ id: 1 as BucketId, name: 'default' });
@@ -58,7 +59,7 @@ class Shards {
     own: { ask: (request, done) => this.ask(request, done) },
     map: {
       level: newestFeatureLevel,
-      ...{ shardAt: () => 1 as ShardId, shards: [1, 2] as ShardId[], isRemoved: () => false, follows: () => false },
+      ...{ ...unsplit([1, 2] as ShardId[]), isRemoved: () => false, follows: () => false },
       ...{ leaderOf: () => node, replicasOf: () => [node], followLeaders: () => {} },
     },
     client: {

@@ -17,10 +17,10 @@ function shardsAsked(map: ClusterMap, asked: readonly number[]): readonly MapSha
   return asked.length === 0 ? shards : shards.filter(({ id }) => asked.includes(id));
 }
 
-/** Leaderless buckets have no part in the system shard. */
+/** Leaderless buckets have no part in the system shard, nor in those that came of splits. */
 const leaderlessAmong = ({ buckets, system }: ClusterMap, shards: readonly MapShard[]): readonly MapShard[] =>
   buckets.some(({ merging, isRemoved }) => merging !== undefined && !isRemoved)
-    ? shards.filter(({ id }) => id !== system.id)
+    ? shards.filter(({ id, split }) => id !== system.id && split === undefined)
     : [];
 
 const isEqual = ({ difference, missing }: ShardComparison): boolean =>

@@ -1,0 +1,162 @@
+/**
+ * Replicas of shards that a split makes. Each begins under the id that the old half has on this node: by the entry that splits, with all
+ * the data; or empty, where a snapshot of the old half leaves that entry out.
+ *
+ * Invariants:
+ * 1. The map on the disk has a half before any state here is cut for it.
+ * 2. Its group is in the log before the old half lets go of its keys, and takes part only afterwards. So it has never voted where the old
+ *    half still has them, and is begun under that id once.
+ * 3. Before it takes part the log of the old half begins behind the split: nothing is ever applied again to keys that are the new one's.
+ */
+import { type Clock, type Logger, pause, type ShardId } from '../../base/index.js';
+import type { ShardPosition, SplitFollower, Store } from '../../kv/index.js';
+import type { Configuration } from '../../raft/index.js';
+import type { RecoveredGroup } from '../../wal/index.js';
+import type { MapShard, SplitOrder } from '../../wire/index.js';
+import type { Group } from '../groups/group.js';
+import type { Groups } from '../groups/groups.js';
+import type { HostOptions } from '../groups/options.js';
+import { isPlacedOn } from '../map/local-map.js';
+import type { Claims } from './claims.js';
+import {
+  commit,
+  type DamagedReplica,
+  emptyGroup,
+  type OpenGroupsParts,
+  releaseUpTo,
+  resumeGroup,
+} from './open-groups.js';
+
+const mapLookMs = 20;
+
+export type HalvesParts = OpenGroupsParts & {
+  readonly clock: Clock;
+  readonly logger: Logger;
+  readonly store: Store;
+  readonly options: HostOptions;
+  readonly groups: Groups;
+  readonly claims: Claims;
+  /** Resolves once the map, or a newer one, is durable. */
+  readonly keepMap: () => Promise<void>;
+  /** The shard has lost keys. */
+  readonly onCut: (group: Group) => void;
+  readonly onBegun: (group: Group) => void;
+  readonly onDamaged: (replica: DamagedReplica) => void;
+};
+
+export class Halves implements SplitFollower {
+  /** In the log, and covered. */
+  private readonly dormant = new Map<ShardId, RecoveredGroup>();
+  /** Their states are being made, opened or removed. */
+  private readonly changing = new Set<ShardId>();
+  /** By the new half: the old one, as it was after the split. */
+  private readonly cuts = new Map<ShardId, { readonly group: Group; readonly position: ShardPosition }>();
+  private isStopped = false;
+  splitsApplied = 0;
+
+  constructor(private readonly parts: HalvesParts) {}
+
+  stop(): void {
+    this.isStopped = true;
+  }
+
+  /** What an earlier life left. */
+  addDormant(group: RecoveredGroup): void {
+    this.dormant.set(group.shardId, group);
+  }
+
+  isChanging(shardId: ShardId): boolean {
+    return this.changing.has(shardId);
+  }
+
+  /** Whether nobody else may begin a replica of the shard here. */
+  isExpected(shardId: ShardId): boolean {
+    return this.dormant.has(shardId) || this.changing.has(shardId) || this.parts.claims.isCovered(shardId);
+  }
+
+  async prepare(shardId: ShardId, { into }: SplitOrder, voters: Configuration['voters']): Promise<boolean> {
+    const { clock, groups, maps } = this.parts;
+    const group = groups.get(shardId);
+    const goesOn = (): boolean => group?.isRemoved === false && !groups.hasEnded && !this.isStopped;
+    while (goesOn() && maps.shard(into) === undefined) await pause(clock, mapLookMs);
+    if (group === undefined || !goesOn()) return false;
+    await this.sow(group, voters, [maps.shard(into) as MapShard]);
+    return goesOn();
+  }
+
+  /** Resolves once a snapshot of the group that ends there may be installed. */
+  async prepareSnapshot(group: Group, arcEnd: number): Promise<void> {
+    const { maps, store } = this.parts;
+    const claimEnd = store.openArcOf(group.shardId)?.end ?? 0;
+    const skipped = maps.halvesOf(group.shardId).filter(({ arcStart }) => arcStart >= arcEnd && arcStart < claimEnd);
+    if (skipped.length > 0) await this.sow(group, store.positionOf(group.shardId).configuration.voters, skipped);
+  }
+
+  /** Puts the groups of halves into the log. Learners have no part in them. */
+  private async sow(old: Group, voters: Configuration['voters'], halves: readonly MapShard[]): Promise<void> {
+    const { wal, claims, keepMap, options } = this.parts;
+    await keepMap();
+    if (old.isRemoved || this.isStopped || !voters.includes(old.replicaId)) return;
+    for (const half of halves) {
+      if (!isPlacedOn(half, options.nodeId) || this.dormant.has(half.id) || !claims.isCovered(half.id)) continue;
+      const group = emptyGroup(half.id, old.replicaId);
+      wal.appendGroup(half.id, group.replicaId, group.snapshot);
+      this.dormant.set(half.id, group);
+    }
+    await commit(wal);
+  }
+
+  onCut(shardId: ShardId, { into }: SplitOrder): void {
+    const { groups, store, onCut } = this.parts;
+    this.changing.add(into);
+    this.splitsApplied++;
+    const group = groups.get(shardId);
+    if (group === undefined) return;
+    this.cuts.set(into, { group, position: store.positionOf(shardId) });
+    onCut(group);
+  }
+
+  onEnded(shardId: ShardId, { into }: SplitOrder): void {
+    if (!this.changing.has(into)) return;
+    const { wal, logger } = this.parts;
+    const cut = this.cuts.get(into);
+    this.cuts.delete(into);
+    if (cut?.group.isRemoved === false) releaseUpTo(wal, cut.group, cut.position);
+    logger.info({ shardId, into }, 'split a shard');
+    this.change(into);
+  }
+
+  /** Those that nothing covers any more take part. */
+  wake(): void {
+    const { groups, claims } = this.parts;
+    // The log has an installed snapshot some turns later than the engine.
+    const isInstalling = (shardId: ShardId): boolean =>
+      claims.originsOf(shardId).some((id) => groups.get(id)?.installing);
+    for (const shardId of [...this.dormant.keys()].sort((one, other) => one - other)) {
+      if (!this.changing.has(shardId) && !claims.isCovered(shardId) && !isInstalling(shardId)) this.change(shardId);
+    }
+  }
+
+  private change(shardId: ShardId): void {
+    if (this.isStopped) return;
+    this.changing.add(shardId);
+    this.begin(shardId).catch((error: unknown) => this.parts.groups.fail(error));
+  }
+
+  private async begin(shardId: ShardId): Promise<void> {
+    const { store, wal, maps, groups, options, onBegun, onDamaged } = this.parts;
+    const shard = maps.shard(shardId) as MapShard;
+    const recovered = this.dormant.get(shardId);
+    if (!store.isOpen(shardId)) await store.openShard(shardId);
+    if (this.isStopped || groups.hasEnded) return;
+    const found = recovered && resumeGroup(this.parts, options, shard, recovered, store.positionOf(shardId));
+    if (found === undefined) await store.removeShard(shardId);
+    else await commit(wal);
+    if (this.isStopped || groups.hasEnded) return;
+    this.dormant.delete(shardId);
+    this.changing.delete(shardId);
+    if (found === undefined) return;
+    if ('raft' in found) onBegun(found);
+    else onDamaged(found);
+  }
+}

@@ -1,0 +1,187 @@
+/**
+ * Applies the entry that splits a shard. No key moves: what belongs to a key lies under its position on the ring. The new half gets a copy
+ * of what belongs to the shard as a whole, and its log goes on from the same entry.
+ *
+ * Invariants:
+ * 1. The shard applies nothing else meanwhile.
+ * 2. One batch of the engine has the arcs and positions of both halves. Before it nothing counts of the new one, and all may be done again.
+ * 3. That batch is durable before the new half is open.
+ */
+import { BackgroundWork, type Clock, messageOf, type ShardId } from '../../base/index.js';
+import type { Engine } from '../../engine/index.js';
+import type { Configuration } from '../../raft/index.js';
+import { ringHash } from '../../ring/index.js';
+import type { SplitOrder } from '../../wire/index.js';
+import { RememberedCuts } from '../changes/remembered-cuts.js';
+import { decodeRemoval, removalKey } from '../changes/removals.js';
+import type { AppliedEntry, Applier } from '../commands/apply.js';
+import { nothingKnown } from '../commands/look-ups.js';
+import type { PreparedEntry } from '../commands/prepared-entry.js';
+import { encodeShardIndexes } from '../indexes/shard-indexes.js';
+import {
+  type Arc,
+  isOnArc,
+  replicaRecords,
+  SystemKind,
+  shardRecords,
+  systemKey,
+  systemRange,
+} from '../records/keys.js';
+import { writeU16 } from '../records/numbers.js';
+import { PairCheck } from '../records/pair-check.js';
+import { clearRange, pages, writeBatch } from '../records/ranges.js';
+import { isUnreadable } from '../records/sound-reads.js';
+import { encodeSessionRecord } from '../sessions/sessions.js';
+import type { DamagedShards } from '../shards/damaged-shards.js';
+import type { PendingWrites } from '../shards/pending-writes.js';
+import { encodeDroppedBuckets, encodeKeptArc, encodePosition, type PositionRecord } from '../shards/shard-records.js';
+import type { ShardState } from '../shards/shard-state.js';
+import type { WritePipeline } from '../shards/write-pipeline.js';
+
+const recordsPerBatch = 1024;
+
+/** Whoever keeps the logs of the shards. */
+export type SplitFollower = {
+  /** Resolves once the split may be made; false: the replica has gone. `voters`: those of both halves. */
+  prepare(shardId: ShardId, order: SplitOrder, voters: Configuration['voters']): Promise<boolean>;
+  /** From this moment on the shard has nothing of the other half. */
+  onCut(shardId: ShardId, order: SplitOrder): void;
+  /** Both halves are durable, and open; or the split was given up. */
+  onEnded(shardId: ShardId, order: SplitOrder): void;
+};
+
+export type SplitterParts = {
+  readonly engine: Engine;
+  readonly clock: Clock;
+  readonly pipeline: WritePipeline;
+  readonly applier: Applier;
+  readonly damage: DamagedShards;
+  /** Makes everything applied durable. */
+  readonly sync: () => Promise<void>;
+  /** Opens the new half. What changed lately in the old one did so in it, up to `lastChange`. */
+  readonly openHalf: (shardId: ShardId, lastChange: number) => Promise<void>;
+  readonly onFailure: (error: Error) => void;
+};
+
+export class Splitter {
+  follower: SplitFollower = { prepare: () => Promise.resolve(true), onCut: () => {}, onEnded: () => {} };
+  private readonly running = new Set<Promise<void>>();
+  private stopped = false;
+
+  constructor(private readonly parts: SplitterParts) {}
+
+  /** Resolves once nothing of it touches the engine any more. */
+  async stop(): Promise<void> {
+    this.stopped = true;
+    await Promise.all(this.running);
+  }
+
+  /** `done` is told nothing where the entry cannot be applied. */
+  apply(
+    shard: ShardState,
+    entry: PreparedEntry,
+    order: SplitOrder,
+    done: (applied?: readonly AppliedEntry[]) => void,
+  ): void {
+    const { damage, onFailure } = this.parts;
+    const running: Promise<void> = this.split(shard, entry, order)
+      .catch((error: unknown) => {
+        if (!isUnreadable(error)) throw error;
+        damage.note(shard.shardId, messageOf(error));
+        return undefined;
+      })
+      .then((applied) => {
+        shard.splitting = undefined;
+        done(applied);
+        if (!this.stopped) this.follower.onEnded(shard.shardId, order);
+      })
+      .catch((error: unknown) => onFailure(error instanceof Error ? error : new Error(String(error))))
+      .finally(() => this.running.delete(running));
+    shard.splitting = running;
+    this.running.add(running);
+  }
+
+  private async split(
+    shard: ShardState,
+    entry: PreparedEntry,
+    order: SplitOrder,
+  ): Promise<readonly AppliedEntry[] | undefined> {
+    const { pipeline, applier, damage, sync, openHalf } = this.parts;
+    const { shardId } = shard;
+    const half = { start: order.at, end: shard.arc.end };
+    if (!(await this.follower.prepare(shardId, order, shard.configuration.voters)) || this.stopped) return undefined;
+    await new Promise<void>((resolve) => pipeline.whenWritten(shard, resolve));
+    await this.copyRecords(shardId, order.into, half);
+    const applied = applier.apply(shard, [entry], nothingKnown);
+    const { lastChange } = shard;
+    this.cut(shard, order.into, half);
+    this.follower.onCut(shardId, order);
+    await sync();
+    await openHalf(order.into, lastChange);
+    const reason = damage.reasonOf(shardId);
+    if (reason !== undefined) damage.note(order.into, reason);
+    return applied;
+  }
+
+  /** Those that may be too many for one batch. The old half keeps all of them: nobody asks it about the other one's. */
+  private async copyRecords(from: ShardId, to: ShardId, half: Arc): Promise<void> {
+    const { engine, clock } = this.parts;
+    const work = new BackgroundWork(clock);
+    for (const kind of [...shardRecords, ...replicaRecords, SystemKind.Installing]) {
+      await clearRange(engine, systemRange(to, kind), { work, onCleared: () => {} });
+    }
+    const firstRemoval = removalKey(from, 0);
+    const check = new PairCheck(engine);
+    for (const kind of [SystemKind.ParkedSession, SystemKind.Removals]) {
+      for await (const pairs of pages(engine, systemRange(from, kind), recordsPerBatch)) {
+        await check.check(pairs);
+        const batch = engine.batch();
+        for (const [key, record] of pairs) {
+          const isOfKey = kind === SystemKind.Removals && !key.equals(firstRemoval);
+          if (isOfKey && !isOnArc(ringHash(decodeRemoval(key, record).key), half)) continue;
+          const copy = Buffer.from(key);
+          writeU16(copy, to, 1);
+          batch.put(copy, Buffer.from(record));
+        }
+        if (batch.size > 0) await writeBatch(batch, false);
+      }
+    }
+  }
+
+  private cut(shard: ShardState, into: ShardId, half: Arc): void {
+    const { pipeline } = this.parts;
+    const pending = pipeline.pendingOf(shard);
+    const put = (kind: SystemKind, record: Buffer): void => pending.put(systemKey(into, kind), record);
+    put(SystemKind.Position, encodePosition(this.positionOfHalf(shard)));
+    put(SystemKind.Arc, encodeKeptArc({ ...half, keepsOutcomesUntilMs: shard.sessionTimeMs + shard.rememberedMs }));
+    this.copySessions(shard, into, pending);
+    const { droppedBuckets, uniqueFields, indexes, featureLevel } = shard;
+    if (droppedBuckets.size > 0) put(SystemKind.DroppedBuckets, encodeDroppedBuckets(droppedBuckets, featureLevel));
+    if (!uniqueFields.isEmpty) put(SystemKind.UniqueFields, uniqueFields.encode());
+    if (indexes !== undefined) put(SystemKind.FieldIndexes, encodeShardIndexes(indexes.giveAway(half.start)));
+    shard.leases.giveAway(pending, (name) => isOnArc(ringHash(name), half), into);
+    shard.transactions.giveAway(half);
+    // The next backup has all of both halves.
+    shard.cuts = new RememberedCuts();
+    pending.delete(systemKey(shard.shardId, SystemKind.Cuts));
+    const { keepsOutcomesUntilMs = 0 } = shard.keptArc ?? {};
+    shard.keptArc = { start: shard.arc.start, end: half.start, keepsOutcomesUntilMs };
+    pending.put(systemKey(shard.shardId, SystemKind.Arc), encodeKeptArc(shard.keptArc));
+    pipeline.touch(shard);
+  }
+
+  /** Learners stay with the old half: each is about to follow one replica of it. */
+  private positionOfHalf(shard: ShardState): PositionRecord {
+    const { featureLevel, appliedIndex, appliedTerm, revision, timeMs, sessionTimeMs } = shard;
+    const { voters, nodes = {} } = shard.configuration;
+    const homes = Object.fromEntries(
+      Object.entries(nodes).filter(([id]) => voters.some((voter) => voter === Number(id))),
+    );
+    const configuration = { ...shard.configuration, learners: [], nodes: homes };
+    return { featureLevel, appliedIndex, appliedTerm, revision, timeMs, sessionTimeMs, configuration };
+  }
+
+  private copySessions({ appliedIndex, sessions }: ShardState, into: ShardId, pending: PendingWrites): void {
+    pending.put(systemKey(into, SystemKind.SessionTable), encodeSessionRecord(appliedIndex, sessions));
+  }
+}

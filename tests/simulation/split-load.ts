@@ -1,0 +1,78 @@
+/** What runs beside the usual clients where shards are split, and the orders that split them. */
+import { type ClusterMap, type ManagerRequest, middleOf } from '../../src/wire/index.js';
+import type { Fault } from './faults.js';
+import { ServingWatches } from './serving-watches.js';
+import type { SimCluster, SimClusterOptions } from './sim-cluster.js';
+import type { SimNode } from './sim-node.js';
+import { bankBucket, TransactionLoad } from './transaction-load.js';
+import { emailIndex } from './unique-members.js';
+import { WatchLoad, type WatchLoadParts, watchedBucket } from './watch-load.js';
+import type { World } from './world.js';
+
+const companies = ['nobody', 'watchers', 'transactions', 'leaderless'] as const;
+export type Company = (typeof companies)[number];
+
+export const companyOf = (seed: number): Company => companies[seed % companies.length] as Company;
+
+/** Runs take as much longer as there are shards. */
+const maxShards = 9;
+
+/** undefined: there are enough. */
+export function splitOrderOf({ kind, strength }: Fault, { shards }: ClusterMap): ManagerRequest | undefined {
+  if (shards.length >= maxShards) return undefined;
+  if (kind === 'grow')
+    return { op: 'settings', set: { minShards: Math.min(maxShards, shards.length + 1 + Math.floor(3 * strength)) } };
+  const shard = shards[Math.floor(strength * shards.length)];
+  return shard && { op: 'split', shard: shard.id, at: middleOf(shard) };
+}
+
+export function bucketsOf(company: Company | undefined): NonNullable<SimClusterOptions['buckets']> {
+  if (company === 'watchers') return [{ id: watchedBucket.id, name: watchedBucket.name }];
+  return company === 'transactions' ? [{ id: bankBucket.id, name: bankBucket.name }] : [];
+}
+
+export class SplitLoad {
+  readonly watches: WatchLoad | undefined;
+  readonly transactions: TransactionLoad | undefined;
+  private readonly serving: ServingWatches | undefined;
+
+  constructor(company: Company, world: World, cluster: SimCluster, trace: WatchLoadParts['trace']) {
+    const { network } = cluster;
+    if (company === 'transactions')
+      this.transactions = new TransactionLoad({ world, network, nodes: () => cluster.members });
+    if (company !== 'watchers') return;
+    this.serving = new ServingWatches(world);
+    const watches = new WatchLoad({ world, network, serving: this.serving, map: () => cluster.map, trace });
+    this.watches = watches;
+    const { afterEvent } = world;
+    world.afterEvent = (process) => {
+      afterEvent(process);
+      const node = cluster.nodes.find(({ id }) => id === process);
+      if (node !== undefined) watches.observe(node);
+    };
+  }
+
+  moveIn(node: SimNode): void {
+    this.serving?.moveIn(node);
+    this.transactions?.moveIn(node);
+  }
+
+  start(): void {
+    this.watches?.start();
+    this.transactions?.start();
+  }
+
+  /** What the cluster has to be told yet for this load; undefined: nothing. */
+  orderFor({ buckets }: ClusterMap): ManagerRequest | undefined {
+    if (this.transactions === undefined) return undefined;
+    const [index] = buckets.find(({ id }) => id === bankBucket.id)?.indexes ?? [];
+    const names = { name: bankBucket.name, index: emailIndex.name };
+    if (index === undefined) return { op: 'createIndex', ...names, on: emailIndex.on, unique: true };
+    return index.unique === 'kept' ? undefined : { op: 'setUnique', ...names, unique: 'kept' };
+  }
+
+  async judge(): Promise<void> {
+    await this.watches?.judge();
+    await this.transactions?.judge();
+  }
+}

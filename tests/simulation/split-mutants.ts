@@ -1,0 +1,75 @@
+/** Bugs that splits could have, switched on by name; see `mutants.ts`. */
+
+import { isOnArc } from '../../src/kv/records/keys.js';
+import { lockKey } from '../../src/kv/records/transaction-records.js';
+import type { ShardState } from '../../src/kv/shards/shard-state.js';
+import { TransactionTable } from '../../src/kv/shards/transaction-table.js';
+import { StateReplacer } from '../../src/kv/snapshots/state-replacer.js';
+import { Splitter } from '../../src/kv/splits/splitter.js';
+import { Manager } from '../../src/meta/manager.js';
+import { isMoving } from '../../src/meta/planning.js';
+import { split } from '../../src/meta/splits.js';
+import { ringHash } from '../../src/ring/index.js';
+import { growthLevel, levelOf, middleOf, splittingShards } from '../../src/wire/index.js';
+
+/** The new half does not know what the whole answered. */
+function sessionsNotCopied(): void {
+  Object.defineProperty(Splitter.prototype, 'copySessions', { value: () => {} });
+}
+
+function revisionFromZero(): void {
+  const positionOfHalf = Reflect.get(Splitter.prototype, 'positionOfHalf') as (shard: ShardState) => object;
+  Object.defineProperty(Splitter.prototype, 'positionOfHalf', {
+    value: (shard: ShardState) => ({ ...positionOfHalf(shard), revision: 0 }),
+  });
+}
+
+/** A state that is replaced takes with it what the shard had before it was split. */
+function snapshotClearsTheOtherHalf(): void {
+  const { install } = StateReplacer.prototype;
+  StateReplacer.prototype.install = function (this: StateReplacer, shard, ...rest) {
+    const { keptArc } = shard;
+    if (keptArc !== undefined) shard.keptArc = { ...keptArc, end: Math.min(2 ** 32, 2 * keptArc.end - keptArc.start) };
+    const installing = install.call(this, shard, ...rest);
+    shard.keptArc = keptArc;
+    return installing;
+  };
+}
+
+/** A shard is split on its way to other nodes, and both halves are taken to be there. */
+function splitWhileMoving(): void {
+  const step = Reflect.get(Manager.prototype, 'step') as (this: Manager) => Promise<void>;
+  Object.defineProperty(Manager.prototype, 'step', {
+    value: async function (this: Manager) {
+      await step.call(this);
+      await this.keeper.change((map) => {
+        const shard = map.shards.find((one) => isMoving(one) && !splittingShards(map).has(one.id));
+        if (shard === undefined || levelOf(map) < growthLevel || map.shards.length > 8) return undefined;
+        const still = { ...map, shards: map.shards.map((one) => (one === shard ? { ...one, leaving: [] } : one)) };
+        const draft = split(still, shard.id, middleOf(shard));
+        const [lower, upper] = draft?.shards ?? [];
+        return draft && lower && upper && { ...draft, shards: [{ ...lower, leaving: shard.leaving }, upper] };
+      });
+    },
+  });
+}
+
+/** Keys of the new half are free, whatever transaction has them. */
+function lockNotCopied(): void {
+  const { giveAway } = TransactionTable.prototype;
+  TransactionTable.prototype.giveAway = function (this: TransactionTable, arc) {
+    const theirs = [...this.locks].filter(({ key }) => isOnArc(ringHash(key), arc));
+    giveAway.call(this, arc);
+    (Reflect.get(this, 'over') as Buffer[]).push(...theirs.map(lockKey));
+  };
+}
+
+export const splitMutants = {
+  'sessions-not-copied': sessionsNotCopied,
+  'revision-from-zero': revisionFromZero,
+  'snapshot-clears-the-other-half': snapshotClearsTheOtherHalf,
+  'split-while-moving': splitWhileMoving,
+  'lock-not-copied': lockNotCopied,
+} as const;
+
+export const isSplitMutant = (name: string): boolean => Object.hasOwn(splitMutants, name);

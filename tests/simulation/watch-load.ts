@@ -49,7 +49,7 @@ type Held = { readonly value: string; readonly revision: number };
 
 /** What every replica of a shard applied: they must not differ. */
 class Truth {
-  private readonly made = new Map<ShardId, Map<number, Made>>();
+  readonly made = new Map<ShardId, Map<number, Made>>();
   /** The same by key: its revisions go on rising where its shard is split. */
   readonly ofKeys = new Map<string, Map<number, Made>>();
   /** The newest revision of each shard, whatever bucket it was for. */

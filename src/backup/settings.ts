@@ -5,10 +5,11 @@ import type { ClusterSettings } from '../wire/index.js';
 
 const managerMs = 10_000;
 
-/** A feature level is held for the sake of the programs that run, not of the data. */
-export type KeptSettings = Omit<ClusterSettings, 'level'>;
+/** A feature level is held for the sake of the programs that run, not of the data. Replicas go by the nodes that a cluster has. */
+export type KeptSettings = Omit<ClusterSettings, 'level' | 'replication'>;
 
-export const keptSettings = ({ level: _, ...kept }: ClusterSettings): KeptSettings => kept;
+export const keptSettings = ({ level: _level, replication: _replication, ...kept }: ClusterSettings): KeptSettings =>
+  kept;
 
 /** Gives those that were otherwise here. Zones in which this cluster has no node are left out, and so are settings that it does not know. */
 export async function restoreSettings(client: RingraftClient, kept: KeptSettings): Promise<Partial<KeptSettings>> {

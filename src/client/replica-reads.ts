@@ -319,7 +319,7 @@ export class ReplicaReads {
         return;
       }
       // Fewer than a majority were asked for: they prove nothing, however long one waits.
-      if (!verdict.hasMajority && wanted * 2 <= this.route(live).replicas.length) {
+      if (!verdict.hasMajority && wanted < this.route(live).majority) {
         this.settle(live, verdict.newest);
         return;
       }
@@ -333,7 +333,7 @@ export class ReplicaReads {
 
   private wanted(live: Live): number {
     const { read } = live;
-    return read.readQuorum ?? Math.floor(this.route(live).replicas.length / 2) + 1;
+    return read.readQuorum ?? this.route(live).majority;
   }
 
   private scheduleSweep(afterMs = sweepMs): void {

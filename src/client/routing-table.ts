@@ -17,6 +17,8 @@ export type ShardRoute = {
   readonly arcEnd: number;
   /** Where replicas should be, then where some may still be: until a move is done one of those may lead. */
   readonly replicas: readonly NodeLink[];
+  /** Of these; replicas that the shard is only getting do not count. */
+  readonly majority: number;
   leader: NodeLink | undefined;
   /** Round robin over replicas while no leader is known. */
   nextReplica: number;
@@ -71,7 +73,8 @@ export class RoutingTable {
       const leader = known.get(shard.id);
       const keep = leader !== undefined && replicas.includes(leader);
       const { id, arcStart, arcEnd } = shard;
-      return { id, arcStart, arcEnd, replicas, leader: keep ? leader : undefined, nextReplica: id };
+      const majority = Math.floor((replicas.length - (shard.adding ?? 0)) / 2) + 1;
+      return { id, arcStart, arcEnd, replicas, majority, leader: keep ? leader : undefined, nextReplica: id };
     });
     if (before.length > 0 && !haveSameArcs(before, this.routes)) this.onNewArcs();
     const live = map.buckets.filter(({ isRemoved }) => !isRemoved);

@@ -69,12 +69,12 @@ export function foundingMap(input: FoundingInput): ClusterMap {
 /**
  * A cluster keeps what it was founded with, whatever configurations say later: where keys lie, and the times that leases
  * rest on. Throws CONFIG when a node's configuration says otherwise: it is a mistake, not a wish. Nodes, settings of
- * management, and buckets may differ: they change while the cluster runs.
+ * management, and buckets may differ: they change while the cluster runs. So may `replication`, once an order has set it.
  */
 export function checkConfiguration(own: ClusterMap, founded: ClusterMap): void {
   // Before the cluster is founded its buckets are as fixed as everything else: the other founders have them, too.
   const facts = (map: ClusterMap) => [...fixedFacts(map), ...(founded.epoch === 0 ? [namesOf(map)] : [])];
-  const wanted = facts(own);
+  const wanted = facts({ ...own, replication: founded.settings.replication ?? own.replication });
   const texts = facts(founded).flatMap(([name, value], at) =>
     value === wanted[at]?.[1] ? [] : [`${name}: founded with ${value}, the configuration says ${wanted[at]?.[1]}`],
   );

@@ -23,6 +23,7 @@ export function applyChange(map: ClusterMap, change: MapChange): ClusterMap {
     ...map,
     ...(change.level === undefined ? {} : { level: change.level }),
     epoch: change.epoch,
+    replication: change.settings?.replication ?? map.replication,
     nodes: added.length === 0 ? kept : [...kept, ...added].sort(byId),
     system: changed.get(systemShardId) ?? map.system,
     shards: changed.size === 0 ? map.shards : map.shards.map(shardAfter),

@@ -4,6 +4,7 @@ import { allShards } from '../host/index.js';
 import {
   type ClusterMap,
   type ClusterSettings,
+  growthLevel,
   levelOf,
   type ManagerRequest,
   type MapNode,
@@ -12,6 +13,7 @@ import {
 } from '../wire/index.js';
 import type { ChangeDraft } from './map-keeper.js';
 import { holdsNothing, homesOf, isMoving, receivers, redirected } from './planning.js';
+import { checkReplication, replicaCounts } from './replication-order.js';
 
 export const tokenPattern = /^[a-z0-9][a-z0-9_-]{0,62}$/;
 
@@ -38,6 +40,17 @@ const checkZone = (zone: unknown): void => {
 const checkWeight = (weight: unknown): void => {
   if (typeof weight !== 'number' || !(weight > 0 && weight <= 1000)) throw bad('a weight is above 0 and at most 1000');
 };
+
+/** The feature level that every node has to speak for settings, or for what is said of a node. */
+export const levelOfOrder = ({ replication }: Partial<ClusterSettings>): number =>
+  replication === undefined ? firstFeatureLevel : growthLevel;
+
+function checkGrowthLevel(map: ClusterMap, need: string): void {
+  if (levelOf(map) >= growthLevel) return;
+  throw bad(
+    `${need} feature level ${growthLevel}, and the cluster has ${levelOf(map)}; kvctl cluster status says what it waits for`,
+  );
+}
 
 /** undefined: it is in the map already. `minLevel`: what data directories are marked for, if the map has less. */
 export function join(
@@ -125,6 +138,12 @@ export function move(map: ClusterMap, order: Extract<ManagerRequest, { op: 'move
 export function cancelMove(map: ClusterMap, id: number, report: ShardReport | undefined): ChangeDraft | undefined {
   const shard = shardOf(map, id);
   if (!isMoving(shard)) return undefined;
+  if (shard.adding !== undefined) {
+    throw new RingraftError(
+      'CONFLICT',
+      `shard ${id} cannot be stopped: it gets the ${shard.replicas.length} replicas that were ordered`,
+    );
+  }
   const isEarly = report !== undefined && report.epoch === shard.epoch && report.missing.length > 0;
   if (!isEarly || report.phase === 'swapping' || report.phase === 'settled') {
     throw new RingraftError(
@@ -158,6 +177,7 @@ const settingChecks: Readonly<Record<keyof ClusterSettings, (value: unknown) => 
   leaderZones: (value) =>
     Array.isArray(value) && value.every((zone) => typeof zone === 'string' && tokenPattern.test(zone)),
   rebalance: (value) => typeof value === 'boolean',
+  replication: (value) => replicaCounts.includes(value),
   level: positive(0),
 };
 
@@ -168,6 +188,10 @@ export function settings(map: ClusterMap, set: Partial<ClusterSettings>): Change
     if (!settingChecks[name as keyof ClusterSettings](value)) throw bad(`${name} cannot be ${JSON.stringify(value)}`);
   }
   if (set.level !== undefined) checkHold(map, set.level);
+  if (set.replication !== undefined) {
+    checkGrowthLevel(map, 'another number of replicas needs');
+    checkReplication(map, set.replication);
+  }
   const next = { ...map.settings, ...set };
   if (JSON.stringify(next) === JSON.stringify(map.settings)) return undefined;
   const changed = Object.entries(set).map(([name, value]) => `${name}=${JSON.stringify(value)}`);

@@ -7,13 +7,14 @@
 import { type NodeId, type ShardId, systemShardId } from '../base/index.js';
 import { allShards } from '../host/index.js';
 import { type PlacedShard, planPlacement, spreadLeaders } from '../ring/index.js';
-import type { ClusterMap, MapNode, MapShard } from '../wire/index.js';
+import { type ClusterMap, isMoving, type MapNode, type MapShard, movesOfShard } from '../wire/index.js';
+
+export { isMoving };
 
 /** Where a shard's replicas should come to be. */
 export type PlannedShard = { readonly shardId: ShardId; readonly homes: readonly NodeId[] };
 
 export const homesOf = (shard: MapShard): readonly NodeId[] => shard.replicas.map(({ nodeId }) => nodeId);
-export const isMoving = (shard: MapShard): boolean => shard.leaving.length > 0;
 
 /** Nodes that may hold replicas. */
 export const receivers = (map: ClusterMap): readonly MapNode[] =>
@@ -32,7 +33,7 @@ const placed = (shard: MapShard): PlacedShard => ({
 
 /**
  * Every shard whose replicas should be elsewhere, the most urgent first: those on nodes that are gone, those on nodes
- * that go, then those that even out the load. Empty when there are too few nodes. Shards that are being moved stay out,
+ * that go, then those that get another number of replicas or even out the load. Empty when there are too few nodes. Shards that are being moved stay out,
  * unless what they move to has gone meanwhile.
  */
 export function plannedShards(map: ClusterMap): readonly PlannedShard[] {
@@ -48,9 +49,10 @@ export function plannedShards(map: ClusterMap): readonly PlannedShard[] {
   for (const { shardId, replicas } of target) {
     const shard = byShard.get(shardId) as MapShard;
     const now = homesOf(shard);
-    if (pinned.has(shardId) || replicas.every((node) => now.includes(node))) continue;
+    const isResized = replicas.length !== now.length;
+    if (pinned.has(shardId) || (!isResized && replicas.every((node) => now.includes(node)))) continue;
     const leavers = now.filter((node) => !replicas.includes(node));
-    if (!map.settings.rebalance && !isStranded(shard, upIds)) continue;
+    if (!map.settings.rebalance && !isResized && !isStranded(shard, upIds)) continue;
     const down = leavers.filter((node) => conditionOf.get(node) === 'down').length;
     const going = leavers.filter((node) => !upIds.has(node)).length;
     planned.push({ shardId, homes: replicas, urgency: 100 * down + going });
@@ -66,11 +68,14 @@ function plannedSystem(
   up: readonly MapNode[],
 ): readonly NodeId[] | undefined {
   const upIds = new Set(up.map(({ id }) => id));
-  if (!isStranded(system, upIds)) return undefined;
+  const isResized = system.replicas.length !== replication && !isMoving(system);
+  if (!isResized && !isStranded(system, upIds)) return undefined;
   const zoneOf = new Map(up.map(({ id, zone }) => [id, zone]));
   const load = new Map<NodeId, number>();
   for (const shard of shards) for (const id of homesOf(shard)) load.set(id, (load.get(id) ?? 0) + 1);
-  const homes = homesOf(system).filter((id) => upIds.has(id));
+  const homes = homesOf(system)
+    .filter((id) => upIds.has(id))
+    .slice(0, replication);
   while (homes.length < replication) {
     const zones = new Set(homes.map((id) => zoneOf.get(id)));
     const [next] = up
@@ -90,16 +95,21 @@ function plannedSystem(
 /** The map's entry of a shard that is to be on other nodes: what it has stays until that is in place. */
 export function redirected(shard: MapShard, homes: readonly NodeId[]): MapShard {
   const before = [...homesOf(shard), ...shard.leaving];
+  const adding = homes.length - (shard.replicas.length - (shard.adding ?? 0));
   return {
-    ...shard,
+    ...inPlace(shard),
     replicas: homes.map((nodeId) => ({ nodeId })),
     leaving: before.filter((node) => !homes.includes(node)),
+    ...(adding > 0 ? { adding } : {}),
   };
 }
 
+/** The map's entry of a shard whose replicas are where they should be. */
+export const inPlace = ({ adding: _, ...shard }: MapShard): MapShard => ({ ...shard, leaving: [] });
+
 /** Replicas that are on their way, all shards together. */
 export const movesUnderWay = (map: ClusterMap): number =>
-  allShards(map).reduce((sum, { leaving }) => sum + leaving.length, 0);
+  allShards(map).reduce((sum, shard) => sum + movesOfShard(shard), 0);
 
 /** The entries of shards whose leaders should be elsewhere; every shard must have its replicas in place. */
 export function leadersToSpread(map: ClusterMap): readonly MapShard[] {

@@ -35,9 +35,17 @@ export type MapShard = {
   readonly replicas: readonly MapReplica[];
   /** Nodes that still may hold a replica, until those above are all in place. Nearly always empty. */
   readonly leaving: readonly NodeId[];
+  /** So many of its replicas are on their way and take the place of none: `replication` has risen. Absent: none. */
+  readonly adding?: number;
   /** Epoch of the map in which this entry got its present form. */
   readonly epoch: number;
 };
+
+/** Replicas of the shard that are on their way, or are to be dropped. */
+export const movesOfShard = ({ leaving, adding = 0 }: MapShard): number => leaving.length + adding;
+
+/** Whether the shard's leader has yet to report its replicas in place. */
+export const isMoving = (shard: MapShard): boolean => movesOfShard(shard) > 0;
 
 /** What can be changed while the cluster runs. */
 export type ClusterSettings = {
@@ -51,6 +59,8 @@ export type ClusterSettings = {
   readonly leaderZones: readonly string[];
   /** False: replicas leave nodes that go, but are not moved for the sake of balance. */
   readonly rebalance: boolean;
+  /** As it was last ordered; the map's `replication` follows it. Absent: as the cluster was founded. */
+  readonly replication?: number;
   /** The feature level stays at this one, though all nodes speak greater ones. 0 or absent: it rises. */
   readonly level?: number;
 };

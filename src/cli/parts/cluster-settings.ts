@@ -45,6 +45,15 @@ const settings: Settings = {
     parse: (text) => parseSwitch(text, 'rebalance'),
     format: (value) => (value ? 'on' : 'off'),
   },
+  replication: {
+    name: 'replication',
+    meaning: 'replicas of every shard: 1, 3 or 5',
+    parse(text) {
+      if (['1', '3', '5'].includes(text)) return Number(text);
+      throw new RingraftError('BAD_REQUEST', `replication is 1, 3 or 5, not ${JSON.stringify(text)}`);
+    },
+    format: String,
+  },
   level: {
     name: 'level',
     meaning: 'the feature level stays at this one; newest: it rises once every node speaks the next',

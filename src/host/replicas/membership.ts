@@ -14,7 +14,7 @@
  */
 import { type Logger, type NodeId, type ReplicaId, RingraftError } from '../../base/index.js';
 import { isJoint } from '../../raft/index.js';
-import type { MapShard, ShardReport } from '../../wire/index.js';
+import { isMoving, type MapShard, type ShardReport } from '../../wire/index.js';
 import type { Group } from '../groups/group.js';
 import { isPlacedOn } from '../map/local-map.js';
 
@@ -103,15 +103,34 @@ class Step {
     return home !== undefined && this.goal.has(home);
   }
 
+  private hasCaughtUp(learner: ReplicaId): boolean {
+    const { raft } = this.group;
+    const progress = raft.progressOf(learner);
+    return progress?.state === 'replicate' && raft.lastIndex - progress.matchIndex <= nearlyCaughtUpEntries;
+  }
+
+  /** A lone voter gets two others at once: a group of two would stop with the loss of either. */
+  private promoteTwo(): MembershipStep {
+    const { shardId, replicaId } = this.group;
+    const isElsewhere = (id: ReplicaId): boolean => this.homeOf(id) !== this.homeOf(replicaId);
+    const two = this.learners.filter((id) => this.isWanted(id) && isElsewhere(id) && this.hasCaughtUp(id)).slice(0, 2);
+    if (two.length < 2) return undefined;
+    this.logger.info({ shardId, to: two.map((id) => this.homeOf(id)), new: two }, 'two new replicas take their places');
+    return this.propose(
+      [...this.voters, ...two],
+      this.learners.filter((id) => !two.includes(id)),
+    );
+  }
+
   /** A learner that has caught up begins to vote, in the place of another replica where there is one too many. */
   promote(): MembershipStep {
     const { raft, replicaId, shardId } = this.group;
+    if (this.voters.length === 1 && this.goal.size > 2) return this.promoteTwo();
     for (const learner of this.learners) {
       const node = this.homeOf(learner);
       const sameHome = this.voters.find((id) => this.homeOf(id) === node);
       if (sameHome === replicaId || (sameHome === undefined && !this.isWanted(learner))) continue;
-      const progress = raft.progressOf(learner);
-      if (progress?.state !== 'replicate' || raft.lastIndex - progress.matchIndex > nearlyCaughtUpEntries) continue;
+      if (!this.hasCaughtUp(learner)) continue;
       const surplus = this.voters.filter((id) => !this.isWanted(id));
       const others = surplus.filter((id) => id !== replicaId);
       // The dead first: each one of them among the voters takes from what the group can bear.
@@ -145,7 +164,13 @@ class Step {
     const kept = this.voters.filter((id) => this.isWanted(id));
     if (kept.length === this.voters.length || kept.length < this.goal.size) return undefined;
     if (!kept.includes(this.group.replicaId)) return this.handOver();
-    return this.propose(kept, this.learners);
+    if (this.voters.length - kept.length === 1) return this.propose(kept, this.learners);
+    // Those that go may be what keeps the group alive. An entry shows who is there: a quiet group does not know.
+    const { raft, replicaId } = this.group;
+    if (raft.configuration.epoch !== this.shard.epoch) return this.propose(this.voters, this.learners);
+    const isThere = (id: ReplicaId): boolean =>
+      id === replicaId || (raft.isResponsive(id) && (raft.progressOf(id)?.matchIndex ?? 0) >= raft.configurationIndex);
+    return 2 * kept.filter(isThere).length > kept.length ? this.propose(kept, this.learners) : undefined;
   }
 
   /**
@@ -164,8 +189,7 @@ class Step {
 
   /** All is where it should be, and was before: that is on record before the manager is told. */
   stamp(): MembershipStep {
-    const { leaving, epoch } = this.shard;
-    if (leaving.length === 0 || this.group.raft.configuration.epoch === epoch) return undefined;
+    if (!isMoving(this.shard) || this.group.raft.configuration.epoch === this.shard.epoch) return undefined;
     const isInPlace = this.voters.length === this.goal.size && this.voters.every((id) => this.isWanted(id));
     if (!isInPlace || this.learners.length > 0) return undefined;
     return this.propose(this.voters, this.learners);
@@ -198,11 +222,11 @@ export function reportOf({ raft, nodes, shardId }: Group, shard: MapShard): Shar
   const isSettled =
     missing.length === 0 &&
     voters.length === shard.replicas.length &&
-    (shard.leaving.length === 0 || configuration.epoch === shard.epoch) &&
+    (!isMoving(shard) || configuration.epoch === shard.epoch) &&
     learners.length === 0 &&
     !isJoint(configuration) &&
     raft.isConfigurationCommitted;
-  if (isSettled && shard.leaving.length === 0) return undefined;
+  if (isSettled && !isMoving(shard)) return undefined;
   const learner = learners[0];
   return {
     shardId,

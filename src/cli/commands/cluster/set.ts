@@ -32,6 +32,7 @@ export const set: Command = {
       .example('$0 cluster set maxMoves=8 downAfter=30s', 'names as in `cluster settings`, or max-moves')
       .example('$0 cluster set snapshotBytesPerSecond=64MiB rebalance=off', 'sizes with their unit; on, off')
       .example('$0 cluster set leaderZones=z1,z2', 'where leaders should be; leaderZones= is anywhere')
+      .example('$0 cluster set replication=5', 'every shard gets five replicas; `shard moves` shows how far that is')
       .example('$0 cluster set level=1', 'before an update: hold the feature level; level=newest lets it rise'),
   async run(context, args) {
     const set = parseSettings(texts(args, 'settings'));

@@ -294,6 +294,7 @@ export class ManagerServer {
           ofShard(request.shard, orders.cancelMove(map, request.shard, manager.reports.get(request.shard as ShardId))),
         );
       case 'settings': {
+        await this.untilLevel(manager, orders.levelOfOrder(request.set));
         const answer = await change((map) => orders.settings(map, request.set));
         // What held the level may hold it no more.
         if (request.set.level !== undefined) this.levels?.ask();

@@ -19,12 +19,13 @@ import {
   type Timer,
 } from '../base/index.js';
 import { allShards } from '../host/index.js';
-import type { ClusterMap, MapNode, MapShard, ShardReport } from '../wire/index.js';
+import { type ClusterMap, type MapNode, type MapShard, movesOfShard, type ShardReport } from '../wire/index.js';
 import { type ChangeDraft, MapKeeper, type MapKeeperParts, shardsPerChange } from './map-keeper.js';
 import type { NodeWatch } from './node-watch.js';
 import {
   holdsNothing,
   homesOf,
+  inPlace,
   isMoving,
   isStranded,
   leadersToSpread,
@@ -177,8 +178,9 @@ export class Manager {
     for (const shard of allShards(map)) {
       const report = this.reports.get(shard.id);
       if (!isMoving(shard) || report?.phase !== 'settled' || report.epoch !== shard.epoch) continue;
-      done.push({ ...shard, leaving: [] });
-      summary.push(`shard ${shard.id} off ${shard.leaving.join(', ')}`);
+      done.push(inPlace(shard));
+      const where = shard.leaving.length > 0 ? `off ${shard.leaving.join(', ')}` : `on ${homesOf(shard).join(', ')}`;
+      summary.push(`shard ${shard.id} ${where}`);
       this.reports.delete(shard.id);
       this.moveBeganMs.delete(shard.id);
       if (done.length === shardsPerChange) break;
@@ -215,10 +217,7 @@ export class Manager {
       this.isIdle && up.size >= map.replication && allShards(map).some((shard) => isStranded(shard, up));
     if (isLeftOver || (this.isIdle && this.isPlanPartial)) this.plannedFor = '';
     const { rebalance } = map.settings;
-    const key = JSON.stringify([
-      rebalance,
-      map.nodes.map(({ id, zone, weight, condition }) => [id, zone, weight, condition]),
-    ]);
+    const key = JSON.stringify([rebalance, map.replication, map.nodes]);
     if (key === this.plannedFor) return;
     this.plannedFor = key;
     this.planned = [...plannedShards(map)];
@@ -246,12 +245,12 @@ export class Manager {
     for (const planned of [...this.planned].sort((a, b) => Number(isOnItsWay(b)) - Number(isOnItsWay(a)))) {
       const { shardId, homes } = planned;
       const shard = byId.get(shardId);
-      if (shard === undefined || !isStillRight(shard, homes, up)) {
+      if (shard === undefined || homes.length !== map.replication || !isStillRight(shard, homes, up)) {
         this.isPlanPartial = true;
         continue;
       }
       const moved = redirected(shard, homes);
-      const more = moved.leaving.length - shard.leaving.length;
+      const more = movesOfShard(moved) - movesOfShard(shard);
       // A move that only goes elsewhere than before waits for nobody: others may be waiting for it. And one shard alone
       // may move as many replicas as it must.
       const fits = isMoving(shard) || underWay === 0 || underWay + more <= map.settings.maxMoves;
@@ -291,5 +290,5 @@ function summaryOf(shard: MapShard, homes: readonly NodeId[]): string {
   const before = homesOf(shard);
   const leavers = before.filter((node) => !homes.includes(node));
   const comers = homes.filter((node) => !before.includes(node));
-  return `shard ${shard.id}: ${leavers.join(', ')} -> ${comers.join(', ')}`;
+  return `shard ${shard.id}: ${leavers.join(', ') || '(new)'} -> ${comers.join(', ') || '(dropped)'}`;
 }

@@ -87,5 +87,6 @@ export function clusterView(manager: Manager, node: NodeId, watch: NodeWatch, cl
     waitingMoves: manager.waitingMoves,
     problems: problemsOf(map, watch),
     settings: map.settings,
+    replication: map.replication,
   };
 }

@@ -92,6 +92,8 @@ export type ClusterView = {
   /** Shards with a replica on a node that is gone or going, and no move for it possible; why, for people. */
   readonly problems: readonly string[];
   readonly settings: ClusterSettings;
+  /** Replicas a shard should have. Absent: the manager is of a version in which that cannot change. */
+  readonly replication?: number;
   /** Absent: the manager is of the first release. */
   readonly level?: LevelView;
 };

@@ -117,6 +117,7 @@ const longAvaTests = [
     'swim-detection',
     'swim-lives',
   ],
+  ...['cluster-replication', 'cluster-regions'],
   ...['transaction-seeds', 'watch-seeds'],
 ].join('|');
 

@@ -106,7 +106,11 @@ export class ClusterChecks {
 
   private checkMoves(before: ClusterMap, map: ClusterMap, { kind, summary }: MapChange): void {
     for (const shard of allShards(map)) {
-      if (shard.replicas.length !== map.replication) {
+      // It keeps its number until its turn comes.
+      const had = allShards(before).find(({ id }) => id === shard.id)?.replicas.length;
+      const isWaiting =
+        map.settings.replication !== undefined && shard.replicas.length === (had ?? shard.replicas.length);
+      if (shard.replicas.length !== map.replication && !isWaiting) {
         throw new Violation('map', `shard ${shard.id} is to have ${shard.replicas.length} replicas`);
       }
     }

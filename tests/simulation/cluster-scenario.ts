@@ -24,6 +24,7 @@ export type ClusterScenarioOptions = {
   readonly founders?: number;
   readonly spares?: number;
   readonly shards?: number;
+  readonly replication?: number;
   readonly management?: Partial<ClusterSettings>;
   readonly limits?: Partial<NodeSettings['limits']>;
   readonly seeds?: readonly number[];
@@ -48,7 +49,7 @@ export class ClusterScenario {
 
   constructor(
     readonly seed: number,
-    { founders = 3, spares = 0, shards = 4, management = {}, limits = {} }: ClusterScenarioOptions,
+    { founders = 3, spares = 0, shards = 4, replication = 3, management = {}, limits = {} }: ClusterScenarioOptions,
   ) {
     const world = new World(seed);
     this.world = world;
@@ -58,7 +59,7 @@ export class ClusterScenario {
       segmentBytes: 256 * 1024,
       cacheBytes: 100_000,
     };
-    const options = { founders, spares, shards, replication: 3, settings };
+    const options = { founders, spares, shards, replication, settings };
     this.cluster = new SimCluster(
       world,
       { ...options, management: { downAfterMs: 4000, ...management } },

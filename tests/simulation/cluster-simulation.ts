@@ -12,7 +12,7 @@ import { initHash } from '../../src/ring/index.js';
 import type { ManagerRequest, MapBucket } from '../../src/wire/index.js';
 import { assertLinearizable, checkLeases, engineDelayMs, isWhole } from './agreement.js';
 import { Violation } from './checks.js';
-import { clusterKinds, drawFaults, type Fault, type FaultKind, faultKinds } from './faults.js';
+import { clusterKinds, drawFaults, type Fault, type FaultKind, faultKinds, furtherKinds } from './faults.js';
 import { Injection } from './injection.js';
 import { drawBuckets, wishesOf } from './leaderless-buckets.js';
 import { LeaderlessLoad } from './leaderless-load.js';
@@ -33,7 +33,9 @@ export const usualClusterKinds: readonly FaultKind[] = [
   ...clusterKinds,
 ];
 
-const isOrder = (kind: FaultKind): boolean => (clusterKinds as readonly FaultKind[]).includes(kind);
+const isOrder = (kind: FaultKind): boolean => [...clusterKinds, ...furtherKinds].some((order) => order === kind);
+/** What a shard of one replica does not outlive. */
+const losingKinds: readonly FaultKind[] = ['bit-flip', 'damaged-value', 'die', 'lose-disk'];
 const recoveryMs = 120_000;
 const orderTimeoutMs = 3000;
 
@@ -263,6 +265,14 @@ class ClusterSimulation {
       case 'set-moves':
         this.order({ op: 'settings', set: { maxMoves: 1 + Math.floor(fault.strength * 4) } });
         return () => {};
+      case 'set-replication': {
+        const counts = this.faults.some(({ kind }) => losingKinds.includes(kind)) ? [3, 5] : [1, 3, 5];
+        const others = counts.filter((count) => count !== map.replication && count <= receivers(map).length);
+        const replication = others[Math.floor(fault.strength * others.length)];
+        if (replication === undefined) return undefined;
+        this.order({ op: 'settings', set: { replication } });
+        return () => {};
+      }
       case 'restart':
         if (first.host === undefined || first.life?.isPaused !== false) return undefined;
         void first.stop().catch((error: unknown) => this.world.fail(error));
@@ -429,6 +439,8 @@ class ClusterSimulation {
       // Some were being stopped when the faults ended.
       for (const node of cluster.nodes) node.start();
       if (receivers(map).length < map.replication) {
+        // A node that was dead already may have counted when five were ordered.
+        if (map.replication === 5) this.order({ op: 'settings', set: { replication: 3 } });
         for (const { id, condition } of map.nodes) {
           if (condition === 'draining' || condition === 'drained') this.order({ op: 'recommission', node: id });
         }

@@ -44,7 +44,9 @@ export const clusterKinds = [
   'lose-disk',
   'update',
 ] as const;
-export type FaultKind = (typeof faultKinds)[number] | (typeof clusterKinds)[number];
+/** Orders that are drawn only where they are asked for. */
+export const furtherKinds = ['set-replication'] as const;
+export type FaultKind = (typeof faultKinds)[number] | (typeof clusterKinds)[number] | (typeof furtherKinds)[number];
 
 export type Fault = {
   readonly kind: FaultKind;
@@ -91,6 +93,7 @@ const weights: Readonly<Record<FaultKind, number>> = {
   move: 5,
   'cancel-move': 3,
   'set-moves': 1,
+  'set-replication': 12,
   restart: 3,
   die: 3,
   'lose-disk': 2,

@@ -282,6 +282,7 @@ export class Injection {
       case 'move':
       case 'cancel-move':
       case 'set-moves':
+      case 'set-replication':
       case 'restart':
       case 'die':
       case 'lose-disk':

@@ -8,7 +8,7 @@ import { encodeHistory } from '../../src/checker/index.js';
 import { startProgress } from '../../src/terminal/index.js';
 import { isClusterMutant } from './cluster-mutants.js';
 import { runClusterSeed, usualClusterKinds } from './cluster-simulation.js';
-import { clusterKinds, describeFault, type FaultKind, faultKinds } from './faults.js';
+import { clusterKinds, describeFault, type FaultKind, faultKinds, furtherKinds } from './faults.js';
 import { isIndexMutant } from './index-mutants.js';
 import { isLeaderlessMutant } from './leaderless-mutants.js';
 import { minimizeFaults, sumFaults } from './minimize.js';
@@ -33,6 +33,7 @@ safety properties after every event, that all replicas come to agree, and that w
   --indexed        indexes of the bucket, which come and go; not with --cluster
   --transactions   transactions over several shards; not with --cluster
   --faults A,B     only these kinds of fault                  [default: all]
+  --with A,B       these kinds as well
   --without A,B    not these kinds
   --jobs N         processes at a time                        [default: the number of cores]
   --seed N         one seed, with its trace on standard output
@@ -43,7 +44,7 @@ safety properties after every event, that all replicas come to agree, and that w
   --help
 
 Faults: ${faultKinds.join(', ')}
-With --cluster also: ${clusterKinds.join(', ')}
+With --cluster also: ${clusterKinds.join(', ')}; and by --with: ${furtherKinds.join(', ')}
 Exit code 1 when a seed fails, or a mutant escapes.
 `;
 
@@ -67,6 +68,7 @@ function options() {
       indexed: { type: 'boolean', default: false },
       transactions: { type: 'boolean', default: false },
       faults: { type: 'string' },
+      with: { type: 'string' },
       without: { type: 'string' },
       jobs: { type: 'string', default: String(availableParallelism()) },
       seed: { type: 'string' },
@@ -83,9 +85,9 @@ function options() {
       throw new RangeError(`--${name} is a whole number from ${least} on`);
     return value;
   };
-  const list = (name: 'faults' | 'without'): readonly FaultKind[] | undefined =>
+  const list = (name: 'faults' | 'with' | 'without'): readonly FaultKind[] | undefined =>
     values[name]?.split(',').map((kind) => {
-      if (![...faultKinds, ...clusterKinds].includes(kind as FaultKind))
+      if (![...faultKinds, ...clusterKinds, ...furtherKinds].includes(kind as FaultKind))
         throw new RangeError(`--${name}: no fault is called ${kind}`);
       return kind as FaultKind;
     });
@@ -106,7 +108,7 @@ function options() {
     isWatched: values.watched,
     isIndexed: values.indexed,
     hasTransactions: values.transactions,
-    kinds: (list('faults') ?? (values.cluster ? usualClusterKinds : faultKinds)).filter(
+    kinds: [...(list('faults') ?? (values.cluster ? usualClusterKinds : faultKinds)), ...(list('with') ?? [])].filter(
       (kind) => !without.includes(kind),
     ),
     mutant,

@@ -179,6 +179,9 @@ export class SimCluster {
     const up = receivers(map);
     const stranded = allShards(map).find((shard) => isStranded(shard, new Set(up.map(({ id }) => id))));
     if (stranded !== undefined && up.length >= map.replication) return `shard ${stranded.id} is on a node that is gone`;
+    const resized = allShards(map).find(({ replicas }) => replicas.length !== map.replication);
+    if (resized !== undefined)
+      return `shard ${resized.id} has ${resized.replicas.length} replicas of ${map.replication}`;
     if (!this.wasShardMoved) {
       const [planned] = plannedShards(map);
       if (planned !== undefined) return `shard ${planned.shardId} should be on ${planned.homes}`;

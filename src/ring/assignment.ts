@@ -1,9 +1,9 @@
 /**
  * The cheapest change of "which shards on which nodes" that keeps every limit: a minimum-cost flow from shards through
- * zones to nodes. Pure, whole numbers only.
+ * their domains to nodes. Pure, whole numbers only.
  *
  * What is cheapest, each before all that follow:
- * 1. every node within its limits (a caller that asks for the impossible gets the nearest), every shard in its zones;
+ * 1. every node within its limits (a caller that asks for the impossible gets the nearest), every shard within the bounds of its domains;
  * 2. fewest shards placed where they are not at present;
  * 3. what is placed anew goes to nodes early in the shard's walk that are below their fair load, then to the node with
  *    the lowest load for its share. This one is a good choice, not the best there is.
@@ -91,7 +91,7 @@ class Assignment {
   }
 
   private nodesWhere(accept: (node: number) => boolean): number[] {
-    return this.problem.zoneOf.map((_, node) => node).filter(accept);
+    return this.problem.limits.map((_, node) => node).filter(accept);
   }
 
   private givers({ high }: Kind): number[] {
@@ -162,9 +162,8 @@ class Assignment {
     const allowed = this.problem.allowed?.[shard];
     for (const node of allowed ?? []) if ((room[node] as number) > 0) consider(node);
     if (allowed !== undefined) return best;
-    const mayShare = this.holdings.mayShare(shard, none);
     this.room.drain((zone) => {
-      if (!mayShare && this.holdings.usesZone(shard, zone, none)) return undefined;
+      if (!this.holdings.mayEnter(shard, zone, none)) return undefined;
       return (node) => {
         if ((room[node] as number) <= 0) return true;
         consider(node);

@@ -3,7 +3,7 @@
  * `a -> b` hands one shard from a to b; its cost is 1 when that makes the shard leave where it is at present, -1 when
  * it brings it back, else 0. The search goes over nodes; shards are looked at through the lists of the nodes.
  *
- * 1. A chain leaves every shard with as many copies, on distinct nodes, in its zones.
+ * 1. A chain leaves every shard with as many copies, on distinct nodes, within the bounds of its domains.
  * 2. No cycle of hand-overs has a negative cost: chains are followed in order of their cost, cheapest first. That is
  *    what makes the end the cheapest (successive shortest paths).
  * 3. While chains of one cost are followed, those that remain go through nodes at their surveyed distances only, and
@@ -162,12 +162,8 @@ export class HandOvers {
     }
     if (allowed !== undefined || nodes.isEmpty) return;
     const label = base + this.stepCost;
-    const mayShare = this.holdings.mayShare(shard, from);
-    nodes.drain((zone) => {
-      if (!this.holdings.usesZone(shard, zone, from)) return (to) => this.accept(to, label, from, shard);
-      if (!mayShare) return undefined;
-      return (to) => !this.holdings.isHeld(shard, to) && this.accept(to, label, from, shard);
-    });
+    const take = (to: number): boolean => this.holdings.fits(shard, to, from) && this.accept(to, label, from, shard);
+    nodes.drain((zone) => (this.holdings.mayEnter(shard, zone, from) ? take : undefined));
   }
 
   private accept(to: number, label: number, from: number, shard: number): boolean {
@@ -194,6 +190,7 @@ export class HandOvers {
   private apply(steps: readonly Step[]): void {
     for (const { shard, from } of steps) if (from !== none) this.holdings.take(shard, from);
     for (const { shard, to } of steps) this.holdings.put(shard, to);
-    for (const { shard } of steps) assert(this.holdings.isSpread(shard), () => `the shard at ${shard} left its zones`);
+    for (const { shard } of steps)
+      assert(this.holdings.isSpread(shard), () => `the shard at ${shard} left its domains' bounds`);
   }
 }

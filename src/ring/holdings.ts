@@ -3,11 +3,11 @@
  * hundreds of millions of times, and a table of shards by nodes would take hundreds of megabytes.
  *
  * 1. A shard is held by at most `copies` nodes, all distinct.
- * 2. Of the nodes that hold a shard at most `copies - zones` (at least 0) share their zone with an earlier one. So
- *    zones are distinct where there are enough; else a shard with all its copies is in every zone.
+ * 2. The nodes that hold a shard are within the bounds of their domains, or can be completed so (`Spread`).
  * 3. Every holding is in the list of its node, so that what a node holds is found without looking at all shards.
  */
 import { assert } from '../base/index.js';
+import type { Spread } from './spread.js';
 
 export type NodeLimits = {
   readonly least: number;
@@ -20,8 +20,8 @@ export type NodeLimits = {
 /** Shards and nodes are numbered from 0. */
 export type AssignmentProblem = {
   readonly shardCount: number;
-  /** Zone of each node, numbered from 0. */
-  readonly zoneOf: readonly number[];
+  /** Of the nodes, for `copies` replicas. */
+  readonly spread: Spread;
   readonly limits: readonly NodeLimits[];
   /** Nodes each shard is to be on. */
   readonly copies: number;
@@ -41,7 +41,9 @@ export class Holdings {
   readonly load: Int32Array;
   readonly copies: number;
   readonly zoneOf: Int32Array;
-  private readonly maxShared: number;
+  /** What the problem's `spread` holds at the moment: this shard, but for that node. */
+  private spreadShard = none;
+  private spreadExcept = none;
   private readonly copiesOf: Uint8Array;
   /** The node of holding `shard * copies + slot`, and the holding's neighbours in the list of that node. */
   private readonly nodeOf: Int32Array;
@@ -52,11 +54,10 @@ export class Holdings {
   private readonly isNew: Uint8Array;
 
   constructor(readonly problem: AssignmentProblem) {
-    const { shardCount, zoneOf, copies, limits, present } = problem;
-    this.nodeCount = zoneOf.length;
+    const { shardCount, spread, copies, limits, present } = problem;
+    this.nodeCount = limits.length;
     this.copies = copies;
-    this.zoneOf = Int32Array.from(zoneOf);
-    this.maxShared = Math.max(0, copies - new Set(zoneOf).size);
+    this.zoneOf = spread.zoneOf;
     this.load = Int32Array.from(limits, ({ fixed }) => fixed);
     this.copiesOf = new Uint8Array(shardCount);
     this.nodeOf = new Int32Array(shardCount * copies).fill(none);
@@ -96,41 +97,35 @@ export class Holdings {
 
   /** Whether the shard may go to a node, leaving another if `from` is one. */
   fits(shard: number, to: number, from: number): boolean {
-    if (this.isHeld(shard, to)) return false;
-    return !this.usesZone(shard, this.zoneOf[to] as number, from) || this.mayShare(shard, from);
+    return to !== from && this.spreadOf(shard, from).admits(to);
   }
 
-  /** Whether the shard is in the zone, by another node than `except`. */
-  usesZone(shard: number, zone: number, except: number): boolean {
-    const first = shard * this.copies;
-    return this.isZoneIn(first, first + this.copies, zone, except);
+  /** False: the shard fits no node of the zone, even once `from` holds it no more. */
+  mayEnter(shard: number, zone: number, from: number): boolean {
+    return this.spreadOf(shard, from).mayAdmitIn(zone);
   }
 
-  /** Whether a zone of the shard may hold one more of it, once `except` holds it no more. */
-  mayShare(shard: number, except: number): boolean {
-    if (this.maxShared === 0) return false;
+  private spreadOf(shard: number, except: number): Spread {
+    const { spread } = this.problem;
+    if (shard === this.spreadShard && except === this.spreadExcept) return spread;
+    this.spreadShard = shard;
+    this.spreadExcept = except;
+    spread.clear();
     const first = shard * this.copies;
-    let shared = 0;
     for (let at = first; at < first + this.copies; at++) {
       const node = this.nodeOf[at] as number;
-      if (node === none || node === except) continue;
-      if (this.isZoneIn(first, at, this.zoneOf[node] as number, except)) shared++;
+      if (node !== none && node !== except) spread.add(node);
     }
-    return shared < this.maxShared;
+    return spread;
   }
 
-  private isZoneIn(first: number, end: number, zone: number, except: number): boolean {
-    for (let at = first; at < end; at++) {
-      const node = this.nodeOf[at] as number;
-      if (node !== none && node !== except && this.zoneOf[node] === zone) return true;
-    }
-    return false;
-  }
-
-  /** Whether the zones of the shard keep rule 2. */
+  /** Whether the shard keeps rule 2. */
   isSpread(shard: number): boolean {
-    const zones = this.nodesOf(shard).map((node) => this.zoneOf[node] as number);
-    return zones.length - new Set(zones).size <= this.maxShared;
+    const { spread } = this.problem;
+    const nodes = this.nodesOf(shard);
+    this.spreadShard = none;
+    spread.clear();
+    return spread.addSome(nodes).length === nodes.length;
   }
 
   nodesOf(shard: number): readonly number[] {
@@ -140,10 +135,6 @@ export class Holdings {
       if (this.nodeOf[at] !== none) nodes.push(this.nodeOf[at] as number);
     }
     return nodes;
-  }
-
-  isHeld(shard: number, node: number): boolean {
-    return this.holding(shard, node) !== none;
   }
 
   private holding(shard: number, node: number): number {
@@ -167,6 +158,7 @@ export class Holdings {
     this.previous[at] = none;
     if (next !== none) this.previous[next] = at;
     this.head[node] = at;
+    this.spreadShard = none;
     (this.copiesOf[shard] as number)++;
     (this.load[node] as number)++;
   }
@@ -179,6 +171,7 @@ export class Holdings {
     else this.next[previous] = next;
     if (next !== none) this.previous[next] = previous;
     this.nodeOf[at] = none;
+    this.spreadShard = none;
     (this.copiesOf[shard] as number)--;
     (this.load[node] as number)--;
   }

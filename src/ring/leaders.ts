@@ -1,20 +1,24 @@
 /**
  * Which replica of each shard should lead it. Pure and deterministic like `planPlacement`.
  *
- * 1. A leader is one of the shard's replicas, in the first of the preferred zones that has one; where none has, any.
- * 2. Of the shards led in one preferred zone, and of those led elsewhere, every node there leads within one of its part
+ * 1. A leader is one of the shard's replicas, in the first of the preferred regions that has one, and there in the first
+ *    of the preferred zones; where none has, any.
+ * 2. Of the shards led in one preferred place, and of those led elsewhere, every node there leads within one of its part
  *    by weight; where its replicas do not allow that, as near as they do.
  * 3. Within that as few leaders as possible change from the present preference, the first replica.
  */
 import { append, assert, type NodeId, type ShardId } from '../base/index.js';
 import { assign } from './assignment.js';
-import type { PlacementNode } from './placement.js';
+import type { PlacementNode } from './domains.js';
 import { numbersOf, type PlacedShard } from './plan.js';
 import { wholeDown, wholeUp } from './shares.js';
+import { Spread } from './spread.js';
 
 export type LeaderOptions = {
   /** Zones that should lead, the most wanted first. Without it, every zone is as good as any other. */
   readonly leaderZones?: readonly string[];
+  /** The same of regions. They go before zones. */
+  readonly leaderRegions?: readonly string[];
 };
 
 /** Leaders of `shards` among those of their replicas that are on `nodes`; each has one at least. */
@@ -32,7 +36,7 @@ function spreadAmong(
   const allowed = shards.map(({ replicas }) => numbersOf(replicas, indexOf));
   const assigned = assign({
     shardCount: shards.length,
-    zoneOf: nodes.map((_, at) => at),
+    spread: new Spread(nodes, 1),
     limits,
     copies: 1,
     present: shards.map(({ replicas }) => numbersOf(replicas.slice(0, 1), indexOf)),
@@ -45,24 +49,30 @@ function spreadAmong(
   });
 }
 
+/** What is not wanted comes last. */
+const rankIn = (wanted: readonly string[], name: string): number =>
+  wanted.includes(name) ? wanted.indexOf(name) : wanted.length;
+
 /** The preferred leader of every shard. Each shard needs a replica on one of `nodes` at least. */
 export function spreadLeaders(
   shards: readonly PlacedShard[],
   nodes: readonly PlacementNode[],
-  { leaderZones = [] }: LeaderOptions = {},
+  { leaderZones = [], leaderRegions = [] }: LeaderOptions = {},
 ): ReadonlyMap<ShardId, NodeId> {
   const sorted = [...nodes].sort((a, b) => (a.id < b.id ? -1 : 1));
-  const zoneOf = new Map(sorted.map(({ id, zone }) => [id, zone]));
-  assert(zoneOf.size === nodes.length, 'a node is given twice');
+  assert(new Set(nodes.map(({ id }) => id)).size === nodes.length, 'a node is given twice');
+  const rankOf = ({ region = '', zone }: PlacementNode): number =>
+    rankIn(leaderRegions, region) * (leaderZones.length + 1) + rankIn(leaderZones, zone);
+  const ranks = [...new Set(sorted.map(rankOf))].sort((a, b) => a - b);
   const leaders: (readonly [ShardId, NodeId])[] = [];
   let left: readonly PlacedShard[] = [...shards].sort((a, b) => a.shardId - b.shardId);
-  for (const zone of leaderZones) {
-    const isHere = ({ replicas }: PlacedShard): boolean => replicas.some((id) => zoneOf.get(id) === zone);
-    const members = sorted.filter((node) => node.zone === zone);
+  for (const rank of ranks) {
+    const members = sorted.filter((node) => rankOf(node) === rank);
+    const ids = new Set(members.map(({ id }) => id));
+    const isHere = ({ replicas }: PlacedShard): boolean => replicas.some((id) => ids.has(id));
     append(leaders, spreadAmong(left.filter(isHere), members));
     left = left.filter((shard) => !isHere(shard));
   }
-  const others = sorted.filter(({ zone }) => !leaderZones.includes(zone));
-  append(leaders, spreadAmong(left, others));
+  assert(left.length === 0, () => `shard ${left[0]?.shardId} has no replica that could lead`);
   return new Map(leaders.sort(([a], [b]) => a - b));
 }

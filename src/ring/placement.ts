@@ -4,15 +4,17 @@
  *
  * 1. Each node stands on the ring at virtual points in proportion to its weight; a shard walks clockwise from the
  *    middle of its arc over distinct nodes (its preference list).
- * 2. Replicas of a shard are on distinct nodes, and in distinct zones while there are enough zones.
+ * 2. Replicas of a shard are on distinct nodes, and in distinct zones while there are enough zones. Where hosts or
+ *    regions have a say, they are within the bounds of `domains.ts`.
  * 3. Loads are bounded: no node holds more than ceil(1.1 * its fair share) replicas ("consistent hashing with bounded
  *    loads"), unless distinctness leaves no other choice.
  */
 import { assert, lowerBound, type NodeId } from '../base/index.js';
 import type { ShardArc } from './arcs.js';
+import { isBeyondZones, type PlacementNode } from './domains.js';
 import { ringHash, ringSize } from './hash.js';
-
-export type PlacementNode = { readonly id: NodeId; readonly zone: string; readonly weight: number };
+import { fairShares, wholeUp } from './shares.js';
+import { Spread } from './spread.js';
 
 /** `replicas[i]` are the nodes of `arcs[i]`; the first is the preferred leader. */
 export type Placement = { readonly replicas: readonly (readonly NodeId[])[] };
@@ -141,13 +143,50 @@ function choose(points: readonly Point[], position: number, replication: number,
   return chosen;
 }
 
+/** Points that a shard looks at for a node with room. */
+const maxSteps = 256;
+
+/** Chooses the nodes of one shard after another, where hosts or regions have a say. */
+function spreadChooser(
+  points: readonly Point[],
+  given: readonly PlacementNode[],
+  shardCount: number,
+  replication: number,
+): (position: number) => PlacementNode[] {
+  const nodes = [...given].sort((a, b) => (a.id < b.id ? -1 : 1));
+  const numbers = new Map(nodes.map((node, at) => [node, at]));
+  const spread = new Spread(nodes, replication);
+  const fair = fairShares(nodes, shardCount, replication);
+  const load = nodes.map(() => 0);
+  const fullness = (at: number): number => ((load[at] as number) + 1) / (fair[at] as number);
+  const isOpen = (at: number): boolean => (load[at] as number) < wholeUp(fair[at] as number) && spread.admits(at);
+  const next = (position: number): number => {
+    const met = firstOnWalk(points, position, (node) => isOpen(numbers.get(node) as number), maxSteps);
+    if (met !== undefined) return numbers.get(met) as number;
+    const admitted = [...nodes.keys()].filter((at) => spread.admits(at));
+    return admitted.reduce((emptiest, at) => (fullness(at) < fullness(emptiest) ? at : emptiest));
+  };
+  return (position) => {
+    spread.clear();
+    return Array.from({ length: replication }, () => {
+      const at = next(position);
+      spread.add(at);
+      (load[at] as number)++;
+      return nodes[at] as PlacementNode;
+    });
+  };
+}
+
 /** Places `replication` replicas of each arc. Throws when there are fewer nodes than that. */
 export function place(arcs: readonly ShardArc[], nodes: readonly PlacementNode[], replication: number): Placement {
   assert(nodes.length >= replication, () => `${replication} replicas need as many nodes, there are ${nodes.length}`);
   const points = virtualPoints(nodes);
   const loads = new Loads(nodes, arcs.length * replication);
+  const chooseAt = isBeyondZones(nodes)
+    ? spreadChooser(points, nodes, arcs.length, replication)
+    : (position: number) => choose(points, position, replication, loads);
   const replicas = arcs.map((arc) => {
-    const chosen = choose(points, middleOf(arc), replication, loads);
+    const chosen = chooseAt(middleOf(arc));
     for (const node of chosen) loads.add(node);
     const leader = loads.addLeader(chosen);
     return [leader, ...chosen.filter((node) => node !== leader)].map(({ id }) => id);

@@ -2,7 +2,7 @@
  * From the placement there is to the one there should be, moving as little as can be. Pure: the same input gives the
  * same plan on every machine, in whatever order nodes and shards are given. Needs `initHash()` before.
  *
- * 1. A shard's replicas are on distinct nodes, in distinct zones where there are enough zones; else every zone has one.
+ * 1. A shard's replicas are on distinct nodes, and spread over hosts, regions and zones (`domains.ts`).
  * 2. No node holds more than 1.1 times its fair share, rounded up to a whole replica; nor less than 0.9 times, rounded
  *    down. A node that holds nothing yet gets its whole share. Fair is by weight, as far as rule 1 lets it
  *    (`fairShares`); then the bounds can always be met.
@@ -14,9 +14,11 @@
 import { assert, type NodeId, type ShardId } from '../base/index.js';
 import type { ShardArc } from './arcs.js';
 import { assign } from './assignment.js';
+import type { PlacementNode } from './domains.js';
 import type { AssignmentProblem } from './holdings.js';
-import { firstOnWalk, loadFactor, middleOf, type PlacementNode, type Point, virtualPoints } from './placement.js';
+import { firstOnWalk, loadFactor, middleOf, type Point, virtualPoints } from './placement.js';
 import { fairShares, wholeDown, wholeUp } from './shares.js';
+import { Spread } from './spread.js';
 
 /** A shard where it lies now; the first replica is its preferred leader. */
 export type PlacedShard = ShardArc & { readonly replicas: readonly NodeId[] };
@@ -134,10 +136,9 @@ function assigned(
   limits: AssignmentProblem['limits'],
 ): readonly (readonly number[])[] {
   const indexOf = new Map(nodes.map(({ id }, at) => [id, at]));
-  const zones = new Map([...new Set(nodes.map(({ zone }) => zone))].map((zone, at) => [zone, at]));
   const chosen = assign({
     shardCount: shards.length,
-    zoneOf: nodes.map(({ zone }) => zones.get(zone) as number),
+    spread: new Spread(nodes, replication),
     limits,
     copies: replication,
     present: shards.map(({ replicas }) => numbersOf(replicas, indexOf)),

@@ -1,22 +1,13 @@
 /**
- * How many replicas each node should hold: its part by weight, as far as distinct nodes and zones let it.
+ * How many replicas each node should hold: its part by weight, as far as its host, zone and region let it.
  *
  * Weight alone cannot decide: of three zones of weights 4, 1 and 1 each holds one replica of every shard, whatever the
- * weights say. So a node's part of an average shard is at most 1, a zone's part at most what the zone rule allows, and
+ * weights say. So a node's part of an average shard is at most 1, a domain's part within its bounds, and
  * what does not fit goes to the others by weight. Such parts can always be met to a whole replica: they are a fractional
  * solution of a flow, and flows have whole ones.
  */
 import { lowest } from '../base/index.js';
-import type { PlacementNode } from './placement.js';
-
-/** Fewest and most replicas of one shard that a zone holds. */
-export type ZoneLimits = { readonly least: number; readonly most: number };
-
-/** The zone rule: distinct zones where there are enough; else every zone holds at least one. */
-export function zoneLimits(nodesInZone: number, zoneCount: number, replication: number): ZoneLimits {
-  if (zoneCount >= replication) return { least: 0, most: 1 };
-  return { least: 1, most: Math.min(nodesInZone, replication - zoneCount + 1) };
-}
+import { type Domain, domainsOf, type PlacementNode } from './domains.js';
 
 const halvings = 100;
 
@@ -37,24 +28,23 @@ export function fairShares(
   shardCount: number,
   replication: number,
 ): readonly number[] {
-  const zones = new Map<string, PlacementNode[]>();
-  for (const node of nodes) zones.set(node.zone, [...(zones.get(node.zone) ?? []), node]);
   const highest = 1 / lowest(nodes.map(({ weight }) => weight));
-  const partOf = (members: readonly PlacementNode[], level: number): number =>
-    members.reduce((sum, { weight }) => sum + Math.min(1, level * weight), 0);
-  const zonePart = (members: readonly PlacementNode[], level: number): number => {
-    const { least, most } = zoneLimits(members.length, zones.size, replication);
-    return Math.min(most, Math.max(least, partOf(members, level)));
+  const partOf = (part: Domain | number, level: number): number =>
+    typeof part === 'number'
+      ? Math.min(1, level * (nodes[part] as PlacementNode).weight)
+      : Math.min(part.most, Math.max(part.least, partsOf(part, level)));
+  const partsOf = ({ parts }: Domain, level: number): number =>
+    parts.reduce<number>((sum, part) => sum + partOf(part, level), 0);
+  const shares = nodes.map(() => 0);
+  const divide = (domain: Domain, wanted: number): void => {
+    const level = levelOf(wanted, highest, (at) => partsOf(domain, at));
+    for (const part of domain.parts) {
+      if (typeof part === 'number') shares[part] = shardCount * partOf(part, level);
+      else divide(part, partOf(part, level));
+    }
   };
-  const all = [...zones.values()];
-  const level = levelOf(replication, highest, (at) => all.reduce((sum, members) => sum + zonePart(members, at), 0));
-  const levels = new Map(
-    [...zones].map(([zone, members]) => {
-      const wanted = zonePart(members, level);
-      return [zone, levelOf(wanted, highest, (at) => partOf(members, at))];
-    }),
-  );
-  return nodes.map(({ zone, weight }) => shardCount * Math.min(1, (levels.get(zone) as number) * weight));
+  divide(domainsOf(nodes, replication), replication);
+  return shares;
 }
 
 /** Bisection leaves a share a hair beside its value; a whole share must round to itself. */

@@ -11,12 +11,13 @@ export type KeptSettings = Omit<ClusterSettings, 'level' | 'replication'>;
 export const keptSettings = ({ level: _level, replication: _replication, ...kept }: ClusterSettings): KeptSettings =>
   kept;
 
-/** Gives those that were otherwise here. Zones in which this cluster has no node are left out, and so are settings that it does not know. */
+/** Gives those that were otherwise here. Zones and regions in which this cluster has no node are left out, and so are settings that it does not know. */
 export async function restoreSettings(client: RingraftClient, kept: KeptSettings): Promise<Partial<KeptSettings>> {
   const { nodes, settings } = await askMap(client, managerMs);
   const leaderZones = kept.leaderZones.filter((zone) => nodes.some((node) => node.zone === zone));
-  const wanted: Readonly<Record<string, unknown>> = { ...kept, leaderZones };
-  const others = Object.entries(keptSettings(settings)).filter(
+  const leaderRegions = kept.leaderRegions?.filter((region) => nodes.some((node) => node.region === region));
+  const wanted: Readonly<Record<string, unknown>> = { ...kept, leaderZones, ...(leaderRegions && { leaderRegions }) };
+  const others = Object.entries({ leaderRegions: [], ...keptSettings(settings) }).filter(
     ([name, value]) => name in wanted && JSON.stringify(wanted[name]) !== JSON.stringify(value),
   );
   const set: Partial<KeptSettings> = Object.fromEntries(others.map(([name]) => [name, wanted[name]]));

@@ -46,7 +46,7 @@ export function layoutOfConfig({ cluster, nodes, shards, replication }: ClusterC
     cluster,
     source: 'configuration',
     replication,
-    nodes: nodes.map(({ id, zone, weight }) => ({ id, zone, weight })),
+    nodes,
     shards: arcs.map((arc, at) => ({ ...arc, replicas: replicas[at] as readonly NodeId[] })),
   };
 }

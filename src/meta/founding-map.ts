@@ -8,6 +8,8 @@ import {
   type BucketWish,
   type ClusterMap,
   type ClusterSettings,
+  growthLevel,
+  type MapNode,
   type MapReplica,
   type RaftTimings,
   wholeBucket,
@@ -19,7 +21,7 @@ export type FoundingInput = {
   readonly cluster: string;
   readonly shards: number;
   readonly replication: number;
-  readonly nodes: readonly { readonly id: NodeId; readonly zone: string; readonly weight: number }[];
+  readonly nodes: readonly Omit<MapNode, 'condition'>[];
   readonly buckets: readonly ({ readonly name: string; readonly id: number } & BucketWish)[];
   readonly management: ClusterSettings;
   readonly raft: RaftTimings;
@@ -37,7 +39,8 @@ export function foundingMap(input: FoundingInput): ClusterMap {
     .map(({ id, name, ...wish }) => wholeBucket({ ...settingsAsked(wish, replication), id: bucketId(id), name }))
     .sort((a, b) => a.id - b.id);
   // Every founding node has read this configuration, which no version can that speaks less.
-  const level = highest(buckets.map(levelOfBucket), firstFeatureLevel);
+  const isLocated = input.nodes.some(({ host, region }) => (host ?? region) !== undefined);
+  const level = highest(buckets.map(levelOfBucket), isLocated ? growthLevel : firstFeatureLevel);
   return {
     cluster,
     epoch: 0,
@@ -52,7 +55,14 @@ export function foundingMap(input: FoundingInput): ClusterMap {
       leaving: [],
       epoch: 1,
     },
-    nodes: input.nodes.map(({ id, zone, weight }) => ({ id, zone, weight, condition: 'up' })),
+    nodes: input.nodes.map(({ id, zone, weight, host, region }) => ({
+      id,
+      zone,
+      weight,
+      condition: 'up',
+      ...(host === undefined ? {} : { host }),
+      ...(region === undefined ? {} : { region }),
+    })),
     shards: arcs.map((arc, at) => ({
       id: arc.shardId,
       arcStart: arc.start,

@@ -1,6 +1,7 @@
 /** What administrators ask of the map, as drafts of changes. Pure; each throws what is wrong with the order. */
 import { firstFeatureLevel, isNodeId, type NodeId, newestFeatureLevel, RingraftError } from '../base/index.js';
 import { allShards } from '../host/index.js';
+import { regionsOf } from '../ring/index.js';
 import {
   type ClusterMap,
   type ClusterSettings,
@@ -31,19 +32,39 @@ function shardOf(map: ClusterMap, id: number): MapShard {
   throw new RingraftError('WRONG_SHARD', `cluster ${map.cluster} has no shard ${id}`);
 }
 
-const checkZone = (zone: unknown): void => {
-  if (typeof zone !== 'string' || !tokenPattern.test(zone)) {
-    throw bad('a zone is lower-case letters, digits, - and _, beginning with a letter or digit');
-  }
+const isToken = (name: unknown): boolean => typeof name === 'string' && tokenPattern.test(name);
+
+const checkName = (kind: 'zone' | 'host' | 'region', name: unknown): void => {
+  if (!isToken(name)) throw bad(`a ${kind} is lower-case letters, digits, - and _, beginning with a letter or digit`);
 };
+
+type Whereabouts = Pick<MapNode, 'host' | 'region'>;
+
+/** Those that are named, checked. An empty name is none. */
+function whereaboutsOf(map: ClusterMap, host = '', region = ''): Whereabouts {
+  if (host !== '') checkName('host', host);
+  if (region !== '') checkName('region', region);
+  if (host !== '' || region !== '') checkGrowthLevel(map, 'a node that names its host or region needs');
+  return { ...(host === '' ? {} : { host }), ...(region === '' ? {} : { region }) };
+}
+
+const wordsOf = (whereabouts: Whereabouts): string =>
+  Object.entries(whereabouts)
+    .map(([kind, name]) => `, ${kind} ${name}`)
+    .join('');
 
 const checkWeight = (weight: unknown): void => {
   if (typeof weight !== 'number' || !(weight > 0 && weight <= 1000)) throw bad('a weight is above 0 and at most 1000');
 };
 
 /** The feature level that every node has to speak for settings, or for what is said of a node. */
-export const levelOfOrder = ({ replication }: Partial<ClusterSettings>): number =>
-  replication === undefined ? firstFeatureLevel : growthLevel;
+export const levelOfOrder = ({
+  replication,
+  leaderRegions,
+  host,
+  region,
+}: Partial<ClusterSettings> & Whereabouts): number =>
+  (replication ?? leaderRegions ?? host ?? region) === undefined ? firstFeatureLevel : growthLevel;
 
 function checkGrowthLevel(map: ClusterMap, need: string): void {
   if (levelOf(map) >= growthLevel) return;
@@ -59,7 +80,7 @@ export function join(
   minLevel = firstFeatureLevel,
 ): ChangeDraft | undefined {
   if (!isNodeId(node.id)) throw bad('a node id is lower-case letters, digits, - and _, at most 63 characters');
-  checkZone(node.zone);
+  checkName('zone', node.zone);
   checkWeight(node.weight);
   const [speaks, needed] = [node.level ?? firstFeatureLevel, Math.max(levelOf(map), minLevel)];
   if (speaks < needed) {
@@ -67,10 +88,18 @@ export function join(
     throw new RingraftError('CONFIG', message);
   }
   if (map.nodes.some(({ id }) => id === node.id)) return undefined;
-  const joined: MapNode = { id: node.id, zone: node.zone, weight: node.weight, condition: 'up' };
+  const whereabouts = whereaboutsOf(map, node.host, node.region);
+  const regions = regionsOf(receivers(map));
+  // One such node would end the spreading over regions for all.
+  if (regions.length > 0 && whereabouts.region === undefined) {
+    throw bad(
+      `the nodes of cluster ${map.cluster} are in the regions ${regions.join(', ')}: start ${node.id} with --region`,
+    );
+  }
+  const joined: MapNode = { id: node.id, zone: node.zone, weight: node.weight, condition: 'up', ...whereabouts };
   return {
     kind: 'nodeJoined',
-    summary: `${node.id} joined, zone ${node.zone}, weight ${node.weight}`,
+    summary: `${node.id} joined, zone ${node.zone}, weight ${node.weight}${wordsOf(whereabouts)}`,
     nodes: [joined],
   };
 }
@@ -106,14 +135,17 @@ export function decommission(map: ClusterMap, id: string): ChangeDraft | undefin
 
 export function setNode(map: ClusterMap, order: Extract<ManagerRequest, { op: 'setNode' }>): ChangeDraft | undefined {
   const node = nodeOf(map, order.node);
-  const { zone = node.zone, weight = node.weight } = order;
-  checkZone(zone);
+  const { zone = node.zone, weight = node.weight, host = node.host, region = node.region } = order;
+  checkName('zone', zone);
   checkWeight(weight);
-  if (zone === node.zone && weight === node.weight) return undefined;
+  const whereabouts = whereaboutsOf(map, host, region);
+  const { host: hostBefore, region: regionBefore, ...rest } = node;
+  const isThere = zone === node.zone && whereabouts.host === hostBefore && whereabouts.region === regionBefore;
+  if (isThere && weight === node.weight) return undefined;
   return {
     kind: 'nodeChanged',
-    summary: `${node.id} has zone ${zone} and weight ${weight}`,
-    nodes: [{ ...node, zone, weight }],
+    summary: `${node.id} has zone ${zone} and weight ${weight}${wordsOf(whereabouts)}`,
+    nodes: [{ ...rest, zone, weight, ...whereabouts }],
   };
 }
 
@@ -176,6 +208,7 @@ const settingChecks: Readonly<Record<keyof ClusterSettings, (value: unknown) => 
   snapshotBytesPerSecond: positive(65_536),
   leaderZones: (value) =>
     Array.isArray(value) && value.every((zone) => typeof zone === 'string' && tokenPattern.test(zone)),
+  leaderRegions: (value) => Array.isArray(value) && value.every(isToken),
   rebalance: (value) => typeof value === 'boolean',
   replication: (value) => replicaCounts.includes(value),
   level: positive(0),
@@ -188,6 +221,7 @@ export function settings(map: ClusterMap, set: Partial<ClusterSettings>): Change
     if (!settingChecks[name as keyof ClusterSettings](value)) throw bad(`${name} cannot be ${JSON.stringify(value)}`);
   }
   if (set.level !== undefined) checkHold(map, set.level);
+  if (set.leaderRegions !== undefined) checkGrowthLevel(map, 'leaderRegions needs');
   if (set.replication !== undefined) {
     checkGrowthLevel(map, 'another number of replicas needs');
     checkReplication(map, set.replication);

@@ -6,7 +6,7 @@
  */
 import { type NodeId, type ShardId, systemShardId } from '../base/index.js';
 import { allShards } from '../host/index.js';
-import { type PlacedShard, planPlacement, spreadLeaders } from '../ring/index.js';
+import { isBeyondZones, type PlacedShard, planPlacement, Spread, spreadLeaders } from '../ring/index.js';
 import { type ClusterMap, isMoving, type MapNode, type MapShard, movesOfShard } from '../wire/index.js';
 
 export { isMoving };
@@ -62,24 +62,30 @@ export function plannedShards(map: ClusterMap): readonly PlannedShard[] {
   return planned.sort((a, b) => b.urgency - a.urgency || a.shardId - b.shardId);
 }
 
-/** Where the system shard should be; undefined: where it is. It moves only when it must. */
+/**
+ * Where the system shard should be; undefined: where it is. It moves only when it must: for a node that goes, for another number of
+ * replicas, or since a host or a region holds too much of it.
+ */
 function plannedSystem(
-  { system, replication, shards }: ClusterMap,
+  { system, replication, shards, settings }: ClusterMap,
   up: readonly MapNode[],
 ): readonly NodeId[] | undefined {
-  const upIds = new Set(up.map(({ id }) => id));
-  const isResized = system.replicas.length !== replication && !isMoving(system);
-  if (!isResized && !isStranded(system, upIds)) return undefined;
-  const zoneOf = new Map(up.map(({ id, zone }) => [id, zone]));
+  const numbers = new Map(up.map(({ id }, at) => [id, at]));
+  const isLeft = isStranded(system, new Set(numbers.keys()));
+  const isResized = system.replicas.length !== replication;
+  if (!isLeft && (isMoving(system) || !(isResized || settings.rebalance))) return undefined;
+  const spread = new Spread(up, replication);
+  const present = homesOf(system).flatMap((id) => numbers.get(id) ?? []);
+  // Zones alone are no reason to move a replica of it.
+  const isBound = isBeyondZones(up) || present.length > replication;
+  const homes = (isBound ? spread.addSome(present) : present).map((at) => up[at] as MapNode);
+  if (!isLeft && !isResized && homes.length === replication) return undefined;
   const load = new Map<NodeId, number>();
   for (const shard of shards) for (const id of homesOf(shard)) load.set(id, (load.get(id) ?? 0) + 1);
-  const homes = homesOf(system)
-    .filter((id) => upIds.has(id))
-    .slice(0, replication);
   while (homes.length < replication) {
-    const zones = new Set(homes.map((id) => zoneOf.get(id)));
+    const zones = new Set(homes.map(({ zone }) => zone));
     const [next] = up
-      .filter(({ id }) => !homes.includes(id))
+      .filter((node, at) => (isBound ? spread.admits(at) : !homes.includes(node)))
       .sort(
         (a, b) =>
           Number(zones.has(a.zone)) - Number(zones.has(b.zone)) ||
@@ -87,9 +93,10 @@ function plannedSystem(
           (a.id < b.id ? -1 : 1),
       );
     if (next === undefined) return undefined;
-    homes.push(next.id);
+    homes.push(next);
+    spread.add(numbers.get(next.id) as number);
   }
-  return homes;
+  return homes.map(({ id }) => id);
 }
 
 /** The map's entry of a shard that is to be on other nodes: what it has stays until that is in place. */
@@ -117,8 +124,7 @@ export function leadersToSpread(map: ClusterMap): readonly MapShard[] {
   const upIds = new Set(up.map(({ id }) => id));
   const led = map.shards.filter((shard) => homesOf(shard).some((id) => upIds.has(id)));
   if (led.length === 0) return [];
-  const { leaderZones } = map.settings;
-  const leaders = spreadLeaders(led.map(placed), up, leaderZones.length === 0 ? {} : { leaderZones });
+  const leaders = spreadLeaders(led.map(placed), up, map.settings);
   return led.flatMap((shard) => {
     const leader = leaders.get(shard.id) as NodeId;
     if (shard.replicas[0]?.nodeId === leader) return [];

@@ -18,6 +18,14 @@ export function checkReplication(map: ClusterMap, replication: number): void {
   for (const { name, merging, isRemoved } of map.buckets) {
     if (isRemoved || merging === undefined) continue;
     const { writeQuorum, readQuorum } = merging;
+    const asked = writeQuorum + readQuorum;
+    // With one replica no quorum can be raised beforehand.
+    if (merging.isStrict && map.replication > 1 && asked > map.replication && asked <= replication) {
+      throw refusal(
+        `strict bucket ${name} writes to ${writeQuorum} nodes and reads from ${readQuorum}, so among ${replication} a read could miss a write. ` +
+          'Raise its quorums first, with kvctl bucket config',
+      );
+    }
     if (Math.max(writeQuorum, readQuorum) <= replication) continue;
     throw refusal(
       `leaderless bucket ${name} writes to ${writeQuorum} nodes and reads from ${readQuorum}, and a key would be on ${replication}. ` +

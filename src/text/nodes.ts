@@ -19,8 +19,8 @@ export function parseNodeId(text: string, what: string): NodeId {
   throw new RingraftError('BAD_REQUEST', `${what}: ${JSON.stringify(text)} is no node id: ${rule}`);
 }
 
-/** Zones are named like nodes. */
-export function parseZone(text: string, what: string): string {
+/** Zones are named like nodes, and so are hosts and regions. */
+export function parseZone(text: string, what: string, kind: 'zone' | 'host' | 'region' = 'zone'): string {
   if (isNodeId(text)) return text;
-  throw new RingraftError('BAD_REQUEST', `${what}: ${JSON.stringify(text)} is no name of a zone`);
+  throw new RingraftError('BAD_REQUEST', `${what}: ${JSON.stringify(text)} is no name of a ${kind}`);
 }

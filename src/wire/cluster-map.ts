@@ -21,7 +21,7 @@ export type MapNode = {
   readonly condition: NodeCondition;
   /** The machine that it shares with other nodes; absent: it has one of its own. */
   readonly host?: string;
-  /** The data centre that its zone is in; absent: the cluster has one only. */
+  /** The data centre that its zone is in; absent: the cluster has one only. Regions count once every node names one. */
   readonly region?: string;
 };
 export type MapReplica = { readonly nodeId: NodeId };
@@ -57,6 +57,8 @@ export type ClusterSettings = {
   readonly snapshotBytesPerSecond: number;
   /** Zones that leaders should be in, the most wanted first; empty: anywhere. */
   readonly leaderZones: readonly string[];
+  /** The same of regions, which go before zones. Absent: anywhere. */
+  readonly leaderRegions?: readonly string[];
   /** False: replicas leave nodes that go, but are not moved for the sake of balance. */
   readonly rebalance: boolean;
   /** As it was last ordered; the map's `replication` follows it. Absent: as the cluster was founded. */

@@ -39,6 +39,12 @@ const settings: Settings = {
     parse: (text) => (text === '' ? [] : text.split(',').map((zone) => parseZone(zone, 'leaderZones'))),
     format: (zones) => zones.join(','),
   },
+  leaderRegions: {
+    name: 'leaderRegions',
+    meaning: 'regions that leaders should be in, the most wanted first; they go before zones',
+    parse: (text) => (text === '' ? [] : text.split(',').map((region) => parseZone(region, 'leaderRegions', 'region'))),
+    format: (regions) => regions.join(','),
+  },
   rebalance: {
     name: 'rebalance',
     meaning: 'off: replicas leave nodes that go, but are not moved for the sake of balance',

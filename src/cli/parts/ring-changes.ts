@@ -1,6 +1,6 @@
 /** What --add and --remove ask for. */
 import { closest, isNodeId, type NodeId, RingraftError } from '../../base/index.js';
-import type { PlacementNode } from '../../ring/index.js';
+import { type PlacementNode, regionsOf } from '../../ring/index.js';
 import { parseNodeId, parseWeight, parseZone } from '../../text/index.js';
 
 const wrong = (message: string): RingraftError => new RingraftError('BAD_REQUEST', message);
@@ -10,9 +10,23 @@ const listOf = (given: string | undefined): readonly string[] => given?.split(',
 
 const numberPattern = /^\d+(\.\d+)?$/;
 
+/** `host=m1` and `region=eu` among the parts of a node. */
+function parseWhereabouts(parts: readonly string[], given: string): Pick<PlacementNode, 'host' | 'region'> {
+  const named: { host?: string; region?: string } = {};
+  for (const part of parts) {
+    const kind = part.slice(0, part.indexOf('='));
+    if ((kind !== 'host' && kind !== 'region') || kind in named) {
+      throw wrong(`--add takes host=NAME and region=NAME, each once, not ${part} in ${given}`);
+    }
+    named[kind] = parseZone(part.slice(kind.length + 1), `--add ${given}`, kind);
+  }
+  return named;
+}
+
 /** `n4:z4`, `n4:z4:2` or `n4:2:z4`. With three parts a number in the middle is the weight, unless the last is one too. */
 function parseNode(given: string): PlacementNode {
-  const [id = '', second = '', third, ...rest] = given.split(':');
+  const parts = given.split(':');
+  const [id = '', second = '', third, ...rest] = parts.filter((part) => !part.includes('='));
   const isWeightFirst = third !== undefined && numberPattern.test(second) && !numberPattern.test(third);
   const [zone, weightText] = isWeightFirst ? [third, second] : [second, third ?? '1'];
   if (zone === '' || rest.length > 0) {
@@ -22,6 +36,10 @@ function parseNode(given: string): PlacementNode {
     id: parseNodeId(id, '--add'),
     zone: parseZone(zone, `--add ${given}`),
     weight: parseWeight(weightText, `--add ${given}`),
+    ...parseWhereabouts(
+      parts.filter((part) => part.includes('=')),
+      given,
+    ),
   };
 }
 
@@ -45,6 +63,12 @@ export function parseChanges(add: string | undefined, remove: string | undefined
 export function changedNodes(nodes: readonly PlacementNode[], { added, removed }: Changes): readonly PlacementNode[] {
   const known = nodes.map(({ id }): string => id);
   for (const { id } of added) if (known.includes(id)) throw wrong(`--add: ${id} is in the cluster already`);
+  const unnamed = added.find(({ region }) => region === undefined);
+  if (unnamed !== undefined && regionsOf(nodes).length > 0) {
+    throw wrong(
+      `--add: the cluster has regions, so ${unnamed.id} needs one: ${unnamed.id}:${unnamed.zone}:region=${nodes[0]?.region}`,
+    );
+  }
   for (const id of removed) {
     if (known.includes(id)) continue;
     const guess = closest(id, known);

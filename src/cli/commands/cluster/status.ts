@@ -1,6 +1,7 @@
 /** kvctl cluster status: what the manager sees and does. */
 import type { ShardId } from '../../../base/index.js';
 import { isNodeWell, judgeCluster, mapWithLeaders, shardsWithoutLeader } from '../../../health/index.js';
+import { spreadWarnings } from '../../../layout/index.js';
 import { askView } from '../../../management/index.js';
 import { type Colors, colorsFor, exitCodes, table } from '../../../terminal/index.js';
 import { counted, formatAge, formatCount } from '../../../text/index.js';
@@ -108,11 +109,13 @@ async function watched(context: Context): Promise<Watched<Found>> {
     async look(timeoutMs) {
       const view = await askView(client, timeoutMs);
       const { map, leaders } = await mapWithLeaders(client, timeoutMs);
+      const said = saidOf(view, shardsWithoutLeader(map, leaders));
       return {
         cluster: map.cluster,
         view,
         shards: map.shards.length,
-        ...saidOf(view, shardsWithoutLeader(map, leaders)),
+        ...said,
+        warnings: [...said.warnings, ...spreadWarnings(map)],
       };
     },
     draw: (found) => drawn(found, colors),

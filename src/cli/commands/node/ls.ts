@@ -24,6 +24,9 @@ type Row = {
   readonly id: string;
   readonly state: NodeState;
   readonly zone: string;
+  /** Absent: it names none. */
+  readonly host?: string;
+  readonly region?: string;
   readonly weight: number;
   readonly condition: NodeCondition;
   /** By the manager's failure detector; null: no manager answers. So are the next five, or where it has not heard of it. */
@@ -116,7 +119,17 @@ function listing(
     const entry = placed[at] as MapNode;
     const { zone, weight } = view === undefined ? entry : (nodeIn(view, node.id) ?? entry);
     const heardBy = heardOf(node.id, nodes);
-    return { id: node.id, state: node.state, zone, weight, ...managerFacts(entry, view), ...factsOf(node), heardBy };
+    const { host, region } = entry;
+    const place = { zone, ...(host && { host }), ...(region && { region }) };
+    return {
+      id: node.id,
+      state: node.state,
+      ...place,
+      weight,
+      ...managerFacts(entry, view),
+      ...factsOf(node),
+      heardBy,
+    };
   });
   const warnings = judgeNodes(nodes, view).map(findingText);
   return { cluster, manager: view?.manager ?? null, nodes: rows, warnings };
@@ -158,6 +171,8 @@ const columns = {
     },
   },
   zone: { name: 'ZONE', isLeft: true, text: ({ zone }) => zone },
+  host: { name: 'HOST', isLeft: true, text: ({ host }) => host ?? '-' },
+  region: { name: 'REGION', isLeft: true, text: ({ region }) => region ?? '-' },
   weight: { name: 'WEIGHT', text: ({ weight }) => weight },
   replicas: { name: 'REPLICAS', text: ({ replicas }) => dash(replicas) },
   groups: { name: 'GROUPS', text: ({ replicas, placed }) => dash(replicas ?? placed) },
@@ -185,7 +200,9 @@ function columnsFor({ manager, nodes }: Listing, isWide: boolean): readonly Colu
   const c = columns;
   const hasDamage = nodes.some(({ damaged }) => (damaged ?? 0) > 0);
   const hasConditions = nodes.some(({ condition }) => condition !== 'up');
-  const first = [c.node, c.state, ...(manager !== null || hasConditions ? [c.condition] : []), c.zone, c.weight];
+  const named = (kind: 'host' | 'region'): Column[] => (nodes.some((node) => kind in node) ? [c[kind]] : []);
+  const place = [...named('region'), c.zone, ...named('host')];
+  const first = [c.node, c.state, ...(manager !== null || hasConditions ? [c.condition] : []), ...place, c.weight];
   const damaged = hasDamage ? [c.damaged] : [];
   const disk = [c.used, c.free];
   if (isWide) {

@@ -17,6 +17,8 @@ function nodeRows({ moves, replicasPerNode }: PlacementPlan, nodes: readonly Pla
     return {
       id,
       zone: node?.zone ?? null,
+      ...(node?.host !== undefined && { host: node.host }),
+      ...(node?.region !== undefined && { region: node.region }),
       weight: node?.weight ?? null,
       before,
       gains: moves.filter(({ to }) => to === id).length,
@@ -65,9 +67,10 @@ async function print(
   await write(io.out, `${describe(layout)}\n${summary(plan, replicas)}\n`);
   const signed = (sign: string, count: number, paint: (text: string) => string): string =>
     count === 0 ? '-' : paint(`${sign}${count}`);
+  const places = (['region', 'zone', 'host'] as const).filter((kind) => rows.some((row) => kind in row));
   const drawn = rows.map((row) => [
     row.id,
-    row.zone ?? '-',
+    ...places.map((kind) => row[kind] ?? '-'),
     row.weight ?? '-',
     row.before,
     signed('+', row.gains, colors.green),
@@ -75,11 +78,20 @@ async function print(
     row.after,
     share(row.fair),
   ]);
-  const names = ['NODE', 'ZONE', 'WEIGHT', 'NOW', 'GAINS', 'LOSES', 'THEN', 'FAIR'];
+  const names = [
+    'NODE',
+    ...places.map((kind) => kind.toUpperCase()),
+    'WEIGHT',
+    'NOW',
+    'GAINS',
+    'LOSES',
+    'THEN',
+    'FAIR',
+  ];
   await write(
     io.out,
     table(
-      names.map((name, at) => ({ name, right: at > 1 })),
+      names.map((name, at) => ({ name, right: at > places.length })),
       drawn,
       colors,
     ),
@@ -97,7 +109,8 @@ export const plan: Command = {
       .option('add', {
         type: 'string',
         requiresArg: true,
-        describe: 'A node that comes, as node:zone, node:zone:weight or node:weight:zone; may be given several times',
+        describe:
+          'A node that comes, as node:zone, node:zone:weight or node:weight:zone, then :host=NAME and :region=NAME if it has them; may be given several times',
       })
       .option('remove', {
         type: 'string',
@@ -115,6 +128,7 @@ export const plan: Command = {
         '$0 ring plan --add n4:a:2 --add n5:b --remove n2 --moves',
         'several changes at once, replica by replica',
       )
+      .example('$0 ring plan --add n4:a:host=m2:region=eu', 'a node that names its machine and its region')
       .example('$0 ring plan --offline -c five.json --remove n5', 'of a cluster that does not run'),
   async run(context, args) {
     const changes = parseChanges(optionalText(args, 'add'), optionalText(args, 'remove'));

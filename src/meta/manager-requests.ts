@@ -40,6 +40,7 @@ const isJoiner: Check = (value) =>
   isText(value.id) &&
   isText(value.zone) &&
   isNumber(value.weight) &&
+  [value.host, value.region].every((name) => name === undefined || isText(name)) &&
   (value.level === undefined || isPositive(value.level));
 
 const isMirroring: Check = (value) => isObject(value) && isText(value.from) && isText(value.bucket);
@@ -82,7 +83,13 @@ const operations: OperationChecks & Readonly<Record<ManagerRequest['op'], unknow
   drain: { node },
   recommission: { node },
   decommission: { node, force: optional('true or false', isFlag) },
-  setNode: { node, zone: optional('a text', isText), weight: optional('a number', isNumber) },
+  setNode: {
+    node,
+    zone: optional('a text', isText),
+    weight: optional('a number', isNumber),
+    host: optional('a text', isText),
+    region: optional('a text', isText),
+  },
   move: { shard, from: node, to: node },
   cancelMove: { shard },
   settings: { set: required('an object of settings', isObject) },

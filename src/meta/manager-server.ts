@@ -266,6 +266,7 @@ export class ManagerServer {
       case 'history':
         return { changes: manager.keeper.history(Math.min(request.limit, maxChanges), request.before) };
       case 'join':
+        await this.untilLevel(manager, orders.levelOfOrder(request.node));
         this.checkUnused(manager.map, request.node.id);
         await change((map) => orders.join(map, request, this.parts.directoryLevel.current));
         return { map: manager.map };
@@ -286,6 +287,7 @@ export class ManagerServer {
         );
       }
       case 'setNode':
+        await this.untilLevel(manager, orders.levelOfOrder(request));
         return change((map) => orders.setNode(map, request));
       case 'move':
         return change((map) => ofShard(request.shard, orders.move(map, request)));

@@ -272,7 +272,7 @@ export class Manager {
   /** Once nothing moves, leaders are spread over the nodes anew. */
   private leadersMove(map: ClusterMap): ChangeDraft | undefined {
     if (this.planned.length > 0 || movesUnderWay(map) > 0) return undefined;
-    const key = JSON.stringify([this.plannedFor, map.settings.leaderZones]);
+    const key = JSON.stringify([this.plannedFor, map.settings.leaderZones, map.settings.leaderRegions]);
     if (key === this.leadersSpreadFor) return undefined;
     const shards = leadersToSpread(map);
     if (shards.length <= shardsPerChange) this.leadersSpreadFor = key;

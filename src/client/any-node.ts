@@ -1,6 +1,7 @@
 /**
  * Whom to ask about a key of a leaderless bucket. Every node can carry it out. Those that hold the key do it best, and the one that leads its
- * shard is asked first, so that writes from everywhere meet on one node while all is well.
+ * shard is asked first, so that writes from everywhere meet on one node while all is well. Where there are regions, a read goes to
+ * the nearest that holds the key.
  */
 import type { NodeId } from '../base/index.js';
 import type { NodeLink } from './node-link.js';
@@ -28,6 +29,12 @@ export class AnyNode {
       this.among(route, last, isThere) ??
       this.any(last, nowMs)
     );
+  }
+
+  /** Whom a read asks first, of the nearest replicas; undefined: as any other operation. */
+  chooseAmong(route: ShardRoute, nearest: readonly NodeLink[]): NodeLink | undefined {
+    const isLeaderNear = route.leader !== undefined && nearest.includes(route.leader);
+    return isLeaderNear || nearest.length === 0 ? undefined : this.oneOf(nearest);
   }
 
   private among(

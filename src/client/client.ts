@@ -126,6 +126,7 @@ export class Client extends AdministeredClient implements RingraftClient {
       ...{ bus, clock, random, routes, clientId, door, node, seen },
       maxInFlight: options.maxInFlight ?? defaultMaxInFlight,
       onMapDoubted: () => this.doubtMap(),
+      nearestFor: ({ operation }, route) => this.replicas.nearestFor(operation, route),
       onMapOutdated: () => this.doubtMap(mapStaleMs),
     });
     this.administration = new Administration(options.cluster, inbox, clock, maps);

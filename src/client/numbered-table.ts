@@ -27,14 +27,17 @@ export class NumberedTable<Item> {
   /** Returns the item's number: of 32 bits, not 0, and of no other item that is here. */
   add(item: Item): number {
     if (this.count * 2 >= this.items.length) this.grow();
-    let slot: number;
-    do {
-      this.last = (this.last + 1) >>> 0;
-      slot = this.slotOf(this.last);
-    } while (this.last === 0 || this.items[slot] !== undefined);
+    const slot = this.slotOf(this.nextNumber());
     this.items[slot] = item;
     this.numbers[slot] = this.last;
     this.count++;
+    return this.last;
+  }
+
+  /** The number that the next item would have got; none gets it now. */
+  nextNumber(): number {
+    do this.last = (this.last + 1) >>> 0;
+    while (this.last === 0 || this.items[this.slotOf(this.last)] !== undefined);
     return this.last;
   }
 

@@ -31,7 +31,7 @@ import {
   sweepIntervalMs,
   waitingSweepIntervalMs,
 } from './retry-policy.js';
-import type { RoutingTable } from './routing-table.js';
+import type { RoutingTable, ShardRoute } from './routing-table.js';
 import { SendPacing } from './send-pacing.js';
 import { SequenceWindow } from './sequence-window.js';
 import { WaitingLine } from './waiting-line.js';
@@ -49,6 +49,8 @@ export type PipelineParts = {
   readonly node: NodeId | undefined;
   readonly maxInFlight: number;
   readonly seen: SeenIndexes;
+  /** Of the replicas of a read's key. Asked only where there are regions. */
+  readonly nearestFor: (read: PendingOperation, route: ShardRoute) => readonly NodeLink[];
   /** The map, or what it says of leaders, looks out of date. Called often; must be cheap. */
   readonly onMapDoubted: () => void;
   /** A node has a newer map. Called often; must be cheap. */
@@ -163,8 +165,11 @@ export class OperationPipeline {
   private choose(pending: PendingOperation, nowMs: number): NodeLink | undefined {
     const { routes } = this.parts;
     const route = routes.routeAt(pending.ringPosition);
-    if (pending.isMerging) return this.anyNode.choose(route, pending.link, nowMs, !pending.isRepeatable);
-    return routes.choose(route, pending.link, nowMs);
+    if (!pending.isMerging) return routes.choose(route, pending.link, nowMs);
+    const isByDistance =
+      routes.hasRegions && this.parts.node === undefined && !pending.isWrite && pending.link === undefined;
+    const near = isByDistance ? this.anyNode.chooseAmong(route, this.parts.nearestFor(pending, route)) : undefined;
+    return near ?? this.anyNode.choose(route, pending.link, nowMs, !pending.isRepeatable);
   }
 
   /** A message on the reply subject of `link`. */

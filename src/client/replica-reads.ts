@@ -1,5 +1,5 @@
 /**
- * Reads that need no leader: level `one` asks replicas in turn until one answers, level `quorum` asks all of a shard's
+ * Reads that need no leader: level `one` asks replicas in turn until one answers (where there are regions, the nearest first), level `quorum` asks all of a shard's
  * replicas and puts their answers together (`quorum-proof.ts`).
  *
  * Invariants:
@@ -20,6 +20,7 @@ import {
 } from '../wire/index.js';
 import { maxBatchOperations } from './batch-sender.js';
 import { type Listed, LiveList } from './live-list.js';
+import { Nearness } from './nearness.js';
 import type { NodeLink } from './node-link.js';
 import { NodePost } from './node-post.js';
 import { NumberedTable } from './numbered-table.js';
@@ -41,6 +42,7 @@ const silentMs = 2000;
 /** Of one read, beyond which the oldest count as lost: a read may go on for days. */
 const maxQuestions = 64;
 const nobody: ReadonlySet<NodeLink> = new Set();
+const noLinks: readonly NodeLink[] = [];
 /** First letter of reply tokens: they tell these answers from those to batches of the pipeline. */
 export const replicaToken = 'q';
 
@@ -91,6 +93,8 @@ type Live = Listed & {
   readonly asked: number[];
   /** Level `one`: whom to ask next. */
   turn: number;
+  /** Level `one`, where there are regions: who was asked. */
+  tried: readonly NodeLink[];
   /** The next round begins; Infinity while one is under way. */
   dueMs: number;
   /** Level `one`: another replica is asked as well, since the first takes longer than usual. */
@@ -112,6 +116,7 @@ export class ReplicaReads {
   private toSend: Question[] = [];
   private readonly post: NodePost;
   private readonly pacing: SendPacing;
+  private readonly nearness = new Nearness();
   private sweepScheduled = false;
   private turns = 0;
   private closed = false;
@@ -140,6 +145,7 @@ export class ReplicaReads {
         round: new Map(),
         asked: [],
         turn: this.turns++,
+        tried: noLinks,
         dueMs: Number.POSITIVE_INFINITY,
         secondDueMs: Number.POSITIVE_INFINITY,
         refusal: undefined,
@@ -171,13 +177,50 @@ export class ReplicaReads {
     const there = replicas.filter((link) => !link.isDown(nowMs));
     const answering = there.filter((link) => !link.isSilent(nowMs));
     const candidates = [answering, there].find((links) => links.length > 0) ?? replicas;
-    const link = candidates[live.turn++ % candidates.length] as NodeLink;
+    const link = this.next(live, candidates);
     live.round.clear();
     this.ask(live, link);
+    if (this.parts.routes.hasRegions)
+      this.probe(
+        live.read.operation,
+        answering.filter((other) => other !== link),
+        nowMs,
+      );
     live.dueMs = nowMs + patienceMs;
     // Of the quickest: one that is always slow is no measure.
     live.secondDueMs =
       answering.length > 1 ? nowMs + lowest(answering.map(({ readTime }) => readTime.ms)) : Number.POSITIVE_INFINITY;
+  }
+
+  /** In turn; where there are regions, of the nearest that this read has not asked yet. */
+  private next(live: Live, links: readonly NodeLink[]): NodeLink {
+    let open = links;
+    if (this.parts.routes.hasRegions) {
+      const untried = links.filter((link) => !live.tried.includes(link));
+      if (untried.length > 0) open = this.nearness.nearest(untried);
+    }
+    const link = open[live.turn++ % open.length] as NodeLink;
+    if (open !== links) live.tried = [...live.tried, link];
+    return link;
+  }
+
+  /** Asks those as well whose distance is not known, or not any more; whether there were any. */
+  private probe(operation: Operation, links: readonly NodeLink[], nowMs: number): boolean {
+    const due = links.filter((link) => this.nearness.isProbeDue(link, nowMs));
+    for (const link of due) {
+      const requestId = this.asked.nextNumber();
+      this.nearness.noteProbe(link, requestId, nowMs);
+      this.enqueue(link, { ...operation, level: ConsistencyLevel.One, requestId });
+    }
+    return due.length > 0;
+  }
+
+  /** For a read of a leaderless bucket, which goes another way: the replicas that are nearest. */
+  nearestFor(operation: Operation, { replicas }: ShardRoute): readonly NodeLink[] {
+    const nowMs = this.parts.clock.nowMs();
+    const there = replicas.filter((link) => !link.isDown(nowMs) && !link.isSilent(nowMs));
+    if (this.probe(operation, there, nowMs)) this.flush();
+    return this.nearness.nearest(there);
   }
 
   /** The first to answer counts. */
@@ -187,7 +230,7 @@ export class ReplicaReads {
       (link) => !live.round.has(link) && !link.isDown(nowMs) && !link.isSilent(nowMs),
     );
     if (others.length === 0) return;
-    this.ask(live, others[live.turn++ % others.length] as NodeLink);
+    this.ask(live, this.next(live, others));
     live.dueMs = nowMs + patienceMs;
   }
 
@@ -198,11 +241,15 @@ export class ReplicaReads {
     live.asked.push(requestId);
     if (live.asked.length > maxQuestions) this.asked.delete(live.asked.shift() as number);
     const atLeastIndex = this.parts.seen.at(this.route(live).id);
-    const batch = this.outgoing.get(link) ?? [];
-    batch.push({ ...live.read.operation, requestId, atLeastIndex });
-    this.outgoing.set(link, batch);
+    this.enqueue(link, { ...live.read.operation, requestId, atLeastIndex });
     this.toSend.push(question);
     this.pacing.request();
+  }
+
+  private enqueue(link: NodeLink, operation: Operation): void {
+    const batch = this.outgoing.get(link) ?? [];
+    batch.push(operation);
+    this.outgoing.set(link, batch);
   }
 
   private flush(): void {
@@ -260,12 +307,20 @@ export class ReplicaReads {
   }
 
   private hasTriedAll(live: Live): boolean {
-    return live.turn % this.route(live).replicas.length === 0;
+    const { replicas } = this.route(live);
+    const nowMs = this.parts.clock.nowMs();
+    const isOpen = (link: NodeLink): boolean =>
+      !live.tried.includes(link) && !link.isDown(nowMs) && !link.isSilent(nowMs);
+    const isLeftOut = live.tried.length > 0 && replicas.some(isOpen);
+    return !isLeftOut && live.turn % replicas.length === 0;
   }
 
   private onResult(result: OperationResult): void {
     const question = this.asked.get(result.requestId);
-    if (question === undefined) return;
+    if (question === undefined) {
+      this.nearness.onAnswer(result.requestId, this.parts.clock.nowMs());
+      return;
+    }
     this.asked.delete(result.requestId);
     const { live, link, sentMs } = question;
     if (live.round.get(link) !== null) return;
@@ -280,6 +335,7 @@ export class ReplicaReads {
     live.round.set(link, result);
     if (isOne) {
       link.readTime.note(link.lastHeardMs - sentMs);
+      if (this.parts.routes.hasRegions) this.nearness.note(link, link.lastHeardMs - sentMs, link.lastHeardMs);
       this.settle(live, result);
     } else this.weigh(live);
   }
@@ -323,6 +379,9 @@ export class ReplicaReads {
         this.settle(live, verdict.newest);
         return;
       }
+      // The shard has got more replicas than this client knows of.
+      const known = this.route(live).replicas.length;
+      if (answers.some(({ replica }) => (replica?.voters.length ?? 0) > known)) this.parts.onMapDoubted();
       if (verdict.hasMajority || open === 0) {
         live.dueMs = this.parts.clock.nowMs() + (verdict.hasMajority ? askAgainMs : retryMs);
       }
@@ -386,8 +445,10 @@ export class ReplicaReads {
   private noteLate(live: Live): void {
     for (const requestId of live.asked) {
       const question = this.asked.get(requestId);
-      if (question !== undefined && question.sentMs > 0)
-        question.link.readTime.note(this.parts.clock.nowMs() - question.sentMs);
+      if (question === undefined || question.sentMs <= 0) continue;
+      const nowMs = this.parts.clock.nowMs();
+      question.link.readTime.note(nowMs - question.sentMs);
+      if (this.parts.routes.hasRegions) this.nearness.noteUnanswered(question.link, nowMs - question.sentMs, nowMs);
     }
   }
 

@@ -7,7 +7,7 @@
  * 3. A route is of one map. Who works with it for longer than a request asks for the present ones (`present`).
  */
 import { isNodeId, type NodeId, RingraftError, type ShardId } from '../base/index.js';
-import { arcAt } from '../ring/index.js';
+import { arcAt, regionsOf } from '../ring/index.js';
 import { type ClusterMap, type ClusterMapAnswer, type MapBucket, nodeSubject } from '../wire/index.js';
 import { NodeLink } from './node-link.js';
 
@@ -35,6 +35,8 @@ export class RoutingTable {
   private routes: readonly ShardRoute[] = [];
   private buckets: ReadonlyMap<string, MapBucket> = new Map();
   private nextCover = 0;
+  /** Whether some nodes are much further away than others. */
+  hasRegions = false;
   /** Told when a newer map gives shards other arcs. */
   onNewArcs: () => void = () => {};
 
@@ -65,6 +67,7 @@ export class RoutingTable {
     const known = new Map(this.routes.map((route) => [route.id, route.leader]));
     const shards = [...map.shards].sort((a, b) => a.arcStart - b.arcStart);
     this.clusterMap = map;
+    this.hasRegions = regionsOf(map.nodes.filter(({ region }) => region !== undefined)).length > 0;
     this.arcStarts = shards.map((shard) => shard.arcStart);
     const before = this.routes;
     this.routes = shards.map((shard) => {

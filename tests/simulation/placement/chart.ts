@@ -30,9 +30,11 @@ const timedSteps: readonly StepName[] = [
 
 const percent = (value: number): string => `${value >= 9.95 ? value.toFixed(0) : Number(value.toPrecision(2))} %`;
 
-/** For each number of zones of the largest clusters: the part of all replicas that each step moved at most. */
+/** For each number of zones of the largest clusters without hosts and regions: the part of all replicas that each step moved at most. */
 function movementSeries(results: readonly CaseResult[], nodes: number): readonly Series[] {
-  const largest = results.filter(({ given }) => given.nodes === nodes);
+  const largest = results.filter(
+    ({ given }) => given.nodes === nodes && (given.perHost ?? given.regions) === undefined,
+  );
   const zones = [...new Set(largest.map(({ given }) => given.zones))];
   return zones.map((zoneCount, at) => {
     const own = largest.filter(({ given }) => given.zones === zoneCount);

@@ -32,15 +32,32 @@ export function spreadOf(shards: readonly PlacedShard[], fair: ReadonlyMap<NodeI
   return { highest: Math.max(...ratios), lowest: Math.min(...ratios), deviation: Math.sqrt(variance) };
 }
 
-/** Shards in fewer zones than there could be. */
+/** Shards on fewer hosts than there could be, in fewer regions, or in fewer zones of a region. Of three replicas at most. */
 export function zoneViolationsOf(
   shards: readonly PlacedShard[],
   nodes: readonly PlacementNode[],
   replication: number,
 ): number {
-  const zoneOf = new Map(nodes.map(({ id, zone }) => [id, zone]));
-  const wanted = Math.min(replication, new Set(zoneOf.values()).size);
-  return shards.filter(({ replicas }) => new Set(replicas.map((id) => zoneOf.get(id))).size < wanted).length;
+  const count = (some: readonly PlacementNode[], kind: 'host' | 'region' | 'zone'): number =>
+    new Set(some.map((node) => node[kind] ?? (kind === 'host' ? node.id : ''))).size;
+  const within = (some: readonly PlacementNode[], region: string | undefined) =>
+    some.filter((node) => node.region === region);
+  const byId = new Map(nodes.map((node) => [node.id, node]));
+  const [hosts, regions] = [count(nodes, 'host'), count(nodes, 'region')];
+  const zones = [...new Set(nodes.map(({ region }) => region))].map((region) => ({
+    region,
+    all: count(within(nodes, region), 'zone'),
+  }));
+  return shards.filter(({ replicas }) => {
+    const homes = replicas.flatMap((id) => byId.get(id) ?? []);
+    return (
+      count(homes, 'host') < Math.min(replication, hosts) ||
+      count(homes, 'region') < Math.min(replication, regions) ||
+      zones.some(
+        ({ region, all }) => count(within(homes, region), 'zone') < Math.min(within(homes, region).length, all),
+      )
+    );
+  }).length;
 }
 
 /** The nodes that stay or come; those that leave have no share. */
@@ -72,7 +89,7 @@ export function breachesOf(
   );
   const found = wrong.slice(0, kept).map(({ shardId, replicas }) => `shard ${shardId} is on ${replicas.join(' ')}`);
   const zoneViolations = zoneViolationsOf(plan.target, nodes, replication);
-  if (zoneViolations > 0) found.push(`${zoneViolations} shards are in too few zones`);
+  if (zoneViolations > 0) found.push(`${zoneViolations} shards are in too few hosts, regions or zones`);
   for (const { id, after, least, most } of plan.replicasPerNode) {
     if (after < least || after > most) found.push(`${id} holds ${after}, bounds are ${least} and ${most}`);
   }

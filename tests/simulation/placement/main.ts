@@ -17,7 +17,8 @@ const usage = `npm run sim:placement -- [options]
 
 Plans the placement of clusters of many sizes through their lives, on the real planner, with 3 replicas a shard, 1, 3, 5
 and 20 zones, equal weights and weights of 1, 2 and 4: founding, a node joins, a node leaves, a zone leaves, weights
-change, 10 random joins and leaves. Checks all that placement promises after each step.
+change, 10 random joins and leaves, shards split. Further clusters have hosts of 4 or 8 nodes and 2, 3 or 5 regions:
+there a host leaves as well, and a region leaves and returns. Checks all that placement promises after each step.
 
   --nodes N     of the largest clusters                 [default: 1000]
   --shards N    of the largest clusters                 [default: 100000]
@@ -30,6 +31,14 @@ Exit codes: 0 all checks held; 1 one did not; 2 usage; 130 interrupted.
 `;
 
 const zoneCounts = [1, 3, 5, 20];
+const topologies: readonly Pick<Case, 'zones' | 'perHost' | 'regions' | 'weights'>[] = [
+  { zones: 1, perHost: 4, weights: 'equal' },
+  { zones: 3, perHost: 8, weights: 'mixed' },
+  { zones: 4, perHost: 4, regions: 2, weights: 'equal' },
+  { zones: 3, regions: 3, weights: 'mixed' },
+  { zones: 9, perHost: 4, regions: 3, weights: 'equal' },
+  { zones: 15, perHost: 4, regions: 5, weights: 'mixed' },
+];
 const ladder = [0.01, 0.03, 0.1, 0.3, 1];
 const shownBreaches = 20;
 
@@ -79,24 +88,17 @@ function optionsOf(values: ReturnType<typeof parsed>): Options | undefined {
   };
 }
 
-/** Sizes up to the largest; a cluster has two nodes in each zone at least. */
+/** Sizes up to the largest; a cluster has two hosts in each zone at least. */
 function casesOf({ nodes, shards, seed }: Options): readonly Case[] {
   const sizes = new Map<number, number>();
   for (const part of ladder) {
     sizes.set(Math.max(replication + 2, Math.round(part * nodes)), Math.max(1, Math.round(part * shards)));
   }
+  const ofZones = zoneCounts.flatMap((zones) => (['equal', 'mixed'] as const).map((weights) => ({ zones, weights })));
   return [...sizes].flatMap(([nodeCount, shardCount]) =>
-    zoneCounts
-      .filter((zones) => zones === 1 || zones * 2 <= nodeCount)
-      .flatMap((zones) =>
-        (['equal', 'mixed'] as const).map((weights) => ({
-          nodes: nodeCount,
-          shards: shardCount,
-          zones,
-          weights,
-          seed,
-        })),
-      ),
+    [...ofZones, ...topologies]
+      .map((kind): Case => ({ nodes: nodeCount, shards: shardCount, ...kind, seed }))
+      .filter(({ zones, perHost = 1 }) => zones * perHost * 2 <= nodeCount),
   );
 }
 
@@ -127,7 +129,7 @@ async function runAll(cases: readonly Case[], isStopped: () => boolean): Promise
 function shown(rows: readonly Row[]): string {
   const names = [
     ...['NODES', 'SHARDS', 'STEP', 'PLANS', 'MAX/FAIR', 'MIN/FAIR', 'DEV', 'MOVED', 'IDEAL', 'RATIO'],
-    ...['ZONE BREACHES', 'LEADERS MAX-MIN', 'FROM PART', 'PLAN cpu ms', 'LEADERS cpu ms'],
+    ...['SPREAD BREACHES', 'LEADERS MAX-MIN', 'FROM PART', 'PLAN cpu ms', 'LEADERS cpu ms'],
   ];
   const list = rows.map((row) => [
     row.nodes,

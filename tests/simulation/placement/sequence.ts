@@ -1,9 +1,11 @@
 /**
  * One cluster through its life, planned step by step, each plan from where the one before led: founded, a node joins,
- * one leaves, a whole zone leaves, weights change, nodes come and go at random. Every step is checked.
+ * one leaves, a whole zone leaves, weights change, nodes come and go at random, shards split. Where there are hosts and regions, one of each
+ * leaves, and the region comes back. Every step is checked.
  */
 import { type NodeId, nodeId, type ShardId } from '../../../src/base/index.js';
 import {
+  isBeyondZones,
   type PlacedShard,
   type PlacementNode,
   type PlacementPlan,
@@ -27,6 +29,10 @@ export type Case = {
   readonly nodes: number;
   readonly shards: number;
   readonly zones: number;
+  /** Nodes of a machine; absent: each has its own. */
+  readonly perHost?: number;
+  /** That the zones are in; absent: one. */
+  readonly regions?: number;
   readonly weights: 'equal' | 'mixed';
   readonly seed: number;
 };
@@ -41,6 +47,10 @@ export const stepNames = [
   'weights change',
   'random join',
   'random leave',
+  'shards split',
+  'host leaves',
+  'region leaves',
+  'region returns',
 ] as const;
 export type StepName = (typeof stepNames)[number];
 
@@ -57,7 +67,7 @@ export type Step = Figures & {
 export const replication = 3;
 const randomSteps = 10;
 /** Steps of a case, at most. */
-export const stepCount = 7 + randomSteps;
+export const stepCount = 11 + randomSteps;
 const mixedWeights = [1, 2, 4];
 const changedPart = 0.1;
 /** More than the ideal that a node that joins or leaves may move. */
@@ -108,11 +118,20 @@ class Life {
     this.shards = arcs(given.shards).map((arc) => ({ ...arc, replicas: [] }));
   }
 
-  /** In the zones in turn. */
+  /** Hosts are filled one after the other, and are in the zones in turn, as these are in the regions. */
   private newNode(): PlacementNode {
     const at = this.made++;
     const weight = this.given.weights === 'equal' ? 1 : (mixedWeights[this.random(mixedWeights.length)] as number);
-    return { id: nodeId(`n${at + 1}`), zone: `z${(at % this.given.zones) + 1}`, weight };
+    const { zones, perHost, regions } = this.given;
+    const host = Math.floor(at / (perHost ?? 1));
+    const zone = host % zones;
+    return {
+      id: nodeId(`n${at + 1}`),
+      zone: `z${zone + 1}`,
+      weight,
+      ...(perHost === undefined ? {} : { host: `h${host + 1}` }),
+      ...(regions === undefined ? {} : { region: `r${(zone % regions) + 1}` }),
+    };
   }
 
   *steps(): Generator<Step> {
@@ -133,6 +152,34 @@ class Life {
       if (this.random(2) === 0) yield this.plan('random join', [...this.members, this.newNode()]);
       else if (this.members.length > replication) yield this.plan('random leave', this.without(this.pick()));
     }
+    this.split();
+    yield this.plan('shards split', this.members);
+    yield* this.losses();
+  }
+
+  /** All shards of one node, which makes it the fullest, and some of the others. The new half lies where the old one does. */
+  private split(): void {
+    const hot = this.pick().id;
+    let lastId = this.shards.reduce((last, { shardId }) => Math.max(last, shardId), 0);
+    this.shards = this.shards.flatMap((shard) => {
+      if (!shard.replicas.includes(hot) && this.random(1 / changedPart) !== 0) return [shard];
+      const middle = Math.floor((shard.start + shard.end) / 2);
+      return [
+        { ...shard, end: middle },
+        { ...shard, shardId: ++lastId as ShardId, start: middle },
+      ];
+    });
+  }
+
+  private *losses(): Generator<Step> {
+    const { host } = this.pick();
+    const otherHosts = this.members.filter((node) => node.host !== host);
+    if (otherHosts.length >= replication) yield this.plan('host leaves', otherHosts);
+    const [all, { region }] = [this.members, this.pick()];
+    const otherRegions = all.filter((node) => node.region !== region);
+    if (otherRegions.length < replication) return;
+    yield this.plan('region leaves', otherRegions);
+    yield this.plan('region returns', all);
   }
 
   private pick(): PlacementNode {
@@ -164,7 +211,7 @@ class Life {
       leadersMs: 0,
       leaderRange: leaders.range,
       leaderFurthest: leaders.furthest,
-      breaches: zoneViolations === 0 ? [] : [`${zoneViolations} shards are founded in too few zones`],
+      breaches: zoneViolations === 0 ? [] : [`${zoneViolations} shards are founded in too few hosts, regions or zones`],
     };
   }
 
@@ -190,7 +237,8 @@ class Life {
       ...breachesOf(plan, before, nodes, replication),
       ...leaderBreaches(leaders.value, plan.target, nodes),
     ];
-    if (/join|node leaves|random/.test(name)) breaches.push(...needlessMoves(figures, plan, before, nodes));
+    if (/join|node leaves|random/.test(name) && !isBeyondZones(nodes))
+      breaches.push(...needlessMoves(figures, plan, before, nodes));
     const again = planPlacement(plan.target, nodes, replication).moves.length;
     if (again > 0) breaches.push(`planned again from the target, ${again} replicas move`);
     if (before.length <= maxShardsReordered) {
@@ -202,7 +250,10 @@ class Life {
   }
 }
 
-/** One node more or less moves little more than the ideal; or else, where that can be found out, than it must. */
+/**
+ * One node more or less moves little more than the ideal; or else, where that can be found out, than it must. The oracle knows zones alone:
+ * `domains.test.ts` has one for hosts and regions.
+ */
 function needlessMoves(
   { moved, ideal }: Figures,
   plan: PlacementPlan,

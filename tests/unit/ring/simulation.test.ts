@@ -12,9 +12,11 @@ const cases: readonly Case[] = [1, 3, 5].flatMap((zones) =>
   ]),
 );
 
+const withHosts: Case = { nodes: 36, shards: 400, zones: 6, perHost: 3, regions: 3, weights: 'mixed', seed: 3 };
+
 test('no step in the life of a cluster breaks a rule of placement', (t) => {
   const seen = new Set<string>();
-  for (const given of cases) {
+  for (const given of [...cases, withHosts]) {
     for (const { name, breaches, zoneViolations } of runCase(given)) {
       seen.add(name);
       t.deepEqual(breaches, [], `${name}, ${JSON.stringify(given)}`);

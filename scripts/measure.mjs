@@ -15,6 +15,7 @@ const programs = {
   churn: 'nodes come and go at random: clients must see one linearizable store',
   shards: 'clusters of several numbers of shards come up, serve, restart and grow',
   leaderless: 'puts and gets of leaderless buckets beside those of one with a leader',
+  regions: 'puts and gets in a cluster of three regions, beside the leaders and far from them',
   watch: 'what watches cost that wait, and how soon their watchers know of a change',
   silence: 'how soon a watcher hears of changes when the node that has its request falls silent',
   large: 'one client reads large values: what others notice',

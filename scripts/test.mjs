@@ -95,6 +95,7 @@ const longTests = [
     'netns-links',
     'newer-node',
     'repair',
+    'replication',
     'sites',
     'sites-forgetting',
     'up-again',

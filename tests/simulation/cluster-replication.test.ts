@@ -109,3 +109,43 @@ test('seeds in which replication changes amid faults pass every check', async (t
   }
   t.true(orders > 0);
 });
+
+test(
+  'a client that knows of one replica reads by quorum at once from a shard that has got three',
+  clusterScenario({ founders: 3, shards: 1, replication: 1, seeds: [1] }, async (t, s) => {
+    await s.begin();
+    await s.put('key', 'value');
+    await resize(s, 3);
+    const beganMs = s.world.nowMs;
+    t.like(await s.wait(s.client.lookUp('key', { consistency: 'quorum' })), { maybeStale: false });
+    t.true(s.world.nowMs - beganMs < 1000);
+  }),
+);
+
+test(
+  'leaderless writes that only dropped replicas have reach the one that stays',
+  clusterScenario({ founders: 3, shards: 1, management: { downAfterMs: 600_000 } }, async (t, s) => {
+    await s.begin();
+    await s.ask({
+      op: 'createBucket',
+      name: 'loose',
+      mode: 'leaderless',
+      merge: 'newest',
+      writeQuorum: 1,
+      readQuorum: 1,
+    });
+    await s.rest('all nodes know the bucket');
+    const [stays = ''] = s.map.shards.flatMap(homesOf);
+    const keys = Array.from({ length: 20 }, (_, at) => `key-${at}`);
+    s.isolate([stays], 0);
+    for (const key of keys) await s.wait(s.client.raw.put('loose', key, Buffer.from(key)));
+    await s.ask({ op: 'settings', set: { replication: 1 } });
+    s.mend();
+    await s.rest('one replica', 60_000, () => isResized(s, 1));
+    t.deepEqual(s.map.shards.flatMap(homesOf), [stays]);
+    const isGivenBack = (): boolean =>
+      s.cluster.nodes.every(({ id, host }) => id === stays || host?.leaderlessCopies === 0);
+    await s.until(isGivenBack, 120_000, 'the others hold nothing');
+    for (const key of keys) t.is((await s.wait(s.client.raw.get('loose', key)))?.value.toString(), key);
+  }),
+);

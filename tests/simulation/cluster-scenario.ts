@@ -15,12 +15,12 @@ import { Violation } from './checks.js';
 import { Life } from './life.js';
 import { usualLimits, usualRaft } from './scenario.js';
 import { ScenarioClient, scenarioBucket } from './scenario-client.js';
-import { SimCluster } from './sim-cluster.js';
+import { SimCluster, type SimClusterOptions } from './sim-cluster.js';
 import type { NodeSettings, SimNode } from './sim-node.js';
 import { Workload, type WorkloadOptions } from './workload.js';
 import { World } from './world.js';
 
-export type ClusterScenarioOptions = {
+export type ClusterScenarioOptions = Pick<SimClusterOptions, 'whereaboutsOf'> & {
   readonly founders?: number;
   readonly spares?: number;
   readonly shards?: number;
@@ -49,7 +49,15 @@ export class ClusterScenario {
 
   constructor(
     readonly seed: number,
-    { founders = 3, spares = 0, shards = 4, replication = 3, management = {}, limits = {} }: ClusterScenarioOptions,
+    {
+      founders = 3,
+      spares = 0,
+      shards = 4,
+      replication = 3,
+      management = {},
+      limits = {},
+      ...rest
+    }: ClusterScenarioOptions,
   ) {
     const world = new World(seed);
     this.world = world;
@@ -59,7 +67,7 @@ export class ClusterScenario {
       segmentBytes: 256 * 1024,
       cacheBytes: 100_000,
     };
-    const options = { founders, spares, shards, replication, settings };
+    const options = { founders, spares, shards, replication, settings, ...rest };
     this.cluster = new SimCluster(
       world,
       { ...options, management: { downAfterMs: 4000, ...management } },

@@ -54,6 +54,8 @@ export class Network {
   private inboxes = 0;
   /** Sees every message before the weather does; false: it is lost. */
   watch: (passage: Passage) => boolean = () => true;
+  /** What a message takes beyond the usual, one way. */
+  distanceMs: (from: string, to: string) => number = () => 0;
   readonly counts = { messages: 0, lost: 0, doubled: 0, reordered: 0, refused: 0, damaged: 0 };
 
   constructor(readonly world: World) {}
@@ -166,7 +168,7 @@ export class Network {
       copies = 2;
     }
     for (; copies > 0; copies--) {
-      let delayMs = minDelayMs + world.fraction() * usualDelayMs;
+      let delayMs = minDelayMs + world.fraction() * usualDelayMs + this.distanceMs(from, to);
       if (from !== to && weather.jitterMs > 0) delayMs += world.fraction() * weather.jitterMs;
       const key = `${from}>${to}>${lane}`;
       const earliest = this.lastArrivalMs.get(key) ?? 0;

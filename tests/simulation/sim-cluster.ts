@@ -13,6 +13,7 @@ import {
   type ClusterSettings,
   levelOf,
   type MapChange,
+  type MapNode,
   type MapShard,
 } from '../../src/wire/index.js';
 import { usualSettings, usualTimings } from '../support/maps.js';
@@ -30,6 +31,8 @@ export type SimClusterOptions = {
   readonly replication: number;
   readonly settings: NodeSettings;
   readonly management?: Partial<ClusterSettings>;
+  /** Of founders. */
+  readonly whereaboutsOf?: (id: NodeId) => Pick<MapNode, 'host' | 'region'>;
   readonly gossip?: Partial<FailureDetectorOptions>;
   /** Beside the usual one. */
   readonly buckets?: readonly ({ readonly name: string; readonly id: number } & BucketWish)[];
@@ -75,7 +78,7 @@ export class SimCluster {
       cluster: 'sim',
       shards: options.shards,
       replication: options.replication,
-      nodes: ids.slice(0, options.founders).map((id) => ({ id, zone: 'z', weight: 1 })),
+      nodes: ids.slice(0, options.founders).map((id) => ({ id, zone: 'z', weight: 1, ...options.whereaboutsOf?.(id) })),
       buckets: [clusterBucket, ...(options.buckets ?? [])],
       management: { ...usualSettings, ...options.management },
       raft: usualTimings,

@@ -301,8 +301,10 @@ export class Raft {
    * that had entries, in order. What was replaced since stays unconfirmed (docs/pitfalls.md 12).
    */
   persisted(lastIndex: number, lastTerm: number): void {
-    const { log, proposals } = this.replica;
-    if (log.writtenTo(lastIndex, lastTerm) && this.isLeader) proposals.maybeCommit();
+    const { log, proposals, replication } = this.replica;
+    if (!log.writtenTo(lastIndex, lastTerm) || !this.isLeader) return;
+    proposals.maybeCommit();
+    if (replication.isHeldBack) replication.wantAppends();
   }
 
   /** The snapshot of a batch was installed and is durable: the state machine stands at `index`. */

@@ -20,6 +20,8 @@ function lastPossibleMatch(log: Readonly<RaftLog>, index: number, term: number):
 export class Replication {
   /** Leader: some follower may be sent something. */
   areAppendsWanted = false;
+  /** Sole voter: appends wait for its first durable entry of the term. */
+  isHeldBack = false;
   /** Follower: a snapshot that it was sent, until the host takes it. */
   restored: SnapshotMetadata | undefined;
 
@@ -37,6 +39,10 @@ export class Replication {
   /** Sends every follower what it may be sent; entries of several proposals share a message. */
   sendAppends(): void {
     this.areAppendsWanted = false;
+    const { isSoleVoter, log, standing } = this.replica;
+    // A sole voter leads before its term is durable. After a crash it would give the same term to other entries than a learner has.
+    this.isHeldBack = isSoleVoter && log.term(log.persisted) !== standing.currentTerm;
+    if (this.isHeldBack) return;
     for (const [to, progress] of this.replica.followers.all) {
       while (!progress.isPaused && this.sendAppend(to, progress));
     }

@@ -87,13 +87,17 @@ export class Checks {
       );
     }
     const lastTerm = raft.term(raft.lastIndex) ?? 0;
-    if (raft.lastIndex !== seen.lastIndex || lastTerm !== seen.lastTerm) this.checkMatching(node, group);
+    // A sole voter may lose its term in a crash, and begin it again. What a learner got of it meanwhile is checked there.
+    const { voters, outgoing } = raft.configuration;
+    const isPrivate = raft.isLeader && voters.length + outgoing.length === 1 && raft.term(raft.commitIndex) !== term;
+    const isNews = raft.lastIndex !== seen.lastIndex || lastTerm !== seen.lastTerm;
+    if (isNews && !isPrivate) this.checkMatching(node, group);
     if (raft.isLeader && (!seen.wasLeader || term !== seen.term)) this.checkElection(node, group);
     if (raft.commitIndex > seen.commit) this.checkCommit(node, group, seen.commit);
     seen.wasLeader = raft.isLeader;
     seen.term = term;
     seen.commit = raft.commitIndex;
-    seen.lastIndex = raft.lastIndex;
+    seen.lastIndex = isPrivate ? 0 : raft.lastIndex;
     seen.lastTerm = lastTerm;
   }
 

@@ -95,6 +95,7 @@ const longTests = [
     'netns-links',
     'newer-node',
     'repair',
+    'replication',
     'sites',
     'sites-forgetting',
     'up-again',
@@ -117,6 +118,7 @@ const longAvaTests = [
     'swim-detection',
     'swim-lives',
   ],
+  ...['cluster-replication', 'cluster-regions'],
   ...['transaction-seeds', 'watch-seeds'],
 ].join('|');
 

@@ -31,7 +31,7 @@ import {
   sweepIntervalMs,
   waitingSweepIntervalMs,
 } from './retry-policy.js';
-import type { RoutingTable } from './routing-table.js';
+import type { RoutingTable, ShardRoute } from './routing-table.js';
 import { SendPacing } from './send-pacing.js';
 import { SequenceWindow } from './sequence-window.js';
 import { WaitingLine } from './waiting-line.js';
@@ -49,6 +49,8 @@ export type PipelineParts = {
   readonly node: NodeId | undefined;
   readonly maxInFlight: number;
   readonly seen: SeenIndexes;
+  /** Of the replicas of a read's key. Asked only where there are regions. */
+  readonly nearestFor: (read: PendingOperation, route: ShardRoute) => readonly NodeLink[];
   /** The map, or what it says of leaders, looks out of date. Called often; must be cheap. */
   readonly onMapDoubted: () => void;
   /** A node has a newer map. Called often; must be cheap. */
@@ -166,9 +168,12 @@ export class OperationPipeline {
 
   private choose(pending: PendingOperation, nowMs: number): NodeLink | undefined {
     const { routes } = this.parts;
-    const { ringPosition, link } = pending;
-    if (!pending.isMerging) return routes.choose(routes.routeAt(ringPosition), link, nowMs);
-    return this.anyNode.choose(routes.mergingRouteAt(ringPosition), link, nowMs, !pending.isRepeatable);
+    if (!pending.isMerging) return routes.choose(routes.routeAt(pending.ringPosition), pending.link, nowMs);
+    const route = routes.mergingRouteAt(pending.ringPosition);
+    const isByDistance =
+      routes.hasRegions && this.parts.node === undefined && !pending.isWrite && pending.link === undefined;
+    const near = isByDistance ? this.anyNode.chooseAmong(route, this.parts.nearestFor(pending, route)) : undefined;
+    return near ?? this.anyNode.choose(route, pending.link, nowMs, !pending.isRepeatable);
   }
 
   /** A message on the reply subject of `link`. */

@@ -7,7 +7,7 @@
  * 3. A route is of one map. Who works with it for longer than a request asks for the present ones (`present`).
  */
 import { isNodeId, type NodeId, RingraftError, type ShardId } from '../base/index.js';
-import { arcAt } from '../ring/index.js';
+import { arcAt, regionsOf } from '../ring/index.js';
 import { type ClusterMap, type ClusterMapAnswer, type MapBucket, nodeSubject } from '../wire/index.js';
 import { NodeLink } from './node-link.js';
 
@@ -17,6 +17,8 @@ export type ShardRoute = {
   readonly arcEnd: number;
   /** Where replicas should be, then where some may still be: until a move is done one of those may lead. */
   readonly replicas: readonly NodeLink[];
+  /** Of these; replicas that the shard is only getting do not count. */
+  readonly majority: number;
   leader: NodeLink | undefined;
   /** Round robin over replicas while no leader is known. */
   nextReplica: number;
@@ -36,6 +38,8 @@ export class RoutingTable {
   private foundingStarts: readonly number[] = [];
   private buckets: ReadonlyMap<string, MapBucket> = new Map();
   private nextCover = 0;
+  /** Whether some nodes are much further away than others. */
+  hasRegions = false;
   /** Told when a newer map gives shards other arcs, with each new one and the shard that had its keys. */
   onNewArcs: (halves: readonly (readonly [half: ShardId, whole: ShardId])[]) => void = () => {};
 
@@ -66,6 +70,7 @@ export class RoutingTable {
     const known = new Map(this.routes.map((route) => [route.id, route.leader]));
     const shards = [...map.shards].sort((a, b) => a.arcStart - b.arcStart);
     this.clusterMap = map;
+    this.hasRegions = regionsOf(map.nodes.filter(({ region }) => region !== undefined)).length > 0;
     const before = this.routes;
     const startsBefore = this.arcStarts;
     const wholeOf = ({ arcStart }: { readonly arcStart: number }): ShardRoute | undefined =>
@@ -77,7 +82,8 @@ export class RoutingTable {
       const leader = known.has(shard.id) ? known.get(shard.id) : wholeOf(shard)?.leader;
       const keep = leader !== undefined && replicas.includes(leader);
       const { id, arcStart, arcEnd } = shard;
-      return { id, arcStart, arcEnd, replicas, leader: keep ? leader : undefined, nextReplica: id };
+      const majority = Math.floor((replicas.length - (shard.adding ?? 0)) / 2) + 1;
+      return { id, arcStart, arcEnd, replicas, majority, leader: keep ? leader : undefined, nextReplica: id };
     });
     this.founding = this.routes.filter((_, at) => shards[at]?.split === undefined);
     this.foundingStarts = this.founding.map(({ arcStart }) => arcStart);

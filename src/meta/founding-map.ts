@@ -9,6 +9,8 @@ import {
   type ClusterMap,
   type ClusterSettings,
   foundingShards,
+  growthLevel,
+  type MapNode,
   type MapReplica,
   type RaftTimings,
   wholeBucket,
@@ -20,7 +22,7 @@ export type FoundingInput = {
   readonly cluster: string;
   readonly shards: number;
   readonly replication: number;
-  readonly nodes: readonly { readonly id: NodeId; readonly zone: string; readonly weight: number }[];
+  readonly nodes: readonly Omit<MapNode, 'condition'>[];
   readonly buckets: readonly ({ readonly name: string; readonly id: number } & BucketWish)[];
   readonly management: ClusterSettings;
   readonly raft: RaftTimings;
@@ -38,7 +40,8 @@ export function foundingMap(input: FoundingInput): ClusterMap {
     .map(({ id, name, ...wish }) => wholeBucket({ ...settingsAsked(wish, replication), id: bucketId(id), name }))
     .sort((a, b) => a.id - b.id);
   // Every founding node has read this configuration, which no version can that speaks less.
-  const level = highest(buckets.map(levelOfBucket), firstFeatureLevel);
+  const isLocated = input.nodes.some(({ host, region }) => (host ?? region) !== undefined);
+  const level = highest(buckets.map(levelOfBucket), isLocated ? growthLevel : firstFeatureLevel);
   return {
     cluster,
     epoch: 0,
@@ -53,7 +56,14 @@ export function foundingMap(input: FoundingInput): ClusterMap {
       leaving: [],
       epoch: 1,
     },
-    nodes: input.nodes.map(({ id, zone, weight }) => ({ id, zone, weight, condition: 'up' })),
+    nodes: input.nodes.map(({ id, zone, weight, host, region }) => ({
+      id,
+      zone,
+      weight,
+      condition: 'up',
+      ...(host === undefined ? {} : { host }),
+      ...(region === undefined ? {} : { region }),
+    })),
     shards: arcs.map((arc, at) => ({
       id: arc.shardId,
       arcStart: arc.start,
@@ -70,13 +80,14 @@ export function foundingMap(input: FoundingInput): ClusterMap {
 /**
  * A cluster keeps what it was founded with, whatever configurations say later: where keys lie, and the times that leases
  * rest on. Throws CONFIG when a node's configuration says otherwise: it is a mistake, not a wish. Nodes, settings of
- * management, and buckets may differ: they change while the cluster runs.
+ * management, and buckets may differ: they change while the cluster runs. So may `replication`, once an order has set it.
  */
 export function checkConfiguration(own: ClusterMap, founded: ClusterMap): void {
   // Before the cluster is founded its buckets are as fixed as everything else: the other founders have them, too.
   const facts = (map: ClusterMap) => [...fixedFacts(map), ...(founded.epoch === 0 ? [namesOf(map)] : [])];
-  // It may say how many shards there are by now.
-  const wanted = facts(own.shards.length === founded.shards.length ? { ...own, shards: founded.shards } : own);
+  // It may say how many shards and replicas there are by now.
+  const shards = own.shards.length === founded.shards.length ? founded.shards : own.shards;
+  const wanted = facts({ ...own, shards, replication: founded.settings.replication ?? own.replication });
   const texts = facts(founded).flatMap(([name, value], at) =>
     value === wanted[at]?.[1] ? [] : [`${name}: founded with ${value}, the configuration says ${wanted[at]?.[1]}`],
   );

@@ -271,6 +271,7 @@ export class ManagerServer {
       case 'history':
         return { changes: manager.keeper.history(Math.min(request.limit, maxChanges), request.before) };
       case 'join':
+        await this.untilLevel(manager, orders.levelOfOrder(request.node));
         this.checkUnused(manager.map, request.node.id);
         await change((map) => orders.join(map, request, this.parts.directoryLevel.current));
         return { map: manager.map };
@@ -291,6 +292,7 @@ export class ManagerServer {
         );
       }
       case 'setNode':
+        await this.untilLevel(manager, orders.levelOfOrder(request));
         return change((map) => orders.setNode(map, request));
       case 'move':
         return change((map) => ofShard(request.shard, orders.move(map, request)));
@@ -302,6 +304,7 @@ export class ManagerServer {
         await this.untilLevel(manager, growthLevel);
         return change((map) => ofShard(request.shard, split(map, request.shard, request.at)));
       case 'settings': {
+        await this.untilLevel(manager, orders.levelOfOrder(request.set));
         const answer = await change((map) => orders.settings(map, request.set));
         // What held the level may hold it no more.
         if (request.set.level !== undefined) this.levels?.ask();

@@ -6,14 +6,15 @@
  */
 import { type NodeId, type ShardId, systemShardId } from '../base/index.js';
 import { allShards } from '../host/index.js';
-import { type PlacedShard, planPlacement, spreadLeaders } from '../ring/index.js';
-import type { ClusterMap, MapNode, MapShard } from '../wire/index.js';
+import { isBeyondZones, type PlacedShard, planPlacement, Spread, spreadLeaders } from '../ring/index.js';
+import { type ClusterMap, isMoving, type MapNode, type MapShard, movesOfShard } from '../wire/index.js';
+
+export { isMoving };
 
 /** Where a shard's replicas should come to be. */
 export type PlannedShard = { readonly shardId: ShardId; readonly homes: readonly NodeId[] };
 
 export const homesOf = (shard: MapShard): readonly NodeId[] => shard.replicas.map(({ nodeId }) => nodeId);
-export const isMoving = (shard: MapShard): boolean => shard.leaving.length > 0;
 
 /** Nodes that may hold replicas. */
 export const receivers = (map: ClusterMap): readonly MapNode[] =>
@@ -32,7 +33,7 @@ const placed = (shard: MapShard): PlacedShard => ({
 
 /**
  * Every shard whose replicas should be elsewhere, the most urgent first: those on nodes that are gone, those on nodes
- * that go, then those that even out the load. Empty when there are too few nodes. Shards that are being moved stay out,
+ * that go, then those that get another number of replicas or even out the load. Empty when there are too few nodes. Shards that are being moved stay out,
  * unless what they move to has gone meanwhile.
  */
 export function plannedShards(map: ClusterMap): readonly PlannedShard[] {
@@ -48,9 +49,10 @@ export function plannedShards(map: ClusterMap): readonly PlannedShard[] {
   for (const { shardId, replicas } of target) {
     const shard = byShard.get(shardId) as MapShard;
     const now = homesOf(shard);
-    if (pinned.has(shardId) || replicas.every((node) => now.includes(node))) continue;
+    const isResized = replicas.length !== now.length;
+    if (pinned.has(shardId) || (!isResized && replicas.every((node) => now.includes(node)))) continue;
     const leavers = now.filter((node) => !replicas.includes(node));
-    if (!map.settings.rebalance && !isStranded(shard, upIds)) continue;
+    if (!map.settings.rebalance && !isResized && !isStranded(shard, upIds)) continue;
     const down = leavers.filter((node) => conditionOf.get(node) === 'down').length;
     const going = leavers.filter((node) => !upIds.has(node)).length;
     planned.push({ shardId, homes: replicas, urgency: 100 * down + going });
@@ -60,21 +62,30 @@ export function plannedShards(map: ClusterMap): readonly PlannedShard[] {
   return planned.sort((a, b) => b.urgency - a.urgency || a.shardId - b.shardId);
 }
 
-/** Where the system shard should be; undefined: where it is. It moves only when it must. */
+/**
+ * Where the system shard should be; undefined: where it is. It moves only when it must: for a node that goes, for another number of
+ * replicas, or since a host or a region holds too much of it.
+ */
 function plannedSystem(
-  { system, replication, shards }: ClusterMap,
+  { system, replication, shards, settings }: ClusterMap,
   up: readonly MapNode[],
 ): readonly NodeId[] | undefined {
-  const upIds = new Set(up.map(({ id }) => id));
-  if (!isStranded(system, upIds)) return undefined;
-  const zoneOf = new Map(up.map(({ id, zone }) => [id, zone]));
+  const numbers = new Map(up.map(({ id }, at) => [id, at]));
+  const isLeft = isStranded(system, new Set(numbers.keys()));
+  const isResized = system.replicas.length !== replication;
+  if (!isLeft && (isMoving(system) || !(isResized || settings.rebalance))) return undefined;
+  const spread = new Spread(up, replication);
+  const present = homesOf(system).flatMap((id) => numbers.get(id) ?? []);
+  // Zones alone are no reason to move a replica of it.
+  const isBound = isBeyondZones(up) || present.length > replication;
+  const homes = (isBound ? spread.addSome(present) : present).map((at) => up[at] as MapNode);
+  if (!isLeft && !isResized && homes.length === replication) return undefined;
   const load = new Map<NodeId, number>();
   for (const shard of shards) for (const id of homesOf(shard)) load.set(id, (load.get(id) ?? 0) + 1);
-  const homes = homesOf(system).filter((id) => upIds.has(id));
   while (homes.length < replication) {
-    const zones = new Set(homes.map((id) => zoneOf.get(id)));
+    const zones = new Set(homes.map(({ zone }) => zone));
     const [next] = up
-      .filter(({ id }) => !homes.includes(id))
+      .filter((node, at) => (isBound ? spread.admits(at) : !homes.includes(node)))
       .sort(
         (a, b) =>
           Number(zones.has(a.zone)) - Number(zones.has(b.zone)) ||
@@ -82,24 +93,30 @@ function plannedSystem(
           (a.id < b.id ? -1 : 1),
       );
     if (next === undefined) return undefined;
-    homes.push(next.id);
+    homes.push(next);
+    spread.add(numbers.get(next.id) as number);
   }
-  return homes;
+  return homes.map(({ id }) => id);
 }
 
 /** The map's entry of a shard that is to be on other nodes: what it has stays until that is in place. */
 export function redirected(shard: MapShard, homes: readonly NodeId[]): MapShard {
   const before = [...homesOf(shard), ...shard.leaving];
+  const adding = homes.length - (shard.replicas.length - (shard.adding ?? 0));
   return {
-    ...shard,
+    ...inPlace(shard),
     replicas: homes.map((nodeId) => ({ nodeId })),
     leaving: before.filter((node) => !homes.includes(node)),
+    ...(adding > 0 ? { adding } : {}),
   };
 }
 
+/** The map's entry of a shard whose replicas are where they should be. */
+export const inPlace = ({ adding: _, ...shard }: MapShard): MapShard => ({ ...shard, leaving: [] });
+
 /** Replicas that are on their way, all shards together. */
 export const movesUnderWay = (map: ClusterMap): number =>
-  allShards(map).reduce((sum, { leaving }) => sum + leaving.length, 0);
+  allShards(map).reduce((sum, shard) => sum + movesOfShard(shard), 0);
 
 /** The entries of shards whose leaders should be elsewhere; every shard must have its replicas in place. */
 export function leadersToSpread(map: ClusterMap): readonly MapShard[] {
@@ -107,8 +124,7 @@ export function leadersToSpread(map: ClusterMap): readonly MapShard[] {
   const upIds = new Set(up.map(({ id }) => id));
   const led = map.shards.filter((shard) => homesOf(shard).some((id) => upIds.has(id)));
   if (led.length === 0) return [];
-  const { leaderZones } = map.settings;
-  const leaders = spreadLeaders(led.map(placed), up, leaderZones.length === 0 ? {} : { leaderZones });
+  const leaders = spreadLeaders(led.map(placed), up, map.settings);
   return led.flatMap((shard) => {
     const leader = leaders.get(shard.id) as NodeId;
     if (shard.replicas[0]?.nodeId === leader) return [];

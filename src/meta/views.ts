@@ -96,5 +96,6 @@ export function clusterView(manager: Manager, node: NodeId, watch: NodeWatch, cl
     problems: problemsOf(map, watch),
     settings: map.settings,
     ...(levelOf(map) < growthLevel ? {} : { load: manager.loads.view }),
+    replication: map.replication,
   };
 }

@@ -21,7 +21,7 @@ export type MapNode = {
   readonly condition: NodeCondition;
   /** The machine that it shares with other nodes; absent: it has one of its own. */
   readonly host?: string;
-  /** The data centre that its zone is in; absent: the cluster has one only. */
+  /** The data centre that its zone is in; absent: the cluster has one only. Regions count once every node names one. */
   readonly region?: string;
 };
 export type MapReplica = { readonly nodeId: NodeId };
@@ -35,6 +35,8 @@ export type MapShard = {
   readonly replicas: readonly MapReplica[];
   /** Nodes that still may hold a replica, until those above are all in place. Nearly always empty. */
   readonly leaving: readonly NodeId[];
+  /** So many of its replicas are on their way and take the place of none: `replication` has risen. Absent: none. */
+  readonly adding?: number;
   /** Epoch of the map in which this entry got its present form. */
   readonly epoch: number;
   /** It was the upper half of the shard `from`, up to the map before that of `epoch`. Absent: the cluster was founded with it. */
@@ -42,6 +44,12 @@ export type MapShard = {
   /** It has had no leader yet: the log of the other half may not have the split. */
   readonly isSplitting?: true;
 };
+
+/** Replicas of the shard that are on their way, or are to be dropped. */
+export const movesOfShard = ({ leaving, adding = 0 }: MapShard): number => leaving.length + adding;
+
+/** Whether the shard's leader has yet to report its replicas in place. */
+export const isMoving = (shard: MapShard): boolean => movesOfShard(shard) > 0;
 
 /** What can be changed while the cluster runs. */
 export type ClusterSettings = {
@@ -53,8 +61,12 @@ export type ClusterSettings = {
   readonly snapshotBytesPerSecond: number;
   /** Zones that leaders should be in, the most wanted first; empty: anywhere. */
   readonly leaderZones: readonly string[];
+  /** The same of regions, which go before zones. Absent: anywhere. */
+  readonly leaderRegions?: readonly string[];
   /** False: replicas leave nodes that go, but are not moved for the sake of balance. */
   readonly rebalance: boolean;
+  /** As it was last ordered; the map's `replication` follows it. Absent: as the cluster was founded. */
+  readonly replication?: number;
   /** The feature level stays at this one, though all nodes speak greater ones. 0 or absent: it rises. */
   readonly level?: number;
   /** The widest shard is split until there are so many. */

@@ -93,6 +93,8 @@ export type ClusterView = {
   /** Shards with a replica on a node that is gone or going, and no move for it possible; why, for people. */
   readonly problems: readonly string[];
   readonly settings: ClusterSettings;
+  /** Replicas a shard should have. Absent: the manager is of a version in which that cannot change. */
+  readonly replication?: number;
   /** Absent: the manager is of the first release. */
   readonly level?: LevelView;
   /** Absent below feature level 13. */
@@ -144,7 +146,15 @@ export type ManagerRequest =
    * by a later request (BUSY until then). `force`: it will not come back, do not wait for `downAfterMs`.
    */
   | { readonly op: 'decommission'; readonly node: string; readonly force?: boolean }
-  | { readonly op: 'setNode'; readonly node: string; readonly zone?: string; readonly weight?: number }
+  /** An empty `host` or `region` takes the node's away. */
+  | {
+      readonly op: 'setNode';
+      readonly node: string;
+      readonly zone?: string;
+      readonly weight?: number;
+      readonly host?: string;
+      readonly region?: string;
+    }
   | { readonly op: 'move'; readonly shard: number; readonly from: string; readonly to: string }
   | { readonly op: 'cancelMove'; readonly shard: number }
   /** From feature level 13 on. `at`: the first position of the new half; asked again with the same one, it is done once. */

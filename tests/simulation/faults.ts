@@ -46,7 +46,9 @@ export const clusterKinds = [
 ] as const;
 /** The same where shards are split. */
 export const splitKinds = ['split', 'grow'] as const;
-export type FaultKind = (typeof faultKinds | typeof clusterKinds | typeof splitKinds)[number];
+/** Orders that are drawn only where they are asked for. */
+export const furtherKinds = ['set-replication'] as const;
+export type FaultKind = (typeof faultKinds | typeof clusterKinds | typeof splitKinds | typeof furtherKinds)[number];
 
 export type Fault = {
   readonly kind: FaultKind;
@@ -93,6 +95,7 @@ const weights: Readonly<Record<FaultKind, number>> = {
   move: 5,
   'cancel-move': 3,
   'set-moves': 1,
+  'set-replication': 12,
   restart: 3,
   die: 3,
   'lose-disk': 2,

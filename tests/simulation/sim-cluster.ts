@@ -14,6 +14,7 @@ import {
   growthLevel,
   levelOf,
   type MapChange,
+  type MapNode,
   type MapShard,
 } from '../../src/wire/index.js';
 import { usualSettings, usualTimings } from '../support/maps.js';
@@ -31,6 +32,8 @@ export type SimClusterOptions = {
   readonly replication: number;
   readonly settings: NodeSettings;
   readonly management?: Partial<ClusterSettings>;
+  /** Of founders. */
+  readonly whereaboutsOf?: (id: NodeId) => Pick<MapNode, 'host' | 'region'>;
   readonly gossip?: Partial<FailureDetectorOptions>;
   /** A life of a node has begun to serve. */
   readonly onServing?: (node: SimNode) => void;
@@ -78,7 +81,7 @@ export class SimCluster {
       cluster: 'sim',
       shards: options.shards,
       replication: options.replication,
-      nodes: ids.slice(0, options.founders).map((id) => ({ id, zone: 'z', weight: 1 })),
+      nodes: ids.slice(0, options.founders).map((id) => ({ id, zone: 'z', weight: 1, ...options.whereaboutsOf?.(id) })),
       buckets: [clusterBucket, ...(options.buckets ?? [])],
       management: { ...usualSettings, ...options.management },
       raft: usualTimings,
@@ -188,6 +191,9 @@ export class SimCluster {
     const up = receivers(map);
     const stranded = allShards(map).find((shard) => isStranded(shard, new Set(up.map(({ id }) => id))));
     if (stranded !== undefined && up.length >= map.replication) return `shard ${stranded.id} is on a node that is gone`;
+    const resized = allShards(map).find(({ replicas }) => replicas.length !== map.replication);
+    if (resized !== undefined)
+      return `shard ${resized.id} has ${resized.replicas.length} replicas of ${map.replication}`;
     if (!this.wasShardMoved) {
       const [planned] = plannedShards(map);
       if (planned !== undefined) return `shard ${planned.shardId} should be on ${planned.homes}`;

@@ -39,6 +39,12 @@ const settings: Settings = {
     parse: (text) => (text === '' ? [] : text.split(',').map((zone) => parseZone(zone, 'leaderZones'))),
     format: (zones) => zones.join(','),
   },
+  leaderRegions: {
+    name: 'leaderRegions',
+    meaning: 'regions that leaders should be in, the most wanted first; they go before zones',
+    parse: (text) => (text === '' ? [] : text.split(',').map((region) => parseZone(region, 'leaderRegions', 'region'))),
+    format: (regions) => regions.join(','),
+  },
   rebalance: {
     name: 'rebalance',
     meaning: 'off: replicas leave nodes that go, but are not moved for the sake of balance',
@@ -56,6 +62,15 @@ const settings: Settings = {
     meaning: 'on: shards that stay hot or large are split',
     parse: (text) => parseSwitch(text, 'autoSplit'),
     format: (value) => (value ? 'on' : 'off'),
+  },
+  replication: {
+    name: 'replication',
+    meaning: 'replicas of every shard: 1, 3 or 5',
+    parse(text) {
+      if (['1', '3', '5'].includes(text)) return Number(text);
+      throw new RingraftError('BAD_REQUEST', `replication is 1, 3 or 5, not ${JSON.stringify(text)}`);
+    },
+    format: String,
   },
   level: {
     name: 'level',

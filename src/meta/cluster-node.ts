@@ -9,7 +9,7 @@ import type { Bus } from '../transport/index.js';
 import { type ClusterMap, levelOf, type ManagerRequest, managerSubject, type ShardReport } from '../wire/index.js';
 import { type Beginning, decideBeginning } from './founding.js';
 import { checkConfiguration } from './founding-map.js';
-import { joinCluster } from './joining.js';
+import { joinCluster, type Standing } from './joining.js';
 import { ManagerServer } from './manager-server.js';
 import { decodeSavedMap, encodeSavedMap, MapFollower } from './map-follower.js';
 import type { NodeSight, NodeWatch } from './node-watch.js';
@@ -26,8 +26,7 @@ export type ClusterNodeParts = Omit<HostParts, 'maps' | 'saveMap'> & {
 /** With what a node begins that has nothing yet. */
 export type Origin =
   /** The founding map of its configuration, in which it stands. */
-  | { readonly type: 'found'; readonly map: ClusterMap }
-  | { readonly type: 'join'; readonly zone: string; readonly weight: number };
+  { readonly type: 'found'; readonly map: ClusterMap } | ({ readonly type: 'join' } & Standing);
 
 export type ClusterNodeOptions = Omit<HostOptions, 'incarnation' | 'mayFound'> & {
   readonly origin: Origin;
@@ -99,8 +98,15 @@ async function admitLevel(
 
 const joinerOf = (
   { nodeId, highestLevel = newestFeatureLevel }: Pick<ClusterNodeOptions, 'nodeId' | 'highestLevel'>,
-  { zone, weight }: { readonly zone: string; readonly weight: number },
-) => ({ id: nodeId, zone, weight, level: highestLevel });
+  { zone, weight, host, region }: Standing,
+) => ({
+  id: nodeId,
+  zone,
+  weight,
+  ...(host === undefined ? {} : { host }),
+  ...(region === undefined ? {} : { region }),
+  level: highestLevel,
+});
 
 export class ClusterNode {
   private readonly follower: MapFollower;

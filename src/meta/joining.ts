@@ -5,6 +5,7 @@ import {
   type ClusterMap,
   type ErrorBody,
   type ManagerRequest,
+  type MapNode,
   managerSubject,
   withWholeBuckets,
 } from '../wire/index.js';
@@ -13,12 +14,15 @@ const askEveryMs = 250;
 const sayFirstMs = 2000;
 const sayEveryMs = 10_000;
 
+/** What a node says of itself when it joins. */
+export type Standing = Pick<MapNode, 'zone' | 'weight' | 'host' | 'region'>;
+
 export type JoiningParts = {
   readonly bus: Bus;
   readonly clock: Clock;
   readonly logger: Logger;
   readonly cluster: string;
-  readonly node: { readonly id: NodeId; readonly zone: string; readonly weight: number; readonly level: number };
+  readonly node: { readonly id: NodeId; readonly level: number } & Standing;
   readonly stopping?: AbortSignal;
 };
 

@@ -89,8 +89,7 @@ function configFrom(flags: DaemonFlags): ClusterConfig {
   if (flags.logLevel !== undefined) overrides.push(`log.level=${flags.logLevel}`);
   const options = { overrides, env: process.env };
   if (flags.join === undefined) return loadConfig(flags.config ?? defaultConfig, options);
-  const { cluster, zone, weight } = flags.join;
-  return joinConfig(flags.config, { cluster, id: flags.node, zone, weight }, options);
+  return joinConfig(flags.config, { ...flags.join, id: flags.node }, options);
 }
 
 function memberOf(config: ClusterConfig, node: string): NodeId {

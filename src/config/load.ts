@@ -120,10 +120,7 @@ export function loadConfig(path: string, options: LoadOptions = {}): ClusterConf
 /** Of a node that joins a cluster: from a file where there is one, with what it joins put in, else from defaults. */
 export function joinConfig(
   path: string | undefined,
-  {
-    cluster,
-    ...node
-  }: { readonly cluster: string; readonly id: string; readonly zone: string; readonly weight: number },
+  { cluster, ...node }: { readonly cluster: string; readonly id: string } & Omit<NamedNode, 'id'>,
   options: LoadOptions = {},
 ): ClusterConfig {
   const input = path === undefined ? {} : readObject(path);

@@ -37,6 +37,8 @@ const nats = z
 const node = z.strictObject({
   id: token,
   zone: token.default('default').describe('Replicas of a shard are spread over zones'),
+  host: token.exactOptional().describe('The machine that it shares with other nodes; left out: it has one of its own'),
+  region: token.exactOptional().describe('The data centre that its zone is in; left out: the cluster has one only'),
   weight: z.number().positive().max(1000).default(1).describe('Share of replicas in proportion to others'),
 });
 

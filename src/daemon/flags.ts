@@ -19,17 +19,25 @@ export type DaemonFlags = {
   readonly logFormat: 'pretty' | 'json' | undefined;
 };
 
-export type JoinFlags = { readonly cluster: string; readonly zone: string; readonly weight: number };
+export type JoinFlags = {
+  readonly cluster: string;
+  readonly zone: string;
+  readonly weight: number;
+  readonly host?: string;
+  readonly region?: string;
+};
 
 export const daemonUsage = `kvd - one node of a Ringraft cluster
 
 Usage: kvd --node ID [options]
-       kvd --join --cluster NAME --node ID [--zone ZONE] [--weight W] [options]
+       kvd --join --cluster NAME --node ID [--zone ZONE] [--host HOST] [--region REGION] [--weight W] [options]
 
   --node ID           which node of the configuration this is (or KVD_NODE); with --join any name not yet used
   --join              become part of a cluster that exists: it needs its name and NATS, no configuration file
   --cluster NAME      name of the cluster to join (or KVD_CLUSTER)
   --zone ZONE         where this node stands: replicas are spread over zones     [default: default]
+  --host HOST         the machine that it shares with other nodes                [default: one of its own]
+  --region REGION     the data centre that its zone is in                        [default: none]
   --weight W          share of replicas in proportion to other nodes             [default: 1]
   --config FILE       configuration file            [default: cluster.config.json, or KVD_CONFIG; none with --join]
   --nats URL[,URL]    NATS servers, instead of those in the file (or NATS_URL)
@@ -57,7 +65,7 @@ export function parseDaemonFlags(
   if (node === undefined)
     throw new RingraftError('CONFIG', '--node is missing: which node of the configuration is this?');
   const join = values.join === true ? joinFlags(values, env) : undefined;
-  const idle = (['cluster', 'zone', 'weight'] as const).find((name) => values[name] !== undefined);
+  const idle = (['cluster', 'zone', 'host', 'region', 'weight'] as const).find((name) => values[name] !== undefined);
   if (join === undefined && idle !== undefined)
     throw new RingraftError(
       'CONFIG',
@@ -82,11 +90,7 @@ export function parseDaemonFlags(
 }
 
 function joinFlags(
-  values: {
-    readonly cluster?: string | undefined;
-    readonly zone?: string | undefined;
-    readonly weight?: string | undefined;
-  },
+  values: ReturnType<typeof parse>['values'],
   env: Readonly<Record<string, string | undefined>>,
 ): JoinFlags {
   const cluster = values.cluster ?? env.KVD_CLUSTER;
@@ -94,7 +98,14 @@ function joinFlags(
     throw new RingraftError('CONFIG', '--join needs --cluster: the name of the cluster to join');
   const weight = Number(values.weight ?? '1');
   if (!(weight > 0)) throw new RingraftError('CONFIG', `--weight is a number above 0, not ${values.weight}`);
-  return { cluster, zone: values.zone ?? 'default', weight };
+  const { zone = 'default', host, region } = values;
+  return {
+    cluster,
+    zone,
+    weight,
+    ...(host === undefined ? {} : { host }),
+    ...(region === undefined ? {} : { region }),
+  };
 }
 
 function parse(args: readonly string[]) {
@@ -106,6 +117,8 @@ function parse(args: readonly string[]) {
         join: { type: 'boolean' },
         cluster: { type: 'string' },
         zone: { type: 'string' },
+        host: { type: 'string' },
+        region: { type: 'string' },
         weight: { type: 'string' },
         config: { type: 'string' },
         nats: { type: 'string' },

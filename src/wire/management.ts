@@ -139,7 +139,15 @@ export type ManagerRequest =
    * by a later request (BUSY until then). `force`: it will not come back, do not wait for `downAfterMs`.
    */
   | { readonly op: 'decommission'; readonly node: string; readonly force?: boolean }
-  | { readonly op: 'setNode'; readonly node: string; readonly zone?: string; readonly weight?: number }
+  /** An empty `host` or `region` takes the node's away. */
+  | {
+      readonly op: 'setNode';
+      readonly node: string;
+      readonly zone?: string;
+      readonly weight?: number;
+      readonly host?: string;
+      readonly region?: string;
+    }
   | { readonly op: 'move'; readonly shard: number; readonly from: string; readonly to: string }
   | { readonly op: 'cancelMove'; readonly shard: number }
   | { readonly op: 'settings'; readonly set: Partial<ClusterSettings> }

@@ -8,6 +8,7 @@ import type {
   EngineBatch,
   EngineCallback,
   EngineIterator,
+  EngineMemory,
   EnginePair,
   EngineRange,
   EngineTable,
@@ -18,8 +19,7 @@ type Level = ClassicLevel<Buffer, Buffer>;
 type ChainedBatch = ReturnType<Level['batch']>;
 type LevelIterator = ReturnType<Level['iterator']>;
 
-const blockCacheBytes = 32 * 1024 * 1024;
-const writeBufferBytes = 16 * 1024 * 1024;
+const usualMemory: EngineMemory = { blockCacheBytes: 32 * 1024 * 1024, writeBufferBytes: 16 * 1024 * 1024 };
 
 /** Makes any key longer than keys may be. */
 const keyNobodyHas = Buffer.alloc(66_000);
@@ -94,7 +94,10 @@ class ClassicEngine implements Engine {
   readonly deletions = new Deletions();
   private opened: Level | undefined;
 
-  constructor(private readonly path: string) {}
+  constructor(
+    private readonly path: string,
+    private readonly memory: EngineMemory,
+  ) {}
 
   private get level(): Level {
     if (this.opened === undefined) throw new RingraftError('CLOSED', 'the engine is not open');
@@ -107,8 +110,8 @@ class ClassicEngine implements Engine {
     const level: Level = new ClassicLevel(this.path, {
       keyEncoding: 'buffer',
       valueEncoding: 'buffer',
-      cacheSize: blockCacheBytes,
-      writeBufferSize: writeBufferBytes,
+      cacheSize: this.memory.blockCacheBytes,
+      writeBufferSize: this.memory.writeBufferBytes,
     });
     // It would open by itself on the next turn, and tell of that here.
     level.on('error', () => {});
@@ -182,4 +185,4 @@ const escaped = (key: Buffer): string =>
   key.toString('latin1').replace(/[^ -~]/g, (byte) => `\\x${byte.charCodeAt(0).toString(16).padStart(2, '0')}`);
 
 /** One LevelDB database in this directory. `open` rejects with LOCKED when another process has it. */
-export const classicEngine = (path: string): Engine => new ClassicEngine(path);
+export const classicEngine = (path: string, memory = usualMemory): Engine => new ClassicEngine(path, memory);

@@ -81,3 +81,6 @@ export type Engine = {
   /** Rough bytes on disk of a range; undefined where the engine cannot tell. */
   approximateBytes(gte: Buffer, lt: Buffer): Promise<number | undefined>;
 };
+
+/** What an engine keeps in memory. It has two write buffers while one of them becomes a file. */
+export type EngineMemory = { readonly blockCacheBytes: number; readonly writeBufferBytes: number };

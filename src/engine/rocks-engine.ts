@@ -13,6 +13,7 @@ import type {
   EngineBatch,
   EngineCallback,
   EngineIterator,
+  EngineMemory,
   EnginePair,
   EngineRange,
   EngineTable,
@@ -20,8 +21,7 @@ import type {
 import { openError } from './engine-errors.js';
 import { loadRocksdb } from './rocks-binding.js';
 
-const blockCacheBytes = 8 * 1024 * 1024;
-const writeBufferBytes = 16 * 1024 * 1024;
+const usualMemory: EngineMemory = { blockCacheBytes: 8 * 1024 * 1024, writeBufferBytes: 16 * 1024 * 1024 };
 
 /** A batch that took more gives its memory back when it is collected. */
 const maxKeptBytes = 2 * 1024 * 1024;
@@ -156,7 +156,10 @@ class RocksEngine implements Engine {
   private level: RocksLevel | undefined;
   private batches: BatchMemory | undefined;
 
-  constructor(private readonly path: string) {}
+  constructor(
+    private readonly path: string,
+    private readonly memory: EngineMemory,
+  ) {}
 
   private get db(): RocksBinding {
     if (this.level === undefined) throw notOpen();
@@ -173,8 +176,8 @@ class RocksEngine implements Engine {
         {
           keyEncoding: 'binary',
           valueEncoding: 'binary',
-          cacheSize: blockCacheBytes,
-          writeBufferSize: writeBufferBytes,
+          cacheSize: this.memory.blockCacheBytes,
+          writeBufferSize: this.memory.writeBufferBytes,
           compression: true,
         },
         (error, db) => {
@@ -202,7 +205,7 @@ class RocksEngine implements Engine {
   private async untilRecovered(): Promise<void> {
     for (let tries = 0; tries < maxRecoveryTries; tries++) {
       const { bavail, bsize } = await statfs(this.path);
-      if (bavail * bsize < writeBufferBytes) return;
+      if (bavail * bsize < this.memory.writeBufferBytes) return;
       if (await this.takesWrites()) return;
       await setTimeout(recoveryPauseMs);
     }
@@ -272,4 +275,4 @@ const tableLine =
 const notOpen = (): RingraftError => new RingraftError('CLOSED', 'the engine is not open');
 
 /** One RocksDB database in this directory. `open` rejects with LOCKED when another process has it. */
-export const rocksEngine = (path: string): Engine => new RocksEngine(path);
+export const rocksEngine = (path: string, memory = usualMemory): Engine => new RocksEngine(path, memory);

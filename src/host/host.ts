@@ -8,7 +8,7 @@
 import type { Clock, Logger, NodeId, Random, ShardId } from '../base/index.js';
 import { type NodeNotebook, type SnapshotFiles, type Store, wantedIndexes } from '../kv/index.js';
 import { Leaderless, type Sites, shareMemory, type WatchedCopies } from '../leaderless/index.js';
-import { type Bus, LargeAnswers, type NodeDoor } from '../transport/index.js';
+import { type Bus, holding, LargeAnswers, type NodeDoor } from '../transport/index.js';
 import type { Wal } from '../wal/index.js';
 import type {
   ClusterMap,
@@ -32,6 +32,7 @@ import { Disks } from './disks/disks.js';
 import type { SlowDiskOf } from './disks/slow-disk.js';
 import type { Group } from './groups/group.js';
 import { Groups } from './groups/groups.js';
+import type { MemoryRoom } from './groups/memory-room.js';
 import type { HostOptions } from './groups/options.js';
 import { LeaseKeeper } from './leases/lease-keeper.js';
 import type { LocalMap } from './map/local-map.js';
@@ -75,6 +76,8 @@ export type HostParts = {
   readonly snapshotFiles: SnapshotFiles;
   /** Absent: there is always room. */
   readonly room?: DiskRoom;
+  /** Absent: its memory has no bound. */
+  readonly memory?: MemoryRoom | undefined;
   readonly maps: LocalMap;
   /** Makes a copy of the map durable, for the next start to begin from. Absent: the map never changes. */
   readonly saveMap?: (map: ClusterMap) => Promise<void>;
@@ -150,7 +153,7 @@ export class Host {
     const disks = new Disks({ ...shared, peers });
     const isUnfit = (node: NodeId): boolean => disks.isUnfit(node);
 
-    const largeAnswers = new LargeAnswers(bus, clock, maxLargeWaitMs);
+    const largeAnswers = new LargeAnswers(bus, clock, maxLargeWaitMs, holding(options.limits.maxHeldAnswerBytes));
     const outbox = new ResultOutbox(
       bus,
       () => maps.current.epoch,
@@ -270,6 +273,7 @@ export class Host {
       caches,
       ...[turns, inbox, reads, writes, leases, answers, operations, scans, changes, readIndexes, peers, outbox],
       ...[trimmer, sweeper, snapshots, replicas, disks, damage, comparisons, announcer, settling, backups],
+      ...(parts.memory === undefined ? [] : [parts.memory]),
     ];
   }
 

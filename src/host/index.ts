@@ -1,6 +1,7 @@
 export type { SystemRecord, SystemShard } from './administration/system-shard.js';
 export * from './disks/disk-room.js';
 export type { Group } from './groups/group.js';
+export type { MemoryRoom } from './groups/memory-room.js';
 export type { HostLimits, HostOptions } from './groups/options.js';
 export * from './host.js';
 export { allShards, arcOf, isPlacedOn, LocalMap } from './map/local-map.js';

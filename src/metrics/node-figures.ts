@@ -37,6 +37,8 @@ const amounts: ReadonlySet<string> = new Set([
   'leaderlessGuestsWaitMs',
   'leaderlessIncomplete',
   'leaderlessIncompleteWaitMs',
+  'memoryBoundBytes',
+  'memoryFull',
 ]);
 const milliseconds = /Ms$/;
 

@@ -3,7 +3,7 @@
  * Whoever floods one kind of subject takes no more room than that.
  */
 import { type Clock, RingraftError } from '../base/index.js';
-import { type Bus, LargeAnswers, type MessageStatus, minLargeBytes } from '../transport/index.js';
+import { type Bus, holding, LargeAnswers, type MessageStatus, minLargeBytes } from '../transport/index.js';
 import { announcementRoot } from '../wire/index.js';
 import { Admission, type AdmissionLimits, usualLimits } from './admission.js';
 import { type Answer, headerBytes } from './answer.js';
@@ -27,7 +27,7 @@ export class Desk {
     { prefix, clock, limits = usualLimits }: DeskOptions,
   ) {
     this.admission = new Admission(limits);
-    this.largeAnswers = new LargeAnswers(bus, clock);
+    this.largeAnswers = new LargeAnswers(bus, clock, undefined, holding(limits.maxBytes));
     this.ownSubjects = [`${prefix}.`, `${announcementRoot(prefix)}.`, '_kv.', '$'];
   }
 

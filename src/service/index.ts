@@ -1,3 +1,4 @@
+export { usualLimits, waitingLimits } from './admission.js';
 export { Desk } from './desk.js';
 export { type Service, type ServiceOptions, startService } from './service.js';
 export type { EndpointStatistics } from './statistics.js';

@@ -34,6 +34,9 @@ const usualLimits: LargeAnswerLimits = {
   maxRestMs: 200,
 };
 
+/** The usual limits, with another one for those that wait. */
+export const holding = (heldBytes = usualLimits.heldBytes): LargeAnswerLimits => ({ ...usualLimits, heldBytes });
+
 /** For each millisecond that an answer took. */
 const restForTime = 4;
 /** Whoever got a small answer in this time is likely to ask again. */

@@ -8,6 +8,8 @@ export type HostLimits = {
   readonly maxInflightOperations: number;
   /** Bytes applied and not yet written to the engine; beyond it writes get BUSY. */
   readonly maxPendingWriteBytes: number;
+  /** Of large answers that wait for their turn; beyond it reads get BUSY. Absent: the usual bound. */
+  readonly maxHeldAnswerBytes?: number;
   /** Log bytes a group keeps in memory for members that lag; beyond it they get a snapshot. */
   readonly retainedLogBytes: number;
   /** The same of entries that every member holds as far as this replica knows: who leads next may find one that lags. */

@@ -5,7 +5,7 @@
  */
 import type { NodeId } from '../../base/index.js';
 import type { ReplyTo } from '../../transport/index.js';
-import type { OperationResult } from '../../wire/index.js';
+import { isLeaseKind, isReadKind, type Operation, type OperationResult } from '../../wire/index.js';
 import type { Group } from '../groups/group.js';
 import type { HostOptions } from '../groups/options.js';
 import type { PendingOperation } from '../groups/pending.js';
@@ -16,6 +16,9 @@ import type { TimedOperations } from './timed-operations.js';
 const stuckMessage =
   'the shard cannot go on: a write needs a value that cannot be read on this node, and no other has it';
 
+export const writtenBytesOf = ({ kind, key, value, expectedValue }: Operation): number =>
+  isReadKind(kind) || isLeaseKind(kind) ? 0 : key.length + value.length + expectedValue.length;
+
 export type AnswersParts = {
   readonly outbox: ResultOutbox;
   readonly options: Pick<HostOptions, 'nodeId'>;
@@ -25,6 +28,8 @@ export type AnswersParts = {
 export class Answers {
   /** Operations accepted and not yet answered. */
   inflight = 0;
+  /** Of the writes among them. */
+  inflightWriteBytes = 0;
   /** Operations that were not accepted. */
   private refused = 0;
 
@@ -34,9 +39,21 @@ export class Answers {
     return { refused: this.refused, inflightOperations: this.inflight };
   }
 
+  /** An operation was accepted, which may be a write. */
+  begin({ operation }: PendingOperation): void {
+    this.inflight++;
+    this.inflightWriteBytes += writtenBytesOf(operation);
+  }
+
+  /** It is in flight no more, with or without an answer of its own. */
+  end({ operation }: PendingOperation): void {
+    this.inflight--;
+    this.inflightWriteBytes -= writtenBytesOf(operation);
+  }
+
   /** `isInTurn`: it waited for its turn to be sent, and goes at once. */
   answer(pending: PendingOperation, result: OperationResult, isInTurn = false): void {
-    this.inflight--;
+    this.end(pending);
     const { outbox, times } = this.parts;
     times.note(pending, result);
     if (isInTurn) {

@@ -25,9 +25,10 @@ import {
 } from '../../wire/index.js';
 import { commandKindOf } from '../groups/command-builder.js';
 import type { Group } from '../groups/group.js';
+import type { MemoryRoom } from '../groups/memory-room.js';
 import type { HostLimits, HostOptions } from '../groups/options.js';
 import type { LocalMap } from '../map/local-map.js';
-import type { Answers } from './answers.js';
+import { type Answers, writtenBytesOf } from './answers.js';
 import { faultOfLease, needsLeases } from './lease-checks.js';
 import { errorResult } from './results.js';
 
@@ -103,12 +104,21 @@ function fullDiskWords(node: NodeId, isLogFull: boolean): string {
   return `nothing was written: the disk of ${node} is full, and ${taken} until there is room`;
 }
 
+/** Removals give room, and what ends a transaction or keeps a lease takes none. */
+const takesMemory = ({ kind }: Operation): boolean =>
+  !isReadKind(kind) &&
+  !isLeaseKind(kind) &&
+  kind !== OperationKind.Delete &&
+  kind !== OperationKind.Purge &&
+  kind !== OperationKind.Decision;
+
 export type JudgeParts = {
   readonly options: Pick<HostOptions, 'nodeId' | 'limits'>;
   readonly maps: LocalMap;
   readonly store: Pick<Store, 'isDropped' | 'pendingWriteBytes'>;
   readonly wal: Pick<Wal, 'fullSinceMs'>;
   readonly answers: Answers;
+  readonly memory?: MemoryRoom | undefined;
 };
 
 export class Judge {
@@ -139,7 +149,7 @@ export class Judge {
 
   /** Why it is to be asked again later. */
   private delayOf(operation: Operation): string | undefined {
-    const { options, maps, store, answers } = this.parts;
+    const { options, maps, store, answers, memory } = this.parts;
     const { maxInflightOperations, maxPendingWriteBytes } = options.limits;
     if (operation.maxOldValueBytes > 0 && maps.featureLevel < oldValueLevel) {
       return `this node has not heard yet that every node tells old values (feature level ${oldValueLevel})`;
@@ -157,6 +167,10 @@ export class Judge {
       return `this node has not heard yet that every node knows transactions (feature level ${transactionsLevel})`;
     }
     if (answers.inflight >= maxInflightOperations) return `${answers.inflight} operations are in flight on this node`;
+    if (memory !== undefined && takesMemory(operation)) {
+      const refusal = memory.refusalOf(writtenBytesOf(operation), answers.inflightWriteBytes);
+      if (refusal !== undefined) return refusal;
+    }
     return isWrite(operation) && store.pendingWriteBytes > maxPendingWriteBytes
       ? 'the store is behind with its writes'
       : undefined;

@@ -114,7 +114,7 @@ export class OperationServer {
       answers.refuse(replyTo, answers.notLeader(operation.requestId, undefined, false));
       return;
     }
-    answers.inflight++;
+    answers.begin(pending);
     pending.steps = 'leaderless';
     here.take(operation, bucket, (result) => {
       answers.answer(pending, result);

@@ -58,7 +58,7 @@ export class Writes implements Proposer, AppliedFollower, RoleFollower {
   ): void {
     const { answers } = this.parts;
     const { operation } = pending;
-    answers.inflight++;
+    answers.begin(pending);
     if (operation.kind === OperationKind.Delete || operation.kind === OperationKind.Purge) this.counters.deletes++;
     else this.counters.puts++;
     if (operation.ttlMs === 0 && givesTime(operation.kind)) operation.ttlMs = bucket?.ttlMs ?? 0;
@@ -221,7 +221,7 @@ export class Writes implements Proposer, AppliedFollower, RoleFollower {
     const { answers } = this.parts;
     const twins = proposedAsWell(group, operations, own);
     for (const pending of operations) {
-      if (twins.has(pending)) answers.inflight--;
+      if (twins.has(pending)) answers.end(pending);
       else answers.answer(pending, result(pending.operation.requestId));
     }
   }

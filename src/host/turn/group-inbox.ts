@@ -4,6 +4,7 @@ import type { Message } from '../../raft/index.js';
 import type { Bus } from '../../transport/index.js';
 import type { Group } from '../groups/group.js';
 import type { Groups } from '../groups/groups.js';
+import type { MemoryRoom } from '../groups/memory-room.js';
 import type { Peers, PeersEvents } from './peers.js';
 import type { Ticker } from './ticker.js';
 
@@ -25,6 +26,7 @@ export type GroupInboxParts = {
   readonly peers: Peers;
   readonly ticker: Pick<Ticker, 'hasten'>;
   readonly fitness: Fitness;
+  readonly memory?: MemoryRoom | undefined;
 };
 
 export class GroupInbox implements PeersEvents {
@@ -43,7 +45,7 @@ export class GroupInbox implements PeersEvents {
   }
 
   onMessage(from: NodeId, shardId: ShardId, message: Message, nowMs: number): void {
-    const { groups, fitness } = this.parts;
+    const { groups, fitness, memory } = this.parts;
     const group = groups.get(shardId);
     if (group === undefined || message.to !== group.replicaId || fitness.isStalled) return;
     const known = group.nodes.get(message.from);
@@ -54,6 +56,7 @@ export class GroupInbox implements PeersEvents {
     // Asked to lead, a replica that should not says nothing.
     if (message.type === 'TimeoutNow' && (group.damage !== undefined || fitness.refusesToLead(from))) return;
     if (message.type === 'AppendRequest' && message.entries.length > 0 && !fitness.takesEntries) return;
+    if (message.type === 'AppendRequest' && memory?.takesEntries(message.entries) === false) return;
     const { raft } = group;
     // As `guard` does, without a closure for each message.
     try {

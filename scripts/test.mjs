@@ -94,6 +94,7 @@ const longTests = [
     'monitoring',
     'netns-links',
     'newer-node',
+    'processes',
     'repair',
     'sites',
     'sites-forgetting',

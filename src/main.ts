@@ -6,11 +6,9 @@
 import { readFileSync } from 'node:fs';
 import { join } from 'node:path';
 import {
-  isNodeId,
   isRingraftError,
   type Logger,
   messageOf,
-  type NodeId,
   packageRoot,
   parseNatsAddress,
   RingraftError,
@@ -18,28 +16,41 @@ import {
   systemRandom,
 } from './base/index.js';
 import { connectClient } from './client/index.js';
-import { type ClusterConfig, joinConfig, loadConfig } from './config/index.js';
+import type { ClusterConfig } from './config/index.js';
 import { type ChangesRequest, connectForChanges } from './connection/index.js';
 import {
   buildLogger,
   type ClaimedDirectory,
   checkRoomToStart,
   claimDataDirectory,
+  configFrom,
   type DaemonFlags,
   daemonUsage,
   engineWithRoom,
+  exitCodeOf,
+  exitCodes,
   keepHeapSmall,
   live,
+  type Member,
+  MemoryGuard,
+  type MemoryPlan,
+  membersOf,
+  memoryPlan,
   type NodeView,
   nodePages,
   type OpenState,
   openBallast,
   openState,
+  ParentLink,
   parseDaemonFlags,
+  processMemory,
   type Running,
+  runSeveral,
+  Sibling,
   SpanExporter,
   StateDirectory,
   spaceOf,
+  stopOnSignals,
   untilThere,
   whenDiskLetsUs,
 } from './daemon/index.js';
@@ -49,7 +60,7 @@ import { DiskRoom, logFacts } from './host/index.js';
 import { startJetStream } from './jetstream/index.js';
 import { leaderlessPart, NodeNotebook, nodeSnapshotFiles, Store } from './kv/index.js';
 import { beginningOf, ClusterNode, foundingMap, type Origin } from './meta/index.js';
-import { openWebDoor } from './metrics/index.js';
+import { openWebDoor, type Pages } from './metrics/index.js';
 import { MirrorKeeper, OtherSites } from './mirror/index.js';
 import { nameOfKind } from './operations/index.js';
 import { initHash } from './ring/index.js';
@@ -59,49 +70,13 @@ import { nodeDisk, openWal } from './wal/index.js';
 import { hasSeen, joinedTokens, type SiteEvents, Watches } from './watch/index.js';
 import { announcementRoot, isAnnouncement } from './wire/index.js';
 
-const exitCodes = { stopped: 0, error: 1, usage: 2, locked: 3 } as const;
-/**
- * Log entries kept in memory for members that lag, all shards together; and the same where none does. With 1 MB of the latter a member
- * that missed a tenth of a second under load would need a snapshot from the next leader.
- */
-const logMemoryBytes = 12 * 1024 * 1024;
-const trailingMemoryBytes = 4 * 1024 * 1024;
-/** The same for members that a snapshot brings up: all that is written until it is installed. */
-const restoringLogBytes = 64 * 1024 * 1024;
 /** Of one message: four times the longest key, and what surrounds it. */
 const minPayloadBytes = 32 * 1024;
-const defaultConfig = 'cluster.config.json';
 
 const packageVersion = (): string => {
   const text = readFileSync(join(packageRoot(), 'package.json'), 'utf8');
   return (JSON.parse(text) as { version: string }).version;
 };
-
-function exitCodeOf(error: unknown): number {
-  if (isRingraftError(error, 'CONFIG')) return exitCodes.usage;
-  if (isRingraftError(error, 'LOCKED')) return exitCodes.locked;
-  return exitCodes.error;
-}
-
-function configFrom(flags: DaemonFlags): ClusterConfig {
-  const overrides = [...flags.set];
-  if (flags.nats !== undefined) overrides.push(`nats.servers=${JSON.stringify(flags.nats)}`);
-  if (flags.logLevel !== undefined) overrides.push(`log.level=${flags.logLevel}`);
-  const options = { overrides, env: process.env };
-  if (flags.join === undefined) return loadConfig(flags.config ?? defaultConfig, options);
-  return joinConfig(flags.config, { ...flags.join, id: flags.node }, options);
-}
-
-function memberOf(config: ClusterConfig, node: string): NodeId {
-  if (!isNodeId(node) || !config.nodes.some(({ id }) => id === node)) {
-    const known = config.nodes.map(({ id }) => id).join(', ');
-    throw new RingraftError(
-      'CONFIG',
-      `--node ${node}: the configuration names ${known}; with --join it can be any name`,
-    );
-  }
-  return node;
-}
 
 const nothingRuns: Running = { stop: () => Promise.resolve() };
 
@@ -110,28 +85,27 @@ async function surroundingsFor({ faults }: DaemonFlags, logger: Logger): Promise
   return faults === undefined ? real : takeFaultsFrom(faults, real, logger);
 }
 
-type Setting = NodeSurroundings & {
+type Given = Member & {
   readonly flags: DaemonFlags;
   readonly config: ClusterConfig;
-  readonly nodeId: NodeId;
-  readonly directory: string;
-  readonly directoryLevel: ClaimedDirectory;
-  readonly room: DiskRoom;
+  readonly memory: MemoryPlan;
   readonly logger: Logger;
   /** Whoever watches the node looks at it through this. */
   readonly view: NodeView;
+  /** undefined: this process was not started as one of several. */
+  readonly parent: ParentLink | undefined;
 };
 
+type Setting = Given &
+  NodeSurroundings & {
+    readonly directoryLevel: ClaimedDirectory;
+    readonly room: DiskRoom;
+    readonly guard: MemoryGuard | undefined;
+  };
+
 /** What is done once a process, however often the node begins anew. */
-async function prepare(
-  flags: DaemonFlags,
-  config: ClusterConfig,
-  nodeId: NodeId,
-  logger: Logger,
-  view: NodeView,
-  stopping: AbortSignal,
-): Promise<Setting | undefined> {
-  const directory = flags.data ?? join(config.dataDirectory, nodeId);
+async function prepare(given: Given, stopping: AbortSignal): Promise<Setting | undefined> {
+  const { flags, config, nodeId, directory, memory, logger } = given;
   await initHash();
   const claim = (): Promise<ClaimedDirectory> => claimDataDirectory(directory, { cluster: config.cluster, nodeId });
   const directoryLevel = await whenDiskLetsUs(claim, { clock: systemClock, logger, directory, stopping });
@@ -144,7 +118,9 @@ async function prepare(
     reserveBytes: config.disk.reserveBytes,
   });
   const surroundings = await surroundingsFor(flags, logger);
-  return { ...surroundings, flags, config, nodeId, directory, directoryLevel, room, logger, view };
+  const guard = memory.bound && new MemoryGuard({ clock: systemClock, logger, gauge: processMemory() }, memory.bound);
+  guard?.start();
+  return { ...given, ...surroundings, directoryLevel, room, guard };
 }
 
 /** For the next start, whether in this process or another one. False: there is no room for it. */
@@ -162,7 +138,7 @@ type OpenedFiles = OpenState & { readonly wal: Awaited<ReturnType<typeof openWal
 
 /** Opens the state, renewed where it is damaged, and the log. undefined: told to stop before. Where it rejects, nothing is open. */
 async function openFiles(
-  { config, directory, room, logger, clock, disk }: Setting,
+  { config, directory, memory, room, logger, clock, disk }: Setting,
   place: StateDirectory,
   stopping: AbortSignal,
 ): Promise<OpenedFiles | undefined> {
@@ -181,7 +157,7 @@ async function openFiles(
       clock,
       logger,
       place,
-      engineAt: (path) => openEngine(type, path),
+      engineAt: (path) => openEngine(type, path, memory.engine),
       logFacts: async () => logFacts(await openLog()),
       freeBytes: async () => (await spaceOf(directory)).freeBytes,
       stopping,
@@ -237,7 +213,7 @@ type Opened = OpenedFiles & {
 };
 
 async function serve(setting: Setting, opened: Opened, stopping: AbortSignal): Promise<Running> {
-  const { flags, config, nodeId, directory, directoryLevel, room, logger, clock } = setting;
+  const { flags, config, nodeId, directory, directoryLevel, memory, room, logger, clock } = setting;
   const { engine, wal, isDamaged, lostState, renewState, onFailure } = opened;
   const version = packageVersion();
   const { cluster } = config;
@@ -253,17 +229,18 @@ async function serve(setting: Setting, opened: Opened, stopping: AbortSignal): P
   const files = nodeSnapshotFiles(join(directory, 'staging'));
   const store = await Store.open(engine, {
     clock,
-    cacheBytes: config.engine.cacheBytes,
+    ...memory.store,
     files,
     onFailure: onFatal,
     freeBytes: async () => (await spaceOf(directory)).freeBytes,
   });
   const objects = await Store.open(leaderlessPart(engine), {
     clock,
-    cacheBytes: config.engine.cacheBytes,
+    ...memory.store,
     files,
     onFailure: onFatal,
   });
+  if (setting.guard !== undefined) setting.guard.backlog = { wal, store };
   const notebook = new NodeNotebook(engine, clock);
   const waiting = { clock, logger, stopping };
   const bus = await untilThere(() => connectNats({ ...config.nats, name: `ringraft ${cluster} ${nodeId}` }, lanes), {
@@ -297,8 +274,15 @@ async function serve(setting: Setting, opened: Opened, stopping: AbortSignal): P
     throw new RingraftError('CONFIG', what);
   }
 
-  const origin: Origin =
+  const connect = () => connectClient(bus, { cluster, clock });
+  const sibling = setting.first === undefined ? undefined : new Sibling({ ...waiting, connect, notebook }, setting);
+  const ownOrigin = (): Origin =>
     flags.join === undefined ? { type: 'found', map: foundingMap(config) } : { type: 'join', ...flags.join };
+  const origin = sibling === undefined ? ownOrigin() : await sibling.origin(ownOrigin);
+  if (origin === undefined) {
+    void sibling?.followWish(() => setting.parent?.tellLeft());
+    return { stop: close };
+  }
   const { hasData } = logFacts(wal);
   const parts = { bus, clock, logger, notebook, directoryLevel, hasData, stopping };
   const asked = beginningOf(parts, { cluster, nodeId, origin });
@@ -308,8 +292,8 @@ async function serve(setting: Setting, opened: Opened, stopping: AbortSignal): P
   });
   if (beginning === undefined) return { stop: close };
   const shards = beginning.map.shards.length;
-  const retainedLogBytes = Math.max(256 * 1024, Math.floor(logMemoryBytes / shards));
-  const trailingLogBytes = Math.max(16 * 1024, Math.floor(trailingMemoryBytes / shards));
+  const retainedLogBytes = Math.max(256 * 1024, Math.floor(memory.log.laggingBytes / shards));
+  const trailingLogBytes = Math.max(16 * 1024, Math.floor(memory.log.trailingBytes / shards));
   const tracer = SpanExporter.askedFor({ clock, logger, env: process.env, nodeId, cluster, version });
   const node = await ClusterNode.start(
     {
@@ -328,6 +312,7 @@ async function serve(setting: Setting, opened: Opened, stopping: AbortSignal): P
       ...(isDamaged ? {} : { renewState }),
       diskUsage: () => spaceOf(directory),
       room,
+      memory: setting.guard,
       onTraced: tracer && (({ kind, ...traced }) => tracer.note({ ...traced, name: nameOfKind(kind) })),
     },
     {
@@ -340,13 +325,12 @@ async function serve(setting: Setting, opened: Opened, stopping: AbortSignal): P
       raft: { ...config.raft, ...beginning.map.raft },
       limits: {
         ...config.limits,
-        maxPendingWriteBytes: 64 * 1024 * 1024,
+        ...memory.limits,
         trimEveryBytes: 8 * 1024 * 1024,
         packEveryBytes: 1024 * 1024,
         diskStallMs: 2 * config.raft.electionTimeoutMs,
         retainedLogBytes,
         trailingLogBytes,
-        restoringLogBytes,
       },
     },
     beginning,
@@ -382,7 +366,16 @@ async function serve(setting: Setting, opened: Opened, stopping: AbortSignal): P
   });
   host.onBuckets = () => watches.onMap();
   const prefix = config.subjectPrefix;
-  const service = startService(bus, client, { prefix, cluster, version, nodeId, clock, watches, tracer });
+  const service = startService(bus, client, {
+    prefix,
+    cluster,
+    version,
+    nodeId,
+    clock,
+    watches,
+    tracer,
+    ...memory.service,
+  });
   const { jetstreamDomain: domain } = config;
   const { desk } = service;
   const jetStream = domain === undefined ? undefined : startJetStream(bus, client, { domain, desk, logger });
@@ -407,9 +400,12 @@ async function serve(setting: Setting, opened: Opened, stopping: AbortSignal): P
   });
   const servers = config.nats.servers.map((server) => parseNatsAddress(server).shown);
   logger.info({ directory, servers, shards, version }, 'serving');
+  setting.parent?.tellServing();
+  void sibling?.followWish(() => setting.parent?.tellLeft());
   return {
     async stop() {
       setting.view.status = undefined;
+      sibling?.stop();
       await Promise.all([service.stop(), jetStream?.stop(), mirrors.stop()]);
       await node.stop();
       await client.close();
@@ -438,31 +434,32 @@ async function run(): Promise<void> {
     process.stdout.write(`${packageVersion()}\n`);
     return;
   }
-  keepHeapSmall();
-  const config = configFrom(flags);
-  const nodeId = memberOf(config, flags.node);
+  const config = configFrom(flags, process.env);
+  const parent = ParentLink.ofThisProcess();
+  const members = parent === undefined ? await membersOf(flags, config) : ([parent.member] as const);
+  const [member] = members;
+  const memory = memoryPlan(config, member.memoryBytes);
+  keepHeapSmall(memory.heap);
   const format = flags.logFormat ?? (process.stdout.isTTY ? 'pretty' : 'json');
-  const logger = buildLogger({ level: config.log.level, format, node: nodeId });
-  const stopping = new AbortController();
-  const stop = (signal: string): void => {
-    if (stopping.signal.aborted) process.exit(exitCodes.error);
-    logger.info({ signal }, 'stopping: handing leaderships over');
-    stopping.abort();
-  };
-  process.on('SIGTERM', () => stop('SIGTERM'));
-  process.on('SIGINT', () => stop('SIGINT'));
+  const logger = buildLogger({ level: config.log.level, format, node: member.nodeId });
+  const stopping = stopOnSignals(logger, parent);
   let exitCode: number = exitCodes.stopped;
-  const view: NodeView = { isStopping: () => stopping.signal.aborted };
+  const view: NodeView = { isStopping: () => stopping.aborted };
+  parent?.answerFrom(view);
+  const openPages = async (pages: Pages): Promise<void> => {
+    if (flags.http === undefined || parent !== undefined) return;
+    const { url } = await openWebDoor(flags.http, pages);
+    logger.info({ url }, 'tells figures and health over HTTP');
+  };
   try {
-    if (flags.http !== undefined) {
-      const { url } = await openWebDoor(flags.http, nodePages(view));
-      logger.info({ url }, 'tells figures and health over HTTP');
-    }
-    const setting = await prepare(flags, config, nodeId, logger, view, stopping.signal);
-    if (setting !== undefined) await live((again) => start(setting, stopping.signal, again), stopping.signal);
+    if (members.length > 1)
+      process.exit(await runSeveral(members, { logger, cluster: config.cluster, stopping, openPages }));
+    await openPages(nodePages(view));
+    const setting = await prepare({ ...member, flags, config, memory, logger, view, parent }, stopping);
+    if (setting !== undefined) await live((again) => start(setting, stopping, again), stopping);
     logger.info({}, 'stopped');
   } catch (error) {
-    const { aborted } = stopping.signal;
+    const { aborted } = stopping;
     if (aborted) logger.error({ error: messageOf(error) }, 'did not stop cleanly');
     else logger.error({ code: isRingraftError(error) ? error.code : undefined }, messageOf(error));
     exitCode = aborted ? exitCodes.error : exitCodeOf(error);

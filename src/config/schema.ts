@@ -10,6 +10,10 @@ const positive = z.int().min(1);
 const milliseconds = z.int().min(1).max(600_000);
 const count = z.int().min(0);
 
+export const usualCacheBytes = 33_554_432;
+export const maxProcesses = 256;
+const processesWanted = `a whole number from 1 to ${maxProcesses}, or "cores"`;
+
 const nats = z
   .strictObject({
     servers: z.array(z.string().min(1)).min(1).default(['nats://127.0.0.1:4222']).describe('NATS servers, any of them'),
@@ -149,6 +153,16 @@ const shape = z.strictObject({
     .prefault([{ name: 'default', id: 1 }])
     .describe('The buckets the cluster begins with; `kvctl bucket` creates, changes and removes them'),
   dataDirectory: z.string().min(1).default('.ringraft/data').describe('Each node uses <dataDirectory>/<node id>'),
+  processes: z
+    .union([z.int().min(1, processesWanted).max(maxProcesses, processesWanted), z.literal('cores')], processesWanted)
+    .default(1)
+    .describe('Nodes that one kvd runs on its machine, each in a process of its own; "cores": one a core'),
+  memory: z
+    .int('a size such as "512MiB"')
+    .min(1)
+    .exactOptional()
+    .meta({ type: ['integer', 'string'], pattern: '^\\d+(\\.\\d+)? ?[A-Za-z]*$' })
+    .describe('Bound on the memory of one kvd with all its processes: bytes, or text such as "512MiB"'),
   engine: z
     .strictObject({
       type: z
@@ -156,7 +170,8 @@ const shape = z.strictObject({
         .optional()
         .describe('Left out: rocksdb, or classic-level (LevelDB) where RocksDB has no build'),
       cacheBytes: count
-        .default(33_554_432)
+        .exactOptional()
+        .meta({ default: usualCacheBytes })
         .describe('Keys and values kept in memory, those that wait for the engine among them'),
     })
     .prefault({}),

@@ -11,6 +11,9 @@ export type DaemonFlags = {
   readonly nats: readonly string[] | undefined;
   readonly data: string | undefined;
   readonly set: readonly string[];
+  /** As they were typed: the configuration reads them. */
+  readonly processes: string | undefined;
+  readonly memory: string | undefined;
   /** What goes wrong on this node is read from this file; undefined: nothing does. */
   readonly faults: string | undefined;
   /** Where figures and health are told over HTTP; undefined: nowhere. */
@@ -42,6 +45,8 @@ Usage: kvd --node ID [options]
   --config FILE       configuration file            [default: cluster.config.json, or KVD_CONFIG; none with --join]
   --nats URL[,URL]    NATS servers, instead of those in the file (or NATS_URL)
   --data DIRECTORY    this node's own data directory [default: <dataDirectory>/<node id>]
+  --processes N       runs N nodes on this machine: ID, ID-p2 and so on; \`cores\`: one a core      [default: 1]
+  --memory SIZE       bounds the memory of all of them together, e.g. 512MiB; beyond it writes get BUSY
   --set PATH=VALUE    one setting, e.g. raft.leaseMs=100 (repeatable)
   --http ADDRESS      tells /metrics, /livez and /readyz there: 9100, or 0.0.0.0:9100 (or KVD_HTTP)
   --log-level LEVEL   debug, info, warn or error
@@ -82,6 +87,8 @@ export function parseDaemonFlags(
     nats: (values.nats ?? env.NATS_URL)?.split(',').map((url) => url.trim()),
     data: values.data,
     set: values.set ?? [],
+    processes: values.processes,
+    memory: values.memory,
     faults: values.faults,
     http: values.http ?? env.KVD_HTTP,
     logLevel: values['log-level'],
@@ -124,6 +131,8 @@ function parse(args: readonly string[]) {
         nats: { type: 'string' },
         data: { type: 'string' },
         set: { type: 'string', multiple: true },
+        processes: { type: 'string' },
+        memory: { type: 'string' },
         faults: { type: 'string' },
         http: { type: 'string' },
         'log-level': { type: 'string' },

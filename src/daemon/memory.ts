@@ -6,14 +6,23 @@
  * too, and with a small heap every few thousand writes of 4 KiB would begin a collection (docs/performance.md).
  */
 import { constants, type PerformanceEntry, PerformanceObserver } from 'node:perf_hooks';
-import { getHeapStatistics, setFlagsFromString } from 'node:v8';
+import { getHeapSpaceStatistics, getHeapStatistics, setFlagsFromString } from 'node:v8';
+import { runInNewContext } from 'node:vm';
+import type { MemoryGauge } from './memory-guard.js';
 
-const roomBytes = 20 * 1024 * 1024;
+export type HeapLimits = {
+  /** By which the heap may grow beside half of what is alive. */
+  readonly roomBytes: number;
+  /** Of the young generation, which grows no more once it has as much. Absent: V8 decides. */
+  readonly youngBytes?: number;
+};
+
+export const usualHeap: HeapLimits = { roomBytes: 20 * 1024 * 1024 };
 const minPercent = 50;
 const maxPercent = 400;
 
 /** How much the heap may grow until it is collected as a whole, in percent of what is alive. */
-export function heapGrowthPercent(aliveBytes: number): number {
+export function heapGrowthPercent(aliveBytes: number, roomBytes = usualHeap.roomBytes): number {
   return Math.min(maxPercent, minPercent + Math.round((100 * roomBytes) / aliveBytes));
 }
 
@@ -23,14 +32,37 @@ const isWhole = (entry: PerformanceEntry): boolean =>
 /** A small buffer that is kept keeps the whole pool that it was cut from. Node 24 and newer have pools of 64 KiB. */
 const bufferPoolBytes = 8192;
 
+/** The most that V8 gives it is fixed when the process starts. The factor by which it grows is not. */
+function holdYoungGeneration(maxBytes: number): void {
+  const young = getHeapSpaceStatistics().find(({ space_name }) => space_name === 'new_space');
+  const mayDouble = 2 * (young?.space_size ?? 0) <= maxBytes;
+  setFlagsFromString(`--semi-space-growth-factor=${mayDouble ? 2 : 1}`);
+}
+
+/** The memory of this process, for a guard. */
+export function processMemory(): MemoryGauge {
+  setFlagsFromString('--expose-gc');
+  const collect = runInNewContext('gc') as (options?: { type: 'minor' }) => void;
+  return {
+    residentBytes: () => process.memoryUsage.rss(),
+    heldBytes() {
+      const { used_heap_size, external_memory } = getHeapStatistics();
+      return used_heap_size + external_memory;
+    },
+    collectYoung: () => collect({ type: 'minor' }),
+    collectAll: () => collect(),
+  };
+}
+
 /** To be called once, before the heap grows. */
-export function keepHeapSmall(): void {
+export function keepHeapSmall({ roomBytes, youngBytes }: HeapLimits): void {
   Buffer.poolSize = bufferPoolBytes;
   const adjust = (): void => {
-    setFlagsFromString(`--heap-growing-percent=${heapGrowthPercent(getHeapStatistics().used_heap_size)}`);
+    setFlagsFromString(`--heap-growing-percent=${heapGrowthPercent(getHeapStatistics().used_heap_size, roomBytes)}`);
   };
   adjust();
   new PerformanceObserver((list) => {
     if (list.getEntries().some(isWhole)) adjust();
+    if (youngBytes !== undefined) holdYoungGeneration(youngBytes);
   }).observe({ entryTypes: ['gc'] });
 }

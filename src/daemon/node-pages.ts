@@ -6,8 +6,8 @@ import type { NodeStatus } from '../wire/index.js';
 /** `status` is there while the node serves. */
 export type NodeView = { readonly isStopping: () => boolean; status?: (() => NodeStatus) | undefined };
 
-const wellText = 'ok';
-const unready = (why: string): Page => ({ status: 503, text: why });
+export const well: Page = { status: 200, text: 'ok' };
+export const unready = (why: string): Page => ({ status: 503, text: why });
 
 /** Why nobody should count on the node yet, one reason a line; empty: it takes part in all of its shards. */
 export function reasonsNotReady({ shards, counters }: NodeStatus): readonly string[] {
@@ -26,11 +26,11 @@ export const nodePages = (view: NodeView) => ({
     view.status === undefined
       ? unready('the node is not serving')
       : { status: 200, text: await metricsText([view.status()]), type: metricsContentType },
-  '/livez': (): Page => ({ status: 200, text: wellText }),
+  '/livez': (): Page => well,
   '/readyz': (): Page => {
     if (view.isStopping()) return unready('the node is stopping');
     if (view.status === undefined) return unready('the node is starting');
     const reasons = reasonsNotReady(view.status());
-    return reasons.length === 0 ? { status: 200, text: wellText } : unready(reasons.join('\n'));
+    return reasons.length === 0 ? well : unready(reasons.join('\n'));
   },
 });

@@ -34,7 +34,7 @@ const directoryWork: DirectoryWork = {
   },
 };
 
-const namesIn = (directory: string): Promise<readonly string[]> =>
+export const namesIn = (directory: string): Promise<readonly string[]> =>
   readdir(directory).catch((error: NodeJS.ErrnoException) => {
     if (error.code === 'ENOENT') return [];
     throw error;

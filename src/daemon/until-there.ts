@@ -1,7 +1,7 @@
 /** What a node cannot do without it asks for until it is there: whoever started everything at once started it in any order. */
 import { type Clock, isRingraftError, type Logger, messageOf, pause } from '../base/index.js';
 
-const pauseMs = 100;
+const usualPauseMs = 100;
 
 export type Asking = {
   readonly clock: Clock;
@@ -11,12 +11,13 @@ export type Asking = {
   /** Waiting does not help against it. */
   readonly isFinal: (error: unknown) => boolean;
   readonly stopping: AbortSignal;
+  readonly pauseMs?: number;
 };
 
 /** Says why it waits, and each time that the reason is another one. undefined: told to stop before, at once. */
 export async function untilThere<T>(
   ask: () => Promise<T>,
-  { clock, logger, what, isFinal, stopping }: Asking,
+  { clock, logger, what, isFinal, stopping, pauseMs = usualPauseMs }: Asking,
 ): Promise<T | undefined> {
   const stopped = new Promise<undefined>((resolve) => {
     if (stopping.aborted) resolve(undefined);

@@ -18,6 +18,8 @@ const programs = {
   watch: 'what watches cost that wait, and how soon their watchers know of a change',
   silence: 'how soon a watcher hears of changes when the node that has its request falls silent',
   large: 'one client reads large values: what others notice',
+  memory: 'nodes with and without --memory under large values: resident memory against the bound',
+  processes: 'one process a machine beside several: puts, and processor time a put',
   imports: 'data packages of the npm registry and files of a million rows: imported, exported, compared',
   backup: 'a million keys are backed up under load and in quiet, and restored; beside etcd',
   counts: 'messages, syncs, bytes, copies and memory of an operation; takes seconds, and any machine',

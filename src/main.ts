@@ -118,7 +118,8 @@ async function prepare(given: Given, stopping: AbortSignal): Promise<Setting | u
     reserveBytes: config.disk.reserveBytes,
   });
   const surroundings = await surroundingsFor(flags, logger);
-  const guard = memory.bound && new MemoryGuard({ clock: systemClock, logger, gauge: processMemory() }, memory.bound);
+  const guard =
+    memory.bound && new MemoryGuard({ clock: systemClock, logger, gauge: processMemory(logger) }, memory.bound);
   guard?.start();
   return { ...given, ...surroundings, directoryLevel, room, guard };
 }

@@ -8,6 +8,7 @@
 import { constants, type PerformanceEntry, PerformanceObserver } from 'node:perf_hooks';
 import { getHeapSpaceStatistics, getHeapStatistics, setFlagsFromString } from 'node:v8';
 import { runInNewContext } from 'node:vm';
+import type { Logger } from '../base/index.js';
 import type { MemoryGauge } from './memory-guard.js';
 
 export type HeapLimits = {
@@ -40,7 +41,12 @@ function holdYoungGeneration(maxBytes: number): void {
 }
 
 /** The memory of this process, for a guard. */
-export function processMemory(): MemoryGauge {
+export function processMemory(logger: Logger): MemoryGauge {
+  if (process.platform === 'linux' && process.env.MALLOC_MMAP_THRESHOLD_ === undefined)
+    logger.warn(
+      {},
+      'MALLOC_MMAP_THRESHOLD_ is not set: the C library keeps freed memory, and the bound may be passed (docs/performance.md)',
+    );
   setFlagsFromString('--expose-gc');
   const collect = runInNewContext('gc') as (options?: { type: 'minor' }) => void;
   return {

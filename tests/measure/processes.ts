@@ -1,12 +1,12 @@
 /**
- * Goal: what several processes a machine cost, and what they would give on more cores. Method: a cluster of three machines for each number
+ * Goal: what several processes a machine cost, and what they would give on more cores. Method: a cluster for each number
  * of processes, all running at once; puts go to one after the other, in turns, and each turn is compared with that of the first cluster.
  * What more cores give is computed from the processor time of a put, not measured.
  */
 import type { RingraftClient } from '../../src/client/index.js';
 import { numberedKey } from '../../src/load/index.js';
 import { allocatorSettings } from '../../src/localhost/processes.js';
-import { formatCount } from '../../src/text/index.js';
+import { counted, formatCount } from '../../src/text/index.js';
 import type { ClusterView } from '../../src/wire/index.js';
 import { TestCluster } from '../support/cluster.js';
 import { rounded, summaryOf } from './figures.js';
@@ -18,15 +18,18 @@ import { bucket, type Measurement, main, operationTimeoutMs, type Program, type 
 
 const specs = {
   processes: { defaults: [1, 2], least: 1, describe: 'of each machine; the others are compared with the first' },
+  machines: { default: 3, least: 1, describe: 'of every cluster; all of them are this one' },
   shards: { default: 16, least: 1, describe: 'of every cluster' },
   keys: { default: 100_000, least: 1, describe: 'that are written again and again' },
   'value-bytes': { default: 256, least: 1, describe: 'of every value' },
-  concurrency: { default: 1024, least: 1, describe: 'puts under way' },
+  concurrency: { default: 4096, least: 1, describe: 'puts under way' },
   seconds: { default: 4, least: 1, describe: 'of a turn' },
-  rounds: { default: 7, least: 1, describe: 'of turns, after one that does not count' },
+  rounds: { default: 7, least: 1, describe: 'of turns, after those that do not count' },
 };
 type Options = OptionValues<typeof specs>;
 
+/** Until V8 has compiled what is hot, in every process. */
+const warmingRounds = 3;
 const computedCores = [4, 8, 16];
 
 type Turn = { readonly putsPerSecond: number; readonly nodesMicros: number; readonly natsMicros: number };
@@ -38,7 +41,7 @@ type Contender = {
   readonly turns: Turn[];
 };
 
-const clusterOf = ({ shards }: Options) => ({ shards, environment: allocatorSettings });
+const clusterOf = ({ machines, shards }: Options) => ({ nodes: machines, shards, environment: allocatorSettings });
 
 async function contender(
   measured: MeasuredCluster,
@@ -114,7 +117,7 @@ function resultOf(contenders: readonly Contender[], machines: number): Measureme
         ]),
       },
       {
-        title: `Computed, not measured: ${machines} machines, if a put costs nodes and NATS what it does with ${processes} processes`,
+        title: `Computed, not measured: ${counted(machines, 'machine')}, if a put costs nodes and NATS what it does with ${processes} processes`,
         columns: ['CORES A MACHINE', 'PUTS/s AT MOST'],
         rows: computed.map(({ cores, putsPerSecond }) => [cores, formatCount(putsPerSecond)]),
       },
@@ -138,10 +141,10 @@ async function measure({ options, measured, violations, say }: Stage<Options>): 
       if (at > 0) others.push(new MeasuredCluster(await TestCluster.create(clusterOf(options)), violations));
       contenders.push(await contender(others.at(-1) ?? measured, processes, say));
     }
-    for (let round = 0; round <= options.rounds; round++) {
+    for (let round = -warmingRounds; round < options.rounds; round++) {
       for (const each of round % 2 === 0 ? contenders : [...contenders].reverse()) {
         const turn = await turnOf(each, options);
-        if (round > 0) each.turns.push(turn);
+        if (round >= 0) each.turns.push(turn);
         say(`${each.processes} a machine: ${formatCount(turn.putsPerSecond)} puts/s`);
       }
     }

@@ -87,7 +87,8 @@ t.test('one machine founds three replicas, and another joins with two processes'
   cluster.joinNode('n2', ['--host', 'b', '--processes', '2']);
   await untilSpread(cluster, client, 'n1@a n1-p2@a n1-p3@a n2@b n2-p2@b');
   t.same(await valuesIn(client), keys);
-  t.equal(await cluster.signal('n2', 'SIGTERM'), 0);
+  process.kill((await client.nodeStatus('n2-p2', patienceMs)).pid, 'SIGTERM');
+  t.equal(await cluster.signal('n2', 'SIGTERM'), 0, 'a signal for each process, as systemd sends them, counts once');
 });
 
 t.test('a node with a bound says BUSY to more than fits, and takes all of it in the end', async (t) => {

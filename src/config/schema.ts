@@ -10,6 +10,10 @@ const positive = z.int().min(1);
 const milliseconds = z.int().min(1).max(600_000);
 const count = z.int().min(0);
 
+export const usualCacheBytes = 33_554_432;
+export const maxProcesses = 256;
+const processesWanted = `a whole number from 1 to ${maxProcesses}, or "cores"`;
+
 const nats = z
   .strictObject({
     servers: z.array(z.string().min(1)).min(1).default(['nats://127.0.0.1:4222']).describe('NATS servers, any of them'),
@@ -37,6 +41,8 @@ const nats = z
 const node = z.strictObject({
   id: token,
   zone: token.default('default').describe('Replicas of a shard are spread over zones'),
+  host: token.exactOptional().describe('The machine that it shares with other nodes; left out: it has one of its own'),
+  region: token.exactOptional().describe('The data centre that its zone is in; left out: the cluster has one only'),
   weight: z.number().positive().max(1000).default(1).describe('Share of replicas in proportion to others'),
 });
 
@@ -152,6 +158,16 @@ const shape = z.strictObject({
     .prefault([{ name: 'default', id: 1 }])
     .describe('The buckets the cluster begins with; `kvctl bucket` creates, changes and removes them'),
   dataDirectory: z.string().min(1).default('.ringraft/data').describe('Each node uses <dataDirectory>/<node id>'),
+  processes: z
+    .union([z.int().min(1, processesWanted).max(maxProcesses, processesWanted), z.literal('cores')], processesWanted)
+    .default(1)
+    .describe('Nodes that one kvd runs on its machine, each in a process of its own; "cores": one a core'),
+  memory: z
+    .int('a size such as "512MiB"')
+    .min(1)
+    .exactOptional()
+    .meta({ type: ['integer', 'string'], pattern: '^\\d+(\\.\\d+)? ?[A-Za-z]*$' })
+    .describe('Bound on the memory of one kvd with all its processes: bytes, or text such as "512MiB"'),
   engine: z
     .strictObject({
       type: z
@@ -159,7 +175,8 @@ const shape = z.strictObject({
         .optional()
         .describe('Left out: rocksdb, or classic-level (LevelDB) where RocksDB has no build'),
       cacheBytes: count
-        .default(33_554_432)
+        .exactOptional()
+        .meta({ default: usualCacheBytes })
         .describe('Keys and values kept in memory, those that wait for the engine among them'),
     })
     .prefault({}),

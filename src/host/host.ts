@@ -45,6 +45,7 @@ import { ResultOutbox } from './operations/result-outbox.js';
 import { ScanServer } from './operations/scan-server.js';
 import { StepJudge } from './operations/step-judging.js';
 import { TimedOperations, type TracedOperation } from './operations/timed-operations.js';
+import type { Work } from './operations/work-meter.js';
 import { Writes } from './operations/writes.js';
 import { type DirectoryLevel, fixedDirectoryLevel } from './replicas/directory-level.js';
 import { partFromGroups } from './replicas/parting.js';
@@ -359,6 +360,16 @@ export class Host {
   /** Busy keys and slow operations. */
   get traffic(): NodeTraffic {
     return this.times.traffic;
+  }
+
+  /** What was answered since the last call. */
+  takeWork(): Work {
+    return this.times.work.take();
+  }
+
+  /** Since the process began. */
+  get processorMs(): number {
+    return (this.parts.program ?? thisProgram).processorMs ?? 0;
   }
 
   private statusOf(only?: ShardId): NodeStatus {

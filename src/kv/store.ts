@@ -29,7 +29,7 @@ import { foresee } from './commands/look-ups.js';
 import { Digests } from './digests/digests.js';
 import { KnownIndexes } from './indexes/known-indexes.js';
 import type { LeaseTable } from './leases/lease-table.js';
-import { type ExpiredKey, SystemKind, systemKey } from './records/keys.js';
+import { type Arc, dataRange, type ExpiredKey, SystemKind, systemKey } from './records/keys.js';
 import { isUnreadable, readAllSoundly } from './records/sound-reads.js';
 import { defaultSessionLimits } from './sessions/sessions.js';
 import { DamagedShards } from './shards/damaged-shards.js';
@@ -321,6 +321,12 @@ export class Store {
   /** What is applied of the shard's leases; it goes on with the shard. */
   leasesOf(shardId: ShardId): LeaseTable {
     return this.shard(shardId).leases;
+  }
+
+  /** What the engine's files have of a bucket on an arc; undefined where the engine cannot tell. */
+  approximateBytes(bucketId: BucketId, { start, end }: Arc): Promise<number | undefined> {
+    const { gte, lt } = dataRange(bucketId, start, end);
+    return this.engine.approximateBytes(gte, lt);
   }
 
   /** The newest revision that the shard has given. */

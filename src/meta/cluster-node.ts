@@ -3,13 +3,21 @@
  * with, brings up the host, follows the map, watches the others, and manages the cluster while it leads the system shard.
  */
 import { type Clock, type Logger, type NodeId, newestFeatureLevel, RingraftError, type Timer } from '../base/index.js';
-import { type DirectoryLevel, Host, type HostOptions, type HostParts, LocalMap } from '../host/index.js';
+import { arcOf, type DirectoryLevel, Host, type HostOptions, type HostParts, LocalMap } from '../host/index.js';
 import type { NodeNotebook } from '../kv/index.js';
 import type { Bus } from '../transport/index.js';
-import { type ClusterMap, levelOf, type ManagerRequest, managerSubject, type ShardReport } from '../wire/index.js';
+import {
+  type ClusterMap,
+  levelOf,
+  type ManagerRequest,
+  type MapShard,
+  managerSubject,
+  type ShardReport,
+} from '../wire/index.js';
 import { type Beginning, decideBeginning } from './founding.js';
 import { checkConfiguration } from './founding-map.js';
 import { joinCluster } from './joining.js';
+import { LoadReporter } from './load-reporter.js';
 import { ManagerServer } from './manager-server.js';
 import { decodeSavedMap, encodeSavedMap, MapFollower } from './map-follower.js';
 import type { NodeSight, NodeWatch } from './node-watch.js';
@@ -105,6 +113,7 @@ const joinerOf = (
 export class ClusterNode {
   private readonly follower: MapFollower;
   private readonly manager: ManagerServer;
+  private readonly loadReporter: LoadReporter;
   private factsTimer: Timer | undefined;
   private usage: DiskUsage = unknownUsage;
   /** By a map that came in this life. */
@@ -123,6 +132,15 @@ export class ClusterNode {
     const watch = watchOf(detector, clock);
     const levels = { highestLevel, directoryLevel };
     this.manager = new ManagerServer({ bus, clock, logger, host, watch, cluster, nodeId, ...levels, onFatal });
+    this.loadReporter = new LoadReporter({
+      clock,
+      map: () => host.maps.current,
+      takeWork: () => host.takeWork(),
+      processorMs: () => host.processorMs,
+      ledShards: () => new Set([...host.replicas()].filter(({ raft }) => raft.isLeader).map(({ shardId }) => shardId)),
+      bytesOf: (shard) => bytesOf(parts, host.maps.current, shard),
+      send: (report) => this.tellManager({ op: 'load', node: nodeId, ...report }),
+    });
   }
 
   /** Brings the node up over a beginning that is certain. Rejects when its data do not fit together. */
@@ -186,17 +204,20 @@ export class ClusterNode {
     );
   }
 
-  private report(shards: readonly ShardReport[]): void {
+  /** False: it is too large for a message. */
+  private tellManager(request: ManagerRequest): boolean {
     const { bus } = this.parts;
-    const request: ManagerRequest = { op: 'report', node: this.options.nodeId, shards };
     const payload = Buffer.from(JSON.stringify(request));
-    if (payload.length <= bus.maxPayloadBytes) {
-      bus.publish('client', managerSubject(this.options.cluster), payload);
-    } else if (shards.length > 1) {
-      const middle = shards.length >> 1;
-      this.report(shards.slice(0, middle));
-      this.report(shards.slice(middle));
-    }
+    if (payload.length > bus.maxPayloadBytes) return false;
+    bus.publish('client', managerSubject(this.options.cluster), payload);
+    return true;
+  }
+
+  private report(shards: readonly ShardReport[]): void {
+    if (this.tellManager({ op: 'report', node: this.options.nodeId, shards }) || shards.length < 2) return;
+    const middle = shards.length >> 1;
+    this.report(shards.slice(0, middle));
+    this.report(shards.slice(middle));
   }
 
   private tellFacts(): void {
@@ -237,6 +258,7 @@ export class ClusterNode {
     this.usage = await diskUsage().catch(() => unknownUsage);
     if (this.stopped) return;
     this.tellFacts();
+    this.loadReporter.look();
     this.factsTimer = clock.after(factsEveryMs, () => void this.lookAround());
   }
 
@@ -245,11 +267,27 @@ export class ClusterNode {
     this.stopped = true;
     this.detector.leave();
     this.factsTimer?.cancel();
+    const measuring = this.loadReporter.stop();
     await this.host.stop();
     this.manager.stop();
     this.follower.stop();
     this.detector.stop();
+    await measuring;
   }
+}
+
+async function bytesOf(
+  { store, objects }: Pick<HostParts, 'store' | 'objects'>,
+  { buckets }: ClusterMap,
+  shard: MapShard,
+): Promise<number | undefined> {
+  let sum = 0;
+  for (const { id, merging } of buckets) {
+    const bytes = await (merging === undefined ? store : objects)?.approximateBytes(id, arcOf(shard));
+    if (bytes === undefined) return undefined;
+    sum += bytes;
+  }
+  return sum;
 }
 
 function watchOf(detector: FailureDetector, clock: Clock): NodeWatch {

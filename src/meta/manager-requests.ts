@@ -35,6 +35,14 @@ const isReport: Check = (value) =>
   isCount(value.matchIndex) &&
   isCount(value.lastIndex);
 
+const isWork: Check = (value) =>
+  isObject(value) &&
+  isShardId(value.shardId) &&
+  [value.reads, value.writes, value.hottestPosition, value.hottestOperations].every(isCount);
+
+const isSize: Check = (value) =>
+  isObject(value) && isShardId(value.shardId) && [value.arcStart, value.arcEnd, value.bytes].every(isCount);
+
 const isJoiner: Check = (value) =>
   isObject(value) &&
   isText(value.id) &&
@@ -76,6 +84,14 @@ const bucketSettings = {
 const operations: OperationChecks & Readonly<Record<ManagerRequest['op'], unknown>> = {
   report: { node, shards: required('a list of reports', listOf(isReport)) },
   view: {},
+  load: {
+    node,
+    periodMs: required('milliseconds above 0', isPositive),
+    operations: required('a whole number', isCount),
+    processorMs: required('milliseconds', isCount),
+    shards: required('a list of what shards did', listOf(isWork)),
+    sizes: required('a list of sizes of shards', listOf(isSize)),
+  },
   map: {},
   history: { limit: required('a whole number above 0', isPositive), before: optional('an epoch', isCount) },
   join: { node: required('an object of id, zone and weight', isJoiner) },
@@ -108,6 +124,8 @@ const operations: OperationChecks & Readonly<Record<ManagerRequest['op'], unknow
   dropIndex: { name: bucketName, index: indexName },
 };
 
+const isOrder = (op: string): boolean => op !== 'report' && op !== 'load';
+
 /** Throws BAD_REQUEST with what is wrong, for a person. */
 export const parseManagerRequest = (payload: Buffer): ManagerRequest =>
-  parseRequest(payload, 'a request to the manager', operations, (op) => op !== 'report') as unknown as ManagerRequest;
+  parseRequest(payload, 'a request to the manager', operations, isOrder) as unknown as ManagerRequest;

@@ -257,6 +257,9 @@ export class ManagerServer {
       case 'report':
         manager.takeReports(request.shards);
         return { done: true, epoch: manager.map.epoch };
+      case 'load':
+        manager.loads.take(request.node as NodeId, request);
+        return { done: true, epoch: manager.map.epoch };
       case 'view':
         return { view: this.view(manager) };
       case 'map':

@@ -34,6 +34,7 @@ import {
   receivers,
   redirected,
 } from './planning.js';
+import { ShardLoads } from './shard-loads.js';
 
 const stepEveryMs = 250;
 /** While nothing moves. */
@@ -50,6 +51,7 @@ export type ManagerParts = {
 export class Manager {
   readonly reports = new Map<ShardId, ShardReport>();
   readonly moveBeganMs = new Map<ShardId, number>();
+  readonly loads: ShardLoads;
   private planned: PlannedShard[] = [];
   /** What the plan was made from; another plan is made when it changes. */
   private plannedFor = '';
@@ -65,7 +67,9 @@ export class Manager {
   private constructor(
     private readonly parts: ManagerParts,
     readonly keeper: MapKeeper,
-  ) {}
+  ) {
+    this.loads = new ShardLoads(parts.clock, () => keeper.current);
+  }
 
   /** Begins to manage in the keeper's term. Rejects with NOT_LEADER when the term is over before the map is read. */
   static async begin(

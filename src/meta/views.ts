@@ -1,7 +1,15 @@
 /** The cluster as the manager shows it to people. */
 import type { Clock, NodeId } from '../base/index.js';
 import { allShards } from '../host/index.js';
-import type { ClusterMap, ClusterView, MapShard, MoveView, NodeView } from '../wire/index.js';
+import {
+  type ClusterMap,
+  type ClusterView,
+  growthLevel,
+  levelOf,
+  type MapShard,
+  type MoveView,
+  type NodeView,
+} from '../wire/index.js';
 import type { Manager } from './manager.js';
 import type { NodeWatch } from './node-watch.js';
 import { homesOf, isMoving, isStranded, receivers } from './planning.js';
@@ -87,5 +95,6 @@ export function clusterView(manager: Manager, node: NodeId, watch: NodeWatch, cl
     waitingMoves: manager.waitingMoves,
     problems: problemsOf(map, watch),
     settings: map.settings,
+    ...(levelOf(map) < growthLevel ? {} : { load: manager.loads.view }),
   };
 }

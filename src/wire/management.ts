@@ -7,6 +7,7 @@ import type { NodeId, ShardId } from '../base/index.js';
 import type { ErrorBody } from './admin.js';
 import type { BucketWish, MapBucket } from './buckets.js';
 import type { ClusterMap, ClusterSettings, MapChange, NodeCondition } from './cluster-map.js';
+import type { LoadReport, LoadView } from './loads.js';
 
 /** What the failure detector of the answering node says. `unknown`: never heard of. */
 export type Liveness = 'alive' | 'suspect' | 'dead' | 'left' | 'unknown';
@@ -94,6 +95,8 @@ export type ClusterView = {
   readonly settings: ClusterSettings;
   /** Absent: the manager is of the first release. */
   readonly level?: LevelView;
+  /** Absent below feature level 13. */
+  readonly load?: LoadView;
 };
 
 /** What the leader of a shard tells the manager, every second while the shard is not as the map wants it. */
@@ -113,6 +116,8 @@ export type ShardReport = {
 export type ManagerRequest =
   /** From nodes only. */
   | { readonly op: 'report'; readonly node: string; readonly shards: readonly ShardReport[] }
+  /** From nodes only, from feature level 13 on. */
+  | ({ readonly op: 'load'; readonly node: string } & LoadReport)
   | { readonly op: 'view' }
   | { readonly op: 'map' }
   /** Newest first; `before`: only changes of lesser epochs. */

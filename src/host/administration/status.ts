@@ -95,13 +95,17 @@ const absentStatus = ({ shardId, replicaId, reason }: DamagedReplica): ShardStat
 });
 
 /** What the system knows of the program that runs. */
-export type Program = { readonly pid: number; readonly memory: NodeStatus['memory'] };
+export type Program = { readonly pid: number; readonly memory: NodeStatus['memory']; readonly processorMs?: number };
 
 export const thisProgram: Program = {
   pid: process.pid,
   get memory() {
     const { rss: residentBytes, heapUsed: heapBytes } = process.memoryUsage();
     return { residentBytes, heapBytes };
+  },
+  get processorMs() {
+    const { user, system } = process.cpuUsage();
+    return (user + system) / 1000;
   },
 };
 

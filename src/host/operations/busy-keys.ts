@@ -13,7 +13,7 @@ import { isRead } from './judging.js';
 
 const maxSkipped = 32;
 /** Each that is counted stands for so many. */
-const countedPart = (1 + maxSkipped) / 2;
+export const countedPart = (1 + maxSkipped) / 2;
 const maxCounted = 256;
 const maxTold = 32;
 const windowMs = 30_000;
@@ -40,6 +40,7 @@ export class BusyKeys {
   constructor(
     private readonly clock: Pick<Clock, 'nowMs'>,
     private readonly maps: Pick<LocalMap, 'shardAt'>,
+    private readonly onCounted: (operation: Operation, shardId: ShardId, position: number) => void = () => {},
   ) {
     this.sinceMs = clock.nowMs();
   }
@@ -60,7 +61,9 @@ export class BusyKeys {
     // The bytes are part of a message, which would stay with them.
     if (known !== undefined) known.key ??= Buffer.from(key);
     const counts = known ?? this.makeRoomFor(name, bucketId);
-    const shardId = this.maps.shardAt(ringHash(key));
+    const position = ringHash(key);
+    const shardId = this.maps.shardAt(position);
+    this.onCounted(operation, shardId, position);
     const ofShard = this.shards.get(shardId) ?? { reads: 0, writes: 0 };
     this.shards.set(shardId, ofShard);
     for (const each of [counts, ofShard]) {

@@ -1,5 +1,5 @@
 /** How long operations take here, from the message that brought them to their answer; which of them are slow, and which keys are busy. */
-import { type Clock, LatencyCounts, momentOf, msBetween } from '../../base/index.js';
+import { type Clock, LatencyCounts, momentOf, msBetween, type ShardId } from '../../base/index.js';
 import {
   bucketLevels,
   ConsistencyLevel,
@@ -15,9 +15,10 @@ import {
 import type { PendingOperation } from '../groups/pending.js';
 import type { LocalMap } from '../map/local-map.js';
 import type { TurnEnder } from '../turn/subscribers.js';
-import { BusyKeys } from './busy-keys.js';
+import { BusyKeys, countedPart } from './busy-keys.js';
 import { isRead } from './judging.js';
 import { SlowOperations } from './slow-operations.js';
+import { WorkMeter } from './work-meter.js';
 
 const levels = bucketLevels.length + 1;
 
@@ -43,11 +44,14 @@ export type TimedOperationsParts = {
 export class TimedOperations implements TurnEnder {
   /** By bucket kind, then: writes, reads of each level. */
   private readonly counts = Array.from({ length: 2 * levels }, () => new LatencyCounts());
+  readonly work = new WorkMeter(countedPart);
   private readonly busy: BusyKeys;
   private readonly slow: SlowOperations;
 
   constructor(private readonly parts: TimedOperationsParts) {
-    this.busy = new BusyKeys(parts.clock, parts.maps);
+    this.busy = new BusyKeys(parts.clock, parts.maps, (operation, shardId, position) =>
+      this.noteWork(operation, shardId, position),
+    );
     this.slow = new SlowOperations(parts.clock, parts.maps);
   }
 
@@ -66,6 +70,13 @@ export class TimedOperations implements TurnEnder {
     const tookMs = msBetween(takenAt, now);
     this.slow.note(pending, nowMs, tookMs);
     if (operation.trace !== undefined) this.tell(operation, operation.trace, result, tookMs);
+  }
+
+  private noteWork(operation: Operation, shardId: ShardId, position: number): void {
+    const { level, bucketId } = operation;
+    const isOfAnyReplica = isRead(operation) && (level === ConsistencyLevel.Quorum || level === ConsistencyLevel.One);
+    if (isOfAnyReplica || this.parts.maps.bucket(bucketId)?.merging !== undefined) this.work.noteOfReplica();
+    else this.work.noteOfLeader(shardId, position, isRead(operation));
   }
 
   private tell({ kind, bucketId }: Operation, trace: Buffer, { code, message }: OperationResult, tookMs: number): void {

@@ -158,6 +158,7 @@ const settingChecks: Readonly<Record<keyof ClusterSettings, (value: unknown) => 
   leaderZones: (value) =>
     Array.isArray(value) && value.every((zone) => typeof zone === 'string' && tokenPattern.test(zone)),
   rebalance: (value) => typeof value === 'boolean',
+  leadersByLoad: (value) => typeof value === 'boolean',
   level: positive(0),
 };
 

@@ -35,6 +35,8 @@ export type MapShard = {
   readonly replicas: readonly MapReplica[];
   /** Nodes that still may hold a replica, until those above are all in place. Nearly always empty. */
   readonly leaving: readonly NodeId[];
+  /** The first replica was chosen by load, in place of this one; absent: it was not. From feature level 13 on. */
+  readonly evenLeader?: NodeId;
   /** Epoch of the map in which this entry got its present form. */
   readonly epoch: number;
 };
@@ -51,6 +53,8 @@ export type ClusterSettings = {
   readonly leaderZones: readonly string[];
   /** False: replicas leave nodes that go, but are not moved for the sake of balance. */
   readonly rebalance: boolean;
+  /** False: leaders are spread by their number alone. Absent: true. */
+  readonly leadersByLoad?: boolean;
   /** The feature level stays at this one, though all nodes speak greater ones. 0 or absent: it rises. */
   readonly level?: number;
 };

@@ -45,6 +45,12 @@ const settings: Settings = {
     parse: (text) => parseSwitch(text, 'rebalance'),
     format: (value) => (value ? 'on' : 'off'),
   },
+  leadersByLoad: {
+    name: 'leadersByLoad',
+    meaning: 'off: leaders are spread by their number alone, however busy their shards are',
+    parse: (text) => parseSwitch(text, 'leadersByLoad'),
+    format: (value) => (value ? 'on' : 'off'),
+  },
   level: {
     name: 'level',
     meaning: 'the feature level stays at this one; newest: it rises once every node speaks the next',

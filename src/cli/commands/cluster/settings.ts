@@ -12,12 +12,13 @@ export const settings: Command = {
   async run(context) {
     const { io, timeoutMs } = context;
     const client = await context.connect();
-    const { epoch, settings, level } = await askView(client, timeoutMs);
+    const { epoch, settings, level, load } = await askView(client, timeoutMs);
     if (context.args.output === 'json') {
       await write(io.out, json({ cluster: context.cluster, epoch, settings, level }));
       return exitCodes.ok;
     }
-    const shown = level === undefined ? settings : { level: 0, ...settings };
+    const usual = { ...(level && { level: 0 }), ...(load && { leadersByLoad: true }) };
+    const shown = { ...usual, ...settings };
     const rows = settingRows(shown).map(({ name, value, meaning }) => [name, value, meaning]);
     const columns = [{ name: 'SETTING' }, { name: 'VALUE' }, { name: '' }];
     await write(io.out, table(columns, rows, colorsFor(io.out, io.env)));

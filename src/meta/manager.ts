@@ -20,6 +20,8 @@ import {
 } from '../base/index.js';
 import { allShards } from '../host/index.js';
 import type { ClusterMap, MapNode, MapShard, ShardReport } from '../wire/index.js';
+import { followsLoad, leadersToSpreadBesideLoad } from './leader-choice.js';
+import { LeadersByLoad } from './leaders-by-load.js';
 import { type ChangeDraft, MapKeeper, type MapKeeperParts, shardsPerChange } from './map-keeper.js';
 import type { NodeWatch } from './node-watch.js';
 import {
@@ -27,7 +29,6 @@ import {
   homesOf,
   isMoving,
   isStranded,
-  leadersToSpread,
   movesUnderWay,
   type PlannedShard,
   plannedShards,
@@ -52,6 +53,7 @@ export class Manager {
   readonly reports = new Map<ShardId, ShardReport>();
   readonly moveBeganMs = new Map<ShardId, number>();
   readonly loads: ShardLoads;
+  private readonly leadersByLoad: LeadersByLoad;
   private planned: PlannedShard[] = [];
   /** What the plan was made from; another plan is made when it changes. */
   private plannedFor = '';
@@ -69,6 +71,7 @@ export class Manager {
     readonly keeper: MapKeeper,
   ) {
     this.loads = new ShardLoads(parts.clock, () => keeper.current);
+    this.leadersByLoad = new LeadersByLoad({ ...parts, loads: this.loads });
   }
 
   /** Begins to manage in the keeper's term. Rejects with NOT_LEADER when the term is over before the map is read. */
@@ -155,6 +158,8 @@ export class Manager {
     this.plan();
     await this.keeper.change((map) => this.movesBegin(map));
     await this.keeper.change((map) => this.leadersMove(map));
+    if (!this.isIdle) this.leadersByLoad.forget();
+    if (this.leadersByLoad.isDue) await this.keeper.change((map) => this.leadersByLoad.next(map));
   }
 
   /** Nodes that have been gone for too long, or are back. */
@@ -277,11 +282,12 @@ export class Manager {
   /** Once nothing moves, leaders are spread over the nodes anew. */
   private leadersMove(map: ClusterMap): ChangeDraft | undefined {
     if (this.planned.length > 0 || movesUnderWay(map) > 0) return undefined;
-    const key = JSON.stringify([this.plannedFor, map.settings.leaderZones]);
+    const key = JSON.stringify([this.plannedFor, map.settings.leaderZones, followsLoad(map)]);
     if (key === this.leadersSpreadFor) return undefined;
-    const shards = leadersToSpread(map);
+    const shards = leadersToSpreadBesideLoad(map);
     if (shards.length <= shardsPerChange) this.leadersSpreadFor = key;
     if (shards.length === 0) return undefined;
+    this.leadersByLoad.forget();
     const some = shards.slice(0, shardsPerChange);
     return { kind: 'leadersSpread', summary: `${some.length} shards get another leader`, shards: some };
   }

@@ -5,6 +5,8 @@ export type KeyTraffic = {
   readonly bucketId: number;
   /** In base64. */
   readonly key: string;
+  /** Absent: an older node, which does not tell. */
+  readonly shardId?: number;
   readonly readsPerSecond: number;
   readonly writesPerSecond: number;
 };
@@ -61,6 +63,8 @@ export type NodeTraffic = {
   readonly seconds: number;
   /** The busiest first. */
   readonly keys: readonly KeyTraffic[];
+  /** All keys with a `{tag}` together, in whichever bucket: `key` is the tag. Absent: an older node, which does not tell. */
+  readonly tags?: readonly KeyTraffic[];
   readonly shards: readonly ShardTraffic[];
   /** Of the last hour, the slowest first. */
   readonly slow: readonly SlowOperation[];

@@ -19,11 +19,12 @@ async function run(context: Context): Promise<number> {
   const { map, nodes, silent } = await askTraffic(await context.connect(), timeoutMs);
   const traffic = trafficOf(nodes);
   const shown = (key: Buffer): string => inOneLine(context.keyText(key));
-  const advice = adviceOn(traffic, shown);
+  const advice = adviceOn(traffic, map, shown);
   const keys = traffic.keys.map((one) => ({ ...one, bucket: bucketNameIn(map, one.bucketId) }));
   if (args.output === 'json') {
     const shownKeys = keys.map(({ key, bucketId: _, ...rest }) => ({ key: context.keyText(key), ...rest }));
-    await write(io.out, json({ ...traffic, keys: shownKeys, advice, silent }));
+    const tags = traffic.tags.map(({ key, bucketId: _, ...rest }) => ({ tag: context.keyText(key), ...rest }));
+    await write(io.out, json({ ...traffic, keys: shownKeys, tags, advice, silent }));
     return exitCodes.ok;
   }
   if (traffic.shards.length === 0) {

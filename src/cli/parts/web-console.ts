@@ -15,7 +15,7 @@ async function askBusyKeys(client: RingraftClient, timeoutMs: number): Promise<B
   const keys = traffic.keys.slice(0, maxBusyKeys);
   return {
     keys: keys.map(({ bucketId, ...one }) => ({ ...one, bucket: bucketNameIn(map, bucketId) })),
-    advice: adviceOn(traffic, (key) => key.toString()),
+    advice: adviceOn(traffic, map, (key) => key.toString()),
   };
 }
 

@@ -6,7 +6,7 @@
  */
 import { crc32 } from 'node:zlib';
 import type { Clock, ShardId } from '../../base/index.js';
-import { ringHash } from '../../ring/index.js';
+import { placementBytes, ringHash } from '../../ring/index.js';
 import type { KeyTraffic, NodeTraffic, Operation, ShardTraffic } from '../../wire/index.js';
 import type { LocalMap } from '../map/local-map.js';
 import { isRead } from './judging.js';
@@ -22,18 +22,48 @@ const minToldMs = 5000;
 
 type Counts = { reads: number; writes: number };
 /** `key` is there from the second time on: most are seen once, and need no copy. */
-type CountedKey = Counts & { readonly bucketId: number; key?: Buffer };
-type Told = Pick<NodeTraffic, 'seconds' | 'keys' | 'shards'>;
+type CountedKey = Counts & { readonly bucketId: number; readonly position: number; key?: Buffer };
+/** By a hash: in few cases two keys count as one. */
+type CountedKeys = Map<number, CountedKey>;
+type Told = Pick<NodeTraffic, 'seconds' | 'keys' | 'tags' | 'shards'>;
 
 const sumOf = ({ reads, writes }: Counts): number => reads + writes;
 const busiestFirst = (a: Counts, b: Counts): number => sumOf(b) - sumOf(a);
+
+/** undefined: there was no room for the key, and it is not counted either. */
+function countsIn(
+  counted: CountedKeys,
+  hash: number,
+  key: Buffer,
+  bucketId: number,
+  position: number,
+): Counts | undefined {
+  const known = counted.get(hash);
+  if (known !== undefined) {
+    // The bytes are part of a message, which would stay with them.
+    known.key ??= Buffer.from(key);
+    return known;
+  }
+  if (counted.size < maxCounted) {
+    const counts = { bucketId, position, reads: 0, writes: 0 };
+    counted.set(hash, counts);
+    return counts;
+  }
+  for (const [other, counts] of counted) {
+    if (counts.reads > counts.writes) counts.reads--;
+    else counts.writes--;
+    if (sumOf(counts) <= 0) counted.delete(other);
+  }
+  return undefined;
+}
 
 export class BusyKeys {
   private skipped = 1;
   private random = 1;
   private sinceMs: number;
-  /** By a hash: in few cases two keys count as one. */
-  private keys = new Map<number, CountedKey>();
+  private keys: CountedKeys = new Map();
+  /** A tag may be busy though none of its keys is. */
+  private tags: CountedKeys = new Map();
   private shards = new Map<ShardId, Counts>();
   private last: Told | undefined;
 
@@ -56,36 +86,19 @@ export class BusyKeys {
   private count(operation: Operation): void {
     if (this.clock.nowMs() - this.sinceMs >= windowMs) this.beginWindow();
     const { bucketId, key } = operation;
-    const name = crc32(key, bucketId);
-    const known = this.keys.get(name);
-    // The bytes are part of a message, which would stay with them.
-    if (known !== undefined) known.key ??= Buffer.from(key);
-    const counts = known ?? this.makeRoomFor(name, bucketId);
     const position = ringHash(key);
     const shardId = this.maps.shardAt(position);
     this.onCounted(operation, shardId, position);
     const ofShard = this.shards.get(shardId) ?? { reads: 0, writes: 0 };
     this.shards.set(shardId, ofShard);
-    for (const each of [counts, ofShard]) {
+    const tag = placementBytes(key);
+    const ofKey = countsIn(this.keys, crc32(key, bucketId), key, bucketId, position);
+    const ofTag = tag === key ? undefined : countsIn(this.tags, position, tag, bucketId, position);
+    for (const each of [ofKey, ofTag, ofShard]) {
       if (each === undefined) continue;
       if (isRead(operation)) each.reads++;
       else each.writes++;
     }
-  }
-
-  /** undefined: there was none, and it is not counted either. */
-  private makeRoomFor(name: number, bucketId: number): CountedKey | undefined {
-    if (this.keys.size < maxCounted) {
-      const counts = { bucketId, reads: 0, writes: 0 };
-      this.keys.set(name, counts);
-      return counts;
-    }
-    for (const [other, counts] of this.keys) {
-      if (counts.reads > counts.writes) counts.reads--;
-      else counts.writes--;
-      if (sumOf(counts) <= 0) this.keys.delete(other);
-    }
-    return undefined;
   }
 
   private beginWindow(): void {
@@ -93,6 +106,7 @@ export class BusyKeys {
     this.last = isLongOver ? undefined : this.counted();
     this.sinceMs = this.clock.nowMs();
     this.keys = new Map();
+    this.tags = new Map();
     this.shards = new Map();
   }
 
@@ -100,13 +114,19 @@ export class BusyKeys {
     const seconds = (this.clock.nowMs() - this.sinceMs) / 1000;
     const rate = (count: number): number => (seconds > 0 ? (count * countedPart) / seconds : 0);
     const rates = ({ reads, writes }: Counts) => ({ readsPerSecond: rate(reads), writesPerSecond: rate(writes) });
-    const keys = [...this.keys.values()].sort(busiestFirst).slice(0, maxTold);
+    const busiest = (counted: CountedKeys): readonly KeyTraffic[] =>
+      [...counted.values()]
+        .sort(busiestFirst)
+        .slice(0, maxTold)
+        .flatMap((one) => {
+          const { bucketId, key, position } = one;
+          if (key === undefined) return [];
+          return [{ bucketId, key: key.toString('base64'), shardId: this.maps.shardAt(position), ...rates(one) }];
+        });
     return {
       seconds,
-      keys: keys.flatMap((one): readonly KeyTraffic[] => {
-        const { bucketId, key } = one;
-        return key === undefined ? [] : [{ bucketId, key: key.toString('base64'), ...rates(one) }];
-      }),
+      keys: busiest(this.keys),
+      tags: busiest(this.tags),
       shards: [...this.shards]
         .sort(([, a], [, b]) => busiestFirst(a, b))
         .map(([shardId, counts]): ShardTraffic => ({ shardId, ...rates(counts) })),

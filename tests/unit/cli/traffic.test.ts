@@ -1,7 +1,9 @@
 import test from 'ava';
 import { nodeId } from '../../../src/base/index.js';
+import { growthLevel } from '../../../src/wire/index.js';
 import { FakeClient, kvctl } from '../../support/fake-client.js';
 import { aClusterMap } from '../../support/maps.js';
+import { aMap } from '../meta/fake-system.js';
 
 const nodes = ['n1', 'n2', 'n3'].map(nodeId);
 const clientOf = () => {
@@ -37,6 +39,29 @@ test('hot: where all keys are asked for alike, shards are told all the same', as
   const shards = [{ shardId: 1, readsPerSecond: 0, writesPerSecond: 100 }];
   client.trafficOf = () => ({ seconds: 30, keys: [], shards, slow: [] });
   t.regex((await kvctl(['hot'], { client })).out.toString(), /^no key stands out\n\nSHARD .*\n1 +0 +300\n$/);
+});
+
+test('hot: a split is advised for a busy shard, unless one key or tag has most of it', async (t) => {
+  const client = clientOf();
+  client.clusterMap = { map: aMap(16, nodes, { level: growthLevel }), leaders: [] };
+  const writesOf = (shardId: number): number => (shardId <= 3 ? 3000 : 100);
+  const shards = Array.from({ length: 16 }, (_, at) => ({
+    shardId: at + 1,
+    readsPerSecond: 0,
+    writesPerSecond: writesOf(at + 1),
+  }));
+  const keys = [{ ...key('{a}/counter', 0, 2800), shardId: 1 }];
+  const tags = [
+    { ...key('a', 0, 2800), shardId: 1 },
+    { ...key('tenant', 0, 2900), shardId: 2 },
+  ];
+  const idle = { seconds: 30, keys: [], tags: [], shards: [], slow: [] };
+  client.trafficOf = (node) => (node === 'n1' ? { ...idle, keys, tags, shards } : idle);
+  const { advice } = JSON.parse((await kvctl(['hot', '-o', 'json'], { client })).out.toString());
+  t.is(advice.length, 3);
+  t.regex(advice[0], /^\{a\}\/counter has 27 % of all writes.*no split helps$/);
+  t.regex(advice[1], /^keys with \{tenant\} have 28 %.*no split helps$/);
+  t.regex(advice[2], /^shard 3 has 29 %.*`kvctl shard split 3`.*autoSplit=on/);
 });
 
 test('slow: the slowest first, with what they waited for', async (t) => {

@@ -37,6 +37,18 @@ test('keys with a fiftieth of all operations are found among many thousand, with
   t.true(Math.abs(all - operations / 30) < operations / 300, `${all} operations a second`);
 });
 
+test('a busy tag is found though each of its keys is asked for once', (t) => {
+  let nowMs = 0;
+  const busy = new BusyKeys({ nowMs: () => nowMs }, maps);
+  for (; nowMs < 20_000; nowMs++) busy.note(put(nowMs % 2 === 0 ? `{tenant}/${nowMs}` : `{user${nowMs}}/name`));
+  const { keys, tags = [] } = busy.traffic;
+  t.deepEqual(keys, []);
+  t.deepEqual(
+    tags.map(({ key, writesPerSecond }) => [atob(key), Math.round(writesPerSecond / 250) * 250]),
+    [['tenant', 500]],
+  );
+});
+
 test('what is told is of now: after a quiet hour, and where another key has become busy', (t) => {
   let nowMs = 0;
   const busy = new BusyKeys({ nowMs: () => nowMs }, maps);

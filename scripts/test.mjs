@@ -75,6 +75,7 @@ const results = [];
 /** Not part of `npm test`, which somebody waits for. */
 const longTests = [
   ...[
+    'autoscale',
     'backup',
     'backup-increments',
     'backup-points',
@@ -117,7 +118,7 @@ const longAvaTests = [
     'swim-detection',
     'swim-lives',
   ],
-  ...['transaction-seeds', 'watch-seeds'],
+  ...['cluster-load', 'leaders-by-load', 'transaction-seeds', 'watch-seeds'],
 ].join('|');
 
 /** The system tests left, the longest first, by what they were when this was written: the others fill the gaps. */

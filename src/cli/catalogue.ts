@@ -55,6 +55,7 @@ const ofClusters: readonly Entry[] = [
   ['cluster', async () => (await import('./commands/cluster.js')).cluster],
   ['node', async () => (await import('./commands/node.js')).node],
   ['shard', async () => (await import('./commands/shard.js')).shard],
+  ['autoscale', async () => (await import('./commands/autoscale.js')).autoscale],
   ['bucket', async () => (await import('./commands/bucket.js')).bucket],
   ['mirror', async () => (await import('./commands/mirror.js')).mirror],
   ['backup', async () => (await import('./commands/backup.js')).backup],

@@ -1,5 +1,6 @@
 /** kvctl cluster: its commands, in the order of the help. */
 import type { Group } from '../frame/command.js';
+import { advice } from './cluster/advice.js';
 import { history } from './cluster/history.js';
 import { rollingRestart } from './cluster/rolling-restart.js';
 import { set } from './cluster/set.js';
@@ -9,5 +10,5 @@ import { status } from './cluster/status.js';
 export const cluster: Group = {
   name: 'cluster',
   describe: 'Look at and steer the cluster as a whole',
-  commands: [status, history, settings, set, rollingRestart],
+  commands: [status, advice, history, settings, set, rollingRestart],
 };

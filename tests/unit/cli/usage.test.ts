@@ -256,7 +256,7 @@ test('shell completion knows the commands below cluster, shard and node', async 
   const complete = async (...words: string[]): Promise<string[]> =>
     (await kvctl(['--get-yargs-completions', 'kvctl', ...words])).out.toString().split('\n');
   for (const [group, commands] of Object.entries({
-    cluster: ['status', 'history', 'settings', 'set', 'rolling-restart'],
+    cluster: ['status', 'advice', 'history', 'settings', 'set', 'rolling-restart'],
     shard: ['ls', 'info', 'check', 'moves', 'move', 'transfer-leader', 'rebuild'],
     node: ['ls', 'ready', 'drain', 'recommission', 'decommission', 'set', 'add', 'start', 'stop', 'restart'],
   })) {

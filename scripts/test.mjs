@@ -75,6 +75,7 @@ const results = [];
 /** Not part of `npm test`, which somebody waits for. */
 const longTests = [
   ...[
+    'autoscale',
     'backup',
     'backup-increments',
     'backup-points',
@@ -119,8 +120,8 @@ const longAvaTests = [
     'swim-detection',
     'swim-lives',
   ],
-  ...['cluster-replication', 'cluster-regions'],
-  ...['transaction-seeds', 'watch-seeds'],
+  ...['cluster-load', 'cluster-regions', 'cluster-replication', 'cluster-splits', 'leaders-by-load'],
+  ...['split-seeds', 'transaction-seeds', 'watch-seeds'],
 ].join('|');
 
 /** The system tests left, the longest first, by what they were when this was written: the others fill the gaps. */

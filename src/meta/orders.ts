@@ -214,6 +214,7 @@ const settingChecks: Readonly<Record<keyof ClusterSettings, (value: unknown) => 
   leaderRegions: (value) => Array.isArray(value) && value.every(isToken),
   rebalance: (value) => typeof value === 'boolean',
   replication: (value) => replicaCounts.includes(value),
+  leadersByLoad: (value) => typeof value === 'boolean',
   level: positive(0),
   minShards: (value) => positive(0)(value) && (value as number) <= maxShardCount,
   autoSplit: (value) => typeof value === 'boolean',

@@ -37,6 +37,8 @@ export type MapShard = {
   readonly leaving: readonly NodeId[];
   /** So many of its replicas are on their way and take the place of none: `replication` has risen. Absent: none. */
   readonly adding?: number;
+  /** The first replica was chosen by load, in place of this one; absent: it was not. From feature level 13 on. */
+  readonly evenLeader?: NodeId;
   /** Epoch of the map in which this entry got its present form. */
   readonly epoch: number;
   /** It was the upper half of the shard `from`, up to the map before that of `epoch`. Absent: the cluster was founded with it. */
@@ -67,6 +69,8 @@ export type ClusterSettings = {
   readonly rebalance: boolean;
   /** As it was last ordered; the map's `replication` follows it. Absent: as the cluster was founded. */
   readonly replication?: number;
+  /** False: leaders are spread by their number alone. Absent: true. */
+  readonly leadersByLoad?: boolean;
   /** The feature level stays at this one, though all nodes speak greater ones. 0 or absent: it rises. */
   readonly level?: number;
   /** The widest shard is split until there are so many. */

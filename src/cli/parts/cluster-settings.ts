@@ -72,6 +72,12 @@ const settings: Settings = {
     },
     format: String,
   },
+  leadersByLoad: {
+    name: 'leadersByLoad',
+    meaning: 'off: leaders are spread by their number alone, however busy their shards are',
+    parse: (text) => parseSwitch(text, 'leadersByLoad'),
+    format: (value) => (value ? 'on' : 'off'),
+  },
   level: {
     name: 'level',
     meaning: 'the feature level stays at this one; newest: it rises once every node speaks the next',

@@ -98,7 +98,8 @@ export const rooms = {
     map: [],
     turn: ['groups'],
     transactions: ['groups', 'map'],
-    operations: ['groups', 'map', 'transactions', 'turn'],
+    bounds: ['groups', 'map'],
+    operations: ['bounds', 'groups', 'map', 'transactions', 'turn'],
     replicas: ['groups', 'map', 'operations', 'turn'],
     leases: ['groups', 'map', 'operations', 'turn'],
     disks: ['groups', 'replicas', 'turn'],
@@ -121,7 +122,8 @@ export const rooms = {
   kv: {
     records: [],
     sessions: ['records'],
-    values: ['indexes', 'records'],
+    eviction: [],
+    values: ['eviction', 'indexes', 'records'],
     changes: ['records'],
     indexes: ['records'],
     leases: ['records'],
@@ -131,7 +133,7 @@ export const rooms = {
     snapshots: ['indexes', 'records', 'sessions', 'values', 'shards'],
     digests: ['records', 'shards'],
     backups: ['changes', 'leases', 'records', 'shards'],
-    upkeep: ['changes', 'indexes', 'records', 'values', 'shards'],
+    upkeep: ['changes', 'eviction', 'indexes', 'records', 'values', 'shards'],
   },
 };
 

@@ -26,6 +26,7 @@ export const errorCodes = [
   'TOO_STALE',
   'LEASE_OVER',
   'NOT_UNIQUE',
+  'BUCKET_FULL',
 ] as const;
 
 export type ErrorCode = (typeof errorCodes)[number];

@@ -24,6 +24,7 @@ import { nodeStatus, type Program, thisProgram } from './administration/status.j
 import { SystemShard } from './administration/system-shard.js';
 import { Announcer } from './announcements/announcer.js';
 import { BackupServer } from './backups/backup-server.js';
+import { BucketBounds } from './bounds/bucket-bounds.js';
 import { ChangeServer } from './changes/change-server.js';
 import { ShardHomes } from './changes/shard-homes.js';
 import { Comparisons } from './digests/comparisons.js';
@@ -121,6 +122,7 @@ export class Host {
   private readonly outbox: ResultOutbox;
   private readonly held: Replicas;
   private readonly saver: MapSaver;
+  private readonly bounds: BucketBounds;
   private leaderless: Leaderless | undefined;
   /** In the order in which they start. */
   private readonly living: readonly Living[];
@@ -161,13 +163,14 @@ export class Host {
     const times = new TimedOperations(parts);
     const answers = new Answers({ outbox, options, times });
     const settling = new Settling({ ...shared, door: () => this.transactionDoor });
-    const writes = new Writes({ ...shared, answers });
+    const bounds = new BucketBounds(shared);
+    const writes = new Writes({ ...shared, answers, bounds });
     const leases = new LeaseKeeper({ ...shared, answers });
-    const reads = new Reads({ ...shared, largeAnswers, answers, settling, leases });
+    const reads = new Reads({ ...shared, largeAnswers, answers, settling, leases, bounds });
     const judge = new Judge({ ...shared, answers });
     const stepJudge = new StepJudge(shared);
     const leaderless = (): Leaderless | undefined => this.leaderless;
-    const operations = new OperationServer({ ...shared, judge, stepJudge, answers, writes, reads, leaderless });
+    const operations = new OperationServer({ ...shared, judge, stepJudge, answers, writes, reads, leaderless, bounds });
     const readIndexes = new ReadIndexes({ ...shared, reads });
     const changes = new ChangeServer({ ...shared, reads });
     const scans = new ScanServer({ ...shared, largeAnswers, readIndexes, leaderless });
@@ -196,8 +199,8 @@ export class Host {
         proposers: [writes],
         readAsker: reads,
         // Writes first: who waits for one has waited for the log and a majority already.
-        appliedFollowers: [writes, reads, leases, changes, announcer],
-        roleFollowers: [writes, leases, changes, announcer],
+        appliedFollowers: [writes, reads, leases, changes, announcer, bounds],
+        roleFollowers: [writes, leases, changes, announcer, bounds],
         leaderFollowers: [homes],
         membershipFollowers: [peers],
         // Reads make answers, so they come before those leave. What is for other nodes leaves first: their answers are waited for.
@@ -207,7 +210,7 @@ export class Host {
     // What is wrong here is known before others are looked at, and both before replicas and leaders are moved.
     const duties = [
       ...[trimmer, disks, damage, peers, readIndexes, changes, leases, bucketDrops, comparisons, placement],
-      ...[settling, writes, uniqueRules],
+      ...[settling, writes, uniqueRules, bounds],
     ];
     const ticker = new Ticker({ clock, groups, peers, duties });
     const inbox = new GroupInbox({ ...shared, peers, ticker, fitness: disks });
@@ -239,10 +242,11 @@ export class Host {
     this.outbox = outbox;
     this.held = replicas;
     this.saver = saver;
+    this.bounds = bounds;
     // Time begins when everybody is there.
     this.living = [
       ...[damage, inbox, operations, readIndexes, changes, scans, snapshots, comparisons, admin, replicas],
-      ...[trimmer, sweeper, mapServer, placement, ticker],
+      ...[trimmer, sweeper, bounds, mapServer, placement, ticker],
     ];
     // The links first: what is for a node without one is lost.
     this.mapFollowers = [
@@ -251,6 +255,7 @@ export class Host {
       { onMap: (map) => useBuckets(parts, map) },
       bucketDrops,
       uniqueRules,
+      bounds,
       announcer,
       backups,
       placement,
@@ -269,7 +274,7 @@ export class Host {
     this.counting = [
       caches,
       ...[turns, inbox, reads, writes, leases, answers, operations, scans, changes, readIndexes, peers, outbox],
-      ...[trimmer, sweeper, snapshots, replicas, disks, damage, comparisons, announcer, settling, backups],
+      ...[trimmer, sweeper, snapshots, replicas, disks, damage, comparisons, announcer, settling, backups, bounds],
     ];
   }
 
@@ -376,7 +381,7 @@ export class Host {
       latencies: this.latencies(),
       counters: Object.assign({}, ...this.counting.map(({ counters }) => counters), this.leaderless?.counters),
     };
-    return nodeStatus({ ...facts, indexes: this.parts.store.indexes.progress }, only);
+    return nodeStatus({ ...facts, indexes: this.parts.store.indexes.progress, buckets: this.bounds.uses }, only);
   }
 
   /**

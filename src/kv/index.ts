@@ -5,6 +5,7 @@ export { copyEventsKey, copyKey, type DirectKey, type DirectShard } from './comm
 export { numberIn } from './commands/increment.js';
 export type { Digests, KnownDigests, ShardDigest } from './digests/digests.js';
 export { HashTree } from './digests/hash-tree.js';
+export { KeyOrder, type SizedKey } from './eviction/key-order.js';
 export type { FieldIndex } from './indexes/field-keys.js';
 export { leaderlessPart, rangesOfPart } from './leaderless-part.js';
 export type { HangingKey, Lease, LeaseTable } from './leases/lease-table.js';
@@ -12,6 +13,7 @@ export { type FirstStart, NodeNotebook } from './node-notebook.js';
 export type { Arc, ExpiredKey, ShardPlace } from './records/keys.js';
 export { isUnreadable } from './records/sound-reads.js';
 export { lockedOutcome, type Outcome } from './sessions/outcome.js';
+export type { BucketTally } from './shards/bucket-tally.js';
 export type { DamagedShards } from './shards/damaged-shards.js';
 export type { ShardQuery } from './shards/shard-find.js';
 export type { ArcOf, ShardPosition } from './shards/shard-state.js';

@@ -47,6 +47,7 @@ import { Compactor } from './upkeep/compactor.js';
 import { expiredKeys, keysOver } from './upkeep/expired-keys.js';
 import { IndexKeeper } from './upkeep/index-keeper.js';
 import { ShardCleaner } from './upkeep/shard-cleaner.js';
+import { TallyKeeper } from './upkeep/tally-keeper.js';
 import { type FoundNow, Reader, type ReadKey, type ReadValue } from './values/reader.js';
 import { type ScanCallback, type ScanParts, type ScanQuery, scan } from './values/scan.js';
 import { type FoundStretch, readStretch, type StretchQuery } from './values/shard-stretch.js';
@@ -77,6 +78,7 @@ export class Store {
   readonly copies: FixedCopies;
   private readonly knownIndexes = new KnownIndexes();
   readonly indexes: IndexKeeper;
+  readonly tallies: TallyKeeper;
   private readonly compactor: Compactor | undefined;
 
   private constructor(
@@ -125,6 +127,7 @@ export class Store {
     this.replacer = new StateReplacer({ engine, clock, files, reader, buckets, indexes: known });
     const sync = (): Promise<void> => this.syncApplied();
     this.indexes = new IndexKeeper({ engine, clock, pipeline, damage, shards, known, sync, onFailure });
+    this.tallies = new TallyKeeper({ engine, clock, pipeline, shards, orderMemoryBytes: cacheBytes });
     const { deletions } = engine;
     this.compactor = deletions && new Compactor({ engine, deletions, clock, freeBytes });
   }
@@ -144,9 +147,10 @@ export class Store {
   }
 
   /** How the cache is divided among the buckets there are. */
-  useBuckets(buckets: readonly Pick<MapBucket, 'id' | 'cacheShare' | 'isRemoved'>[]): void {
+  useBuckets(buckets: readonly Pick<MapBucket, 'id' | 'cacheShare' | 'cacheEvict' | 'isRemoved'>[]): void {
     const shares = buckets.filter(({ cacheShare, isRemoved }) => cacheShare > 0 && !isRemoved);
     this.values.useShares(new Map(shares.map(({ id, cacheShare }) => [id, cacheShare])));
+    this.values.usePolicies(new Map(shares.flatMap(({ id, cacheEvict }) => (cacheEvict ? [[id, cacheEvict]] : []))));
   }
 
   /** Of the memory that it was opened with, the rest is somebody else's for now. */
@@ -459,6 +463,7 @@ export class Store {
   /** Writes what was applied. The engine stays open. */
   async close(): Promise<void> {
     await this.indexes.stop();
+    await this.tallies.stop();
     await this.cleaner.stop();
     await this.digests.stop();
     await this.copies.stop();

@@ -5,6 +5,7 @@ import {
   type BucketWish,
   backupLevel,
   type ClusterMap,
+  growthLevel,
   leaderlessLevel,
   levelOf,
   levelWithoutMarks,
@@ -73,14 +74,16 @@ function checkBucketCount(map: ClusterMap): void {
 }
 
 /** The feature level that every node has to speak for a bucket. */
-export const levelOfBucket = ({ mode, history = 1, announce, mirror }: BucketWish): number => {
+export const levelOfBucket = ({ mode, history = 1, announce, mirror, maxBytes, cacheEvict }: BucketWish): number => {
+  if (maxBytes || (cacheEvict ?? 'none') !== 'none') return growthLevel;
   if (mirror) return mode === 'leaderless' ? sitesLevel : mirrorsLevel;
   if (mode === 'leaderless') return leaderlessLevel;
   if (history > 1) return versionsLevel;
   return announce === true ? announcementsLevel : firstFeatureLevel;
 };
 
-function needOf({ mode, history, mirror }: MapBucket): string {
+function needOf({ mode, history, mirror, maxBytes, cacheEvict }: MapBucket): string {
+  if (maxBytes !== undefined || cacheEvict !== undefined) return 'maxBytes, evict and cacheEvict need';
   if (mirror !== undefined) return mode === 'leaderless' ? 'buckets that two sites write need' : 'mirrors need';
   if (mode === 'leaderless') return 'leaderless buckets need';
   return history === undefined ? 'buckets that announce their changes need' : 'a history needs';
@@ -107,8 +110,9 @@ function unusedId(map: ClusterMap): MapBucket['id'] {
 export function configureBucket(map: ClusterMap, order: BucketOrder<'configureBucket'>): ChangeDraft | undefined {
   const { op: _op, name, ...set } = order;
   const known = bucketOf(map, name);
-  const { mirror: _, ...independent } = known;
-  const before = set.mirror === null ? independent : known;
+  const { maxBytes: _maxBytes, evict: _evict, cacheEvict: _cacheEvict, ...unbounded } = known;
+  const { mirror: _, ...independent } = unbounded;
+  const before = set.mirror === null ? independent : unbounded;
   const bucket = wholeBucket({ ...before, ...settingsAsked(set, map.replication, known, map.epoch + 1) });
   if (JSON.stringify(settingsOfBucket(bucket)) === JSON.stringify(settingsOfBucket(known))) return undefined;
   checkLevel(map, bucket);

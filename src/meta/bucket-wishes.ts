@@ -1,5 +1,6 @@
 /** From what an order or a configuration says of a bucket to its settings. What cannot go together is refused. Pure. */
 import type { BucketSettings, BucketWish, MapBucket, Merging } from '../wire/index.js';
+import { boundsAsked } from './bucket-bounds.js';
 import { bad } from './orders.js';
 
 /** What only leaderless buckets have. */
@@ -16,8 +17,9 @@ export function settingsAsked(
   epoch = 1,
 ): Partial<BucketSettings> {
   if (known !== undefined) checkLasting(wish, known);
-  const { merge: _merge, writeQuorum: _write, readQuorum: _read, strict: _strict, mirror, ...others } = wish;
-  const settings = { ...others, ...(mirror && { mirror }) };
+  const { merge: _merge, writeQuorum: _write, readQuorum: _read, strict: _strict, mirror, ...rest } = wish;
+  const { evict: _evict, cacheEvict: _cacheEvict, maxBytes: _maxBytes, ...others } = rest;
+  const settings = { ...others, ...boundsAsked(wish, known), ...(mirror && { mirror }) };
   if ((wish.mode ?? known?.mode) === 'leaderless') {
     if (wish.announce === true) {
       throw bad(

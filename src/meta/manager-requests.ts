@@ -19,6 +19,7 @@ import {
   type OperationChecks,
   optional,
   parseRequest,
+  policyWords,
   required,
   type ShardReport,
 } from '../wire/index.js';
@@ -62,6 +63,9 @@ const bucketSettings = {
     'a number from 0 to 1',
     (value) => isNumber(value) && (value as number) >= 0 && (value as number) <= 1,
   ),
+  cacheEvict: oneOf(policyWords),
+  maxBytes: optional('bytes, or 0 for no bound', isCount),
+  evict: oneOf(policyWords),
   history: optional(
     `versions, 1 to ${maxKeptVersions}`,
     (value) => isPositive(value) && (value as number) <= maxKeptVersions,

@@ -23,6 +23,7 @@ const statuses: Readonly<Record<ErrorCode, number>> = {
   DISK_FULL: 503,
   TIMEOUT: 504,
   SESSION_EXPIRED: 504,
+  BUCKET_FULL: 507,
 };
 
 export const statusOf = (code: ErrorCode): number => statuses[code];

@@ -2,6 +2,7 @@
 
 import type { ErrorCode, Happened, LatencyFigures, NodeId, ReplicaId, ShardId } from '../base/index.js';
 import type { BackupAnswer, BackupRequest } from './backups.js';
+import type { BucketUse } from './bounds.js';
 import type { bucketLevels } from './buckets.js';
 import type { ClusterMap } from './cluster-map.js';
 import type { DigestAnswer, NodeComparisons, ReplicaDifference } from './comparisons.js';
@@ -121,6 +122,8 @@ export type NodeStatus = {
     /** Writes that bring in a value of another key are refused in all of its shards here. */
     readonly isUnique?: boolean;
   }[];
+  /** Of each bucket that has a bound. Absent: none has. */
+  readonly buckets?: readonly BucketUse[];
   /** Absent: an older node, which does not tell. */
   readonly latencies?: NodeLatencies;
   /** Monotonic counters since the start, by name. */

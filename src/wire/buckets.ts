@@ -3,6 +3,7 @@
  * ever gets it; its name is free. The map remembers it by its id alone, and up to feature level 2 as a marked bucket.
  */
 import { type BucketId, firstFeatureLevel, type IdRange, IdRanges } from '../base/index.js';
+import type { EvictionPolicy, PolicyWord } from './bounds.js';
 import type { Mirroring } from './mirrors.js';
 
 export const bucketModes = ['consistent', 'available', 'leaderless'] as const;
@@ -43,6 +44,12 @@ export type BucketSettings = {
   readonly maxValueBytes: number;
   /** Fraction of a node's cache of values that is the bucket's own; 0: it shares the common one. */
   readonly cacheShare: number;
+  /** By which values leave that part of the cache. Absent: as they leave the common one. */
+  readonly cacheEvict?: EvictionPolicy;
+  /** What its keys, values and versions may take together. Absent: there is no bound. Never of a leaderless bucket, or of a mirror. */
+  readonly maxBytes?: number;
+  /** By which keys go where it is full. Absent: writes that add are refused then. */
+  readonly evict?: EvictionPolicy;
   /** How many versions of a value are kept, the newest included. Absent: that alone. Never of a leaderless bucket. */
   readonly history?: number;
   /** Each change is published (`announcements.ts`). Absent where none is. */
@@ -54,7 +61,9 @@ export type BucketSettings = {
 };
 
 /** What an order or a configuration says of a bucket. The rest is as it was, or as usual. */
-export type BucketWish = Partial<Omit<BucketSettings, 'merging' | 'mirror'>> & {
+export type BucketWish = Partial<Omit<BucketSettings, 'merging' | 'mirror' | 'evict' | 'cacheEvict'>> & {
+  readonly evict?: PolicyWord;
+  readonly cacheEvict?: PolicyWord;
   /** null: it follows nobody any more. */
   readonly mirror?: Mirroring | null;
   readonly merge?: MergeKind;
@@ -109,6 +118,20 @@ export const usualBucket: BucketSettings = {
   cacheShare: 0,
 };
 
+type Bounds = Pick<BucketSettings, 'cacheEvict' | 'maxBytes' | 'evict'>;
+
+/** Those that it has. A policy is none without what it is for. */
+export const boundsOfBucket = ({
+  cacheShare,
+  cacheEvict,
+  maxBytes,
+  evict,
+}: { readonly [Name in keyof Bounds | 'cacheShare']?: BucketSettings[Name] | undefined }): Bounds => ({
+  ...(cacheShare && cacheEvict ? { cacheEvict } : {}),
+  ...(maxBytes ? { maxBytes } : {}),
+  ...(maxBytes && evict ? { evict } : {}),
+});
+
 /** A bucket as an earlier version or a configuration has it: what it does not say is as usual. */
 export const wholeBucket = (bucket: Pick<MapBucket, 'id' | 'name'> & Partial<MapBucket>): MapBucket => ({
   id: bucket.id,
@@ -118,6 +141,7 @@ export const wholeBucket = (bucket: Pick<MapBucket, 'id' | 'name'> & Partial<Map
   ttlMs: bucket.ttlMs ?? usualBucket.ttlMs,
   maxValueBytes: bucket.maxValueBytes ?? usualBucket.maxValueBytes,
   cacheShare: bucket.cacheShare ?? usualBucket.cacheShare,
+  ...boundsOfBucket(bucket),
   ...((bucket.history ?? 1) > 1 ? { history: bucket.history as number } : {}),
   ...(bucket.announce === true ? { announce: true } : {}),
   ...(bucket.merging === undefined ? {} : { merging: bucket.merging }),
@@ -163,12 +187,14 @@ export const settingsOfBucket = ({
   announce,
   merging,
   mirror,
+  ...others
 }: MapBucket): BucketSettings => ({
   mode,
   defaultLevel,
   ttlMs,
   maxValueBytes,
   cacheShare,
+  ...boundsOfBucket({ ...others, cacheShare }),
   ...(history === undefined ? {} : { history }),
   ...(announce === undefined ? {} : { announce }),
   ...(merging === undefined ? {} : { merging }),

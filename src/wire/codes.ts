@@ -23,14 +23,19 @@ const numbers: Readonly<Record<ErrorCode, number>> = {
   TOO_STALE: 19,
   LEASE_OVER: 20,
   NOT_UNIQUE: 21,
+  BUCKET_FULL: 22,
 };
 
 const byNumber = new Map<number, ErrorCode>(
   (Object.entries(numbers) as [ErrorCode, number][]).map(([code, number]) => [number, code]),
 );
 
+const bucketFullWords =
+  "the bucket is full in the key's shard (delete keys, or see --max-bytes and --evict of kvctl bucket config)";
+
 /** Why a write could not be done with what its key holds; undefined: its code says it. */
 export function refusalWords(code: number): string | undefined {
+  if (code === numbers.BUCKET_FULL) return bucketFullWords;
   if (code === numbers.BAD_REQUEST) return 'the value is not a whole number, or would be none within 2^53';
   return code === numbers.TOO_LARGE ? 'the value would be larger than a value may be' : undefined;
 }

@@ -11,6 +11,7 @@ import {
   WireReader,
   WireWriter,
 } from '../proto/index.js';
+import { noteFullBuckets } from './bounds.js';
 import { noteLease } from './leases.js';
 import type { Command, CommandBatch, CommandKind, ConditionKind, SessionReference } from './operations.js';
 
@@ -32,7 +33,8 @@ const commandBytes = (command: Command): number =>
   numberFieldBytes(command.maxOldValueBytes) +
   numberFieldBytes(command.maxVersions) +
   numberFieldBytes(command.versionsTtlMs) +
-  // Its tag has two bytes.
+  // Their tags have two bytes.
+  (command.fullBuckets === undefined ? 0 : 1 + bytesFieldBytes(command.fullBuckets)) +
   (command.lease === undefined ? 0 : 1 + bytesFieldBytes(command.lease));
 
 function writeCommand(writer: WireWriter, command: Command): void {
@@ -51,6 +53,7 @@ function writeCommand(writer: WireWriter, command: Command): void {
   writer.numberField(104, command.maxVersions);
   writer.numberField(112, command.versionsTtlMs);
   if (command.lease !== undefined) writer.bytesField(162, command.lease);
+  if (command.fullBuckets !== undefined) writer.bytesField(170, command.fullBuckets);
 }
 
 export function encodeCommandBatch({ timeStampMs, featureLevel, sessions, commands }: CommandBatch): Buffer {
@@ -160,6 +163,9 @@ function readCommand(reader: WireReader): Command {
         break;
       case 162:
         noteLease(command, reader.view());
+        break;
+      case 170:
+        noteFullBuckets(command, reader.view());
         break;
       default:
         reader.skip(tag, 1);

@@ -9,6 +9,7 @@ import type { BucketId } from '../base/index.js';
  * `Purge`: the key goes with all its versions. `ExpireLeased`: a key goes whose lease is over. `DropBucket`: the bucket was removed, the
  * shard forgets what it holds of it. `Digest`: changes nothing; the replicas are compared as they are after it. `UniqueFields`: see `unique.ts`.
  * `Barrier`: changes nothing; a backup has the shard as it is after it. `Restore`: see `backups.ts`.
+ * `Evict`: a key goes to make room in its bucket.
  */
 export const CommandKind = {
   Put: 1,
@@ -18,6 +19,7 @@ export const CommandKind = {
   Touch: 5,
   Reclaim: 6,
   Purge: 7,
+  Evict: 8,
   Transaction: 20,
   GrantLease: 30,
   EndLease: 31,
@@ -120,6 +122,8 @@ export type Command = {
   versionsTtlMs: number;
   /** Of a put: the lease that the key hangs on, as `leases.ts` writes it. Absent otherwise: few have one, and the others pay nothing. */
   lease?: Buffer;
+  /** Buckets that it may add no bytes to, as `bounds.ts` writes them. Absent: there is none. */
+  fullBuckets?: Buffer;
 };
 
 /** `clientId` is the map key (latin1) of the client's 8 random bytes. */

@@ -119,6 +119,7 @@ export type StatusParts = {
   readonly latencies: NodeLatencies;
   readonly counters: Readonly<Record<string, number>>;
   readonly indexes: NonNullable<NodeStatus['indexes']>;
+  readonly buckets?: NodeStatus['buckets'];
 };
 
 /** With `only`: that shard alone, in detail. */
@@ -148,6 +149,7 @@ export function nodeStatus(parts: StatusParts, only?: ShardId): NodeStatus {
     ...(options.engine === undefined ? {} : { engine: options.engine }),
     memory: program.memory,
     ...(parts.indexes.length === 0 ? {} : { indexes: parts.indexes }),
+    ...(parts.buckets?.length ? { buckets: parts.buckets } : {}),
     latencies: parts.latencies,
     counters: parts.counters,
   };

@@ -85,9 +85,16 @@ export class CommandBuilder {
 
   /**
    * `nowMs` is the leader's wall clock: the time all replicas will use to decide about this command. `maxValueBytes` is
-   * what a value may grow to, `maxVersions` how many of its versions are kept.
+   * what a value may grow to, `maxVersions` how many of its versions are kept, `fullBuckets` where it may add nothing.
    */
-  add(pending: PendingOperation, batch: SessionReference, nowMs: number, maxValueBytes: number, maxVersions = 0): void {
+  add(
+    pending: PendingOperation,
+    batch: SessionReference,
+    nowMs: number,
+    maxValueBytes: number,
+    maxVersions = 0,
+    fullBuckets?: Buffer,
+  ): void {
     const { operation } = pending;
     const kind = commandKindOf(operation.kind);
     assert(kind !== undefined, 'only writes become commands');
@@ -125,6 +132,7 @@ export class CommandBuilder {
       versionsTtlMs: 0,
     };
     if (lease !== undefined) command.lease = lease;
+    if (fullBuckets !== undefined) command.fullBuckets = fullBuckets;
     current.batch.commands.push(command);
     current.operations.push(pending);
     current.bytes += bytes;

@@ -8,6 +8,7 @@ import { type Clock, emptyBytes, momentOf } from '../../base/index.js';
 import type { ReadValue, Store } from '../../kv/index.js';
 import type { Bus, LargeAnswers } from '../../transport/index.js';
 import { type ConsistencyLevel, OperationKind } from '../../wire/index.js';
+import type { BucketBounds } from '../bounds/bucket-bounds.js';
 import type { Group } from '../groups/group.js';
 import type { Groups } from '../groups/groups.js';
 import type { PendingOperation, ReadSteps } from '../groups/pending.js';
@@ -28,6 +29,7 @@ export type LeaderReadsParts = {
   readonly largeAnswers: LargeAnswers;
   readonly answers: Pick<Answers, 'answer' | 'unreadable'>;
   readonly groups: Groups;
+  readonly bounds?: Pick<BucketBounds, 'noteRead'>;
   /** Whether something may have been decided for its key that does not show here. If so, the read comes again, or is answered. */
   readonly waitsForTransaction: (read: ServableRead) => boolean;
 };
@@ -73,6 +75,7 @@ export class LeaderReads {
   }
 
   private answer({ pending, level, group }: ServableRead, value: ReadValue, isInTurn = false): void {
+    this.parts.bounds?.noteRead(group, pending.operation, value);
     // As of now: the value may show what was applied while it was fetched, and its reader must not go back behind that.
     this.parts.answers.answer(pending, readResult(pending.operation, value, level, group.raft.appliedIndex), isInTurn);
   }

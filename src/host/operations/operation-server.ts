@@ -13,6 +13,7 @@ import {
   type OperationBatch,
   OperationKind,
 } from '../../wire/index.js';
+import type { BucketBounds } from '../bounds/bucket-bounds.js';
 import type { Groups } from '../groups/groups.js';
 import type { HostOptions } from '../groups/options.js';
 import type { PendingOperation } from '../groups/pending.js';
@@ -36,6 +37,7 @@ export type OperationServerParts = {
   readonly answers: Answers;
   readonly writes: Writes;
   readonly reads: Reads;
+  readonly bounds?: Pick<BucketBounds, 'delayOf'>;
   /** Absent: there is none here yet. */
   readonly leaderless: () => Leaderless | undefined;
   readonly room?: { readonly isFull: boolean };
@@ -164,6 +166,12 @@ export class OperationServer {
       (isStep ? stepJudge.complete(operation, group.shardId, batch.mapEpoch) : undefined);
     if (obstacle !== undefined) {
       answers.refuse(replyTo, obstacle);
+      return;
+    }
+    const delay = this.parts.bounds?.delayOf(group, operation);
+    if (delay !== undefined) {
+      // Answered by what becomes of the copy that was proposed.
+      if (!writes.isProposed(group, pending)) answers.refuse(replyTo, errorResult(operation.requestId, 'BUSY', delay));
       return;
     }
     if (!isWrite(operation)) reads.take(group, pending);

@@ -11,6 +11,7 @@ import type { Store } from '../../kv/index.js';
 import type { ReadState } from '../../raft/index.js';
 import type { Bus, LargeAnswers } from '../../transport/index.js';
 import { ConsistencyLevel, isLeaseKind } from '../../wire/index.js';
+import type { BucketBounds } from '../bounds/bucket-bounds.js';
 import type { Group } from '../groups/group.js';
 import type { Groups } from '../groups/groups.js';
 import type { Confirmation, PendingOperation, ReadRound, ReadSteps } from '../groups/pending.js';
@@ -33,6 +34,7 @@ export type ReadsParts = {
   readonly store: Store;
   readonly largeAnswers: LargeAnswers;
   readonly groups: Groups;
+  readonly bounds?: Pick<BucketBounds, 'noteRead'>;
   readonly answers: Answers;
   readonly settling: Pick<Settling, 'reveal'>;
 };

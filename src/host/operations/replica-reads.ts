@@ -25,6 +25,7 @@ import {
   OperationKind,
   type OperationResult,
 } from '../../wire/index.js';
+import type { BucketBounds } from '../bounds/bucket-bounds.js';
 import type { Group } from '../groups/group.js';
 import type { Groups } from '../groups/groups.js';
 import type { PendingOperation } from '../groups/pending.js';
@@ -40,6 +41,7 @@ export type ReplicaReadsParts = {
   readonly largeAnswers: LargeAnswers;
   readonly answers: Pick<Answers, 'answer'>;
   readonly groups: Groups;
+  readonly bounds?: Pick<BucketBounds, 'noteRead'>;
 };
 
 /** What was decided for a key that a transaction has shows in an entry to come. */
@@ -91,11 +93,13 @@ export class ReplicaReads {
       return true;
     }
     if (hit !== undefined) {
+      this.parts.bounds?.noteRead(group, operation, hit.value);
       answers.answer(pending, { ...readResult(operation, hit.value, level, appliedIndex), ...facts }, isInTurn);
       return true;
     }
     store.getMany([readKeyOf(operation, bus.maxPayloadBytes)], wallMs, (error, [value]) => {
       if (error === undefined) {
+        this.parts.bounds?.noteRead(group, operation, value);
         const shownIndex = group.raft.appliedIndex;
         answers.answer(pending, { ...readResult(operation, value, level, appliedIndex), ...facts, shownIndex });
       } else answers.answer(pending, errorResult(requestId, group.hasStandIn ? 'BUSY' : 'CORRUPT', error.message));

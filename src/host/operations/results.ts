@@ -102,6 +102,8 @@ export const messageOfOutcome = (code: number, { maxOldValueBytes, kind, lease }
   switch (codeOf(code)) {
     case 'LEASE_OVER':
       return 'nothing was written: its lease is over, or was never granted';
+    case 'BUCKET_FULL':
+      return `nothing was written: ${refusalWords(code)}`;
     case 'CONFLICT':
       return kind === OperationKind.GrantLease ? 'there is a lease of this name' : '';
     case 'TOO_LARGE':

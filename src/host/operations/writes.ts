@@ -22,6 +22,7 @@ import {
   okCode,
   type SessionReference,
 } from '../../wire/index.js';
+import type { BucketBounds } from '../bounds/bucket-bounds.js';
 import type { Group } from '../groups/group.js';
 import type { Groups } from '../groups/groups.js';
 import type { HostOptions } from '../groups/options.js';
@@ -41,6 +42,7 @@ export type WritesParts = {
   readonly groups: Groups;
   readonly maps: LocalMap;
   readonly answers: Answers;
+  readonly bounds?: Pick<BucketBounds, 'admit' | 'makeRoom' | 'onProposed'>;
 };
 
 export class Writes implements Proposer, AppliedFollower, RoleFollower {
@@ -73,7 +75,8 @@ export class Writes implements Proposer, AppliedFollower, RoleFollower {
     wallMs: number,
   ): void {
     const maxValueBytes = bucket?.maxValueBytes || this.parts.options.limits.maxValueBytes;
-    group.builder.add(pending, session, wallMs, maxValueBytes, bucket?.history);
+    const fullBuckets = this.parts.bounds?.admit(group, pending.operation);
+    group.builder.add(pending, session, wallMs, maxValueBytes, bucket?.history, fullBuckets);
   }
 
   /** Proposes again what did nothing while a transaction had its key, where that has gone. */
@@ -108,7 +111,14 @@ export class Writes implements Proposer, AppliedFollower, RoleFollower {
   }
 
   propose(group: Group): void {
-    if (group.builder.isEmpty || group.isHeld) return;
+    if (group.isHeld) return;
+    const { bounds } = this.parts;
+    bounds?.makeRoom(group);
+    if (!group.builder.isEmpty) this.proposeGathered(group);
+    bounds?.onProposed(group);
+  }
+
+  private proposeGathered(group: Group): void {
     const { raft } = group;
     for (const { data, batch, operations } of group.builder.take(this.parts.maps.featureLevel)) {
       const proposed = raft.propose(data);

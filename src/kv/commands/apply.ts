@@ -33,6 +33,7 @@ import { effectOf, hasKey, needsOldValue, outlivesBucket } from './command-kinds
 import { holds } from './conditions.js';
 import { ofDroppedBucket, refused } from './effect.js';
 import { EntryMemory, lastingMemoryLevel } from './entry-memory.js';
+import { overfills } from './full-bucket.js';
 import type { KeyWriter } from './key-writer.js';
 import type { LookedUp } from './look-ups.js';
 import type { PreparedEntry } from './prepared-entry.js';
@@ -44,6 +45,7 @@ const sessionTableEveryEntries = 512;
 const conflict = codeNumber('CONFLICT');
 const tooLarge = codeNumber('TOO_LARGE');
 const notUnique = codeNumber('NOT_UNIQUE');
+const bucketFull = codeNumber('BUCKET_FULL');
 
 export type AppliedEntry = {
   readonly entry: Entry;
@@ -174,6 +176,7 @@ export class Applier {
     const before = this.before(command, lookedUp);
     const current = before !== undefined && isLive(before, shard.timeMs) ? before : undefined;
     if (command.condition !== ConditionKind.None && !holds(command, current)) return refused(conflict, current);
+    if (overfills(shard, command, before, current)) return refused(bucketFull, current);
     if (bringsUnlookedFor(shard, command, before, current)) return refused(notUnique, current);
     const effect = effectOf(command.kind);
     if (command.maxOldValueBytes === 0) return effect(this.writer, shard, command, before, current);

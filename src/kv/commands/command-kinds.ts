@@ -8,6 +8,7 @@ import { digest } from './digest.js';
 import { dropBucket } from './drop-bucket.js';
 import type { Effect } from './effect.js';
 import { endLease } from './end-lease.js';
+import { evict } from './evict.js';
 import { expireLeased } from './expire-leased.js';
 import { grantLease } from './grant-lease.js';
 import { increment } from './increment.js';
@@ -27,6 +28,7 @@ const effects: Readonly<Partial<Record<CommandKind, Effect>>> = {
   [CommandKind.Touch]: touch,
   [CommandKind.Reclaim]: reclaim,
   [CommandKind.Purge]: purge,
+  [CommandKind.Evict]: evict,
   [CommandKind.GrantLease]: grantLease,
   [CommandKind.EndLease]: endLease,
   [CommandKind.ExpireLeased]: expireLeased,
@@ -47,11 +49,12 @@ export function effectOf(kind: CommandKind): Effect {
 const isOfLease = (kind: CommandKind): boolean => kind === CommandKind.GrantLease || kind === CommandKind.EndLease;
 
 /** Whether the outcome of a command depends on what its key held before. */
-export const needsOldValue = ({ kind, condition, maxOldValueBytes, maxVersions }: Command): boolean =>
+export const needsOldValue = ({ kind, condition, maxOldValueBytes, maxVersions, fullBuckets }: Command): boolean =>
   (kind !== CommandKind.Put && kind !== CommandKind.Restore && !isOfLease(kind)) ||
   condition !== ConditionKind.None ||
   maxOldValueBytes > 0 ||
-  maxVersions > 1;
+  maxVersions > 1 ||
+  fullBuckets !== undefined;
 
 /** Whether it is about one key. */
 export const hasKey = ({ kind }: Command): boolean =>

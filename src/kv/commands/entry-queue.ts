@@ -13,7 +13,7 @@ import type { ShardState } from '../shards/shard-state.js';
 import type { Reader } from '../values/reader.js';
 import type { AppliedEntry, Applier } from './apply.js';
 import { LookUps, needsLookUps, nothingKnown } from './look-ups.js';
-import { prepare } from './prepared-entry.js';
+import { type PreparedEntry, prepare } from './prepared-entry.js';
 
 /** Told once the effects of the entries are visible to reads. */
 type Done = (applied: readonly AppliedEntry[]) => void;
@@ -41,7 +41,7 @@ export class EntryQueue {
     }
     const lookUps = new LookUps(shard, prepared, this.reader);
     if (lookUps.isComplete) {
-      done(this.applier.apply(shard, prepared, lookUps));
+      done(this.applyKnown(shard, prepared, lookUps));
       return;
     }
     shard.isApplying = true;
@@ -51,9 +51,15 @@ export class EntryQueue {
         shard.giveUpApplying();
         return;
       }
-      done(this.applier.apply(shard, prepared, lookUps));
+      done(this.applyKnown(shard, prepared, lookUps));
       shard.isApplying = false;
       while (!shard.isApplying && shard.queue.length > 0) shard.queue.shift()?.();
     });
+  }
+
+  private applyKnown(shard: ShardState, prepared: readonly PreparedEntry[], lookUps: LookUps): readonly AppliedEntry[] {
+    const applied = this.applier.apply(shard, prepared, lookUps);
+    lookUps.tellTallies(shard, this.reader);
+    return applied;
   }
 }

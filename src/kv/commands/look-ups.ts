@@ -45,6 +45,12 @@ const dataKeyOf = ({ bucketId, key }: KeyName): Buffer => dataKey(bucketId, ring
 /** Says whether a put in a bucket has to know what its key held. */
 type KnowsNeeds = Pick<ShardState, 'needsBefore'>;
 
+const needsAll: KnowsNeeds = { needsBefore: () => true };
+
+/** A tally needs to know what every write replaces. */
+const isLookedAt = (shard: ShardState, bucketId: BucketId): boolean =>
+  shard.needsBefore(bucketId) || shard.tallies?.has(bucketId) === true;
+
 /** Also where one of these entries is what says so: all replicas have to know the same, however many entries each applies at once. */
 function needsIn(shard: ShardState, prepared: readonly PreparedEntry[]): KnowsNeeds {
   const told = new Set<BucketId>();
@@ -53,13 +59,13 @@ function needsIn(shard: ShardState, prepared: readonly PreparedEntry[]): KnowsNe
       if (kind === CommandKind.UniqueFields) told.add(bucketId);
     }
   }
-  return { needsBefore: (bucketId) => shard.needsBefore(bucketId) || told.has(bucketId) };
+  return { needsBefore: (bucketId) => isLookedAt(shard, bucketId) || told.has(bucketId) };
 }
 
 const needsOldValues = (shard: ShardState, commands: readonly Command[]): boolean => {
   if (commands.some(needsOldValue)) return true;
-  const mayNeedBefore = shard.indexes !== undefined || !shard.uniqueFields.isEmpty;
-  return mayNeedBefore && commands.some(({ bucketId }) => shard.needsBefore(bucketId));
+  const mayNeedBefore = shard.indexes !== undefined || !shard.uniqueFields.isEmpty || shard.tallies !== undefined;
+  return mayNeedBefore && commands.some(({ bucketId }) => isLookedAt(shard, bucketId));
 };
 
 /** Whether anything has to be known at all; nearly never, where clients only put. */
@@ -119,7 +125,9 @@ function lookAtAll(
     const isNeeded = needsOldValue(command) || needs.needsBefore(command.bucketId);
     if (isNeeded && hasKey(command)) note(command);
   }
-  for (const step of steps) if (step !== undefined) lookAt(shard, needs, step, note);
+  for (const [at, step] of steps.entries()) {
+    if (step !== undefined) lookAt(shard, commands[at]?.fullBuckets === undefined ? needs : needsAll, step, note);
+  }
 }
 
 /** Reads into memory what is going to decide about commands that are not applied yet. */
@@ -130,7 +138,7 @@ export function foresee(shard: ShardState, { commands }: CommandBatch, reader: R
     if (reader.knows(name.bucketId, name.key)) return;
     wanted.set(nameOf(name), dataKeyOf(name));
   };
-  lookAtAll(shard, shard, { commands, steps: stepsIn(commands) }, note);
+  lookAtAll(shard, needsIn(shard, []), { commands, steps: stepsIn(commands) }, note);
   if (wanted.size > 0) reader.foresee([...wanted.values()]);
 }
 
@@ -140,13 +148,15 @@ export class LookUps implements LookedUp {
   readonly records = new Map<string, Buffer>();
   private readonly wantedValues = new Map<string, KeyName>();
   private readonly wantedRecords = new Map<string, Buffer>();
+  /** Every key that the entries may change in a bucket with a tally. */
+  private tallied: Map<string, KeyName> | undefined;
 
   constructor(shard: ShardState, prepared: readonly PreparedEntry[], reader: Reader) {
     let { featureLevel } = shard;
     const needs = needsIn(shard, prepared);
     for (const entry of prepared) {
       featureLevel = Math.max(featureLevel, entry.featureLevel);
-      lookAtAll(shard, needs, entry, (name) => this.noteValue(name, reader));
+      lookAtAll(shard, needs, entry, (name) => this.noteValue(shard, name, reader));
       if (featureLevel >= lastingMemoryLevel) this.noteRecords(shard, entry);
     }
   }
@@ -156,8 +166,19 @@ export class LookUps implements LookedUp {
     return this.wantedValues.size === 0 && this.wantedRecords.size === 0;
   }
 
-  private noteValue(about: KeyName, reader: Reader): void {
+  /** Right after the entries were applied: memory has every key that they changed. */
+  tellTallies(shard: ShardState, reader: Reader): void {
+    if (this.tallied === undefined) return;
+    for (const { bucketId, key } of this.tallied.values()) {
+      const before = this.values.get(bucketId, key);
+      const after = reader.peek(bucketId, key, before);
+      if (after !== undefined) shard.tallies?.get(bucketId)?.noteChange(key, before, after ?? undefined);
+    }
+  }
+
+  private noteValue(shard: ShardState, about: KeyName, reader: Reader): void {
     const { bucketId, key } = about;
+    if (shard.tallies?.has(bucketId) === true) this.tallied = (this.tallied ?? new Map()).set(nameOf(about), about);
     const known = reader.peek(bucketId, key);
     if (known === undefined) this.wantedValues.set(nameOf(about), about);
     else this.values.set(bucketId, key, known ?? undefined);

@@ -8,7 +8,7 @@ import { increment } from './increment.js';
 import { plannedChange } from './planned-change.js';
 
 /** undefined: the key gets no value. */
-function valueAfter(
+export function valueAfter(
   shard: ShardState,
   command: Command,
   held: StoredValue | undefined,

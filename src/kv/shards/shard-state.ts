@@ -28,6 +28,7 @@ import {
 } from '../records/keys.js';
 import { OutcomeRecord } from '../sessions/outcome-record.js';
 import { type SessionLimits, SessionTable } from '../sessions/sessions.js';
+import type { BucketTally } from './bucket-tally.js';
 import type { PendingWrites } from './pending-writes.js';
 import { decodePosition, encodePosition } from './shard-records.js';
 import { TransactionTable } from './transaction-table.js';
@@ -97,6 +98,8 @@ export class ShardState {
   /** Of its buckets; undefined: no bucket has had one since the shard was opened. */
   indexes: ShardIndexes | undefined;
   uniqueFields = new UniqueFields();
+  /** Of its buckets that have a bound; undefined: none has. Derived here, and decides nothing. */
+  tallies: Map<BucketId, BucketTally> | undefined;
   /** At which backups had it. Replaced, never changed. */
   cuts = new RememberedCuts();
   /** Its state is going to be replaced, or removed: nobody else writes anything of it. */

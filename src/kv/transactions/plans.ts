@@ -4,8 +4,10 @@
  */
 import { emptyBytes } from '../../base/index.js';
 import {
+  type Command,
   CommandKind,
   codeNumber,
+  isFullFor,
   type KeyName,
   type KeyPlan,
   OperationKind,
@@ -17,6 +19,7 @@ import {
 import { append } from '../commands/append.js';
 import { deleteKey } from '../commands/delete.js';
 import { type ChangeTaker, type KeyEffect, type KeyWrite, refused } from '../commands/effect.js';
+import { addsBytes } from '../commands/full-bucket.js';
 import { increment } from '../commands/increment.js';
 import { dependsOnOld } from '../commands/look-ups.js';
 import { plannedChange } from '../commands/planned-change.js';
@@ -48,6 +51,7 @@ export type BranchPlan = {
 };
 
 const notUnique = codeNumber('NOT_UNIQUE');
+const bucketFull = codeNumber('BUCKET_FULL');
 
 const effects: Readonly<Partial<Record<OperationKind, KeyEffect>>> = {
   [OperationKind.Put]: plainPut,
@@ -87,7 +91,13 @@ export const endOf = (current: StoredValue | undefined): number => current?.expi
 
 const noPlan: BranchPlan = { outcomes: [], changes: [], endMs: Number.POSITIVE_INFINITY };
 
-export function planBranch(shard: ShardState, operations: readonly TransactionOperation[], before: Before): BranchPlan {
+/** `command`: the one that has the step. */
+export function planBranch(
+  shard: ShardState,
+  operations: readonly TransactionOperation[],
+  before: Before,
+  command: Pick<Command, 'fullBuckets'>,
+): BranchPlan {
   if (operations.length === 0) return noPlan;
   const changes: PlannedChange[] = [];
   let endMs = Number.POSITIVE_INFINITY;
@@ -100,9 +110,11 @@ export function planBranch(shard: ShardState, operations: readonly TransactionOp
     if (effect === undefined) return readOutcome(place, current);
     const { outcome, plan } = plannedChange(effect, shard, writeOf(shard, operation), held, current);
     // Whoever coordinates says of each write whether it has looked for them.
-    const isRefused =
+    const isDuplicate =
       plan?.isRemoved === false && operation.isUnique !== true && isUnlookedFor(shard, operation, held, plan.value);
-    const { code, found, revision, number } = isRefused ? refused(notUnique, current) : outcome;
+    const isFull = plan?.isRemoved === false && isFullFor(command, bucketId) && addsBytes(plan, before(operation));
+    const isRefused = isFull || isDuplicate;
+    const { code, found, revision, number } = isRefused ? refused(isFull ? bucketFull : notUnique, current) : outcome;
     const told: PlannedOutcome = { place, code, found, value: emptyBytes, revision, expiresAtMs: 0 };
     if (number !== undefined) Object.assign(told, { number });
     if (plan !== undefined && !isRefused) changes.push({ bucketId, key, plan, held, outcome: told });

@@ -91,7 +91,7 @@ export class Transactions {
     if (isOfDroppedBucket(asked)) return ofDroppedBucket;
     if (isOutdated(asked)) return answered(TransactionStatus.Outdated, emptyBytes);
     const branch = allHold(asked) ? Branch.Then : Branch.Else;
-    const plan = planBranch(shard, branch === Branch.Then ? step.thenDo : step.elseDo, asked.before);
+    const plan = planBranch(shard, branch === Branch.Then ? step.thenDo : step.elseDo, asked.before, asked.command);
     return this.carryOutAll(asked, branch, plan, []);
   }
 
@@ -102,8 +102,8 @@ export class Transactions {
     if (isOfDroppedBucket(asked)) return ofDroppedBucket;
     if (isOutdated(asked)) return answered(TransactionStatus.Outdated, attempt);
     assert(home !== null, 'a transaction over several shards has a home');
-    const thenPlan = planBranch(shard, step.thenDo, before);
-    const elsePlan = planBranch(shard, step.elseDo, before);
+    const thenPlan = planBranch(shard, step.thenDo, before, command);
+    const elsePlan = planBranch(shard, step.elseDo, before, command);
     let endMs = Math.min(thenPlan.endMs, elsePlan.endMs);
     let holds = true;
     for (const comparison of comparisons) {
@@ -140,7 +140,7 @@ export class Transactions {
     if (isOutdated(asked)) return answered(TransactionStatus.Outdated, attempt);
     const branch = step.othersHold && allHold(asked) ? Branch.Then : Branch.Else;
     const isThen = branch === Branch.Then;
-    const plan = planBranch(shard, isThen ? step.thenDo : step.elseDo, asked.before);
+    const plan = planBranch(shard, isThen ? step.thenDo : step.elseDo, asked.before, command);
     const outcome = this.carryOutAll(asked, branch, plan, isThen ? step.othersThen : step.othersElse);
     if (outcome.code === okCode && client !== undefined) memory.rememberFor(command, client, requestSequence, outcome);
     return outcome;

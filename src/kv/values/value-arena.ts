@@ -18,8 +18,8 @@
 import { assert, type BucketId } from '../../base/index.js';
 import { bucketOfDataKey } from '../records/keys.js';
 
-/** Added: the ordered index may not show the key, and what is written next of it brings its entry there. */
-export const RecordFlag = { Used: 1, Deleted: 2, Superseded: 4, Added: 8 } as const;
+/** Added: the ordered index may not show the key, and what is written next of it brings its entry there. Kept: see `KeptRecords`. */
+export const RecordFlag = { Used: 1, Deleted: 2, Superseded: 4, Added: 8, Kept: 16 } as const;
 
 /** Beside the bytes of key and value. */
 const recordHeadBytes = 16;
@@ -157,6 +157,8 @@ type RecordOwner = {
   onMoved(from: number, to: number): void;
   /** The record is about to go. */
   onForgotten(reference: number): void;
+  /** Whether records of the bucket may be `Kept`. */
+  hasPolicy?(bucketId: BucketId): boolean;
 };
 
 export class ValueArena {
@@ -199,6 +201,11 @@ export class ValueArena {
   /** Whether a record of so many bytes is no more than the cache may have. */
   hasRoomFor(bucketId: BucketId, bytes: number): boolean {
     return bytes <= this.partOf(bucketId).capacity;
+  }
+
+  /** Of the part that the bucket's records go to. */
+  capacityOf(bucketId: BucketId): number {
+    return this.partOf(bucketId).capacity;
   }
 
   /** From now on it has so much. */
@@ -294,7 +301,11 @@ export class ValueArena {
   /** Gives up what is more than the cache may have: some of it was unwritten and is not any more. */
   trim(): void {
     this.giveUp(this.common, this.common.segments.length);
-    for (const part of this.own.values()) this.giveUp(part, part.segments.length);
+    for (const [id, part] of this.own) {
+      // What a policy keeps is copied, and that may be most of the part.
+      const most = this.owner.hasPolicy?.(id) === true ? usualSegments : part.segments.length;
+      this.giveUp(part, Math.min(most, part.segments.length));
+    }
   }
 
   /** To make room for the segment; without one what was used goes too. */
@@ -337,6 +348,7 @@ export class ValueArena {
 
   private isWanted(segment: Segment, word: number, keepsUsed: boolean): boolean {
     if (segment.has(word, RecordFlag.Superseded)) return false;
+    if (segment.has(word, RecordFlag.Kept)) return true;
     return segment.gathering(word) !== 0 || (keepsUsed && segment.has(word, RecordFlag.Used));
   }
 

@@ -17,6 +17,7 @@
  */
 import { assert, type BucketId, emptyBytes } from '../../base/index.js';
 import type { EngineBatch } from '../../engine/index.js';
+import type { EvictionPolicy } from '../../wire/index.js';
 import { hasChecksum, isRecordIntact, writeChecksum } from '../records/checksums.js';
 import {
   bucketOfDataKey,
@@ -38,6 +39,7 @@ import {
   valueTrailerBytesAt,
   writeValue,
 } from '../records/stored-values.js';
+import { KeptRecords } from './kept-records.js';
 import { KeySlots } from './key-slots.js';
 import { copyOf, RecordFlag, recordBytes, type Segment, ValueArena, wordOf } from './value-arena.js';
 
@@ -73,6 +75,8 @@ export class GatheredValues {
 export class ValueTable {
   private readonly arena: ValueArena;
   private readonly keys: KeySlots;
+  /** Absent while no bucket has a policy. */
+  private kept: KeptRecords | undefined;
   /** By number; 0 is none. */
   private readonly gatherings: (GatheredValues | undefined)[] = [undefined];
   private readonly freeNumbers: number[] = [];
@@ -85,6 +89,7 @@ export class ValueTable {
     this.arena = new ValueArena(cacheBytes, {
       onMoved: (from, to) => this.onMoved(from, to),
       onForgotten: (reference) => this.onForgotten(reference),
+      hasPolicy: (bucketId) => this.kept?.has(bucketId) === true,
     });
     this.keys = new KeySlots(this.arena);
   }
@@ -122,11 +127,20 @@ export class ValueTable {
 
   resize(cacheBytes: number): void {
     this.arena.resize(cacheBytes);
+    this.kept?.fit();
   }
 
   /** See `ValueArena.useShares`. */
   useShares(shares: ReadonlyMap<BucketId, number>): void {
     this.arena.useShares(shares);
+    this.kept?.fit();
+  }
+
+  /** By which records leave the parts that these buckets have to themselves. */
+  usePolicies(policies: ReadonlyMap<BucketId, EvictionPolicy>): void {
+    if (policies.size > 0) this.kept ??= new KeptRecords(this.arena);
+    this.kept?.usePolicies(policies);
+    if (policies.size === 0) this.kept = undefined;
   }
 
   /** The reference of the key's record; 0: there is none. */
@@ -205,6 +219,7 @@ export class ValueTable {
 
   /** Somebody read it: it stays longer. */
   use(reference: number): void {
+    if (this.kept?.note(reference, true) === true) return;
     this.arena.segmentOf(reference).set(wordOf(reference), RecordFlag.Used);
   }
 
@@ -267,7 +282,7 @@ export class ValueTable {
     const segment = this.arena.segmentOf(reference);
     const word = wordOf(reference);
     if (segment.encodedBytes(word) === encodedBytes) {
-      segment.set(word, RecordFlag.Used);
+      if (this.kept?.note(reference, false) !== true) segment.set(word, RecordFlag.Used);
       return reference;
     }
     const ring = this.ringOfRecord(reference);
@@ -287,6 +302,7 @@ export class ValueTable {
     segment.begin(wordOf(to), keyBytes, encodedBytes);
     writeDataKey(segment.bytes, segment.keyAt(wordOf(to)), bucketId, ring, key);
     this.keys.add(bucketId, key, to);
+    this.kept?.note(to, false);
     return to;
   }
 
@@ -403,10 +419,12 @@ export class ValueTable {
     segment.set(word, RecordFlag.Superseded);
     this.takeOut(segment, word);
     this.keys.remove(reference);
+    this.kept?.onDropped(reference);
   }
 
   private onMoved(from: number, to: number): void {
     this.keys.move(from, to);
+    this.kept?.onMoved(from, to);
     const segment = this.arena.segmentOf(to);
     const number = segment.gathering(wordOf(to));
     if (number !== 0) this.gathered(number).references[segment.place(wordOf(to))] = to;

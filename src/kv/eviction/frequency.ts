@@ -1,0 +1,44 @@
+/**
+ * LFU: what was used least often goes, and among equals what was used longest ago. All counts are halved now and then, or what was once
+ * in demand would stay for good.
+ */
+import { type Item, Line, type Policy } from './policy.js';
+
+const maxUses = 15;
+/** Counts are halved after so many uses for each item that is there. */
+const usesPerHalving = 10;
+
+export class Frequency implements Policy {
+  readonly countsReads = true;
+  /** By the uses of their items. */
+  private readonly lines = Array.from({ length: maxUses + 1 }, () => new Line());
+  private usesLeft = usesPerHalving;
+
+  add(item: Item): void {
+    this.place(item, 0);
+    this.age();
+  }
+
+  use(item: Item): void {
+    this.place(item, Math.min(maxUses, item.uses + 1));
+    this.age();
+  }
+
+  takeVictim(): Item | undefined {
+    return this.lines.find(({ size }) => size > 0)?.shift();
+  }
+
+  private place(item: Item, uses: number): void {
+    item.uses = uses;
+    (this.lines[uses] as Line).push(item);
+  }
+
+  private age(): void {
+    if (--this.usesLeft > 0) return;
+    this.usesLeft = usesPerHalving * this.lines.reduce((sum, { size }) => sum + size, 0);
+    for (let uses = 1; uses <= maxUses; uses++) {
+      const line = this.lines[uses] as Line;
+      while (line.oldest !== undefined) this.place(line.oldest, uses >> 1);
+    }
+  }
+}

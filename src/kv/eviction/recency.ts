@@ -1,0 +1,20 @@
+/** LRU and FIFO: what was used longest ago goes. To FIFO only a write is a use. */
+import { type Item, Line, type Policy } from './policy.js';
+
+export class Recency implements Policy {
+  private readonly line = new Line();
+
+  constructor(readonly countsReads: boolean) {}
+
+  add(item: Item): void {
+    this.line.push(item);
+  }
+
+  use(item: Item): void {
+    this.line.push(item);
+  }
+
+  takeVictim(): Item | undefined {
+    return this.line.shift();
+  }
+}

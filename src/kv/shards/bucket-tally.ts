@@ -1,0 +1,39 @@
+/**
+ * What one shard holds of one bucket that has a bound. Every replica derives it, and it is in no log and on no disk.
+ *
+ * Invariant: once it is counted it is exact after every call that applies entries. It is what the engine held at one moment, and what
+ * entries changed since.
+ */
+import type { Arc } from '../records/keys.js';
+import { type StoredValue, valueIn, versionsIn } from '../records/stored-values.js';
+
+/** What a key counts for: its bytes, those of its value, and its older versions as they are stored. */
+export const countedBytes = (key: Buffer, stored: StoredValue | undefined): number =>
+  stored === undefined ? 0 : key.length + valueIn(stored).length + versionsIn(stored).length;
+
+/** Told of each key that entries changed. */
+export type TallyFollower = {
+  noteWritten(written: { readonly key: Buffer; readonly revision: number; readonly bytes: number }): void;
+  noteGone(key: Buffer): void;
+};
+
+export class BucketTally {
+  bytes = 0;
+  keys = 0;
+  /** `waiting`: changes are not counted yet, since the engine is going to show them. `over`: it is kept no more. */
+  state: 'waiting' | 'counting' | 'counted' | 'over' = 'waiting';
+  follower: TallyFollower | undefined;
+
+  constructor(readonly arc: Arc) {}
+
+  /** undefined: there was no such key, or there is none. */
+  noteChange(key: Buffer, before: StoredValue | undefined, after: StoredValue | undefined): void {
+    const bytes = countedBytes(key, after);
+    const bytesBefore = countedBytes(key, before);
+    if (this.state === 'waiting' || (before?.revision === after?.revision && bytes === bytesBefore)) return;
+    this.bytes += bytes - bytesBefore;
+    this.keys += Number(after !== undefined) - Number(before !== undefined);
+    if (after === undefined) this.follower?.noteGone(key);
+    else this.follower?.noteWritten({ key, revision: after.revision, bytes });
+  }
+}

@@ -40,6 +40,8 @@ const node = z.strictObject({
   weight: z.number().positive().max(1000).default(1).describe('Share of replicas in proportion to others'),
 });
 
+const policy = z.enum(['lru', 'lfu', 'fifo', 's3fifo', 'tinylfu', 'auto', 'none']);
+
 const bucket = z.strictObject({
   name: token,
   id: z.int().min(1).max(65_535).describe('Stands in every stored key: never change it'),
@@ -60,6 +62,11 @@ const bucket = z.strictObject({
     .max(1)
     .default(0)
     .describe('Fraction of the cache of values that is its own; 0: it shares the common one'),
+  cacheEvict: policy.exactOptional().describe('By which values leave the part of the cache that cacheShare gives it'),
+  maxBytes: count
+    .exactOptional()
+    .describe('What its keys, values and versions may take together; 0: no bound; not of a leaderless bucket'),
+  evict: policy.exactOptional().describe('By which keys go beyond maxBytes; left out: writes that add are refused'),
   history: positive
     .max(64)
     .exactOptional()
@@ -205,6 +212,17 @@ function checkMerging({ buckets, replication }: Shape, issue: Issue): void {
   }
 }
 
+/** A policy needs what it is for. */
+function checkBounds({ buckets }: Shape, issue: Issue): void {
+  for (const [at, { mode, maxBytes, evict = 'none', cacheShare, cacheEvict = 'none' }] of buckets.entries()) {
+    const wrong = (name: string, message: string): void => issue(message, ['buckets', at, name]);
+    if (mode === 'leaderless' && (maxBytes || evict !== 'none'))
+      wrong(maxBytes ? 'maxBytes' : 'evict', 'a leaderless bucket takes none: it has no leader to choose what goes');
+    else if (evict !== 'none' && !maxBytes) wrong('evict', 'needs maxBytes: a bucket without a bound is never full');
+    if (cacheEvict !== 'none' && cacheShare === 0) wrong('cacheEvict', 'needs a cacheShare above 0');
+  }
+}
+
 /** What no single field can be wrong about. */
 function crossCheck(config: Shape, issue: Issue): void {
   const { raft: times, nodes, buckets, replication } = config;
@@ -227,6 +245,7 @@ function crossCheck(config: Shape, issue: Issue): void {
     issue,
   );
   checkMerging(config, issue);
+  checkBounds(config, issue);
   if (times.leaseMs >= times.voteHoldMs) {
     issue('a lease must be shorter than voteHoldMs, by the drift of clocks to be tolerated', ['raft', 'leaseMs']);
   }

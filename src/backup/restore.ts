@@ -8,7 +8,7 @@
 import { isRingraftError, messageOf, type Random, RingraftError, randomId } from '../base/index.js';
 import type { RingraftClient } from '../client/index.js';
 import { askBuckets, createUniqueIndex, orderBucket, type ShownBucket } from '../management/index.js';
-import { type BucketWish, liveBucket, type MapBucket, mirrorsBucket } from '../wire/index.js';
+import { type BucketWish, boundsOfBucket, liveBucket, type MapBucket, mirrorsBucket } from '../wire/index.js';
 import type { Chain } from './chain.js';
 import { interimName, isInterim } from './manifest.js';
 import { keyLines, mergingLines } from './reading.js';
@@ -157,7 +157,7 @@ async function createInterim(
 /** As an order has it: a leaderless bucket has none of what only leaders can do. There may be fewer replicas here. */
 function wishOf(bucket: ShownBucket, replication: number): BucketWish {
   const { mode, ttlMs, maxValueBytes, cacheShare, defaultLevel, history, announce } = bucket;
-  const common = { mode, ttlMs, maxValueBytes, cacheShare };
+  const common = { mode, ttlMs, maxValueBytes, cacheShare, ...boundsOfBucket(bucket) };
   if (mode !== 'leaderless')
     return { ...common, defaultLevel, ...(history === undefined ? {} : { history }), announce };
   const { merge, strict } = bucket;

@@ -1,3 +1,4 @@
+export { type UsedOfBucket, usedOfBucket } from './bucket-use.js';
 export { isNodeWell, judgeCluster, shardsWithoutLeader } from './cluster.js';
 export {
   type AllComparisons,

@@ -4,6 +4,9 @@ import type { RingraftClient } from '../client/index.js';
 import { askBuckets, createUniqueIndex, orderBucket, type ShownBucket, shownBucket } from '../management/index.js';
 import { type Duration, millisecondsOf } from './options.js';
 
+/** `auto` is `s3fifo`. */
+type Policy = 'lru' | 'lfu' | 'fifo' | 's3fifo' | 'tinylfu' | 'auto' | 'none';
+
 export type BucketSettings = {
   /**
    * What goes before when they cannot go together: `consistent` or `available`. A `leaderless` bucket is always writable, and its values
@@ -17,6 +20,12 @@ export type BucketSettings = {
   readonly maxValueBytes?: number;
   /** Fraction of the cache of values that is its own. */
   readonly cacheShare?: number;
+  /** By which values leave that part of the cache; `none`: as they leave the common one. */
+  readonly cacheEvict?: Policy;
+  /** What its keys, values and versions may take together; 0: there is no bound. Not of a leaderless bucket. */
+  readonly maxBytes?: number;
+  /** By which keys go where it is full; `none`: writes that add are refused with BUCKET_FULL. */
+  readonly evict?: Policy;
   /** How many versions of a value are kept, the newest included: 1 to 64. Not of a leaderless bucket. */
   readonly history?: number;
   /** Whether each change is published, for whoever listens on NATS; not of a leaderless bucket. */
@@ -31,6 +40,7 @@ export type BucketSettings = {
   readonly strict?: boolean;
 };
 
+type OfCaches = 'cacheEvict' | 'maxBytes' | 'evict';
 type OfLeaderless = 'merge' | 'writeQuorum' | 'readQuorum' | 'strict';
 
 /** What a bucket can be asked for beside keys. */
@@ -49,8 +59,8 @@ export type IndexOptions = {
   readonly signal?: AbortSignal;
 };
 
-export type BucketInfo = Required<Omit<BucketSettings, 'ttl' | 'history' | OfLeaderless>> &
-  Pick<BucketSettings, 'history' | OfLeaderless> & {
+export type BucketInfo = Required<Omit<BucketSettings, 'ttl' | 'history' | OfCaches | OfLeaderless>> &
+  Pick<BucketSettings, 'history' | OfCaches | OfLeaderless> & {
     readonly name: string;
     readonly ttlMs: number;
     /** Absent where there are none. */

@@ -11,6 +11,9 @@ import {
   type MergeKind,
   type Merging,
   mergeKinds,
+  type PolicyWord,
+  policyWords,
+  usualPolicy,
 } from '../../wire/index.js';
 import { type Arguments, optionalFlag, optionalText } from '../frame/command.js';
 import type { Argv } from '../frame/yargs.js';
@@ -32,6 +35,16 @@ export const settingOptions = (parser: Argv): Argv =>
       type: 'string',
       requiresArg: true,
       describe: "Its own fraction of a node's cache, 0 to 1; 0: the common cache",
+    })
+    .option('cache-evict', { type: 'string', describe: 'By which values leave that fraction; the words of --evict' })
+    .option('max-bytes', {
+      type: 'string',
+      requiresArg: true,
+      describe: 'What its keys and values may take together: 1GiB; 0: no bound',
+    })
+    .option('evict', {
+      type: 'string',
+      describe: `What goes when it is full: ${policyWords.join(', ')}. By itself: auto, which is ${usualPolicy}. none: writes are refused`,
     })
     .option('history', {
       type: 'string',
@@ -59,7 +72,10 @@ export const settingOptions = (parser: Argv): Argv =>
     .option('strict', { type: 'boolean', describe: 'Leaderless: with fewer of the replicas there is an error' });
 
 /** They mean something else, or nothing, to other commands and buckets. */
-export const typedSettings = ['announce', 'history', 'merge', 'write-quorum', 'read-quorum', 'strict'];
+export const typedSettings = [
+  ...['announce', 'history', 'merge', 'write-quorum', 'read-quorum', 'strict'],
+  ...['max-bytes', 'evict', 'cache-evict'],
+];
 
 function parseShare(text: string): number {
   const share = Number(text);
@@ -71,6 +87,26 @@ function parseShare(text: string): number {
 function announceGiven(args: Arguments): boolean | undefined {
   const word = optionalText(args, 'announce');
   return word === undefined ? undefined : parseSwitch(word || 'on', '--announce');
+}
+
+/** By itself it means auto. */
+function policyGiven(args: Arguments, name: string, option: string): PolicyWord | undefined {
+  const word = optionalText(args, name);
+  if (word === undefined) return undefined;
+  const policy = policyWords.find((each) => each === (word || 'auto'));
+  if (policy !== undefined) return policy;
+  throw new RingraftError('BAD_REQUEST', `${option} is one of ${policyWords.join(', ')}, not ${word}`);
+}
+
+function boundsGiven(args: Arguments): BucketWish {
+  const maxBytes = optionalText(args, 'maxBytes');
+  const evict = policyGiven(args, 'evict', '--evict');
+  const cacheEvict = policyGiven(args, 'cacheEvict', '--cache-evict');
+  return {
+    ...(cacheEvict === undefined ? {} : { cacheEvict }),
+    ...(maxBytes === undefined ? {} : { maxBytes: parseSize(maxBytes) }),
+    ...(evict === undefined ? {} : { evict }),
+  };
 }
 
 /** What was said of it; what was not stays as it is. */
@@ -86,6 +122,7 @@ export function settingsGiven(args: Arguments): BucketWish {
     ...(ttl === undefined ? {} : { ttlMs: parseDuration(ttl, 0) }),
     ...(maxValue === undefined ? {} : { maxValueBytes: parseSize(maxValue) }),
     ...(share === undefined ? {} : { cacheShare: parseShare(share) }),
+    ...boundsGiven(args),
     ...(history === undefined ? {} : { history: parseCount(history, '--history', 1) }),
     ...(announce === undefined ? {} : { announce }),
     ...(args.merge === undefined ? {} : { merge: args.merge as MergeKind }),
@@ -103,6 +140,8 @@ const maxValueText = ({ maxValueBytes }: MapBucket): string =>
 const historyText = ({ merging, history = 1 }: MapBucket): string => (merging === undefined ? String(history) : '-');
 
 const shareText = ({ cacheShare }: MapBucket): string => (cacheShare === 0 ? 'common' : String(cacheShare));
+
+const boundText = ({ maxBytes }: MapBucket): string => (maxBytes === undefined ? 'none' : formatSize(maxBytes));
 
 const usualColumns = [
   { name: 'ID', right: true },
@@ -137,15 +176,18 @@ export function bucketTable(buckets: readonly MapBucket[]) {
   const hasHistory = buckets.some(({ history }) => history !== undefined);
   const hasMerging = buckets.some(({ merging }) => merging !== undefined);
   const hasAnnounce = buckets.some(({ announce }) => announce === true);
+  const hasBound = buckets.some(({ maxBytes }) => maxBytes !== undefined);
   return {
     columns: [
       ...usualColumns,
+      ...(hasBound ? [{ name: 'MAX BYTES' }, { name: 'EVICT' }] : []),
       ...(hasHistory ? [{ name: 'HISTORY', right: true }] : []),
       ...(hasAnnounce ? [{ name: 'ANNOUNCE' }] : []),
       ...(hasMerging ? mergingColumns : []),
     ],
     rows: buckets.map((bucket) => [
       ...usualCells(bucket),
+      ...(hasBound ? [boundText(bucket), bucket.evict ?? 'none'] : []),
       ...(hasHistory ? [historyText(bucket)] : []),
       ...(hasAnnounce ? [yesOrNo(bucket.announce === true)] : []),
       ...(hasMerging ? mergingCells(bucket) : []),
@@ -161,7 +203,14 @@ export const bucketLines = (bucket: MapBucket): readonly (readonly [string, stri
   ['ttl', ttlText(bucket)],
   ['max-value', maxValueText(bucket)],
   ['cache-share', shareText(bucket)],
+  ...(bucket.cacheEvict === undefined ? [] : [['cache-evict', bucket.cacheEvict] as const]),
+  ...(bucket.maxBytes === undefined ? [] : boundLines(bucket)),
   ...(bucket.merging === undefined ? ledLines(bucket) : mergingLines(bucket.merging)),
+];
+
+const boundLines = (bucket: MapBucket): readonly (readonly [string, string])[] => [
+  ['max-bytes', boundText(bucket)],
+  ['evict', bucket.evict ?? 'none'],
 ];
 
 const ledLines = (bucket: MapBucket): readonly (readonly [string, string])[] => [

@@ -1,19 +1,21 @@
 /** One bucket as it is shown. */
-import type { BucketReplicas, IndexProgress } from '../../health/index.js';
+import type { BucketReplicas, IndexProgress, UsedOfBucket } from '../../health/index.js';
 import { askBucket, shownBucket } from '../../management/index.js';
 import { exitCodes, json, write } from '../../terminal/index.js';
+import { formatBytes, formatCount } from '../../text/index.js';
 import type { MapBucket } from '../../wire/index.js';
 import type { Context } from '../frame/context.js';
 import { bucketLines } from './bucket-settings.js';
 import { bucketReplicasLines } from './replica-differences.js';
 
-/** `replicas`: whether they hold the same, where that was asked; so is `indexes`, how far they are built. */
+/** `replicas`: whether they hold the same, where that was asked; so is `indexes`, how far they are built, and `used`. */
 export async function show(
   context: Context,
   bucket: MapBucket,
   epoch: number,
   replicas?: BucketReplicas,
   indexes?: readonly IndexProgress[],
+  used?: UsedOfBucket,
 ): Promise<void> {
   const { io, args, cluster } = context;
   const kind = bucket.merging === undefined ? 'led' : 'leaderless';
@@ -21,6 +23,7 @@ export async function show(
   const indexLines = indexes?.map(indexLine) ?? (bucket.indexes ?? []).map(({ name, on }) => `${name} over ${on}`);
   const rows = [
     ...bucketLines(bucket),
+    ...(used === undefined ? [] : [['used', usedLine(used)] as const]),
     ...indexLines.map((line, at) => [at === 0 ? 'indexes' : '', line] as const),
     ...more.map((line, at) => [at === 0 ? 'replicas' : '', line] as const),
   ];
@@ -30,9 +33,16 @@ export async function show(
     cluster,
     epoch,
     bucket: indexes === undefined || indexes.length === 0 ? shown : { ...shown, indexes },
+    ...(used === undefined ? {} : { used }),
     ...(replicas === undefined ? {} : { replicas }),
   };
   await write(io.out, args.output === 'json' ? json(data) : lines.join(''));
+}
+
+function usedLine({ bytes, keys, part, fullest }: UsedOfBucket): string {
+  const held = `${formatBytes(bytes)} in ${formatCount(keys)} ${keys === 1 ? 'key' : 'keys'}`;
+  const whose = part === 1 ? '' : ` on the ${Math.floor(100 * part)} % of the ring that leaders have told of`;
+  return `${held}${whose}; the fullest shard has ${Math.floor(100 * fullest)} % of its share`;
 }
 
 function uniqueness(unique: boolean | undefined): string {

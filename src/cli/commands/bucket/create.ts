@@ -15,6 +15,7 @@ export const create: Command = {
     settingOptions(nameArgument(parser))
       .example('$0 bucket create sessions --ttl 1h', 'what is written there is gone after an hour')
       .example('$0 bucket create users --max-value 64KiB --cache-share 0.2', 'with a fifth of every cache')
+      .example('$0 bucket create pages --max-bytes 1GiB --evict', 'a cache: keys go when it is full')
       .example('$0 bucket create likes --mode leaderless --merge counter', 'takes writes whatever is cut'),
   typedOnly: typedSettings,
   async run(context, args) {

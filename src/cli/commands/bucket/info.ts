@@ -6,6 +6,8 @@ import {
   indexProgress,
   replicasOfBucket,
   survey,
+  type UsedOfBucket,
+  usedOfBucket,
 } from '../../../health/index.js';
 import { askBucket, askMap } from '../../../management/index.js';
 import { exitCodes } from '../../../terminal/index.js';
@@ -15,16 +17,20 @@ import type { Context } from '../../frame/context.js';
 import { nameArgument } from '../../parts/bucket-settings.js';
 import { show } from '../../parts/buckets.js';
 
-type Found = { readonly replicas: BucketReplicas; readonly indexes: readonly IndexProgress[] };
+type Found = {
+  readonly replicas: BucketReplicas;
+  readonly indexes: readonly IndexProgress[];
+  readonly used: UsedOfBucket | undefined;
+};
 
 async function lookAt(context: Context, bucket: MapBucket): Promise<Found> {
   const { timeoutMs } = context;
   const client = await context.connect();
   const map = await askMap(client, timeoutMs);
-  const isIndexed = bucket.indexes !== undefined;
+  const isBounded = bucket.maxBytes !== undefined;
   const [{ led, leaderless }, nodes] = await Promise.all([
     askComparisons(client, map, timeoutMs),
-    isIndexed
+    isBounded || bucket.indexes !== undefined
       ? survey(
           client,
           map.nodes.map(({ id }) => id),
@@ -35,6 +41,7 @@ async function lookAt(context: Context, bucket: MapBucket): Promise<Found> {
   return {
     replicas: replicasOfBucket(bucket.id, map, bucket.merging === undefined ? led : leaderless),
     indexes: indexProgress(bucket, map, nodes),
+    used: isBounded ? usedOfBucket(bucket.id, nodes) : undefined,
   };
 }
 
@@ -45,8 +52,8 @@ export const info: Command = {
   async run(context, args) {
     const client = await context.connect();
     const { bucket, epoch } = await askBucket(client, context.cluster, text(args, 'name'), context.timeoutMs);
-    const { replicas, indexes } = await lookAt(context, bucket);
-    await show(context, bucket, epoch, replicas, indexes);
+    const { replicas, indexes, used } = await lookAt(context, bucket);
+    await show(context, bucket, epoch, replicas, indexes, used);
     return exitCodes.ok;
   },
 };

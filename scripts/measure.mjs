@@ -20,6 +20,7 @@ const programs = {
   large: 'one client reads large values: what others notice',
   imports: 'data packages of the npm registry and files of a million rows: imported, exported, compared',
   backup: 'a million keys are backed up under load and in quiet, and restored; beside etcd',
+  evictions: 'hit rates of the policies of eviction on zipfian, scanning and shifting loads; any machine',
   counts: 'messages, syncs, bytes, copies and memory of an operation; takes seconds, and any machine',
 };
 const [name] = process.argv.splice(2, 1);

@@ -80,6 +80,7 @@ const longTests = [
     'backup-points',
     'backup-s3',
     'broken-builds',
+    'caches',
     'chaos-run',
     'compare',
     'console',
@@ -118,6 +119,7 @@ const longAvaTests = [
     'swim-lives',
   ],
   ...['transaction-seeds', 'watch-seeds'],
+  ...['bound-seeds', 'bounds'],
 ].join('|');
 
 /** The system tests left, the longest first, by what they were when this was written: the others fill the gaps. */

@@ -1,0 +1,73 @@
+/**
+ * Goal: what each policy of eviction hits, in a bucket and in a node's memory, and whether the default is the best. Method: the product's
+ * own code is given loads from a seed. Nothing is timed, so every machine prints the same.
+ */
+import { setImmediate } from 'node:timers/promises';
+import { colorsFor } from '../../src/terminal/colors.js';
+import { json } from '../../src/terminal/json.js';
+import { table } from '../../src/terminal/table.js';
+import { evictionPolicies, usualPolicy } from '../../src/wire/index.js';
+import { cacheLoads, hitRateOfBucket, hitRateOfMemory, type Requests } from '../support/cache-loads.js';
+import { runToEnd, unlessStopped } from '../support/program-runner.js';
+import { optionsFrom, UsageError } from './options.js';
+
+const summary = 'hit rates of the policies of eviction on zipfian, scanning and shifting loads; nothing is timed';
+const specs = {
+  keys: { default: 50_000, least: 1000, describe: 'keys that are asked for again and again' },
+  requests: { default: 500_000, least: 1000, describe: 'of each load' },
+  rooms: { defaults: [1, 10], least: 1, describe: 'what the cache has room for, in percent of the keys' },
+  seed: { default: 1, least: 0, describe: 'of the loads' },
+} as const;
+
+type Case = { readonly name: string; readonly requests: Requests; readonly room: number };
+/** In percent. */
+type Row = { readonly policy: string; readonly hits: Readonly<Record<string, number>>; readonly mean: number };
+
+async function rowOf(policy: string, cases: readonly Case[], rateOf: (one: Case) => number): Promise<Row> {
+  const hits: Record<string, number> = {};
+  for (const one of cases) {
+    hits[one.name] = 100 * rateOf(one);
+    // So that an interruption is heard.
+    await setImmediate();
+  }
+  return { policy, hits, mean: Object.values(hits).reduce((sum, rate) => sum + rate, 0) / cases.length };
+}
+
+function section(title: string, cases: readonly Case[], rows: readonly Row[]): string {
+  const heads = [title, ...cases.map(({ name }) => name), 'mean'].map((name, at) => ({ name, right: at > 0 }));
+  const cells = rows.map(({ policy, hits, mean }) => [
+    policy,
+    ...[...Object.values(hits), mean].map((rate) => rate.toFixed(1)),
+  ]);
+  return `\n${table(heads, cells, colorsFor(process.stdout, process.env))}`;
+}
+
+async function measure(stop: AbortSignal): Promise<number> {
+  const options = optionsFrom('evictions', summary, specs, process.argv.slice(2));
+  const cases = Object.entries(cacheLoads).flatMap(([load, requestsOf]) => {
+    const requests = requestsOf(options);
+    return options.rooms.map((percent) => ({
+      name: `${load} ${percent} %`,
+      requests,
+      room: Math.ceil((options.keys * percent) / 100),
+    }));
+  });
+  const bucket: Row[] = [];
+  const memory: Row[] = [];
+  for (const policy of [...evictionPolicies, undefined]) {
+    stop.throwIfAborted();
+    if (policy) bucket.push(await rowOf(policy, cases, (one) => hitRateOfBucket(policy, one.requests, one.room)));
+    memory.push(await rowOf(policy ?? 'none', cases, (one) => hitRateOfMemory(policy, one.requests, one.room)));
+  }
+  const best = bucket.reduce((one, other) => (other.mean > one.mean ? other : one)).policy;
+  const verdict =
+    best === usualPolicy ? `the default, ${best}, is the best` : `${best} BEATS THE DEFAULT, ${usualPolicy}`;
+  const shown = `${section('% hit, bucket', cases, bucket)}${section('% hit, memory', cases, memory)}\n${verdict}\n`;
+  process.stdout.write(options.json ? json({ program: 'evictions', options, bucket, memory, best }) : shown);
+  return best === usualPolicy ? 0 : 1;
+}
+
+runToEnd({
+  run: (stop) => unlessStopped(stop, () => measure(stop)),
+  usageOf: (error) => (error instanceof UsageError ? error.message : undefined),
+});

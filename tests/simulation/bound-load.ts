@@ -1,0 +1,232 @@
+/**
+ * Writers that overfill two buckets with bounds, one that evicts and one that refuses, and their judge.
+ *
+ * 1. No replica holds more than its share, or with a policy than a quarter and one write more: by its tally after every event, and by its
+ *    engine after every fault.
+ * 2. At rest every tally is what the engine holds, and within the share.
+ * 3. A write that was refused left nothing, and a key on a lease stays.
+ * 4. Under `lru` and `fifo` a key that was written a moment ago is there.
+ */
+import { isRingraftError, pause, type Random, randomBetween } from '../../src/base/index.js';
+import type { BucketTally } from '../../src/kv/index.js';
+import { dataRange, userKeyOfDataKey } from '../../src/kv/records/keys.js';
+import { decodeValue, valueIn, versionsIn } from '../../src/kv/records/stored-values.js';
+import type { ShardState } from '../../src/kv/shards/shard-state.js';
+import { ringSize } from '../../src/ring/index.js';
+import {
+  type BucketWish,
+  type EvictionPolicy,
+  evictionPolicies,
+  type MapBucket,
+  type MapShard,
+} from '../../src/wire/index.js';
+import { Violation } from './checks.js';
+import type { ClusterScenario, ClusterScenarioOptions } from './cluster-scenario.js';
+import type { SimNode } from './sim-node.js';
+
+/** Logs are short, so that who was away needs a snapshot. */
+export const boundScenario: ClusterScenarioOptions = {
+  shards: 2,
+  spares: 1,
+  limits: { retainedLogBytes: 1000, trimEveryBytes: 20_000 },
+  management: { downAfterMs: 600_000 },
+};
+
+const maxValueBytes = 60;
+/** Of a transaction: two keys with their values. */
+const maxWriteBytes = 2 * (maxValueBytes + 20);
+const writers = 6;
+const leasedKeys = ['{a}/held', '{b}/held'];
+/** Too short for a shard to be written all through. */
+const momentMs = 50;
+/** A shard's batch waits no longer for the engine. */
+const writtenMs = 4000;
+
+export async function createBucket(s: ClusterScenario, name: string, wish: BucketWish): Promise<MapBucket> {
+  const answer = await s.ask({ op: 'createBucket', name, ...wish });
+  if (!('bucket' in answer)) throw new Error(`no bucket: ${JSON.stringify(answer)}`);
+  return answer.bucket;
+}
+
+/** By the engine of the node. */
+export function heldBytes(node: SimNode, { id }: MapBucket, { arcStart, arcEnd }: MapShard): number {
+  const { gte, lt } = dataRange(id, arcStart, arcEnd);
+  let bytes = 0;
+  for (const [key, encoded] of node.machine.engine.dump()) {
+    if (key.compare(gte) < 0 || key.compare(lt) >= 0) continue;
+    const stored = decodeValue(encoded);
+    bytes += userKeyOfDataKey(key).length + valueIn(stored).length + versionsIn(stored).length;
+  }
+  return bytes;
+}
+
+/** To ask the store for it would begin one. */
+function tallyOf({ store }: SimNode, bucket: MapBucket, shard: MapShard): BucketTally | undefined {
+  const shards = store && (Reflect.get(store, 'shards') as ReadonlyMap<number, ShardState>);
+  const tally = shards?.get(shard.id)?.tallies?.get(bucket.id);
+  return tally?.state === 'counted' ? tally : undefined;
+}
+
+const shareOf = ({ maxBytes = 0 }: MapBucket, { arcStart, arcEnd }: MapShard): number =>
+  (maxBytes * (arcEnd - arcStart)) / ringSize;
+
+export class BoundLoad {
+  readonly counts = { written: 0, refused: 0, readBack: 0 };
+  readonly policy: EvictionPolicy;
+  private readonly random: Random;
+  private buckets: readonly MapBucket[] = [];
+  private readonly refusedValues = new Set<string>();
+  private elections = 0;
+  private values = 0;
+  private turns = 0;
+  private isOver = false;
+
+  constructor(private readonly s: ClusterScenario) {
+    this.random = s.world.fork();
+    this.policy = evictionPolicies[s.seed % evictionPolicies.length] as EvictionPolicy;
+  }
+
+  private between(min: number, max: number): number {
+    return randomBetween(this.random, min, max);
+  }
+
+  /** With every other seed a shard has more keys than its leader has memory for. */
+  private get maxBytes(): number {
+    return this.s.seed % 2 === 0 ? 6000 : 30_000;
+  }
+
+  /** Faults one after another, and a node that joins amid them. */
+  async run(rounds: number): Promise<void> {
+    const { s } = this;
+    await this.begin();
+    const working = Array.from({ length: writers }, () => this.work().catch((error: unknown) => s.world.fail(error)));
+    for (let round = 0; round < rounds; round++) {
+      if (round === 2) s.node('n4').start();
+      await s.run(this.between(400, 1000));
+      await this.harm();
+      this.judgeAll((node, bucket, shard) => (node.isServing ? heldBytes(node, bucket, shard) : 0));
+    }
+    this.isOver = true;
+    await s.wait(Promise.all(working));
+    await s.rest('the cluster comes to rest');
+    await s.run(writtenMs);
+    await this.judgeAtRest();
+  }
+
+  private async begin(): Promise<void> {
+    const { s, maxBytes, policy } = this;
+    this.buckets = [
+      await createBucket(s, 'pages', { maxBytes, evict: policy }),
+      await createBucket(s, 'quota', { maxBytes: 3000 }),
+    ];
+    for (const key of leasedKeys) {
+      await s.wait(s.client.raw.grant('pages', key, 3_600_000));
+      await s.wait(s.client.raw.put('pages', key, 'mine', { lease: key }));
+    }
+    s.cluster.onElection = () => this.elections++;
+    const { afterEvent } = s.world;
+    s.world.afterEvent = (process) => {
+      afterEvent(process);
+      this.judgeAll((node, bucket, shard) => (node.id === process && tallyOf(node, bucket, shard)?.bytes) || 0);
+    };
+  }
+
+  private async harm(): Promise<void> {
+    const { s } = this;
+    const shard = s.map.shards[this.between(0, s.map.shards.length - 1)] as MapShard;
+    const node = s.cluster.leaderOf(shard.id) ?? s.node('n1');
+    const kind = this.between(0, 3);
+    const dying = kind === 0 ? s.cluster.members : kind === 1 ? [node] : [];
+    for (const each of dying) each.crash(true);
+    if (kind === 2) s.isolate([node.id]);
+    if (kind === 3) node.life?.pause();
+    await s.run(this.between(200, 1800));
+    s.mend();
+    node.life?.resume();
+    for (const each of dying) each.start();
+  }
+
+  private async work(): Promise<void> {
+    while (!this.isOver) {
+      const bucket = this.between(0, 3) === 0 ? 'quota' : 'pages';
+      const value = `${this.values++}.`.padEnd(this.between(10, maxValueBytes), 'x');
+      try {
+        await this.write(bucket, value);
+        this.counts.written++;
+      } catch (error) {
+        if (!isRingraftError(error)) throw error;
+        if (error.code === 'BUCKET_FULL') this.noteRefused(bucket, value, error.happened);
+      }
+      await pause(this.s.client.life.clock, this.between(0, 10));
+    }
+  }
+
+  private noteRefused(bucket: string, value: string, happened: string): void {
+    if (bucket === 'pages') throw new Violation('bound', 'a bucket that evicts has refused a write');
+    this.counts.refused++;
+    if (happened === 'no') this.refusedValues.add(value);
+  }
+
+  private async write(bucket: string, value: string): Promise<void> {
+    const { raw } = this.s.client;
+    const anyKey = (): string => `k${this.between(0, bucket === 'pages' ? this.maxBytes / 15 : 200)}`;
+    const key = anyKey();
+    const kind = this.between(0, 11);
+    if (kind === 0) await raw.delete(bucket, key);
+    else if (kind === 1) await raw.get(bucket, key);
+    else if (kind === 2) await raw.put(bucket, key, value, { ttlMs: 300 });
+    else if (kind === 3) {
+      await raw.transact(bucket, { do: [`t${key}`, `u${anyKey()}`].map((one) => ({ op: 'put', key: one, value })) });
+    } else if (bucket === 'quota' || kind === 4) await raw.put(bucket, key, value);
+    else await this.writeAndReadBack(`w${this.turns++ % (this.maxBytes / 60)}`, value);
+  }
+
+  /** Nobody deletes these keys. They are written in turn, and about as many fit: so each is written when it is about to go. */
+  private async writeAndReadBack(key: string, value: string): Promise<void> {
+    const { s, elections } = this;
+    const beganMs = s.world.nowMs;
+    await s.client.raw.put('pages', key, value);
+    if (this.policy !== 'lru' && this.policy !== 'fifo') return;
+    const found = await s.client.raw.get('pages', key);
+    if (elections !== this.elections || s.world.nowMs > beganMs + momentMs) return;
+    this.counts.readBack++;
+    if (found === undefined) throw new Violation('eviction', `${key} was evicted right after it was written`);
+  }
+
+  private judgeAll(bytesOf: (node: SimNode, bucket: MapBucket, shard: MapShard) => number): void {
+    for (const node of this.s.cluster.nodes) {
+      for (const bucket of this.buckets) {
+        for (const shard of this.s.map.shards) {
+          const share = shareOf(bucket, shard);
+          const bytes = bytesOf(node, bucket, shard);
+          if (bytes <= (bucket.evict === undefined ? share : 1.25 * share + maxWriteBytes)) continue;
+          throw new Violation('bound', `${node.id} has ${bytes} bytes of ${bucket.name} in a share of ${share}`);
+        }
+      }
+    }
+  }
+
+  private async judgeAtRest(): Promise<void> {
+    const { s } = this;
+    for (const bucket of this.buckets) {
+      for (const shard of s.map.shards) {
+        for (const node of shard.replicas.map(({ nodeId }) => s.node(nodeId))) {
+          const bytes = heldBytes(node, bucket, shard);
+          const counted = tallyOf(node, bucket, shard)?.bytes;
+          if (counted === bytes && bytes <= shareOf(bucket, shard)) continue;
+          throw new Violation('tally', `${node.id} has ${bytes} bytes of ${bucket.name}, and has counted ${counted}`);
+        }
+      }
+    }
+    for (const key of leasedKeys) {
+      const found = await s.wait(s.client.raw.get('pages', key));
+      if (found === undefined) throw new Violation('eviction', `${key} went, and its lease is not over`);
+    }
+    const scan = async (): Promise<void> => {
+      for await (const { value } of s.client.raw.scan('quota')) {
+        if (this.refusedValues.has(String(value))) throw new Violation('bound', `${value} was refused, and is there`);
+      }
+    };
+    await s.wait(scan());
+  }
+}

@@ -1,0 +1,43 @@
+/** Mistakes that bounds of buckets could have, switched on by name; see `mutants.ts`. Each gives what switches it off again. */
+import { LedBucket } from '../../src/host/bounds/led-bucket.js';
+import { Applier } from '../../src/kv/commands/apply.js';
+import { LeaseTable } from '../../src/kv/leases/lease-table.js';
+import type { StoredValue } from '../../src/kv/records/stored-values.js';
+import type { BucketTally } from '../../src/kv/shards/bucket-tally.js';
+import { TallyKeeper } from '../../src/kv/upkeep/tally-keeper.js';
+import { type Command, CommandKind } from '../../src/wire/index.js';
+
+type Method = (this: object, ...args: never[]) => unknown;
+
+function replace(prototype: object, name: string, mutate: (original: Method) => Method): () => void {
+  const original = Reflect.get(prototype, name) as Method;
+  Reflect.set(prototype, name, mutate(original));
+  return () => void Reflect.set(prototype, name, original);
+}
+
+export const boundMutants = {
+  /** A victim goes whatever it holds by then. */
+  'old-choice-evicts': () =>
+    replace(
+      Applier.prototype,
+      'applyDecided',
+      (original) =>
+        function (this: object, shard: never, command: Command, lookedUp: never) {
+          const before = Reflect.apply(Reflect.get(this, 'before'), this, [command, lookedUp]) as
+            | StoredValue
+            | undefined;
+          const isEvict = command.kind === CommandKind.Evict;
+          const mutated = isEvict ? { ...command, expectedRevision: before?.revision ?? 0 } : command;
+          return Reflect.apply(original, this, [shard, mutated, lookedUp]);
+        },
+    ),
+  /** Writes that are on their way take no room. */
+  'nothing-reserved': () => replace(LedBucket.prototype, 'reserve', () => () => {}),
+  /** After a start or a snapshot the shard counts as empty. */
+  'tally-from-zero': () =>
+    replace(TallyKeeper.prototype, 'count', () => async (_shard: never, _bucketId: never, tally: BucketTally) => {
+      tally.state = 'counted';
+    }),
+  /** Nobody asks whether a victim hangs on a lease. */
+  'leased-key-evicted': () => replace(LeaseTable.prototype, 'holding', () => () => undefined),
+} as const;

@@ -81,6 +81,7 @@ const longTests = [
     'backup-points',
     'backup-s3',
     'broken-builds',
+    'caches',
     'chaos-run',
     'compare',
     'console',
@@ -122,6 +123,7 @@ const longAvaTests = [
   ],
   ...['cluster-load', 'cluster-regions', 'cluster-replication', 'cluster-splits', 'leaders-by-load'],
   ...['split-seeds', 'transaction-seeds', 'watch-seeds'],
+  ...['bound-seeds', 'bounds'],
 ].join('|');
 
 /** The system tests left, the longest first, by what they were when this was written: the others fill the gaps. */

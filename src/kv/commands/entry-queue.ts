@@ -76,7 +76,7 @@ export class EntryQueue {
     }
     const lookUps = new LookUps(shard, prepared, this.reader);
     if (lookUps.isComplete) {
-      done(this.applier.apply(shard, prepared, lookUps));
+      done(this.applyKnown(shard, prepared, lookUps));
       return;
     }
     shard.isApplying = true;
@@ -86,8 +86,14 @@ export class EntryQueue {
         shard.giveUpApplying();
         return;
       }
-      goOn(shard, this.applier.apply(shard, prepared, lookUps), done);
+      goOn(shard, this.applyKnown(shard, prepared, lookUps), done);
     });
+  }
+
+  private applyKnown(shard: ShardState, prepared: readonly PreparedEntry[], lookUps: LookUps): readonly AppliedEntry[] {
+    const applied = this.applier.apply(shard, prepared, lookUps);
+    lookUps.tellTallies(shard, this.reader);
+    return applied;
   }
 }
 

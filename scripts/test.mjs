@@ -100,6 +100,7 @@ const longTests = [
     'repair',
     'replication',
     'sites',
+    'splits',
     'sites-forgetting',
     'up-again',
     'watch-faults',

@@ -185,7 +185,7 @@ export class Host {
     const replicas = new Replicas({ ...shared, ...followers, keepMap }, options);
     const { claims, halves } = replicas;
     store.useArcs((shardId) => claims.arcOf(shardId));
-    store.followSplits(halves);
+    store.splitter.follower = halves;
     const damage = new StateDamage({ ...shared, replicas, reads, peers });
     const onOutvoted = (group: Group, index: number, mayGo: boolean): void =>
       damage.outvote(group, index, mayGo, clock.nowMs());

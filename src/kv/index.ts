@@ -3,6 +3,7 @@ export { maxRemovals, type Removal, removalsLevel } from './changes/removals.js'
 export type { AppliedEntry } from './commands/apply.js';
 export { copyEventsKey, copyKey, type DirectKey, type DirectShard } from './commands/direct-shard.js';
 export { numberIn } from './commands/increment.js';
+export { splitOrderOf } from './commands/split.js';
 export type { Digests, KnownDigests, ShardDigest } from './digests/digests.js';
 export { HashTree } from './digests/hash-tree.js';
 export { KeyOrder, type SizedKey } from './eviction/key-order.js';

@@ -36,12 +36,13 @@ import { DamagedShards } from './shards/damaged-shards.js';
 import { HeldBuckets } from './shards/held-buckets.js';
 import { findInShards, type ShardQuery } from './shards/shard-find.js';
 import { loadShard } from './shards/shard-loader.js';
+import { ShardPlaces } from './shards/shard-places.js';
 import { type ArcOf, isOfShard, type ShardPosition, ShardState } from './shards/shard-state.js';
 import type { TransactionTable } from './shards/transaction-table.js';
 import { pendingLimits, WritePipeline } from './shards/write-pipeline.js';
 import { openSnapshotSource, type SnapshotSource } from './snapshots/snapshot-source.js';
 import { StateReplacer } from './snapshots/state-replacer.js';
-import { type SplitFollower, Splitter } from './splits/splitter.js';
+import { Splitter } from './splits/splitter.js';
 import type { StoreOptions, StoreStatistics } from './store-options.js';
 import { Transactions } from './transactions/transactions.js';
 import { Compactor } from './upkeep/compactor.js';
@@ -57,11 +58,12 @@ import { ValueTable } from './values/value-table.js';
 type Synced = (error: Error | undefined, durable: readonly ShardPosition[]) => void;
 
 export class Store {
-  /** By the cluster map of now: `useArcs`. */
+  /** See `useArcs`. */
   private arcOf: ArcOf = (shardId) => {
     throw new RingraftError('WRONG_SHARD', `nobody has said where shard ${shardId} lies`);
   };
   private readonly shards = new Map<ShardId, ShardState>();
+  readonly places = new ShardPlaces(this.shards);
   private readonly changes: ChangeRing;
   readonly damage = new DamagedShards();
   private readonly buckets: HeldBuckets;
@@ -69,7 +71,7 @@ export class Store {
   private readonly pipeline: WritePipeline;
   private readonly reader: Reader;
   private readonly entries: EntryQueue;
-  private readonly splitter: Splitter;
+  readonly splitter: Splitter;
   private entryCount = 0;
   private readonly writer: KeyWriter;
   private readonly replacer: StateReplacer;
@@ -125,8 +127,8 @@ export class Store {
     const onBarrier: FixedCopies['take'] = (shard, barrier) => copies.take(shard, barrier);
     const applier = new Applier(pipeline, reader, writer, onSlotOver, onDigest, onBarrier, transactions);
     const sync = (): Promise<void> => this.syncApplied();
-    const openHalf = (shardId: ShardId, lastChange: number): Promise<void> => this.openHalf(shardId, lastChange);
-    this.splitter = new Splitter({ engine, clock, pipeline, applier, damage, sync, openHalf, onFailure });
+    const open = (shardId: ShardId): Promise<ShardState> => this.openShard(shardId).then(() => this.shard(shardId));
+    this.splitter = new Splitter({ engine, clock, pipeline, applier, damage, sync, open, onFailure });
     this.entries = new EntryQueue(engine, reader, applier, damage, this.splitter);
     const { knownIndexes: known } = this;
     this.replacer = new StateReplacer({ engine, clock, files, reader, buckets, indexes: known });
@@ -148,29 +150,6 @@ export class Store {
   /** Asked whenever it matters where a shard lies that no split has cut. Before this no shard can be opened. */
   useArcs(arcOf: ArcOf): void {
     this.arcOf = arcOf;
-  }
-
-  followSplits(follower: SplitFollower): void {
-    this.splitter.follower = follower;
-  }
-
-  /** The part of the ring that the state of a shard takes here; undefined: it is not open. */
-  openArcOf(shardId: ShardId): Arc | undefined {
-    return this.shards.get(shardId)?.arc;
-  }
-
-  isOpen(shardId: ShardId): boolean {
-    return this.shards.has(shardId);
-  }
-
-  /** What the shard has applied, whether the engine has it or not. */
-  positionOf(shardId: ShardId): ShardPosition {
-    return this.shard(shardId).position;
-  }
-
-  /** Whether a split has given the key to another shard. */
-  hasLost(shardId: ShardId, key: Buffer): boolean {
-    return this.shards.get(shardId)?.hasLost(key) === true;
   }
 
   /** How the cache is divided among the buckets there are. */
@@ -256,11 +235,6 @@ export class Store {
       this.shards.set(shardId, empty);
       return empty.position;
     }
-  }
-
-  private async openHalf(shardId: ShardId, lastChange: number): Promise<void> {
-    await this.openShard(shardId);
-    this.shard(shardId).lastChange = lastChange;
   }
 
   private async load(shard: ShardState): Promise<void> {
@@ -452,7 +426,7 @@ export class Store {
     const shard = this.shard(shardId);
     shard.isLeaving = true;
     try {
-      await this.untilApplied(shard);
+      await shard.untilApplied(this.options.clock);
       await this.written(shard);
       await this.replacer.install(shard, path, expected);
     } finally {
@@ -463,11 +437,6 @@ export class Store {
     this.shards.set(shardId, fresh);
     await this.load(fresh);
     this.indexes.adopt(fresh);
-  }
-
-  private async untilApplied(shard: ShardState): Promise<void> {
-    while (shard.isApplying)
-      await (shard.splitting ?? new Promise<void>((resolve) => this.options.clock.defer(resolve)));
   }
 
   /** Resolves once the engine has what the shard has applied by now, and nothing is under way. */
@@ -483,7 +452,7 @@ export class Store {
     const old = this.shards.get(shardId);
     if (old !== undefined) {
       old.isLeaving = true;
-      await this.untilApplied(old);
+      await old.untilApplied(this.options.clock);
       await this.written(old);
     }
     const fresh = this.newShard(shardId);

@@ -39,7 +39,7 @@ export type LoadReporterParts = {
 };
 
 /** A shard may be too large though nobody asks for it. */
-const needsSizes = ({ settings }: ClusterMap): boolean => 'autoSplit' in settings && settings.autoSplit === true;
+const needsSizes = ({ settings }: ClusterMap): boolean => settings.autoSplit === true;
 
 const isBusy = ({ periodMs, operations, processorMs }: LoadReport): boolean =>
   operations >= (minReportedPerSecond * periodMs) / 1000 || processorMs >= minReportedProcessorShare * periodMs;

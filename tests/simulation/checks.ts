@@ -11,8 +11,7 @@
 import { crc32 } from 'node:zlib';
 import type { ShardId } from '../../src/base/index.js';
 import type { Group, Host } from '../../src/host/index.js';
-import { prepare } from '../../src/kv/commands/prepared-entry.js';
-import { splitOrderIn } from '../../src/kv/commands/split.js';
+import { splitOrderOf } from '../../src/kv/index.js';
 import { type Configuration, decodeConfiguration, type Entry, EntryType } from '../../src/raft/index.js';
 
 export class Violation extends Error {
@@ -199,7 +198,7 @@ export class Checks {
 
   /** The log of the new half goes on from that of the whole, with its voters. */
   private noteSplit(shardId: ShardId, entry: Entry): void {
-    const order = this.maySplit ? splitOrderIn(prepare(entry)) : undefined;
+    const order = this.maySplit ? splitOrderOf(entry) : undefined;
     if (order === undefined || this.committed.has(order.into)) return;
     // Its first leader may have a term in which the whole had one, too.
     this.committed.set(

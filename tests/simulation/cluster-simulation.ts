@@ -12,17 +12,19 @@ import { initHash } from '../../src/ring/index.js';
 import { foundingShards, type ManagerRequest, type MapBucket } from '../../src/wire/index.js';
 import { assertLinearizable, checkLeases, engineDelayMs, isWhole } from './agreement.js';
 import { Violation } from './checks.js';
-import { clusterKinds, drawFaults, type Fault, type FaultKind, faultKinds, furtherKinds, splitKinds } from './faults.js';
+import { drawClusterFaults } from './cluster-faults.js';
+import { clusterKinds, type Fault, type FaultKind, faultKinds } from './faults.js';
 import { Injection } from './injection.js';
 import { drawBuckets, wishesOf } from './leaderless-buckets.js';
 import { LeaderlessLoad } from './leaderless-load.js';
 import { Life } from './life.js';
 import { retention, trimming } from './retention.js';
+import type { RunOptions, RunResult } from './run.js';
 import { ScenarioClient } from './scenario-client.js';
 import { clusterBucket, SimCluster } from './sim-cluster.js';
 import type { SimNode } from './sim-node.js';
-import { drawnTimings, type RunOptions, type RunResult } from './simulation.js';
-import { bucketsOf, companyOf, SplitLoad, splitOrderOf } from './split-load.js';
+import { drawnTimings } from './simulation.js';
+import { bucketsOf, companyOf, SplitLoad, splitOrderOf, withSplits } from './split-load.js';
 import { noTransactions } from './transaction-load.js';
 import { noWatches } from './watch-load.js';
 import { Workload } from './workload.js';
@@ -34,9 +36,6 @@ export const usualClusterKinds: readonly FaultKind[] = [
   ...clusterKinds,
 ];
 
-const isOrder = (kind: FaultKind): boolean => [...clusterKinds, ...furtherKinds].some((order) => order === kind);
-/** What a shard of one replica does not outlive. */
-const losingKinds: readonly FaultKind[] = ['bit-flip', 'damaged-value', 'die', 'lose-disk'];
 const recoveryMs = 120_000;
 const orderTimeoutMs = 3000;
 
@@ -155,8 +154,14 @@ class ClusterSimulation {
     if (buckets.length > 0) this.leaderless = this.loadOf(buckets);
     if (company !== undefined) this.splitLoad = new SplitLoad(company, world, cluster, trace);
     const kinds = options.kinds ?? usualClusterKinds;
-    const drawn =
-      company === undefined ? this.draw(kinds) : this.withSplits(this.draw(kinds.filter((kind) => kind !== 'update')));
+    const plan = { untilMs: this.faultsEndMs, nodes: cluster.nodes.length };
+    // No node of the first release has leaderless buckets, or splits.
+    const isNew = buckets.length > 0 || company !== undefined;
+    const others = drawClusterFaults(world, {
+      ...plan,
+      kinds: isNew ? kinds.filter((kind) => kind !== 'update') : kinds,
+    });
+    const drawn = company === undefined ? others : withSplits(world, others, plan);
     this.faults = options.faults ?? drawn;
     if (this.faults.some(({ kind }) => kind === 'update')) {
       // All of them, or but for the first few.
@@ -191,41 +196,6 @@ class ClusterSimulation {
     const { world } = this;
     world.note(crc32(node + what));
     this.options.onTrace?.(`${world.nowMs.toFixed(2).padStart(9)} ${node.padEnd(5)} ${what} ${JSON.stringify(fields)}`);
-  }
-
-  private draw(kinds: readonly FaultKind[]): readonly Fault[] {
-    const { world, cluster, faultsEndMs: untilMs } = this;
-    const nodes = cluster.nodes.length;
-    const some = (all: readonly FaultKind[]): readonly FaultKind[] =>
-      world.chance(0.5) ? all : all.filter(() => world.chance(0.4));
-    // No node of the first release has leaderless buckets.
-    const isLeaderless = this.leaderless !== undefined;
-    const orders = some(kinds.filter((kind) => isOrder(kind) && !(kind === 'update' && isLeaderless)));
-    // A node without its disk numbers its lives by the wall clock: set back, it would not be listened to.
-    const isTrouble = (kind: FaultKind): boolean =>
-      !isOrder(kind) && !(kind === 'clock-jump' && orders.includes('lose-disk'));
-    const troubles = some(kinds.filter(isTrouble));
-    return [
-      ...drawFaults(world, { untilMs, most: world.pick([3, 8, 16]), nodes, kinds: orders }),
-      ...(world.chance(0.2)
-        ? []
-        : drawFaults(world, { untilMs, most: world.pick([2, 4, 10]), nodes, kinds: troubles })),
-    ].sort((a, b) => a.atMs - b.atMs);
-  }
-
-  /** Most of them right before or after something else. */
-  private withSplits(others: readonly Fault[]): readonly Fault[] {
-    const { world, cluster, faultsEndMs: untilMs } = this;
-    const plan = { untilMs, most: 6, nodes: cluster.nodes.length, kinds: splitKinds };
-    const splits = drawFaults(world, plan).map((split) =>
-      others.length > 0 && world.chance(0.7)
-        ? {
-            ...split,
-            atMs: Math.max(0, world.pick(others).atMs + world.pick([-60, -20, 0, 30, 300]) + world.between(-15, 15)),
-          }
-        : split,
-    );
-    return [...others, ...splits].sort((a, b) => a.atMs - b.atMs);
   }
 
   /** Whether another machine may lose what it holds. */
@@ -506,10 +476,13 @@ class ClusterSimulation {
       );
     }
     await this.until(() => readsLeft === 0 && cluster.whatIsLeft() === undefined, endMs, 'clients read, and rest');
-    // What was applied reaches the engine.
-    await world.runUntil(world.nowMs + engineDelayMs);
+    // What was applied reaches the engine. An order, or a node that comes back, may end the rest meanwhile.
+    do {
+      await this.until(() => cluster.whatIsLeft() === undefined, endMs, 'the cluster stays at rest');
+      await world.runUntil(world.nowMs + engineDelayMs);
+    } while (cluster.whatIsLeft() !== undefined);
     cluster.compareStates();
-    this.checkLoads();
+    cluster.checkLoads();
     await this.leaderless?.judge(endMs);
   }
 
@@ -530,15 +503,5 @@ class ClusterSimulation {
       'liveness',
       `${recoveryMs} ms after the last fault: ${what}; ${left}${this.cluster.describe()}`,
     );
-  }
-
-  private checkLoads(): void {
-    const { loads, map, wasShardMoved } = this.cluster;
-    if (wasShardMoved || loads.length < map.replication) return;
-    const fair = (map.shards.length * map.replication) / loads.length;
-    for (const { id, replicas } of loads) {
-      if (replicas <= Math.ceil(1.1 * fair) && replicas >= Math.floor(0.9 * fair)) continue;
-      throw new Violation('loads', `${id} has ${replicas} replicas, fair are ${fair}`);
-    }
   }
 }

@@ -1,6 +1,6 @@
 /** Finds a small list of faults that still makes a seed fail the same check. */
 import type { Fault, FaultKind } from './faults.js';
-import type { RunResult } from './simulation.js';
+import type { RunResult } from './run.js';
 
 /** Runs the seed with exactly these faults. */
 export type Rerun = (faults: readonly Fault[]) => Promise<RunResult>;

@@ -275,6 +275,16 @@ export class SimCluster {
       }));
   }
 
+  checkLoads(): void {
+    const { loads, map, wasShardMoved } = this;
+    if (wasShardMoved || loads.length < map.replication) return;
+    const fair = (map.shards.length * map.replication) / loads.length;
+    for (const { id, replicas } of loads) {
+      if (replicas <= Math.ceil(1.1 * fair) && replicas >= Math.floor(0.9 * fair)) continue;
+      throw new Violation('loads', `${id} has ${replicas} replicas, fair are ${fair}`);
+    }
+  }
+
   describe(): string {
     return this.nodes
       .map((node) => {

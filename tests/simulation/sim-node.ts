@@ -315,7 +315,9 @@ export class SimNode {
     if (life.isDead) return;
     this.trace('fatal', { error: messageOf(error) });
     if (this.wasTooOld(error)) return;
-    if (error instanceof AssertionError || !isInjected(error)) this.parts.world.fail(error);
+    // Who stops does not wait for room.
+    const isExpected = isInjected(error) || (this.isStopping && isRingraftError(error, 'DISK_FULL'));
+    if (error instanceof AssertionError || !isExpected) this.parts.world.fail(error);
     this.crash(false);
     // Whoever runs the node starts it again.
     this.parts.world.at(300, () => this.start());

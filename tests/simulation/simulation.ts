@@ -19,7 +19,7 @@ import {
   restoreMembership,
 } from './agreement.js';
 import { Checks, Violation } from './checks.js';
-import { drawFaults, type Fault, type FaultKind, faultKinds } from './faults.js';
+import { drawFaults, type Fault, faultKinds } from './faults.js';
 import { type IndexJudge, indexedParts } from './index-judge.js';
 import { Injection } from './injection.js';
 import { drawBuckets, sharedSince, withBuckets } from './leaderless-buckets.js';
@@ -28,67 +28,13 @@ import { LeaderlessWatchers } from './leaderless-watchers.js';
 import { Life } from './life.js';
 import { Network } from './network.js';
 import { retention, trimming } from './retention.js';
+import type { RunOptions, RunResult } from './run.js';
 import { ServingWatches } from './serving-watches.js';
 import { SimNode } from './sim-node.js';
 import { bankBucket, noTransactions, TransactionLoad } from './transaction-load.js';
 import { noWatches, WatchLoad, watchedBucket } from './watch-load.js';
 import { Workload } from './workload.js';
 import { World } from './world.js';
-
-export type RunOptions = {
-  readonly kinds?: readonly FaultKind[];
-  /** Instead of those the seed would draw. */
-  readonly faults?: readonly Fault[];
-  /** Each node has a client in its own process, which dies with it, as the one behind the public API. */
-  readonly hasResidents?: boolean;
-  /** Leaderless buckets beside the other one; of bare hosts there are five then, and three replicas of each shard. */
-  readonly isLeaderless?: boolean;
-  /** With that: another site writes the buckets as well, since the map of this epoch. */
-  readonly sharedSince?: number;
-  /** Watchers of a bucket of their own. */
-  readonly isWatched?: boolean;
-  /** The bucket has indexes: one that stays, one that comes, one that goes. */
-  readonly isIndexed?: boolean;
-  /** Transactions over several shards, in a bucket of their own. */
-  readonly hasTransactions?: boolean;
-  /** Of a cluster that manages itself: shards are split, beside watchers, transactions or leaderless buckets by turns. */
-  readonly hasSplits?: boolean;
-  /** Called with every line of what happens. */
-  readonly onTrace?: (line: string) => void;
-};
-
-export type RunResult = {
-  readonly seed: number;
-  readonly failure: { readonly check: string; readonly message: string } | undefined;
-  readonly faults: readonly Fault[];
-  readonly injected: Readonly<Record<string, number>>;
-  readonly operations: {
-    readonly ok: number;
-    readonly refused: number;
-    readonly failed: number;
-    readonly unknown: number;
-    readonly proven: number;
-    readonly aged: number;
-  };
-  readonly checked: number;
-  readonly elections: number;
-  readonly snapshots: number;
-  readonly configurations: number;
-  readonly repairs: number;
-  /** Of the cluster map, where the cluster manages itself. */
-  readonly mapChanges: number;
-  readonly splits: number;
-  /** Of leaderless buckets: writes that were carried out, and reads that were judged. */
-  readonly leaderless: { readonly writes: number; readonly reads: number };
-  readonly watches: WatchLoad['counts'];
-  /** How often an index was compared with its data after an entry. */
-  readonly indexChecks: number;
-  readonly transactions: TransactionLoad['counts'];
-  readonly events: number;
-  readonly virtualMs: number;
-  readonly digest: string;
-  readonly history: readonly OperationRecord[];
-};
 
 const bucket = { name: 'default', id: 1 };
 /** Clocks may drift by 10 % either way: every lease is shorter than the hold by more than that. */

@@ -1,6 +1,6 @@
 /** What runs beside the usual clients where shards are split, and the orders that split them. */
 import { type ClusterMap, type ManagerRequest, middleOf } from '../../src/wire/index.js';
-import type { Fault } from './faults.js';
+import { drawFaults, type Fault, type FaultPlan, splitKinds } from './faults.js';
 import { ServingWatches } from './serving-watches.js';
 import type { SimCluster, SimClusterOptions } from './sim-cluster.js';
 import type { SimNode } from './sim-node.js';
@@ -24,6 +24,19 @@ export function splitOrderOf({ kind, strength }: Fault, { shards }: ClusterMap):
     return { op: 'settings', set: { minShards: Math.min(maxShards, shards.length + 1 + Math.floor(3 * strength)) } };
   const shard = shards[Math.floor(strength * shards.length)];
   return shard && { op: 'split', shard: shard.id, at: middleOf(shard) };
+}
+
+/** Most of them right before or after something else. */
+export function withSplits(
+  world: World,
+  others: readonly Fault[],
+  plan: Pick<FaultPlan, 'untilMs' | 'nodes'>,
+): readonly Fault[] {
+  const nearMs = (): number => world.pick(others).atMs + world.pick([-60, -20, 0, 30, 300]) + world.between(-15, 15);
+  const splits = drawFaults(world, { ...plan, most: 6, kinds: splitKinds }).map((split) =>
+    others.length > 0 && world.chance(0.7) ? { ...split, atMs: Math.max(0, nearMs()) } : split,
+  );
+  return [...others, ...splits].sort((a, b) => a.atMs - b.atMs);
 }
 
 export function bucketsOf(company: Company | undefined): NonNullable<SimClusterOptions['buckets']> {

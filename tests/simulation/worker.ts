@@ -2,7 +2,8 @@
 import { runClusterSeed } from './cluster-simulation.js';
 import type { FaultKind } from './faults.js';
 import { applyMutant, type MutantName } from './mutants.js';
-import { type RunResult, runSeed } from './simulation.js';
+import type { RunResult } from './run.js';
+import { runSeed } from './simulation.js';
 
 export type WorkerRequest = {
   readonly seed: number;

@@ -43,7 +43,7 @@ const maxShownBytes = 64 * 1024;
 
 export type LeaseKeeperParts = {
   readonly clock: Clock;
-  readonly store: Pick<Store, 'leasesOf' | 'hasLost'>;
+  readonly store: Pick<Store, 'leasesOf' | 'places'>;
   readonly maps: LocalMap;
   readonly groups: Groups;
   readonly answers: Answers;
@@ -172,7 +172,7 @@ export class LeaseKeeper implements AppliedFollower, RoleFollower {
       answers.answer(pending, answers.notLeader(requestId, group.leaderNode, false));
       return;
     }
-    if (store.hasLost(group.shardId, key)) {
+    if (store.places.hasLost(group.shardId, key)) {
       answers.answer(pending, elsewhereResult(requestId));
       return;
     }

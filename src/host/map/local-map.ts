@@ -78,6 +78,10 @@ export class LocalMap {
     return arc;
   }
 
+  hasNode(id: NodeId): boolean {
+    return this.map.nodes.some((node) => node.id === id);
+  }
+
   get hasSplits(): boolean {
     return this.places.hasSplits;
   }

@@ -77,7 +77,7 @@ export class LeaderReads {
   private answer({ pending, level, group }: ServableRead, value: ReadValue, isInTurn = false): void {
     const { store, answers } = this.parts;
     const { operation } = pending;
-    if (store.hasLost(group.shardId, operation.key)) {
+    if (store.places.hasLost(group.shardId, operation.key)) {
       answers.answer(pending, elsewhereResult(operation.requestId), isInTurn);
       return;
     }
@@ -88,7 +88,7 @@ export class LeaderReads {
 
   private answerDecision({ pending, level, group }: ServableRead): void {
     const { requestId, key, value } = pending.operation;
-    if (this.parts.store.hasLost(group.shardId, key)) {
+    if (this.parts.store.places.hasLost(group.shardId, key)) {
       this.parts.answers.answer(pending, elsewhereResult(requestId));
       return;
     }

@@ -110,7 +110,9 @@ export class OperationServer {
       answers.refuse(replyTo, tooLate(operation.requestId));
       return;
     }
-    const isElsewhere = groups.isParting || !maps.isFounded || (room?.isFull === true && !isRead(operation));
+    // Nobody asks a node that has left the cluster for what it alone has.
+    const isGone = !isRead(operation) && !maps.hasNode(this.parts.options.nodeId);
+    const isElsewhere = groups.isParting || !maps.isFounded || isGone || (room?.isFull === true && !isRead(operation));
     const here = leaderless();
     if (here === undefined || isElsewhere) {
       answers.refuse(replyTo, answers.notLeader(operation.requestId, undefined, false));

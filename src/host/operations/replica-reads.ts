@@ -67,7 +67,7 @@ export class ReplicaReads {
       answers.answer(pending, errorResult(requestId, 'BUSY', `the replica ${why}`));
       return true;
     }
-    if (store.hasLost(group.shardId, operation.key)) {
+    if (store.places.hasLost(group.shardId, operation.key)) {
       answers.answer(pending, elsewhereResult(requestId), isInTurn);
       return true;
     }
@@ -78,7 +78,7 @@ export class ReplicaReads {
       // A session that has been here may have seen what the transaction was decided to do.
       if (appliedIndex < operation.atLeastIndex || (isHidden && operation.atLeastIndex > 0)) {
         // The index may be one of the other half of a split, which this one need never reach. Whoever leads has all there is.
-        if (group.raft.isLeader && store.positionOf(group.shardId).keptArc !== undefined) return false;
+        if (group.raft.isLeader && store.places.positionOf(group.shardId).keptArc !== undefined) return false;
         answers.answer(pending, errorResult(requestId, 'BUSY', 'the replica is behind what this session has seen'));
         return true;
       }
@@ -105,7 +105,7 @@ export class ReplicaReads {
       return true;
     }
     store.getMany([readKeyOf(operation, bus.maxPayloadBytes)], wallMs, (error, [value]) => {
-      if (store.hasLost(group.shardId, operation.key)) answers.answer(pending, elsewhereResult(requestId));
+      if (store.places.hasLost(group.shardId, operation.key)) answers.answer(pending, elsewhereResult(requestId));
       else if (error === undefined) {
         this.parts.bounds?.noteRead(group, operation, value);
         const shownIndex = group.raft.appliedIndex;

@@ -12,7 +12,7 @@ import type { LocalMap } from '../map/local-map.js';
 
 export type ClaimsParts = {
   readonly maps: LocalMap;
-  readonly store: Pick<Store, 'isOpen' | 'openArcOf'>;
+  readonly store: Pick<Store, 'places'>;
   /** Whether a replica of the shard is being begun or removed. */
   readonly isChanging: (shardId: ShardId) => boolean;
 };
@@ -25,7 +25,7 @@ export class Claims {
     const { maps, store, isChanging } = this.parts;
     let arc = maps.arcOf(shardId);
     for (const { id, arcEnd } of maps.halvesOf(shardId)) {
-      if (store.isOpen(id) || isChanging(id)) break;
+      if (store.places.isOpen(id) || isChanging(id)) break;
       arc = { start: arc.start, end: arcEnd };
     }
     return arc;
@@ -41,7 +41,7 @@ export class Claims {
   isCovered(shardId: ShardId): boolean {
     const { maps, store, isChanging } = this.parts;
     return this.originsOf(shardId).some((origin) => {
-      const claim = store.openArcOf(origin) ?? (isChanging(origin) ? this.arcOf(origin) : undefined);
+      const claim = store.places.arcOf(origin) ?? (isChanging(origin) ? this.arcOf(origin) : undefined);
       return claim !== undefined && claim.end > maps.arcOf(shardId).start;
     });
   }

@@ -1,6 +1,6 @@
 /**
  * Replicas of shards that a split makes. Each begins under the id that the old half has on this node: by the entry that splits, with all
- * the data; or empty, where a snapshot of the old half leaves that entry out.
+ * the data; or empty, where a snapshot of the old half leaves that entry out, or the old half is given up before it has applied it.
  *
  * Invariants:
  * 1. The map on the disk has a half before any state here is cut for it.
@@ -9,8 +9,8 @@
  * 3. Before it takes part the log of the old half begins behind the split: nothing is ever applied again to keys that are the new one's.
  */
 import { type Clock, type Logger, pause, type ShardId } from '../../base/index.js';
-import type { ShardPosition, SplitFollower, Store } from '../../kv/index.js';
-import type { Configuration } from '../../raft/index.js';
+import { type ShardPosition, type SplitFollower, type Store, splitOrderOf } from '../../kv/index.js';
+import { type Configuration, decodeConfiguration, EntryType } from '../../raft/index.js';
 import type { RecoveredGroup } from '../../wal/index.js';
 import type { MapShard, SplitOrder } from '../../wire/index.js';
 import type { Group } from '../groups/group.js';
@@ -87,23 +87,42 @@ export class Halves implements SplitFollower {
   /** Resolves once a snapshot of the group that ends there may be installed. */
   async prepareSnapshot(group: Group, arcEnd: number): Promise<void> {
     const { maps, store } = this.parts;
-    const claimEnd = store.openArcOf(group.shardId)?.end ?? 0;
+    const claimEnd = store.places.arcOf(group.shardId)?.end ?? 0;
     const skipped = maps.halvesOf(group.shardId).filter(({ arcStart }) => arcStart >= arcEnd && arcStart < claimEnd);
-    if (skipped.length > 0) await this.sow(group, store.positionOf(group.shardId).configuration.voters, skipped);
+    if (skipped.length > 0) await this.sow(group, store.places.positionOf(group.shardId).configuration.voters, skipped);
   }
 
-  /** Puts the groups of halves into the log. Learners have no part in them. */
+  /** The replica goes, with splits that it has agreed to and not applied. Their halves count on its vote. The caller commits the log. */
+  leaveVoters(group: Group): void {
+    const { maps, store } = this.parts;
+    const { raft, shardId } = group;
+    if (maps.halvesOf(shardId).length === 0) return;
+    let { voters } = store.places.positionOf(shardId).configuration;
+    for (const entry of raft.unapplied.filter(({ index }) => index <= raft.commitIndex)) {
+      if (entry.type === EntryType.Configuration) ({ voters } = decodeConfiguration(entry.data));
+      const into = splitOrderOf(entry)?.into;
+      const half = into === undefined ? undefined : maps.shard(into);
+      if (half !== undefined) this.appendGroups(group, voters, [half]);
+    }
+  }
+
   private async sow(old: Group, voters: Configuration['voters'], halves: readonly MapShard[]): Promise<void> {
-    const { wal, claims, keepMap, options } = this.parts;
-    await keepMap();
-    if (old.isRemoved || this.isStopped || !voters.includes(old.replicaId)) return;
+    await this.parts.keepMap();
+    if (old.isRemoved || this.isStopped) return;
+    this.appendGroups(old, voters, halves);
+    await commit(this.parts.wal);
+  }
+
+  /** Learners have no part in halves. */
+  private appendGroups({ replicaId }: Group, voters: Configuration['voters'], halves: readonly MapShard[]): void {
+    const { wal, claims, options } = this.parts;
+    if (!voters.includes(replicaId)) return;
     for (const half of halves) {
       if (!isPlacedOn(half, options.nodeId) || this.dormant.has(half.id) || !claims.isCovered(half.id)) continue;
-      const group = emptyGroup(half.id, old.replicaId);
-      wal.appendGroup(half.id, group.replicaId, group.snapshot);
+      const group = emptyGroup(half.id, replicaId);
+      wal.appendGroup(half.id, replicaId, group.snapshot);
       this.dormant.set(half.id, group);
     }
-    await commit(wal);
   }
 
   onCut(shardId: ShardId, { into }: SplitOrder): void {
@@ -112,7 +131,7 @@ export class Halves implements SplitFollower {
     this.splitsApplied++;
     const group = groups.get(shardId);
     if (group === undefined) return;
-    this.cuts.set(into, { group, position: store.positionOf(shardId) });
+    this.cuts.set(into, { group, position: store.places.positionOf(shardId) });
     onCut(group);
   }
 
@@ -147,9 +166,9 @@ export class Halves implements SplitFollower {
     const { store, wal, maps, groups, options, onBegun, onDamaged } = this.parts;
     const shard = maps.shard(shardId) as MapShard;
     const recovered = this.dormant.get(shardId);
-    if (!store.isOpen(shardId)) await store.openShard(shardId);
+    if (!store.places.isOpen(shardId)) await store.openShard(shardId);
     if (this.isStopped || groups.hasEnded) return;
-    const found = recovered && resumeGroup(this.parts, options, shard, recovered, store.positionOf(shardId));
+    const found = recovered && resumeGroup(this.parts, options, shard, recovered, store.places.positionOf(shardId));
     if (found === undefined) await store.removeShard(shardId);
     else await commit(wal);
     if (this.isStopped || groups.hasEnded) return;

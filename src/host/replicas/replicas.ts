@@ -195,7 +195,8 @@ export class Replicas {
       if (shard === undefined || isPlacedOn(shard, this.options.nodeId)) continue;
       this.repair.drop(shardId);
       // What is left of it would be in the way of its halves.
-      if (maps.halvesOf(shardId).length === 0 || this.repair.isWaiting(shardId) || !store.isOpen(shardId)) continue;
+      if (maps.halvesOf(shardId).length === 0 || this.repair.isWaiting(shardId) || !store.places.isOpen(shardId))
+        continue;
       this.removing.add(shardId);
       this.removeData(shard).catch((error: unknown) => groups.fail(error));
     }
@@ -211,6 +212,7 @@ export class Replicas {
   /** From here on nothing of the replica reaches log, state or network. The caller commits the log. */
   private release(group: Group): void {
     const { groups, removalFollowers, wal } = this.parts;
+    this.halves.leaveVoters(group);
     group.isRemoved = true;
     groups.remove(group);
     for (const follower of removalFollowers) follower.onRemoved(group);
@@ -276,7 +278,8 @@ export class Replicas {
 
   /** Follows the map, and leads the membership of the groups led here towards it; whether something changed. */
   step(nowMs: number): boolean {
-    let hasChanged = false;
+    // The manager waits to hear of the new half.
+    let hasChanged = this.parts.maps.isSplitting;
     this.removeObsolete();
     this.halves.wake();
     this.beginMissing();

@@ -83,7 +83,7 @@ export class SnapshotMover {
     const arcEnd = keptEnd ?? maps.firstArcOf(shardId).end;
     if (arcEnd < maps.arcOf(shardId).end)
       throw new RingraftError('BUSY', `shard ${shardId} was split, and this node has not heard of it`);
-    if (arcEnd > (store.openArcOf(shardId)?.end ?? 0)) {
+    if (arcEnd > (store.places.arcOf(shardId)?.end ?? 0)) {
       throw new RingraftError(
         'BUSY',
         `the snapshot is older than a split of shard ${shardId}, whose other half is here`,

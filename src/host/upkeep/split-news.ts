@@ -9,7 +9,7 @@ import { MapNews, type MapNewsParts } from './map-news.js';
 /** Operations on the upper half wait meanwhile. */
 const splitEveryMs = 20;
 
-export type SplitNewsParts = MapNewsParts & { readonly store: Pick<Store, 'positionOf'> };
+export type SplitNewsParts = MapNewsParts & { readonly store: Pick<Store, 'places'> };
 
 export class SplitNews extends MapNews {
   constructor(private readonly parts: SplitNewsParts) {
@@ -25,7 +25,7 @@ export class SplitNews extends MapNews {
     const [half] = maps.halvesOf(shardId);
     // Both halves begin with the voters of this moment.
     if (half?.isSplitting !== true || isJoint(raft.configuration)) return [];
-    if (store.positionOf(shardId).keptArc?.end === half.arcStart) return [];
+    if (store.places.positionOf(shardId).keptArc?.end === half.arcStart) return [];
     const value = encodeSplitOrder({ at: half.arcStart, into: half.id });
     return [ownCommand(CommandKind.Split, systemBucketId, emptyBytes, { value })];
   }

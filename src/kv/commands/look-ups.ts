@@ -178,7 +178,8 @@ export class LookUps implements LookedUp {
 
   private noteValue(shard: ShardState, about: KeyName, reader: Reader): void {
     const { bucketId, key } = about;
-    if (shard.tallies?.has(bucketId) === true) this.tallied = (this.tallied ?? new Map()).set(nameOf(about), about);
+    if (shard.tallies?.has(bucketId) === true && !shard.hasLost(key))
+      this.tallied = (this.tallied ?? new Map()).set(nameOf(about), about);
     const known = reader.peek(bucketId, key);
     if (known === undefined) this.wantedValues.set(nameOf(about), about);
     else this.values.set(bucketId, key, known ?? undefined);

@@ -2,6 +2,7 @@
 import {
   assert,
   type BucketId,
+  type Clock,
   firstFeatureLevel,
   IdRanges,
   newestFeatureLevel,
@@ -197,6 +198,11 @@ export class ShardState {
     this.timeMs = stampMs < before - maxSkewMs ? stampMs : Math.max(before, stampMs);
     this.aheadMs = this.timeMs - stampMs;
     this.sessionTimeMs += Math.min(Math.max(0, this.timeMs - before), maxSessionStepMs);
+  }
+
+  /** Resolves once no entry is on its way. */
+  async untilApplied(clock: Pick<Clock, 'defer'>): Promise<void> {
+    while (this.isApplying) await (this.splitting ?? new Promise<void>((resolve) => clock.defer(resolve)));
   }
 
   giveUpApplying(): void {

@@ -58,8 +58,7 @@ export type SplitterParts = {
   readonly damage: DamagedShards;
   /** Makes everything applied durable. */
   readonly sync: () => Promise<void>;
-  /** Opens the new half. What changed lately in the old one did so in it, up to `lastChange`. */
-  readonly openHalf: (shardId: ShardId, lastChange: number) => Promise<void>;
+  readonly open: (shardId: ShardId) => Promise<ShardState>;
   readonly onFailure: (error: Error) => void;
 };
 
@@ -106,7 +105,7 @@ export class Splitter {
     entry: PreparedEntry,
     order: SplitOrder,
   ): Promise<readonly AppliedEntry[] | undefined> {
-    const { pipeline, applier, damage, sync, openHalf } = this.parts;
+    const { pipeline, applier, damage, sync, open } = this.parts;
     const { shardId } = shard;
     const half = { start: order.at, end: shard.arc.end };
     if (!(await this.follower.prepare(shardId, order, shard.configuration.voters)) || this.stopped) return undefined;
@@ -117,7 +116,8 @@ export class Splitter {
     this.cut(shard, order.into, half);
     this.follower.onCut(shardId, order);
     await sync();
-    await openHalf(order.into, lastChange);
+    // What memory has of the last changes of the whole is of both halves.
+    (await open(order.into)).lastChange = lastChange;
     const reason = damage.reasonOf(shardId);
     if (reason !== undefined) damage.note(order.into, reason);
     return applied;

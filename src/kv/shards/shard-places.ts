@@ -1,0 +1,29 @@
+/** Where the states of the open shards lie on the ring, and how far they are: the cluster map may be ahead of them. */
+import { RingraftError, type ShardId } from '../../base/index.js';
+import type { Arc } from '../records/keys.js';
+import type { ShardPosition, ShardState } from './shard-state.js';
+
+export class ShardPlaces {
+  constructor(private readonly shards: ReadonlyMap<ShardId, ShardState>) {}
+
+  isOpen(shardId: ShardId): boolean {
+    return this.shards.has(shardId);
+  }
+
+  /** undefined: it is not open. */
+  arcOf(shardId: ShardId): Arc | undefined {
+    return this.shards.get(shardId)?.arc;
+  }
+
+  /** What the shard has applied, whether the engine has it or not. */
+  positionOf(shardId: ShardId): ShardPosition {
+    const shard = this.shards.get(shardId);
+    if (shard === undefined) throw new RingraftError('WRONG_SHARD', `shard ${shardId} is not open here`);
+    return shard.position;
+  }
+
+  /** Whether a split has given the key to another shard. Hot. */
+  hasLost(shardId: ShardId, key: Buffer): boolean {
+    return this.shards.get(shardId)?.hasLost(key) === true;
+  }
+}

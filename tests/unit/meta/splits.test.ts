@@ -1,0 +1,99 @@
+/** Goal: the manager splits the shards that it should, and no others. */
+import test from 'ava';
+import type { ShardId } from '../../../src/base/index.js';
+import { applyChange } from '../../../src/meta/map-changes.js';
+import type { ChangeDraft } from '../../../src/meta/map-keeper.js';
+import { AutoSplits, growthSplits, split, splitCalmMs, splitsDone } from '../../../src/meta/splits.js';
+import {
+  type ClusterMap,
+  type ClusterSettings,
+  foundingShards,
+  growthLevel,
+  type ShardLoad,
+  shardCountAt,
+  shardsAtCount,
+} from '../../../src/wire/index.js';
+import { usualSettings } from '../../support/maps.js';
+import { aMap, aReport, n1, n2, n3 } from './fake-system.js';
+
+const mapOf = (shards: number, settings: Partial<ClusterSettings> = {}): ClusterMap =>
+  aMap(shards, [n1, n2, n3], { level: growthLevel, settings: { ...usualSettings, ...settings } });
+
+const after = (map: ClusterMap, draft: ChangeDraft | undefined): ClusterMap =>
+  draft === undefined ? map : applyChange(map, { ...draft, epoch: map.epoch + 1, atMs: 0 });
+
+const settled = (map: ClusterMap): ClusterMap =>
+  after(map, splitsDone(map, new Map(map.shards.map(({ id }) => [id, aReport(id)]))));
+
+const arcsOf = (shards: ClusterMap['shards']) => shards.map(({ id, arcStart, arcEnd }) => [id, arcStart, arcEnd]);
+
+test('shards grow to the number asked for, none more than twice as wide as another, and every earlier layout is known', (t) => {
+  let map = mapOf(3, { minShards: 50 });
+  const earlier = [map];
+  for (let draft = growthSplits(map); draft !== undefined; draft = growthSplits(map)) {
+    map = settled(after(map, draft));
+    earlier.push(map);
+  }
+  const widths = map.shards.map(({ arcStart, arcEnd }) => arcEnd - arcStart);
+  t.is(widths.length, 50);
+  t.true(Math.max(...widths) <= 2 * Math.min(...widths) + 2);
+  for (const { shards, epoch } of earlier) {
+    t.deepEqual(arcsOf(shardsAtCount(map, shards.length)), arcsOf(shards));
+    t.is(shardCountAt(map, epoch), shards.length);
+  }
+  t.deepEqual(arcsOf(foundingShards(map)), arcsOf(mapOf(3).shards));
+});
+
+test('nothing is split below the feature level, or while its last split is under way', (t) => {
+  const old = { ...mapOf(2, { minShards: 4 }), level: growthLevel - 1 };
+  t.is(growthSplits(old), undefined);
+  t.throws(() => split(old, 1, 5), { code: 'CONFIG' });
+  const begun = after(mapOf(1), split(mapOf(1), 1, 1000));
+  t.throws(() => split(begun, 1, 500), { code: 'BUSY' });
+  t.throws(() => split(begun, 2, 5000), { code: 'BUSY' });
+  t.is(splitsDone(begun, new Map([[1 as ShardId, aReport(1)]])), undefined, 'the old half says nothing of the new one');
+  t.is(split(settled(begun), 2, 5000)?.summary, 'shard 2 into 2 and 3, by order');
+});
+
+/** What is split when shard 1 of four has the load at every look for so long. */
+function splitAfter(
+  forMs: number,
+  loadAt: (nowMs: number) => Partial<ShardLoad>,
+  autoSplit = true,
+): string | undefined {
+  let nowMs = 0;
+  const usual = { operationsPerSecond: 400, writesPerSecond: 0, hottestShare: 0.01, bytes: 1000 };
+  const splits = new AutoSplits({ ofShard: (shardId) => ({ shardId, ...usual, ...(shardId === 1 && loadAt(nowMs)) }) });
+  for (const map = mapOf(4, { autoSplit }); nowMs <= forMs; nowMs += 1000) {
+    const draft = splits.draft(map, nowMs);
+    if (draft !== undefined) return draft.summary;
+  }
+  return undefined;
+}
+
+test('a shard that stays hot or large is split, where that is on', (t) => {
+  const hot = () => ({ operationsPerSecond: 900 });
+  t.is(splitAfter(splitCalmMs, hot), 'shard 1 into 1 and 5, it has 900 operations a second');
+  t.is(
+    splitAfter(splitCalmMs, () => ({ bytes: 2 ** 30 })),
+    'shard 1 into 1 and 5, it has 1024 MiB',
+  );
+  t.is(splitAfter(splitCalmMs - 1000, hot), undefined);
+  t.is(splitAfter(10 * splitCalmMs, hot, false), undefined);
+});
+
+test('bursts, an even load and one hot key split nothing', (t) => {
+  const longMs = 10 * splitCalmMs;
+  t.is(
+    splitAfter(longMs, (nowMs) => (nowMs % 50_000 === 0 ? {} : { operationsPerSecond: 9000 })),
+    undefined,
+  );
+  t.is(
+    splitAfter(longMs, () => ({ operationsPerSecond: 700 })),
+    undefined,
+  );
+  t.is(
+    splitAfter(longMs, () => ({ operationsPerSecond: 9000, hottestShare: 0.8 })),
+    undefined,
+  );
+});

@@ -4,7 +4,7 @@ import type { World } from './world.js';
 
 const isOrder = (kind: FaultKind): boolean => [...clusterKinds, ...furtherKinds].some((order) => order === kind);
 /** What a shard of one replica does not outlive. */
-const losingKinds: readonly FaultKind[] = ['bit-flip', 'damaged-value', 'die', 'lose-disk'];
+export const losingKinds: readonly FaultKind[] = ['bit-flip', 'damaged-value', 'die', 'lose-disk'];
 
 export function drawClusterFaults(world: World, { untilMs, nodes, kinds }: Omit<FaultPlan, 'most'>): readonly Fault[] {
   const some = (all: readonly FaultKind[]): readonly FaultKind[] =>

@@ -12,18 +12,17 @@ import { initHash } from '../../src/ring/index.js';
 import { foundingShards, type ManagerRequest, type MapBucket } from '../../src/wire/index.js';
 import { assertLinearizable, checkLeases, engineDelayMs, isWhole } from './agreement.js';
 import { Violation } from './checks.js';
-import { drawClusterFaults } from './cluster-faults.js';
+import { drawClusterFaults, losingKinds } from './cluster-faults.js';
+import { drawNodeSettings } from './cluster-settings.js';
 import { clusterKinds, type Fault, type FaultKind, faultKinds } from './faults.js';
 import { Injection } from './injection.js';
 import { drawBuckets, wishesOf } from './leaderless-buckets.js';
 import { LeaderlessLoad } from './leaderless-load.js';
 import { Life } from './life.js';
-import { retention, trimming } from './retention.js';
 import type { RunOptions, RunResult } from './run.js';
 import { ScenarioClient } from './scenario-client.js';
 import { clusterBucket, SimCluster } from './sim-cluster.js';
 import type { SimNode } from './sim-node.js';
-import { drawnTimings } from './simulation.js';
 import { bucketsOf, companyOf, SplitLoad, splitOrderOf, withSplits } from './split-load.js';
 import { noTransactions } from './transaction-load.js';
 import { noWatches } from './watch-load.js';
@@ -67,26 +66,7 @@ class ClusterSimulation {
     const world = new World(seed);
     this.world = world;
     const trace: ClusterSimulation['trace'] = (node, what, fields) => this.trace(node, what, fields);
-    const settings = {
-      raft: {
-        ...world.pick(drawnTimings),
-        maxAppendBytes: world.pick([300, 4000, 40_000]),
-        maxInflightAppends: world.pick([1, 4, 64]),
-        maxUncommittedBytes: 200_000,
-        quiesceAfterMs: world.pick([100, 500, 1e9]),
-      },
-      limits: {
-        maxKeyBytes: 4096,
-        maxValueBytes: 8192,
-        maxInflightOperations: 1000,
-        maxPendingWriteBytes: 1_000_000,
-        ...retention(world.pick([1000, 20_000])),
-        ...trimming(world.pick([20_000, 200_000])),
-        diskStallMs: world.pick([300, 2000]),
-      },
-      segmentBytes: world.pick([64 * 1024, 256 * 1024]),
-      cacheBytes: world.pick([2000, 100_000]),
-    };
+    const settings = drawNodeSettings(world);
     const founders = world.pick([3, 3, 4, 5]);
     const company = options.hasSplits === true ? companyOf(seed) : undefined;
     const buckets = options.isLeaderless === true || company === 'leaderless' ? drawBuckets(world) : [];

@@ -27,9 +27,9 @@ t.test('two shards become twelve under load', async (t) => {
   const { url } = cluster.nats;
   const [old, client] = [await connectTo(url, released), await connectTo(url, present)];
   t.teardown(() => Promise.all([old.close(), client.close()]));
-  const stored = await store(old);
   await kvctl('bucket', 'create', 'many');
   await kvctl('bucket', 'create', 'carts', '--mode', 'leaderless');
+  const stored = await store(old);
   await client.putMany(
     'many',
     keys.map((key) => [key, key] as const),

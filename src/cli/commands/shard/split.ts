@@ -19,7 +19,7 @@ export const split: Command = {
         describe: 'First position of the new shard, in hex as `shard ls` shows them [default: the middle]',
       })
       .example('$0 shard split 7', 'the upper half gets the next free number')
-      .example('$0 shard split 7 --at 6c000000', 'beside the position of a busy {tag}, which `kvctl locate` shows'),
+      .example('$0 shard split 7 --at 6c000000', 'shard 7 keeps what lies below that position'),
   async run(context, args) {
     const shard = parseCount(text(args, 'shard'), 'the shard');
     const position = optionalText(args, 'at');

@@ -14,6 +14,7 @@ const programs = {
   rolling: 'every node is restarted under load, one after another',
   churn: 'nodes come and go at random: clients must see one linearizable store',
   shards: 'clusters of several numbers of shards come up, serve, restart and grow',
+  'many-shards': 'many shards beside few: puts, and processor time a put',
   leaderless: 'puts and gets of leaderless buckets beside those of one with a leader',
   regions: 'puts and gets in a cluster of three regions, beside the leaders and far from them',
   watch: 'what watches cost that wait, and how soon their watchers know of a change',
@@ -28,7 +29,7 @@ const programs = {
 };
 const [name] = process.argv.splice(2, 1);
 if (!Object.hasOwn(programs, name ?? '')) {
-  const list = Object.entries(programs).map(([each, what]) => `  ${each.padEnd(12)}${what}\n`);
+  const list = Object.entries(programs).map(([each, what]) => `  ${each.padEnd(13)}${what}\n`);
   const isAsked = name === '--help' || name === '-h';
   const text = `npm run measure -- NAME [options] [-o json]    (NAME --help: its options)\n${list.join('')}`;
   process[isAsked ? 'stdout' : 'stderr'].write(text);

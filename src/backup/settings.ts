@@ -1,7 +1,7 @@
 /** How a cluster manages itself, in a backup and out of it. */
 import type { RingraftClient } from '../client/index.js';
 import { askMap, order } from '../management/index.js';
-import type { ClusterSettings } from '../wire/index.js';
+import { type ClusterSettings, growthLevel, levelOf } from '../wire/index.js';
 
 const managerMs = 10_000;
 
@@ -15,11 +15,13 @@ export function keptSettings(settings: ClusterSettings): KeptSettings {
 
 /** Gives those that were otherwise here. Zones and regions in which this cluster has no node are left out, and so are settings that it does not know. */
 export async function restoreSettings(client: RingraftClient, kept: KeptSettings): Promise<Partial<KeptSettings>> {
-  const { nodes, settings } = await askMap(client, managerMs);
+  const map = await askMap(client, managerMs);
+  const { nodes, settings } = map;
+  const unsaid = levelOf(map) >= growthLevel ? { leadersByLoad: true, autoSplit: false } : {};
   const leaderZones = kept.leaderZones.filter((zone) => nodes.some((node) => node.zone === zone));
   const leaderRegions = kept.leaderRegions?.filter((region) => nodes.some((node) => node.region === region));
   const wanted: Readonly<Record<string, unknown>> = { ...kept, leaderZones, ...(leaderRegions && { leaderRegions }) };
-  const others = Object.entries({ leaderRegions: [], ...keptSettings(settings) }).filter(
+  const others = Object.entries({ leaderRegions: [], ...unsaid, ...keptSettings(settings) }).filter(
     ([name, value]) => name in wanted && JSON.stringify(wanted[name]) !== JSON.stringify(value),
   );
   const set: Partial<KeptSettings> = Object.fromEntries(others.map(([name]) => [name, wanted[name]]));

@@ -25,7 +25,7 @@ const maxCacheBytes = 768 * mebibyte;
 const restingHeapBytes = 32 * mebibyte;
 
 export type MemoryPlan = {
-  readonly store: { readonly cacheBytes: number; readonly changeBytes?: number };
+  readonly store: { readonly cacheBytes: number; readonly changeBytes?: number; readonly orderBytes?: number };
   /** Absent: what the engine usually takes. */
   readonly engine?: EngineMemory;
   readonly log: {
@@ -72,7 +72,11 @@ export function memoryPlan({ engine }: Pick<ClusterConfig, 'engine'>, boundBytes
   const freeBytes = boundBytes - programBytes;
   const share = (percent: number, maxBytes: number): number =>
     Math.min(maxBytes, Math.floor((freeBytes * percent) / 100));
-  const store = { cacheBytes: engine.cacheBytes ?? share(20, maxCacheBytes), changeBytes: share(2, 8 * mebibyte) };
+  const store = {
+    cacheBytes: engine.cacheBytes ?? share(20, maxCacheBytes),
+    changeBytes: share(2, 8 * mebibyte),
+    orderBytes: share(10, maxCacheBytes),
+  };
   const log = {
     laggingBytes: share(6, usual.log.laggingBytes),
     trailingBytes: share(2, usual.log.trailingBytes),
@@ -99,7 +103,13 @@ export function memoryPlan({ engine }: Pick<ClusterConfig, 'engine'>, boundBytes
       maxInflightBytes: share(3, 64 * mebibyte),
       maxUnloggedBytes: share(4, 128 * mebibyte),
       maxPendingWriteBytes,
-      restingBytes: restingHeapBytes + store.cacheBytes + 2 * store.changeBytes + log.laggingBytes + underWayBytes,
+      restingBytes:
+        restingHeapBytes +
+        store.cacheBytes +
+        store.orderBytes +
+        2 * store.changeBytes +
+        log.laggingBytes +
+        underWayBytes,
     },
   };
 }

@@ -1,12 +1,14 @@
 /** Whether the replicas of shards hold the same, as the nodes that lead them tell. */
-import { type BucketId, highest, isRingraftError, type NodeId, type ShardId } from '../base/index.js';
+import { highest, isRingraftError, type NodeId, type ShardId } from '../base/index.js';
 import type { RingraftClient } from '../client/index.js';
-import type {
-  ClusterMap,
-  NodeComparisons,
-  ReplicaDifference,
-  ShardComparison,
-  ShardComparisons,
+import {
+  type ClusterMap,
+  foundingShards,
+  type MapBucket,
+  type NodeComparisons,
+  type ReplicaDifference,
+  type ShardComparison,
+  type ShardComparisons,
 } from '../wire/index.js';
 
 /** As `survey` has it. */
@@ -79,10 +81,11 @@ export type BucketReplicas = {
 };
 
 export function replicasOfBucket(
-  bucketId: BucketId,
-  { shards }: ClusterMap,
+  { id: bucketId, merging }: MapBucket,
+  map: ClusterMap,
   { found }: ToldComparisons,
 ): BucketReplicas {
+  const shards = merging === undefined ? map.shards : foundingShards(map);
   const comparisons = shards.flatMap(({ id }) => found.get(id) ?? []);
   return {
     shards: shards.length,

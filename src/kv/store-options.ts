@@ -12,6 +12,8 @@ export type StoreOptions = {
   readonly pending?: PendingLimits;
   /** Memory of what changed lately. */
   readonly changeBytes?: number;
+  /** For the orders in which buckets evict. Absent: as much as the cache. */
+  readonly orderBytes?: number;
   /** The engine failed to write: the node must stop. */
   readonly onFailure: (error: Error) => void;
   /** What the disk has left; absent: enough. */

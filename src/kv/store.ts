@@ -8,7 +8,6 @@
 import {
   type BucketId,
   type IdRanges,
-  mapKey,
   messageOf,
   newestFeatureLevel,
   RingraftError,
@@ -37,7 +36,7 @@ import { HeldBuckets } from './shards/held-buckets.js';
 import { findInShards, type ShardQuery } from './shards/shard-find.js';
 import { loadShard } from './shards/shard-loader.js';
 import { ShardPlaces } from './shards/shard-places.js';
-import { type ArcOf, isOfShard, type ShardPosition, ShardState } from './shards/shard-state.js';
+import { type ArcOf, type ShardPosition, ShardState } from './shards/shard-state.js';
 import type { TransactionTable } from './shards/transaction-table.js';
 import { pendingLimits, WritePipeline } from './shards/write-pipeline.js';
 import { openSnapshotSource, type SnapshotSource } from './snapshots/snapshot-source.js';
@@ -94,6 +93,7 @@ export class Store {
     const { damage, shards } = this;
     this.changes = new ChangeRing(options.changeBytes);
     const buckets = new HeldBuckets(engine, shards, damage);
+    const { orderBytes: orderMemoryBytes = cacheBytes } = options;
     const values = new ValueTable(cacheBytes, ringHash);
     const pipeline = new WritePipeline(engine, values, clock, pending, onFailure);
     const reader = new Reader(engine, values, (key, error) => this.noteDamage(key, error));
@@ -133,7 +133,7 @@ export class Store {
     const { knownIndexes: known } = this;
     this.replacer = new StateReplacer({ engine, clock, files, reader, buckets, indexes: known });
     this.indexes = new IndexKeeper({ engine, clock, pipeline, damage, shards, known, sync, onFailure });
-    this.tallies = new TallyKeeper({ engine, clock, pipeline, shards, orderMemoryBytes: cacheBytes });
+    this.tallies = new TallyKeeper({ engine, clock, pipeline, shards, orderMemoryBytes });
     const { deletions } = engine;
     this.compactor = deletions && new Compactor({ engine, deletions, clock, freeBytes });
   }
@@ -180,10 +180,7 @@ export class Store {
   }
 
   private noteDamage(dataKey: Buffer, error: Error): void {
-    const name = mapKey(dataKey);
-    for (const shard of this.shards.values()) {
-      if (isOfShard(name, shard)) this.damage.note(shard.shardId, messageOf(error));
-    }
+    for (const shardId of this.places.holdersOf(dataKey)) this.damage.note(shardId, messageOf(error));
   }
 
   /** Bytes applied and not yet in the engine. */
@@ -219,12 +216,14 @@ export class Store {
    */
   async openShard(shardId: ShardId): Promise<ShardPosition> {
     const shard = this.newShard(shardId);
+    shard.isLeaving = true;
     this.shards.set(shardId, shard);
     const isWhole = await this.replacer.resume(shard);
     this.buckets.noteOpened(shardId);
     try {
       await this.load(shard);
       shard.needsSnapshot = !isWhole;
+      shard.isLeaving = false;
       this.indexes.adopt(shard);
       return shard.position;
     } catch (error) {
@@ -455,8 +454,9 @@ export class Store {
       await old.untilApplied(this.options.clock);
       await this.written(old);
     }
+    // Not all that an empty one would claim: a half may begin there meanwhile.
+    await this.replacer.clear({ shardId, arc: old?.keptArc ?? this.arcOf(shardId) });
     const fresh = this.newShard(shardId);
-    await this.replacer.clear(fresh);
     this.damage.forget(shardId);
     this.shards.set(shardId, fresh);
     this.indexes.adopt(fresh);

@@ -125,7 +125,7 @@ export type Counts = { readonly shards?: number | undefined; readonly nodes?: nu
 /** Throws CONFLICT when options ask for another cluster than there is. */
 export function checkCounts({ config, members }: Founded, { shards, nodes }: Counts): void {
   if (shards !== undefined && shards !== config.shards) {
-    const what = `the cluster here was founded with ${counted(config.shards, 'shard')}, which stay`;
+    const what = `the cluster here was founded with ${counted(config.shards, 'shard')}; \`kvctl cluster grow-shards\` makes more while it runs`;
     throw new RingraftError('CONFLICT', `--shards ${shards}: ${what}; ${anew}`);
   }
   if (nodes === undefined || nodes === config.nodes.length || nodes === members.length) return;

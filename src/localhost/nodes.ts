@@ -26,7 +26,7 @@ function subjectFlags({ configPath }: LocalState): readonly string[] {
 /** A node of the configuration starts with it; one that was added asks the cluster to take it in. */
 function flagsOf(stateDirectory: string, state: LocalState, id: string): readonly string[] {
   const faults = topologyFlags(stateDirectory, state, id);
-  const ending = ['--data', dataPathOf(stateDirectory, id), '--log-format', 'json', ...faults];
+  const ending = ['--data', dataPathOf(stateDirectory, id), '--log-format', 'json', '--processes', '1', ...faults];
   const added = readMembership(stateDirectory).added.find((node) => node.id === id);
   if (added === undefined) return ['--config', state.configPath, '--node', id, ...ending];
   // Who the node is to NATS stands in the file; what else it says of the cluster is not read by one that joins.

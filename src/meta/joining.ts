@@ -54,6 +54,13 @@ export async function joinCluster({ bus, clock, logger, cluster, node, stopping 
     subscription.unsubscribe();
   }
   if (isRingraftError(outcome)) throw outcome;
+  const { host, region } = outcome.nodes.find(({ id }) => id === node.id) ?? node;
+  if ((node.host !== undefined && host === undefined) || (node.region !== undefined && region === undefined)) {
+    logger.warn(
+      { cluster },
+      'the cluster has not noted the host or region of this node: give it with `kvctl node set` once all nodes are updated',
+    );
+  }
   return outcome;
 }
 

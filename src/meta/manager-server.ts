@@ -44,7 +44,7 @@ import type { ChangeDraft } from './map-keeper.js';
 import type { NodeWatch } from './node-watch.js';
 import * as orders from './orders.js';
 import { holdsNothing } from './planning.js';
-import { split } from './splits.js';
+import { checkNoMirror, split } from './splits.js';
 import { clusterView } from './views.js';
 
 const lookEveryMs = 100;
@@ -305,7 +305,10 @@ export class ManagerServer {
         return change((map) => ofShard(request.shard, split(map, request.shard, request.at)));
       case 'settings': {
         await this.untilLevel(manager, orders.levelOfOrder(request.set));
-        const answer = await change((map) => orders.settings(map, request.set));
+        const answer = await change((map) => {
+          if ((request.set.minShards ?? 0) > map.shards.length) checkNoMirror(map);
+          return orders.settings(map, request.set);
+        });
         // What held the level may hold it no more.
         if (request.set.level !== undefined) this.levels?.ask();
         return answer;

@@ -32,12 +32,28 @@ const maxHottestShare = 0.5;
 const largeBytes = 1024 ** 3;
 /** What is large on a narrower arc is one {tag}, which no split parts. */
 const minLargeWidth = 2 ** 32 / maxShardCount;
+/** Backups and mirrors find a key in each shard by trying: 65,536 tries on average in the narrowest. */
+const minWidth = 2 ** 16;
 /** For so long a shard is hot or large before it is split. */
 export const splitCalmMs = 60_000;
 
 const widthOf = ({ arcStart, arcEnd }: MapShard): number => arcEnd - arcStart;
 
 const hex = (position: number): string => position.toString(16).padStart(8, '0');
+
+/** It notes how far it is shard by shard, and compares revisions within each. */
+const mirrorIn = ({ buckets }: ClusterMap) =>
+  buckets.find(({ mirror, merging }) => mirror !== undefined && merging === undefined);
+
+export function checkNoMirror(map: ClusterMap): void {
+  const mirror = mirrorIn(map);
+  if (mirror === undefined) return;
+  throw new RingraftError(
+    'CONFLICT',
+    `no shard is split while bucket ${mirror.name} is a mirror: promote or remove it first`,
+    { happened: 'no' },
+  );
+}
 
 type Cut = { readonly shard: MapShard; readonly at: number; readonly why: string };
 
@@ -63,10 +79,11 @@ export function split(map: ClusterMap, id: number, at: number): ChangeDraft | un
     throw new RingraftError('CONFIG', message);
   }
   if (map.shards.length >= maxShardCount) throw bad(`a cluster has at most ${maxShardCount} shards`);
-  if (widthOf(shard) < 2) throw bad(`shard ${id} has a single position of the ring`);
-  if (at <= shard.arcStart || at >= shard.arcEnd) {
-    throw bad(`shard ${id} can be split at ${hex(shard.arcStart + 1)} to ${hex(shard.arcEnd - 1)}, not at ${hex(at)}`);
-  }
+  const [first, last] = [shard.arcStart + minWidth, shard.arcEnd - minWidth];
+  if (first > last) throw bad(`shard ${id} is too narrow: each half needs ${minWidth} positions of the ring`);
+  if (at < first || at > last)
+    throw bad(`shard ${id} can be split at ${hex(first)} to ${hex(last)}, not at ${hex(at)}`);
+  checkNoMirror(map);
   if (isMoving(shard)) throw new RingraftError('BUSY', `shard ${id} is being moved: split it when that is done`);
   if (splittingShards(map).has(shard.id)) throw new RingraftError('BUSY', `shard ${id} is being split already`);
   return draftOf(map, [{ shard, at, why: 'by order' }]);
@@ -84,10 +101,11 @@ export function splitsDone(map: ClusterMap, reports: ReadonlyMap<ShardId, ShardR
 
 /** Those that may be split now, of the ones that should be, as far as there is room. */
 function takeCuts(map: ClusterMap, wanted: readonly Omit<Cut, 'at'>[], maxShards: number): readonly Cut[] {
+  if (mirrorIn(map) !== undefined) return [];
   const splitting = splittingShards(map);
   const room = Math.min(maxSplitsAtOnce - splitting.size / 2, maxShards - map.shards.length);
   return wanted
-    .filter(({ shard }) => !isMoving(shard) && !splitting.has(shard.id) && widthOf(shard) > 1)
+    .filter(({ shard }) => !isMoving(shard) && !splitting.has(shard.id) && widthOf(shard) >= 2 * minWidth)
     .slice(0, Math.max(0, room))
     .map((cut) => ({ ...cut, at: middleOf(cut.shard) }));
 }

@@ -2,7 +2,7 @@
 import { type Clock, RingraftError } from '../base/index.js';
 import type { RingraftClient } from '../client/index.js';
 import { arcAt, ringHash } from '../ring/index.js';
-import { type ClusterMap, foundingShards, type MapBucket, mirrorsBucket } from '../wire/index.js';
+import { type ClusterMap, type MapBucket, mirrorsBucket } from '../wire/index.js';
 import type { HeldProgress, MirroredChange, MirrorTarget, OldKey } from './follower.js';
 import { decodeProgress, encodeProgress, type Progress } from './progress.js';
 
@@ -45,9 +45,8 @@ export class ClusterTarget implements MirrorTarget {
 
   constructor(private readonly parts: ClusterTargetParts) {
     const { map, bucket } = parts;
-    this.starts = foundingShards(map)
-      .map(({ arcStart }) => arcStart)
-      .sort((one, other) => one - other);
+    // They stay: no shard is split while there is a mirror.
+    this.starts = map.shards.map(({ arcStart }) => arcStart).sort((one, other) => one - other);
     this.progressKeys = keysIn(this.starts, prefixOf(bucket));
   }
 

@@ -11,7 +11,7 @@ import { type Clock, formatDuration, isRingraftError, pauseUnlessAborted } from 
 import { isPassing, nodeIn } from '../management/index.js';
 import type { ManagerRequest, NodeView } from '../wire/index.js';
 import { adviceFor, obstacleToFewer, type Seen, upNodes } from './advice.js';
-import { minNodesOf, nextStep, type Policy, type Step, stepWords } from './steps.js';
+import { hasSiblings, minNodesOf, nextStep, type Policy, type Step, stepWords } from './steps.js';
 
 const lookEveryMs = 1000;
 /** After a command has failed, no step begins for so long. */
@@ -165,6 +165,8 @@ export class Autoscaler {
 
   private async remove(step: Step, seen: Seen): Promise<void> {
     const node = nodeIn(seen.view, step.node);
+    if (hasSiblings(seen.view, step.node))
+      return this.keep(undefined, `${step.node} shares its machine with other nodes, and stays`);
     if (node === undefined) return this.endMachine(step);
     // It was recommissioned, or joined late, or its drain was never ordered. Whether it should go is decided anew.
     if (node.condition === 'up') return this.keep(undefined, `${node.id} is up, and stays`);

@@ -39,6 +39,10 @@ const actions: readonly unknown[] = ['add', 'await', 'remove'] satisfies Step['a
 const isOwn = (node: string, { prefix }: Policy): boolean =>
   node.startsWith(`${prefix}-`) && /^\d+$/.test(node.slice(prefix.length + 1));
 
+/** Those that `kvd --processes` runs beside it. They would end with its machine, and are not drained with it. */
+export const hasSiblings = (view: ClusterView, node: string): boolean =>
+  view.nodes.some(({ id }) => id.startsWith(`${node}-p`));
+
 export const minNodesOf = ({ replication }: Seen, { minNodes }: Policy): number => Math.max(minNodes, replication);
 
 /** The step in what was kept as JSON; undefined: it is none that this autoscaler could have begun. */
@@ -70,7 +74,7 @@ function leaver({ view, replication }: Seen, policy: Policy): NodeView | undefin
   const up = upNodes(view);
   const hasSpareZones = new Set(up.map(({ zone }) => zone)).size > replication;
   const [first] = up
-    .filter(({ id, zone }) => isOwn(id, policy) && (hasSpareZones || nodesIn(view, zone) > 1))
+    .filter(({ id, zone }) => isOwn(id, policy) && !hasSiblings(view, id) && (hasSpareZones || nodesIn(view, zone) > 1))
     .sort((a, b) => nodesIn(view, b.zone) - nodesIn(view, a.zone) || b.id.localeCompare(a.id, 'en', { numeric: true }));
   return first;
 }
@@ -95,7 +99,8 @@ export function nextStep(seen: Seen, policy: Policy, { nodes, wantedNodes }: Adv
   const why = `${there}, and the load wants ${wantedNodes}`;
   if (wantedNodes > nodes && nodes < policy.maxNodes) return { step: addition(view, policy), why };
   const lost = view.nodes.find(
-    ({ id, condition, replicas }) => isOwn(id, policy) && condition === 'down' && replicas === 0,
+    ({ id, condition, replicas }) =>
+      isOwn(id, policy) && !hasSiblings(view, id) && condition === 'down' && replicas === 0,
   );
   if (lost !== undefined) return { step: removal(lost), why: `${lost.id} is down, and others have what it held` };
   if (wantedNodes > nodes) return { why: `${there}; the load wants more, but ${policy.maxNodes} is the maximum` };

@@ -145,3 +145,14 @@ test(
     t.is(await s.wait(s.client.raw.history('pages', 'a')), undefined);
   }),
 );
+
+test(
+  'many who write the same new key at once make room for one',
+  clusterScenario(options, async (t, s) => {
+    await s.begin();
+    await createBucket(s, 'pages', { maxBytes: 2000, evict: 'fifo' });
+    await put(s, 'pages', 'abcdefghijklmnopqrst');
+    await s.wait(Promise.all([1, 2, 3, 4].map(() => s.client.raw.put('pages', 'u', value))));
+    t.is(await keysOf(s, 'pages'), 'bcdefghijklmnopqrstu');
+  }),
+);

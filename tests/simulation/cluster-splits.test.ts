@@ -189,7 +189,7 @@ test(
     await s.begin();
     t.regex(await refusalOf(s, 0, 5), /^BAD_REQUEST the system shard has no arc/);
     t.regex(await refusalOf(s, 3, 5), /^WRONG_SHARD .*no shard 3/);
-    t.is(await refusalOf(s, 1, middle), 'BAD_REQUEST shard 1 can be split at 00000001 to 7fffffff, not at 80000000');
+    t.is(await refusalOf(s, 1, middle), 'BAD_REQUEST shard 1 can be split at 00010000 to 7fff0000, not at 80000000');
     const moveOf = (shard: MapShard) => {
       const to = s.map.nodes.find(({ id }) => !homesOf(shard).includes(id))?.id as string;
       return { op: 'move', shard: shard.id, from: homesOf(shard)[2] as string, to } as const;

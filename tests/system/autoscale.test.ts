@@ -18,18 +18,22 @@ import { inDirectory } from '../support/temporary-directory.js';
 
 t.setTimeout(hangGuardMs);
 
-const keys = Array.from({ length: 300 }, (_, at) => `key-${at}`);
-const roundMs = 250;
-const deadlineMs = 300_000;
+const keys = Array.from({ length: 1500 }, (_, at) => `key-${at}`);
+const roundMs = 1000;
+/** Well before the guard against hanging, which would leave the cluster running. */
+const endMs = performance.now() + 600_000;
 const env = { NATS_URL: '' };
 
 function startAutoscaler(cwd: string) {
-  const kvctl = `${shellWord(process.execPath)} ${shellWord(kvctlPath)}`;
+  const kvctl = `${shellWord(process.execPath)} ${shellWord(kvctlPath)} --timeout 60s`;
   const args = [
-    ...['autoscale', '--min', '3', '--max', '5', '--target-ops', '150', '--grow-after', '1s', '--shrink-after', '1s'],
+    ...['autoscale', '--min', '3', '--max', '5', '--target-ops', '100', '--grow-after', '1s', '--shrink-after', '1s'],
     ...['--add', `${kvctl} node add "$KV_NODE" --zone "$KV_ZONE"`, '--remove', `${kvctl} node stop "$KV_NODE"`],
   ];
-  const child = spawn(process.execPath, [kvctlPath, ...args], { cwd, env: { ...process.env, ...env } });
+  const child = spawn(process.execPath, [kvctlPath, ...args, '--timeout', '60s'], {
+    cwd,
+    env: { ...process.env, ...env },
+  });
   const exited = once(child, 'exit');
   let said = '';
   for (const stream of [child.stdout, child.stderr]) {
@@ -40,7 +44,6 @@ function startAutoscaler(cwd: string) {
   return {
     said: () => said,
     async untilSaid(words: RegExp): Promise<void> {
-      const endMs = performance.now() + deadlineMs;
       await until(
         async () => words.test(said) || child.exitCode !== null || performance.now() > endMs,
         (isOver) => isOver,
@@ -49,7 +52,8 @@ function startAutoscaler(cwd: string) {
     },
     async stop(): Promise<unknown> {
       child.kill('SIGINT');
-      return (await exited)[0];
+      const timer = setTimeout(() => child.kill('SIGKILL'), 60_000);
+      return (await exited.finally(() => clearTimeout(timer)))[0];
     },
   };
 }
@@ -60,7 +64,7 @@ t.test('nodes join when the load rises, and are drained and stopped when it fall
     const management = { maxMoves: 8 };
     writeFileSync(join(cwd, 'cluster.config.json'), JSON.stringify({ cluster: 'test', shards: 10, nodes, management }));
     const kvctl = async (...args: string[]): Promise<string> => {
-      const { code, stdout, stderr } = await runProgram(kvctlPath, args, { cwd, env });
+      const { code, stdout, stderr } = await runProgram(kvctlPath, [...args, '--timeout', '60s'], { cwd, env });
       if (code !== 0) throw new Error(`kvctl ${args.join(' ')}: ${stderr}`);
       return stdout.toString();
     };
@@ -85,7 +89,7 @@ t.test('nodes join when the load rises, and are drained and stopped when it fall
       endings.unshift(endLoad);
       await until(
         () => runProgram(kvctlPath, ['cluster', 'advice'], { cwd, env }),
-        ({ code }) => code === 0,
+        ({ code }) => code === 0 || performance.now() > endMs,
       );
 
       const first = startAutoscaler(cwd);
@@ -105,7 +109,7 @@ t.test('nodes join when the load rises, and are drained and stopped when it fall
         processes.map((node) => systemProcesses.isRunning(node)),
         [true, true],
       );
-      t.comment(await kvctl('cluster', 'advice', '--target-ops', '150'));
+      t.comment(await kvctl('cluster', 'advice', '--target-ops', '100'));
 
       t.equal(await endLoad(), undefined, 'no write has failed');
       await second.untilSaid(/is removed.*is removed/s);
@@ -121,7 +125,7 @@ t.test('nodes join when the load rises, and are drained and stopped when it fall
       const values = await Promise.all(keys.map((key) => bucket.get(key)));
       t.same([...new Set(values.map((found) => found?.value.toString()))], [`${round - 1}`]);
     } finally {
-      for (const end of endings) await end();
+      for (const end of endings) await end().catch((error) => t.error(error));
     }
   }),
 );

@@ -3,6 +3,7 @@ import { setTimeout as sleep } from 'node:timers/promises';
 import t from 'tap';
 import { isRingraftError } from '../../src/base/index.js';
 import type { RingraftClient } from '../../src/client/index.js';
+import { allocatorSettings } from '../../src/localhost/processes.js';
 import type { ClusterMap } from '../../src/wire/index.js';
 import { allNew, kvdPath, runProgram, TestCluster } from '../support/cluster.js';
 import { hangGuardMs } from '../support/hang-guard.js';
@@ -92,7 +93,12 @@ t.test('one machine founds three replicas, and another joins with two processes'
 });
 
 t.test('a node with a bound says BUSY to more than fits, and takes all of it in the end', async (t) => {
-  const cluster = await TestCluster.start({ nodes: 1, shards: 4, settings: { memory: '192MiB' } });
+  const cluster = await TestCluster.start({
+    nodes: 1,
+    shards: 4,
+    settings: { memory: '192MiB' },
+    environment: allocatorSettings,
+  });
   t.teardown(() => cluster.stop());
   const client = await cluster.client(patienceMs);
   const value = Buffer.alloc(400_000, 'large');

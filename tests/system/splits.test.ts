@@ -3,6 +3,7 @@
  * kvctl, a scan and a watch that began before, backups. Method: the load and the stored data of `update.test.ts`, on nodes of this build.
  */
 import { join } from 'node:path';
+import { setTimeout as sleep } from 'node:timers/promises';
 import t from 'tap';
 import { allNew, TestCluster } from '../support/cluster.js';
 import { hangGuardMs } from '../support/hang-guard.js';
@@ -52,7 +53,7 @@ t.test('two shards become twelve under load', async (t) => {
     'shard 1 is split: it keeps 00000000-3fffffff, shard 3 has 40000000-7fffffff\n',
   );
   // The released client learns of the split in the midst of its scan.
-  while ((await old.map()).map.shards.length < 3);
+  while ((await old.map()).map.shards.length < 3) await sleep(50);
   for await (const { key } of { [Symbol.asyncIterator]: () => scan }) scanned.push(String(key));
   t.strictSame(scanned, keys, 'a scan of the released client has every key once');
   await client.delete('many', 'key-0007');
@@ -74,7 +75,7 @@ t.test('two shards become twelve under load', async (t) => {
     await cluster.signal(id, 'SIGKILL');
     cluster.startNode(id);
   }
-  await cluster.untilLed();
+  await kvctl('node', 'ready', 'n2', 'n3', 'n4', '--wait-timeout', '5m');
   const reader = await clientDoor(url, released);
   t.teardown(() => reader.close());
   t.strictSame(await load.verify(reader), [], 'nothing written meanwhile is lost or there twice');

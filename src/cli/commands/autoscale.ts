@@ -1,7 +1,7 @@
 /** kvctl autoscale: nodes come and go as the load wants, by commands of the user. */
 import { isNodeId, isRingraftError, RingraftError } from '../../base/index.js';
 import { type Held, lock } from '../../locks/index.js';
-import { askBucket, isPassing, order } from '../../management/index.js';
+import { askBucket, askMap, isPassing, order } from '../../management/index.js';
 import {
   Autoscaler,
   type AutoscalerParts,
@@ -59,11 +59,15 @@ function commandsOf(args: Arguments): Commands {
 async function checkCluster(context: Context, seen: Seen, policy: Policy): Promise<void> {
   const { replication } = seen;
   if (policy.minNodes < replication) throw bad(`--min is at least ${replication}: each shard has so many replicas`);
-  const { bucket } = await askBucket(await context.connect(), context.cluster, context.args.bucket, context.timeoutMs);
-  const { name, mode, ttlMs } = bucket;
-  if (mode === 'leaderless' || ttlMs > 0)
+  const client = await context.connect();
+  const { nodes } = await askMap(client, context.timeoutMs);
+  if (nodes.some(({ region }) => region !== undefined))
+    throw bad('the cluster has regions, and autoscale chooses by zones alone');
+  const { bucket } = await askBucket(client, context.cluster, context.args.bucket, context.timeoutMs);
+  const { name, mode, ttlMs, maxBytes } = bucket;
+  if (mode === 'leaderless' || ttlMs > 0 || maxBytes !== undefined)
     throw bad(
-      `bucket ${name} is leaderless or lets keys expire: name another with --bucket, for the step that is under way`,
+      `bucket ${name} is leaderless, bounded or lets keys expire: name another with --bucket, for the step that is under way`,
     );
 }
 

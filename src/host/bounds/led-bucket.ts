@@ -6,7 +6,7 @@
  * 2. What it may add is reserved from then until it is applied. So without a policy the shard stays within its share.
  * 3. With a policy the shard holds no more than its share, `slack` of that, and one write. Evictions count once they are applied.
  */
-import { type Clock, highest } from '../../base/index.js';
+import { type Clock, highest, mapKey } from '../../base/index.js';
 import { type AppliedEntry, type BucketTally, KeyOrder, type SizedKey, type Store } from '../../kv/index.js';
 import { ringSize } from '../../ring/index.js';
 import { CommandKind, type MapBucket, ownCommand } from '../../wire/index.js';
@@ -42,6 +42,8 @@ class Expected {
   leavingKeys = 0;
   /** Of the last entry that has any of it. */
   index = 0;
+  /** Those that it writes. */
+  readonly keys: string[] = [];
 
   add(other: Partial<Expected>, sign = 1): void {
     this.maxAddedBytes += sign * (other.maxAddedBytes ?? 0);
@@ -57,6 +59,8 @@ export class LedBucket {
   private order: KeyOrder | undefined;
   private gathered: Expected | undefined;
   private readonly proposed: Expected[] = [];
+  /** By key, of writes on their way: one that is sent again, or by many, replaces the one before. */
+  private readonly reservedBytes = new Map<string, number>();
   /** Of both. */
   private readonly expected = new Expected();
   private readonly evictingIndexes = new Set<number>();
@@ -141,14 +145,19 @@ export class LedBucket {
 
   /** The write is going to be proposed. */
   reserve({ key, bytes, isReplacing }: Addition): void {
-    const replacedBytes = isReplacing ? (this.order?.bytesOf(key) ?? 0) : 0;
-    this.expect({ maxAddedBytes: bytes, likelyAddedBytes: Math.max(0, bytes - replacedBytes) });
+    const name = isReplacing && this.order !== undefined ? mapKey(key) : undefined;
+    const replacedBytes = name === undefined ? 0 : (this.reservedBytes.get(name) ?? this.order?.bytesOf(key) ?? 0);
+    const { keys } = this.expect({ maxAddedBytes: bytes, likelyAddedBytes: Math.max(0, bytes - replacedBytes) });
+    if (name === undefined) return;
+    keys.push(name);
+    this.reservedBytes.set(name, bytes);
   }
 
-  private expect(more: Partial<Expected>): void {
+  private expect(more: Partial<Expected>): Expected {
     this.gathered ??= new Expected();
     this.gathered.add(more);
     this.expected.add(more);
+    return this.gathered;
   }
 
   /** All that has gathered is in the log by now, or never will be. */
@@ -174,7 +183,9 @@ export class LedBucket {
   private release(): void {
     const { appliedIndex } = this.group.raft;
     while ((this.proposed[0]?.index ?? Number.POSITIVE_INFINITY) <= appliedIndex) {
-      this.expected.add(this.proposed.shift() as Expected, -1);
+      const applied = this.proposed.shift() as Expected;
+      this.expected.add(applied, -1);
+      for (const name of applied.keys) this.reservedBytes.delete(name);
     }
   }
 

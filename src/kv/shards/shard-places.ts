@@ -1,7 +1,7 @@
 /** Where the states of the open shards lie on the ring, and how far they are: the cluster map may be ahead of them. */
-import { RingraftError, type ShardId } from '../../base/index.js';
+import { mapKey, RingraftError, type ShardId } from '../../base/index.js';
 import type { Arc } from '../records/keys.js';
-import type { ShardPosition, ShardState } from './shard-state.js';
+import { isOfShard, type ShardPosition, type ShardState } from './shard-state.js';
 
 export class ShardPlaces {
   constructor(private readonly shards: ReadonlyMap<ShardId, ShardState>) {}
@@ -13,6 +13,12 @@ export class ShardPlaces {
   /** undefined: it is not open. */
   arcOf(shardId: ShardId): Arc | undefined {
     return this.shards.get(shardId)?.arc;
+  }
+
+  /** `dataKey`: as the engine has it. */
+  holdersOf(dataKey: Buffer): readonly ShardId[] {
+    const name = mapKey(dataKey);
+    return [...this.shards.values()].filter((shard) => isOfShard(name, shard)).map(({ shardId }) => shardId);
   }
 
   /** What the shard has applied, whether the engine has it or not. */

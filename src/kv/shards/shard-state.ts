@@ -111,7 +111,7 @@ export class ShardState {
   tallies: Map<BucketId, BucketTally> | undefined;
   /** At which backups had it. Replaced, never changed. */
   cuts = new RememberedCuts();
-  /** Its state is going to be replaced, or removed: nobody else writes anything of it. */
+  /** Its state is being loaded, or going to be replaced or removed: nobody else writes anything of it. */
   isLeaving = false;
   readonly leases: LeaseTable;
   readonly transactions = new TransactionTable();

@@ -25,6 +25,8 @@ export type StateReplacerParts = {
   readonly indexes: KnownIndexes;
 };
 
+type Place = Pick<ShardState, 'shardId' | 'arc'>;
+
 export class StateReplacer {
   constructor(private readonly parts: StateReplacerParts) {}
 
@@ -39,14 +41,14 @@ export class StateReplacer {
   }
 
   /** Nothing of the shard is left, durably; an installation that a crash interrupted is given up, too. */
-  async clear(shard: ShardState): Promise<void> {
+  async clear(shard: Place): Promise<void> {
     await this.replacing(shard, clearShard);
     const batch = this.parts.engine.batch();
     batch.delete(systemKey(shard.shardId, SystemKind.Installing));
     await writeBatch(batch, true);
   }
 
-  private async replacing<T>(shard: ShardState, replace: (parts: InstallParts) => Promise<T>): Promise<T> {
+  private async replacing<T>(shard: Place, replace: (parts: InstallParts) => Promise<T>): Promise<T> {
     const { engine, clock, files, reader, buckets, indexes } = this.parts;
     const { shardId, arc } = shard;
     const work = new BackgroundWork(clock);

@@ -66,12 +66,15 @@ export class Splitter {
   follower: SplitFollower = { prepare: () => Promise.resolve(true), onCut: () => {}, onEnded: () => {} };
   private readonly running = new Set<Promise<void>>();
   private stopped = false;
+  private readonly waits = new Set<() => void>();
 
   constructor(private readonly parts: SplitterParts) {}
 
   /** Resolves once nothing of it touches the engine any more. */
   async stop(): Promise<void> {
     this.stopped = true;
+    // An engine without room never writes.
+    for (const end of this.waits) end();
     await Promise.all(this.running);
   }
 
@@ -85,8 +88,8 @@ export class Splitter {
     const { damage, onFailure } = this.parts;
     const running: Promise<void> = this.split(shard, entry, order)
       .catch((error: unknown) => {
-        if (!isUnreadable(error)) throw error;
-        damage.note(shard.shardId, messageOf(error));
+        if (isUnreadable(error)) damage.note(shard.shardId, messageOf(error));
+        else onFailure(error instanceof Error ? error : new Error(String(error)));
         return undefined;
       })
       .then((applied) => {
@@ -105,11 +108,12 @@ export class Splitter {
     entry: PreparedEntry,
     order: SplitOrder,
   ): Promise<readonly AppliedEntry[] | undefined> {
-    const { pipeline, applier, damage, sync, open } = this.parts;
+    const { applier, damage, sync, open } = this.parts;
     const { shardId } = shard;
     const half = { start: order.at, end: shard.arc.end };
     if (!(await this.follower.prepare(shardId, order, shard.configuration.voters)) || this.stopped) return undefined;
-    await new Promise<void>((resolve) => pipeline.whenWritten(shard, resolve));
+    await this.writtenOrStopped(shard);
+    if (this.stopped) return undefined;
     await this.copyRecords(shardId, order.into, half);
     const applied = applier.apply(shard, [entry], nothingKnown);
     const { lastChange } = shard;
@@ -121,6 +125,17 @@ export class Splitter {
     const reason = damage.reasonOf(shardId);
     if (reason !== undefined) damage.note(order.into, reason);
     return applied;
+  }
+
+  private writtenOrStopped(shard: ShardState): Promise<void> {
+    return new Promise((resolve) => {
+      const end = (): void => {
+        this.waits.delete(end);
+        resolve();
+      };
+      this.waits.add(end);
+      this.parts.pipeline.whenWritten(shard, end);
+    });
   }
 
   /** Those that may be too many for one batch. The old half keeps all of them: nobody asks it about the other one's. */

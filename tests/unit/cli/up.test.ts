@@ -68,7 +68,10 @@ test('beside a cluster that runs, options that ask for another one are refused b
   const local = aLocal(t);
   local.kill('n2');
   for (const [options, said] of [
-    [['--shards', '8'], /--shards 8: the cluster here was founded with 1 shard, which stay.*`kvctl up --fresh`/],
+    [
+      ['--shards', '8'],
+      /--shards 8: the cluster here was founded with 1 shard; `kvctl cluster grow-shards`.*`kvctl up --fresh`/,
+    ],
     [['--nodes', '5'], /--nodes 5: the cluster here has 3 nodes: n1, n2, n3; `kvctl node add` adds one/],
     [['--port', '4998'], /runs already, at nats:\/\/127\.0\.0\.1:4999; `kvctl down` stops it/],
     [['--fresh'], /--fresh would delete its data; `kvctl down`/],

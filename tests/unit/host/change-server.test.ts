@@ -17,6 +17,7 @@ test('whoever asks what is committed is told of each shard that can be vouched f
     bus: { maxPayloadBytes: 1_000_000 },
     options: { cluster: 'test', nodeId: 'n1' as NodeId },
     groups: { get: (shardId: number) => groups.get(shardId) },
+    maps: { hasSplits: false },
     store: { rememberValues: () => {}, revisionOf: () => 7, changesSince: () => [] },
     reads: {
       confirm: ({ shardId }: Group, tell: (index: number) => void) => {

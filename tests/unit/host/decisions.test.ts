@@ -17,7 +17,7 @@ test('what was decided is told although a transaction has the key that is asked 
   const answers: OperationResult[] = [];
   const parts = {
     clock: new VirtualClock(),
-    store: { transactionsIn: () => table },
+    store: { transactionsIn: () => table, places: { hasLost: () => false } },
     answers: { answer: (_: unknown, result: OperationResult) => void answers.push(result) },
     waitsForTransaction: () => true,
   };

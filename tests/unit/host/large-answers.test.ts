@@ -161,6 +161,7 @@ function reads(isReadable = true) {
   const answered: OperationResult[] = [];
   const copied = { bytes: 0 };
   const store = {
+    places: { hasLost: () => false },
     getNow: (_: number, key: Buffer, _nowMs: number, maxBytes = Number.POSITIVE_INFINITY) => {
       const bytes = key.toString() === 'large' ? largeBytes : 1;
       if (bytes > maxBytes) return bytes;

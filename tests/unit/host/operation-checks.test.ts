@@ -60,6 +60,7 @@ async function outcomeOf(
     maps: {
       bucket: () => ({ id: 1, name: 'default', maxValueBytes: 0, merging }),
       shardAt: () => 1,
+      hasNode: () => true,
       isFounded: true,
       featureLevel: oldValueLevel,
     },

@@ -48,6 +48,7 @@ function surroundings() {
   };
   const group = { raft, isReadable: true, replicaId: replicaId(1), shardId: shardId(1), waitingReads: [] };
   const store = {
+    places: { hasLost: () => false },
     getNow: () => undefined,
     transactionsIn: () => new TransactionTable(),
     getMany: (

@@ -47,12 +47,27 @@ test('shards grow to the number asked for, none more than twice as wide as anoth
 test('nothing is split below the feature level, or while its last split is under way', (t) => {
   const old = { ...mapOf(2, { minShards: 4 }), level: growthLevel - 1 };
   t.is(growthSplits(old), undefined);
-  t.throws(() => split(old, 1, 5), { code: 'CONFIG' });
-  const begun = after(mapOf(1), split(mapOf(1), 1, 1000));
-  t.throws(() => split(begun, 1, 500), { code: 'BUSY' });
-  t.throws(() => split(begun, 2, 5000), { code: 'BUSY' });
+  t.throws(() => split(old, 1, 0x50000), { code: 'CONFIG' });
+  const begun = after(mapOf(1), split(mapOf(1), 1, 0x100000));
+  t.throws(() => split(begun, 1, 0x80000), { code: 'BUSY' });
+  t.throws(() => split(begun, 2, 0x500000), { code: 'BUSY' });
   t.is(splitsDone(begun, new Map([[1 as ShardId, aReport(1)]])), undefined, 'the old half says nothing of the new one');
-  t.is(split(settled(begun), 2, 5000)?.summary, 'shard 2 into 2 and 3, by order');
+  t.is(split(settled(begun), 2, 0x500000)?.summary, 'shard 2 into 2 and 3, by order');
+});
+
+test('no half is narrower than 65,536 positions', (t) => {
+  t.throws(() => split(mapOf(1), 1, 0xffff), { message: /at 00010000 to ffff0000, not at 0000ffff$/ });
+  const narrow = settled(after(mapOf(1), split(mapOf(1), 1, 0x1ffff)));
+  t.throws(() => split(narrow, 1, 0x10000), { message: /^shard 1 is too narrow/ });
+});
+
+test('nothing is split while a bucket with leaders is a mirror', (t) => {
+  const map = mapOf(2, { minShards: 4 });
+  const bucket = { ...map.buckets[0], name: 'orders', mirror: { from: 'nats://east', bucket: 'orders' } };
+  const following = { ...map, buckets: [bucket] } as ClusterMap;
+  t.throws(() => split(following, 1, 0x50000), { code: 'CONFLICT', message: /bucket orders is a mirror/ });
+  t.is(growthSplits(following), undefined);
+  t.not(growthSplits(map), undefined);
 });
 
 /** What is split when shard 1 of four has the load at every look for so long. */

@@ -230,3 +230,11 @@ test('time without an answer of the cluster does not count as calm', async (t) =
   await fixture.run(5);
   t.deepEqual(fixture.done, ['add auto-1']);
 });
+
+test('a node stays whose machine has others', async (t) => {
+  const fixture = new Fixture();
+  fixture.nodes = [...threeNodes(), ...['auto-7', 'auto-7-p2'].map((id) => aNodeView(id, { zone: 'z3' }))];
+  await fixture.run(100, 0);
+  t.deepEqual(fixture.done, []);
+  t.regex(fixture.said.at(-1) ?? '', /no node called auto-NUMBER can go/);
+});

@@ -6,7 +6,7 @@ import { nameArgument, settingOptions, settingsGiven, typedSettings } from '../.
 import { show, showBucket } from '../../parts/buckets.js';
 
 export const config: Command = {
-  command: ['config <name>', 'set <name>', 'configure <name>'],
+  command: ['config <name>', 'set <name>'],
   describe: 'Change settings while the bucket is in use; without options: show them',
   builder: (parser) =>
     settingOptions(nameArgument(parser))

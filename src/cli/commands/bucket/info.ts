@@ -39,7 +39,7 @@ async function lookAt(context: Context, bucket: MapBucket): Promise<Found> {
       : [],
   ]);
   return {
-    replicas: replicasOfBucket(bucket.id, map, bucket.merging === undefined ? led : leaderless),
+    replicas: replicasOfBucket(bucket, map, bucket.merging === undefined ? led : leaderless),
     indexes: indexProgress(bucket, map, nodes),
     used: isBounded ? usedOfBucket(bucket.id, nodes) : undefined,
   };

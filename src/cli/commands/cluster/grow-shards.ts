@@ -19,7 +19,7 @@ function checkCount(map: ClusterMap, count: number): void {
 
 export const growShards: Command = {
   command: 'grow-shards <count>',
-  describe: 'Split the widest shards until there are so many, while they serve',
+  describe: 'Split shards until there are so many',
   builder: (parser) =>
     parser
       .positional('count', { type: 'string', describe: `Shards that there are to be, at most ${maxShardCount}` })

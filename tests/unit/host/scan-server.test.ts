@@ -35,7 +35,12 @@ function fixture() {
     largeAnswers: new LargeAnswers(bus, clock),
     store: store as never,
     options: { cluster: 'test', nodeId: nodeId('n1') } as never,
-    maps: { bucket: () => ({}), current: { shards: [1, 2, 3, 4].map((id) => ({ id })) } } as never,
+    maps: {
+      bucket: () => ({}),
+      shard: () => ({}),
+      halvesOf: () => [],
+      current: { shards: [1, 2, 3, 4].map((id) => ({ id })) },
+    } as never,
     // Twice as many as a scan asks for.
     groups: groupsOf([...groups, { shardId: shardId(3) }, { shardId: shardId(4) }]),
     readIndexes: { confirm: (_, done) => void confirmations.push(done) },

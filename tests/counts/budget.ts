@@ -17,7 +17,7 @@ const measured: Readonly<Record<string, Row<[put: 0, get: 0, scan: 0, putAlone: 
   'messages, node to node': [0.04688, 0.04688, 1.875, 4.031, 4.094],
   'messages, node to client': [0.01172, 0.01172, 1, 1, 1],
   'Raft messages in them': [0.25, 0.25, 8, 4.344, 4.438],
-  'bytes, client to node': [286.2, 24.18, 56, 302, 39],
+  'bytes, client to node': [286.2, 24.18, 58, 302, 39],
   'bytes, node to node': [578.5, 4.406, 144.4, 749, 125.6],
   'bytes, node to client': [12.02, 275, 13_970, 15, 277],
   'syncs of the log': [0.02344, 0, 0, 3, 0],

@@ -46,8 +46,8 @@ export const clusterKinds = [
 ] as const;
 /** The same where shards are split. */
 export const splitKinds = ['split', 'grow'] as const;
-/** Orders that are drawn only where they are asked for. */
-export const furtherKinds = ['set-replication'] as const;
+/** Drawn only where they are asked for. */
+export const furtherKinds = ['set-replication', 'lost-answers'] as const;
 export type FaultKind = (typeof faultKinds | typeof clusterKinds | typeof splitKinds | typeof furtherKinds)[number];
 
 export type Fault = {
@@ -65,6 +65,7 @@ export type Fault = {
 /** How often each kind is drawn. */
 const weights: Readonly<Record<FaultKind, number>> = {
   loss: 3,
+  'lost-answers': 2,
   duplication: 2,
   delay: 3,
   reorder: 2,

@@ -164,6 +164,8 @@ export class Injection {
         if (strength < 0.7) return this.cutAll((from, to) => from === id && !clients.includes(to));
         return this.cutAll((from, to) => from === id && to === other);
       }
+      case 'lost-answers':
+        return this.cutAll((_from, to) => clients.includes(to));
       case 'bridge': {
         // The first node sees everybody, the others only one half of the rest.
         const side = new Map(

@@ -36,7 +36,11 @@ export function withSplits(
   const splits = drawFaults(world, { ...plan, most: 6, kinds: splitKinds }).map((split) =>
     others.length > 0 && world.chance(0.7) ? { ...split, atMs: Math.max(0, nearMs()) } : split,
   );
-  return [...others, ...splits].sort((a, b) => a.atMs - b.atMs);
+  // What clients then send again was done by the whole, and comes to a half.
+  const lost = splits
+    .filter(({ atLeader }) => atLeader)
+    .map((split) => ({ ...split, kind: 'lost-answers', forMs: 200 }) as const);
+  return [...others, ...splits, ...lost].sort((a, b) => a.atMs - b.atMs);
 }
 
 export function bucketsOf(company: Company | undefined): NonNullable<SimClusterOptions['buckets']> {

@@ -205,8 +205,10 @@ export class Store {
     return shard;
   }
 
-  private newShard(shardId: ShardId): ShardState {
-    return new ShardState(shardId, (id) => this.arcOf(id), this.options.sessions ?? defaultSessionLimits);
+  private putNewShard(shardId: ShardId): ShardState {
+    const shard = new ShardState(shardId, (id) => this.arcOf(id), this.options.sessions ?? defaultSessionLimits);
+    this.shards.set(shardId, shard);
+    return shard;
   }
 
   /**
@@ -215,9 +217,8 @@ export class Store {
    * read (`damage`).
    */
   async openShard(shardId: ShardId): Promise<ShardPosition> {
-    const shard = this.newShard(shardId);
+    const shard = this.putNewShard(shardId);
     shard.isLeaving = true;
-    this.shards.set(shardId, shard);
     const isWhole = await this.replacer.resume(shard);
     this.buckets.noteOpened(shardId);
     try {
@@ -229,9 +230,8 @@ export class Store {
     } catch (error) {
       if (!isUnreadable(error)) throw error;
       this.damage.note(shardId, messageOf(error));
-      const empty = this.newShard(shardId);
+      const empty = this.putNewShard(shardId);
       empty.needsSnapshot = true;
-      this.shards.set(shardId, empty);
       return empty.position;
     }
   }
@@ -432,9 +432,10 @@ export class Store {
       shard.isLeaving = false;
     }
     this.damage.forget(shardId);
-    const fresh = this.newShard(shardId);
-    this.shards.set(shardId, fresh);
+    const fresh = this.putNewShard(shardId);
+    fresh.isLeaving = true;
     await this.load(fresh);
+    fresh.isLeaving = false;
     this.indexes.adopt(fresh);
   }
 
@@ -456,9 +457,8 @@ export class Store {
     }
     // Not all that an empty one would claim: a half may begin there meanwhile.
     await this.replacer.clear({ shardId, arc: old?.keptArc ?? this.arcOf(shardId) });
-    const fresh = this.newShard(shardId);
+    const fresh = this.putNewShard(shardId);
     this.damage.forget(shardId);
-    this.shards.set(shardId, fresh);
     this.indexes.adopt(fresh);
   }
 

@@ -13,6 +13,7 @@ import {
   type MapShard,
   maxShardCount,
   middleOf,
+  mirrorWithLeaders,
   type ShardReport,
   splittingShards,
 } from '../wire/index.js';
@@ -41,12 +42,8 @@ const widthOf = ({ arcStart, arcEnd }: MapShard): number => arcEnd - arcStart;
 
 const hex = (position: number): string => position.toString(16).padStart(8, '0');
 
-/** It notes how far it is shard by shard, and compares revisions within each. */
-const mirrorIn = ({ buckets }: ClusterMap) =>
-  buckets.find(({ mirror, merging }) => mirror !== undefined && merging === undefined);
-
 export function checkNoMirror(map: ClusterMap): void {
-  const mirror = mirrorIn(map);
+  const mirror = mirrorWithLeaders(map);
   if (mirror === undefined) return;
   throw new RingraftError(
     'CONFLICT',
@@ -101,7 +98,7 @@ export function splitsDone(map: ClusterMap, reports: ReadonlyMap<ShardId, ShardR
 
 /** Those that may be split now, of the ones that should be, as far as there is room. */
 function takeCuts(map: ClusterMap, wanted: readonly Omit<Cut, 'at'>[], maxShards: number): readonly Cut[] {
-  if (mirrorIn(map) !== undefined) return [];
+  if (mirrorWithLeaders(map) !== undefined) return [];
   const splitting = splittingShards(map);
   const room = Math.min(maxSplitsAtOnce - splitting.size / 2, maxShards - map.shards.length);
   return wanted

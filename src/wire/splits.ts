@@ -41,3 +41,7 @@ export const splittingShards = ({ shards }: Pick<ClusterMap, 'shards'>): Readonl
 
 /** Where a shard is split unless somebody says otherwise. */
 export const middleOf = ({ arcStart, arcEnd }: MapShard): number => arcStart + Math.floor((arcEnd - arcStart) / 2);
+
+/** No shard is split while there is one: it notes how far it is shard by shard, and compares revisions within each. */
+export const mirrorWithLeaders = ({ buckets }: ClusterMap) =>
+  buckets.find(({ mirror, merging }) => mirror !== undefined && merging === undefined);

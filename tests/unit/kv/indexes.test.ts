@@ -167,6 +167,21 @@ test('whoever installs a snapshot derives the entries, and leaves none of what w
   t.is(entriesOf(other).length, indexes.length, 'what the indexes are over stays');
 });
 
+test('an index that is made while the state of a snapshot is loaded has the keys of that snapshot', async (t) => {
+  const [one, other] = [await StoreFixture.start({ pending }), await StoreFixture.start({ pending })];
+  await one.apply({ featureLevel: newestFeatureLevel, commands: [{ key: 'old', value: '{"n":1}' }] });
+  const { path, metadata } = await one.stageSnapshot(other.files);
+  const load = Reflect.get(other.store, 'load').bind(other.store);
+  Reflect.set(other.store, 'load', async (shard: unknown) => {
+    other.store.indexes.use(indexes, 10);
+    await pause(50);
+    return load(shard);
+  });
+  await other.store.installSnapshot(theShard, path, metadata);
+  await built(other);
+  await checkAgreement(t, other, 'after the snapshot');
+});
+
 test('a dropped index is gone at once, and its space in time', async (t) => {
   const next = commandsFrom(seededRandom(seed));
   const fixture = await StoreFixture.start({ pending });

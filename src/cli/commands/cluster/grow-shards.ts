@@ -3,7 +3,7 @@ import { RingraftError } from '../../../base/index.js';
 import { askMap, order, waitUntil } from '../../../management/index.js';
 import { exitCodes, json, startGauge, write } from '../../../terminal/index.js';
 import { counted, parseCount, parseDuration } from '../../../text/index.js';
-import { type ClusterMap, growthLevel, levelOf, maxShardCount } from '../../../wire/index.js';
+import { type ClusterMap, growthLevel, levelOf, maxShardCount, mirrorWithLeaders } from '../../../wire/index.js';
 import { type Command, optionalText, text } from '../../frame/command.js';
 
 const ledShards = ({ shards }: ClusterMap): number => shards.filter(({ isSplitting }) => !isSplitting).length;
@@ -45,6 +45,11 @@ export const growShards: Command = {
       map = await askMap(client, timeoutMs);
       gauge.show(Math.min(count, ledShards(map)), count, '');
       if (map.shards.length >= count) return ledShards(map) === map.shards.length;
+      const mirror = mirrorWithLeaders(map);
+      if (mirror !== undefined) {
+        const message = `bucket ${mirror.name} became a mirror meanwhile; the splits go on once it is promoted or removed`;
+        throw new RingraftError('CONFLICT', message, { happened: 'unknown' });
+      }
       if ((map.settings.minShards ?? 0) >= count) return false;
       throw new RingraftError('CONFLICT', `minShards was set to ${map.settings.minShards} meanwhile`, {
         happened: 'unknown',

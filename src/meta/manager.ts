@@ -19,7 +19,14 @@ import {
   type Timer,
 } from '../base/index.js';
 import { allShards } from '../host/index.js';
-import { type ClusterMap, type MapNode, type MapShard, movesOfShard, type ShardReport, splittingShards } from '../wire/index.js';
+import {
+  type ClusterMap,
+  type MapNode,
+  type MapShard,
+  movesOfShard,
+  type ShardReport,
+  splittingShards,
+} from '../wire/index.js';
 import { followsLoad, leadersToSpreadBesideLoad } from './leader-choice.js';
 import { LeadersByLoad } from './leaders-by-load.js';
 import { type ChangeDraft, MapKeeper, type MapKeeperParts, shardsPerChange } from './map-keeper.js';

@@ -28,10 +28,12 @@ const flagsOf = (id: string): string[] => [
   `DIR/data/${id}`,
   '--log-format',
   'json',
+  '--processes',
+  '1',
 ];
 
 const joinFlags = (id: string, zone: string, weight: string): string[] =>
-  `--join --cluster test --nats nats://127.0.0.1:4999 --node ${id} --zone ${zone} --weight ${weight} --data DIR/data/${id} --log-format json`.split(
+  `--join --cluster test --nats nats://127.0.0.1:4999 --node ${id} --zone ${zone} --weight ${weight} --data DIR/data/${id} --log-format json --processes 1`.split(
     ' ',
   );
 

@@ -13,6 +13,7 @@ import {
 } from '../proto/index.js';
 import { noteLease } from './leases.js';
 import type { ConditionKind, ConsistencyLevel, Operation, OperationBatch, OperationKind } from './operations.js';
+import { noteTrace } from './traces.js';
 
 const operationBytes = (operation: Operation): number =>
   numberFieldBytes(operation.requestId) +
@@ -152,7 +153,7 @@ function readOperation(reader: WireReader): Operation {
         noteLease(operation, reader.view());
         break;
       case 170:
-        operation.trace = reader.view();
+        noteTrace(operation, reader.view());
         break;
       default:
         reader.skip(tag, 1);

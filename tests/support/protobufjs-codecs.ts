@@ -28,6 +28,7 @@ const commandFields = [
   'maxVersions',
   'versionsTtlMs',
   'lease',
+  'fullBuckets',
 ];
 const operationFields = [
   'requestId',
@@ -47,6 +48,7 @@ const operationFields = [
   'maxOldValueBytes',
   'merging',
   'lease',
+  'trace',
 ];
 const resultFields = [
   'requestId',
@@ -72,7 +74,7 @@ const factsFields = ['replicaId', 'touchedIndex', 'voters', 'outgoing'];
 type Fields = Record<string, unknown>;
 /** Few messages have it. Where it is empty it is not there. */
 const isAbsent = ([name, value]: readonly [string, unknown]): boolean =>
-  name === 'lease' && (value as Uint8Array).length === 0;
+  ['lease', 'trace', 'fullBuckets'].includes(name) && (value as Uint8Array).length === 0;
 /** Absent fields stand on the prototype. */
 const named = (message: unknown, names: readonly string[]): Fields =>
   Object.fromEntries(

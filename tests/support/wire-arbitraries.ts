@@ -38,9 +38,9 @@ const write = {
 };
 
 /** Few have one. */
-const lease = fc.option(fc.record({ lease: bytes.filter(({ length }) => length > 0) }), { nil: {} });
-const withLease = <T extends object>(message: fc.Arbitrary<T>) =>
-  fc.tuple(message, lease).map(([fields, more]) => ({ ...fields, ...more }));
+const rare = (name: string) => fc.option(fc.record({ [name]: bytes.filter(({ length }) => length > 0) }), { nil: {} });
+const withLeaseAnd = <T extends object>(name: string, message: fc.Arbitrary<T>) =>
+  fc.tuple(message, rare('lease'), rare(name)).map(([fields, lease, more]) => ({ ...fields, ...lease, ...more }) as T);
 
 const command = fc.record({
   kind: fc.constantFrom<wire.CommandKind>(1, 2, 3, 4, 5, 6, 7, 30, 31, 32, 100),
@@ -57,7 +57,7 @@ export const commandBatch: fc.Arbitrary<wire.CommandBatch> = fc.record({
   timeStampMs: number,
   featureLevel: u32,
   sessions: list(fc.record({ clientId, ackedBelow: number })),
-  commands: list(withLease(command)),
+  commands: list(withLeaseAnd('fullBuckets', command)),
 });
 
 const operation = fc.record({
@@ -77,7 +77,7 @@ export const operationBatch: fc.Arbitrary<wire.OperationBatch> = fc.record({
   clientId,
   ackedBelow: number,
   mapEpoch: number,
-  operations: list(withLease(operation)),
+  operations: list(withLeaseAnd('trace', operation)),
   notAfterMs: number,
 });
 

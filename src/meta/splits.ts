@@ -8,12 +8,14 @@
 import { RingraftError, type ShardId, shardId, systemShardId } from '../base/index.js';
 import {
   type ClusterMap,
+  checkSplitLevel,
   growthLevel,
   levelOf,
   type MapShard,
   maxShardCount,
   middleOf,
   mirrorWithLeaders,
+  positionText,
   type ShardReport,
   splittingShards,
 } from '../wire/index.js';
@@ -39,8 +41,6 @@ const minWidth = 2 ** 16;
 export const splitCalmMs = 60_000;
 
 const widthOf = ({ arcStart, arcEnd }: MapShard): number => arcEnd - arcStart;
-
-const hex = (position: number): string => position.toString(16).padStart(8, '0');
 
 export function checkNoMirror(map: ClusterMap): void {
   const mirror = mirrorWithLeaders(map);
@@ -71,15 +71,14 @@ export function split(map: ClusterMap, id: number, at: number): ChangeDraft | un
   if (id === systemShardId) throw bad('the system shard has no arc, and is not split');
   const shard = shardOf(map, id);
   if (map.shards.some(({ split, arcStart }) => split?.from === id && arcStart === at)) return undefined;
-  if (levelOf(map) < growthLevel) {
-    const message = `splits need feature level ${growthLevel}, and the cluster has ${levelOf(map)}: kvctl cluster status says what it waits for`;
-    throw new RingraftError('CONFIG', message);
-  }
+  checkSplitLevel(map);
   if (map.shards.length >= maxShardCount) throw bad(`a cluster has at most ${maxShardCount} shards`);
   const [first, last] = [shard.arcStart + minWidth, shard.arcEnd - minWidth];
   if (first > last) throw bad(`shard ${id} is too narrow: each half needs ${minWidth} positions of the ring`);
   if (at < first || at > last)
-    throw bad(`shard ${id} can be split at ${hex(first)} to ${hex(last)}, not at ${hex(at)}`);
+    throw bad(
+      `shard ${id} can be split at ${positionText(first)} to ${positionText(last)}, not at ${positionText(at)}`,
+    );
   checkNoMirror(map);
   if (isMoving(shard)) throw new RingraftError('BUSY', `shard ${id} is being moved: split it when that is done`);
   if (splittingShards(map).has(shard.id)) throw new RingraftError('BUSY', `shard ${id} is being split already`);

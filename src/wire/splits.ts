@@ -2,8 +2,8 @@
  * Shards that were split. The lower half keeps its id, the upper half gets the next free one, and none is ever joined again. So the number
  * of shards says where each of them lay at any time.
  */
-import type { ShardId } from '../base/index.js';
-import type { ClusterMap, MapShard } from './cluster-map.js';
+import { RingraftError, type ShardId } from '../base/index.js';
+import { type ClusterMap, growthLevel, levelOf, type MapShard } from './cluster-map.js';
 
 export const maxShardCount = 4096;
 
@@ -45,3 +45,11 @@ export const middleOf = ({ arcStart, arcEnd }: MapShard): number => arcStart + M
 /** No shard is split while there is one: it notes how far it is shard by shard, and compares revisions within each. */
 export const mirrorWithLeaders = ({ buckets }: ClusterMap) =>
   buckets.find(({ mirror, merging }) => mirror !== undefined && merging === undefined);
+
+export const positionText = (position: number): string => position.toString(16).padStart(8, '0');
+
+export function checkSplitLevel(map: ClusterMap): void {
+  if (levelOf(map) >= growthLevel) return;
+  const message = `splits need feature level ${growthLevel}, and the cluster has ${levelOf(map)}: kvctl cluster status says what it waits for`;
+  throw new RingraftError('CONFIG', message);
+}

@@ -3,7 +3,7 @@ import { RingraftError } from '../../../base/index.js';
 import { askMap, order, waitUntil } from '../../../management/index.js';
 import { exitCodes, json, startGauge, write } from '../../../terminal/index.js';
 import { counted, parseCount, parseDuration } from '../../../text/index.js';
-import { type ClusterMap, growthLevel, levelOf, maxShardCount, mirrorWithLeaders } from '../../../wire/index.js';
+import { type ClusterMap, checkSplitLevel, maxShardCount, mirrorWithLeaders } from '../../../wire/index.js';
 import { type Command, optionalText, text } from '../../frame/command.js';
 
 const ledShards = ({ shards }: ClusterMap): number => shards.filter(({ isSplitting }) => !isSplitting).length;
@@ -12,9 +12,7 @@ function checkCount(map: ClusterMap, count: number): void {
   const { length } = map.shards;
   if (count < length)
     throw new RingraftError('BAD_REQUEST', `the cluster has ${length} shards, and none is ever joined with another`);
-  if (count === length || levelOf(map) >= growthLevel) return;
-  const message = `splits need feature level ${growthLevel}, and the cluster has ${levelOf(map)}: kvctl cluster status says what it waits for`;
-  throw new RingraftError('CONFIG', message);
+  if (count > length) checkSplitLevel(map);
 }
 
 export const growShards: Command = {

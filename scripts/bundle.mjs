@@ -101,7 +101,7 @@ async function bundlePages() {
 const programs = await bundle(
   'bin',
   { kvctl: 'dist/src/cli/main.js', kvd: 'dist/src/main.js', 'fault-server': 'dist/src/faults/main.js' },
-  ['classic-level', 'pino', 'pino-pretty'],
+  ['classic-level', 'pino', 'pino-pretty', 'snappy'],
 );
 for (const name of ['kvctl', 'kvd']) chmodSync(join(programs, `${name}.js`), 0o755);
 await bundle('lib', { index: 'dist/src/index.js', kv: 'dist/src/kvm/index.js' }, ['nats']);

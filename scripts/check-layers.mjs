@@ -18,6 +18,7 @@ export const allowed = {
   indexes: ['base'],
   operations: ['wire'],
   wal: ['base', 'raft'],
+  'value-files': ['base', 'engine', 'wal'],
   transport: ['base', 'wire'],
   kv: ['base', 'engine', 'indexes', 'raft', 'ring', 'wire'],
   leaderless: ['base', 'kv', 'raft', 'ring', 'transport', 'wal', 'wire'],
@@ -31,7 +32,20 @@ export const allowed = {
   kvm: ['base', 'wire'],
   meta: ['base', 'client', 'host', 'indexes', 'kv', 'ring', 'transport', 'wire'],
   config: ['base', 'text'],
-  daemon: ['base', 'config', 'engine', 'host', 'kv', 'meta', 'metrics', 'service', 'text', 'wire'],
+  daemon: [
+    'base',
+    'config',
+    'engine',
+    'host',
+    'kv',
+    'meta',
+    'metrics',
+    'service',
+    'text',
+    'value-files',
+    'wal',
+    'wire',
+  ],
   checker: ['base'],
   faults: ['base', 'config', 'transport', 'wal'],
   load: ['base'],
@@ -145,18 +159,21 @@ const roots = {
   'src/main.ts': Object.keys(allowed).filter((folder) => folder !== 'cli'),
   'src/index.ts': ['base', 'client', 'locks', 'store', 'transport'],
   'src/faults/main.ts': allowed.faults,
+  'src/compare/bare/member.ts': ['base', 'engine', 'transport'],
   'src/chaos/main.ts': allowed.chaos,
 };
 
 /** What builds an adapter, and the files outside the adapter's own folder that may name it. Tests may, too. */
 const builders = { connectNats: 'transport', openEngine: 'engine', nodeDisk: 'wal' };
-const builderUsers = /^src\/(index|main|faults\/main|(connection|store)\/connect|compare\/(main|load-process))\.ts$/;
+const builderUsers =
+  /^src\/(index|main|faults\/main|(connection|store)\/connect|compare\/(main|load-process|bare\/member))\.ts$/;
 
 /** Packages that one file alone, or one file of each kind, may import. */
 const oneDoor = {
   nats: 'src/transport/nats-client.ts',
   'level-rocksdb': 'src/engine/',
   'classic-level': 'src/engine/classic-engine.ts',
+  snappy: 'src/value-files/compression.ts',
   yargs: 'src/cli/frame/yargs.ts',
   'string-width': 'src/terminal/table.ts',
   pino: 'src/daemon/logging.ts',

@@ -53,6 +53,8 @@ import {
   stopOnSignals,
   untilThere,
   whenDiskLetsUs,
+  withValueFiles,
+  youngBufferCollector,
 } from './daemon/index.js';
 import { chooseEngine, isEngineDamage, isWantOfRoom, openEngine, type WaitingEngine } from './engine/index.js';
 import { type NodeSurroundings, takeFaultsFrom } from './faults/index.js';
@@ -101,6 +103,7 @@ type Setting = Given &
     readonly directoryLevel: ClaimedDirectory;
     readonly room: DiskRoom;
     readonly guard: MemoryGuard | undefined;
+    readonly onPayload: (bytes: number) => void;
   };
 
 /** What is done once a process, however often the node begins anew. */
@@ -121,7 +124,7 @@ async function prepare(given: Given, stopping: AbortSignal): Promise<Setting | u
   const guard =
     memory.bound && new MemoryGuard({ clock: systemClock, logger, gauge: processMemory(logger) }, memory.bound);
   guard?.start();
-  return { ...given, ...surroundings, directoryLevel, room, guard };
+  return { ...given, ...surroundings, directoryLevel, room, guard, onPayload: youngBufferCollector() };
 }
 
 /** For the next start, whether in this process or another one. False: there is no room for it. */
@@ -139,10 +142,11 @@ type OpenedFiles = OpenState & { readonly wal: Awaited<ReturnType<typeof openWal
 
 /** Opens the state, renewed where it is damaged, and the log. undefined: told to stop before. Where it rejects, nothing is open. */
 async function openFiles(
-  { config, directory, memory, room, logger, clock, disk }: Setting,
+  setting: Setting,
   place: StateDirectory,
   stopping: AbortSignal,
 ): Promise<OpenedFiles | undefined> {
+  const { config, directory, memory, room, logger, clock, disk } = setting;
   const { segmentBytes } = config.wal;
   await checkRoomToStart(directory, segmentBytes, room);
   let opening: ReturnType<typeof openWal> | undefined;
@@ -158,7 +162,9 @@ async function openFiles(
       clock,
       logger,
       place,
-      engineAt: (path) => openEngine(type, path, memory.engine),
+      engineAt: await withValueFiles({ ...setting, disk: nodeDisk('values') }, (path) =>
+        openEngine(type, path, memory.engine),
+      ),
       logFacts: async () => logFacts(await openLog()),
       freeBytes: async () => (await spaceOf(directory)).freeBytes,
       stopping,
@@ -182,6 +188,8 @@ async function start(setting: Setting, stopping: AbortSignal, beginAnew: () => v
   const letGo = (): void => engine.letGo();
   stopping.addEventListener('abort', letGo, { once: true });
   void room.start();
+  // A damaged tree may take for dead what is live.
+  if (!opened.isDamaged) engine.apart?.startReclaiming();
   const renewState = (reason: string): void => {
     logger.warn({ reason }, 'the state is damaged: stopping for a moment, to renew it');
     if (noteDamage(place, reason, logger)) beginAnew();
@@ -244,7 +252,8 @@ async function serve(setting: Setting, opened: Opened, stopping: AbortSignal): P
   if (setting.guard !== undefined) setting.guard.backlog = { wal, store };
   const notebook = new NodeNotebook(engine, clock);
   const waiting = { clock, logger, stopping };
-  const bus = await untilThere(() => connectNats({ ...config.nats, name: `ringraft ${cluster} ${nodeId}` }, lanes), {
+  const nats = { ...config.nats, name: `ringraft ${cluster} ${nodeId}` };
+  const bus = await untilThere(() => connectNats(nats, lanes, setting.onPayload), {
     ...waiting,
     what: 'NATS',
     isFinal: (error) => isRingraftError(error, 'CONFIG'),

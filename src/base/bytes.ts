@@ -29,3 +29,7 @@ export function prefixEnd(prefix: Uint8Array): Buffer | undefined {
   }
   return undefined;
 }
+
+/** One after the other; a single piece is not copied. */
+export const joined = (pieces: readonly Buffer[]): Buffer =>
+  pieces.length === 1 ? (pieces[0] as Buffer) : Buffer.concat(pieces);

@@ -5,5 +5,7 @@
 
 /** The rules of the first release. A map or a log entry that names no level has this one. */
 export const firstFeatureLevel = 1;
+/** From here on a data directory may have value files. */
+export const valueFilesLevel = 14;
 /** The greatest that this version speaks. */
-export const newestFeatureLevel = 13;
+export const newestFeatureLevel = 14;

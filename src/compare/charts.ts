@@ -8,6 +8,8 @@ const barWidth = 36;
 
 const colors: Readonly<Record<PeerName, string>> = {
   ringraft: '#2f6fb2',
+  before: '#8fb4d9',
+  bare: '#8a8a8a',
   etcd: '#d9822b',
   jetstream: '#3a9a6a',
   'jetstream-sync': '#7a62b8',

@@ -5,6 +5,7 @@
 import { messageOf, RingraftError } from '../base/index.js';
 import { connect, connectForChanges } from '../connection/index.js';
 import { connectNats } from '../transport/index.js';
+import { bareClient } from './bare/client.js';
 import { connectEtcd } from './etcd/client.js';
 import { connectJetStream } from './jetstream/client.js';
 import { loadDataset, runWorkload } from './jobs.js';
@@ -16,7 +17,10 @@ const progressEveryKeys = 10_000;
 
 function connectTo({ peer, servers }: Target): Promise<PeerClient> {
   switch (peer) {
+    case 'bare':
+      return connectNats({ servers, name: 'compare' }, ['client']).then(bareClient);
     case 'ringraft':
+    case 'before':
       return connectRingraft(servers, connect, connectForChanges);
     case 'etcd':
       return connectEtcd(servers);

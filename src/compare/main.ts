@@ -5,6 +5,7 @@ import { join } from 'node:path';
 import { isRingraftError, messageOf, packageRoot, RingraftError, systemClock } from '../base/index.js';
 import { colorsFor, exitCodes, json } from '../terminal/index.js';
 import { connectNats } from '../transport/index.js';
+import { BarePeer } from './bare/peer.js';
 import { drawChart, type Figure } from './charts.js';
 import { figuresOf, headlinesOf, withFigures } from './docs-page.js';
 import { EtcdPeer } from './etcd/peer.js';
@@ -33,11 +34,15 @@ const say = (text: string): void => {
   process.stderr.write(`${((systemClock.nowMs() - startedMs) / 1000).toFixed(1).padStart(7)} s  ${text}\n`);
 };
 
-function newPeer(name: PeerName, brokers: number, programs: ServerPrograms): Peer {
+function newPeer(name: PeerName, { brokers, before }: CompareFlags, programs: ServerPrograms): Peer {
   const connectBus: ConnectBus = (url) => connectNats({ servers: [url], name: 'compare' }, ['client']);
   switch (name) {
     case 'ringraft':
       return new RingraftPeer(brokers, programs['nats-server']);
+    case 'before':
+      return new RingraftPeer(brokers, programs['nats-server'], before);
+    case 'bare':
+      return new BarePeer(connectBus, programs['nats-server']);
     case 'etcd':
       return new EtcdPeer(programs.etcd);
     case 'jetstream':
@@ -62,7 +67,7 @@ function available(flags: CompareFlags): { readonly peers: readonly Peer[]; read
   const programs = programsFor(flags);
   const skipped: string[] = [];
   const peers = flags.peers
-    .map((name) => newPeer(name, flags.brokers, programs))
+    .map((name) => newPeer(name, flags, programs))
     .filter((peer) => {
       const why = peer.missing();
       if (why !== undefined) skipped.push(`${peer.title}: ${why}`);

@@ -1,9 +1,10 @@
 /** The command line of a comparison. */
+import { resolve } from 'node:path';
 import { parseArgs } from 'node:util';
 import { messageOf, RingraftError } from '../base/index.js';
 import { parseCount, parseDuration } from '../text/index.js';
 import { chosenWorkloads, usualOptions } from './catalogue.js';
-import { type PeerName, peerNames } from './peer.js';
+import { type PeerName, peerNames, yardstickNames } from './peer.js';
 import type { SessionOptions } from './session.js';
 
 /** What goes through to the session as it is. */
@@ -12,6 +13,8 @@ type SessionFlags = Omit<SessionOptions, 'peers' | 'directory' | 'say'>;
 export type CompareFlags = SessionFlags & {
   /** Ringraft first, always. */
   readonly peers: readonly PeerName[];
+  /** The kvd of another build. */
+  readonly before: string | undefined;
   readonly quick: boolean;
   /** nats-servers that Ringraft's nodes share. */
   readonly brokers: number;
@@ -34,6 +37,8 @@ export const compareUsage = `npm run bench:compare -- [options]: Ringraft beside
   --only a,b             workloads or families of them: put, get@256, put@64/4KiB, sizes, ycsb, ycsb-a, batch, shards,
                          keys, matrix (every size with every number in flight), page (what docs/benchmarks.md shows), all
   --peers a,b            beside Ringraft: etcd, jetstream, jetstream-sync   [default: all of them]
+  --before KVD           and beside another build: the path of its dist/bin/kvd.js
+  --bare                 and beside bare programs that only pass puts on and sync them
   --repeats N            interleaved; medians are shown                      [default: 3; quick: 1]
   --seconds S            of each measurement                                 [default: 5; quick: 2]
   --warmup S             before each                                         [default: 1; quick: 0.5]
@@ -78,7 +83,11 @@ export function parseCompareFlags(args: readonly string[]): CompareFlags | undef
   };
   return {
     workloads: chosenWorkloads(listOf(values.only, '--only'), quick, sizes),
-    peers: peersOf(listOf(values.peers, '--peers')),
+    peers: [
+      ...peersOf(listOf(values.peers, '--peers')),
+      ...yardstickNames.filter((name) => values[name] !== undefined),
+    ],
+    before: values.before === undefined ? undefined : resolve(values.before),
     quick,
     repeats: count('repeats', quick ? 1 : 3),
     seconds,
@@ -127,6 +136,8 @@ function parse(args: readonly string[]) {
         quick: flag,
         only: text,
         peers: text,
+        before: text,
+        bare: flag,
         repeats: text,
         seconds: text,
         warmup: text,

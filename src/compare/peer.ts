@@ -7,7 +7,9 @@ import type { Dataset, ReadLevel, Workload } from './workload.js';
 
 /** Those that promise the same first. */
 export const peerNames = ['ringraft', 'etcd', 'jetstream-sync', 'jetstream'] as const;
-export type PeerName = (typeof peerNames)[number];
+/** Only where they are asked for: another build of Ringraft, and the floor. */
+export const yardstickNames = ['before', 'bare'] as const;
+export type PeerName = (typeof peerNames | typeof yardstickNames)[number];
 
 /** What a load process needs to reach a cluster. */
 export type Target = {

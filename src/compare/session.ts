@@ -83,7 +83,7 @@ export class Session {
   /** The workloads that this system has at all. */
   private possible(peer: Peer, { workloads }: Stage): readonly Workload[] {
     return workloads.filter((workload) => {
-      const isOnlyOurs = workload.shards !== undefined && peer.name !== 'ringraft';
+      const isOnlyOurs = workload.shards !== undefined && peer.name !== 'ringraft' && peer.name !== 'before';
       const why = isOnlyOurs ? 'has no shards' : peer.lacks(workload);
       if (why !== undefined && !isOnlyOurs) this.book.note(workload.name, `${peer.title} ${why}`);
       return why === undefined;

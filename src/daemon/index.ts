@@ -20,3 +20,4 @@ export { SpanExporter } from './span-exporter.js';
 export * from './start-room.js';
 export * from './state-directory.js';
 export { untilThere } from './until-there.js';
+export { withValueFiles } from './value-files.js';

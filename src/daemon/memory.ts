@@ -40,6 +40,29 @@ function holdYoungGeneration(maxBytes: number): void {
   setFlagsFromString(`--semi-space-growth-factor=${mayDouble ? 2 : 1}`);
 }
 
+function collector(): (options?: { type: 'minor' }) => void {
+  setFlagsFromString('--expose-gc');
+  return runInNewContext('gc');
+}
+
+const youngPayloadBytes = 8 * 1024 * 1024;
+/** Of messages, since V8 last collected. */
+let uncollectedBytes = 0;
+
+/**
+ * Gives what is to be told of every message. V8 collects the young generation when its objects fill it, and buffers do not count there.
+ * They count for whole collections, which under large values took a third of a node's time. So the young ones are collected earlier.
+ */
+export function youngBufferCollector(): (payloadBytes: number) => void {
+  const collect = collector();
+  return (payloadBytes) => {
+    uncollectedBytes += payloadBytes;
+    if (uncollectedBytes < youngPayloadBytes) return;
+    uncollectedBytes = 0;
+    setImmediate(collect, { type: 'minor' });
+  };
+}
+
 /** The memory of this process, for a guard. */
 export function processMemory(logger: Logger): MemoryGauge {
   if (process.platform === 'linux' && process.env.MALLOC_MMAP_THRESHOLD_ === undefined)
@@ -47,8 +70,7 @@ export function processMemory(logger: Logger): MemoryGauge {
       {},
       'MALLOC_MMAP_THRESHOLD_ is not set: the C library keeps freed memory, and the bound may be passed (docs/performance.md)',
     );
-  setFlagsFromString('--expose-gc');
-  const collect = runInNewContext('gc') as (options?: { type: 'minor' }) => void;
+  const collect = collector();
   return {
     residentBytes: () => process.memoryUsage.rss(),
     heldBytes() {
@@ -68,6 +90,7 @@ export function keepHeapSmall({ roomBytes, youngBytes }: HeapLimits): void {
   };
   adjust();
   new PerformanceObserver((list) => {
+    uncollectedBytes = 0;
     if (list.getEntries().some(isWhole)) adjust();
     if (youngBytes !== undefined) holdYoungGeneration(youngBytes);
   }).observe({ entryTypes: ['gc'] });

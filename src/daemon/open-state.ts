@@ -7,7 +7,15 @@
  * 2. A renewal that cannot be finished changes nothing.
  * 3. One process at a time renews: while the engine itself cannot be locked, `state.lock` is.
  */
-import { type Clock, isRingraftError, type Logger, messageOf, RingraftError, type ShardId } from '../base/index.js';
+import {
+  append,
+  type Clock,
+  isRingraftError,
+  type Logger,
+  messageOf,
+  RingraftError,
+  type ShardId,
+} from '../base/index.js';
 import { type Engine, isWantOfRoom, type KeyRange, unreadableRanges, writtenBy, wrongTables } from '../engine/index.js';
 import { allShards, LocalMap, type LogFacts } from '../host/index.js';
 import { copyReadable, leaderlessPart, rangesOfPart, savedMapIn } from '../kv/index.js';
@@ -92,6 +100,8 @@ async function look({ clock, place, engineAt }: StateParts): Promise<Found> {
     const damaged = await unreadableRanges(engine, () => {});
     if (damaged.length > 0) problems.push(`the node ended ${shortLives} times, and blocks of its files do not read`);
   }
+  // Last, since it reads the tree.
+  if (problems.length === 0) append(problems, (await engine.apart?.check()) ?? []);
   return { engine, damage: problems.length === 0 ? undefined : problems.join(', ') };
 }
 
@@ -131,7 +141,8 @@ async function obstacleTo({ logFacts, freeBytes }: StateParts, old: Engine | und
   const { hasReplicas, soleReplicas } = await logFacts();
   if (!hasReplicas) return 'the log does not tell which replicas were here';
   if (soleReplicas.length > 0) return 'no other node has a replica of its shards';
-  const wanted = (old?.tables() ?? []).reduce((sum, { bytes }) => sum + bytes, spareBytes);
+  const bytesApart = old?.apart?.figures().bytes ?? 0;
+  const wanted = (old?.tables() ?? []).reduce((sum, { bytes }) => sum + bytes, spareBytes + bytesApart);
   const free = await freeBytes();
   return free < wanted ? `a new one needs ${wanted} bytes on the disk, and ${free} are free` : undefined;
 }

@@ -2,16 +2,28 @@
  * A part of an engine as an engine of its own: keys that begin with one byte. What is written to it and to the rest goes into batches of
  * the same engine, so its promises are those of that one. Opening, closing and files are for whoever has the whole.
  */
-import type { Engine, EngineBatch, EngineIterator, EnginePair, EngineRange } from './engine.js';
+import type { Engine, EngineBatch, EngineIterator, EnginePair, EngineRange, ValuesApart } from './engine.js';
 
 export class EnginePart implements Engine {
   readonly name: string;
+  readonly apart?: ValuesApart;
 
   constructor(
     private readonly engine: Engine,
     private readonly tag: number,
   ) {
     this.name = engine.name;
+    const { apart } = engine;
+    if (apart === undefined) return;
+    this.apart = {
+      ...apart,
+      probe: (keys, callback) =>
+        apart.probe(
+          keys.map((key) => this.keyOf(key)),
+          callback,
+        ),
+      liveBytesIn: (gte, lt) => apart.liveBytesIn(this.keyOf(gte), this.keyOf(lt)),
+    };
   }
 
   private keyOf(key: Buffer): Buffer {

@@ -60,6 +60,31 @@ export type EngineTable = {
 /** Both ends belong to it. */
 export type KeyRange = { readonly gte: Buffer; readonly lte: Buffer };
 
+export type ValueFileFigures = {
+  readonly files: number;
+  readonly bytes: number;
+  /** An estimate. */
+  readonly liveBytes: number;
+  /** Since the start, with those that were moved. */
+  readonly writtenBytes: number;
+  /** Out of files whose space was taken back. */
+  readonly movedBytes: number;
+};
+
+/** Values that an engine keeps in files beside its tree (`src/value-files`). */
+export type ValuesApart = {
+  /** For people: which files are missing or cut short. To be asked before anything is written. */
+  check(): Promise<readonly string[]>;
+  /** Fails where `getMany` would for the tree's sake, and reads no file. What it gives are no values. */
+  probe(keys: readonly Buffer[], callback: EngineCallback<readonly (Buffer | undefined)[]>): void;
+  /** From now on the space of replaced and deleted values is taken back. Until then the engine writes only what it is given. */
+  startReclaiming(): void;
+  /** Rough bytes of the values of a range. */
+  liveBytesIn(gte: Buffer, lt: Buffer): number;
+  hasFiles(): boolean;
+  figures(): ValueFileFigures;
+};
+
 export type Engine = {
   readonly name: string;
   open(): Promise<void>;
@@ -73,12 +98,14 @@ export type Engine = {
   tables(): readonly EngineTable[];
   /** Where keys were deleted; absent: that costs nobody anything. */
   readonly deletions?: Deletions;
+  /** Absent: all values are in the tree. */
+  readonly apart?: ValuesApart;
   /**
    * Gives back the space of a range, and takes away what deleted keys have left there. RocksDB may do the latter a moment after the next
    * batch and the end of an iterator that follows it.
    */
   compactRange(gte: Buffer, lt: Buffer): Promise<void>;
-  /** Rough bytes on disk of a range; undefined where the engine cannot tell. */
+  /** Rough bytes on disk of a range of the tree; undefined where the engine cannot tell. */
   approximateBytes(gte: Buffer, lt: Buffer): Promise<number | undefined>;
 };
 

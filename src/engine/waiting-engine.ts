@@ -9,7 +9,7 @@
  */
 import { type Clock, RingraftError } from '../base/index.js';
 import type { Deletions } from './deletions.js';
-import type { Engine, EngineBatch } from './engine.js';
+import type { Engine, EngineBatch, ValuesApart } from './engine.js';
 import { isWantOfRoom } from './engine-errors.js';
 
 type Callback = (error: Error | undefined) => void;
@@ -18,6 +18,7 @@ type Waiting = { readonly write: (callback: Callback) => void; readonly callback
 export class WaitingEngine implements Engine {
   readonly name: string;
   readonly deletions?: Deletions;
+  readonly apart?: ValuesApart;
   /** It has met the end of the disk: to be opened anew once there is room. */
   isBroken = false;
   /** Nothing waits any more: what finds no room fails with DISK_FULL. */
@@ -32,6 +33,7 @@ export class WaitingEngine implements Engine {
   ) {
     this.name = engine.name;
     if (engine.deletions !== undefined) this.deletions = engine.deletions;
+    if (engine.apart !== undefined) this.apart = engine.apart;
   }
 
   private get mayWrite(): boolean {

@@ -54,7 +54,7 @@ const slowed = (file: DiskFile, delays: Delays): DiskFile => ({
   path: file.path,
   writeDurably: (chunks, position, callback) =>
     file.writeDurably(chunks, position, (error) => delays.hold(() => callback(error))),
-  read: (position, length) => file.read(position, length),
+  read: (position, length, into) => file.read(position, length, into),
   sizeBytes: () => file.sizeBytes(),
   truncate: (sizeBytes) => file.truncate(sizeBytes),
   close: () => file.close(),

@@ -28,6 +28,7 @@ export { Store } from './store.js';
 export type { StoreOptions, StoreStatistics } from './store-options.js';
 export { isWriteInTransaction } from './transactions/plans.js';
 export { wantedIndexes } from './upkeep/index-keeper.js';
+export { valueRules } from './value-rules.js';
 export type { ReadKey, ReadValue } from './values/reader.js';
 export type { ScanPageResult, ScanQuery } from './values/scan.js';
 export type { FoundStretch, StretchQuery } from './values/shard-stretch.js';

@@ -3,11 +3,11 @@ import { emptyBytes } from '../base/index.js';
 import { type Engine, EnginePart, type EngineTable, type KeyRange } from '../engine/index.js';
 
 /** On disk: changing it loses data. */
-const tag = 0x4c;
+export const leaderlessTag = 0x4c;
 /** Behind every key. */
 const last = Buffer.alloc(16, 0xff);
 
-export const leaderlessPart = (engine: Engine): Engine => new EnginePart(engine, tag);
+export const leaderlessPart = (engine: Engine): Engine => new EnginePart(engine, leaderlessTag);
 
 /**
  * What of this part is not to be read where the whole engine does not read. Its keys stand before all others: whoever reads to its end
@@ -17,8 +17,13 @@ export function rangesOfPart(ranges: readonly KeyRange[], tables: readonly Engin
   const isFirstInTable = ({ gte }: KeyRange): boolean => tables.some(({ keys }) => keys?.gte.equals(gte) ?? false);
   return ranges.flatMap((range) => {
     const [from = 0, to = 0] = [range.gte[0], range.lte[0]];
-    if (from > tag) return isFirstInTable(range) ? [{ gte: emptyBytes, lte: last }] : [];
-    if (to < tag) return [];
-    return [{ gte: from === tag ? range.gte.subarray(1) : emptyBytes, lte: to === tag ? range.lte.subarray(1) : last }];
+    if (from > leaderlessTag) return isFirstInTable(range) ? [{ gte: emptyBytes, lte: last }] : [];
+    if (to < leaderlessTag) return [];
+    return [
+      {
+        gte: from === leaderlessTag ? range.gte.subarray(1) : emptyBytes,
+        lte: to === leaderlessTag ? range.lte.subarray(1) : last,
+      },
+    ];
   });
 }

@@ -29,6 +29,7 @@ import { Digests } from './digests/digests.js';
 import { KnownIndexes } from './indexes/known-indexes.js';
 import type { LeaseTable } from './leases/lease-table.js';
 import { type Arc, dataRange, type ExpiredKey, SystemKind, systemKey } from './records/keys.js';
+import { bytesOfRange } from './records/ranges.js';
 import { isUnreadable, readAllSoundly } from './records/sound-reads.js';
 import { defaultSessionLimits } from './sessions/sessions.js';
 import { DamagedShards } from './shards/damaged-shards.js';
@@ -334,8 +335,7 @@ export class Store {
 
   /** What the engine's files have of a bucket on an arc; undefined where the engine cannot tell. */
   approximateBytes(bucketId: BucketId, { start, end }: Arc): Promise<number | undefined> {
-    const { gte, lt } = dataRange(bucketId, start, end);
-    return this.engine.approximateBytes(gte, lt);
+    return bytesOfRange(this.engine, dataRange(bucketId, start, end));
   }
 
   /** The newest revision that the shard has given. */

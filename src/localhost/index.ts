@@ -15,7 +15,7 @@ export {
   systemProcesses,
   untilStopped,
 } from './processes.js';
-export { programPath } from './programs.js';
+export { kvdPath, programPath } from './programs.js';
 export { type Connect, untilReady } from './readiness.js';
 export {
   type LocalControl,

@@ -8,6 +8,7 @@ import {
   type Clock,
   isRingraftError,
   type Logger,
+  lookAgain,
   messageOf,
   type NodeId,
   pause,
@@ -80,7 +81,7 @@ export class ManagerServer {
   start(): void {
     const look = (): void => {
       this.look();
-      if (!this.stopped) this.timer = this.parts.clock.after(lookEveryMs, look);
+      if (!this.stopped) this.timer = lookAgain(this.parts.clock, lookEveryMs, look);
     };
     look();
   }

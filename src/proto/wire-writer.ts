@@ -54,19 +54,36 @@ export const packedFieldBytes = (values: readonly number[]): number =>
 
 export class WireWriter {
   private at = 0;
+  private pieceStart = 0;
+  private pieces: Buffer[] | undefined;
 
-  /** `bytes` is as large as the message will be. */
-  constructor(private readonly bytes: Buffer) {}
+  /** `bytes` is as large as the message will be, without what stays apart: data of `minApartBytes` or more, in `dataField`. */
+  constructor(
+    private readonly bytes: Buffer,
+    private readonly minApartBytes = 2 ** 30 - 1,
+  ) {}
+
+  /** What was written so far, in order. */
+  get writtenPieces(): Buffer[] {
+    return [...(this.pieces ?? []), this.bytes.subarray(this.pieceStart, this.at)];
+  }
+
+  /** As `bytesField`; large data are not copied, and are a piece of their own. */
+  dataField(tag: number, value: Buffer): void {
+    if (value.length < this.minApartBytes) {
+      this.bytesField(tag, value);
+      return;
+    }
+    this.lengthField(tag, value.length);
+    this.pieces ??= [];
+    this.pieces.push(this.bytes.subarray(this.pieceStart, this.at), value);
+    this.pieceStart = this.at;
+  }
 
   /** The message. */
   finish(): Buffer {
     assert(this.at === this.bytes.length, 'a message is as large as it was said to be');
     return this.bytes;
-  }
-
-  /** What was written so far. */
-  get written(): Buffer {
-    return this.bytes.subarray(0, this.at);
   }
 
   varint(value: number): void {

@@ -17,8 +17,6 @@ import { type Configuration, type Entry, EntryType, type RaftInitialState, type 
 
 /** What an entry costs in memory beside its data; rough. */
 const entryOverheadBytes = 96;
-/** Data from this size on cost more to copy than to keep. */
-const largeBytes = 16 * 1024;
 
 /**
  * Entries the host was given to write. `intactTo`: the last of them that was not replaced since; what became durable
@@ -274,18 +272,13 @@ export class RaftLog {
   }
 
   /**
-   * Keeps the entries up to `index` as bytes, or up to the first that is large; they are in the log as before. For those that
+   * Keeps the entries up to `index` as bytes; they are in the log as before. For those that
    * nobody is likely to ask for: what is read of them is copied.
    */
   pack(index: number): void {
     assert(index <= this.applied && index <= this.persisted, 'only what is applied and durable is packed');
-    const max = index - this.packedTo;
-    let count = 0;
-    for (; count < max; count++) {
-      const entry = this.entries[count] as Entry;
-      if (entry.data.length >= largeBytes) break;
-      this.packed.push(entry);
-    }
+    const count = index - this.packedTo;
+    for (let at = 0; at < count; at++) this.packed.push(this.entries[at] as Entry);
     if (count > 0) this.entries = this.entries.slice(count);
   }
 

@@ -67,7 +67,8 @@ export class KeyQuestion<T> implements Question<T> {
       return { subject, payload, headers: protobufHeaders };
     }
     const headers = headersOf(asked, !isWrite, timeoutMs);
-    return { subject: `${subject}.${asked.operation.key.toString()}`, payload: bodyOf(asked), headers };
+    // A copy: the socket may hold it for longer than the user waits.
+    return { subject: `${subject}.${asked.operation.key.toString()}`, payload: Buffer.from(bodyOf(asked)), headers };
   }
 
   read(message: BusMessage): T | Promise<T> {

@@ -68,6 +68,8 @@ export type Bus = {
    * The payload belongs to the bus from here on. Throws TOO_LARGE beyond `maxPayloadBytes`.
    */
   publish(lane: Lane, subject: string, payload: Buffer, options?: PublishOptions): void;
+  /** The same of a payload in pieces, which are not joined. Absent: they have to be. */
+  publishPieces?(lane: Lane, subject: string, pieces: readonly Buffer[], replyTo: string): void;
   isConnected(lane: Lane): boolean;
   /** Called on every connect and disconnect of a lane. */
   onConnectionChange(listener: (lane: Lane, connected: boolean) => void): void;

@@ -10,6 +10,7 @@ import { asBuffer, lowest, RingraftError } from '../base/index.js';
 import { isInternalSubject } from '../wire/index.js';
 import type { Bus, BusMessage, BusSubscription, Lane, PublishOptions } from './bus.js';
 import type { NatsOptions } from './connect-types.js';
+import { publishPieces } from './large-sends.js';
 import { createInbox, isTooLong, publishOptions, readHeaders, streamDomainOf } from './nats-client.js';
 import { NatsLane } from './nats-lane.js';
 import { wrongNatsOption } from './nats-options.js';
@@ -28,6 +29,7 @@ class NatsBus implements Bus {
   constructor(
     private readonly options: NatsOptions,
     wanted: readonly Lane[],
+    private readonly onPayload?: (bytes: number) => void,
   ) {
     const events = {
       connectionChanged: (lane: Lane, connected: boolean): void => {
@@ -97,6 +99,7 @@ class NatsBus implements Bus {
     return this.lane(lane).subscribe(subject, options.queue, (message) => {
       try {
         const { subject, data, reply } = message;
+        this.onPayload?.(data.length);
         const replyTo = isInternalSubject(reply) ? undefined : reply || undefined;
         handler({ subject, payload: asBuffer(data), replyTo, ...readHeaders(message) });
       } catch (bug) {
@@ -115,6 +118,7 @@ class NatsBus implements Bus {
       return;
     }
     if (connection === undefined || connection.isClosed() || this.closing !== undefined) return;
+    this.onPayload?.(payload.length);
     if (options === undefined) {
       connection.publish(subject, payload);
       return;
@@ -125,6 +129,16 @@ class NatsBus implements Bus {
       // Only the client knows how long headers become.
       if (!isTooLong(cause)) throw cause;
       this.refuseTooLarge(payload.length, ' with headers');
+    }
+  }
+
+  publishPieces(lane: Lane, subject: string, pieces: readonly Buffer[], replyTo: string): void {
+    const { connection } = this.lane(lane);
+    const bytes = pieces.reduce((sum, { length }) => sum + length, 0);
+    if (bytes > this.maxPayloadBytes) this.refuseTooLarge(bytes, '');
+    else if (connection !== undefined && this.isConnected(lane)) {
+      this.onPayload?.(bytes);
+      publishPieces(connection, { subject, replyTo, bytes }, pieces);
     }
   }
 
@@ -165,13 +179,18 @@ class NatsBus implements Bus {
  * Connects, one connection a lane. Rejects with UNREACHABLE when no server lets it in in time, DENIED when one refuses the
  * log-in, BAD_REQUEST for an option it does not know.
  * Later interruptions are mended for ever, and told to `onConnectionChange`; why they last, to `onError`.
+ * `onPayload` is told of every message that comes or goes.
  */
-export async function connectNats(options: NatsOptions, wanted: readonly Lane[]): Promise<Bus> {
+export async function connectNats(
+  options: NatsOptions,
+  wanted: readonly Lane[],
+  onPayload?: (bytes: number) => void,
+): Promise<Bus> {
   const wrong = wrongNatsOption(options);
   if (wrong !== undefined) throw wrong;
   // The library would go to 127.0.0.1:4222, which may be anybody's.
   if (options.servers.length === 0) throw new RingraftError('CONFIG', 'no NATS server was named');
-  const bus = new NatsBus(options, wanted);
+  const bus = new NatsBus(options, wanted, onPayload);
   await bus.open();
   return bus;
 }

@@ -5,7 +5,7 @@
  * hangs open, to end whenever it likes. So each connection here lives once (`reconnect: false`), and `NatsLane` makes the next.
  */
 import { readFileSync } from 'node:fs';
-import { isIP, type Socket } from 'node:net';
+import { createConnection, isIP, type Socket } from 'node:net';
 import {
   type ConnectionOptions,
   connect,
@@ -22,7 +22,9 @@ import { NodeTransport } from 'nats/lib/src/node_transport.js';
 import { messageOf, RingraftError } from '../base/index.js';
 import { type BusHeaders, type BusMessage, type Lane, maxHeaderBytes, type PublishOptions } from './bus.js';
 import type { NatsOptions } from './connect-types.js';
+import { sendLargeAsItIs } from './large-sends.js';
 import type { PooledServer } from './server-pool.js';
+import { WholeMessages } from './whole-messages.js';
 
 export type { Msg, NatsConnection, Status, Subscription } from 'nats';
 export { createInbox };
@@ -95,6 +97,20 @@ NodeTransport.prototype.connect = function (server, options) {
   return connectTransport.call(this, server, options);
 };
 
+/** As the library does it, but the socket reads into memory of ours. TLS takes the socket over, and reads in its own way. */
+function dialSocket({ hostname, port }: { readonly hostname: string; readonly port: number }): Promise<Socket> {
+  const messages = new WholeMessages((bytes) => socket.push(bytes));
+  const callback = (count: number): boolean => {
+    messages.take(count);
+    return true;
+  };
+  const onread = { buffer: () => messages.memory, callback };
+  const socket: Socket = createConnection({ host: hostname, port, noDelay: true, onread });
+  return new Promise((resolve, reject) => {
+    socket.once('error', reject).once('connect', () => resolve(socket.off('error', reject)));
+  });
+}
+
 /** One attempt as its transport knows it: the library tells neither of it nor of what the server said before it hung up. */
 class Handshake {
   private transport: NodeTransport | undefined;
@@ -110,6 +126,7 @@ class Handshake {
     this.abandon();
     this.transport = transport;
     this.heard = '';
+    transport.dial = dialSocket;
     const setUp = transport.setupHandlers.bind(transport);
     transport.setupHandlers = () => {
       transport.yields.forEach(this.hear);
@@ -209,6 +226,7 @@ export async function dialNats(
   try {
     const connection = await connect(wanted);
     handshake.end();
+    sendLargeAsItIs(connection);
     return connection;
   } catch (error) {
     handshake.abandon();

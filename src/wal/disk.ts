@@ -9,8 +9,8 @@ export type DiskFile = {
    * One call at a time per file. The chunks must not change until then.
    */
   writeDurably(chunks: readonly Buffer[], position: number, callback: (error: Error | undefined) => void): void;
-  /** Fewer bytes than asked only at the end of the file. */
-  read(position: number, length: number): Promise<Buffer>;
+  /** Fewer bytes than asked only at the end of the file. `into`: memory that the result may be a part of. */
+  read(position: number, length: number, into?: Buffer): Promise<Buffer>;
   sizeBytes(): Promise<number>;
   /** Cuts the file to `sizeBytes` and makes that durable. */
   truncate(sizeBytes: number): Promise<void>;

@@ -1,23 +1,27 @@
 /** The disk port over real files. */
-import { constants, write, writeSync, writev, writevSync } from 'node:fs';
+import { constants, readSync, write, writeSync, writev, writevSync } from 'node:fs';
 import { type FileHandle, mkdir, open, readdir, rename, rm } from 'node:fs/promises';
 import { dirname } from 'node:path';
 import { syncDirectory } from '../base/index.js';
 import type { Disk, DiskFile } from './disk.js';
+import { ReadPlacement } from './read-placement.js';
 import { WritePlacement } from './write-placement.js';
 
 const zeroChunkBytes = 1024 * 1024;
 /** Beyond this many pieces one copy is cheaper than the system call's bookkeeping. */
 const maxPieces = 64;
 
+/** Absent: in the pool. */
+type Placements = { readonly writes?: WritePlacement; readonly reads?: ReadPlacement };
+
 class NodeDiskFile implements DiskFile {
   constructor(
     readonly path: string,
     private readonly handle: FileHandle,
-    private readonly placement: WritePlacement,
+    private readonly placements: Placements,
   ) {}
 
-  // The file is open with O_DSYNC and its blocks are allocated: a write is durable when it returns, in one system call.
+  // The file is open with O_DSYNC: a write is durable when it returns, in one system call.
   writeDurably(chunks: readonly Buffer[], position: number, callback: (error: Error | undefined) => void): void {
     const total = chunks.reduce((sum, chunk) => sum + chunk.length, 0);
     const pieces = chunks.length > maxPieces ? [Buffer.concat(chunks)] : (chunks as Buffer[]);
@@ -26,7 +30,7 @@ class NodeDiskFile implements DiskFile {
       else if (written !== total) this.writeRest(Buffer.concat(chunks).subarray(written), position + written, callback);
       else callback(undefined);
     };
-    if (this.placement.isHere(total, performance.now())) {
+    if (this.placements.writes?.isHere(total, performance.now()) === true) {
       // After what this turn sends has left: others write it to their disks meanwhile.
       setImmediate(() => this.writeHere(pieces, position, done));
     } else if (pieces.length === 1) {
@@ -54,7 +58,7 @@ class NodeDiskFile implements DiskFile {
       done(error as NodeJS.ErrnoException, 0);
       return;
     }
-    this.placement.note(beganMs, performance.now());
+    this.placements.writes?.note(beganMs, performance.now());
     done(null, written);
   }
 
@@ -67,15 +71,25 @@ class NodeDiskFile implements DiskFile {
     });
   }
 
-  async read(position: number, length: number): Promise<Buffer> {
-    const bytes = Buffer.alloc(length);
-    let filled = 0;
+  async read(position: number, length: number, into?: Buffer): Promise<Buffer> {
+    const bytes = into ?? Buffer.allocUnsafe(length);
+    let filled = this.readHere(bytes, length, position);
     while (filled < length) {
       const { bytesRead } = await this.handle.read(bytes, filled, length - filled, position + filled);
       if (bytesRead === 0) break;
       filled += bytesRead;
     }
     return bytes.subarray(0, filled);
+  }
+
+  /** Gives how many bytes it has read. */
+  private readHere(into: Buffer, length: number, position: number): number {
+    const { reads } = this.placements;
+    const beganMs = performance.now();
+    if (reads?.isHere(length, beganMs) !== true) return 0;
+    const bytes = readSync(this.handle.fd, into, 0, length, position);
+    reads.note(beganMs, performance.now());
+    return bytes;
   }
 
   async sizeBytes(): Promise<number> {
@@ -108,8 +122,12 @@ async function fillWithZeros(path: string, sizeBytes: number): Promise<void> {
   }
 }
 
-export function nodeDisk(): Disk {
-  const placement = new WritePlacement();
+/**
+ * Value files grow, so a write syncs the file system's journal as well: it is never made on the thread of the event loop. They are read
+ * often, and in small pieces.
+ */
+export function nodeDisk(use: 'log' | 'values' = 'log'): Disk {
+  const placements = use === 'log' ? { writes: new WritePlacement() } : { reads: new ReadPlacement() };
   return {
     async makeDirectory(path) {
       const first = await mkdir(path, { recursive: true });
@@ -127,10 +145,10 @@ export function nodeDisk(): Disk {
         throw error;
       }
       await syncDirectory(dirname(path));
-      return new NodeDiskFile(path, await open(path, openFlags), placement);
+      return new NodeDiskFile(path, await open(path, openFlags), placements);
     },
     async open(path) {
-      return new NodeDiskFile(path, await open(path, openFlags), placement);
+      return new NodeDiskFile(path, await open(path, openFlags), placements);
     },
     async rename(from, to) {
       await rename(from, to);

@@ -5,7 +5,7 @@
  * for messages that say something else than was sent, and a client library has mixed two streams of bytes before.
  */
 import { crc32 } from 'node:zlib';
-import { type NodeId, RingraftError, type ShardId } from '../base/index.js';
+import { joined, type NodeId, RingraftError, type ShardId } from '../base/index.js';
 import { lengthFieldBytes, numberFieldBytes, textFieldBytes, WireReader, WireWriter } from '../proto/index.js';
 import type { Message } from '../raft/index.js';
 import { RaftMessageFields } from './raft-message-fields.js';
@@ -42,22 +42,36 @@ export function envelopeItemBytes({ message }: EnvelopeItem): number {
   return bytes;
 }
 
-export function encodeEnvelope(
+/** Entries from this size on are not copied into an envelope. */
+const minApartBytes = 4096;
+
+function apartBytesOf(message: Message): number {
+  let bytes = 0;
+  if (message.type !== 'AppendRequest') return bytes;
+  for (const { data } of message.entries) if (data.length >= minApartBytes) bytes += data.length;
+  return bytes;
+}
+
+export const encodeEnvelope = (...all: Parameters<typeof envelopePieces>): Buffer => joined(envelopePieces(...all));
+
+/** The bytes of an envelope, one piece after the other. The data of large entries are pieces of their own. */
+export function envelopePieces(
   fromNode: NodeId,
   fromIncarnation: number,
   toIncarnation: number,
   items: readonly EnvelopeItem[],
   { diskWriteMs, diskState }: DiskNews = noDiskNews,
-): Buffer {
+): readonly Buffer[] {
   let size = textFieldBytes(fromNode) + numberFieldBytes(fromIncarnation) + numberFieldBytes(toIncarnation);
   size += numberFieldBytes(diskWriteMs) + numberFieldBytes(diskState);
   const fields = new RaftMessageFields();
   const sizes = items.map(({ shardId, message }) => {
     fields.take(shardId, message);
+    size -= apartBytesOf(message);
     return fields.size;
   });
   for (const bytes of sizes) size += lengthFieldBytes(bytes);
-  const writer = new WireWriter(Buffer.allocUnsafe(size + 1 + checksumBytes));
+  const writer = new WireWriter(Buffer.allocUnsafe(size + 1 + checksumBytes), minApartBytes);
   writer.textField(10, fromNode);
   writer.numberField(16, fromIncarnation);
   writer.numberField(24, toIncarnation);
@@ -70,8 +84,10 @@ export function encodeEnvelope(
   writer.numberField(40, diskWriteMs);
   writer.numberField(48, diskState);
   writer.varint(checksumTag);
-  writer.fixed32(crc32(writer.written));
-  return writer.finish();
+  const pieces = writer.writtenPieces;
+  writer.fixed32(pieces.reduce((crc, piece) => crc32(piece, crc), 0));
+  const own = writer.finish();
+  return pieces.length === 1 ? [own] : writer.writtenPieces;
 }
 
 /** The field's tag and the value, as protobuf writes a `fixed32`. */

@@ -9,7 +9,7 @@ export const logEntryBytes = ({ term, type, data }: Entry): number =>
 export function writeLogEntry(writer: WireWriter, { term, type, data }: Entry): void {
   writer.numberField(8, term);
   writer.numberField(16, type);
-  writer.bytesField(26, data);
+  writer.dataField(26, data);
 }
 
 /** Indexes are not sent: whoever reads the message sets it, once it has the index before the first entry. */

@@ -2,15 +2,23 @@
 import test from 'ava';
 import fc from 'fast-check';
 import { RingraftError } from '../../src/base/index.js';
-import { type Engine, engineTypes, memoryEngine, openEngine } from '../../src/engine/index.js';
+import { type Engine, EnginePart, engineTypes, memoryEngine, openEngine } from '../../src/engine/index.js';
+import { usualValueLimits } from '../../src/value-files/index.js';
 import { type Change, drain, everything, getValues, nextPairs, writeChanges } from '../support/engine-calls.js';
 import { inDirectory } from '../support/temporary-directory.js';
+import { valueEngine } from '../support/value-engine.js';
 
 type Fixture = { readonly name: string; make(directory: string): Engine };
+
+const allApart = { ...usualValueLimits, minValueBytes: 4, minCompressibleBytes: 4, minFileBytes: 2000 };
+/** The records of its files lie in the same tree. */
+const withoutRecords = (engine: Engine): Engine =>
+  Object.assign(new EnginePart(engine, 0x64), { open: () => engine.open(), close: () => engine.close() });
 
 const fixtures: readonly Fixture[] = [
   { name: 'memory', make: () => memoryEngine() },
   ...engineTypes.map((type) => ({ name: type, make: (directory: string) => openEngine(type, directory) })),
+  { name: 'with value files', make: (directory) => withoutRecords(valueEngine(directory, { limits: allApart })) },
 ];
 
 for (const { name, make } of fixtures) {

@@ -1,11 +1,24 @@
 /** How the nodes are set up in one run of a cluster that manages itself. */
+import type { ValueLimits } from '../../src/value-files/index.js';
 import { retention, trimming } from './retention.js';
 import type { NodeSettings } from './sim-node.js';
 import { drawnTimings } from './simulation.js';
 import type { World } from './world.js';
 
-export function drawNodeSettings(world: World): NodeSettings {
+/** So small that nearly all values lie in files, and that their space is taken back all the time. */
+const valueLimits: ValueLimits = {
+  minValueBytes: 14,
+  minCompressibleBytes: 14,
+  minFileBytes: 600,
+  maxFileBytes: 4000,
+  slackBytes: 600,
+  sliceBytes: 400,
+  minSurveyRestMs: 300,
+};
+
+export function drawNodeSettings(world: World, hasValueFiles = false): NodeSettings {
   return {
+    ...(hasValueFiles ? { valueLimits } : {}),
     raft: {
       ...world.pick(drawnTimings),
       maxAppendBytes: world.pick([300, 4000, 40_000]),

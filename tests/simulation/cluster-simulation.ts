@@ -66,7 +66,7 @@ class ClusterSimulation {
     const world = new World(seed);
     this.world = world;
     const trace: ClusterSimulation['trace'] = (node, what, fields) => this.trace(node, what, fields);
-    const settings = drawNodeSettings(world);
+    const settings = drawNodeSettings(world, options.hasValueFiles);
     const founders = world.pick([3, 3, 4, 5]);
     const company = options.hasSplits === true ? companyOf(seed) : undefined;
     const buckets = options.isLeaderless === true || company === 'leaderless' ? drawBuckets(world) : [];
@@ -364,6 +364,7 @@ class ClusterSimulation {
       repairs: sum('replicasRebuilt'),
       mapChanges: this.cluster.truth.changes.length,
       splits: this.cluster.checks.splits,
+      valueFiles: this.cluster.nodes.reduce((sum, { machine }) => sum + machine.values.counts.removed, 0),
       transactions: this.splitLoad?.transactions?.counts ?? noTransactions,
       leaderless: this.leaderless?.counts ?? { writes: 0, reads: 0 },
       watches: this.splitLoad?.watches?.counts ?? noWatches,

@@ -29,6 +29,7 @@ safety properties after every event, that all replicas come to agree, and that w
   --from N         the first one                              [default: 1]
   --cluster        clusters that manage themselves: nodes join, leave and die, shards are moved
   --splits         the same, and shards are split: beside watchers, transactions or leaderless buckets by turns
+  --value-files    as --cluster, or with --splits, and nearly all values lie in value files
   --residents      each node has a client in its own process, too, as behind the public API; not with --cluster
   --leaderless     leaderless buckets of each kind beside the other one, on five nodes; or, with --cluster, there
   --watched        watchers of a bucket of their own; not with --cluster
@@ -55,7 +56,7 @@ type Failure = { readonly seed: number; readonly check: string };
 /** Of how many seeds one is run twice, to see that it is the same run. */
 const checkEvery = 50;
 const keptFailures = 20;
-const noSums = { mapChanges: 0, splits: 0, events: 0, virtualMs: 0 };
+const noSums = { mapChanges: 0, splits: 0, valueFiles: 0, events: 0, virtualMs: 0 };
 const summed = [
   'elections',
   'snapshots',
@@ -63,6 +64,7 @@ const summed = [
   'repairs',
   'mapChanges',
   'splits',
+  'valueFiles',
   'events',
   'virtualMs',
 ] as const;
@@ -74,6 +76,7 @@ function options() {
       from: { type: 'string', default: '1' },
       cluster: { type: 'boolean', default: false },
       splits: { type: 'boolean', default: false },
+      'value-files': { type: 'boolean', default: false },
       residents: { type: 'boolean', default: false },
       leaderless: { type: 'boolean', default: false },
       watched: { type: 'boolean', default: false },
@@ -106,7 +109,7 @@ function options() {
   const mutant = values.mutant as MutantName | undefined;
   if (mutant !== undefined && !mutantNames.includes(mutant)) throw new RangeError(`no mutant is called ${mutant}`);
   if (values.output !== 'text' && values.output !== 'json') throw new RangeError('-o is text or json');
-  const isCluster = values.cluster || values.splits;
+  const isCluster = values.cluster || values.splits || values['value-files'];
   const without = list('without') ?? [];
   return {
     help: values.help,
@@ -117,6 +120,7 @@ function options() {
     seed: values.seed === undefined ? undefined : number('seed', 0),
     isCluster,
     hasSplits: values.splits,
+    hasValueFiles: values['value-files'],
     hasResidents: values.residents,
     isLeaderless: values.leaderless,
     isWatched: values.watched,
@@ -138,8 +142,7 @@ const runOf = ({ isCluster }: Options): typeof runSeed => (isCluster ? runCluste
 const say = (line: string): void => void process.stderr.write(`${line}\n`);
 
 async function oneSeed(given: Options, seed: number): Promise<boolean> {
-  const { kinds, mutant, hasResidents, isLeaderless, isWatched, isIndexed, hasTransactions, hasSplits } = given;
-  const form = { kinds, hasResidents, isLeaderless, isWatched, isIndexed, hasTransactions, hasSplits };
+  const { mutant, ...form } = given;
   if (mutant !== undefined) applyMutant(mutant);
   const { history, ...result } = await runOf(given)(seed, {
     ...form,
@@ -151,8 +154,7 @@ async function oneSeed(given: Options, seed: number): Promise<boolean> {
 
 /** Writes what happened in a failing run to a directory; returns its path. */
 async function explain(seed: number, given: Options): Promise<void> {
-  const { kinds, mutant, hasResidents, isLeaderless, isWatched, isIndexed, hasTransactions, hasSplits } = given;
-  const form = { kinds, hasResidents, isLeaderless, isWatched, isIndexed, hasTransactions, hasSplits };
+  const { mutant, ...form } = given;
   const run = runOf(given);
   if (mutant !== undefined) applyMutant(mutant);
   const lines: string[] = [];
@@ -228,7 +230,7 @@ async function manySeeds(given: Options): Promise<boolean> {
     process.stdout.write(
       `${runs} seeds in ${Math.round(seconds)} s (${perSecond}/s), ${virtualHours} hours of cluster time\n` +
         `operations checked for linearizability: ${sums.operations}, of them ${sums.proven} quorum reads and ${sums.aged} of one replica\n` +
-        `elections ${sums.elections}, snapshots ${sums.snapshots}, membership entries ${sums.configurations}, replicas rebuilt ${sums.repairs}${given.isCluster ? `, map changes ${sums.mapChanges}` : ''}${given.hasSplits ? `, splits ${sums.splits}` : ''}\n` +
+        `elections ${sums.elections}, snapshots ${sums.snapshots}, membership entries ${sums.configurations}, replicas rebuilt ${sums.repairs}${given.isCluster ? `, map changes ${sums.mapChanges}` : ''}${given.hasSplits ? `, splits ${sums.splits}` : ''}${given.hasValueFiles ? `, value files taken back ${sums.valueFiles}` : ''}\n` +
         `leaderless buckets: ${sums.leaderlessWrites} writes, ${sums.leaderlessReads} reads judged\n` +
         `faults: ${kinds.join(', ') || 'none'}\n` +
         `failures: ${failures.map(({ seed, check }) => `${seed} (${check})`).join(', ') || 'none'}\n`,

@@ -20,6 +20,7 @@ export type PoolOptions = {
   readonly isIndexed?: boolean;
   readonly hasTransactions?: boolean;
   readonly hasSplits?: boolean;
+  readonly hasValueFiles?: boolean;
   /** Every so many seeds one is run twice, to see that it is the same run. */
   readonly checkEvery: number;
   /** false: no further seeds are begun. */
@@ -58,6 +59,7 @@ export function runPool(options: PoolOptions): Promise<void> {
           isIndexed: options.isIndexed === true,
           hasTransactions: options.hasTransactions === true,
           hasSplits: options.hasSplits === true,
+          hasValueFiles: options.hasValueFiles === true,
         };
         child.send(request);
       };

@@ -22,6 +22,8 @@ export type RunOptions = {
   readonly hasTransactions?: boolean;
   /** Of a cluster that manages itself: shards are split, beside watchers, transactions or leaderless buckets by turns. */
   readonly hasSplits?: boolean;
+  /** Of a cluster that manages itself: values lie in value files. */
+  readonly hasValueFiles?: boolean;
   /** Called with every line of what happens. */
   readonly onTrace?: (line: string) => void;
 };
@@ -47,6 +49,8 @@ export type RunResult = {
   /** Of the cluster map, where the cluster manages itself. */
   readonly mapChanges: number;
   readonly splits: number;
+  /** Whose space was taken back. */
+  readonly valueFiles: number;
   /** Of leaderless buckets: writes that were carried out, and reads that were judged. */
   readonly leaderless: { readonly writes: number; readonly reads: number };
   readonly watches: WatchLoad['counts'];

@@ -310,5 +310,7 @@ function dataOf(node: SimNode, shard: MapShard): Buffer {
     const ring = key.readUInt32BE(3);
     return isSystem || (ring >= shard.arcStart && ring < shard.arcEnd);
   });
-  return Buffer.concat(parts.flatMap(([key, value]) => [key, Buffer.from([0]), value, Buffer.from([1])]));
+  return Buffer.concat(
+    parts.flatMap(([key, value]) => [key, Buffer.from([0]), node.machine.values.resolve(value), Buffer.from([1])]),
+  );
 }

@@ -9,6 +9,7 @@ import type { SnapshotFiles, StagedSnapshot } from '../../src/kv/index.js';
 import type { Disk, DiskFile } from '../../src/wal/index.js';
 import { Violation } from './checks.js';
 import type { Life } from './life.js';
+import { ValueDisk } from './value-disk.js';
 import type { World } from './world.js';
 
 /** `writtenTo`: the end of what was written since the file last began; what a reused one held before stands behind it. */
@@ -60,6 +61,7 @@ export class Machine {
   /** The last write of the log that the node was told of as durable, and where it begins. */
   private lastWrite: Sound | undefined;
   readonly engine: MemoryEngine;
+  readonly values: ValueDisk;
   private staged = new Map<string, Buffer>();
   private markedLevel = firstFeatureLevel;
   private stagingNumber = 0;
@@ -69,6 +71,7 @@ export class Machine {
 
   constructor(private readonly world: World) {
     this.engine = memoryEngine((action) => this.after(0.02, action));
+    this.values = new ValueDisk(world, (delayMs, action) => this.after(delayMs, action));
   }
 
   /** The process that uses the machine from now on. */
@@ -79,6 +82,7 @@ export class Machine {
   /** Another disk is put in. */
   wipe(): void {
     this.inodes.clear();
+    this.values.inodes.clear();
     this.lastWrite = undefined;
     this.staged.clear();
     this.markedLevel = firstFeatureLevel;
@@ -142,6 +146,7 @@ export class Machine {
     const keep = power ? world.between(0, this.unsyncedBatches) : this.unsyncedBatches;
     this.counts.lostBatches += this.unsyncedBatches - keep;
     this.engine.crash(keep);
+    this.values.crash();
     this.unsyncedBatches = 0;
     this.life = undefined;
   }

@@ -7,10 +7,11 @@ import {
   messageOf,
   type NodeId,
   newestFeatureLevel,
+  valueFilesLevel,
 } from '../../src/base/index.js';
-import { WaitingEngine } from '../../src/engine/index.js';
+import { type Engine, WaitingEngine } from '../../src/engine/index.js';
 import { DiskRoom, type DiskSpace, Host, type HostOptions, LocalMap } from '../../src/host/index.js';
-import { leaderlessPart, NodeNotebook, Store, type StoreOptions } from '../../src/kv/index.js';
+import { leaderlessPart, NodeNotebook, Store, type StoreOptions, valueRules } from '../../src/kv/index.js';
 import {
   beginningOf,
   ClusterNode,
@@ -20,6 +21,7 @@ import {
   type FailureDetectorOptions,
   type Origin,
 } from '../../src/meta/index.js';
+import { loadCompression, SeparatingEngine, type ValueLimits } from '../../src/value-files/index.js';
 import { openWal, type Wal } from '../../src/wal/index.js';
 import type { ClusterMap } from '../../src/wire/index.js';
 import type { Checks } from './checks.js';
@@ -28,6 +30,7 @@ import { type ClockFault, Life } from './life.js';
 import { mutation } from './mutants.js';
 import type { Endpoint, Network } from './network.js';
 import { Machine } from './sim-disk.js';
+import { valueDirectory } from './value-disk.js';
 import type { World } from './world.js';
 
 export type NodeSettings = {
@@ -37,6 +40,8 @@ export type NodeSettings = {
   readonly cacheBytes: number;
   readonly sessions?: StoreOptions['sessions'];
   readonly changeBytes?: number;
+  /** Absent: all values stay in the tree. */
+  readonly valueLimits?: ValueLimits;
 };
 
 export type NodeParts = {
@@ -73,6 +78,8 @@ const incarnationEpochSeconds = 1_577_836_800;
 
 /** So little that shards are written apart from one another, as large ones are, and seldom all that is applied. */
 const pending = { bytesOfShard: 2048, bytes: 6144, added: 30, ageMs: 250, recordsATurn: 3 };
+
+const compression = await loadCompression();
 
 /** Whether a node may stop for this: an injected failure of its disk, and nothing else. */
 const isInjected = (error: unknown): boolean => {
@@ -171,14 +178,15 @@ export class SimNode {
 
   private async run(life: Life, bus: Endpoint): Promise<void> {
     const { world, map, checks } = this.parts;
-    const { segmentBytes, cacheBytes, sessions, changeBytes, ...settings } = this.parts.settings;
+    const { segmentBytes, cacheBytes, sessions, changeBytes, valueLimits, ...settings } = this.parts.settings;
     const random = world.fork();
     const { clock } = life;
     const onFatal = (error: unknown): void => this.onFatal(life, error);
     const log = { directory: '/log', segmentBytes, clock };
     const room = await this.lookForRoom(life);
     const { indexes } = this.parts;
-    const machineEngine = indexes?.watchEngine(this, this.machine.store) ?? this.machine.store;
+    const tree = indexes?.watchEngine(this, this.machine.store) ?? this.machine.store;
+    const machineEngine = valueLimits === undefined ? tree : await this.withValueFiles(tree, valueLimits, life, room);
     const engine = new WaitingEngine(mutation.engine(machineEngine), clock, () => room.hasEngineRoom);
     room.onLook(() => engine.goOn());
     const opened = mutation.wal(await openWal(this.machine.disk, log));
@@ -253,6 +261,30 @@ export class SimNode {
       const afterMs = Math.max(0, fromMs - world.nowMs) + world.between(0, 300);
       life.clock.after(afterMs, () => host.adoptMap(later));
     }
+  }
+
+  private async withValueFiles(tree: Engine, limits: ValueLimits, { clock }: Life, room: DiskRoom): Promise<Engine> {
+    const { values: disk, directoryLevel } = this.machine;
+    const engine = new SeparatingEngine({
+      ...{
+        tree,
+        disk,
+        directory: valueDirectory,
+        clock,
+        logger: this.logger(),
+        rules: valueRules,
+        limits,
+        compression,
+      },
+      maySeparate: () => directoryLevel.current >= valueFilesLevel,
+      hasRoomFor: (bytes) => room.hasRoomFor(bytes),
+      isShortOfRoom: () => room.state !== 'roomy',
+    });
+    await engine.open();
+    const [problem] = await engine.apart.check();
+    if (problem !== undefined) throw new Error(problem);
+    engine.apart.startReclaiming();
+    return engine;
   }
 
   /** Nothing is kept in a file here: another program takes only what it is given. */

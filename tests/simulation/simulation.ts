@@ -309,6 +309,7 @@ class Simulation {
       repairs: this.nodes.reduce((sum, node) => sum + (node.host?.status.counters.replicasRebuilt ?? 0), 0),
       mapChanges: 0,
       splits: 0,
+      valueFiles: 0,
       leaderless: this.leaderless?.counts ?? { writes: 0, reads: 0 },
       watches: this.watches?.counts ?? noWatches,
       indexChecks: this.indexes?.counts.entries ?? 0,

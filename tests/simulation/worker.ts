@@ -17,6 +17,7 @@ export type WorkerRequest = {
   readonly isIndexed: boolean;
   readonly hasTransactions: boolean;
   readonly hasSplits: boolean;
+  readonly hasValueFiles: boolean;
 };
 /** A result without its history, which only a failure needs, and `main.ts` runs that again. */
 export type WorkerAnswer = Omit<RunResult, 'history'> & {

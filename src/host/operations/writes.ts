@@ -47,6 +47,7 @@ export type WritesParts = {
 
 export class Writes implements Proposer, AppliedFollower, RoleFollower {
   readonly counters = { puts: 0, deletes: 0 };
+  private mayHaveLockedWrites = false;
 
   constructor(private readonly parts: WritesParts) {}
 
@@ -92,8 +93,11 @@ export class Writes implements Proposer, AppliedFollower, RoleFollower {
   }
 
   check(nowMs: number): void {
+    if (!this.mayHaveLockedWrites) return;
+    this.mayHaveLockedWrites = false;
     for (const group of this.parts.groups) {
       if (group.lockedWrites.length === 0) continue;
+      this.mayHaveLockedWrites = true;
       const operations = takeGivenUp(group, nowMs).map(({ pending }) => pending);
       for (const pending of operations) pending.freeAt = momentOf(nowMs);
       this.refuse(operations, group, (id) => errorResult(id, 'BUSY', 'a transaction has the key'));
@@ -170,6 +174,7 @@ export class Writes implements Proposer, AppliedFollower, RoleFollower {
       if (outcome === undefined) continue;
       if (outcome === lockedOutcome) {
         group.lockedWrites = [...group.lockedWrites, lockedWrite(pending, entry, at, this.parts.clock)];
+        this.mayHaveLockedWrites = true;
         continue;
       }
       const { operation } = pending;

@@ -9,7 +9,7 @@
  * 3. Nothing is kept for a peer while the bus is disconnected: Raft sends anew what still matters.
  * 4. Whatever an envelope holds, it leaves: in parts, where the server takes no message of that length.
  */
-import { type Clock, isRingraftError, type Logger, type NodeId, type ShardId } from '../../base/index.js';
+import { type Clock, isRingraftError, joined, type Logger, type NodeId, type ShardId } from '../../base/index.js';
 import type { Message } from '../../raft/index.js';
 import type { Bus, BusMessage, BusSubscription } from '../../transport/index.js';
 import {
@@ -18,8 +18,8 @@ import {
   type DiskSpeed,
   DiskState,
   decodeEnvelope,
-  encodeEnvelope,
   envelopeItemBytes,
+  envelopePieces,
   type PeerStatus,
   raftPartSubject,
   raftSubject,
@@ -231,10 +231,14 @@ export class Peers {
       news = this.diskNews;
       link.tellDiskDueMs = nowMs + tellDiskEveryMs;
     }
-    const payload = encodeEnvelope(nodeId, incarnation, link.incarnation, items, news);
-    const { maxPayloadBytes } = this.bus;
-    if (payload.length <= maxPayloadBytes) this.bus.publish('raft', link.subject, payload, { replyTo: link.inbox });
-    else this.publishParts(link, partsOf(payload, maxPayloadBytes, this.wholesParted++));
+    const pieces = envelopePieces(nodeId, incarnation, link.incarnation, items, news);
+    const { bus } = this;
+    const bytes = pieces.reduce((sum, { length }) => sum + length, 0);
+    if (bytes > bus.maxPayloadBytes)
+      this.publishParts(link, partsOf(joined(pieces), bus.maxPayloadBytes, this.wholesParted++));
+    else if (pieces.length > 1 && bus.publishPieces !== undefined)
+      bus.publishPieces('raft', link.subject, pieces, link.inbox);
+    else bus.publish('raft', link.subject, joined(pieces), { replyTo: link.inbox });
   }
 
   private publishParts({ nodeId }: PeerLink, parts: readonly Buffer[]): void {

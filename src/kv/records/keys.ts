@@ -8,6 +8,7 @@
  *   system key  = "s" shard:u16 kind:u8 [index:u48]
  *   request key = "q" ...                                 see `remembered-keys.ts`
  *   field key   = "f" ...                                 see `../indexes/field-keys.ts`
+ *   file record = "v" ...                                 see `src/value-files/format.ts`
  *
  * A shard is an arc of the ring, so its data are one contiguous range a bucket. These constants are on disk: changing
  * one loses data.
@@ -27,7 +28,7 @@ export const isOnArc = (ring: number, { start, end }: Arc): boolean => ring >= s
 
 export type ShardPlace = { readonly shardId: ShardId; readonly arc: Arc };
 
-const dataTag = 0x64;
+export const dataTag = 0x64;
 const indexTag = 0x69;
 const systemTag = 0x73;
 const expiryTag = 0x78;

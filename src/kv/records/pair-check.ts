@@ -43,6 +43,9 @@ export class PairCheck {
       this.passedBytes = 0;
     }
     if (unsure.length + looks.length === 0) return;
+    // Values in files have been read once, and it is the blocks of the tree that are looked at.
+    const { apart } = this.engine;
+    if (apart?.hasFiles() === true) await readAllSoundly({ getMany: apart.probe }, looks.splice(0));
     const values = await readAllSoundly(this.engine, [...unsure.map(([key]) => key), ...looks]);
     for (const [at, [key, shown]] of unsure.entries()) {
       if (values[at]?.equals(shown) !== true) await checkKey(this.engine, key);

@@ -143,3 +143,9 @@ export async function firstKey(engine: Engine, range: EngineRange): Promise<Buff
   for await (const [pair] of pages(engine, range, 1)) return pair === undefined ? undefined : Buffer.from(pair[0]);
   return undefined;
 }
+
+/** Roughly, in the tree and beside it; undefined where the engine cannot tell. */
+export async function bytesOfRange(engine: Engine, { gte, lt }: EngineRange): Promise<number | undefined> {
+  const inTree = await engine.approximateBytes(gte, lt);
+  return inTree === undefined ? undefined : inTree + (engine.apart?.liveBytesIn(gte, lt) ?? 0);
+}

@@ -58,7 +58,10 @@ class Search {
 }
 
 /** The same where each of the keys is needed: rejects with CORRUPT when one does not read. */
-export const readAllSoundly = (engine: Engine, keys: readonly Buffer[]): Promise<readonly (Buffer | undefined)[]> =>
+export const readAllSoundly = (
+  engine: Pick<Engine, 'getMany'>,
+  keys: readonly Buffer[],
+): Promise<readonly (Buffer | undefined)[]> =>
   new Promise((resolve, reject) => {
     engine.getMany(keys, (error, values) => (error === undefined ? resolve(values) : reject(unreadable(error))));
   });

@@ -40,6 +40,8 @@ const minSegmentBytes = 512;
 const usualSegments = 16;
 /** A record of more than this part of a segment has one of its own. */
 const largePart = 8;
+/** The same for a segment of the usual size, whose memory is used again. Up to a third of it may stay empty then. */
+const largePartOfUsual = 2;
 /** Segments given up for one that is new; one is enough unless much of them is moved. */
 const maxGivenUp = 4;
 /** Of those that are no piece of a slab. */
@@ -244,7 +246,8 @@ export class ValueArena {
   /** Room for a record of the bucket: its reference. What it holds is the caller's to write. */
   add(bucketId: BucketId, bytes: number): number {
     const part = this.partOf(bucketId);
-    if (bytes * largePart > part.segmentBytes) {
+    const { segmentBytes } = part;
+    if (bytes * (segmentBytes === maxSegmentBytes ? largePartOfUsual : largePart) > segmentBytes) {
       const segment = this.newSegment(part, bytes, true);
       segment.end = bytes;
       this.giveUp(part, maxGivenUp, segment);

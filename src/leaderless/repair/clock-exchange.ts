@@ -6,7 +6,15 @@
  * 1. A copy tells only what is on its disk: others let go of what it has.
  * 2. A copy that does not belong here goes only when every replica has told that it has all its events.
  */
-import { type Clock, type NodeId, type Random, randomBetween, type ShardId, type Timer } from '../../base/index.js';
+import {
+  type Clock,
+  lookAgain,
+  type NodeId,
+  type Random,
+  randomBetween,
+  type ShardId,
+  type Timer,
+} from '../../base/index.js';
 import type { Copies } from '../copies/copies.js';
 import type { HeldCopy } from '../copies/held-copy.js';
 import type { Journal } from '../copies/journal.js';
@@ -54,7 +62,7 @@ export class ClockExchange {
 
   private next(afterMs: number): void {
     this.timer?.cancel();
-    this.timer = this.parts.clock.after(afterMs, () => {
+    this.timer = lookAgain(this.parts.clock, afterMs, () => {
       this.tellAll();
       this.start();
     });

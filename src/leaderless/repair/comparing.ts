@@ -9,6 +9,7 @@
 import {
   type Clock,
   type Logger,
+  lookAgain,
   type NodeId,
   type Random,
   randomBetween,
@@ -89,7 +90,7 @@ export class Comparing {
   }
 
   start(): void {
-    this.timer = this.parts.clock.after(lookEveryMs, () => {
+    this.timer = lookAgain(this.parts.clock, lookEveryMs, () => {
       this.look();
       this.start();
     });

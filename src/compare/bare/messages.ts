@@ -1,0 +1,27 @@
+/** What the bare programs and their client say to each other. A batch is `(key bytes:u16 value bytes:u32 key value)*`. */
+
+export const memberCount = 3;
+const pairHeadBytes = 6;
+
+export const subjectOf = (role: 'lead' | 'follow' | 'ready', member: number, kind: 'value' | 'batch' | '*'): string =>
+  `bare.${role}.${member}.${kind}`;
+
+export function batchOf(keys: readonly string[], value: Buffer): Buffer {
+  const batch = Buffer.allocUnsafe(keys.reduce((sum, key) => sum + pairHeadBytes + key.length + value.length, 0));
+  let at = 0;
+  for (const key of keys) {
+    at = batch.writeUInt32BE(value.length, batch.writeUInt16BE(key.length, at));
+    at += batch.write(key, at, 'latin1');
+    at += value.copy(batch, at);
+  }
+  return batch;
+}
+
+export function* pairsIn(batch: Buffer): Generator<readonly [key: Buffer, value: Buffer]> {
+  for (let at = 0; at < batch.length; ) {
+    const valueAt = at + pairHeadBytes + batch.readUInt16BE(at);
+    const end = valueAt + batch.readUInt32BE(at + 2);
+    yield [batch.subarray(at + pairHeadBytes, valueAt), batch.subarray(valueAt, end)];
+    at = end;
+  }
+}

@@ -1,0 +1,102 @@
+/**
+ * Writes chunks to the end of a value file, and begins another one when that is full. One call at a time.
+ *
+ * Invariants:
+ * 1. Values are durable before a pointer to them is in a batch.
+ * 2. A file is written in one life of the process, and no more after a write to it has failed: what is torn is its end, where nothing points.
+ */
+import type { EngineBatch } from '../engine/index.js';
+import type { DiskFile } from '../wal/index.js';
+import type { Chunk } from './chunk.js';
+import type { FileTable, KnownFile } from './file-table.js';
+import { encodeChunkHead, encodeFileRecord, encodePointer, recordKey, type Sample } from './format.js';
+import type { OpenFiles } from './open-files.js';
+import type { ValueLimits } from './options.js';
+
+const filesWanted = 32;
+/** They tell what is live in a file to within 6 % of it, and in 32 files to within 1 %. */
+const samplesOfFile = 64;
+
+type Current = {
+  readonly file: KnownFile;
+  readonly handle: DiskFile;
+  readonly maxBytes: number;
+  readonly samples: Sample[];
+  /** How many stretches have their sample. */
+  stretches: number;
+};
+
+/** Somewhere in its stretch, so that no rhythm of the writer meets that of the samples. The first value is always one. */
+function nextSampleOffset({ file, maxBytes, stretches }: Current): number {
+  const within = stretches === 0 ? 0 : (Math.imul(stretches + 97 * file.number, 0x9e3779b1) >>> 0) / 2 ** 32;
+  return ((stretches + within) * maxBytes) / samplesOfFile;
+}
+
+export class Appender {
+  private current: Current | undefined;
+
+  constructor(
+    private readonly table: FileTable,
+    private readonly disk: OpenFiles,
+    private readonly limits: ValueLimits,
+  ) {}
+
+  isWriting(file: KnownFile): boolean {
+    return this.current?.file === file;
+  }
+
+  /** Writes the values, and puts their pointers and the file's record into the batch. */
+  async append(chunk: Chunk, batch: EngineBatch): Promise<void> {
+    const current = this.current ?? (await this.begin());
+    const { file, samples } = current;
+    const head = encodeChunkHead(chunk.values);
+    try {
+      await this.write(current.handle, [head, ...chunk.pieces], file.bytes);
+    } catch (error) {
+      await this.end();
+      throw error;
+    } finally {
+      chunk.release();
+    }
+    let offset = file.bytes + head.length;
+    for (const { key, bytes, isCompressed, seal, isReplaced } of chunk.values) {
+      if (!isReplaced) batch.put(key, encodePointer({ isCompressed, file: file.number, offset, bytes, seal }));
+      let weight = 0;
+      for (; nextSampleOffset(current) < offset + bytes; current.stretches++) weight++;
+      if (weight > 0) samples.push({ key: ownCopy(key), offset, weight });
+      offset += bytes;
+    }
+    this.table.resize(file, offset);
+    batch.put(recordKey(file.number), encodeFileRecord({ bytes: file.bytes, samples }));
+    if (file.bytes >= current.maxBytes) await this.end();
+  }
+
+  private write(handle: DiskFile, pieces: readonly Buffer[], offset: number): Promise<void> {
+    return new Promise((resolve, reject) =>
+      handle.writeDurably(pieces, offset, (error) => (error === undefined ? resolve() : reject(error))),
+    );
+  }
+
+  private async begin(): Promise<Current> {
+    const { table, disk, limits } = this;
+    const maxBytes = Math.min(limits.maxFileBytes, Math.max(limits.minFileBytes, table.bytes / filesWanted));
+    const file = table.add();
+    this.current = { file, handle: await disk.create(file.number), maxBytes, samples: [], stretches: 0 };
+    return this.current;
+  }
+
+  /** Nothing more is written to the file at hand. */
+  async end(): Promise<void> {
+    const { current } = this;
+    this.current = undefined;
+    // What was written is durable.
+    await current?.handle.close().catch(() => {});
+  }
+}
+
+/** A small buffer keeps the whole pool that it was cut from. */
+function ownCopy(key: Buffer): Buffer {
+  const copy = Buffer.allocUnsafeSlow(key.length);
+  key.copy(copy);
+  return copy;
+}

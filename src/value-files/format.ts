@@ -1,0 +1,151 @@
+/**
+ * The bytes of value files, and of what the tree holds of them (docs/data-format.md). Numbers are big-endian. These constants are on
+ * disk: changing one loses data.
+ *
+ *   file        = chunk*
+ *   chunk       = "VALS" crc:u32 directory bytes:u32 value bytes:u32 directory value*     crc over the two lengths and the directory
+ *   directory   = (value bytes:u32 key bytes:u32 key)*
+ *   pointer     = kind:u8 file:u32 offset:u32 bytes:u32 seal:u32                          under the value's key
+ *   file record = version:u8 bytes:u32 (offset:u32 weight:u32 key bytes:u32 key)*         under "v" file:u32
+ */
+import { crc32 } from 'node:zlib';
+
+export type Pointer = {
+  readonly isCompressed: boolean;
+  readonly file: number;
+  readonly offset: number;
+  /** In the file. */
+  readonly bytes: number;
+  /** The last four bytes of the value, which are its checksum: no other value passes for it. */
+  readonly seal: number;
+};
+
+/** No value that stands in the tree itself begins with one of these. */
+const plainKind = 0x80;
+const compressedKind = 0x81;
+const pointerBytes = 17;
+
+export const sealOf = (value: Buffer): number => value.readUInt32BE(value.length - 4);
+
+export function encodePointer({ isCompressed, file, offset, bytes, seal }: Pointer): Buffer {
+  const encoded = Buffer.allocUnsafe(pointerBytes);
+  encoded[0] = isCompressed ? compressedKind : plainKind;
+  encoded.writeUInt32BE(file, 1);
+  encoded.writeUInt32BE(offset, 5);
+  encoded.writeUInt32BE(bytes, 9);
+  encoded.writeUInt32BE(seal, 13);
+  return encoded;
+}
+
+/** undefined: it is none. */
+export function decodePointer(encoded: Buffer | undefined): Pointer | undefined {
+  if (encoded?.length !== pointerBytes || (encoded[0] !== plainKind && encoded[0] !== compressedKind)) return undefined;
+  return {
+    isCompressed: encoded[0] === compressedKind,
+    file: encoded.readUInt32BE(1),
+    offset: encoded.readUInt32BE(5),
+    bytes: encoded.readUInt32BE(9),
+    seal: encoded.readUInt32BE(13),
+  };
+}
+
+/** A value where it lies in a file. */
+export type Placed = { readonly key: Buffer; readonly offset: number; readonly bytes: number };
+
+const chunkMagic = 0x56414c53;
+export const chunkHeadBytes = 16;
+const entryHeadBytes = 8;
+
+/** All that stands before the values of a chunk. */
+export function encodeChunkHead(values: readonly Pick<Placed, 'key' | 'bytes'>[]): Buffer {
+  const directoryBytes = values.reduce((sum, { key }) => sum + entryHeadBytes + key.length, 0);
+  const head = Buffer.allocUnsafe(chunkHeadBytes + directoryBytes);
+  let at = chunkHeadBytes;
+  let valueBytes = 0;
+  for (const { key, bytes } of values) {
+    at = head.writeUInt32BE(key.length, head.writeUInt32BE(bytes, at));
+    at += key.copy(head, at);
+    valueBytes += bytes;
+  }
+  head.writeUInt32BE(chunkMagic, 0);
+  head.writeUInt32BE(directoryBytes, 8);
+  head.writeUInt32BE(valueBytes, 12);
+  head.writeUInt32BE(crc32(head.subarray(8)), 4);
+  return head;
+}
+
+/** Of the head and the directory of the chunk that begins with these bytes; undefined: none does. */
+export const headBytesOf = (start: Buffer): number | undefined =>
+  start.length < chunkHeadBytes || start.readUInt32BE(0) !== chunkMagic
+    ? undefined
+    : chunkHeadBytes + start.readUInt32BE(8);
+
+/** The values of the chunk at this offset; undefined: its head is not as it was written. */
+export function decodeChunkHead(head: Buffer, chunkOffset: number): readonly Placed[] | undefined {
+  if (head.length !== headBytesOf(head) || crc32(head.subarray(8)) !== head.readUInt32BE(4)) return undefined;
+  const values: Placed[] = [];
+  let offset = chunkOffset + head.length;
+  for (let at = chunkHeadBytes; at < head.length; ) {
+    const bytes = head.readUInt32BE(at);
+    const end = at + entryHeadBytes + head.readUInt32BE(at + 4);
+    values.push({ key: head.subarray(at + entryHeadBytes, end), offset, bytes });
+    offset += bytes;
+    at = end;
+  }
+  return values;
+}
+
+/** A value that stands for `weight` equal stretches of its file: while it is live, they are taken to be. */
+export type Sample = { readonly key: Buffer; readonly offset: number; readonly weight: number };
+
+/** `bytes`: how far the tree may point into the file. */
+export type FileRecord = { readonly bytes: number; readonly samples: readonly Sample[] };
+
+const recordTag = 0x76;
+const recordVersion = 1;
+const recordHeadBytes = 5;
+const sampleHeadBytes = 12;
+
+export const recordRange = { gte: Buffer.of(recordTag), lt: Buffer.of(recordTag + 1) };
+
+export function recordKey(file: number): Buffer {
+  const key = Buffer.alloc(5, recordTag);
+  key.writeUInt32BE(file, 1);
+  return key;
+}
+
+export const fileOfRecordKey = (key: Buffer): number | undefined =>
+  key.length === 5 ? key.readUInt32BE(1) : undefined;
+
+export function encodeFileRecord({ bytes, samples }: FileRecord): Buffer {
+  const record = Buffer.allocUnsafe(
+    samples.reduce((sum, { key }) => sum + sampleHeadBytes + key.length, recordHeadBytes),
+  );
+  record[0] = recordVersion;
+  let at = record.writeUInt32BE(bytes, 1);
+  for (const { key, offset, weight } of samples) {
+    at = record.writeUInt32BE(key.length, record.writeUInt32BE(weight, record.writeUInt32BE(offset, at)));
+    at += key.copy(record, at);
+  }
+  return record;
+}
+
+/** undefined: it is none. */
+export function decodeFileRecord(record: Buffer | undefined): FileRecord | undefined {
+  if (record === undefined || record.length < recordHeadBytes || record[0] !== recordVersion) return undefined;
+  const samples: Sample[] = [];
+  for (let at = recordHeadBytes; at < record.length; ) {
+    const keyAt = at + sampleHeadBytes;
+    if (keyAt >= record.length) return undefined;
+    const key = record.subarray(keyAt, keyAt + record.readUInt32BE(at + 8));
+    if (key.length === 0) return undefined;
+    samples.push({ key, offset: record.readUInt32BE(at), weight: record.readUInt32BE(at + 4) });
+    at = keyAt + key.length;
+  }
+  return { bytes: record.readUInt32BE(1), samples };
+}
+
+export const nameOfFile = (file: number): string => `${file.toString(16).padStart(8, '0')}.values`;
+
+export const fileOfName = (name: string): number | undefined =>
+  /^[0-9a-f]{8}\.values$/.test(name) ? Number.parseInt(name, 16) : undefined;

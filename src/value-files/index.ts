@@ -1,0 +1,3 @@
+export { type Compression, loadCompression, readingAlone } from './compression.js';
+export { usualValueLimits, type ValueFileParts, type ValueLimits, type ValueRules } from './options.js';
+export { SeparatingEngine } from './separating-engine.js';

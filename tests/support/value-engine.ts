@@ -1,0 +1,31 @@
+/** A real engine with value files in a directory, for tests: every key may have its value apart. */
+import { join } from 'node:path';
+import { silentLogger, systemClock } from '../../src/base/index.js';
+import { openEngine } from '../../src/engine/index.js';
+import {
+  loadCompression,
+  SeparatingEngine,
+  usualValueLimits,
+  type ValueFileParts,
+} from '../../src/value-files/index.js';
+import { nodeDisk } from '../../src/wal/index.js';
+import { everything } from './engine-calls.js';
+
+const compression = await loadCompression();
+const recordTag = 0x76;
+
+export const valueEngine = (directory: string, parts: Partial<ValueFileParts> = {}): SeparatingEngine =>
+  new SeparatingEngine({
+    tree: openEngine('classic-level', directory),
+    disk: nodeDisk(),
+    directory: join(directory, 'values'),
+    clock: systemClock,
+    logger: silentLogger,
+    rules: { ranges: [everything], isInRanges: (key) => key[0] !== recordTag, hasChecksum: () => true },
+    limits: usualValueLimits,
+    compression,
+    maySeparate: () => true,
+    hasRoomFor: () => true,
+    isShortOfRoom: () => false,
+    ...parts,
+  });

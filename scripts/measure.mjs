@@ -7,6 +7,7 @@ const programs = {
   failover: 'kills leaders: how long until their shards take writes again',
   idle: 'what a cluster costs that nobody asks for anything',
   restart: 'loads many keys; how long nodes need to come back with them',
+  'big-data': '20 million keys: loading, gets, scans, a start, the join of a node, and memory',
   elections: 'full load for long: no shard changes its leader',
   join: 'a fourth node joins three under load',
   death: 'a node dies for good: the others take over what it held',

@@ -93,6 +93,7 @@ const longTests = [
     'install-git',
     'jetstream-languages',
     'kv-interface',
+    'large-values',
   ],
   ...[
     'mirror',
@@ -126,7 +127,7 @@ const longAvaTests = [
     'swim-lives',
   ],
   ...['cluster-load', 'cluster-regions', 'cluster-replication', 'cluster-splits', 'leaders-by-load'],
-  ...['split-seeds', 'transaction-seeds', 'watch-seeds'],
+  ...['split-seeds', 'transaction-seeds', 'value-seeds', 'watch-seeds'],
   ...['bound-seeds', 'bounds'],
 ].join('|');
 

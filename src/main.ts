@@ -184,12 +184,11 @@ async function start(setting: Setting, stopping: AbortSignal, beginAnew: () => v
   const opened = await whenDiskLetsUs(() => openFiles(setting, place, stopping), { ...setting, stopping });
   if (opened === undefined) return nothingRuns;
   const { segmentBytes } = config.wal;
-  const engine = engineWithRoom(opened.engine, { clock, logger, room, directory, segmentBytes, beginAnew });
+  const { isDamaged } = opened;
+  const engine = engineWithRoom(opened.engine, { clock, logger, room, directory, segmentBytes, isDamaged, beginAnew });
   const letGo = (): void => engine.letGo();
   stopping.addEventListener('abort', letGo, { once: true });
   void room.start();
-  // A damaged tree may take for dead what is live.
-  if (!opened.isDamaged) engine.apart?.startReclaiming();
   const renewState = (reason: string): void => {
     logger.warn({ reason }, 'the state is damaged: stopping for a moment, to renew it');
     if (noteDamage(place, reason, logger)) beginAnew();

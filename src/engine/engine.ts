@@ -77,7 +77,10 @@ export type ValuesApart = {
   check(): Promise<readonly string[]>;
   /** Fails where `getMany` would for the tree's sake, and reads no file. What it gives are no values. */
   probe(keys: readonly Buffer[], callback: EngineCallback<readonly (Buffer | undefined)[]>): void;
-  /** From now on the space of replaced and deleted values is taken back. Until then the engine writes only what it is given. */
+  /**
+   * From now on the space of replaced and deleted values is taken back. Until then the engine writes only what it is given. To be
+   * called again when the disk has become short of room.
+   */
   startReclaiming(): void;
   /** Rough bytes of the values of a range. */
   liveBytesIn(gte: Buffer, lt: Buffer): number;

@@ -280,7 +280,7 @@ export class Host {
     });
     const caches: Counting = {
       get counters() {
-        return cacheCounters(parts);
+        return storeCounters(parts);
       },
     };
     this.counting = [
@@ -429,13 +429,17 @@ export class Host {
   }
 }
 
-function cacheCounters({ store, objects }: Pick<HostParts, 'store' | 'objects'>): Readonly<Record<string, number>> {
-  const { cacheHits, cacheMisses, cachedBytes } = store.statistics;
+function storeCounters({ store, objects }: Pick<HostParts, 'store' | 'objects'>): Readonly<Record<string, number>> {
+  const { cacheHits, cacheMisses, cachedBytes, valueFiles } = store.statistics;
   const other = objects?.statistics;
   return {
     cacheHits: cacheHits + (other?.cacheHits ?? 0),
     cacheMisses: cacheMisses + (other?.cacheMisses ?? 0),
     cachedBytes: cachedBytes + (other?.cachedBytes ?? 0),
+    valueFileBytes: valueFiles?.bytes ?? 0,
+    valueFileLiveBytes: valueFiles?.liveBytes ?? 0,
+    valueFileWrittenBytes: valueFiles?.writtenBytes ?? 0,
+    valueFileMovedBytes: valueFiles?.movedBytes ?? 0,
   };
 }
 

@@ -1,5 +1,6 @@
 /** What a store is opened with, and what it tells of itself. */
 import type { Clock } from '../base/index.js';
+import type { ValueFileFigures } from '../engine/index.js';
 import type { SessionLimits } from './sessions/sessions.js';
 import type { PendingLimits } from './shards/write-pipeline.js';
 import type { SnapshotFiles } from './snapshots/snapshot-files.js';
@@ -25,6 +26,8 @@ export type StoreStatistics = {
   readonly cachedBytes: number;
   readonly cacheHits: number;
   readonly cacheMisses: number;
+  /** Of the whole engine. */
+  readonly valueFiles: ValueFileFigures | undefined;
   readonly engineBatches: number;
   readonly engineMutations: number;
 };

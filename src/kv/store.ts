@@ -195,6 +195,7 @@ export class Store {
       cachedBytes: this.values.bytes,
       cacheHits: this.reader.statistics.hits,
       cacheMisses: this.reader.statistics.misses,
+      valueFiles: this.engine.apart?.figures(),
       engineBatches: this.pipeline.statistics.batches,
       engineMutations: this.pipeline.statistics.mutations,
     };

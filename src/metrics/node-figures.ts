@@ -39,6 +39,8 @@ const amounts: ReadonlySet<string> = new Set([
   'leaderlessIncompleteWaitMs',
   'memoryBoundBytes',
   'memoryFull',
+  'valueFileBytes',
+  'valueFileLiveBytes',
 ]);
 const milliseconds = /Ms$/;
 

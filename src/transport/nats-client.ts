@@ -99,9 +99,20 @@ NodeTransport.prototype.connect = function (server, options) {
 
 /** As the library does it, but the socket reads into memory of ours. TLS takes the socket over, and reads in its own way. */
 function dialSocket({ hostname, port }: { readonly hostname: string; readonly port: number }): Promise<Socket> {
-  const messages = new WholeMessages((bytes) => socket.push(bytes));
+  const pieces: Buffer[] = [];
+  const messages = new WholeMessages((bytes) => pieces.push(bytes));
+  let isDeferred = false;
+  const deliver = (): void => {
+    isDeferred = false;
+    for (const bytes of pieces.splice(0)) socket.emit('data', bytes);
+  };
   const callback = (count: number): boolean => {
-    messages.take(count);
+    const isElsewhere = messages.take(count);
+    if (isDeferred) return true;
+    // Node goes on reading into the former memory where anything throws that this callback has set off.
+    isDeferred = isElsewhere;
+    if (isDeferred) setImmediate(deliver);
+    else deliver();
     return true;
   };
   const onread = { buffer: () => messages.memory, callback };

@@ -45,19 +45,21 @@ export class WholeMessages {
     return this.whole?.memory.subarray(this.whole.filledBytes) ?? shared;
   }
 
-  /** So many bytes were read into `memory`. */
-  take(count: number): void {
+  /** So many bytes were read into `memory`. True: the next read is to go elsewhere. */
+  take(count: number): boolean {
     const { whole } = this;
     if (whole === undefined) {
       const bytes = shared.subarray(0, count);
       const end = this.walk(bytes);
       if (end > 0) this.pass(ownCopy(bytes, end));
-      return;
+      return this.whole !== undefined;
     }
     whole.filledBytes += count;
-    if (whole.filledBytes < whole.memory.length) return;
-    this.whole = undefined;
-    this.pass(whole.memory);
+    if (whole.filledBytes === whole.memory.length) {
+      this.whole = undefined;
+      this.pass(whole.memory);
+    }
+    return true;
   }
 
   /** Gives where a large message begins that these bytes end in, or else their end. */

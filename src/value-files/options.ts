@@ -22,7 +22,7 @@ export type ValueLimits = {
   /** A file has a 32nd of all, within these. */
   readonly minFileBytes: number;
   readonly maxFileBytes: number;
-  /** So much garbage stays, however little is live. */
+  /** Files may have so much together, however little is live. To move values about in less costs more than the tree would. */
   readonly slackBytes: number;
   /** Of a file, read and moved at a time. */
   readonly sliceBytes: number;
@@ -37,7 +37,7 @@ export const usualValueLimits: ValueLimits = {
   minCompressibleBytes: 4096,
   minFileBytes: 4 * mebibyte,
   maxFileBytes: 64 * mebibyte,
-  slackBytes: 16 * mebibyte,
+  slackBytes: 64 * mebibyte,
   sliceBytes: 2 * mebibyte,
   minSurveyRestMs: 2000,
 };

@@ -10,12 +10,12 @@ import { decodeFileRecord, nameOfFile, recordKey, type Sample } from './format.j
 import type { Mover, MoverParts } from './mover.js';
 import { livePointers, lookUp } from './tree-reads.js';
 
-/** Of the files to what is live in them. Below the 1.5 that is promised: estimates are late. */
-const maxSpaceRatio = 1.35;
+/** Of the files to what is live in them. Below the 1.5 that is promised: the work takes its time, and estimates err. */
+const maxSpaceRatio = 1.4;
 /** The same where the disk is nearly full. It costs: to free a byte up to ten are written. */
 const tightSpaceRatio = 1.1;
 /** From here on the work does not rest. */
-const urgentSpaceRatio = 1.4;
+const urgentSpaceRatio = 1.43;
 /** Of all files: so much may be written before a survey. */
 const maxUnsurveyedShare = 0.1;
 /** Otherwise it waits so many times as long as the last one took. */
@@ -31,6 +31,8 @@ export class Reclaimer {
   private running: Promise<void> | undefined;
   /** Since the last survey began. */
   private hasChanged = true;
+  /** As the last survey found it. What was written since may have replaced as much. */
+  private liveBytes = 0;
   private surveyDueAtBytes = 0;
   private surveyDueMs = Number.NEGATIVE_INFINITY;
 
@@ -43,7 +45,7 @@ export class Reclaimer {
 
   start(): void {
     if (this.state === 'new') this.state = 'started';
-    this.schedule();
+    this.noteChange();
   }
 
   async stop(): Promise<void> {
@@ -58,16 +60,21 @@ export class Reclaimer {
     this.schedule();
   }
 
+  /** By users. */
+  private get writtenBytes(): number {
+    return this.table.appendedBytes - this.mover.movedBytes;
+  }
+
   private get isSurveyDue(): boolean {
     const isTime = this.parts.clock.nowMs() >= this.surveyDueMs;
-    return this.hasChanged && (isTime || this.table.appendedBytes >= this.surveyDueAtBytes);
+    return this.hasChanged && (isTime || this.writtenBytes >= this.surveyDueAtBytes);
   }
 
   private schedule(): void {
     const { clock } = this.parts;
     if (this.state !== 'started' || this.running !== undefined || !this.hasChanged) return;
     if (this.table.files.size === 0) return;
-    if (!this.isSurveyDue) {
+    if (!this.isSurveyDue && !(this.isOver(maxSpaceRatio) && this.worstFile() !== undefined)) {
       this.timer ??= clock.after(this.surveyDueMs - clock.nowMs(), () => {
         this.timer = undefined;
         this.schedule();
@@ -110,7 +117,7 @@ export class Reclaimer {
 
   private isOver(ratio: number): boolean {
     const { limits, isShortOfRoom } = this.parts;
-    return this.table.bytes > ratio * this.table.liveBytes + (isShortOfRoom() ? 0 : limits.slackBytes);
+    return this.table.bytes > Math.max(ratio * this.liveBytes, isShortOfRoom() ? 0 : limits.slackBytes);
   }
 
   /** undefined: none is worth the work. A file where nothing is live always is, unless it is still written. */
@@ -138,14 +145,15 @@ export class Reclaimer {
     const { table } = this;
     const beganMs = clock.nowMs();
     this.hasChanged = false;
-    const { appendedBytes } = table;
+    const { writtenBytes } = this;
     const files = [...table.files.values()];
     for (let at = 0; at < files.length && this.state === 'started'; at += filesAtOnce) {
       // Who reads what does not read tells of it. The estimate stays as it was.
       await Promise.allSettled(files.slice(at, at + filesAtOnce).map((file) => this.estimate(file)));
     }
     const endedMs = clock.nowMs();
-    this.surveyDueAtBytes = appendedBytes + Math.max(limits.minFileBytes, maxUnsurveyedShare * table.bytes);
+    this.liveBytes = table.liveBytes;
+    this.surveyDueAtBytes = writtenBytes + Math.max(limits.minFileBytes, maxUnsurveyedShare * table.bytes);
     this.surveyDueMs = endedMs + Math.max(limits.minSurveyRestMs, surveyRestTimes * (endedMs - beganMs));
   }
 

@@ -72,7 +72,6 @@ export class ValueBatch implements EngineBatch {
   }
 
   write(sync: boolean, callback: Callback): void {
-    const { inTree, mayMakeGarbage } = this;
-    this.submit({ inTree, chunk: this.apart?.chunk, mayMakeGarbage }, sync, callback);
+    this.submit({ inTree: this.inTree, chunk: this.apart?.chunk, mayMakeGarbage: this.mayMakeGarbage }, sync, callback);
   }
 }

@@ -78,3 +78,23 @@ test('pitfall 38: a consumer that stalls loses messages, gets none changed or ou
   );
   t.true(numbers.length < next, `${numbers.length} of ${next} arrived`);
 });
+
+test('payloads in pieces, large and small ones arrive whole and in order', async (t) => {
+  const server = await startNatsServer();
+  t.teardown(() => server.stop());
+  const bus = await connectNats({ servers: [server.url], name: 'pieces' }, ['raft']);
+  t.teardown(() => bus.close());
+  const heard: (readonly [Buffer, string | undefined])[] = [];
+  bus.subscribe('raft', 'any', ({ payload, replyTo }) => heard.push([payload, replyTo]));
+  const sent = [10, 5000, 64, 900_000, 70_000, 8192, 100].flatMap((bytes, at) => {
+    const payload = numberedPayload(at, bytes + 16);
+    bus.publish('raft', 'any', payload);
+    bus.publishPieces?.('raft', 'any', [payload.subarray(0, 3), payload.subarray(3)], 'back');
+    return [[payload, undefined] as const, [payload, 'back'] as const];
+  });
+  await bus.flush('raft');
+  t.is(heard.length, sent.length);
+  t.true(sent.every(([payload, replyTo], at) => heard[at]?.[0].equals(payload) && heard[at][1] === replyTo));
+  const tooLarge = [Buffer.alloc(bus.maxPayloadBytes), Buffer.alloc(1)];
+  t.throws(() => bus.publishPieces?.('raft', 'any', tooLarge, 'back'), { code: 'TOO_LARGE' });
+});

@@ -33,11 +33,11 @@ const measured: Readonly<Record<string, Row<[put: 0, get: 0, scan: 0, putAlone: 
   'timers, nodes': [0.01099, 0, 0, 0.3281, 0.1406],
   'virtual microseconds from first to last': [5.078, 1.563, 43.75, 900, 400],
   'copies of bytes': [9.417, 5, 310.8, 16.57, 5],
-  'bytes copied per byte of value': [13.38, 2.141, 218.5, 13.95, 2.141],
+  'bytes copied per byte of value': [11.43, 2.141, 218.5, 13.95, 2.141],
   'buffers made': [0.2749, 1.07, 109.9, 7.578, 7.094],
-  'bytes of buffers made': [1364, 560, 28_600, 1613, 703],
+  'bytes of buffers made': [1004, 560, 28_600, 1613, 703],
   'bytes to and from strings': [3.06, 0.1875, 26.25, 60.06, 16.19],
-  'bytes of heap': [7450, 3950, 219_800, 49_200, 29_900],
+  'bytes of heap': [7450, 3950, 219_800, 49_600, 30_500],
 };
 const columns: readonly WorkloadName[] = ['put', 'get', 'scan', 'put alone', 'get alone'];
 
@@ -46,8 +46,8 @@ const codecs: Readonly<Record<string, Row<[encodeCopies: 0, decodeCopies: 0, enc
   'operations, 85 puts': [0.9299, 0, 95.8, 384],
   'results, 85 gets': [0.9376, 0, 95.7, 302.3],
   'commands, 16 puts': [0.9324, 0, 147.3, 386.5],
-  'envelope, 16 appends': [0.9936, 0, 416.8, 581.7],
-  'envelope, 16 answers': [0, 0, 330.4, 208.9],
+  'envelope, 16 appends': [1, 0, 960, 581.7],
+  'envelope, 16 answers': [0, 0, 360, 208.9],
 };
 const codecColumns = [
   'encode, bytes copied per byte',

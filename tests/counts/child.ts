@@ -1,6 +1,6 @@
 /**
  * One run in a process of its own: prints one JSON object. `copies` counts messages, writes and what is copied; `heap` what
- * the workloads allocate; `codecs` what encoding and decoding the messages alone does.
+ * the workloads allocate; `codecs` what encoding and decoding the messages alone does; `large` what is copied of large values.
  */
 import { countCopies, installCopyCounts } from './copies.js';
 import type { ChildResult, Figures, Mode } from './run-child.js';
@@ -16,11 +16,14 @@ const heapRuns = 3;
 
 const mode = process.argv[2] as Mode;
 // Before anything of the product is loaded: it keeps what it finds.
-if (mode === 'copies') installCopyCounts();
-const result: ChildResult = {
-  workloads: mode === 'codecs' ? {} : await workloads(mode),
-  codecs: mode === 'heap' ? {} : await codecs(mode),
-};
+if (mode === 'copies' || mode === 'large') installCopyCounts();
+const result: ChildResult =
+  mode === 'large'
+    ? { workloads: await (await import('./large-values.js')).largeFigures(), codecs: {} }
+    : {
+        workloads: mode === 'codecs' ? {} : await workloads(mode),
+        codecs: mode === 'heap' ? {} : await codecs(mode),
+      };
 process.stdout.write(JSON.stringify(result));
 process.exit(0);
 

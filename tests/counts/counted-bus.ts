@@ -1,6 +1,7 @@
 /** A bus of fixed latency that counts what passes, by who speaks to whom. Nothing is copied on the way. */
 import { emptyBytes } from '../../src/base/index.js';
 import type { Bus, BusMessage, BusSubscription, Lane, PublishOptions } from '../../src/transport/index.js';
+import { uncounted } from './copies.js';
 import type { EventLoop } from './event-loop.js';
 
 export type Kind = 'client' | 'node';
@@ -32,6 +33,14 @@ export class CountedNetwork {
       subscribe: (_lane, subject, handler) => this.subscribe(subject, { kind, handler }),
       publish: (_lane: Lane, subject: string, payload: Buffer, options: PublishOptions = {}) =>
         this.publish(kind, subject, payload, options),
+      // The kernel joins them.
+      publishPieces: (_lane, subject, pieces, replyTo) =>
+        this.publish(
+          kind,
+          subject,
+          uncounted(() => Buffer.concat(pieces)),
+          { replyTo },
+        ),
       isConnected: () => true,
       onConnectionChange: () => {},
       onError: () => {},

@@ -2,8 +2,9 @@
  * Three nodes and one client as they are in production, from the client's calls to the log and the engine, in one process
  * over counted ports: bus, disk, engine and clock. Everything is configured as it is by default.
  */
-import { type BucketId, type Logger, type NodeId, nodeId, seededRandom } from '../../src/base/index.js';
+import { type BucketId, type Clock, type Logger, type NodeId, nodeId, seededRandom } from '../../src/base/index.js';
 import { connectClient, type RingraftClient } from '../../src/client/index.js';
+import type { Engine } from '../../src/engine/index.js';
 import { Host, LocalMap } from '../../src/host/index.js';
 import { NodeNotebook } from '../../src/kv/node-notebook.js';
 import { Store } from '../../src/kv/store.js';
@@ -48,6 +49,8 @@ const limits = {
 const silent = (): void => {};
 const logger: Logger = { debug: silent, info: silent, warn: silent, error: silent };
 
+type WrapEngine = (tree: Engine, clock: Clock) => Engine;
+
 type CountedNode = {
   readonly id: NodeId;
   readonly host: Host;
@@ -65,12 +68,15 @@ export class CountedCluster {
   ) {}
 
   /** Resolves once every shard is led by the node that should, and nothing is left to do. */
-  static async start(): Promise<CountedCluster> {
+  static async start(wrapEngine: WrapEngine = (tree) => tree): Promise<CountedCluster> {
     await initHash();
     const loop = new EventLoop();
     const network = new CountedNetwork(loop);
     const map = mapOf(['n1', 'n2', 'n3'].map(nodeId));
-    const nodes = await during(loop, Promise.all(map.nodes.map(({ id }, at) => startNode(loop, network, map, id, at))));
+    const nodes = await during(
+      loop,
+      Promise.all(map.nodes.map(({ id }, at) => startNode(loop, network, map, id, at, wrapEngine))),
+    );
     await loop.run(() => loop.nowMs > maxStartMs || areLeadersAtHome(nodes, map));
     if (!areLeadersAtHome(nodes, map)) throw new Error('the leaders did not find their places');
     const clientClock = { timers: 0, turns: 0 };
@@ -100,6 +106,7 @@ async function startNode(
   map: ClusterMap,
   id: NodeId,
   at: number,
+  wrapEngine: WrapEngine,
 ): Promise<CountedNode> {
   const storage = noStorageCounts();
   const counts = { timers: 0, turns: 0 };
@@ -115,7 +122,7 @@ async function startNode(
     remove: () => Promise.resolve(),
   };
   const wal = await openWal(countedDisk(loop, storage), { directory: '/log', segmentBytes, clock });
-  const engine = countedEngine(loop, storage);
+  const engine = wrapEngine(countedEngine(loop, storage), clock);
   const store = await Store.open(engine, { clock, cacheBytes: 33_554_432, files, onFailure: onFatal, pending });
   const notebook = new NodeNotebook(engine, clock);
   const bus = network.connect('node');
@@ -136,7 +143,7 @@ async function startNode(
 }
 
 /** What the promise comes to, while time passes. */
-async function during<T>(loop: EventLoop, promise: Promise<T>): Promise<T> {
+export async function during<T>(loop: EventLoop, promise: Promise<T>): Promise<T> {
   let isSettled = false;
   const settle = (): void => {
     isSettled = true;

@@ -3,7 +3,7 @@ import { execFile } from 'node:child_process';
 import { fileURLToPath } from 'node:url';
 import { promisify } from 'node:util';
 
-export type Mode = 'copies' | 'heap' | 'codecs';
+export type Mode = 'copies' | 'heap' | 'codecs' | 'large';
 export type Figures = Record<string, number>;
 export type ChildResult = { readonly workloads: Record<string, Figures>; readonly codecs: Record<string, Figures> };
 
@@ -22,6 +22,7 @@ const heapArguments = [
 
 const modeArguments: Readonly<Record<Mode, readonly string[]>> = {
   copies: [],
+  large: [],
   heap: heapArguments,
   // A loop over one message is compiled in one way or another, by chance: not at all is always the same.
   codecs: [...heapArguments, '--no-opt'],
@@ -37,6 +38,9 @@ async function runChild(mode: Mode): Promise<ChildResult> {
 
 const joined = (some: Record<string, Figures>, more: Record<string, Figures>): Record<string, Figures> =>
   Object.fromEntries(Object.entries(some).map(([name, figures]) => [name, { ...figures, ...more[name] }]));
+
+/** What is copied of values of 64 KiB. */
+export const countLarge = async (): Promise<Record<string, Figures>> => (await runChild('large')).workloads;
 
 /** All figures, one process after the other: side by side they would take each other's time. */
 export async function countAll(): Promise<ChildResult> {

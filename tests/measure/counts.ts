@@ -6,7 +6,7 @@ import { colorsFor } from '../../src/terminal/colors.js';
 import { json } from '../../src/terminal/json.js';
 import { table } from '../../src/terminal/table.js';
 import { excessOf } from '../counts/budget.js';
-import { type ChildResult, countAll, type Figures } from '../counts/run-child.js';
+import { type ChildResult, countAll, countLarge, type Figures } from '../counts/run-child.js';
 import { runToEnd, unlessStopped } from '../support/program-runner.js';
 import { rounded } from './figures.js';
 import { optionsFrom, UsageError } from './options.js';
@@ -25,17 +25,20 @@ function section(title: string, columns: Readonly<Record<string, Figures>>): str
   return `\n${table(heads, rows, colors)}`;
 }
 
-function shown({ workloads, codecs }: ChildResult, excess: readonly string[]): string {
+function shown({ workloads, codecs }: ChildResult, large: Record<string, Figures>, excess: readonly string[]): string {
   const checks =
     excess.length === 0 ? 'all within budget\n' : `OVER BUDGET\n${excess.map((one) => `- ${one}\n`).join('')}`;
-  return `${section('an operation', workloads)}${section('a message', codecs)}\n${checks}`;
+  return `${section('an operation', workloads)}${section('a value of 64 KiB', large)}${section('a message', codecs)}\n${checks}`;
 }
 
 async function run(stop: AbortSignal): Promise<number> {
   const options = optionsFrom('counts', summary, {}, process.argv.slice(2));
   const found = await unlessStopped(stop, countAll);
+  const large = await unlessStopped(stop, countLarge);
   const excess = excessOf(found);
-  process.stdout.write(options.json ? json({ program: 'counts', ...found, excess }) : shown(found, excess));
+  process.stdout.write(
+    options.json ? json({ program: 'counts', ...found, large, excess }) : shown(found, large, excess),
+  );
   return excess.length === 0 ? 0 : 1;
 }
 

@@ -29,9 +29,11 @@ export class DataSet {
   constructor(
     readonly keys: number,
     private readonly valueBytes: number,
+    /** With far more than a value has, values do not compress beside one another. */
+    fillerBytes = valueBytes,
   ) {
     this.versions = new Uint32Array(keys);
-    this.filler = randomValue(valueBytes, seededRandom(1));
+    this.filler = randomValue(fillerBytes, seededRandom(1));
   }
 
   private keyOf = (number: number): string => numberedKey('data', number);
@@ -39,7 +41,7 @@ export class DataSet {
   /** Number and version at the head as far as they fit, then filler that begins elsewhere for every key. */
   private valueOf(number: number, version: number): Buffer {
     const value = Buffer.allocUnsafe(this.valueBytes);
-    const from = number % Math.max(1, this.valueBytes);
+    const from = (number * (this.filler.length > this.valueBytes ? 7919 : 1)) % Math.max(1, this.filler.length);
     this.filler.copy(value, this.filler.copy(value, 0, from), 0, from);
     value.write(`${version}/${number}`.padStart(headBytes, '0'), 0, 'latin1');
     return value;

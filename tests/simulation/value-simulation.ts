@@ -284,12 +284,12 @@ class ValueSimulation {
   }
 
   private checkSpace(): void {
-    const { disk, tree, limits } = this;
+    const { disk, tree } = this;
     const pointers = tree.dump().flatMap(([, value]) => decodePointer(value) ?? []);
     const liveBytes = pointers.reduce((sum, { bytes }) => sum + bytes + overheadBytes, 0);
     // What a write that was torn has left at the end of a file counts for nothing: a batch at most.
     const tornBytes = disk.counts.torn * 6000;
-    if (disk.bytes > 1.5 * liveBytes + limits.slackBytes + tornBytes)
+    if (disk.bytes > 1.5 * liveBytes + this.limits.slackBytes + tornBytes)
       throw new Violation('space', `${disk.bytes} bytes of files for ${liveBytes} that are live`);
   }
 }

@@ -31,7 +31,9 @@ export type SnapshotSource = {
   close(): Promise<void>;
 };
 
-const pairsPerRead = 128;
+/** Each read, and each check of one, waits for a thread: on a node that compacts for longer than it takes. */
+const pairsPerRead = 1024;
+const readAheadBytes = 256 * 1024;
 
 function encodeHeader(position: ShardPosition): Buffer {
   const text = JSON.stringify({
@@ -72,7 +74,8 @@ export function openSnapshotSource(
   const records = readAllSoundly(engine, keys);
   records.catch(() => {});
   const others = rangesOfShard(shardId, arc, []).filter(({ gte }) => !keys.some((key) => key.equals(gte)));
-  const iterators = [...others.map((range) => engine.iterate(range)), iterateAll(engine, dataRanges(arc, bucketIds))];
+  const data = dataRanges(arc, bucketIds).map((range) => ({ ...range, readAheadBytes }));
+  const iterators = [...others.map((range) => engine.iterate(range)), iterateAll(engine, data)];
   const begin = async (): Promise<EnginePair[]> => {
     const values = await records;
     return keys.flatMap((key, at) => (values[at] === undefined ? [] : [[key, values[at]] as const]));

@@ -247,7 +247,7 @@ export class ValueArena {
   add(bucketId: BucketId, bytes: number): number {
     const part = this.partOf(bucketId);
     const { segmentBytes } = part;
-    if (bytes * (segmentBytes === maxSegmentBytes ? largePartOfUsual : largePart) > segmentBytes) {
+    if (bytes * largePart > segmentBytes && !this.sharesSegment(bucketId, bytes, segmentBytes)) {
       const segment = this.newSegment(part, bytes, true);
       segment.end = bytes;
       this.giveUp(part, maxGivenUp, segment);
@@ -264,6 +264,12 @@ export class ValueArena {
       // What is moved may fill it: then there is one more, and that is empty.
       if (isFirst) this.giveUp(part, maxGivenUp, part.newest);
     }
+  }
+
+  /** Of a large record. What a policy keeps has to fit into its part, and does not with such gaps. */
+  private sharesSegment(bucketId: BucketId, bytes: number, segmentBytes: number): boolean {
+    const fits = segmentBytes === maxSegmentBytes && bytes * largePartOfUsual <= segmentBytes;
+    return fits && this.owner.hasPolicy?.(bucketId) !== true;
   }
 
   private newSegment(part: Part, size: number, isLarge: boolean): Segment {

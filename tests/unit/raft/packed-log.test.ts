@@ -223,7 +223,7 @@ test('a log that is opened with entries counts them for what is let go of', (t) 
   t.is(log.indexForTrailingBytes(347), 5);
 });
 
-test('a large entry is not packed, nor what follows it, until it is let go of', (t) => {
+test('a large entry is packed as others are', (t) => {
   const log = newLog();
   const packed = log.packed;
   [100, 20_000, 100].forEach((bytes, at) => {
@@ -235,7 +235,8 @@ test('a large entry is not packed, nor what follows it, until it is let go of', 
   log.takeApplicable();
   log.appliedTo(3);
   log.pack(3);
-  t.is(packed.count, 1);
+  t.is(packed.count, 3);
+  t.deepEqual(log.slice(2, 2, 0)[0]?.data, dataOf(20_000, 1));
   log.compact(2);
   log.pack(3);
   t.is(packed.count, 1);

@@ -66,7 +66,7 @@ export class WholeMessages {
   private walk(bytes: Buffer): number {
     let at = this.leftBytes;
     while (at < bytes.length) {
-      const { line } = this;
+      const line = this.line;
       const isOfMessage = line?.isOfMessage ?? firstBytesOfMessages.includes(bytes[at] as number);
       const feedAt = bytes.indexOf(lineFeed, at);
       if (feedAt < 0) {

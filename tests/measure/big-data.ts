@@ -24,6 +24,7 @@ type Options = { readonly [Name in keyof typeof specs]: number };
 const fillerBytes = 16 * 1024 * 1024;
 const loadSteps = 10;
 const scannedKeys = 50;
+const maxJoinMs = 3_600_000;
 const joiner = 'n4';
 
 /** Operations a second, and their p99. */
@@ -50,6 +51,7 @@ async function scan(client: RingraftClient, from: number, onWrong: (what: string
 async function measure(stage: Stage<Options>): Promise<Measurement> {
   const { options, measured, violations, say } = stage;
   const { keys, seconds } = options;
+  measured.maxWaitMs = maxJoinMs;
   const client = await measured.startAll(operationTimeoutMs);
   const { map } = await measured.untilSettled(client);
   const data = new DataSet(keys, options.value, fillerBytes);

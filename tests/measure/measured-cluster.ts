@@ -32,6 +32,8 @@ export type StartedNode = {
 
 export class MeasuredCluster {
   readonly logs: NodeLogs;
+  /** Of `until`. */
+  maxWaitMs = settleLimitMs;
   private readonly lives = new Map<string, Life>();
   private ids: readonly string[];
   private readonly abandonment = new AbortController();
@@ -171,7 +173,7 @@ export class MeasuredCluster {
 
   /** Repeats `look` until it succeeds. Operating errors and `NotYet` count as not yet. */
   async until<T>(what: string, look: () => Promise<T>, intervalMs: number): Promise<T> {
-    const deadlineMs = performance.now() + settleLimitMs;
+    const deadlineMs = performance.now() + this.maxWaitMs;
     for (;;) {
       if (this.isGivenUp) throw new Stopped();
       try {
@@ -179,7 +181,7 @@ export class MeasuredCluster {
       } catch (error) {
         if (!isRingraftError(error) && !(error instanceof NotYet)) throw error;
         if (performance.now() > deadlineMs) {
-          throw new Error(`not within ${settleLimitMs / 1000} s: ${what}: ${messageOf(error)}`);
+          throw new Error(`not within ${this.maxWaitMs / 1000} s: ${what}: ${messageOf(error)}`);
         }
       }
       await sleep(intervalMs);

@@ -78,10 +78,11 @@ export class Appender {
   }
 
   private async begin(): Promise<Current> {
-    const { table, disk, limits } = this;
-    const maxBytes = Math.min(limits.maxFileBytes, Math.max(limits.minFileBytes, table.bytes / filesWanted));
+    const { table } = this;
+    const { minFileBytes, maxFileBytes } = this.limits;
+    const maxBytes = Math.min(maxFileBytes, Math.max(minFileBytes, table.bytes / filesWanted));
     const file = table.add();
-    this.current = { file, handle: await disk.create(file.number), maxBytes, samples: [], stretches: 0 };
+    this.current = { file, handle: await this.disk.create(file.number), maxBytes, samples: [], stretches: 0 };
     return this.current;
   }
 

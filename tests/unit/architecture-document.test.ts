@@ -37,7 +37,7 @@ test('every file that the page names exists', (t) => {
 });
 
 test('the table has every folder of src, with what it may import', (t) => {
-  const rows = [...page.matchAll(/^\| `src\/(\w+)` \| .+ \| (.*) \|$/gm)];
+  const rows = [...page.matchAll(/^\| `src\/([\w-]+)` \| .+ \| (.*) \|$/gm)];
   t.deepEqual(
     Object.fromEntries(rows.map(([, folder = '', imports = '']) => [folder, imports.split(', ').filter(Boolean)])),
     Object.fromEntries(Object.entries(allowed).map(([folder, imports]) => [folder, [...imports].sort()])),

@@ -9,7 +9,7 @@ import { packageRoot } from '../../src/base/index.js';
 
 const directory = join(packageRoot(), 'dist', 'bin');
 /** They find files beside theirs: a native build, the code of a thread. */
-const packages = ['classic-level', 'pino', 'pino-pretty'];
+const packages = ['classic-level', 'pino', 'pino-pretty', 'snappy'];
 const { version } = JSON.parse(readFileSync(join(packageRoot(), 'package.json'), 'utf8')) as { version: string };
 
 type Imports = { readonly eager: readonly string[]; readonly late: readonly string[] };

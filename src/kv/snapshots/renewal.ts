@@ -170,7 +170,8 @@ async function sourceOf(
   const droppedBuckets = dropped === undefined ? new IdRanges<BucketId>() : decodeDroppedBuckets(dropped);
   const held = bucketIds.filter((id) => !droppedBuckets.has(id));
   const stands = { shardId, appliedIndex, appliedTerm, configuration, needsSnapshot: false, droppedBuckets };
-  return openSnapshotSource(engine, stands, arc, held, () => {});
+  // To read far ahead would be to meet the damage of other shards.
+  return openSnapshotSource(engine, stands, arc, held, () => {}, {});
 }
 
 /** Whether something of the shard may stand between two keys; of users' data in any bucket, known or not. */

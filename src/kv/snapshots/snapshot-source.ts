@@ -8,7 +8,7 @@
  */
 import { crc32 } from 'node:zlib';
 import type { BucketId } from '../../base/index.js';
-import type { Engine, EnginePair } from '../../engine/index.js';
+import type { Engine, EnginePair, EngineRange } from '../../engine/index.js';
 import { encodeConfiguration } from '../../raft/index.js';
 import { type Arc, singleRecords, systemKey } from '../records/keys.js';
 import { PairCheck } from '../records/pair-check.js';
@@ -33,7 +33,7 @@ export type SnapshotSource = {
 
 /** Each read, and each check of one, waits for a thread: on a node that compacts for longer than it takes. */
 const pairsPerRead = 1024;
-const readAheadBytes = 256 * 1024;
+const usualReadAhead = { readAheadBytes: 256 * 1024 };
 
 function encodeHeader(position: ShardPosition): Buffer {
   const text = JSON.stringify({
@@ -67,6 +67,7 @@ export function openSnapshotSource(
   arc: Arc,
   bucketIds: readonly BucketId[],
   onDamage: (error: Error) => void,
+  readAhead: Pick<EngineRange, 'readAheadBytes'> = usualReadAhead,
 ): SnapshotSource {
   const { shardId } = position;
   const keys = singleRecords.map((kind) => systemKey(shardId, kind));
@@ -74,7 +75,7 @@ export function openSnapshotSource(
   const records = readAllSoundly(engine, keys);
   records.catch(() => {});
   const others = rangesOfShard(shardId, arc, []).filter(({ gte }) => !keys.some((key) => key.equals(gte)));
-  const data = dataRanges(arc, bucketIds).map((range) => ({ ...range, readAheadBytes }));
+  const data = dataRanges(arc, bucketIds).map((range) => ({ ...range, ...readAhead }));
   const iterators = [...others.map((range) => engine.iterate(range)), iterateAll(engine, data)];
   const begin = async (): Promise<EnginePair[]> => {
     const values = await records;

@@ -109,11 +109,15 @@ for (const engine of ['rocksdb', 'classic-level']) {
     const { cluster, client, disk } = await start(t, engine, { reserveBytes: 0 });
     const pid = cluster.pidOf('n1');
     const values = new Map<string, Buffer>();
+    let keys = 0;
+    // Text below 4 KiB stays in the tree, and this does not compress.
+    const putOne = async (): Promise<void> => {
+      const [key, value] = [`key-${keys++}`, Buffer.from(randomBytes(2925).toString('base64'))];
+      if ((await codeOf(client.put(bucket, key, value, { timeoutMs: 1000 }))) === 'done') values.set(key, value);
+    };
+    /** So many times 250 kB. */
     const write = async (count: number): Promise<void> => {
-      for (let n = 0; n < count; n++) {
-        const [key, value] = [`key-${values.size}`, randomBytes(250_000)];
-        if ((await codeOf(client.put(bucket, key, value, { timeoutMs: 1000 }))) === 'done') values.set(key, value);
-      }
+      for (let n = 0; n < count; n++) await Promise.all(Array.from({ length: 64 }, putOne));
     };
     // What the engine has in memory is then too much for a file, and nearly as much as it keeps there.
     await write(60);
@@ -134,7 +138,9 @@ for (const engine of ['rocksdb', 'classic-level']) {
     disk.makeRoom();
     await until('the node has begun anew', async () => cluster.logOf('n1').split('"serving"').length === 3);
     await until('writes are taken', async () => (await codeOf(client.put(bucket, 'more', 'value'))) === 'done');
-    for (const [key, value] of values) t.ok((await client.get(bucket, key))?.value.equals(value), key);
+    const wrong: string[] = [];
+    for (const [key, value] of values) if (!(await client.get(bucket, key))?.value.equals(value)) wrong.push(key);
+    t.same(wrong, []);
     t.equal(cluster.pidOf('n1'), pid, 'it is the same process');
     t.notMatch(cluster.logOf('n1'), /CORRUPT|damaged/);
   });

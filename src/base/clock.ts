@@ -12,49 +12,7 @@ export type Clock = {
   after(delayMs: number, action: () => void): Timer;
   /** Calls `action` once this turn's input has been taken, before the next turn's: where a turn's work is batched. */
   defer(action: () => void): void;
-  /** See `lookAgain`. Absent: `after` serves. */
-  afterAbout?(delayMs: number, action: () => void): Timer;
 };
-
-/**
- * For whoever looks at something again and again: calls `action` once after about `delayMs`, up to half a beat earlier or later. All
- * that are due at one beat share one waking of the process, and wakings are what an idle node costs.
- */
-export const lookAgain = (clock: Pick<Clock, 'after' | 'afterAbout'>, delayMs: number, action: () => void): Timer =>
-  clock.afterAbout === undefined ? clock.after(delayMs, action) : clock.afterAbout(delayMs, action);
-
-const beatMs = 50;
-
-/** The latest that `lookAgain` calls in a process that is not busy. */
-export const maxLookDelayMs = (delayMs: number): number => (delayMs < beatMs ? delayMs : delayMs + beatMs / 2);
-
-/** What is due, by the number of its beat. */
-const beats = new Map<number, { readonly due: Set<() => void>; readonly handle: NodeJS.Timeout }>();
-
-function onBeat(delayMs: number, action: () => void): Timer {
-  const nowMs = performance.now();
-  const number = Math.round((nowMs + delayMs) / beatMs);
-  let beat = beats.get(number);
-  if (beat === undefined) {
-    const due = new Set<() => void>();
-    const callAll = (): void => {
-      beats.delete(number);
-      for (const call of due) call();
-    };
-    beat = { due, handle: setTimeout(callAll, Math.ceil(number * beatMs - nowMs)) };
-    beats.set(number, beat);
-  }
-  const { due, handle } = beat;
-  const call = (): void => action();
-  due.add(call);
-  return {
-    cancel() {
-      if (!due.delete(call) || due.size > 0) return;
-      clearTimeout(handle);
-      if (beats.get(number)?.due === due) beats.delete(number);
-    },
-  };
-}
 
 /** About 24.8 days: what is longer Node.js takes for 1 ms. */
 export const maxTimerMs = 2 ** 31 - 1;
@@ -82,8 +40,6 @@ export const systemClock: Clock = {
   defer(action) {
     setImmediate(action);
   },
-  afterAbout: (delayMs, action) =>
-    delayMs < beatMs || delayMs > maxTimerMs - beatMs ? systemClock.after(delayMs, action) : onBeat(delayMs, action),
 };
 
 /** Resolves after at least `delayMs`. */

@@ -2,15 +2,7 @@
  * A node of a cluster that manages itself: the host with what makes it part of the whole. Life: finds out what to begin
  * with, brings up the host, follows the map, watches the others, and manages the cluster while it leads the system shard.
  */
-import {
-  type Clock,
-  type Logger,
-  lookAgain,
-  type NodeId,
-  newestFeatureLevel,
-  RingraftError,
-  type Timer,
-} from '../base/index.js';
+import { type Clock, type Logger, type NodeId, newestFeatureLevel, RingraftError, type Timer } from '../base/index.js';
 import { arcOf, type DirectoryLevel, Host, type HostOptions, type HostParts, LocalMap } from '../host/index.js';
 import type { NodeNotebook } from '../kv/index.js';
 import type { Bus } from '../transport/index.js';
@@ -273,7 +265,7 @@ export class ClusterNode {
     if (this.stopped) return;
     this.tellFacts();
     this.loadReporter.look();
-    this.factsTimer = lookAgain(clock, factsEveryMs, () => void this.lookAround());
+    this.factsTimer = clock.after(factsEveryMs, () => void this.lookAround());
   }
 
   /** Clean end: says goodbye, hands leaderships over, answers what it can. */

@@ -8,7 +8,6 @@ import {
   type Clock,
   isRingraftError,
   type Logger,
-  lookAgain,
   messageOf,
   type NodeId,
   pause,
@@ -81,7 +80,7 @@ export class ManagerServer {
   start(): void {
     const look = (): void => {
       this.look();
-      if (!this.stopped) this.timer = lookAgain(this.parts.clock, lookEveryMs, look);
+      if (!this.stopped) this.timer = this.parts.clock.after(lookEveryMs, look);
     };
     look();
   }

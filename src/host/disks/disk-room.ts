@@ -6,7 +6,7 @@
  * 1. A part of the reserve is a file, which is given back when the rest is used up: by whoever else writes to the disk, as a rule.
  * 2. Reads never wait for room.
  */
-import { type Clock, type Logger, lookAgain, messageOf, type Timer } from '../../base/index.js';
+import { type Clock, type Logger, messageOf, type Timer } from '../../base/index.js';
 import type { RoomState } from '../../wire/index.js';
 
 export type DiskSpace = { readonly freeBytes: number; readonly sizeBytes: number };
@@ -87,7 +87,7 @@ export class DiskRoom {
     if (this.stopped) return;
     const spare = this.freeBytes - this.reserveBytes;
     const delayMs = Math.min(latestMs, Math.max(soonestMs, spare / fillBytesPerMs));
-    this.timer = lookAgain(this.parts.clock, delayMs, () => void this.goOn());
+    this.timer = this.parts.clock.after(delayMs, () => void this.goOn());
   }
 
   stop(): void {

@@ -16,7 +16,6 @@ import {
   type Clock,
   firstFeatureLevel,
   type Logger,
-  lookAgain,
   newestFeatureLevel,
   type Random,
   type ReplicaId,
@@ -124,7 +123,7 @@ export class ReplicaRepair {
   private ask(): void {
     this.timer?.cancel();
     if (this.stopped) return;
-    this.timer = lookAgain(this.parts.clock, this.betweenMs, () => this.ask());
+    this.timer = this.parts.clock.after(this.betweenMs, () => this.ask());
     this.betweenMs = Math.min(2 * this.betweenMs, maxBetweenMs);
     this.askAll();
   }

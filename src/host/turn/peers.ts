@@ -196,10 +196,7 @@ export class Peers {
 
   /** Keeps the links alive at every so many intervals only. */
   slowDown(factor: number): void {
-    const intervalMs = this.options.raft.heartbeatIntervalMs;
-    // A tick on a beat may come a moment before the time is up, and the next one would be too late.
-    const earlyMs = factor > 1 && this.clock.afterAbout !== undefined ? intervalMs / 4 : 0;
-    this.keepaliveMs = factor * intervalMs - earlyMs;
+    this.keepaliveMs = factor * this.options.raft.heartbeatIntervalMs;
   }
 
   /** Whether some link has been silent for as long as it may. */

@@ -3,15 +3,7 @@
  *
  * Where every group is quiet, as where nobody asks for anything, it is looked more rarely.
  */
-import {
-  type Clock,
-  LatencyCounts,
-  type LatencyFigures,
-  lookAgain,
-  maxLookDelayMs,
-  momentOf,
-  type Timer,
-} from '../../base/index.js';
+import { type Clock, LatencyCounts, type LatencyFigures, momentOf, type Timer } from '../../base/index.js';
 import type { Groups } from '../groups/groups.js';
 import type { Peers } from './peers.js';
 
@@ -60,8 +52,8 @@ export class Ticker {
 
   private arm(delayMs: number): void {
     this.timer?.cancel();
-    this.dueMs = this.parts.clock.nowMs() + maxLookDelayMs(delayMs);
-    this.timer = lookAgain(this.parts.clock, delayMs, () => this.tick());
+    this.dueMs = this.parts.clock.nowMs() + delayMs;
+    this.timer = this.parts.clock.after(delayMs, () => this.tick());
   }
 
   private tick(): void {
@@ -69,7 +61,7 @@ export class Ticker {
     let isQuiet = true;
     groups.guard(() => {
       const nowMs = clock.nowMs();
-      if (this.dueMs !== undefined) this.lateness.note(momentOf(Math.min(this.dueMs, nowMs)), momentOf(nowMs));
+      if (this.dueMs !== undefined) this.lateness.note(momentOf(this.dueMs), momentOf(nowMs));
       isQuiet = this.tickGroups(nowMs);
       for (const duty of duties) duty.check(nowMs);
       peers.slowDown(isQuiet ? quietKeepalives : 1);

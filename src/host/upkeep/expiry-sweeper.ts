@@ -7,7 +7,7 @@
  *    key is still expired is decided when that command is applied.
  * 2. One round of commands is under way at a time, of at most `maxPerRound` keys.
  */
-import { type Clock, lookAgain, type ShardId, type Timer } from '../../base/index.js';
+import type { Clock, ShardId, Timer } from '../../base/index.js';
 import type { ExpiredKey, Store } from '../../kv/index.js';
 import { ringHash } from '../../ring/index.js';
 import { type Command, CommandKind, type MapBucket, ownCommand } from '../../wire/index.js';
@@ -55,7 +55,7 @@ export class ExpirySweeper {
   }
 
   private schedule(afterMs: number): void {
-    if (!this.stopped) this.timer = lookAgain(this.parts.clock, afterMs, () => this.round());
+    if (!this.stopped) this.timer = this.parts.clock.after(afterMs, () => this.round());
   }
 
   private round(): void {

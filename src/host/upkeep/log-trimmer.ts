@@ -10,7 +10,7 @@
  * 3. What stays and every member holds is packed soon: as objects it would be what V8 collects at most cost, neither short-lived
  *    nor there to stay.
  */
-import { type Clock, lookAgain, type Timer } from '../../base/index.js';
+import type { Clock, Timer } from '../../base/index.js';
 import type { ShardPosition, Store } from '../../kv/index.js';
 import type { Raft } from '../../raft/index.js';
 import type { Wal } from '../../wal/index.js';
@@ -49,7 +49,7 @@ export class LogTrimmer {
   }
 
   private schedule(): void {
-    this.timer = lookAgain(this.parts.clock, checkIntervalMs, () => {
+    this.timer = this.parts.clock.after(checkIntervalMs, () => {
       this.look();
       this.schedule();
     });

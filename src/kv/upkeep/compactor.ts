@@ -7,7 +7,7 @@
  * 2. None begins without room on the disk for what it writes before it gives any back.
  * 3. What is known of deletions outlives the process, but for the last seconds before a crash.
  */
-import { append, type Clock, lookAgain, systemShardId, type Timer } from '../../base/index.js';
+import { append, type Clock, systemShardId, type Timer } from '../../base/index.js';
 import type { DeletionSample, Deletions, Engine, EngineRange } from '../../engine/index.js';
 import { SystemKind, systemKey } from '../records/keys.js';
 import { firstKey, pages, writeBatch } from '../records/ranges.js';
@@ -83,7 +83,7 @@ export class Compactor {
 
   private schedule(): void {
     if (this.stopped) return;
-    this.timer = lookAgain(this.parts.clock, lookEveryMs, () => {
+    this.timer = this.parts.clock.after(lookEveryMs, () => {
       this.running = this.look().then(
         () => this.schedule(),
         // Who reads what does not read tells of it; a compaction is never needed.

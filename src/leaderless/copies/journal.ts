@@ -6,7 +6,7 @@
  * 1. Entries of a shard are numbered without gaps, across starts.
  * 2. An entry goes when the engine has durably what it did.
  */
-import { type Clock, lookAgain, noReplica, type ReplicaId, type ShardId, type Timer } from '../../base/index.js';
+import { type Clock, noReplica, type ReplicaId, type ShardId, type Timer } from '../../base/index.js';
 import type { ShardPosition, Store } from '../../kv/index.js';
 import { type Configuration, type Entry, EntryType } from '../../raft/index.js';
 import type { RecoveredGroup, Wal } from '../../wal/index.js';
@@ -158,7 +158,7 @@ export class Journal {
   }
 
   start(): void {
-    this.timer = lookAgain(this.parts.clock, trimEveryMs, () => {
+    this.timer = this.parts.clock.after(trimEveryMs, () => {
       this.trim();
       this.start();
     });

@@ -6,15 +6,7 @@
  * 1. A copy tells only what is on its disk: others let go of what it has.
  * 2. A copy that does not belong here goes only when every replica has told that it has all its events.
  */
-import {
-  type Clock,
-  lookAgain,
-  type NodeId,
-  type Random,
-  randomBetween,
-  type ShardId,
-  type Timer,
-} from '../../base/index.js';
+import { type Clock, type NodeId, type Random, randomBetween, type ShardId, type Timer } from '../../base/index.js';
 import type { Copies } from '../copies/copies.js';
 import type { HeldCopy } from '../copies/held-copy.js';
 import type { Journal } from '../copies/journal.js';
@@ -62,7 +54,7 @@ export class ClockExchange {
 
   private next(afterMs: number): void {
     this.timer?.cancel();
-    this.timer = lookAgain(this.parts.clock, afterMs, () => {
+    this.timer = this.parts.clock.after(afterMs, () => {
       this.tellAll();
       this.start();
     });

@@ -9,7 +9,6 @@
 import {
   type Clock,
   type Logger,
-  lookAgain,
   type NodeId,
   type Random,
   randomBetween,
@@ -90,7 +89,7 @@ export class Comparing {
   }
 
   start(): void {
-    this.timer = lookAgain(this.parts.clock, lookEveryMs, () => {
+    this.timer = this.parts.clock.after(lookEveryMs, () => {
       this.look();
       this.start();
     });

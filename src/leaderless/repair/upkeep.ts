@@ -1,5 +1,5 @@
 /** What copies do by themselves: values that are over go, and what deleted keys left, and buckets that were removed. */
-import { type Clock, lookAgain, type Timer } from '../../base/index.js';
+import type { Clock, Timer } from '../../base/index.js';
 import type { ExpiredKey, Store } from '../../kv/index.js';
 import type { ClusterMap } from '../../wire/index.js';
 import { removedBucketsOf } from '../../wire/index.js';
@@ -30,7 +30,7 @@ export class Upkeep {
   constructor(private readonly parts: UpkeepParts) {}
 
   start(): void {
-    this.timer = lookAgain(this.parts.clock, everyMs, () => {
+    this.timer = this.parts.clock.after(everyMs, () => {
       this.round();
       this.start();
     });

@@ -4,7 +4,7 @@
  * takes 1.
  */
 import test, { type ExecutionContext } from 'ava';
-import { lookAgain, systemClock } from '../../../src/base/index.js';
+import { systemClock } from '../../../src/base/index.js';
 
 const dayMs = 86_400_000;
 
@@ -66,22 +66,4 @@ test.serial('a timer that never ends does not end', (t) => {
   time.passTo(1000 * dayMs);
   t.is(ended, 0);
   timer.cancel();
-});
-
-test.serial('those who look again at about the same time are called together, unless they have cancelled', (t) => {
-  const { passTo } = replaceTime(t);
-  const called: [string, number][] = [];
-  const look = (name: string, delayMs: number) =>
-    lookAgain(systemClock, delayMs, () => called.push([name, systemClock.nowMs()]));
-  look('early', 80);
-  look('cancelled', 100).cancel();
-  look('late', 120);
-  look('alone', 300).cancel();
-  look('exact', 10);
-  passTo(2000);
-  t.deepEqual(called, [
-    ['exact', 1010],
-    ['early', 1100],
-    ['late', 1100],
-  ]);
 });

@@ -15,6 +15,7 @@ export * from './latency-counts.js';
 export * from './lists.js';
 export * from './logger.js';
 export * from './lower-bound.js';
+export * from './missing-file.js';
 export * from './nats-address.js';
 export * from './package-root.js';
 export * from './random.js';

@@ -7,11 +7,9 @@
 
 import { stat } from 'node:fs/promises';
 import { basename } from 'node:path';
-import { append } from '../base/index.js';
+import { append, isMissing } from '../base/index.js';
 import type { Engine, EngineTable, KeyRange } from './engine.js';
 import { firstKeyIn, gapsIn } from './table-file.js';
-
-const isMissing = (error: unknown): boolean => (error as NodeJS.ErrnoException).code === 'ENOENT';
 
 type Wrong = {
   /** For people. */

@@ -3,12 +3,10 @@ import { randomUUID } from 'node:crypto';
 import type { Dirent } from 'node:fs';
 import { mkdir, open, readdir, readFile, rename, rm, rmdir } from 'node:fs/promises';
 import { dirname, join } from 'node:path';
-import { messageOf, RingraftError, syncDirectory } from '../base/index.js';
+import { isMissing, messageOf, RingraftError, syncDirectory } from '../base/index.js';
 import { assertName, isName, type Storage } from './storage.js';
 
 const unfinished = '.part';
-
-const isMissing = (error: unknown): boolean => (error as NodeJS.ErrnoException).code === 'ENOENT';
 
 const codes: Readonly<Record<string, 'DENIED' | 'DISK_FULL'>> = {
   EACCES: 'DENIED',

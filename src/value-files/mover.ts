@@ -6,12 +6,12 @@
  * 2. A pointer is replaced only in the turn of the line in which it was seen to be there still: no write of a user is undone.
  * 3. Bytes move as they are. Damage stays what it is, for the reader to find.
  */
-import { append } from '../base/index.js';
+import { append, isMissing } from '../base/index.js';
 import type { Appender } from './appender.js';
 import { type BlockPool, Chunk } from './chunk.js';
 import type { FileTable, KnownFile } from './file-table.js';
 import { decodeChunkHead, decodePointer, headBytesOf, nameOfFile, type Placed, recordKey } from './format.js';
-import { isMissing, type OpenFiles } from './open-files.js';
+import type { OpenFiles } from './open-files.js';
 import type { ValueFileParts } from './options.js';
 import { livePointers, pagesIn, writeDurably } from './tree-reads.js';
 import type { WriteLine } from './write-line.js';

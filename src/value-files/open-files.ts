@@ -1,13 +1,12 @@
 /** The value files of a directory on the disk. Those that were used last stay open. */
 import { join } from 'node:path';
+import { isMissing } from '../base/index.js';
 import type { Disk, DiskFile } from '../wal/index.js';
 import { fileOfName, nameOfFile } from './format.js';
 
 const maxOpenFiles = 256;
 
 type Opened = { readonly opening: Promise<DiskFile>; users: number };
-
-export const isMissing = (error: unknown): boolean => (error as NodeJS.ErrnoException).code === 'ENOENT';
 
 export class OpenFiles {
   /** The one that was used longest ago first. */

@@ -4,11 +4,11 @@
  * Damage shows as it does in the tree. A look-up fails. An iterator shows something that is no value, here the pointer, and goes on:
  * it reads ahead of its user, into ranges that are none of his business.
  */
-import { messageOf } from '../base/index.js';
+import { isMissing, messageOf } from '../base/index.js';
 import type { EngineCallback, EngineIterator, EnginePair, EngineRange } from '../engine/index.js';
 import type { FileTable } from './file-table.js';
 import { decodePointer, nameOfFile, type Pointer, sealOf } from './format.js';
-import { isMissing, type OpenFiles } from './open-files.js';
+import type { OpenFiles } from './open-files.js';
 import type { ValueFileParts } from './options.js';
 
 /** An iterator reads about so much of files for one call. */

@@ -2,7 +2,15 @@
 import { isUtf8 } from 'node:buffer';
 import { asBuffer, bytesOfShown, emptyBytes, RingraftError } from '../base/index.js';
 import type { BusMessage } from '../transport/index.js';
-import { encodePublicRequest, nodeHeader, requestHeaders, unfitForSubject } from '../wire/index.js';
+import {
+  encodePublicRequest,
+  lineageHeader,
+  nodeHeader,
+  type ResetReason,
+  requestHeaders,
+  resetReasonOf,
+  unfitForSubject,
+} from '../wire/index.js';
 import { bytesIn, decodeAnswer, errorIn, errorOf, parseObject, senseless } from './answers.js';
 import { FormChoice, type Forms } from './forms.js';
 import { isProtobuf, protobufHeaders } from './key-question.js';
@@ -36,6 +44,8 @@ export type ChangePage = {
   readonly isCaughtUp: boolean;
   /** What was told before counts no more. */
   readonly isReset: boolean;
+  /** With `isReset`. A node of release 0.2 gives none. */
+  readonly resetReason?: ResetReason;
   /** Of an answer for another site: how the bucket merges, and that values are as nodes keep them. */
   readonly merge?: string;
 };
@@ -70,7 +80,7 @@ export class WatchQuestion {
   message(timeoutMs: number, beat: string, node: string | undefined): Outgoing {
     const { form, asked } = this;
     const subject = node === undefined ? this.subject : this.subjectAtNode;
-    const named = node === undefined ? {} : { [nodeHeader]: node };
+    const named = { [lineageHeader]: 'true', ...(node === undefined ? {} : { [nodeHeader]: node }) };
     const { prefix, isExact, since, isFresh, bucket, isForSite, settled } = asked;
     const behind = form.isInSubject ? behindBucket(asked) : undefined;
     if (form.isInSubject && behind === undefined && !form.tryOther(false)) {
@@ -140,6 +150,11 @@ const operationOf = (op: unknown, subject: string): WatchedChange['op'] => {
   throw senseless(subject, 'an event is of no known kind', false);
 };
 
+function reasonIn(word: unknown): Pick<ChangePage, 'resetReason'> {
+  const resetReason = resetReasonOf(word);
+  return resetReason === undefined ? {} : { resetReason };
+}
+
 function protobufPage(message: BusMessage, subject: string, bucket: string): ChangePage {
   const answer = decodeAnswer('KvWatchAnswer', message, subject, false);
   if (answer.error) throw errorOf(answer.error, bucket);
@@ -156,6 +171,7 @@ function protobufPage(message: BusMessage, subject: string, bucket: string): Cha
     since: answer.since ?? '',
     isCaughtUp: answer.caughtUp ?? false,
     isReset: answer.reset ?? false,
+    ...reasonIn(answer.resetReason),
     ...(answer.merge && { merge: answer.merge }),
   };
 }
@@ -180,5 +196,6 @@ function jsonPage(message: BusMessage, subject: string): ChangePage {
     since: typeof since === 'string' ? since : '',
     isCaughtUp: page.caughtUp === true,
     isReset: page.reset === true,
+    ...reasonIn(page.resetReason),
   };
 }

@@ -1,6 +1,7 @@
 /** What an endpoint is: how its requests look in each form, and what is to be done about one. */
 import type { Clock } from '../base/index.js';
 import type { RingraftClient } from '../client/index.js';
+import type { BusMessage } from '../transport/index.js';
 import type { Watches } from '../watch/index.js';
 import type { PublicRequestName } from '../wire/index.js';
 import type { Answer, Form } from './answer.js';
@@ -46,5 +47,11 @@ export type Endpoint = {
   /** No body at all is a request, too. */
   readonly mayBeEmpty: boolean;
   /** Throws BAD_REQUEST, also for fields that mean nothing here. */
-  readonly prepare: (fields: Fields, bucket: string, form: Form, prefix: Buffer) => Work;
+  readonly prepare: (
+    fields: Fields,
+    bucket: string,
+    form: Form,
+    prefix: Buffer,
+    headers: BusMessage['headers'],
+  ) => Work;
 };

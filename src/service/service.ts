@@ -157,7 +157,7 @@ class KvService implements Service {
       const room = endpoint.waits === true ? this.waitingRoom : this.desk.admission;
       ticket = room.enter(message.payload.length);
       const fields = fieldsOf(endpoint, target, form, message);
-      const work = endpoint.prepare(fields, target.bucket, form, prefixOf(endpoint, target, message));
+      const work = endpoint.prepare(fields, target.bucket, form, prefixOf(endpoint, target, message), message.headers);
       ticket.grow(work.weight);
       if ('wait' in work) {
         work.wait(this.serving, new LongRequest(received, ticket, this.onSettled));

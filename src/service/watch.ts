@@ -1,7 +1,8 @@
 /** Watches: a request that waits for a change, and an answer that says where the next one goes on. */
 import { emptyBytes } from '../base/index.js';
+import type { BusMessage } from '../transport/index.js';
 import type { EventSink, Pages, WatchAnswer, WatchEvent } from '../watch/index.js';
-import { encodePublicAnswer } from '../wire/index.js';
+import { encodePublicAnswer, lineageHeader } from '../wire/index.js';
 import { type Answer, bytesField, type Form, headersOf, shownList } from './answer.js';
 import { surroundingBytes } from './answer-room.js';
 import type { Serving, Work } from './endpoint.js';
@@ -20,7 +21,23 @@ function beatOf(fields: Fields): string | undefined {
   throw badRequest(`${fields.nameOf('beat')} ${quoted(beat)} is no subject`);
 }
 
-export function prepareWatch(fields: Fields, bucketName: string, form: Form): Work {
+/** undefined: the request does not say. */
+function lineageOf(fields: Fields, headers: BusMessage['headers']): boolean | undefined {
+  const field = fields.boolean('lineage');
+  const header = headers?.[lineageHeader];
+  if (header === undefined) return field;
+  if (header !== 'true' && header !== 'false') throw badRequest(`header ${lineageHeader} is neither true nor false`);
+  if (field === (header === 'false')) throw badRequest(`lineage and header ${lineageHeader} contradict each other`);
+  return header === 'true';
+}
+
+export function prepareWatch(
+  fields: Fields,
+  bucketName: string,
+  form: Form,
+  _prefix: Buffer,
+  headers: BusMessage['headers'],
+): Work {
   const prefix = fields.bytes('prefix') ?? emptyBytes;
   const isExact = fields.boolean('exact') === true;
   const since = fields.string('since');
@@ -29,13 +46,24 @@ export function prepareWatch(fields: Fields, bucketName: string, form: Form): Wo
   const isForSite = fields.boolean('forSite') === true;
   const settled = fields.string('settled');
   const beat = beatOf(fields);
+  // A mirror of release 0.2 parses its tokens and would fail on the new form. It always sends a beat.
+  const wantsLineage = lineageOf(fields, headers) ?? beat === undefined;
   fields.finish();
   if (isExact && prefix.length === 0) throw badRequest(`${fields.nameOf('exact')}: there is no key`);
   // What this has read is not held while the watcher waits: there may be thousands of them.
   const wait = ({ client, watches, beats, maxPayloadBytes }: Serving, request: LongRequest): void => {
     if (beat !== undefined) request.hold(beats.hold(beat));
     const pages = pagesOf(form, maxPayloadBytes);
-    const asked = { selection: { prefix, isExact }, since, timeoutMs, isFresh, isForSite, settled, pages };
+    const asked = {
+      selection: { prefix, isExact },
+      since,
+      timeoutMs,
+      isFresh,
+      isForSite,
+      settled,
+      wantsLineage,
+      pages,
+    };
     client.bucketNamed(bucketName).then(
       (bucket) => watches.ask({ bucket, ...asked }, request),
       (error) => request.fail(error),
@@ -100,9 +128,14 @@ class EventPage implements EventSink<Answer> {
     return Buffer.from(`${JSON.stringify({ op, ...bytesField('key', key), ...shown, ...facts, ...expiry })},`);
   }
 
-  finish({ since, isCaughtUp: caughtUp, isReset, merge }: WatchAnswer): Answer {
+  finish({ since, isCaughtUp: caughtUp, isReset, resetReason, merge }: WatchAnswer): Answer {
     const headers = headersOf(this.form);
-    const rest = { since, caughtUp, ...(isReset ? { reset: true } : {}), ...(merge === undefined ? {} : { merge }) };
+    const rest = {
+      since,
+      caughtUp,
+      ...(isReset ? { reset: true, resetReason } : {}),
+      ...(merge === undefined ? {} : { merge }),
+    };
     if (this.form === 'protobuf') {
       return { payload: Buffer.concat([...this.pieces, encodePublicAnswer('KvWatchAnswer', rest)]), headers };
     }

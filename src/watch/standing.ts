@@ -6,7 +6,14 @@ import { type Clock, type NodeId, RingraftError, type ShardId } from '../base/in
 import type { RingraftClient } from '../client/index.js';
 import type { Change } from '../kv/index.js';
 import { ringHash } from '../ring/index.js';
-import { type ChangeWord, changeWords, KeyChange, type MapBucket, type ShardChanges } from '../wire/index.js';
+import {
+  type ChangeWord,
+  changeWords,
+  KeyChange,
+  type MapBucket,
+  type ResetReason,
+  type ShardChanges,
+} from '../wire/index.js';
 import type { Woken } from './audiences.js';
 import type { ShardFeed } from './bucket-feed.js';
 import type { BucketWatch, ShardAt } from './bucket-watch.js';
@@ -45,6 +52,7 @@ export type WatchAnswer = {
   readonly since: string;
   readonly isCaughtUp: boolean;
   readonly isReset: boolean;
+  readonly resetReason?: ResetReason | undefined;
   /** Of an answer for another site: how the bucket merges. */
   readonly merge?: string;
 };
@@ -61,6 +69,8 @@ export type WatchQuestion<Message = unknown> = {
   readonly isForSite?: boolean;
   /** With `isForSite`: up to here every node of the other site has everything. */
   readonly settled?: string | undefined;
+  /** Tokens are to name their history. A watcher that presents such a token gets one whatever this says. */
+  readonly wantsLineage?: boolean;
   readonly pages: Pages<Message>;
 };
 

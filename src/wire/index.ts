@@ -15,6 +15,7 @@ export * from './envelope-codec.js';
 export * from './jetstream-errors.js';
 export * from './key-change.js';
 export * from './leases.js';
+export * from './lineage.js';
 export * from './loads.js';
 export * from './management.js';
 export * from './merging.js';

@@ -2,7 +2,7 @@
  * A scan over shards: pages from as few nodes as have all of them, merged by key. The ordered index of a node is over all its
  * replicas. Asked for the shards that it leads alone, each node would walk all keys of the interval to give its share of them.
  */
-import { ConsistencyLevel, type ScanPair } from '../wire/index.js';
+import { ConsistencyLevel, decodeLease, type ScanPair } from '../wire/index.js';
 import type { ScanBounds } from './scan-bounds.js';
 import { type ScanContext, type ScanPart, ScanSource } from './scan-source.js';
 import type { ScanItem } from './types.js';
@@ -44,8 +44,9 @@ export async function* mergedScan<T>(
 }
 
 /** What was decoded has fields of its own that say nothing to users. */
-export function toScanItem({ key, value, revision, expiresAtMs, beside }: ScanPair): ScanItem {
+export function toScanItem({ key, value, revision, expiresAtMs, beside, lease }: ScanPair): ScanItem {
   const item = expiresAtMs === 0 ? { key, value, revision } : { key, value, revision, expiresAtMs };
+  if (lease != null) return { ...item, lease: decodeLease(lease) };
   return beside == null ? item : { ...item, siblings: [value, ...beside.values] };
 }
 

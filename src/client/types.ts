@@ -197,6 +197,8 @@ export type ScanItem = {
   readonly siblings?: readonly Buffer[];
   /** Milliseconds since 1970; absent: the key has no time to live. */
   readonly expiresAtMs?: number;
+  /** The lease that the key is attached to, with the revision of its grant. Only the direct client's scans report it. */
+  readonly lease?: { readonly name: Buffer; readonly revision: number };
 };
 
 /** What an index finds has its own order: by the value that is indexed, then by key. */

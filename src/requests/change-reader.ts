@@ -133,12 +133,15 @@ export class ChangeReader {
   }
 
   /** undefined: it went meanwhile, which is told later. */
-  private async read({ key, revision }: WatchedChange): Promise<WatchedChange | undefined> {
+  private async read({ key, revision, isLeased }: WatchedChange): Promise<WatchedChange | undefined> {
     const options = { consistency: 'linearizable', available: false } as const;
     const found = await this.parts.keys.get(this.watched.bucket, key, options);
     if (found === undefined) return undefined;
+    // A newer value of a key with a {tag} may be on a lease. Its own change says whether it is.
+    if (found.revision > revision && key.includes('{')) return undefined;
     if (found.revision > revision) this.ahead.set(mapKey(key), found.revision);
-    return { op: 'put', key, value: found.value, revision: found.revision, expiresAtMs: found.expiresAtMs ?? 0 };
+    const { value, expiresAtMs = 0 } = found;
+    return { op: 'put', key, value, revision: found.revision, expiresAtMs, ...(isLeased && { isLeased }) };
   }
 
   private isKnown({ key, revision }: WatchedChange): boolean {

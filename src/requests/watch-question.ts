@@ -34,6 +34,8 @@ export type WatchedChange = {
   readonly expiresAtMs: number;
   /** Of a leaderless bucket: all values, where several stand side by side. */
   readonly siblings?: readonly Buffer[];
+  /** The put attached the key to a lease. Nodes of release 0.2 do not report it. */
+  readonly isLeased?: true;
 };
 
 /** One answer. */
@@ -158,13 +160,14 @@ function reasonIn(word: unknown): Pick<ChangePage, 'resetReason'> {
 function protobufPage(message: BusMessage, subject: string, bucket: string): ChangePage {
   const answer = decodeAnswer('KvWatchAnswer', message, subject, false);
   if (answer.error) throw errorOf(answer.error, bucket);
-  const changes = (answer.events ?? []).map(({ op, key, value, revision, expiresAtMs, siblings }) => ({
+  const changes = (answer.events ?? []).map(({ op, key, value, revision, expiresAtMs, siblings, leased }) => ({
     op: operationOf(op, subject),
     key: key ? asBuffer(key) : emptyBytes,
     value: value ? asBuffer(value) : undefined,
     revision: revision ?? 0,
     expiresAtMs: expiresAtMs ?? 0,
     ...(siblings && siblings.length > 0 ? { siblings: siblings.map(asBuffer) } : {}),
+    ...(leased === true && { isLeased: leased }),
   }));
   return {
     changes,
@@ -183,11 +186,12 @@ function jsonPage(message: BusMessage, subject: string): ChangePage {
     const fields = (typeof event === 'object' && event !== null ? event : {}) as Readonly<Record<string, unknown>>;
     const key = bytesIn(fields, 'key');
     if (key === undefined) throw senseless(subject, 'an event has no key', false);
-    const { op, revision, expiresAtMs, siblings } = fields;
+    const { op, revision, expiresAtMs, siblings, leased } = fields;
     return {
       ...{ op: operationOf(op, subject), key, value: bytesIn(fields, 'value') },
       ...{ revision: Number(revision ?? 0), expiresAtMs: Number(expiresAtMs ?? 0) },
       ...(Array.isArray(siblings) ? { siblings: siblings.map((one) => bytesOfShown(one) ?? emptyBytes) } : {}),
+      ...(leased === true && { isLeased: true as const }),
     };
   });
   const { since } = page;

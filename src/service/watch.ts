@@ -118,8 +118,8 @@ class EventPage implements EventSink<Answer> {
     return true;
   }
 
-  private encode({ op, key, value, revision, expiresAtMs, siblings }: WatchEvent): Buffer {
-    const expiry = expiresAtMs > 0 ? { expiresAtMs } : {};
+  private encode({ op, key, value, revision, expiresAtMs, siblings, isLeased }: WatchEvent): Buffer {
+    const expiry = { ...(expiresAtMs > 0 && { expiresAtMs }), ...(isLeased && { leased: true }) };
     if (this.form === 'protobuf') {
       return encodePublicAnswer('KvWatchAnswer', { events: [{ op, key, value, revision, ...expiry, siblings }] });
     }

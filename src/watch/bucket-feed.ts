@@ -252,11 +252,21 @@ const questionAbout = (shards: readonly ShardFeed[]): Pick<ChangesRequest, 'shar
 });
 
 /** Bytes of its own: the message is longer. */
-export const changeOf = ({ revision, kind, bucketId, key, value, lacksValue, expiresAtMs }: ShardChange): Change => ({
+export const changeOf = ({
+  revision,
+  kind,
+  bucketId,
+  key,
+  value,
+  lacksValue,
+  expiresAtMs,
+  isLeased,
+}: ShardChange): Change => ({
   revision,
   kind,
   bucketId: bucketId as BucketId,
   key: Buffer.from(key),
   value: lacksValue ? undefined : Buffer.from(value),
   expiresAtMs,
+  ...(isLeased === true && { isLeased }),
 });

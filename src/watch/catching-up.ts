@@ -7,7 +7,7 @@
 import { keyBehind } from '../base/index.js';
 import type { ScanItem } from '../client/index.js';
 import type { Change } from '../kv/index.js';
-import { ringHash } from '../ring/index.js';
+import { placementBytes, ringHash } from '../ring/index.js';
 import { KeyChange } from '../wire/index.js';
 import { changeOf, type ShardFeed } from './bucket-feed.js';
 import { type FoundValue, isPassing } from './bucket-watch.js';
@@ -127,8 +127,18 @@ export class CatchingUp {
   }
 
   private async readOne(key: Buffer): Promise<boolean> {
-    const [found] = await this.standing.parts.watch.readMany([key]);
-    return found === undefined || !this.isOfReading(found.revision, 0) || this.standing.add(this.putOf(key, found));
+    const { parts, question, leftMs } = this.standing;
+    const [found] = await parts.watch.readMany([key]);
+    if (found === undefined || !this.isOfReading(found.revision, 0)) return true;
+    // Only a key with a {tag} can be on a lease, and only a scan reports the lease.
+    if (placementBytes(key).length === key.length) return this.standing.add(this.putOf(key, found));
+    const range = { gte: key, lt: keyBehind(key), keysOnly: true, withOver: true, timeoutMs: Math.max(1, leftMs) };
+    const options = { ...range, consistency: 'linearizable', available: false } as const;
+    for await (const { revision, lease } of parts.client.scan(question.bucket.name, options)) {
+      if (this.isOfReading(revision, 0)) return this.standing.add(this.putOf(key, found, lease));
+    }
+    // It was changed or removed meanwhile, which is reported afterwards.
+    return true;
   }
 
   /** What is newer than the targets is told afterwards, with everything else that is; until then the key is missing. */
@@ -139,8 +149,9 @@ export class CatchingUp {
     return false;
   }
 
-  private putOf(key: Buffer, found: FoundValue): Change {
-    return { kind: KeyChange.Put, bucketId: this.standing.question.bucket.id, key, ...found };
+  private putOf(key: Buffer, found: FoundValue, lease?: ScanItem['lease']): Change {
+    const bucketId = this.standing.question.bucket.id;
+    return { kind: KeyChange.Put, bucketId, key, ...found, ...(lease && { isLeased: true }) };
   }
 
   private async readRange({ last }: Reading): Promise<boolean> {
@@ -174,8 +185,8 @@ export class CatchingUp {
     return this.standing.shards.findIndex((shard) => shard.shardId === shardId);
   }
 
-  private addItem({ key, value, revision, expiresAtMs = 0 }: ScanItem): boolean {
-    if (!this.standing.add(this.putOf(key, { value, revision, expiresAtMs }))) return false;
+  private addItem({ key, value, revision, expiresAtMs = 0, lease }: ScanItem): boolean {
+    if (!this.standing.add(this.putOf(key, { value, revision, expiresAtMs }, lease))) return false;
     this.standing.reading = { ...(this.standing.reading as Reading), last: key };
     return true;
   }
@@ -192,11 +203,11 @@ export class CatchingUp {
   private async addChanged(items: readonly ScanItem[]): Promise<boolean> {
     if (items.length === 0) return true;
     const found = await this.standing.parts.watch.readMany(items.map(({ key }) => key));
-    for (const [at, { key, revision, expiresAtMs = 0 }] of items.entries()) {
+    for (const [at, { key, revision, expiresAtMs = 0, lease }] of items.entries()) {
       const now = found[at];
       if (now === undefined && expiresAtMs > 0 && !this.addOver(key, revision)) return false;
       if (now === undefined || !this.isOfReading(now.revision, this.placeOf(key))) continue;
-      if (!this.addItem({ key, ...now })) return false;
+      if (!this.addItem({ key, ...now, ...(lease && { lease }) })) return false;
     }
     return true;
   }

@@ -33,6 +33,8 @@ export type WatchEvent = {
   readonly expiresAtMs: number;
   /** Of a leaderless bucket: all values, where several stand side by side. */
   readonly siblings?: readonly Buffer[];
+  /** The put attached the key to a lease. */
+  readonly isLeased?: true;
 };
 
 /** Takes the events of an answer, as many as fit, and makes a message of them. */
@@ -237,9 +239,10 @@ export class Standing {
   }
 
   add(change: Change): boolean {
-    const { kind, key, value, revision, expiresAtMs } = change;
+    const { kind, key, value, revision, expiresAtMs, isLeased } = change;
     const event = { op: changeWords[kind], key, revision, expiresAtMs };
-    return this.question.events.add(value === undefined || kind !== KeyChange.Put ? event : { ...event, value });
+    if (kind !== KeyChange.Put) return this.question.events.add(event);
+    return this.question.events.add({ ...event, ...(value && { value }), ...(isLeased && { isLeased }) });
   }
 
   told(isCaughtUp: boolean): WatchAnswer {

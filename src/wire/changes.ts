@@ -32,6 +32,8 @@ export type ShardChange = {
   /** There is a value, and it is not here. */
   lacksValue: boolean;
   expiresAtMs: number;
+  /** The put attached the key to a lease. */
+  isLeased?: boolean;
 };
 
 export type ShardChanges = {

@@ -263,6 +263,8 @@ export type ScanPair = {
   expiresAtMs: number;
   /** Of a leaderless bucket: the other values, where several stand side by side. */
   beside?: { readonly values: readonly Buffer[] } | null;
+  /** The lease that the key is attached to, as `leases.ts` writes it. */
+  lease?: Buffer | null;
   /** Keys up to this place that are counted. */
   count?: number;
 };

@@ -329,7 +329,7 @@ function cut(told: ShardChanges, room: number): ShardChanges {
   return told;
 }
 
-const toldChange = ({ revision, kind, bucketId, key, value, expiresAtMs }: Change): ShardChange => ({
+const toldChange = ({ revision, kind, bucketId, key, value, expiresAtMs, isLeased }: Change): ShardChange => ({
   revision,
   kind,
   bucketId,
@@ -337,6 +337,7 @@ const toldChange = ({ revision, kind, bucketId, key, value, expiresAtMs }: Chang
   value: value ?? none,
   lacksValue: value === undefined && kind === KeyChange.Put,
   expiresAtMs,
+  ...(isLeased && { isLeased }),
 });
 
 const toldRemoval = (removal: Removal): ShardChange => toldChange({ ...removal, value: undefined, expiresAtMs: 0 });

@@ -8,7 +8,7 @@
  * 3. A shard is what it is in the client's map: one that was split since is answered for with all its halves, or not at all.
  */
 import { type Clock, emptyBytes, isRingraftError, type Logger, messageOf, type ShardId } from '../../base/index.js';
-import type { ScanPageResult, Store } from '../../kv/index.js';
+import type { ScanPageResult, ScanQuery, Store } from '../../kv/index.js';
 import type { Leaderless, LeaderlessBucket } from '../../leaderless/index.js';
 import { ringHash } from '../../ring/index.js';
 import {
@@ -171,6 +171,13 @@ export class ScanServer {
     );
   }
 
+  private leasesIn(groups: readonly Group[], { bucketId }: ScanRequest): Pick<ScanQuery, 'holding'> {
+    const { store, maps } = this.parts;
+    const tables = new Map(groups.map(({ shardId }) => [shardId, store.leasesOf(shardId)]));
+    if (![...tables.values()].some(({ size }) => size > 0)) return {};
+    return { holding: (key) => tables.get(maps.shardAt(ringHash(key)))?.holding(bucketId, key) };
+  }
+
   /** The index here may hide keys, and others have one. */
   private isForOthers({ raft }: Group): boolean {
     return this.parts.store.damage.index !== undefined && raft.configuration.voters.length > 1;
@@ -214,7 +221,7 @@ export class ScanServer {
     if (!isWhole()) answer({ ...empty, notLed: request.shards });
     else if (asked === undefined) {
       const lt = request.lt.length === 0 ? undefined : request.lt;
-      store.scan(request.bucketId, { ...page, gte: request.gte, lt }, give);
+      store.scan(request.bucketId, { ...page, gte: request.gte, lt, ...this.leasesIn(readFrom, request) }, give);
     } else {
       const shardIds = readFrom.map(({ shardId }) => shardId);
       store.find(shardIds, { ...page, ...this.queries.detailsOf(request, asked) }, give);

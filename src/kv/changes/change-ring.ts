@@ -23,6 +23,8 @@ export type Change = {
   readonly value: Buffer | undefined;
   /** Milliseconds since 1970; 0: never. */
   readonly expiresAtMs: number;
+  /** The put attached the key to a lease. */
+  readonly isLeased?: true;
 };
 
 export type ChangedKey = Pick<Change, 'revision' | 'kind' | 'bucketId' | 'key'>;
@@ -42,6 +44,8 @@ const bucketAt = 19;
 const keyLengthAt = 21;
 const valueLengthAt = 23;
 const headerBytes = 27;
+/** Set in the byte of the kind. */
+const leasedBit = 0x80;
 const noValue = 0xffff_ffff;
 /** A longer value is read when it is asked for. */
 const maxKeptValueBytes = 1024;
@@ -99,6 +103,12 @@ export class ChangeRing {
     if (isKept) copyBytes(value, bytes, at + headerBytes + key.length);
     head.lastChange = this.next + 1;
     this.next += size;
+  }
+
+  /** The shard's newest change, which was noted just now, attached its key to a lease. */
+  noteLeased({ lastChange }: ChangeHead): void {
+    const at = ((lastChange - 1) % this.bytes.length) + kindAt;
+    this.bytes[at] = (this.bytes[at] as number) | leasedBit;
   }
 
   private isKept(place: number): boolean {
@@ -174,7 +184,7 @@ export class ChangeRing {
     const { bytes } = this;
     return {
       revision: u48At(bytes, at),
-      kind: bytes[at + kindAt] as KeyChange,
+      kind: ((bytes[at + kindAt] as number) & ~leasedBit) as KeyChange,
       bucketId: this.bucketAt(at),
       key: Buffer.from(bytes.subarray(at + headerBytes, this.keyEnd(at))),
     };
@@ -184,10 +194,11 @@ export class ChangeRing {
     const { bytes } = this;
     const keyEnd = this.keyEnd(at);
     const valueBytes = u32At(bytes, at + valueLengthAt);
-    return {
+    const change = {
       ...this.readKey(at),
       value: valueBytes === noValue ? undefined : Buffer.from(bytes.subarray(keyEnd, keyEnd + valueBytes)),
       expiresAtMs: u48At(bytes, at + expiresAt),
     };
+    return (bytes[at + kindAt] as number) & leasedBit ? { ...change, isLeased: true } : change;
   }
 }

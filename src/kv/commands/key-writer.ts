@@ -64,6 +64,14 @@ export class KeyWriter {
     return revision;
   }
 
+  /** A put that attaches the key to a lease. */
+  putLeased(shard: ShardState, command: Command, lease: Lease, before?: Known): number {
+    const revision = this.put(shard, command, shard.expiryOf(command.expiresAtMs), command.value, before);
+    this.parts.changes.noteLeased(shard);
+    this.hang(shard, lease, command, revision);
+    return revision;
+  }
+
   /** The key is as it was elsewhere, with its revision: nobody is told of a change. */
   restore(shard: ShardState, of: KeyOf, newest: Version, endMs: number, versions: Buffer): void {
     const { values, pipeline, reader, buckets } = this.parts;

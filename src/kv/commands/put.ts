@@ -33,7 +33,5 @@ function putLeased(
   const lease = shard.leases.find(command.bucketId, name, wanted);
   if (lease === undefined) return { code: leaseOver, revision: 0, found: false };
   if (shard.leases.keyCount >= maxHangingKeys) return { code: tooLarge, revision: 0, found: false };
-  const revision = writer.put(shard, command, shard.expiryOf(command.expiresAtMs), command.value, before);
-  writer.hang(shard, lease, command, revision);
-  return { code: 0, revision, found: true };
+  return { code: 0, revision: writer.putLeased(shard, command, lease, before), found: true };
 }

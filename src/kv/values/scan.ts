@@ -11,7 +11,7 @@
 import { type BucketId, emptyBytes, mapKey } from '../../base/index.js';
 import type { Engine } from '../../engine/index.js';
 import { ringHash } from '../../ring/index.js';
-import type { ScanPair } from '../../wire/index.js';
+import { encodeLease, type LeaseReference, type ScanPair } from '../../wire/index.js';
 import { dataKey, indexKey, indexRange, userKeyOfIndexKey } from '../records/keys.js';
 import { checkKey } from '../records/pair-check.js';
 import { isLive, type StoredValue, valueIn } from '../records/stored-values.js';
@@ -33,10 +33,15 @@ export type ScanQuery = {
   readonly nowMs: number;
   /** A key whose value does not read is given, with an empty one. Else the scan ends with an error. */
   readonly takesDamaged?: boolean;
+  /** The lease that a key is attached to now. Absent: the pairs name no leases. */
+  readonly holding?: (key: Buffer) => Holding;
 };
 
+/** `revision` is that of the write that attached the key. */
+type Holding = { readonly revision: number; readonly lease: LeaseReference } | undefined;
+
 /** What a page is to hold, whatever its names are. */
-export type PageQuery = Pick<ScanQuery, 'keysOnly' | 'limit' | 'maxBytes' | 'nowMs' | 'takesDamaged'>;
+export type PageQuery = Pick<ScanQuery, 'keysOnly' | 'limit' | 'maxBytes' | 'nowMs' | 'takesDamaged' | 'holding'>;
 
 export type ScanPageResult = {
   readonly pairs: readonly ScanPair[];
@@ -189,8 +194,10 @@ class Scan {
       const key = this.names.keyOf(name);
       return dataKey(this.bucketId, ringHash(key), key);
     });
+    const { holding } = this.query;
+    const held = holding && wanted.map((name) => holding(this.names.keyOf(name)));
     const goOn = (stored: readonly (StoredValue | undefined)[]): void => {
-      if (this.add(wanted, stored)) this.collect(names.slice(room), isLast);
+      if (this.add(wanted, stored, held)) this.collect(names.slice(room), isLast);
       else this.end(undefined, true);
     };
     this.parts.reader.fetch(dataKeys, (error, found, damaged) => {
@@ -221,19 +228,31 @@ class Scan {
   }
 
   /** False: the page is full, and there may be more. */
-  private add(names: readonly Buffer[], stored: readonly (StoredValue | undefined)[]): boolean {
+  private add(
+    names: readonly Buffer[],
+    stored: readonly (StoredValue | undefined)[],
+    held?: readonly Holding[],
+  ): boolean {
     const { keysOnly, limit, maxBytes, nowMs } = this.query;
     for (const [at, name] of names.entries()) {
       const value = stored[at];
       if (value === undefined || !isLive(value, nowMs) || !this.names.holds(name, value)) continue;
       const shown = keysOnly ? emptyBytes : valueIn(value);
-      const bytes = name.length + shown.length + pairOverheadBytes;
+      const lease = held && this.leaseOf(name, value, held[at]);
+      const bytes = name.length + shown.length + (lease?.length ?? 0) + pairOverheadBytes;
       const isFull = this.pairs.length >= limit || this.bytes + bytes > maxBytes;
       if (isFull && this.pairs.length > 0) return false;
-      this.pairs.push({ key: name, value: shown, revision: value.revision, expiresAtMs: value.expiresAtMs });
+      const pair = { key: name, value: shown, revision: value.revision, expiresAtMs: value.expiresAtMs };
+      this.pairs.push(lease === undefined ? pair : { ...pair, lease });
       this.bytes += bytes;
     }
     return true;
+  }
+
+  /** The key may have been written while it was read: the value is that of `before`, or a newer one. */
+  private leaseOf(name: Buffer, { revision }: StoredValue, before: Holding): Buffer | undefined {
+    const held = before?.revision === revision ? before : this.query.holding?.(this.names.keyOf(name));
+    return held?.revision === revision ? encodeLease(held.lease) : undefined;
   }
 
   private end(error: Error | undefined, more: boolean): void {

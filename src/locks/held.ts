@@ -1,14 +1,15 @@
-/** What is held by a lease and a place in line: a lock, a place of a semaphore, an office that somebody was elected to. */
-import { type Clock, checkArgument, optionKind, RingraftError, randomId, refuseOptions } from '../base/index.js';
+/** Locks, semaphores and elections. Each is held through a lease and a place in a line. */
+import { checkArgument, isRingraftError, optionKind, RingraftError, refuseOptions } from '../base/index.js';
 import type { Key } from '../client/index.js';
 import { KeptLease } from './kept-lease.js';
-import { Line } from './line.js';
+import { type Line, type LineKind, lineOf, newPlaceId, Place } from './line.js';
 import type { LockParts } from './parts.js';
+import { Wait } from './wait.js';
 
 export type HoldOptions = {
-  /** Who is gone for so long holds it no more. */
+  /** A holder that does not renew for this long loses the lock. */
   readonly ttlMs: number;
-  /** How long to wait for it; undefined: as long as it takes. */
+  /** How long to wait for other clients. 0: a try-lock; undefined: as long as it takes. */
   readonly waitMs?: number | undefined;
   /** Ends the waiting. */
   readonly signal?: AbortSignal | undefined;
@@ -17,12 +18,12 @@ export type HoldOptions = {
 export class Held {
   constructor(
     readonly name: string,
-    /** Greater than that of any holder before: give it to whatever is guarded, and have it refuse a lesser one than it has seen. */
+    /** The fencing token, greater than that of any earlier holder. The guarded resource should refuse a smaller one than it has seen. */
     readonly fencing: number,
     protected readonly lease: KeptLease,
   ) {}
 
-  /** Aborted when it may be somebody else's from now on; not by `release`. */
+  /** Aborted when the lock may be lost. `release` does not abort it. */
   get signal(): AbortSignal {
     return this.lease.signal;
   }
@@ -32,7 +33,7 @@ export class Held {
     return this.lease.isHeld;
   }
 
-  /** Gives it to the next one. */
+  /** Passes it to the next waiter. */
   release(): Promise<void> {
     return this.lease.release();
   }
@@ -42,7 +43,7 @@ export class Held {
   }
 }
 
-/** The value of the one who leads stands under one key, which hangs on the lease. */
+/** The leader's value is stored under one key, which is attached to the lease. */
 export class Elected<Value = Key> extends Held {
   constructor(
     private readonly parts: LockParts,
@@ -54,10 +55,12 @@ export class Elected<Value = Key> extends Held {
     super(name, fencing, lease);
   }
 
-  /** Says something else of the leader. LEASE_OVER: it leads no more. */
+  /** Replaces the leader's value. LEASE_OVER: this client no longer leads. */
   async proclaim(value: Value, ...surplus: []): Promise<void> {
     refuseOptions('proclaim', surplus);
     const { keys, bucket } = this.parts;
+    // The lease may outlive a place that was removed, and the key may belong to the next leader by now.
+    this.signal.throwIfAborted();
     const { name: lease, revision: leaseRevision } = this.lease;
     await keys.put(bucket, leaderKey(this.name), this.encode(value), { lease, leaseRevision });
   }
@@ -76,48 +79,59 @@ export function taggedName(name: string): string {
   return /\{[^}]+\}/.test(name) ? name : `{${name}}`;
 }
 
-/** Where the value of the one who was elected stands. */
+/** The key of the elected leader's value. */
 export const leaderKey = (name: string): string => `${taggedName(name)}/leader`;
 
-/** Aborted when the time is over, or the caller wants no more. */
-function waiting(clock: Clock, name: string, { waitMs, signal }: HoldOptions): { signal: AbortSignal; end(): void } {
-  const control = new AbortController();
-  const timeOut = (): void =>
-    control.abort(new RingraftError('TIMEOUT', `others hold ${name}, and did not let go of it within ${waitMs} ms`));
-  const timer = waitMs === undefined ? undefined : clock.after(waitMs, timeOut);
-  const giveUp = (): void =>
-    control.abort(new RingraftError('CLOSED', 'the caller gave up: the signal was aborted', { cause: signal?.reason }));
-  if (signal?.aborted === true) giveUp();
-  signal?.addEventListener('abort', giveUp);
-  const end = (): void => {
-    timer?.cancel();
-    signal?.removeEventListener('abort', giveUp);
-  };
-  return { signal: control.signal, end };
-}
-
 type Holding = { readonly lease: KeptLease; readonly fencing: number };
+/** The last step of an acquisition. Like the others, it is repeated with a new place if the lease is lost meanwhile. */
+type Finish = (place: Place) => Promise<void>;
+
+/** Takes one place in line. undefined: the place was lost, and is cleared away. */
+async function attempt(
+  parts: LockParts,
+  line: Line,
+  ttlMs: number,
+  wait: Wait,
+  finish?: Finish,
+): Promise<Holding | undefined> {
+  const id = newPlaceId(parts);
+  const lease = await KeptLease.grantOwn(parts, line.places + id, ttlMs, id, wait);
+  try {
+    const place = new Place(parts, line, id, lease, wait, AbortSignal.any([wait.signal, lease.signal]));
+    const fencing = await place.acquire();
+    await finish?.(place);
+    if (lease.isHeld) return { lease, fencing };
+    throw lease.signal.reason;
+  } catch (error) {
+    if (isRingraftError(error, 'LEASE_OVER') && !wait.signal.aborted) {
+      // A new leader gives the old lease its full TTL again, and the client would wait behind its own old place.
+      await wait.retry(() => lease.release());
+      wait.noteObstacle(error);
+      return undefined;
+    }
+    // If this fails, the lease expires.
+    await lease.release().catch(() => {});
+    throw error;
+  }
+}
 
 async function hold(
   parts: LockParts,
-  kind: 'lock' | 'semaphore' | 'election',
+  kind: LineKind,
   name: string,
   limit: number,
   options: HoldOptions,
+  finish?: Finish,
 ): Promise<Holding> {
-  const prefix = `${taggedName(name)}/${kind}/`;
-  const { signal, end } = waiting(parts.clock, name, options);
-  let lease: KeptLease | undefined;
+  const line = lineOf(taggedName(name), kind, limit);
+  const wait = new Wait(parts.clock, name, options.waitMs, options.signal);
   try {
-    lease = await KeptLease.grantOwn(parts, prefix + randomId(parts.random).toString('hex'), options.ttlMs, signal);
-    const all = AbortSignal.any([signal, lease.signal]);
-    return { lease, fencing: await new Line(parts, prefix, limit).enter(lease, all) };
-  } catch (error) {
-    // Where that fails it ends by itself.
-    await lease?.release().catch(() => {});
-    throw error;
+    for (;;) {
+      const holding = await attempt(parts, line, options.ttlMs, wait, finish);
+      if (holding !== undefined) return holding;
+    }
   } finally {
-    end();
+    wait.end();
   }
 }
 
@@ -126,7 +140,7 @@ export async function lock(parts: LockParts, name: string, options: HoldOptions)
   return new Held(name, fencing, lease);
 }
 
-/** One of so many places. Everybody has to name the same number. */
+/** Acquires one of `limit` permits. All clients must give the same limit. */
 export async function semaphore(parts: LockParts, name: string, limit: number, options: HoldOptions): Promise<Held> {
   if (!Number.isSafeInteger(limit) || limit < 1) {
     throw new RingraftError('BAD_REQUEST', `a semaphore has a whole number of places from 1, not ${limit}`);
@@ -143,13 +157,8 @@ export async function elect<Value>(
   encode: (value: Value) => Key,
   options: HoldOptions,
 ): Promise<Elected<Value>> {
-  const { lease, fencing } = await hold(parts, 'election', name, 1, options);
-  const elected = new Elected(parts, encode, name, fencing, lease);
-  try {
-    await elected.proclaim(value);
-    return elected;
-  } catch (error) {
-    await elected.release().catch(() => {});
-    throw error;
-  }
+  const encoded = encode(value);
+  const proclaim: Finish = (place) => place.publish(leaderKey(name), encoded);
+  const { lease, fencing } = await hold(parts, 'election', name, 1, options, proclaim);
+  return new Elected(parts, encode, name, fencing, lease);
 }

@@ -74,11 +74,19 @@ export const adminPermissions = (roots: SubjectRoots): Permissions => ({
 
 const withAllBelow = (subject: string): readonly string[] => [subject, `${subject}.>`];
 
+/** The keys of a grant. A lock named `web.job` has its keys under `{web.job}/`, so a grant of `web.>` includes `{web.>`. */
+const keyPatterns = (keyTokens: readonly string[]): readonly string[] => {
+  const pattern = [...keyTokens, '>'].join('.');
+  return [pattern, `{${pattern}`];
+};
+
 function grantSubjects({ bucket, keyTokens }: Grant, subjectPrefix: string): readonly string[] {
   if (keyTokens === undefined) {
     return bucketOperations.flatMap((operation) => withAllBelow(`${subjectPrefix}.${operation}.${bucket}`));
   }
-  return keyOperations.map((operation) => [subjectPrefix, operation, bucket, ...keyTokens, '>'].join('.'));
+  return keyPatterns(keyTokens).flatMap((keys) =>
+    keyOperations.map((operation) => `${subjectPrefix}.${operation}.${bucket}.${keys}`),
+  );
 }
 
 /** Behind the tokens of the domain. The stream is the bucket; a body may name its keys alone, so who is limited to keys has no such form. */
@@ -101,9 +109,9 @@ function grantInDomain({ bucket, keyTokens }: Grant): readonly string[] {
 }
 
 function announcedTo({ bucket, keyTokens }: Grant, subjectPrefix: string): readonly string[] {
-  const place = [announcements(subjectPrefix), bucket, ...(keyTokens ?? [])].join('.');
+  const place = `${announcements(subjectPrefix)}.${bucket}`;
   // What has no subject of its own is announced on that of the bucket, and may be any key.
-  return keyTokens === undefined ? withAllBelow(place) : [`${place}.>`];
+  return keyTokens === undefined ? withAllBelow(place) : keyPatterns(keyTokens).map((keys) => `${place}.${keys}`);
 }
 
 /** Discovery without STATS: the last error of an endpoint may speak of another's bucket. */

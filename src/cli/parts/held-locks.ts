@@ -1,6 +1,4 @@
 /** Locks and elections of kvctl: what they need, how they are waited for, and how a command runs for as long as one is held. */
-import { spawn } from 'node:child_process';
-import { constants } from 'node:os';
 import { systemRandom } from '../../base/index.js';
 import type { Held, HoldOptions, LockParts } from '../../locks/index.js';
 import { exitCodes } from '../../terminal/index.js';
@@ -8,10 +6,9 @@ import { parseDuration } from '../../text/index.js';
 import { type Arguments, optionalText } from '../frame/command.js';
 import type { Context } from '../frame/context.js';
 import type { Argv } from '../frame/yargs.js';
+import { Job } from './job.js';
 
 const usualTtl = '10s';
-/** From TERM to KILL. */
-const patienceMs = 5000;
 
 export const withHolding = (parser: Argv): Argv =>
   parser
@@ -23,14 +20,14 @@ export const withHolding = (parser: Argv): Argv =>
     .option('wait', {
       type: 'string',
       requiresArg: true,
-      describe: 'Give up after this long (exit code 6) [default: as long as it takes]',
+      describe: 'Give up after this long (exit code 6); 0: try once [default: as long as it takes]',
     });
 
 export function holdOptions(context: Context, args: Arguments): HoldOptions {
   const wait = optionalText(args, 'wait');
   return {
     ttlMs: parseDuration(optionalText(args, 'ttl') ?? usualTtl),
-    waitMs: wait === undefined ? undefined : parseDuration(wait),
+    waitMs: wait === undefined ? undefined : parseDuration(wait, 0),
     signal: context.signal,
   };
 }
@@ -47,14 +44,10 @@ export async function lockParts(context: Context): Promise<LockParts> {
 
 const passedOn = ['SIGTERM', 'SIGHUP', 'SIGINT', 'SIGQUIT', 'SIGUSR1', 'SIGUSR2'] as const;
 
-/** Until it is called again signals are for the command alone: who ended before it would let go of the lock. */
-function passSignals(kill: (signal: NodeJS.Signals) => void, isAtTerminal: boolean): () => void {
+/** Until the result is called, signals go to the command. If one ended kvctl, the command would go on without the lock. */
+function passSignals(pass: (signal: NodeJS.Signals) => void): () => void {
   const before = process.rawListeners('SIGINT') as NodeJS.SignalsListener[];
   process.removeAllListeners('SIGINT');
-  const pass = (signal: NodeJS.Signals): void => {
-    // A terminal tells the command itself.
-    if (!isAtTerminal || (signal !== 'SIGINT' && signal !== 'SIGQUIT')) kill(signal);
-  };
   for (const signal of passedOn) process.on(signal, pass);
   return () => {
     for (const signal of passedOn) process.off(signal, pass);
@@ -62,33 +55,28 @@ function passSignals(kill: (signal: NodeJS.Signals) => void, isAtTerminal: boole
   };
 }
 
-/** Its exit code, as a shell has it; that of a conflict where it was ended because the lock was lost. */
+/** Resolves with the command's exit code as a shell reports it, or with that of a conflict if the lock was lost. */
 export async function runWhileHeld(context: Context, held: Held, words: readonly string[]): Promise<number> {
   const { io, args } = context;
-  const [command, ...rest] = words as readonly [string, ...string[]];
   const variables = { KV_LOCK: held.name, KV_FENCING: String(held.fencing), KV_BUCKET: args.bucket };
-  // Before there is a command: one that came in between would end kvctl, and the command would go on without the lock.
-  const restore = passSignals((signal) => void child.kill(signal), io.in.isTTY === true);
-  const child = spawn(command, rest, { stdio: 'inherit', env: { ...io.env, ...variables } });
-  let killing: NodeJS.Timeout | undefined;
+  const job = new Job(words, io.env, variables);
+  const restore = passSignals((signal) => {
+    // A terminal sends these to the command itself.
+    if (io.in.isTTY === true && job.sharesTerminal && (signal === 'SIGINT' || signal === 'SIGQUIT')) return;
+    job.pass(signal);
+  });
   const end = (): void => {
     io.err.write(`kvctl: ${held.name} was lost: the command is ended\n`);
-    child.kill('SIGTERM');
-    killing = setTimeout(() => child.kill('SIGKILL'), patienceMs);
+    job.terminate();
   };
-  held.signal.addEventListener('abort', end);
-  if (held.signal.aborted) end();
   try {
-    return await new Promise<number>((resolve, reject) => {
-      child.on('error', reject);
-      child.on('close', (code, signal) => {
-        const own = code ?? 128 + (signal === null ? 0 : constants.signals[signal]);
-        resolve(held.signal.aborted ? exitCodes.conflict : own);
-      });
-    });
+    const exited = job.run();
+    held.signal.addEventListener('abort', end);
+    if (held.signal.aborted) end();
+    const code = await exited;
+    return held.signal.aborted ? exitCodes.conflict : code;
   } finally {
     held.signal.removeEventListener('abort', end);
-    clearTimeout(killing);
     restore();
   }
 }
@@ -106,5 +94,5 @@ export async function holdOn(context: Context, held: Held): Promise<number> {
   return exitCodes.conflict;
 }
 
-/** Whoever waits is not kept waiting by what goes wrong here: the lease ends by itself. */
+/** If the release fails, the lease expires. */
 export const letGo = (held: Held): Promise<void> => held.release().catch(() => {});

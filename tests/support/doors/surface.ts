@@ -52,7 +52,7 @@ function classes({ direct, admin }: Opened['doors']): Comparison[] {
     ['store', 'Watch', [], 'since next return asyncIterator'],
     ['store', 'Replica', [], 'ready get has size isCurrent fresh close iterator asyncDispose'],
     ['locks', 'Elected', [], `${held} name fencing proclaim`],
-    ['locks', 'KeptLease', [], `${held} grant grantOwn name revision ttlMs`],
+    ['locks', 'KeptLease', [], `${held} grant grantOwn require checkOnChange name revision ttlMs`],
     [
       'client',
       'Client',

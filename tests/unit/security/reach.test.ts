@@ -142,11 +142,14 @@ const subjectsOf = (permission: string, tail: readonly string[]): readonly strin
     .map((token) => ({ '*': [...verbTokens, ...bucketNames], '>': [tail.join('.')] })[token] ?? [token])
     .reduce((heads, tokens) => heads.flatMap((head) => tokens.map((token) => `${head}.${token}`)));
 
+/** The keys of a lock have a brace before its name. */
+const isUnder = (key: string, prefix: string): boolean => key.startsWith(prefix) || key.startsWith(`{${prefix}`);
+
 const isGranted = (grants: readonly Grant[], { bucket, key }: Pick<Access, 'bucket' | 'key'>): boolean =>
   grants.some(
     (grant) =>
       grant.bucket === bucket &&
-      (key === undefined || grant.keyTokens === undefined || key.startsWith(`${grant.keyTokens.join('.')}.`)),
+      (key === undefined || grant.keyTokens === undefined || isUnder(key, `${grant.keyTokens.join('.')}.`)),
   );
 
 const isAllowed = (permissions: readonly string[], subject: string): boolean =>

@@ -1,0 +1,38 @@
+/** The running processes of this machine: from /proc where it exists, because small containers have no `ps`, and from `ps` elsewhere. */
+import { spawnSync } from 'node:child_process';
+import { existsSync, readdirSync, readFileSync } from 'node:fs';
+
+export type ProcessRow = { readonly pid: number; readonly parent: number; readonly group: number };
+
+/** Empty if the process has exited or belongs to another user. */
+function procFile(pid: number | string, name: string): string {
+  try {
+    return readFileSync(`/proc/${pid}/${name}`, 'utf8');
+  } catch {
+    return '';
+  }
+}
+
+/** Each line has the pid, state, parent and process group. */
+function lines(): readonly string[] {
+  if (!existsSync('/proc/self/stat')) {
+    const columns = ['pid=', 'stat=', 'ppid=', 'pgid='].flatMap((column) => ['-o', column]);
+    return (spawnSync('ps', ['-A', ...columns], { encoding: 'utf8' }).stdout ?? '').split('\n');
+  }
+  const pids = readdirSync('/proc').filter((name) => /^\d+$/.test(name));
+  // The program's name is in parentheses, and may contain any character.
+  return pids.map((pid) => procFile(pid, 'stat').replace(/\(.*\)/s, ''));
+}
+
+/** Without zombies. */
+export const runningProcesses = (): readonly ProcessRow[] =>
+  lines().flatMap((line) => {
+    const [pid, state = 'Z', parent, group] = line.trim().split(/\s+/);
+    return state.startsWith('Z') ? [] : [{ pid: Number(pid), parent: Number(parent), group: Number(group) }];
+  });
+
+/** Whether the process was started with all these environment variables. Always false without /proc. */
+export function hasVariables(pid: number, variables: Readonly<Record<string, string>>): boolean {
+  const environment = procFile(pid, 'environ').split('\0');
+  return Object.entries(variables).every(([name, value]) => environment.includes(`${name}=${value}`));
+}

@@ -6,7 +6,7 @@ import type { Chain, Layer } from './chain.js';
 import { sha256Of } from './file-writer.js';
 import { LatestLines } from './latest-lines.js';
 import type { BackupFile, Holds, Manifest } from './manifest.js';
-import { type Line, linesIn } from './records.js';
+import { keyIn, type Line, linesIn } from './records.js';
 
 const unpacked = promisify(gunzip);
 
@@ -38,6 +38,17 @@ export async function* keyLines(chain: Chain, bucketId: number, onFile: OnFile):
     }
     await passLayer(layer, latest, ids, onFile);
   }
+}
+
+/** How many keys of the bucket with this prefix were on a lease. */
+export async function countLeased({ newest }: Chain, bucketId: number, prefix: Buffer): Promise<number> {
+  let count = 0;
+  for (const file of filesWith(newest.manifest, 'leases', new Set([bucketId]))) {
+    for (const line of await readLines(newest, file)) {
+      if (line.bucket === bucketId && keyIn(line)?.subarray(0, prefix.length).equals(prefix) === true) count++;
+    }
+  }
+  return count;
 }
 
 /** All keys of this backup were taken: what follows is of older ones. */

@@ -20,6 +20,8 @@ export type Line = VersionLine & {
   /** Of a key: the lease that it hangs on. Without a key: a lease. */
   readonly lease?: string;
   readonly leaseB64?: string;
+  /** Of a leased key: its writer gave it `expiresAtMs`. Without this mark that may be the TTL of its bucket. */
+  readonly isOwnExpiry?: boolean;
   readonly ttlMs?: number;
   /** What older backups have of the key counts no more, and there is nothing else. */
   readonly gone?: boolean;

@@ -11,7 +11,7 @@ import { askBuckets, createUniqueIndex, orderBucket, type ShownBucket } from '..
 import { type BucketWish, boundsOfBucket, liveBucket, type MapBucket, mirrorsBucket } from '../wire/index.js';
 import type { Chain } from './chain.js';
 import { interimName, isInterim } from './manifest.js';
-import { keyLines, mergingLines } from './reading.js';
+import { countLeased, keyLines, mergingLines } from './reading.js';
 import { putRecords } from './restored-records.js';
 import { RestoringKeys, type RestoringParts } from './restoring-keys.js';
 
@@ -31,6 +31,8 @@ export type RestoreOptions = {
 export type Restored = {
   readonly bucket: string;
   readonly keys: number;
+  /** Keys of the backup that were on a lease and were not restored. Absent: none. */
+  readonly leasedLeftOut?: number;
   /** The cluster that it followed as a mirror. It follows none now. */
   readonly followed?: string;
 };
@@ -46,6 +48,8 @@ type Wanted = {
 const isOfUsers = (name: string): boolean => !isInterim(name) && name !== mirrorsBucket;
 
 const isLeaderless = ({ bucket }: Wanted): boolean => bucket.mode === 'leaderless';
+
+const leftOutOf = (leasedLeftOut: number) => leasedLeftOut > 0 && { leasedLeftOut };
 
 export async function restoreBackup(
   parts: RestoringParts & { readonly random: Random },
@@ -64,7 +68,7 @@ export async function restoreBackup(
   const known = await checkNames(parts.client, wanted, options.replaces);
   try {
     for (const one of wanted) await createInterim(parts.client, one, known);
-    const counts = await fill(parts, chain, wanted).catch(async (error: unknown) => {
+    const { counts, leftOut } = await fill(parts, chain, wanted).catch(async (error: unknown) => {
       if (isRingraftError(error, 'NOT_FOUND')) await checkInterims(parts.client, wanted);
       throw error;
     });
@@ -77,6 +81,7 @@ export async function restoreBackup(
     return wanted.map(({ name, bucket: { id, mirror } }) => ({
       bucket: name,
       keys: counts.get(id) ?? 0,
+      ...leftOutOf(leftOut.get(id) ?? 0),
       ...(mirror && { followed: mirror.from }),
     }));
   } catch (error) {
@@ -114,7 +119,9 @@ async function restoreKeys(parts: RestoringParts, chain: Chain, wanted: Wanted, 
   const lines = isLeaderless(wanted)
     ? mergingLines(chain, bucket.id, parts.onFile)
     : keyLines(chain, bucket.id, parts.onFile);
-  return { bucket: name, keys: await putRecords(parts, name, { lines, prefix, merge: merging?.kind }) };
+  const leftOut = await countLeased(chain, bucket.id, prefix);
+  const keys = await putRecords(parts, name, { lines, prefix, merge: merging?.kind });
+  return { bucket: name, keys, ...leftOutOf(leftOut) };
 }
 
 /** What is in use is not replaced unless somebody says so. */
@@ -175,7 +182,7 @@ async function fill(
   parts: RestoringParts,
   chain: Chain,
   wanted: readonly Wanted[],
-): Promise<ReadonlyMap<number, number>> {
+): Promise<Pick<RestoringKeys, 'counts' | 'leftOut'>> {
   const led = wanted.filter((one) => !isLeaderless(one));
   const targets = new Map(led.map(({ bucket, interim }) => [bucket.id, interim]));
   const restoring = new RestoringKeys(parts, chain, targets);
@@ -189,7 +196,7 @@ async function fill(
   // Their time runs from here on.
   await restoring.restoreLeases();
   for (const [id, count] of restoring.counts) counts.set(id, count);
-  return counts;
+  return { counts, leftOut: restoring.leftOut };
 }
 
 async function addIndexes({ client, clock, signal }: RestoringParts, { bucket, interim: name }: Wanted): Promise<void> {

@@ -4,10 +4,10 @@
  *
  * Invariant: before the first key every shard knows which revisions were given out, so whatever is written later has a greater one.
  */
-import { type Clock, isRingraftError, RingraftError } from '../base/index.js';
+import { type Clock, isRingraftError, RingraftError, supports } from '../base/index.js';
 import type { RingraftClient, Settled } from '../client/index.js';
 import { ringHash } from '../ring/index.js';
-import type { RestoredKey } from '../wire/index.js';
+import { levelOf, type RestoredKey, type Version } from '../wire/index.js';
 import type { Chain } from './chain.js';
 import { LatestLines } from './latest-lines.js';
 import type { BackupFile, Manifest } from './manifest.js';
@@ -44,6 +44,10 @@ export class RestoringKeys {
   private readonly inFlight = new Set<Promise<void>>();
   private failure: unknown;
   readonly counts = new Map<number, number>();
+  /** By bucket: leased keys that were not restored. */
+  readonly leftOut = new Map<number, number>();
+  private keepsLeasedRevisions = false;
+  private writtenAnew: Promise<unknown> = Promise.resolve();
   private readonly floor: number;
 
   constructor(
@@ -123,9 +127,10 @@ export class RestoringKeys {
     if (this.parts.signal.aborted) throw new RingraftError('CLOSED', 'interrupted');
     if (this.failure !== undefined) throw this.failure;
     const sending = this.send(this.targets.get(bucket) as string, keys).then(
-      () => {
+      (leftOut) => {
         this.inFlight.delete(sending);
-        this.counts.set(bucket, (this.counts.get(bucket) ?? 0) + keys.length);
+        this.counts.set(bucket, (this.counts.get(bucket) ?? 0) + keys.length - leftOut);
+        this.leftOut.set(bucket, (this.leftOut.get(bucket) ?? 0) + leftOut);
       },
       (error: unknown) => {
         this.inFlight.delete(sending);
@@ -135,19 +140,52 @@ export class RestoringKeys {
     this.inFlight.add(sending);
   }
 
-  private async send(target: string, keys: readonly RestoredKey[]): Promise<void> {
-    const outcomes: readonly Settled<unknown>[] = await this.parts.client.restoreMany(target, keys, writeMs);
+  /** Gives how many keys were left out, because their lease ended before they were written. */
+  private async send(target: string, keys: readonly RestoredKey[]): Promise<number> {
+    const outcomes = await this.write(target, keys);
     for (const outcome of outcomes) {
-      // Its lease ended before all were there: so it would have gone.
       if (!outcome.ok && !isRingraftError(outcome.error, 'LEASE_OVER')) throw outcome.error;
     }
+    return outcomes.filter(({ ok }) => !ok).length;
+  }
+
+  private async write(target: string, keys: readonly RestoredKey[]): Promise<readonly Settled<unknown>[]> {
+    const { client } = this.parts;
+    if (keys[0]?.lease === undefined || this.keepsLeasedRevisions) return client.restoreMany(target, keys, writeMs);
+    // A legacy record is filed under the revision of its key, and would overwrite that of a live key. So the keys get new revisions, in
+    // the order of their old ones: that is their order in the line of a lock.
+    const written = this.writtenAnew.then(() => this.putInOrder(target, keys));
+    this.writtenAnew = written.catch(() => {});
+    return written;
+  }
+
+  private async putInOrder(target: string, keys: readonly RestoredKey[]): Promise<readonly Settled<unknown>[]> {
+    const { client, clock } = this.parts;
+    const outcomes: Settled<unknown>[] = [];
+    for (const { key, versions, lease, expiresAtMs } of keys) {
+      const life = expiresAtMs > 0 && { ttlMs: Math.max(1, expiresAtMs - clock.wallMs()) };
+      const options = { lease: lease as Buffer, ...life, timeoutMs: writeMs };
+      try {
+        outcomes.push({ ok: true, result: await client.put(target, key, (versions[0] as Version).value, options) });
+      } catch (error) {
+        if (!isRingraftError(error, 'LEASE_OVER')) throw error;
+        outcomes.push({ ok: false, error });
+      }
+    }
+    return outcomes;
   }
 
   /** They begin anew, with their whole time; then come the keys that hang on them. */
   async restoreLeases(): Promise<void> {
     const layer = this.chain.newest;
+    this.keepsLeasedRevisions = supports(levelOf((await this.parts.client.map()).map), 'leaseRecords');
+    const withTtl = new Set<number>(layer.manifest.buckets.filter(({ ttlMs }) => ttlMs > 0).map(({ id }) => id));
+    const withoutTtlOfBucket = (line: Line): Line => {
+      const { expiresAtMs: _, ...lasting } = line;
+      return withTtl.has(line.bucket) && line.isOwnExpiry !== true ? lasting : line;
+    };
     for (const file of filesWith(layer.manifest, 'leases', this.ids)) {
-      const lines = [...(await readLines(layer, file))];
+      const lines = Array.from(await readLines(layer, file), withoutTtlOfBucket);
       for (const line of lines) {
         const target = this.targets.get(line.bucket);
         const name = leaseIn(line);

@@ -63,6 +63,10 @@ export const featureLevels = {
   recordedRefusals: 15,
   /** The outcome of a request id is stored with the kind of its write, and a write of another kind is refused under that id. */
   requestKinds: 15,
+  /** The record of a leased key names its bucket and key, and older records are migrated. */
+  leaseRecords: 15,
+  /** The leases of a bucket that was replaced stay until they end, and keep their locks from the bucket that took its name. */
+  orphanedLeases: 15,
 } as const;
 
 export type Feature = keyof typeof featureLevels;

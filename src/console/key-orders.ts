@@ -1,5 +1,5 @@
 /** Writes of one key: always upon what the page showed, never upon what somebody else has written since. */
-import { assertNever, RingraftError } from '../base/index.js';
+import { assertNever, keyBehind, RingraftError } from '../base/index.js';
 import type { RingraftClient, WriteOptions } from '../client/index.js';
 import { parseDuration } from '../text/index.js';
 import { checkTyped, wrongField } from './fields.js';
@@ -35,26 +35,53 @@ function lifeOf({ ttl = '', expiresAtMs = null }: Write, wallMs: number): WriteO
   return { ttlMs: parseDuration(ttl) };
 }
 
+/** An edit keeps the key on its lease. A key that was written since the page showed it fails the condition, whatever its lease is. */
+async function leaseOf(
+  { client, timeoutMs }: ConsoleParts,
+  { bucket, revision }: Write,
+  key: Buffer,
+): Promise<WriteOptions> {
+  if (!revision) return {};
+  const asked = {
+    gte: key,
+    lt: keyBehind(key),
+    keysOnly: true,
+    consistency: 'linearizable',
+    available: false,
+    timeoutMs,
+  } as const;
+  for await (const { lease } of client.scan(bucket, asked)) {
+    if (lease !== undefined) return { lease: lease.name, leaseRevision: lease.revision };
+  }
+  return {};
+}
+
+async function optionsOf(parts: ConsoleParts, fields: Write, key: Buffer): Promise<WriteOptions> {
+  const { clock, timeoutMs } = parts;
+  const options = { ...(await upon(parts, fields)), ...lifeOf(fields, clock.wallMs()), timeoutMs };
+  return { ...options, ...(await leaseOf(parts, fields, key)) };
+}
+
 const keyIn = (fields: Write | Orders['delete' | 'merge']): Buffer =>
   fields.name === undefined ? keyOf(fields.key) : Buffer.from(fields.name);
 
 export async function putKey(parts: ConsoleParts, fields: Orders['put']): Promise<object> {
-  const { client, clock, timeoutMs } = parts;
+  const { client } = parts;
   const key = keyIn(fields);
   const value = fields.base64 === undefined ? Buffer.from(fields.text) : Buffer.from(fields.base64, 'base64');
-  const options = { ...(await upon(parts, fields)), ...lifeOf(fields, clock.wallMs()), timeoutMs };
+  const options = await optionsOf(parts, fields, key);
   const { revision } = await client.put(fields.bucket, key, value, options);
   return { id: key.toString('base64url'), revision };
 }
 
 /** What the write of revision `from` left becomes the value again. */
 export async function putBack(parts: ConsoleParts, fields: Orders['put-back']): Promise<object> {
-  const { client, clock, timeoutMs } = parts;
+  const { client, timeoutMs } = parts;
   const { bucket, from } = fields;
   const key = keyIn(fields);
   const found = await client.get(bucket, key, { revision: from, timeoutMs });
   if (found === undefined) throw new RingraftError('NOT_FOUND', `revision ${from} is not kept any more`);
-  const options = { ...(await upon(parts, fields)), ...lifeOf(fields, clock.wallMs()), timeoutMs };
+  const options = await optionsOf(parts, fields, key);
   const { revision } = await client.put(bucket, key, found.value, options);
   return { id: key.toString('base64url'), revision };
 }

@@ -42,13 +42,20 @@ type ShownIndex = Pick<BucketIndex, 'name' | 'on'> & {
 const shownIndex = ({ name, on, unique }: BucketIndex): ShownIndex =>
   unique === undefined ? { name, on } : { name, on, unique: unique === 'kept' };
 
-export type ShownBucket = Omit<MapBucket, 'announce' | 'indexes' | 'isRemoved' | 'merging'> & {
+export type ShownBucket = Omit<MapBucket, 'announce' | 'indexes' | 'isRemoved' | 'merging' | 'replaces'> & {
   readonly announce: boolean;
   readonly indexes?: readonly ShownIndex[];
 } & Pick<BucketWish, 'merge' | 'writeQuorum' | 'readQuorum' | 'strict'>;
 
 /** By the names that orders and configurations have. Without the mark: whatever is shown is there. */
-export function shownBucket({ isRemoved: _, announce = false, indexes, merging, ...settings }: MapBucket): ShownBucket {
+export function shownBucket({
+  isRemoved: _,
+  replaces: __,
+  announce = false,
+  indexes,
+  merging,
+  ...settings
+}: MapBucket): ShownBucket {
   const shown = indexes === undefined ? {} : { indexes: indexes.map(shownIndex) };
   const bucket = { ...settings, announce, ...shown };
   if (merging === undefined) return { ...bucket, history: bucket.history ?? 1 };

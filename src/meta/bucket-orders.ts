@@ -118,6 +118,14 @@ export function configureBucket(map: ClusterMap, order: BucketOrder<'configureBu
   return { kind: 'bucketChanged', summary: `bucket ${name} (${known.id}): ${wordsOf(set)}`, buckets: [bucket] };
 }
 
+/** Of the replaced buckets that one bucket remembers. */
+const maxReplaced = 16;
+
+function replacing(map: ClusterMap, other: MapBucket | undefined): Pick<MapBucket, 'replaces'> {
+  if (other === undefined || !supports(levelOf(map), 'orphanedLeases')) return {};
+  return { replaces: [other.id, ...(other.replaces ?? [])].slice(0, maxReplaced) };
+}
+
 export function renameBucket(map: ClusterMap, order: BucketOrder<'renameBucket'>): ChangeDraft | undefined {
   const { name, to, replace = false } = order;
   checkName(to);
@@ -135,7 +143,7 @@ export function renameBucket(map: ClusterMap, order: BucketOrder<'renameBucket'>
   return {
     kind: 'bucketChanged',
     summary: `bucket ${name} (${known.id}) is ${to} now${words}`,
-    buckets: [{ ...known, name: to }, ...gone],
+    buckets: [{ ...known, name: to, ...replacing(map, other) }, ...gone],
   };
 }
 

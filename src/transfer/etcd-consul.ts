@@ -36,7 +36,7 @@ const pairIn = (
     return { key, value, line, source: row.asJson() };
   });
 
-/** `etcdctl get --prefix "" -w json`. Leases have no time in it. */
+/** `etcdctl get --prefix "" -w json`. Leases have no time in it, so their keys are left out. */
 export async function* readEtcd(json: JsonReader, { note }: Reports): AsyncGenerator<Parsed> {
   let [read, leased, count] = [0, 0, 0];
   for await (const [name, , line] of membersOf(json)) {
@@ -49,13 +49,20 @@ export async function* readEtcd(json: JsonReader, { note }: Reports): AsyncGener
     }
     for await (const piece of elementsOf(json)) {
       read++;
-      yield pairIn(piece, etcdFields.pair, (fields) => {
+      const leasedBefore = leased;
+      const pair = pairIn(piece, etcdFields.pair, (fields) => {
+        const both = [
+          fromBase64(fields.key, 'key', piece.line),
+          fromBase64(fields.value, 'value', piece.line),
+        ] as const;
         if (Number(fields.lease ?? 0) !== 0) leased++;
-        return [fromBase64(fields.key, 'key', piece.line), fromBase64(fields.value, 'value', piece.line)];
+        return both;
       });
+      if (leased === leasedBefore) yield pair;
     }
   }
-  if (leased > 0) note(`${counted(leased, 'key')} hung on a lease in etcd; without it they live for ever`);
+  if (leased > 0)
+    note(`left out ${counted(leased, 'key')} on a lease in etcd: the file does not say when a lease ends`);
   if (count > read) note(`etcd had ${counted(count, 'key')}, and the file holds ${formatCount(read)} of them`);
   await expectEnd(json);
 }

@@ -92,6 +92,8 @@ export type MapBucket = BucketSettings & {
   readonly isRemoved: boolean;
   /** In the order of their names. Absent where there are none; never of a leaderless bucket. */
   readonly indexes?: readonly BucketIndex[];
+  /** The last buckets that had this name and were replaced, the newest first. Their leases may still be held. */
+  readonly replaces?: readonly BucketId[];
 };
 
 /** Ten years. */
@@ -140,6 +142,7 @@ export const wholeBucket = (bucket: Pick<MapBucket, 'id' | 'name'> & Partial<Map
   ...(bucket.merging === undefined ? {} : { merging: bucket.merging }),
   ...(bucket.mirror ? { mirror: bucket.mirror } : {}),
   ...((bucket.indexes?.length ?? 0) > 0 ? { indexes: bucket.indexes as readonly BucketIndex[] } : {}),
+  ...(bucket.replaces === undefined ? {} : { replaces: bucket.replaces }),
   isRemoved: bucket.isRemoved ?? false,
 });
 

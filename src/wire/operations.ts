@@ -25,6 +25,7 @@ export const CommandKind = {
   GrantLease: 30,
   EndLease: 31,
   ExpireLeased: 32,
+  MigrateLeased: 33,
   DropBucket: 100,
   Digest: 101,
   UniqueFields: 102,

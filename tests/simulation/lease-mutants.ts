@@ -1,7 +1,10 @@
 /** Mistakes that leases could have, and others' have had, switched on by name; see `mutants.ts`. Each gives what switches it off again. */
-import type { Clock } from '../../src/base/index.js';
+import type { Clock, ShardId } from '../../src/base/index.js';
 import { LeaseKeeper } from '../../src/host/leases/lease-keeper.js';
 import { LedLeases } from '../../src/host/leases/led-leases.js';
+import { LeaseRules } from '../../src/host/operations/lease-rules.js';
+import { type HangingKey, LeaseTable } from '../../src/kv/leases/lease-table.js';
+import { SystemKind, systemKey } from '../../src/kv/records/keys.js';
 
 /** How long a lease has left goes by the time of day of whoever leads. */
 function leaseByLocalClock(): () => void {
@@ -24,4 +27,41 @@ function renewalForgotten(): () => void {
 export const leaseMutants = {
   'lease-by-local-clock': leaseByLocalClock,
   'renewal-forgotten': renewalForgotten,
+} as const;
+
+function replaced(prototype: object, method: string, mistake: unknown): () => void {
+  const right: unknown = Reflect.get(prototype, method);
+  if (typeof right !== 'function') throw new Error(`there is no method ${method} to replace`);
+  Reflect.set(prototype, method, mistake);
+  return () => void Reflect.set(prototype, method, right);
+}
+
+/** A leased put gets the TTL of its bucket, as any other put does. */
+function ttlEndsLeasedKey(): () => void {
+  const defaultTtlMs: LeaseRules['defaultTtlMs'] = (_, bucket) => bucket?.ttlMs ?? 0;
+  return replaced(LeaseRules.prototype, 'defaultTtlMs', defaultTtlMs);
+}
+
+/** The record of a leased key is under its revision alone, so a restored key overwrites that of a live one. A reload shows it. */
+function restoreDropsLeases(): () => void {
+  function keyRecordKey(this: LeaseTable, { revision }: HangingKey): Buffer {
+    return systemKey(Reflect.get(this, 'shardId') as ShardId, SystemKind.LeasedKeys, revision);
+  }
+  const undo = [
+    replaced(LeaseTable.prototype, 'keyRecordKey', keyRecordKey),
+    replaced(LeaseKeeper.prototype, 'migrate', () => {}),
+  ];
+  return () => {
+    for (const one of undo) one();
+  };
+}
+
+/** A bucket that replaced another one gives out locks that clients still hold there. */
+const restoreGivesHeldLock = (): (() => void) => replaced(LeaseRules.prototype, 'whyWaits', () => undefined);
+
+/** These show only where leases meet a bucket's TTL or a restore. */
+export const leaseMeetingMutants = {
+  'ttl-ends-leased-key': ttlEndsLeasedKey,
+  'restore-drops-leases': restoreDropsLeases,
+  'restore-gives-held-lock': restoreGivesHeldLock,
 } as const;

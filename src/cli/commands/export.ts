@@ -71,9 +71,22 @@ async function runExport(context: Context, args: Arguments): Promise<number> {
     onFormula: () => void formulas++,
   };
   const output = path === undefined || path === '-' ? piped(context) : await openWholeFile(path);
+  let leased = 0;
+  // No format has a place for a lease, and an import would make the key permanent.
+  async function* withoutLeased(items: AsyncIterable<ScanItem>): AsyncGenerator<ScanItem> {
+    for await (const item of items) {
+      if (item.lease === undefined) yield item;
+      else leased++;
+    }
+  }
   let count: number;
   try {
-    count = await writeRecords(client.scan(context.args.bucket, scan), output, options, context.io.signal);
+    count = await writeRecords(
+      withoutLeased(client.scan(context.args.bucket, scan)),
+      output,
+      options,
+      context.io.signal,
+    );
     await output.finish();
   } catch (error) {
     await output.abandon();
@@ -81,6 +94,7 @@ async function runExport(context: Context, args: Arguments): Promise<number> {
     throw error;
   }
   context.io.err.write(`exported ${counted(count, 'key')}\n`);
+  if (leased > 0) context.io.err.write(`left out ${counted(leased, 'key')} on a lease; a backup keeps leases\n`);
   if (args.format === undefined && path !== undefined && hasForeignEnding(path)) {
     context.io.err.write(`${path} holds NDJSON, whatever its name says; --format takes ${exportFormats.join(', ')}\n`);
   }

@@ -9,7 +9,7 @@
  * 4. What hangs on a lease that is over is proposed to go until nothing does: one entry at a time, of at most `maxCommands`.
  */
 import { type BucketId, type Clock, supports, systemShardId } from '../../base/index.js';
-import type { AppliedEntry, Lease, Store } from '../../kv/index.js';
+import type { AppliedEntry, Lease, LeaseTable, Store } from '../../kv/index.js';
 import {
   type Command,
   CommandKind,
@@ -17,6 +17,7 @@ import {
   encodeLeaseFacts,
   type ListedLease,
   type ListedLeases,
+  type Operation,
   OperationKind,
   ownCommand,
 } from '../../wire/index.js';
@@ -29,6 +30,7 @@ import type { LocalMap } from '../map/local-map.js';
 import type { Answers } from '../operations/answers.js';
 import { elsewhereResult, errorResult, okResult } from '../operations/results.js';
 import type { AppliedFollower, RoleFollower } from '../turn/subscribers.js';
+import { migrationOf } from './lease-migration.js';
 import { LedLeases } from './led-leases.js';
 
 const everyMs = 50;
@@ -97,10 +99,28 @@ export class LeaseKeeper implements AppliedFollower, RoleFollower {
     if (led.proposedAt !== undefined) return;
     const due = led.due(leases, this.now());
     if (due.length > 0) this.propose(group, led, due);
+    else this.migrate(group, led, leases);
+  }
+
+  private migrate(group: Group, led: LedLeases, leases: LeaseTable): void {
+    const { maps } = this.parts;
+    const { legacy } = leases;
+    if (!supports(maps.featureLevel, 'leaseRecords') || legacy.keys.size + legacy.leases.size === 0) return;
+    const commands = migrationOf(leases, maps.current.buckets, maxCommands);
+    if (commands.length > 0) this.proposeCommands(group, led, commands);
+  }
+
+  private proposeCommands(group: Group, led: LedLeases, commands: Command[]): boolean {
+    const proposed = proposeOwn(this.parts, group, commands);
+    if (proposed === undefined) return false;
+    led.proposedAt = proposed.index;
+    group.proposals.push({ index: proposed.index, term: proposed.term, operations: [] });
+    this.parts.groups.mark(group);
+    return true;
   }
 
   private propose(group: Group, led: LedLeases, due: readonly Lease[]): void {
-    const { maps, groups } = this.parts;
+    const { maps } = this.parts;
     const commands: Command[] = [];
     const ending: Lease[] = [];
     for (const lease of due) {
@@ -116,14 +136,10 @@ export class LeaseKeeper implements AppliedFollower, RoleFollower {
         commands.push(ownCommand(CommandKind.ExpireLeased, bucketId, key, { ...kept, expectedRevision: revision }));
       }
     }
-    const proposed = proposeOwn(this.parts, group, commands);
     // It is looked at again soon, and a renewal may come before.
-    if (proposed === undefined) return;
+    if (!this.proposeCommands(group, led, commands)) return;
     for (const { revision } of ending) led.ending.add(revision);
     this.counters.leasesEnded += ending.length;
-    led.proposedAt = proposed.index;
-    group.proposals.push({ index: proposed.index, term: proposed.term, operations: [] });
-    groups.mark(group);
   }
 
   onApplied(group: Group, applied: readonly AppliedEntry[]): void {
@@ -180,8 +196,7 @@ export class LeaseKeeper implements AppliedFollower, RoleFollower {
     const lease = leases.find(bucketId, key, wanted);
     const led = this.ledOf(group);
     if (kind === OperationKind.EndLease) {
-      // Of one that is over the keys may still be there.
-      this.end(group, led, pending, lease ?? leases.get(wanted));
+      this.end(group, led, pending, lease ?? this.formerLease(leases, pending.operation, wanted));
     } else if (lease === undefined) {
       const isShown = kind === OperationKind.ShowLease;
       const over = errorResult(requestId, 'LEASE_OVER', 'there is no such lease: it is over, or was never granted');
@@ -195,6 +210,14 @@ export class LeaseKeeper implements AppliedFollower, RoleFollower {
       this.counters.leasesRenewed++;
       answers.answer(pending, okResult(requestId, lease.revision, true));
     }
+  }
+
+  /** A lease of this name that is over and still has keys, or an orphan of a bucket that this one replaced. */
+  private formerLease(leases: LeaseTable, { bucketId, key }: Operation, revision: number): Lease | undefined {
+    const over = leases.get(revision);
+    if (over?.bucketId === bucketId && over.name.equals(key)) return over;
+    const replaced = this.parts.maps.bucket(bucketId)?.replaces ?? [];
+    return replaced.map((id) => leases.find(id, key, revision)).find((orphan) => orphan !== undefined);
   }
 
   private end(group: Group, led: LedLeases, pending: PendingOperation, lease: Lease | undefined): void {

@@ -31,6 +31,7 @@ import type { LocalMap } from '../map/local-map.js';
 import type { AppliedFollower, Proposer, RoleFollower } from '../turn/subscribers.js';
 import type { Answers } from './answers.js';
 import { givesTime } from './judging.js';
+import { LeaseRules } from './lease-rules.js';
 import { lockedWrite, takeFree, takeGivenUp } from './locked-writes.js';
 import { isRefusedByShard, turnIntoRefusal } from './oversized-writes.js';
 import { errorResult, messageOfOutcome, okResult, reusedIdWords } from './results.js';
@@ -39,7 +40,7 @@ import { proposedAsWell } from './twin-writes.js';
 export type WritesParts = {
   readonly clock: Clock;
   readonly options: Pick<HostOptions, 'limits'>;
-  readonly store: Pick<Store, 'foresee' | 'transactionsIn'>;
+  readonly store: Pick<Store, 'foresee' | 'transactionsIn' | 'leasesOf' | 'droppedBuckets'>;
   readonly groups: Groups;
   readonly maps: LocalMap;
   readonly answers: Answers;
@@ -49,8 +50,11 @@ export type WritesParts = {
 export class Writes implements Proposer, AppliedFollower, RoleFollower {
   readonly counters = { puts: 0, deletes: 0 };
   private mayHaveLockedWrites = false;
+  private readonly leaseRules: LeaseRules;
 
-  constructor(private readonly parts: WritesParts) {}
+  constructor(private readonly parts: WritesParts) {
+    this.leaseRules = new LeaseRules(parts.store);
+  }
 
   /** `wallMs`: the time all replicas will use to decide about it. */
   take(
@@ -68,7 +72,13 @@ export class Writes implements Proposer, AppliedFollower, RoleFollower {
     if (bucket !== undefined && isRefusedByShard(operation, bucket, this.parts.maps.featureLevel)) {
       turnIntoRefusal(operation, bucket);
     }
-    if (operation.ttlMs === 0 && givesTime(operation.kind)) operation.ttlMs = bucket?.ttlMs ?? 0;
+    if (operation.ttlMs === 0 && givesTime(operation.kind))
+      operation.ttlMs = this.leaseRules.defaultTtlMs(operation, bucket);
+    const why = bucket && this.leaseRules.whyWaits(group.shardId, operation, bucket);
+    if (why !== undefined) {
+      answers.answer(pending, errorResult(operation.requestId, 'BUSY', why));
+      return;
+    }
     this.gather(group, pending, batch, bucket, wallMs);
   }
 

@@ -5,6 +5,8 @@ import { type Command, CommandKind, ownCommand } from '../../wire/index.js';
 import type { Group } from '../groups/group.js';
 import { MapNews, type MapNewsParts } from './map-news.js';
 
+const keepsLeases = Buffer.of(1);
+
 export type BucketDropsParts = MapNewsParts & { readonly store: Pick<Store, 'droppedBuckets'> };
 
 export class BucketDrops extends MapNews {
@@ -20,6 +22,10 @@ export class BucketDrops extends MapNews {
     const { removedBuckets } = this.parts.maps;
     const dropped = this.parts.store.droppedBuckets(shardId);
     if (removedBuckets.size <= dropped.size) return [];
-    return removedBuckets.without(dropped).map((bucketId) => ownCommand(CommandKind.DropBucket, bucketId, emptyBytes));
+    const replaced = new Set(this.parts.maps.current.buckets.flatMap(({ replaces = [] }) => replaces));
+    return removedBuckets.without(dropped).map((bucketId) => {
+      const value = replaced.has(bucketId) ? keepsLeases : emptyBytes;
+      return ownCommand(CommandKind.DropBucket, bucketId, emptyBytes, { value });
+    });
   }
 }

@@ -54,7 +54,7 @@ import { unreadable } from '../records/sound-reads.js';
 import { decodeValue, isLive, revisionOfValueAt, type StoredValue, versionsIn } from '../records/stored-values.js';
 import { readTransactionKey, transactionRange } from '../records/transaction-records.js';
 import { isRemoved } from '../records/versions.js';
-import { decisionLine, goneLine, keyLine, leaseLine, lockLine } from './record-lines.js';
+import { decisionLine, goneLine, keyLine, type LeaseOfLine, leaseLine, lockLine } from './record-lines.js';
 import { settledIn, settledValue } from './settled-keys.js';
 
 const pairsPerRead = 64;
@@ -262,7 +262,7 @@ export class FixedCopy {
   }
 
   /** Of what expired and left nothing only those are told who may have an older value. */
-  private lineOfKey(name: KeyName, stored: StoredValue, lease?: Buffer, mayBeKnown = false): string | undefined {
+  private lineOfKey(name: KeyName, stored: StoredValue, lease?: LeaseOfLine, mayBeKnown = false): string | undefined {
     const isOver = !isLive(stored, this.parts.facts.timeMs) && !isRemoved(stored);
     if (!isOver || versionsIn(stored).length > 0) return keyLine(name, stored, lease);
     return mayBeKnown ? goneLine(name) : undefined;
@@ -374,8 +374,9 @@ export class FixedCopy {
     // The transaction has let go of it.
     if (settled.has(nameOf(name))) return undefined;
     const lease = names.get(leaseRevision);
-    const stored = lease === undefined ? undefined : await this.valueOf(name);
-    return stored === undefined ? undefined : this.lineOfKey(name, stored, lease);
+    if (lease === undefined) return undefined;
+    const stored = await this.valueOf(name);
+    return stored && this.lineOfKey(name, stored, { name: lease, isLegacy: name.isLegacy });
   }
 
   /** Names of the keys that `settled` tells of. */

@@ -22,8 +22,10 @@ const versionFields = ({ revision, writtenAtMs, kind, value }: Version): object 
 
 export type KeyOfLine = { readonly bucketId: BucketId; readonly key: Buffer };
 
-/** `lease`: the name of the one that the key hangs on. */
-export function keyLine({ bucketId, key }: KeyOfLine, stored: StoredValue, lease?: Buffer): string {
+/** The lease that a key is attached to. `isLegacy`: by a record from before feature level 15. */
+export type LeaseOfLine = { readonly name: Buffer; readonly isLegacy: boolean };
+
+export function keyLine({ bucketId, key }: KeyOfLine, stored: StoredValue, lease?: LeaseOfLine): string {
   if (lease === undefined && stored.expiresAtMs === 0 && versionsIn(stored).length === 0) {
     // Nearly all keys: the same line, and no objects are made for it.
     const value = bytesText('value', valueIn(stored));
@@ -36,7 +38,8 @@ export function keyLine({ bucketId, key }: KeyOfLine, stored: StoredValue, lease
     ...bytesField('key', key),
     ...versionFields(newest),
     ...(isValue && stored.expiresAtMs > 0 ? { expiresAtMs: stored.expiresAtMs } : {}),
-    ...(lease === undefined ? {} : bytesField('lease', lease)),
+    ...(lease === undefined ? {} : bytesField('lease', lease.name)),
+    ...(isValue && stored.expiresAtMs > 0 && lease?.isLegacy === false ? { isOwnExpiry: true } : {}),
     ...(older.length === 0 ? {} : { history: older.map(versionFields) }),
   });
 }

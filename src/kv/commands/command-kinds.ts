@@ -12,6 +12,7 @@ import { evict } from './evict.js';
 import { expireLeased } from './expire-leased.js';
 import { grantLease } from './grant-lease.js';
 import { increment } from './increment.js';
+import { migrateLeased } from './migrate-leased.js';
 import { purge } from './purge.js';
 import { put } from './put.js';
 import { reclaim } from './reclaim.js';
@@ -35,6 +36,7 @@ const effects: Readonly<Partial<Record<CommandKind, Effect>>> = {
   [CommandKind.GrantLease]: grantLease,
   [CommandKind.EndLease]: endLease,
   [CommandKind.ExpireLeased]: expireLeased,
+  [CommandKind.MigrateLeased]: migrateLeased,
   [CommandKind.DropBucket]: dropBucket,
   [CommandKind.Digest]: digest,
   [CommandKind.UniqueFields]: setUniqueFields,
@@ -66,4 +68,4 @@ export const hasKey = ({ kind }: Command): boolean =>
 
 /** Whether it has something to do although its bucket was dropped; the others do nothing then. */
 export const outlivesBucket = ({ kind }: Command): boolean =>
-  kind === CommandKind.DropBucket || kind === CommandKind.Reclaim;
+  kind === CommandKind.DropBucket || kind === CommandKind.Reclaim || kind === CommandKind.EndLease;

@@ -1,8 +1,8 @@
 /** Drop bucket: the bucket was removed. The shard does nothing with its keys from now on, and gives their space back in time. */
 import type { Effect } from './effect.js';
 
-export const dropBucket: Effect = (writer, shard, { bucketId }) => {
+export const dropBucket: Effect = (writer, shard, { bucketId, value }) => {
   const isNew = shard.drop(bucketId);
-  if (isNew) writer.noteDropped(shard, bucketId);
+  if (isNew) writer.noteDropped(shard, bucketId, value.length > 0);
   return { code: 0, revision: 0, found: isNew };
 };

@@ -10,7 +10,7 @@ import { encodeRemoval, encodeRemovalsFrom, forgottenKey, removalKey } from '../
 import { type Held, heldIn } from '../indexes/field-entries.js';
 import type { Lease } from '../leases/lease-table.js';
 import { dataKey, expiryKey, indexValue, SystemKind, systemKey } from '../records/keys.js';
-import type { StoredValue } from '../records/stored-values.js';
+import { type StoredValue, valueIn, versionsIn } from '../records/stored-values.js';
 import { isRemoved, removedAtMs } from '../records/versions.js';
 import type { HeldBuckets } from '../shards/held-buckets.js';
 import { encodeDroppedBuckets } from '../shards/shard-records.js';
@@ -209,7 +209,8 @@ export class KeyWriter {
   /** Gives the revision, by which this lease differs from all others. It is of no key, so nobody is told of a change. */
   grantLease(shard: ShardState, bucketId: BucketId, name: Buffer, ttlMs: number): number {
     const revision = this.noteGone(shard, { bucketId: systemBucketId, key: emptyBytes }, KeyChange.Delete);
-    shard.leases.grant(this.parts.pipeline.pendingOf(shard), { bucketId, name, revision, ttlMs });
+    const isLegacy = !supports(shard.featureLevel, 'leaseRecords');
+    shard.leases.grant(this.parts.pipeline.pendingOf(shard), { bucketId, name, revision, ttlMs, isLegacy });
     return revision;
   }
 
@@ -219,7 +220,31 @@ export class KeyWriter {
 
   /** The key was just written, with this revision, and hangs on the lease from here on. */
   hang(shard: ShardState, lease: Lease, { bucketId, key }: KeyOf, revision: number): void {
-    shard.leases.hang(this.parts.pipeline.pendingOf(shard), lease, { bucketId, key, revision });
+    const isLegacy = !supports(shard.featureLevel, 'leaseRecords');
+    shard.leases.hang(this.parts.pipeline.pendingOf(shard), lease, { bucketId, key, revision, isLegacy });
+  }
+
+  /** The key is on the lease by a record of the shard's feature level, in place of any that it had. */
+  reattach(shard: ShardState, lease: Lease, of: KeyOf, revision: number): void {
+    shard.leases.letGo(this.parts.pipeline.pendingOf(shard), of.bucketId, of.key);
+    this.hang(shard, lease, of, revision);
+  }
+
+  noteMigrated(shard: ShardState, lease: Lease): void {
+    shard.leases.noteMigrated(this.parts.pipeline.pendingOf(shard), lease);
+  }
+
+  /** The key keeps its revision, which is its place in the line of a lock. So watchers are not told. */
+  removeExpiry(shard: ShardState, of: KeyOf, held: StoredValue): void {
+    const { values, pipeline, reader } = this.parts;
+    const { bucketId, key } = of;
+    const [value, versions] = [Buffer.from(valueIn(held)), Buffer.from(versionsIn(held))];
+    if (shard.hasIndexOf(bucketId)) this.index(shard, of, held, { value, expiresAtMs: 0 });
+    const { values: gathered } = pipeline.pendingOf(shard);
+    const reference = values.find(bucketId, key);
+    values.put(gathered, reference, bucketId, key, held.revision, 0, value, false, shard.hasChecksums, versions);
+    this.removeHint(shard, of, held.expiresAtMs);
+    reader.noteMutation(bucketId, key);
   }
 
   /** A backup has the shard as it is now. */
@@ -234,11 +259,12 @@ export class KeyWriter {
   }
 
   /** The shard has dropped the bucket just now. */
-  noteDropped(shard: ShardState, bucketId: BucketId): void {
+  noteDropped(shard: ShardState, bucketId: BucketId, keepsLeases = false): void {
     const key = systemKey(shard.shardId, SystemKind.DroppedBuckets);
     const pending = this.parts.pipeline.pendingOf(shard);
     pending.put(key, encodeDroppedBuckets(shard.droppedBuckets, shard.featureLevel));
-    shard.leases.dropBucket(pending, bucketId);
+    if (keepsLeases) shard.leases.orphanBucket(pending, bucketId);
+    else shard.leases.dropBucket(pending, bucketId);
     if (shard.uniqueFields.drop(bucketId)) this.noteUniqueFields(shard);
     this.parts.onDropped(shard, bucketId);
   }

@@ -5,11 +5,19 @@
  * 1. Entries of the log alone change anything here, so all replicas have the same. How long a lease has left is for the leader to know.
  * 2. A key hangs on one lease at most, by the write that left its value. Any other write lets go of it.
  * 3. From the entry on that ends a lease nothing more can hang on it. It stays until the last key has let go; its name is free at once.
+ * 4. An orphan is a lease of a bucket that was replaced. It has no keys, and stays until it ends: its holder may still rely on it.
  */
 import type { BucketId, ShardId } from '../../base/index.js';
 import type { EnginePair } from '../../engine/index.js';
+import { placementBytes } from '../../ring/index.js';
 import { SystemKind, systemKey } from '../records/keys.js';
-import { decodeHangingKey, decodeLeaseRecord, encodeHangingKey, encodeLeaseRecord } from './lease-records.js';
+import {
+  decodeHangingKey,
+  decodeLeaseRecord,
+  encodeHangingKey,
+  encodeLeaseRecord,
+  hangingRecordKey,
+} from './lease-records.js';
 
 /** Of one shard: all of them are in memory. */
 export const maxLeases = 100_000;
@@ -22,6 +30,8 @@ export type Lease = {
   readonly revision: number;
   readonly ttlMs: number;
   readonly isOver: boolean;
+  /** It was granted before feature level 15, and is not migrated yet. */
+  readonly isLegacy: boolean;
   /** In the order in which they were written. */
   readonly keys: ReadonlySet<HangingKey>;
 };
@@ -31,14 +41,18 @@ export type HangingKey = {
   readonly key: Buffer;
   /** Of the write by which it hangs. */
   readonly revision: number;
+  /** It was written before feature level 15, and is not migrated yet. */
+  readonly isLegacy: boolean;
 };
 
-type Held = Lease & { isOver: boolean; readonly keys: Set<HangingKey> };
+type Held = Lease & { isOver: boolean; isLegacy: boolean; readonly keys: Set<HangingKey> };
 type Hanging = HangingKey & { readonly lease: Held };
 /** What goes to the engine with the rest of what the shard applies. */
 type Records = { put(key: Buffer, value: Buffer): void; delete(key: Buffer): void };
 
 const nameOf = (bucketId: BucketId, key: Buffer): string => String.fromCharCode(bucketId) + key.toString('latin1');
+
+const tagOf = (bucketId: BucketId, key: Buffer): string => nameOf(bucketId, placementBytes(key));
 
 export class LeaseTable implements Iterable<Lease> {
   /** By the revision of their grants. */
@@ -46,6 +60,10 @@ export class LeaseTable implements Iterable<Lease> {
   /** Those that are not over. */
   private readonly byName = new Map<string, Held>();
   private readonly hanging = new Map<string, Hanging>();
+  /** By bucket and {tag}. */
+  private readonly orphans = new Map<string, Set<Lease>>();
+  private readonly legacyLeases = new Set<Lease>();
+  private readonly legacyKeys = new Set<Hanging>();
 
   /** Grants and ends so far. */
   changes = 0;
@@ -81,17 +99,30 @@ export class LeaseTable implements Iterable<Lease> {
     return this.hanging.get(nameOf(bucketId, key));
   }
 
+  /** The orphans of a replaced bucket that have the {tag} of this key. */
+  orphansBeside(bucketId: BucketId, key: Buffer): Iterable<Lease> {
+    return (this.orphans.size > 0 && this.orphans.get(tagOf(bucketId, key))) || [];
+  }
+
+  /** What is left to migrate. */
+  get legacy(): {
+    readonly leases: ReadonlySet<Lease>;
+    readonly keys: ReadonlySet<HangingKey & { readonly lease: Lease }>;
+  } {
+    return { leases: this.legacyLeases, keys: this.legacyKeys };
+  }
+
   private recordKey({ revision }: Lease): Buffer {
     return systemKey(this.shardId, SystemKind.Leases, revision);
   }
 
-  private keyRecordKey({ revision }: HangingKey): Buffer {
-    return systemKey(this.shardId, SystemKind.LeasedKeys, revision);
+  private keyRecordKey(key: HangingKey): Buffer {
+    return hangingRecordKey(this.shardId, key);
   }
 
   /** Nobody has the name. */
-  grant(records: Records, { bucketId, name, revision, ttlMs }: Omit<Lease, 'isOver' | 'keys'>): void {
-    const lease = { bucketId, name: Buffer.from(name), revision, ttlMs, isOver: false, keys: new Set<HangingKey>() };
+  grant(records: Records, granted: Omit<Lease, 'isOver' | 'keys'>): void {
+    const lease = { ...granted, name: Buffer.from(granted.name), isOver: false, keys: new Set<HangingKey>() };
     this.add(lease);
     this.changes++;
     records.put(this.recordKey(lease), encodeLeaseRecord(lease));
@@ -99,6 +130,7 @@ export class LeaseTable implements Iterable<Lease> {
 
   private add(lease: Held): void {
     this.leases.set(lease.revision, lease);
+    if (lease.isLegacy) this.legacyLeases.add(lease);
     if (!lease.isOver) this.byName.set(nameOf(lease.bucketId, lease.name), lease);
   }
 
@@ -114,7 +146,20 @@ export class LeaseTable implements Iterable<Lease> {
 
   private remove(records: Records, lease: Lease): void {
     this.leases.delete(lease.revision);
+    this.legacyLeases.delete(lease);
     records.delete(this.recordKey(lease));
+    if (this.orphans.size === 0) return;
+    const tag = tagOf(lease.bucketId, lease.name);
+    const orphans = this.orphans.get(tag);
+    if (orphans?.delete(lease) === true && orphans.size === 0) this.orphans.delete(tag);
+  }
+
+  noteMigrated(records: Records, { revision }: Lease): void {
+    const lease = this.leases.get(revision);
+    if (lease?.isLegacy !== true) return;
+    lease.isLegacy = false;
+    this.legacyLeases.delete(lease);
+    records.put(this.recordKey(lease), encodeLeaseRecord(lease));
   }
 
   /** The key, which hangs on nothing, was written with this lease. */
@@ -129,6 +174,7 @@ export class LeaseTable implements Iterable<Lease> {
   private addKey(hanging: Hanging): void {
     this.hanging.set(nameOf(hanging.bucketId, hanging.key), hanging);
     hanging.lease.keys.add(hanging);
+    if (hanging.isLegacy) this.legacyKeys.add(hanging);
   }
 
   /** The key was written, or went: it hangs on nothing. */
@@ -139,6 +185,7 @@ export class LeaseTable implements Iterable<Lease> {
     const { lease } = hanging;
     this.hanging.delete(name);
     lease.keys.delete(hanging);
+    this.legacyKeys.delete(hanging);
     records.delete(this.keyRecordKey(hanging));
     if (lease.isOver && lease.keys.size === 0) this.remove(records, lease);
   }
@@ -146,6 +193,21 @@ export class LeaseTable implements Iterable<Lease> {
   /** The bucket was removed, with all its keys. */
   dropBucket(records: Records, bucketId: BucketId): void {
     for (const lease of [...this.leases.values()]) if (lease.bucketId === bucketId) this.forget(records, lease);
+  }
+
+  /** The bucket was replaced: its keys go, and its leases become orphans. */
+  orphanBucket(records: Records, bucketId: BucketId): void {
+    for (const lease of [...this.leases.values()]) {
+      if (lease.bucketId !== bucketId) continue;
+      for (const { key } of [...lease.keys]) this.letGo(records, bucketId, key);
+      if (!lease.isOver) this.addOrphan(lease);
+    }
+  }
+
+  private addOrphan(lease: Lease): void {
+    const tag = tagOf(lease.bucketId, lease.name);
+    this.orphans.set(tag, (this.orphans.get(tag) ?? new Set<Lease>()).add(lease));
+    this.legacyLeases.delete(lease);
   }
 
   /** Those of these names are another shard's from now on, with the keys that hang on them: both have the same {tag}. */
@@ -167,8 +229,9 @@ export class LeaseTable implements Iterable<Lease> {
   }
 
   /** Once, into an empty table: all records of both kinds. */
-  load(leases: readonly EnginePair[], keys: readonly EnginePair[]): void {
+  load(leases: readonly EnginePair[], keys: readonly EnginePair[], isDropped: (bucketId: BucketId) => boolean): void {
     for (const [key, record] of leases) this.add({ ...decodeLeaseRecord(key, record), keys: new Set() });
+    for (const lease of this.leases.values()) if (isDropped(lease.bucketId)) this.addOrphan(lease);
     for (const [key, record] of keys) {
       const { leaseRevision, ...hanging } = decodeHangingKey(key, record);
       const lease = this.leases.get(leaseRevision);

@@ -35,7 +35,8 @@ export async function loadShard(engine: Engine, shard: ShardState, known: KnownI
     shard.sessions.decode(table.subarray(6));
   }
   const leases = await readAll(engine, systemRange(shardId, SystemKind.Leases));
-  shard.leases.load(leases, await readAll(engine, systemRange(shardId, SystemKind.LeasedKeys)));
+  const leasedKeys = await readAll(engine, systemRange(shardId, SystemKind.LeasedKeys));
+  shard.leases.load(leases, leasedKeys, (bucketId) => shard.hasDropped(bucketId));
   for (const [key, record] of await readAll(engine, systemRange(shardId, SystemKind.Outcomes))) {
     const index = key.readUIntBE(4, 6);
     if (index > shard.sessionTableIndex) replayOutcomes(shard.sessions, record);

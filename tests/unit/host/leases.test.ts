@@ -3,7 +3,7 @@
  * Method: a keeper over a real state machine. The test says when an entry that it proposes is committed.
  */
 import test from '#ava';
-import { newestFeatureLevel, nodeId, replicaId } from '../../../src/base/index.js';
+import { levelFor, newestFeatureLevel, nodeId, replicaId } from '../../../src/base/index.js';
 import { Group } from '../../../src/host/groups/group.js';
 import { LeaseKeeper } from '../../../src/host/leases/lease-keeper.js';
 import { Answers } from '../../../src/host/operations/answers.js';
@@ -13,6 +13,8 @@ import {
   ConditionKind,
   codeOf,
   decodeLeaseFacts,
+  encodeRestored,
+  KeyChange,
   OperationKind,
   type OperationResult,
 } from '../../../src/wire/index.js';
@@ -48,10 +50,15 @@ async function started() {
     times: { note: () => {}, flush: () => {} },
   });
   const groups = { isParting: false, mark: () => {}, [Symbol.iterator]: () => [group][Symbol.iterator]() };
-  const maps = { featureLevel: newestFeatureLevel, bucket: () => undefined };
+  const buckets = [
+    { id: 1, ttlMs: 2000, replaces: [3] },
+    { id: 2, ttlMs: 0 },
+  ];
+  const bucket = (wanted: number) => buckets.find(({ id }) => id === wanted);
+  const maps = { featureLevel: newestFeatureLevel as number, bucket, current: { buckets } };
   const keeper = new LeaseKeeper({
     clock,
-    store: fixture.store,
+    store: { leasesOf: (id) => fixture.store.leasesOf(id), places: fixture.store.places },
     maps: maps as never,
     groups: groups as never,
     answers,
@@ -63,7 +70,7 @@ async function started() {
     keeper.serve(group, { operation: putOperation(fields), replyTo: 'me', takenAt: 0, steps: undefined });
   };
   return {
-    ...{ clock, fixture, raft, group, keeper, proposed },
+    ...{ clock, fixture, raft, group, keeper, proposed, maps },
     renew: () => ask(OperationKind.RenewLease),
     end: (revision = 0) => ask(OperationKind.EndLease, revision),
     show: () => ask(OperationKind.ShowLease),
@@ -183,4 +190,109 @@ test('a lease tells how long it has, and what hangs on it', async (t) => {
   const { keys, ...rest } = facts();
   t.deepEqual(rest, { ttlMs: 5000, leftMs: 4000, keyCount: 2 });
   t.deepEqual(keys.map(String), ['{jobs}/a', '{jobs}/b']);
+});
+
+test('a revocation ends no lease of another name or bucket that has its revision', async (t) => {
+  const { apply, end, heard, proposed } = await started();
+  await apply(grant('{jobs}/other'), { ...grant(), bucketId: 2 });
+  end(1);
+  end(2);
+  t.deepEqual(heard(), [
+    ['ok', false],
+    ['ok', false],
+  ]);
+  t.is(proposed.length, 0);
+});
+
+test('the lease of a replaced bucket is not renewed, and ends by its time or by a revocation', async (t) => {
+  const { apply, end, renew, heard, commit, pass, fixture } = await started();
+  await apply(...[grant(), put('{jobs}/a'), grant('{jobs}/w2')].map((one) => ({ ...one, bucketId: 3 })));
+  await apply({ drop: true, key: '', value: 'keeps leases', bucketId: 3 });
+  const leases = fixture.store.leasesOf(theShard);
+  t.deepEqual([leases.size, leases.keyCount], [2, 0]);
+  renew();
+  end(1);
+  await commit();
+  t.deepEqual(heard(), [
+    ['LEASE_OVER', false],
+    ['ok', true],
+  ]);
+  t.is(leases.size, 1);
+  await pass(5200);
+  await commit();
+  t.is(leases.size, 0);
+});
+
+const legacyLevel = levelFor('leaseRecords') - 1;
+
+/** Each leased key as `bucket key lease revision`. */
+const attached = ({ store }: StoreFixture): readonly string[] =>
+  [...store.leasesOf(theShard)]
+    .flatMap((lease) =>
+      [...lease.keys].map(({ bucketId, key, revision }) => `${bucketId} ${key} ${lease.name} ${revision}`),
+    )
+    .sort();
+
+function restored(key: string, lease: string, revision: number): CommandSpec {
+  const versions = [{ revision, writtenAtMs: 0, kind: KeyChange.Put, value: Buffer.from('x') }];
+  const value = encodeRestored({ versions, expiresAtMs: 0 }).toString('latin1');
+  return { kind: CommandKind.Restore, bucketId: 2, key, value, lease: [lease, 0] };
+}
+
+test("the migration removes a bucket's expiry from leased keys, once the level allows it", async (t) => {
+  const { fixture, maps, pass, commit, clock } = await started();
+  const expiresAtMs = clock.wallMs() + 2000;
+  const expiring = (key: string) => ({ ...put(key), expiresAtMs, maxVersions: 3 });
+  const many = Array.from({ length: 300 }, (_, at) => expiring(`{jobs}/${at}`));
+  const own = [grant(), expiring('{jobs}/own')].map((one) => ({ ...one, bucketId: 2 }));
+  const plain = { key: '{jobs}/plain', value: 'x', expiresAtMs };
+  await fixture.apply({ featureLevel: legacyLevel, commands: [grant(), ...many, ...own, plain] });
+  const before = attached(fixture);
+  maps.featureLevel = legacyLevel;
+  await pass(100);
+  t.is(await commit(), 0);
+  maps.featureLevel = newestFeatureLevel;
+  await pass(100);
+  t.true((await commit()) > 1, 'it takes several entries');
+  await fixture.sync();
+  await fixture.restart();
+  t.deepEqual(attached(fixture), before, 'the keys have their revisions and leases');
+  const { legacy } = fixture.store.leasesOf(theShard);
+  t.is(legacy.keys.size + legacy.leases.size, 0);
+  t.is((await fixture.scan({ nowMs: expiresAtMs })).pairs.length, many.length, 'the key without a lease has expired');
+  t.is(fixture.expiryHints, 2, 'that key, and the one in a bucket without a TTL, keep their expiry');
+});
+
+test('the migration attaches keys whose record a restore overwrote, alike on replicas that knew different records', async (t) => {
+  const [leader, follower] = [await started(), await StoreFixture.start()];
+  const lock = '{jobs}/lock/1f';
+  const commands: readonly CommandSpec[] = [
+    ...[grant(), put('{jobs}/a'), grant(lock), { key: lock, value: '{}', lease: [lock, 0] as const }],
+    ...[grant(), grant(lock)].map((one) => ({ ...one, bucketId: 2 })),
+    ...[restored('{jobs}/a', name, 2), restored(lock, lock, 4), { key: lock, bucketId: 2 }],
+  ];
+  for (const replica of [leader.fixture, follower]) await replica.apply({ featureLevel: legacyLevel, commands });
+  await leader.fixture.sync();
+  await leader.fixture.restart();
+  t.deepEqual(attached(leader.fixture), [`2 {jobs}/a ${name} 2`], 'the live keys have lost their records');
+  await leader.pass(100);
+  const entries = leader.proposed.map((data, at) => ({ index: 2 + at, term: 3, type: EntryType.Normal, data }));
+  t.is(await leader.commit(), 1);
+  await follower.applyEntries(entries);
+  for (const replica of [leader.fixture, follower]) {
+    await replica.sync();
+    await replica.restart();
+    t.deepEqual(attached(replica), [`1 {jobs}/a ${name} 2`, `1 ${lock} ${lock} 4`, `2 {jobs}/a ${name} 2`]);
+  }
+  t.deepEqual(leader.fixture.dump(), follower.dump());
+});
+
+test('restored keys with the revisions of other leased keys leave those on their leases', async (t) => {
+  const { fixture, apply } = await started();
+  await apply(grant(), put('{jobs}/a'), { ...grant(), bucketId: 2 });
+  await apply(restored('{jobs}/a', name, 2), restored('{jobs}/b', name, 2), restored('{jobs}/c', name, 2));
+  await apply({ key: '{jobs}/c', bucketId: 2 });
+  await fixture.sync();
+  await fixture.restart();
+  t.deepEqual(attached(fixture), [`1 {jobs}/a ${name} 2`, `2 {jobs}/a ${name} 2`, `2 {jobs}/b ${name} 2`]);
 });

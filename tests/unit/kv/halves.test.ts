@@ -1,10 +1,11 @@
 /** Goal: the halves of a split keep out of each other's way in one store. Method: the engine in memory. */
 import test from '#ava';
-import { newestFeatureLevel, shardId } from '../../../src/base/index.js';
+import { bucketId, levelFor, newestFeatureLevel, type ShardId, shardId } from '../../../src/base/index.js';
+import { reusedIdOutcome } from '../../../src/kv/index.js';
 import { ringHash } from '../../../src/ring/index.js';
 import { CommandKind, encodeSplitOrder } from '../../../src/wire/index.js';
 import { indexOn } from '../../support/index-fixture.js';
-import { StoreFixture, theShard } from '../../support/store-fixture.js';
+import { type CommandSpec, entryAt, StoreFixture, theShard } from '../../support/store-fixture.js';
 
 const half = shardId(2);
 const middle = 2 ** 31;
@@ -61,4 +62,47 @@ test('a store closes while a split waits for an engine that writes nothing', asy
   });
   await fixture.store.splitter.stop();
   t.false(fixture.store.places.isOpen(half));
+});
+
+const isInHalf = (key: string): boolean => ringHash(Buffer.from(key)) >= middle;
+
+test('the outcome of a request id keeps the kind of its write in a snapshot and in both halves', async (t) => {
+  const fixture = await StoreFixture.start();
+  const request = (...commands: readonly CommandSpec[]) => ({ featureLevel, client: 'request1', commands });
+  const increment = (key: string) => ({ kind: CommandKind.Increment, key, value: '1', sequence: 1 });
+  const [kept, given] = [keys.find((key) => !isInHalf(key)), keys.find(isInHalf)] as [string, string];
+  const first = await fixture.apply(request(increment(kept), increment(given)));
+  async function repeated({ store }: StoreFixture, shard: ShardId, index: number, key: string) {
+    const entries = [increment(key), { key, value: 'other', sequence: 1 }].map((one, at) =>
+      entryAt(index + at, request(one)),
+    );
+    return new Promise((resolve) =>
+      store.apply(shard, entries, (all) => resolve(all.flatMap(({ outcomes }) => outcomes))),
+    );
+  }
+  await fixture.sync();
+  const target = await StoreFixture.start();
+  const { path, metadata } = await fixture.stageSnapshot(target.files);
+  await target.store.installSnapshot(theShard, path, metadata);
+  t.deepEqual(await repeated(target, theShard, 2, given), [first[1], reusedIdOutcome]);
+  await split(fixture);
+  t.deepEqual(await repeated(fixture, theShard, 3, kept), [first[0], reusedIdOutcome]);
+  t.deepEqual(await repeated(fixture, half, 3, given), [first[1], reusedIdOutcome]);
+  t.deepEqual([await fixture.text(kept), await fixture.text(given)], ['1', '1']);
+});
+
+test('a split gives away leased keys, legacy records and orphans as they are', async (t) => {
+  const fixture = await StoreFixture.start();
+  const tag = `{${keys.find(isInHalf)}}`;
+  const grant = { kind: CommandKind.GrantLease, key: `${tag}/lease`, expiresAtMs: 6000 };
+  const put = (key: string): CommandSpec => ({ key: `${tag}/${key}`, value: 'x', lease: [grant.key, 0] });
+  await fixture.apply({ featureLevel: levelFor('leaseRecords') - 1, commands: [grant, put('old')] });
+  const replaced = { drop: true, key: '', value: 'keeps leases', bucketId: 2 } as const;
+  await fixture.apply({ featureLevel, commands: [put('new'), { ...grant, bucketId: 2 }, replaced] });
+  await split(fixture);
+  const leases = fixture.store.leasesOf(half);
+  const held = [...leases].map((lease) => [...lease.keys].map(({ key, isLegacy }) => `${key} ${isLegacy}`));
+  t.deepEqual(held, [[`${tag}/old true`, `${tag}/new false`], []]);
+  t.is([...leases.orphansBeside(bucketId(2), Buffer.from(tag))].length, 1);
+  t.is(fixture.store.leasesOf(theShard).size, 0);
 });

@@ -156,7 +156,7 @@ test('etcd: a lease and a listing that was cut short are told', async (t) => {
   const bytes =
     '{"header":{"revision":3,"cluster_id":1},"kvs":[{"key":"YQ==","lease":7,"value":"MQ=="},{"key":"Yg=="}],"more":true,"count":5}';
   const { stored, err } = await imported({ bytes });
-  t.deepEqual(stored, { a: '1', b: '' });
-  t.regex(err, /1 key hung on a lease/);
+  t.deepEqual(stored, { b: '' });
+  t.regex(err, /left out 1 key on a lease/);
   t.regex(err, /etcd had 5 keys, and the file holds 2/);
 });

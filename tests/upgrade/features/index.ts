@@ -9,6 +9,7 @@ import { type Check, connectPrograms, type Feature } from './feature.js';
 import { history } from './history.js';
 import { indexes } from './indexes.js';
 import { leaderless } from './leaderless.js';
+import { leaseRecords } from './lease-records.js';
 import { leases } from './leases.js';
 import { locks } from './locks.js';
 import { mirrors } from './mirrors.js';
@@ -24,6 +25,7 @@ const features: Readonly<Record<string, Feature>> = {
   'value files': valueFiles,
   caches,
   leases,
+  'lease records': leaseRecords,
   locks,
   'split shards': splits,
   'a backup, an archive and an export': backups,

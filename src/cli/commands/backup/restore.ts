@@ -9,8 +9,11 @@ import type { Context } from '../../frame/context.js';
 import { fileProgress, storageIn, withId } from '../../parts/backup-options.js';
 import { settingsLine } from '../../parts/cluster-settings.js';
 
-const lineOf = ({ bucket, keys, followed }: Restored): string =>
-  `${bucket}: ${counted(keys, 'key')}${followed === undefined ? '' : `; it was a mirror of ${followed}, and is none now`}\n`;
+const leftOutWords = (count: number | undefined): string =>
+  count === undefined ? '' : `; left out ${counted(count, 'key')} on a lease`;
+
+const lineOf = ({ bucket, keys, leasedLeftOut, followed }: Restored): string =>
+  `${bucket}: ${counted(keys, 'key')}${leftOutWords(leasedLeftOut)}${followed === undefined ? '' : `; it was a mirror of ${followed}, and is none now`}\n`;
 
 /** The buckets are there by now, whatever becomes of this. */
 async function settingsBack(context: Context, kept: Manifest['settings']): Promise<Partial<ClusterSettings>> {

@@ -1,0 +1,35 @@
+/** What a leader decides about a put that attaches its key to a lease, before it proposes it. */
+import type { ShardId } from '../../base/index.js';
+import type { Lease, Store } from '../../kv/index.js';
+import { ConditionKind, decodeLease, type MapBucket, type Operation } from '../../wire/index.js';
+import { lineOf } from './lock-keys.js';
+
+export class LeaseRules {
+  constructor(private readonly store: Pick<Store, 'leasesOf' | 'droppedBuckets'>) {}
+
+  /** The TTL of a write that names none. A leased key ends with its lease, and never by the TTL of its bucket. */
+  defaultTtlMs({ lease }: Operation, bucket: MapBucket | undefined): number {
+    return lease === undefined ? (bucket?.ttlMs ?? 0) : 0;
+  }
+
+  /**
+   * Why the put has to wait; undefined: it need not. A client may still believe that it holds a lock of the bucket that this one
+   * replaced, until its lease there has ended. Once the shard has dropped that bucket, it knows all such leases.
+   */
+  whyWaits(shardId: ShardId, operation: Operation, { name, replaces }: MapBucket): string | undefined {
+    const { key, lease, condition } = operation;
+    if (lease === undefined || replaces === undefined) return undefined;
+    const line = decodeLease(lease).name.equals(key) ? lineOf(key) : undefined;
+    if (line === undefined && condition !== ConditionKind.Absent) return undefined;
+    const isInTheWay = (orphan: Lease): boolean => line === undefined || lineOf(orphan.name) === line;
+    const replaced = `nothing was written: bucket ${name} was replaced`;
+    for (const id of replaces) {
+      if (!this.store.droppedBuckets(shardId).has(id)) return `${replaced} a moment ago`;
+      for (const orphan of this.store.leasesOf(shardId).orphansBeside(id, key)) {
+        if (isInTheWay(orphan))
+          return `${replaced} while lease ${orphan.name} was held, which has to end or be revoked first`;
+      }
+    }
+    return undefined;
+  }
+}

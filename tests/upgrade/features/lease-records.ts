@@ -1,0 +1,31 @@
+/**
+ * The lease records of the release are migrated: a leased key loses the expiry that its bucket gave it, and a key whose record a restored
+ * copy overwrote is on its lease again.
+ */
+import { join } from 'node:path';
+import { until } from '../../support/until.js';
+import { createBucket, type Feature } from './feature.js';
+
+const [bucket, copy] = ['sessions', 'sessions-copy'];
+const [lease, key] = ['{mail}/worker', '{mail}/address'];
+const hourMs = 3_600_000;
+
+export const leaseRecords: Feature = async (t, { cluster, released }) => {
+  const directory = join(cluster.directory, 'lease-backups');
+  await createBucket(released, bucket, { ttl: '1h' });
+  await released.client.grant(bucket, lease, hourMs);
+  const { revision } = await released.client.put(bucket, key, 'here', { lease });
+  t.ok((await released.client.get(bucket, key))?.expiresAtMs, "the release gives a leased key its bucket's TTL");
+  await released.kvctl('backup', 'create', directory);
+  await released.kvctl('backup', 'restore', directory, bucket, '--as', copy);
+
+  return async (t, { client, kvctl }) => {
+    await kvctl('backup', 'restore', directory, bucket, '--as', 'sessions-later');
+    for (const name of [bucket, copy, 'sessions-later']) {
+      await until(`the key in ${name} has no expiry`, async () => !(await client.get(name, key))?.expiresAtMs);
+      t.equal((await client.get(name, key))?.revision, revision, `the key in ${name} has its revision`);
+      await client.revoke(name, lease);
+      t.equal(await client.get(name, key), undefined, 'and ends with its lease');
+    }
+  };
+};

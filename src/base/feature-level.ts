@@ -67,6 +67,8 @@ export const featureLevels = {
   leaseRecords: 15,
   /** The leases of a bucket that was replaced stay until they end, and keep their locks from the bucket that took its name. */
   orphanedLeases: 15,
+  /** The cluster and its buckets have identities, and each shard keeps a failover log. */
+  lineage: 15,
 } as const;
 
 export type Feature = keyof typeof featureLevels;

@@ -137,7 +137,18 @@ export class ClusterNode {
     this.follower = new MapFollower({ bus, clock, logger, host, cluster, onFatal });
     const watch = watchOf(detector, clock);
     const levels = { highestLevel, directoryLevel };
-    this.manager = new ManagerServer({ bus, clock, logger, host, watch, cluster, nodeId, ...levels, onFatal });
+    this.manager = new ManagerServer({
+      bus,
+      clock,
+      random: parts.random,
+      logger,
+      host,
+      watch,
+      cluster,
+      nodeId,
+      ...levels,
+      onFatal,
+    });
     this.loadReporter = new LoadReporter({
       clock,
       map: () => host.maps.current,

@@ -12,6 +12,7 @@ import {
   messageOf,
   type NodeId,
   pause,
+  type Random,
   RingraftError,
   type ShardId,
   supports,
@@ -53,6 +54,7 @@ const maxRisingMs = 1000;
 export type ManagerServerParts = {
   readonly bus: Bus;
   readonly clock: Clock;
+  readonly random: Random;
   readonly logger: Logger;
   readonly host: Host;
   readonly watch: NodeWatch;
@@ -111,7 +113,7 @@ export class ManagerServer {
     const { clock, logger, host, watch, bus, cluster, highestLevel, onFatal } = this.parts;
     const onChange = (change: MapChange, map: ClusterMap): void => this.announce(change, map);
     try {
-      const keeping = { clock, system: host.system, term, onChange };
+      const keeping = { clock, random: this.parts.random, system: host.system, term, onChange };
       const manager = await Manager.begin({ clock, logger, watch, onFatal }, keeping, () => this.mayFound(term));
       if (this.stopped || this.term !== term) {
         manager.stop();

@@ -27,6 +27,7 @@ import {
   type ShardReport,
   splittingShards,
 } from '../wire/index.js';
+import { lacksIdentities } from './identities.js';
 import { followsLoad, leadersToSpreadBesideLoad } from './leader-choice.js';
 import { LeadersByLoad } from './leaders-by-load.js';
 import { type ChangeDraft, MapKeeper, type MapKeeperParts, shardsPerChange } from './map-keeper.js';
@@ -162,6 +163,7 @@ export class Manager {
 
   private async step(): Promise<void> {
     if (this.stopped) return;
+    if (lacksIdentities(this.map)) await this.keeper.change(identitiesDrawn);
     await this.keeper.change((map) => this.nodesChanged(map));
     await this.keeper.change((map) => this.movesDone(map));
     await this.keeper.change((map) => this.nodeDrained(map));
@@ -319,6 +321,12 @@ export class Manager {
     return { kind: 'leadersSpread', summary: `${some.length} shards get another leader`, shards: some };
   }
 }
+
+/** The keeper adds missing identities to every change. Usually the one that raises the level has brought them. */
+const identitiesDrawn = (map: ClusterMap): ChangeDraft | undefined =>
+  lacksIdentities(map)
+    ? { kind: 'settingsChanged', summary: 'the cluster and its buckets have identities' }
+    : undefined;
 
 /** Plans are made for a map that has changed since. */
 const isStillRight = (shard: MapShard, homes: readonly NodeId[], up: ReadonlySet<NodeId>): boolean =>

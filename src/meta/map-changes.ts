@@ -8,6 +8,7 @@ import {
   removedBucketsOf,
   withoutMarks,
 } from '../wire/index.js';
+import { lineageAfter } from './identities.js';
 
 const byId = (a: { readonly id: string }, b: { readonly id: string }): number => (a.id < b.id ? -1 : 1);
 
@@ -19,9 +20,11 @@ export function applyChange(map: ClusterMap, change: MapChange): ClusterMap {
   const gone = new Set([...(change.removedNodes ?? []), ...(change.nodes ?? []).map(({ id }) => id)]);
   const kept = map.nodes.filter(({ id }) => !gone.has(id));
   const added = change.nodes ?? [];
+  const lineage = lineageAfter(map.lineage, change);
   const next: ClusterMap = withoutMarks({
     ...map,
     ...(change.level === undefined ? {} : { level: change.level }),
+    ...(lineage === undefined ? {} : { lineage }),
     epoch: change.epoch,
     replication: change.settings?.replication ?? map.replication,
     nodes: added.length === 0 ? kept : [...kept, ...added].sort(byId),

@@ -5,9 +5,10 @@
  * 1. A change is announced only when it is durable on a majority.
  * 2. Changes of one keeper follow each other without gaps; after a failed one the keeper is used no more.
  */
-import { type Clock, RingraftError, supports } from '../base/index.js';
+import { type Clock, type Random, RingraftError, supports } from '../base/index.js';
 import type { SystemShard } from '../host/index.js';
 import { type ClusterMap, levelOf, type MapChange } from '../wire/index.js';
+import { drawIdentities } from './identities.js';
 import { applyChange, checkMap } from './map-changes.js';
 import { foundingRecords, historyOfRecords, keptChanges, mapOfRecords, recordsOfChange } from './map-records.js';
 
@@ -18,6 +19,7 @@ export type ChangeDraft = Omit<MapChange, 'epoch' | 'atMs'>;
 
 export type MapKeeperParts = {
   readonly clock: Clock;
+  readonly random: Random;
   readonly system: SystemShard;
   readonly term: number;
   /** A change is certain; `map` is the map after it. */
@@ -92,11 +94,14 @@ export class MapKeeper {
   }
 
   private async commit(draft: ChangeDraft): Promise<number> {
-    const { clock, system, term, onChange } = this.parts;
+    const { clock, random, system, term, onChange } = this.parts;
     const epoch = this.map.epoch + 1;
     const shards = draft.shards?.map((shard) => ({ ...shard, epoch }));
-    const change: MapChange = { ...draft, ...(shards === undefined ? {} : { shards }), epoch, atMs: clock.wallMs() };
-    const map = applyChange(this.map, change);
+    const drafted: MapChange = { ...draft, ...(shards === undefined ? {} : { shards }), epoch, atMs: clock.wallMs() };
+    const draftedMap = applyChange(this.map, drafted);
+    const identities = drawIdentities(draftedMap, random);
+    const change = identities === undefined ? drafted : { ...drafted, identities };
+    const map = identities === undefined ? draftedMap : applyChange(this.map, change);
     // Below that level this manager alone remembers the id.
     const { orderId: _, ...anonymous } = change;
     const stored = supports(levelOf(map), 'orderIds') ? change : anonymous;

@@ -1,7 +1,7 @@
 /** Watches: a request that waits for a change, and an answer that says where the next one goes on. */
 import { emptyBytes } from '../base/index.js';
-import type { BusMessage } from '../transport/index.js';
-import type { EventSink, Pages, WatchAnswer, WatchEvent } from '../watch/index.js';
+import { type BusMessage, maxHeaderBytes } from '../transport/index.js';
+import { type EventSink, hasIdentity, type Pages, type WatchAnswer, type WatchEvent } from '../watch/index.js';
 import { encodePublicAnswer, lineageHeader } from '../wire/index.js';
 import { type Answer, bytesField, type Form, headersOf, shownList } from './answer.js';
 import { surroundingBytes } from './answer-room.js';
@@ -14,6 +14,8 @@ const usualTimeoutMs = 30_000;
 /** Of a token: some bytes for each of so many shards as a cluster can have. */
 const tokenShare = 0.1;
 const maxBeatLength = 200;
+/** The other headers of a request need some space too. */
+const maxTokenInHeader = maxHeaderBytes - 600;
 
 function beatOf(fields: Fields): string | undefined {
   const beat = fields.string('beat');
@@ -47,13 +49,13 @@ export function prepareWatch(
   const settled = fields.string('settled');
   const beat = beatOf(fields);
   // A mirror of release 0.2 parses its tokens and would fail on the new form. It always sends a beat.
-  const wantsLineage = lineageOf(fields, headers) ?? beat === undefined;
+  const hasLineage = lineageOf(fields, headers) ?? (beat === undefined || hasIdentity(since ?? ''));
   fields.finish();
   if (isExact && prefix.length === 0) throw badRequest(`${fields.nameOf('exact')}: there is no key`);
   // What this has read is not held while the watcher waits: there may be thousands of them.
   const wait = ({ client, watches, beats, maxPayloadBytes }: Serving, request: LongRequest): void => {
     if (beat !== undefined) request.hold(beats.hold(beat));
-    const pages = pagesOf(form, maxPayloadBytes);
+    const pages = pagesOf(form, maxPayloadBytes, hasLineage);
     const asked = {
       selection: { prefix, isExact },
       since,
@@ -61,7 +63,6 @@ export function prepareWatch(
       isFresh,
       isForSite,
       settled,
-      wantsLineage,
       pages,
     };
     client.bucketNamed(bucketName).then(
@@ -75,12 +76,16 @@ export function prepareWatch(
 const allPages = new Map<string, Pages<Answer>>();
 
 /** One for each form and size: who waits for the same gets the same. */
-function pagesOf(form: Form, maxPayloadBytes: number): Pages<Answer> {
-  const name = `${form === 'protobuf' ? form : 'json'} ${maxPayloadBytes}`;
+function pagesOf(form: Form, maxPayloadBytes: number, hasLineage: boolean): Pages<Answer> {
+  const name = `${form} ${maxPayloadBytes} ${hasLineage}`;
   let pages = allPages.get(name);
   if (pages === undefined) {
     const maxBytes = maxPayloadBytes * (1 - tokenShare) - surroundingBytes;
-    pages = { begin: () => new EventPage(form, maxBytes) };
+    pages = {
+      begin: () => new EventPage(form, maxBytes),
+      hasLineage,
+      ...(form === 'raw' && { maxTokenLength: maxTokenInHeader }),
+    };
     allPages.set(name, pages);
   }
   return pages;

@@ -4,11 +4,11 @@
  *
  * Invariants:
  * 1. Of each shard everything up to `revision` was told to `onChanges`, in order, once it is known; or `onGap` said that some was not.
- * 2. A revision never falls.
+ * 2. A revision never falls. Where a shard's does, or its history is another one, the feed takes nothing more and calls `onRewound`.
  */
 import type { BucketId, Clock, NodeId, ShardId, Timer } from '../base/index.js';
 import type { Change } from '../kv/index.js';
-import type { ChangesRequest, ShardChange, ShardChanges } from '../wire/index.js';
+import { type ChangesRequest, FailoverLog, type ShardChange, type ShardChanges } from '../wire/index.js';
 import type { ChangeQuestions } from './change-questions.js';
 import type { Leaders } from './leaders.js';
 import { changesAfter, noneRecent, type Recent, RecentChanges } from './recent-changes.js';
@@ -28,6 +28,10 @@ export type ShardFeed = {
   heardMs: number;
   /** Begun anew where something was lost. */
   recent: Recent;
+  /** The shard's own, as of `revision` or later. */
+  failoverLog: FailoverLog;
+  /** When a token was first found to be ahead of `revision`. */
+  overtakenMs: number | undefined;
 };
 
 export type BucketFeedParts = {
@@ -42,6 +46,8 @@ export type BucketFeedParts = {
   readonly onChanges: (shard: ShardFeed, changes: readonly Change[]) => void;
   /** What came after `known` is lost to memory. */
   readonly onGap: (shard: ShardFeed, known: number) => void;
+  /** What is known here is not of the history that a shard has now. */
+  readonly onRewound: () => void;
 };
 
 export class BucketFeed {
@@ -59,6 +65,8 @@ export class BucketFeed {
   private onKnown: (() => void)[] = [];
   /** How many came. */
   answers = 0;
+  /** See `onRewound`. */
+  isRewound = false;
 
   constructor(private readonly parts: BucketFeedParts) {
     this.memory = new RecentChanges(parts.recentBytes);
@@ -68,6 +76,8 @@ export class BucketFeed {
       isKnown: false,
       heardMs: Number.NEGATIVE_INFINITY,
       recent: noneRecent(0),
+      failoverLog: FailoverLog.initial,
+      overtakenMs: undefined,
     }));
     this.byId = new Map(this.shards.map((shard) => [shard.shardId, shard]));
     this.pump();
@@ -93,7 +103,7 @@ export class BucketFeed {
 
   /** Whether the shard's leader was heard lately. */
   isHeard({ isKnown, heardMs }: ShardFeed): boolean {
-    return isKnown && this.parts.clock.nowMs() - heardMs <= maxSilenceMs;
+    return isKnown && !this.isRewound && this.parts.clock.nowMs() - heardMs <= maxSilenceMs;
   }
 
   /** Every change of the bucket in the shard after a revision; undefined: not all are known here. */
@@ -103,8 +113,9 @@ export class BucketFeed {
 
   /**
    * Asks the leaders of some shards how far they are, and learns what there is up to there. Gives those that were not confirmed to lead.
+   * With `everything` it also gives those whose changes did not fit into one answer.
    */
-  async confirm(shards: readonly ShardFeed[]): Promise<readonly ShardFeed[]> {
+  async confirm(shards: readonly ShardFeed[], needed?: 'everything'): Promise<readonly ShardFeed[]> {
     const { leaders, questions, bucketId } = this.parts;
     const { byNode, others: open } = this.byLeader(shards);
     const ask = async (node: NodeId, led: readonly ShardFeed[]): Promise<void> => {
@@ -112,6 +123,8 @@ export class BucketFeed {
       const answer = await questions.ask(node, request);
       const confirmed = new Set(answer?.shards.map(({ shard }) => shard));
       const missed = new Set(this.takeAll(request, answer?.shards));
+      const cut = new Set(answer?.shards.flatMap(({ shard, hasMore }) => (needed && hasMore ? shard : [])));
+      for (const shard of led) if (cut.has(shard.shardId)) missed.add(shard);
       for (const shard of led) {
         if (confirmed.has(shard.shardId) && !missed.has(shard)) continue;
         open.push(shard);
@@ -212,19 +225,47 @@ export class BucketFeed {
 
   /** Gives those of which something is missing before what was told: they were asked about when less was known. */
   private takeAll(
-    { shards, since }: Pick<ChangesRequest, 'shards' | 'since'>,
+    { shards, since, isFresh }: Pick<ChangesRequest, 'shards' | 'since' | 'isFresh'>,
     all: readonly ShardChanges[] = [],
   ): readonly ShardFeed[] {
-    return all.flatMap((told) => {
+    const behind: ShardFeed[] = [];
+    const missed = all.flatMap((told) => {
       const shard = this.byId.get(told.shard as ShardId);
       if (shard === undefined) return [];
-      const isFromHere = !shard.isKnown || (since[shards.indexOf(told.shard)] as number) > 0;
+      const known = (since[shards.indexOf(told.shard)] as number) - 1;
+      const isFromHere = !shard.isKnown || known >= 0;
+      if (told.revision < known) behind.push(shard);
       if (isFromHere) this.take(shard, told);
       return isFromHere || told.revision <= shard.revision ? [] : [shard];
     });
+    // A new leader may not have applied everything yet. A confirmed one has.
+    if (behind.length > 0 && isFresh) this.rewind();
+    else if (behind.length > 0) void this.confirm(behind);
+    return missed;
   }
 
-  private take(shard: ShardFeed, { revision, isForgotten, changes }: ShardChanges): void {
+  private rewind(): void {
+    if (this.isRewound) return;
+    this.isRewound = true;
+    this.parts.onRewound();
+  }
+
+  /** Whether the log is of the history that is known here. */
+  continues(shard: ShardFeed, log: FailoverLog): boolean {
+    return !shard.isKnown || log.numberAt(shard.revision) === shard.failoverLog.numberAt(shard.revision);
+  }
+
+  private take(shard: ShardFeed, { revision, isForgotten, changes, failoverLog }: ShardChanges): void {
+    if (this.isRewound) return;
+    if (failoverLog !== undefined && failoverLog.length > 0 && revision >= shard.revision) {
+      const log = FailoverLog.decode(failoverLog);
+      if (!this.continues(shard, log)) {
+        this.rewind();
+        return;
+      }
+      shard.failoverLog = log;
+    }
+    if (revision > shard.revision) shard.overtakenMs = undefined;
     if (!shard.isKnown) {
       shard.isKnown = true;
       shard.revision = revision;
@@ -246,9 +287,10 @@ export class BucketFeed {
   }
 }
 
-const questionAbout = (shards: readonly ShardFeed[]): Pick<ChangesRequest, 'shards' | 'since'> => ({
+const questionAbout = (shards: readonly ShardFeed[]): Pick<ChangesRequest, 'shards' | 'since' | 'failoverNumbers'> => ({
   shards: shards.map(({ shardId }) => shardId),
   since: shards.map(({ isKnown, revision }) => (isKnown ? revision + 1 : 0)),
+  failoverNumbers: shards.map(({ failoverLog, revision }) => failoverLog.numberAt(revision) ?? 0),
 });
 
 /** Bytes of its own: the message is longer. */

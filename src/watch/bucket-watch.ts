@@ -4,6 +4,7 @@ import type { RingraftClient } from '../client/index.js';
 import type { MapBucket } from '../wire/index.js';
 import { Audiences, type AudiencesParts } from './audiences.js';
 import { BucketFeed, type BucketFeedParts } from './bucket-feed.js';
+import type { Identity } from './token.js';
 
 export type FoundValue = {
   readonly value: Buffer;
@@ -30,6 +31,8 @@ export class BucketWatch {
   usedMs: number;
   /** Nobody is to wait any more. */
   isReleased = false;
+  /** Kept here, because the map forgets it while the last watchers of a removed bucket are answered. */
+  identity: Identity | undefined;
 
   constructor(private readonly parts: BucketWatchParts) {
     this.audiences = new Audiences(parts);

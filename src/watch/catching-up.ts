@@ -91,6 +91,7 @@ export class CatchingUp {
   private beginAnew(targets: Reading['targets']): void {
     this.standing.question.events.clear();
     this.standing.isReset = true;
+    this.standing.resetReason ??= 'expired';
     this.standing.since = this.standing.shards.map(() => 0);
     this.standing.reading = { targets, removals: undefined, last: undefined };
   }

@@ -5,13 +5,22 @@ import type { Bus } from '../transport/index.js';
 import {
   type ChangesAnswer,
   type ChangesRequest,
+  type ClusterMap,
   changesSubject,
   decodeChangesAnswer,
   encodeChangesRequest,
+  type ManagerRequest,
+  managerSubject,
+  type ResetReason,
+  withWholeBuckets,
 } from '../wire/index.js';
 
 /** The part of a node that knows what changed in the shards that are led there. */
-export type OwnChanges = { ask(request: ChangesRequest, done: (answer: ChangesAnswer) => void): void };
+export type OwnChanges = {
+  ask(request: ChangesRequest, done: (answer: ChangesAnswer) => void): void;
+  /** For the node's metrics. */
+  countResets?(reason: ResetReason, watchers: number): void;
+};
 
 /** Beyond the time that the question may wait for something to tell. */
 const patienceMs = 500;
@@ -61,6 +70,19 @@ export class ChangeQuestions {
     } catch (error) {
       if (!isRingraftError(error)) throw error;
       if ((this.heardMs.get(node) ?? Number.NEGATIVE_INFINITY) < askedMs) this.silentMs.set(node, clock.nowMs());
+      return undefined;
+    }
+  }
+
+  /** The map of a manager that has confirmed its leadership; undefined: none answers. */
+  async askForMap(): Promise<ClusterMap | undefined> {
+    const payload = Buffer.from(JSON.stringify({ op: 'map' } satisfies ManagerRequest));
+    try {
+      const answer = await this.inbox.request(managerSubject(this.parts.cluster), payload, freshPatienceMs);
+      const { map } = JSON.parse(answer.payload.toString()) as { readonly map?: ClusterMap };
+      return map && withWholeBuckets(map);
+    } catch (error) {
+      if (!isRingraftError(error)) throw error;
       return undefined;
     }
   }

@@ -8,8 +8,10 @@ import { type BucketId, type Clock, RingraftError, type ShardId } from '../base/
 import {
   ByteReader,
   ByteWriter,
+  beyond,
   type Context,
   encodeObject,
+  type Found,
   type FoundKey,
   type LeaderlessBucket,
   noContext,
@@ -20,10 +22,11 @@ import {
   writeContext,
 } from '../leaderless/index.js';
 import { ringHash } from '../ring/index.js';
+import type { ResetReason } from '../wire/index.js';
 import type { ShardAt } from './bucket-watch.js';
 import type { Listener } from './listeners.js';
 import type { AnsweredQuestion, WatchAnswer, WatchEvent } from './standing.js';
-import { leaderlessVersion } from './token.js';
+import { leaderlessVersion, partsOfToken, withIdentity } from './token.js';
 
 const retryMs = 50;
 /** Changes of shards that have no copy here are asked for. */
@@ -31,7 +34,7 @@ const askEveryMs = 500;
 
 export type LeaderlessRequestParts = {
   readonly clock: Clock;
-  readonly copies: Pick<WatchedCopies, 'find' | 'isHere'>;
+  readonly copies: Pick<WatchedCopies, 'find' | 'isHere' | 'hasLost'>;
   readonly shardAt: ShardAt;
   /** In the order of the ring. */
   readonly shards: readonly ShardId[];
@@ -109,6 +112,9 @@ export class LeaderlessRequest {
   private last: Buffer | undefined = Buffer.alloc(0);
   private isTold = false;
   private isReset = false;
+  private resetReason: ResetReason | undefined;
+  /** The token has an identity, and it is not known yet whether the cluster has all that the token has seen. */
+  private isUnproven = false;
 
   constructor(
     private readonly parts: LeaderlessRequestParts,
@@ -119,7 +125,12 @@ export class LeaderlessRequest {
     const { clock, shards, shardAt } = parts;
     this.endsMs = clock.nowMs() + timeoutMs;
     this.shards = selection.isExact ? [shardAt(ringHash(selection.prefix))] : shards;
-    if (since !== undefined) this.goOn(Buffer.from(since, 'base64url'));
+    if (since === undefined) return;
+    const { identity, rest } = partsOfToken(since);
+    if (identity !== undefined && question.foreign !== undefined) this.isReset = true;
+    else this.goOn(Buffer.from(question.isForSite === true ? since : rest, 'base64url'));
+    if (this.isReset) this.resetReason = question.foreign;
+    else this.isUnproven = identity !== undefined;
   }
 
   private goOn(token: Buffer): void {
@@ -152,7 +163,9 @@ export class LeaderlessRequest {
     writer.piece(this.last ?? Buffer.alloc(0));
     const { isForSite, bucket } = this.question;
     const merge = isForSite === true ? { merge: bucket.merging.kind } : {};
-    return { since: writer.finish().toString('base64url'), isCaughtUp, isReset: this.isReset, ...merge };
+    const since = withIdentity(this.question.identity, writer.finish().toString('base64url'));
+    const { isReset, resetReason } = this;
+    return { since, isCaughtUp, isReset, ...(resetReason && { resetReason }), ...merge };
   }
 
   private get leftMs(): number {
@@ -182,6 +195,17 @@ export class LeaderlessRequest {
     return this.parts.copies.find({ keys: this.keys, shards, after });
   }
 
+  /** Whether the token has seen writes that the cluster has lost. Only copies that lack some of them give cause to ask the other nodes. */
+  private async hasDiverged({ shards }: Found): Promise<boolean> {
+    if (!this.isUnproven) return false;
+    this.isUnproven = shards.length < this.shards.length;
+    const ahead = shards.flatMap(({ shardId, seen }) => {
+      const more = beyond(this.seen.get(shardId) ?? noContext, seen);
+      return more.size === 0 ? [] : { shardId, seen: more };
+    });
+    return ahead.length > 0 && this.parts.copies.hasLost(ahead);
+  }
+
   private rest(): Promise<void> {
     return new Promise((resolve) => this.parts.clock.after(Math.min(retryMs, this.leftMs), resolve));
   }
@@ -198,6 +222,7 @@ export class LeaderlessRequest {
 
   private async everything(after: Buffer): Promise<WatchAnswer | undefined> {
     const found = await this.find(after);
+    if (await this.hasDiverged(found)) return this.beginAnew('diverged');
     if (found.shards.length < this.shards.length) return this.without();
     for (const { shardId, seen } of found.shards) {
       const before = this.seen.get(shardId);
@@ -212,7 +237,9 @@ export class LeaderlessRequest {
     return undefined;
   }
 
-  private beginAnew(): undefined {
+  private beginAnew(reason: ResetReason = 'expired'): undefined {
+    this.resetReason ??= reason;
+    this.isUnproven = false;
     this.question.events.clear();
     this.isReset = true;
     this.last = Buffer.alloc(0);
@@ -221,6 +248,7 @@ export class LeaderlessRequest {
 
   private async changes(): Promise<WatchAnswer | undefined> {
     const found = await this.find(undefined);
+    if (await this.hasDiverged(found)) return this.beginAnew('diverged');
     if (found.shards.some(({ isForgotten }) => isForgotten)) return this.beginAnew();
     const byShard = new Map<ShardId, FoundKey[]>();
     for (const one of found.keys) {

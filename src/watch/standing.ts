@@ -20,7 +20,8 @@ import type { BucketWatch, ShardAt } from './bucket-watch.js';
 import type { ChangeQuestions } from './change-questions.js';
 import type { Leaders } from './leaders.js';
 import { afterSplits } from './split-places.js';
-import { decodePlace, encodePlace, type Reading } from './token.js';
+import { decodePlace, encodePlace, hasIdentity, type Identity, newestOf, type Reading } from './token.js';
+import { TokenProof } from './token-proof.js';
 import type { Selection } from './waiting.js';
 
 export type WatchEvent = {
@@ -47,7 +48,13 @@ export type EventSink<Message = unknown> = {
 };
 
 /** How answers look. Those who wait for the same, and name the same of these, get the same message. */
-export type Pages<Message = unknown> = { begin(): EventSink<Message> };
+export type Pages<Message = unknown> = {
+  begin(): EventSink<Message>;
+  /** Tokens name their history, from feature level 15 on. */
+  readonly hasLineage?: boolean;
+  /** A longer token could not be sent back. It names its cluster and bucket, but not the history of each shard. */
+  readonly maxTokenLength?: number;
+};
 
 /** What an answer has beside its events. */
 export type WatchAnswer = {
@@ -71,16 +78,21 @@ export type WatchQuestion<Message = unknown> = {
   readonly isForSite?: boolean;
   /** With `isForSite`: up to here every node of the other site has everything. */
   readonly settled?: string | undefined;
-  /** Tokens are to name their history. A watcher that presents such a token gets one whatever this says. */
-  readonly wantsLineage?: boolean;
   readonly pages: Pages<Message>;
 };
 
 /** The same while its answer is made. */
-export type AnsweredQuestion = Omit<WatchQuestion, 'pages'> & { readonly events: EventSink };
+export type AnsweredQuestion = Omit<WatchQuestion, 'pages'> & {
+  readonly events: EventSink;
+  /** For the token of the answer; undefined: it has the form of release 0.2. */
+  readonly identity?: Identity | undefined;
+  /** Why `since` is not of this bucket (`IdentityJudge`); undefined: nothing says so. */
+  readonly foreign?: ResetReason | undefined;
+};
 
 export type StandingQuestion = AnsweredQuestion & {
   readonly selectionNumber: number;
+  readonly maxTokenLength?: number | undefined;
   /** Of those who have waited; undefined: he has asked a moment ago. */
   readonly woken: Woken | undefined;
   /** There is nothing to tell, and everything is known: from this call on he hears of each change. */
@@ -113,6 +125,12 @@ export class Standing {
   /** He knows that he has everything up to `since`. */
   isTold: boolean;
   isReset = false;
+  resetReason: ResetReason | undefined;
+  readonly proof: TokenProof;
+  /** The token had no numbers, and may be ahead of its shards for ever. The next one has numbers only if all are known. */
+  private readonly mayLackNumbers: boolean;
+  /** The last answer that `told` made lacks its numbers: see `named`. */
+  private lacksNumbers = false;
   /** Nothing was told yet. */
   isNew: boolean;
   /** Places of shards whose leaders have to say how far they are before anything is told. */
@@ -123,7 +141,7 @@ export class Standing {
     readonly question: StandingQuestion,
   ) {
     const { watch, clock, shardAt } = parts;
-    const { selection, bucket, since, selectionNumber, woken } = question;
+    const { selection, bucket, since, selectionNumber, woken, foreign } = question;
     const { shards } = watch.feed;
     const only = selection.isExact ? shardAt(ringHash(selection.prefix)) : undefined;
     this.shards = only === undefined ? shards : shards.filter(({ shardId }) => shardId === only);
@@ -131,16 +149,23 @@ export class Standing {
     this.since = this.shards.map((shard) => (woken === undefined ? 0 : (woken.get(shard) ?? shard.revision)));
     this.ahead = [...this.since];
     this.isTold = woken !== undefined;
-    const given = since === undefined ? undefined : decodePlace(since);
+    const given = since === undefined || (foreign !== undefined && hasIdentity(since)) ? undefined : decodePlace(since);
     if (given !== undefined && given.selection !== selectionNumber) {
       throw new RingraftError('BAD_REQUEST', '"since" is the token of a watch of other keys, or of another cluster');
     }
     const ids = this.shards.map(({ shardId }) => shardId);
-    const { place, unsure } = afterSplits(given?.bucketId === bucket.id ? given : undefined, ids, parts.minShards);
+    const { place, unsure, claims, isExpired } = afterSplits(
+      given?.bucketId === bucket.id ? given : undefined,
+      ids,
+      parts.minShards,
+    );
     this.unsure = unsure;
     const isSame = place?.bucketId === bucket.id && place.since.length === this.shards.length;
     this.isNew = woken === undefined && !isSame;
     this.isReset = since !== undefined && this.isNew;
+    if (this.isReset) this.resetReason = isExpired ? 'expired' : foreign;
+    this.proof = new TokenProof({ clock, feed: watch.feed, shards: this.shards }, claims);
+    this.mayLackNumbers = isSame && claims === undefined;
     if (place === undefined || this.isNew) return;
     this.since = [...place.since];
     this.ahead = [...(place.ahead ?? place.since)];
@@ -216,7 +241,7 @@ export class Standing {
   async reach(places: readonly number[]): Promise<readonly number[]> {
     const { shards, ahead, parts } = this;
     const silent = new Set(await parts.watch.feed.confirm(places.map((at) => shards[at] as ShardFeed)));
-    const isSilent = (at: number): boolean => silent.has(shards[at] as ShardFeed);
+    const isSilent = (at: number): boolean => silent.has(shards[at] as ShardFeed) || !this.proof.isProven(at);
     for (const at of places) {
       if (!isSilent(at)) ahead[at] = Math.max(shards[at]?.revision ?? 0, ahead[at] as number);
     }
@@ -247,12 +272,51 @@ export class Standing {
 
   told(isCaughtUp: boolean): WatchAnswer {
     const { since, ahead, reading } = this;
+    const { identity, maxTokenLength = Number.POSITIVE_INFINITY } = this.question;
+    const found = identity && newestOf(this).map((revision, at) => this.proof.numberAt(at, revision));
+    const numbers = found?.every((number) => number !== undefined) ? found : undefined;
+    this.lacksNumbers = found !== undefined && numbers === undefined && !this.mayLackNumbers;
     const isAhead = ahead.some((revision, at) => revision > (since[at] as number));
     const place = {
       ...{ bucketId: this.question.bucket.id, selection: this.question.selectionNumber, since, reading },
       ahead: isAhead ? ahead : undefined,
       isTold: isCaughtUp,
+      identity,
     };
-    return { since: encodePlace(place), isCaughtUp, isReset: this.isReset };
+    const token = encodePlace({ ...place, numbers });
+    const { isReset, resetReason } = this;
+    return {
+      since: token.length > maxTokenLength ? encodePlace(place) : token,
+      isCaughtUp,
+      isReset,
+      ...(resetReason && { resetReason }),
+    };
+  }
+
+  /** The answer that `told` made, with a number for each shard. Throws NO_LEADER: the watcher then repeats its request. */
+  async named(answer: WatchAnswer): Promise<WatchAnswer> {
+    if (!this.lacksNumbers) return answer;
+    const silent = (await this.proof.learn(newestOf(this))).map((at) => this.shards[at]?.shardId);
+    if (silent.length === 0) return this.told(answer.isCaughtUp);
+    throw new RingraftError('NO_LEADER', `no node that leads shard ${silent.join(', ')} answers`);
+  }
+
+  /** Judges the token's claims, and forgets the token where they fail. True: it is forgotten. See `TokenProof.judge`. */
+  async isRefuted(isUrgent: boolean): Promise<boolean> {
+    let reason = await this.proof.judge(isUrgent);
+    while (isUrgent && !this.proof.isComplete && this.leftMs > 0) {
+      await this.rest();
+      reason = await this.proof.judge(isUrgent);
+    }
+    if (reason === undefined) return false;
+    this.question.events.clear();
+    this.since = this.shards.map(() => 0);
+    this.ahead = [...this.since];
+    this.reading = undefined;
+    this.isTold = false;
+    this.isNew = true;
+    this.isReset = true;
+    this.resetReason = reason;
+    return true;
   }
 }

@@ -48,7 +48,14 @@ export class WatchRequest {
 
   /** undefined: the watcher waits. */
   async answer(): Promise<WatchAnswer | undefined> {
-    const { unsure, question } = this.standing;
+    const answer = await this.findAnswer();
+    return answer && this.standing.named(answer);
+  }
+
+  private async findAnswer(): Promise<WatchAnswer | undefined> {
+    const { unsure, question, proof, isNew } = this.standing;
+    if ((isNew || unsure.length > 0) && !proof.isComplete && !(await this.prove(true)))
+      throw this.noLeader(proof.unproven);
     if (unsure.length > 0 && !(await this.standing.reachNow(unsure))) throw this.noLeader(unsure);
     if (this.standing.isNew && !(await this.catchingUp.begin())) throw this.noLeader();
     const { isFresh, events } = question;
@@ -58,13 +65,22 @@ export class WatchRequest {
       this.standing.isTold = false;
     }
     for (;;) {
-      if (this.standing.reading !== undefined && !(await this.catchingUp.read())) return this.standing.told(false);
+      if (!proof.isComplete) await this.prove(this.standing.reading !== undefined);
+      if (this.standing.reading !== undefined && !(proof.isComplete && (await this.catchingUp.read()))) {
+        return this.standing.told(false);
+      }
       // What there is to tell of other shards does not wait for a leader.
       if (this.unreached.length > 0 && events.count === 0) await this.reachSoon();
       const answer = await this.live();
       if (answer === 'wait') return undefined;
       if (answer !== 'look again') return answer;
     }
+  }
+
+  /** A token of another history begins anew. False: some of its claims are still open. */
+  private async prove(isUrgent: boolean): Promise<boolean> {
+    if ((await this.standing.isRefuted(isUrgent)) && !(await this.catchingUp.begin())) throw this.noLeader();
+    return this.standing.proof.isComplete;
   }
 
   /** Asks the leaders how far they are. They may take their time, and then it is looked meanwhile whether there is news. */
@@ -96,7 +112,7 @@ export class WatchRequest {
     const { answers } = feed;
     const news = await this.news();
     if (news === undefined) {
-      if (await this.catchingUp.begin()) return 'look again';
+      if ((await this.prove(true)) && (await this.catchingUp.begin())) return 'look again';
       return this.standing.told(false);
     }
     const isWhole = await this.tell(news);
@@ -104,6 +120,7 @@ export class WatchRequest {
     const isSure = this.unreached.length === 0 && !this.isWithoutLeader;
     const isCurrent =
       isSure &&
+      this.standing.proof.isComplete &&
       this.standing.shards.every((shard, at) => {
         const since = this.standing.since[at] as number;
         return feed.isHeard(shard) && shard.revision >= since && (this.standing.ahead[at] as number) <= since;
@@ -143,7 +160,7 @@ export class WatchRequest {
     for (const [at, shard] of this.standing.shards.entries()) {
       const since = this.standing.since[at] as number;
       // Another node was further, or nothing is known here yet.
-      if (!shard.isKnown || shard.revision < (this.standing.ahead[at] as number)) {
+      if (!shard.isKnown || shard.revision < (this.standing.ahead[at] as number) || !this.standing.proof.isProven(at)) {
         all.push({ revision: since, changes: [] });
         continue;
       }

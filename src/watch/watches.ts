@@ -5,10 +5,11 @@
 import { type BucketId, levelFor, lowest, RingraftError, type ShardId, supports, type Timer } from '../base/index.js';
 import type { RingraftClient } from '../client/index.js';
 import { isLeaderless, type LeaderlessBucket, type WatchedCopies } from '../leaderless/index.js';
-import type { MapBucket } from '../wire/index.js';
+import type { ClusterMap, MapBucket, ResetReason } from '../wire/index.js';
 import { type Asker, Audience, type Woken } from './audiences.js';
 import { BucketWatch, isPassing, type ShardAt } from './bucket-watch.js';
 import { ChangeQuestions, type ChangeQuestionsParts } from './change-questions.js';
+import { IdentityJudge, identityIn } from './identity-judge.js';
 import { LeaderlessRequest } from './leaderless-request.js';
 import { Leaders, type ShardHomes } from './leaders.js';
 import { Listeners } from './listeners.js';
@@ -35,6 +36,8 @@ export type Layout = {
 /** What the cluster map says at the moment. */
 export type WatchedMap = ShardHomes & {
   readonly level: number;
+  /** Absent: tokens have no lineage. */
+  readonly current?: ClusterMap;
   /** It stays as it is when a shard is split. */
   readonly layout: Layout;
   /** Before any split: copies of leaderless buckets go by it. */
@@ -76,6 +79,7 @@ export class Watches {
   private isStopped = false;
   private readonly listeners: Listeners;
   private readonly pace: Pace;
+  private readonly identities = new IdentityJudge(() => this.questions.askForMap());
 
   constructor(private readonly parts: WatchesParts) {
     this.listeners = new Listeners(parts.clock);
@@ -103,14 +107,42 @@ export class Watches {
 
   /** The same for many who wait: of each nothing is kept but who asks, and for what. */
   ask<Message>(question: WatchQuestion<Message>, asker: Asker<Message>): void {
+    const { bucket, selection, since, isForSite } = question;
+    const { current } = this.parts.map;
+    // Another site merges what it is told and deletes nothing for a reset, so its tokens need no lineage.
+    if (since === undefined || current === undefined || isForSite === true) {
+      this.askJudged(question, asker, undefined);
+      return;
+    }
+    const presented = { bucket, selection, since };
+    const verdict = this.identities.verdictOf(current, presented);
+    if (verdict !== 'unknown') {
+      this.askJudged(question, asker, verdict === 'own' ? undefined : verdict);
+      return;
+    }
+    this.identities.askManager(presented).then(
+      (reason) => this.askJudged(question, asker, reason),
+      (error) => asker.fail(error),
+    );
+  }
+
+  private askJudged<Message>(
+    question: WatchQuestion<Message>,
+    asker: Asker<Message>,
+    foreign: ResetReason | undefined,
+  ): void {
     try {
-      this.askNow(question, asker);
+      this.askNow(question, asker, foreign);
     } catch (error) {
       asker.fail(error);
     }
   }
 
-  private askNow<Message>(question: WatchQuestion<Message>, asker: Asker<Message>): void {
+  private askNow<Message>(
+    question: WatchQuestion<Message>,
+    asker: Asker<Message>,
+    foreign: ResetReason | undefined,
+  ): void {
     if (this.isStopped) throw new RingraftError('BUSY', 'this node is stopping');
     if (!supports(this.parts.map.level, 'watches')) {
       throw new RingraftError(
@@ -124,8 +156,10 @@ export class Watches {
     if (question.isForSite === true) checkSite(bucket, this.parts.map.follows(bucket));
     if (isLeaderless(bucket)) {
       const events = pages.begin();
-      this.answerLeaderless({ ...question, bucket, events })
-        .then((answer) => events.finish(answer))
+      const hasLineage = pages.hasLineage === true && question.isForSite !== true;
+      const identity = hasLineage ? identityIn(this.parts.map.current, bucket.id) : undefined;
+      this.answerLeaderless({ ...question, bucket, events, identity, foreign })
+        .then((answer) => events.finish(this.counted(answer)))
         .then(
           (message) => asker.answer(message),
           (error) => asker.fail(error),
@@ -138,7 +172,7 @@ export class Watches {
     const { since, isFresh } = question;
     const audience = new Audience(selection, pages, [{ endsMs, asker: asker as Asker }]);
     const serve = (): Promise<void> =>
-      this.serve(parts, audience, { since, timeoutMs: Math.max(0, endsMs - clock.nowMs()), isFresh });
+      this.serve(parts, audience, { since, timeoutMs: Math.max(0, endsMs - clock.nowMs()), isFresh, foreign });
     // Who has no token reads everything there is.
     if (since === undefined) this.pace.begin(serve);
     else void serve();
@@ -148,7 +182,7 @@ export class Watches {
   private async serve(
     parts: WatchRequestParts,
     audience: Audience,
-    { since, timeoutMs, isFresh }: Pick<WatchQuestion, 'since' | 'timeoutMs' | 'isFresh'>,
+    { since, timeoutMs, isFresh, foreign }: Pick<AnsweredQuestion, 'since' | 'timeoutMs' | 'isFresh' | 'foreign'>,
     woken?: Woken,
   ): Promise<void> {
     const { watch, clock } = parts;
@@ -156,6 +190,7 @@ export class Watches {
     const events = pages.begin();
     const beganMs = clock.nowMs();
     watch.users++;
+    watch.identity ??= identityIn(this.parts.map.current, watch.bucket.id);
     try {
       const request = new WatchRequest(parts, {
         bucket: watch.bucket,
@@ -165,18 +200,21 @@ export class Watches {
         isFresh,
         events,
         woken,
+        foreign,
+        identity: pages.hasLineage === true ? watch.identity : undefined,
+        maxTokenLength: pages.maxTokenLength,
         selectionNumber: selectionOf(this.parts.cluster, selection),
         onWait: () => watch.audiences.add(audience),
       });
       const answer = await request.answer();
       if (answer === undefined) return;
-      const message = events.finish(answer);
+      const message = events.finish(this.counted(answer, waiters.length));
       for (const { asker } of waiters) asker.answer(message);
     } catch (error) {
       const leftMs = timeoutMs - (clock.nowMs() - beganMs);
-      // Nothing was told yet, and the shards are others now.
-      if (woken === undefined && leftMs > 0 && isPassing(error) && this.wasSplit(watch)) {
-        await this.serve(this.partsOf(watch.bucket), audience, { since, timeoutMs: leftMs, isFresh });
+      // Nothing was told yet, and the shards are others now, or have another history.
+      if (woken === undefined && leftMs > 0 && isPassing(error) && this.isOutdated(watch)) {
+        await this.serve(this.partsOf(watch.bucket), audience, { since, timeoutMs: leftMs, isFresh, foreign });
       } else for (const { asker } of waiters) asker.fail(error);
     } finally {
       watch.users--;
@@ -184,9 +222,15 @@ export class Watches {
     }
   }
 
-  private wasSplit({ feed, bucket }: BucketWatch): boolean {
+  private counted(answer: WatchAnswer, watchers = 1): WatchAnswer {
+    if (answer.resetReason !== undefined) this.parts.own.countResets?.(answer.resetReason, watchers);
+    return answer;
+  }
+
+  private isOutdated({ feed, bucket }: BucketWatch): boolean {
     const { map } = this.parts;
-    return !this.isStopped && !map.isRemoved(bucket) && feed.shards.length !== map.layout.shards.length;
+    if (this.isStopped || map.isRemoved(bucket)) return false;
+    return feed.isRewound || feed.shards.length !== map.layout.shards.length;
   }
 
   private answerLeaderless(question: AnsweredQuestion & { readonly bucket: LeaderlessBucket }): Promise<WatchAnswer> {
@@ -226,7 +270,21 @@ export class Watches {
       void this.serve(parts, audience, { since: undefined, timeoutMs, isFresh: false }, woken);
     };
     const { shards, shardAt } = map.layout;
-    const watch = new BucketWatch({ clock, client, questions, leaders, bucket, shards, recentBytes, onWoken });
+    // The watchers are answered with tokens of the old history, and the next feed judges those.
+    const onRewound = (): void => {
+      if (!watch.isReleased) this.end(bucket.id, watch);
+    };
+    const watch: BucketWatch = new BucketWatch({
+      onRewound,
+      clock,
+      client,
+      questions,
+      leaders,
+      bucket,
+      shards,
+      recentBytes,
+      onWoken,
+    });
     const inTurn: WatchRequestParts['inTurn'] = (read) => this.inTurn(read);
     const parts = { clock, client, watch, questions, leaders, shardAt, inTurn, minShards: map.founding.shards.length };
     return parts;
@@ -268,7 +326,7 @@ export class Watches {
     for (const [id, { watch }] of this.buckets) {
       const { bucket } = watch;
       // Everybody is answered with a token of the shards as they were, and asks again.
-      if (this.wasSplit(watch)) this.end(id, watch);
+      if (this.isOutdated(watch)) this.end(id, watch);
       if (!this.parts.map.isRemoved(bucket)) continue;
       this.end(id, watch, new RingraftError('NOT_FOUND', `bucket ${bucket.name} was removed`));
     }

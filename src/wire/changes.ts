@@ -21,6 +21,8 @@ export type ChangesRequest = {
   isOver: boolean;
   /** In the map of whoever asks: it says where the shards lie. 0 or absent: not told. */
   shardCount?: number;
+  /** In the order of `shards`, the number that the asker's failover log has for the revision that is known. Absent or empty: no log is wanted. */
+  failoverNumbers?: number[];
 };
 
 export type ShardChange = {
@@ -43,6 +45,10 @@ export type ShardChanges = {
   /** What came between is not known any more. */
   isForgotten: boolean;
   changes: ShardChange[];
+  /** The answer had no room for the changes after `revision`. */
+  hasMore?: boolean;
+  /** Absent or empty: the shard's newest revision has the number that the asker named. */
+  failoverLog?: Buffer;
 };
 
 export type ChangesAnswer = {

@@ -4,6 +4,7 @@
  */
 import { firstFeatureLevel, type IdRange, type NodeId, type ShardId } from '../base/index.js';
 import type { MapBucket } from './buckets.js';
+import type { MapLineage } from './lineage.js';
 
 /**
  * `up`: gets replicas. `draining`: its replicas are being moved away. `drained`: holds none, and gets none. `down`: it
@@ -102,6 +103,8 @@ export type ClusterMap = {
   readonly buckets: readonly MapBucket[];
   /** From feature level 3 on: ids of removed buckets; absent: none. */
   readonly removedBuckets?: readonly IdRange[];
+  /** From feature level 15 on. */
+  readonly lineage?: MapLineage;
   readonly settings: ClusterSettings;
 };
 
@@ -148,6 +151,8 @@ export type MapChange = {
   readonly settings?: ClusterSettings;
   readonly level?: number;
   readonly buckets?: readonly MapBucket[];
+  /** The cluster's identity, and those of the buckets that had none. From feature level 15 on. */
+  readonly identities?: Omit<MapLineage, 'removed'>;
   /** Of the order that made the change. Stored and announced from feature level 15 on. */
   readonly orderId?: string;
 };

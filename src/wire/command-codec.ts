@@ -78,6 +78,16 @@ export function encodeCommandBatch({ timeStampMs, featureLevel, sessions, comman
   return writer.finish();
 }
 
+/** An encoded batch with the number that opens a span of the failover log. Protobuf lets a field be appended. */
+export function withFailoverNumber(batch: Buffer, number: number): Buffer {
+  const field = new WireWriter(Buffer.allocUnsafe(numberFieldBytes(number)));
+  field.numberField(40, number);
+  const tail = field.finish();
+  const data = Buffer.allocUnsafeSlow(batch.length + tail.length);
+  tail.copy(data, batch.copy(data));
+  return data;
+}
+
 function readSession(reader: WireReader): SessionReference {
   const session: SessionReference = { clientId: '', ackedBelow: 0 };
   while (reader.hasMore) {
@@ -181,6 +191,7 @@ export function decodeCommandBatch(data: Buffer): CommandBatch {
   let commands: Command[] | undefined;
   let timeStampMs = 0;
   let featureLevel = 0;
+  let failoverNumber = 0;
   while (reader.hasMore) {
     const tag = reader.tag();
     switch (tag) {
@@ -206,9 +217,13 @@ export function decodeCommandBatch(data: Buffer): CommandBatch {
       case 32:
         featureLevel = reader.uint32();
         break;
+      case 40:
+        failoverNumber = reader.uint32();
+        break;
       default:
         reader.skip(tag, 0);
     }
   }
-  return { timeStampMs, featureLevel, sessions: sessions ?? [], commands: commands ?? [] };
+  const batch = { timeStampMs, featureLevel, sessions: sessions ?? [], commands: commands ?? [] };
+  return failoverNumber === 0 ? batch : { ...batch, failoverNumber };
 }

@@ -12,6 +12,7 @@ export * from './commands.js';
 export * from './comparisons.js';
 export * from './disk-speed.js';
 export * from './envelope-codec.js';
+export * from './failover-log.js';
 export * from './jetstream-errors.js';
 export * from './key-change.js';
 export * from './leases.js';

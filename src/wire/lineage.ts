@@ -1,4 +1,4 @@
-/** Lineage as it appears on the wire: why a watch is reset, and how a watcher asks for tokens that name their history (docs/api.md). */
+/** Lineage as it appears on the wire: why a watch is reset, how a watcher asks for tokens that name their history, and identities (docs/api.md). */
 
 /**
  * `expired`: the token is of this history, but too old. `replaced`: this cluster removed the token's bucket. `diverged`: the token is of
@@ -15,3 +15,15 @@ export function resetReasonOf(word: unknown): ResetReason | undefined {
 
 /** Means the same as the field `lineage`, in every form of request. Release 0.2 ignores it, whereas it refuses an unknown field or `Kv-` header. */
 export const lineageHeader = 'Ringraft-Lineage';
+
+/** The identities in the cluster map. Each is 64 random bits, as 16 hexadecimal digits. */
+export type MapLineage = {
+  readonly cluster: string;
+  /** By the id of each bucket. */
+  readonly buckets: Readonly<Record<number, string>>;
+  /** Of the buckets that were removed last, the oldest first. */
+  readonly removed: readonly string[];
+};
+
+/** A token of a bucket that was removed before these counts as `diverged`. */
+export const maxRemovedIdentities = 256;

@@ -129,6 +129,8 @@ export type CommandBatch = {
   featureLevel: number;
   sessions: SessionReference[];
   commands: Command[];
+  /** Of a decoded batch that opens a span of the failover log; see `withFailoverNumber`. */
+  failoverNumber?: number;
 };
 
 export type Operation = {

@@ -7,7 +7,7 @@ import { isRingraftError, messageOf, newestFeatureLevel, nodeId } from '../../sr
 import type { OperationRecord } from '../../src/checker/index.js';
 import { foundingMap } from '../../src/meta/index.js';
 import { initHash } from '../../src/ring/index.js';
-import { usualSettings, usualTimings, withoutSystem } from '../support/maps.js';
+import { usualSettings, usualTimings, withIdentities, withoutSystem } from '../support/maps.js';
 import {
   assertLinearizable,
   checkLeases,
@@ -137,7 +137,7 @@ class Simulation {
     const isNewest = isWatched || hasTransactions;
     const isNew = levelRisesAtMs === 0 || isNewest || options.isIndexed === true;
     const more = [...(isWatched ? [watchedBucket] : []), ...(hasTransactions ? [bankBucket] : [])];
-    const newest = { ...map, level: newestFeatureLevel, buckets: [...map.buckets, ...more] };
+    const newest = withIdentities({ ...map, level: newestFeatureLevel, buckets: [...map.buckets, ...more] });
     const begun = isNewest ? newest : isNew ? { ...map, level: 2 } : map;
     const rises = isNew ? {} : { levelRisesAtMs };
     const onServing = (node: SimNode): void => {

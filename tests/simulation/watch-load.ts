@@ -3,7 +3,7 @@
  * beside them is what the shards' state machines applied.
  *
  * What must hold: every event is a change that was made; of a key nothing older comes after something newer; whoever is told that he has
- * caught up has each shard as it was at the revision in his token; who asked for what was committed has it; and once nothing is wrong any
+ * caught up has each shard as it was at the revision in his token; who asked for what was committed has it; the only reason for a reset is `expired`; and once nothing is wrong any
  * more everybody has everything soon.
  */
 import { isRingraftError, type Random, randomBetween, type ShardId } from '../../src/base/index.js';
@@ -121,12 +121,13 @@ class Events implements EventSink<Told> {
   }
 }
 
-/** By how many events an answer has room for. */
-const allPages = new Map<number, Pages<Told>>();
+/** By how many events an answer has room for, and the form of its token. */
+const allPages = new Map<string, Pages<Told>>();
 
-export function pagesOf(max: number): Pages<Told> {
-  const pages = allPages.get(max) ?? { begin: () => new Events(max) };
-  allPages.set(max, pages);
+export function pagesOf(max: number, hasLineage = true): Pages<Told> {
+  const name = `${max} ${hasLineage}`;
+  const pages = allPages.get(name) ?? { begin: () => new Events(max), hasLineage };
+  allPages.set(name, pages);
   return pages;
 }
 
@@ -144,6 +145,7 @@ class Watcher {
   private held = new Map<string, Held>();
   private seen = new Map<string, number>();
   private revisions: readonly number[] = [];
+  private hasNumbers = false;
   hasAll = false;
 
   constructor(
@@ -151,6 +153,8 @@ class Watcher {
     private readonly name: string,
     readonly prefix: string,
     readonly isExact: boolean,
+    /** Until then it asks for the tokens of release 0.2. */
+    readonly lineageFromMs: number,
   ) {}
 
   private fail(what: string): never {
@@ -171,19 +175,19 @@ class Watcher {
   }
 
   /** `asked`: what had been applied when this was asked for, where all of that had to be told. */
-  hear(
-    events: readonly WatchEvent[],
-    answer: { readonly since: string; readonly isCaughtUp: boolean; readonly isReset: boolean },
-    asked: ReadonlyMap<ShardId, number> | undefined,
-  ): void {
+  hear(events: readonly WatchEvent[], answer: WatchAnswer, asked: ReadonlyMap<ShardId, number> | undefined): void {
     if (answer.isReset) {
+      // No history is lost in these runs.
+      if (answer.resetReason !== 'expired') this.fail(`it was reset as ${answer.resetReason}`);
       this.held = new Map();
       this.seen = new Map();
       this.revisions = [];
     }
     for (const event of events) this.take(event);
     this.since = answer.since;
-    const { since } = decodePlace(answer.since) as Place;
+    const { since, numbers } = decodePlace(answer.since) as Place;
+    if (this.hasNumbers && numbers === undefined) this.fail('its token has lost its numbers');
+    this.hasNumbers = numbers !== undefined;
     const { truth } = this.load;
     const keys = [...truth.ofKeys.keys()].filter((key) => this.isMine(key));
     const positions = this.isExact ? [0] : this.load.shardsOf(since).map(({ arcStart }) => arcStart);
@@ -317,7 +321,7 @@ export class WatchLoad {
       ['b2', true],
     ] as const;
     for (const [at, [prefix, isExact]] of selections.entries()) {
-      const watcher = new Watcher(this, `w${at + 1}`, prefix, isExact);
+      const watcher = new Watcher(this, `w${at + 1}`, prefix, isExact, at === 2 ? world.nowMs + 5000 : 0);
       this.watchers.push(watcher);
       void this.watch(watcher).catch((error: unknown) => world.fail(error));
     }
@@ -363,7 +367,7 @@ export class WatchLoad {
     const timeoutMs = this.pick([30, 300, 1500]);
     const isFresh = this.between(0, 4) === 0;
     const asked = isFresh ? new Map(this.truth.newest) : undefined;
-    const pages = pagesOf(this.pick([1, 3, 100]));
+    const pages = pagesOf(this.pick([1, 3, 100]), world.nowMs >= watcher.lineageFromMs);
     const selection = { prefix: Buffer.from(watcher.prefix, 'latin1'), isExact: watcher.isExact };
     const question = { bucket: watchedBucket, selection, since: watcher.since, timeoutMs, isFresh, pages };
     let isOver = false;

@@ -1,5 +1,6 @@
 /** Cluster maps for tests: what a test does not say is as in a small healthy cluster. */
-import { type BucketId, type NodeId, systemShardId } from '../../src/base/index.js';
+import { type BucketId, type NodeId, seededRandom, systemShardId } from '../../src/base/index.js';
+import { drawIdentities } from '../../src/meta/identities.js';
 import {
   type ClusterMap,
   type ClusterSettings,
@@ -69,3 +70,9 @@ export const withoutSystem = (map: ClusterMap): ClusterMap => ({
   epoch: 1,
   system: { ...map.system, replicas: [] },
 });
+
+/** The map with the identities that a manager would have given it. */
+export function withIdentities(map: ClusterMap, seed = 1): ClusterMap {
+  const identities = drawIdentities(map, seededRandom(seed));
+  return identities === undefined ? map : { ...map, lineage: { ...identities, removed: [] } };
+}

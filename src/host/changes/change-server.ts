@@ -19,6 +19,7 @@ import {
   decodeChangesRequest,
   encodeChangesAnswer,
   KeyChange,
+  type ResetReason,
   type ShardChange,
   type ShardChanges,
 } from '../../wire/index.js';
@@ -41,6 +42,11 @@ const maxValueBytes = 64 * 1024;
 const changeOverheadBytes = 40;
 const answerOverheadBytes = 16 * 1024;
 const none = Buffer.alloc(0);
+const resetCounters = {
+  expired: 'watchResetsExpired',
+  replaced: 'watchResetsReplaced',
+  diverged: 'watchResetsDiverged',
+} as const;
 
 type Done = (answer: ChangesAnswer) => void;
 type Question = {
@@ -71,7 +77,7 @@ export class ChangeServer {
   /** Something happened to one of their shards in this turn. */
   private readonly stirred = new Set<Question>();
   private askedMs = Number.NEGATIVE_INFINITY;
-  readonly counters = { changeQuestions: 0 };
+  readonly counters = { changeQuestions: 0, watchResetsExpired: 0, watchResetsReplaced: 0, watchResetsDiverged: 0 };
 
   constructor(private readonly parts: ChangeServerParts) {}
 
@@ -106,6 +112,11 @@ export class ChangeServer {
     else if (request.isFresh) {
       this.confirm(request, (led) => done(this.found(questionOf(request, 0, done), (shard) => led.has(shard))));
     } else this.tellOrWait(request, done);
+  }
+
+  /** Watchers of this node were sent a reset. */
+  countResets(reason: ResetReason, watchers: number): void {
+    this.counters[resetCounters[reason]] += watchers;
   }
 
   private ledGroup(shardId: number): Group | undefined {
@@ -238,12 +249,21 @@ export class ChangeServer {
       const known = looked.get(shard) as number;
       const told = this.changesOf(shard, known, bucketId as BucketId, room);
       question.hasNews ||= told.changes.length > 0 || told.isForgotten || known < 0;
-      if (!isFresh && told.revision + 1 === since[at]) continue;
-      room -= bytesOf(told.changes);
-      answer.shards.push(told);
+      const failoverLog = this.failoverLogFor(shard, request.failoverNumbers?.[at]);
+      if (!isFresh && told.revision + 1 === since[at] && failoverLog === undefined) continue;
+      room -= bytesOf(told.changes) + (failoverLog?.length ?? 0);
+      answer.shards.push(failoverLog === undefined ? told : { ...told, failoverLog });
       if (room <= 0) break;
     }
     return answer;
+  }
+
+  /** undefined: the asker wants none, or has the span of the newest revision. */
+  private failoverLogFor(shardId: ShardId, known: number | undefined): Buffer | undefined {
+    if (known === undefined) return undefined;
+    const { store } = this.parts;
+    const log = store.places.failoverLogOf(shardId);
+    return log.numberAt(store.revisionOf(shardId)) === known ? undefined : log.bytes;
   }
 
   private changesOf(shardId: ShardId, known: number, bucketId: BucketId, room: number): ShardChanges {
@@ -324,7 +344,7 @@ function cut(told: ShardChanges, room: number): ShardChanges {
     bytes += bytesOf([change]);
     if (bytes <= room || at === 0) continue;
     const changes = told.changes.slice(0, at);
-    return { ...told, changes, revision: (changes.at(-1) as ShardChange).revision };
+    return { ...told, changes, revision: (changes.at(-1) as ShardChange).revision, hasMore: true };
   }
   return told;
 }

@@ -1,6 +1,6 @@
 /** Where shards are and who leads them, as this node knows it at the moment: for the watchers it has. */
 import type { NodeId, ShardId } from '../../base/index.js';
-import { levelOf, type MapBucket } from '../../wire/index.js';
+import { type ClusterMap, levelOf, type MapBucket } from '../../wire/index.js';
 import type { Group } from '../groups/group.js';
 import type { Groups } from '../groups/groups.js';
 import { LocalMap } from '../map/local-map.js';
@@ -25,6 +25,10 @@ export class ShardHomes {
 
   onLeader({ shardId }: Group): void {
     this.tell(shardId);
+  }
+
+  get current(): ClusterMap {
+    return this.maps.current;
   }
 
   /** The feature level in force. */

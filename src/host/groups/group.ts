@@ -14,6 +14,7 @@ import type { ReplicaDifference } from '../../wire/index.js';
 import { CommandBuilder } from './command-builder.js';
 import { HandOverTries } from './hand-over-tries.js';
 import type { Confirmation, LockedWrite, PendingOperation, PendingProposal, WaitingReads } from './pending.js';
+import type { SpanOpener } from './span-opener.js';
 import { StandIns } from './stand-ins.js';
 
 export class Group {
@@ -79,6 +80,8 @@ export class Group {
     public preferredNode: NodeId,
     readonly raft: Raft,
     maxEntryBytes: number,
+    /** Entries that may give revisions are proposed through it. */
+    readonly spans: SpanOpener,
   ) {
     this.builder = new CommandBuilder(maxEntryBytes);
     this.learnNodes();

@@ -16,8 +16,7 @@ export function proposeOwn(
 ): { readonly index: number; readonly term: number } | undefined {
   if (group.isHeld) return undefined;
   const { featureLevel } = maps;
-  const proposed = group.raft.propose(
-    encodeCommandBatch({ timeStampMs: clock.wallMs(), featureLevel, sessions: [], commands }),
-  );
+  const data = encodeCommandBatch({ timeStampMs: clock.wallMs(), featureLevel, sessions: [], commands });
+  const proposed = group.spans.propose(group.raft, data, featureLevel);
   return typeof proposed === 'string' ? undefined : proposed;
 }

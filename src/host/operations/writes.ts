@@ -137,9 +137,9 @@ export class Writes implements Proposer, AppliedFollower, RoleFollower {
   }
 
   private proposeGathered(group: Group): void {
-    const { raft } = group;
-    for (const { data, batch, operations } of group.builder.take(this.parts.maps.featureLevel)) {
-      const proposed = raft.propose(data);
+    const { featureLevel } = this.parts.maps;
+    for (const { data, batch, operations } of group.builder.take(featureLevel)) {
+      const proposed = group.spans.propose(group.raft, data, featureLevel);
       if (typeof proposed !== 'string') {
         const proposedAt = momentOf(this.parts.clock.nowMs());
         const steps: WriteSteps = { proposedAt, durableAt: undefined, committedAt: undefined };

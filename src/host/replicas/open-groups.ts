@@ -28,6 +28,7 @@ import type { RecoveredGroup, Wal } from '../../wal/index.js';
 import type { ClusterMap, MapShard } from '../../wire/index.js';
 import { Group } from '../groups/group.js';
 import type { HostOptions } from '../groups/options.js';
+import { SpanOpener } from '../groups/span-opener.js';
 import { allShards, type LocalMap } from '../map/local-map.js';
 import type { Claims } from './claims.js';
 
@@ -203,7 +204,14 @@ function buildGroup(
   const yieldMs = preferred === options.nodeId ? 0 : yieldedMs;
   const initial = { ...restored, appliedIndex, yieldMs };
   const raft = new Raft({ ...options.raft, replicaId }, random, initial, clock.nowMs());
-  return new Group(shard.id, replicaId, preferred, raft, options.raft.maxAppendBytes);
+  return new Group(
+    shard.id,
+    replicaId,
+    preferred,
+    raft,
+    options.raft.maxAppendBytes,
+    new SpanOpener({ clock, random }),
+  );
 }
 
 function restore(

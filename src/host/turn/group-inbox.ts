@@ -116,6 +116,7 @@ export class GroupInbox implements PeersEvents {
     if (!connected) this.counters.connectionsLost++;
     const { logger, groups } = this.parts;
     logger[connected ? 'info' : 'warn']({ lane }, connected ? 'connected to NATS' : 'lost NATS');
+    if (!connected) for (const group of groups) group.spans.onConnectionLost();
     if (lane === 'raft' && !connected) for (const group of groups) group.raft.voidLease();
   }
 }

@@ -102,6 +102,7 @@ export class Applier {
     if (entry.type === EntryType.Configuration) shard.configuration = decodeConfiguration(entry.data);
     if (entry.type === EntryType.Normal) {
       shard.raiseFeatureLevel(prepared.featureLevel);
+      if (prepared.failoverNumber !== undefined) this.openSpan(shard, prepared.failoverNumber);
       if (shard.lacksRemovals) this.writer.beginRemovals(shard);
       const { slot } = shard;
       shard.advanceTime(prepared.timeStampMs);
@@ -122,6 +123,11 @@ export class Applier {
       this.onBarrier(shard, barrier);
     }
     return { entry, outcomes, revisionBefore };
+  }
+
+  private openSpan(shard: ShardState, number: number): void {
+    shard.failoverLog = shard.failoverLog.opened(number, shard.revision);
+    this.pipeline.pendingOf(shard).put(systemKey(shard.shardId, SystemKind.FailoverLog), shard.failoverLog.bytes);
   }
 
   private applyAll(shard: ShardState, { commands, steps }: PreparedEntry, lookedUp: LookedUp): Outcome[] {

@@ -11,6 +11,8 @@ export type PreparedEntry = {
   readonly commands: readonly Command[];
   /** By the places of the commands that are one; undefined: none is. */
   readonly steps: readonly (TransactionStep | undefined)[] | undefined;
+  /** Only in the first entry of a leadership. */
+  readonly failoverNumber?: number;
 };
 
 const isStep = ({ kind }: Command): boolean => kind === CommandKind.Transaction;
@@ -24,6 +26,7 @@ export function prepare(entry: Entry): PreparedEntry {
   if (entry.type !== EntryType.Normal) {
     return { entry, timeStampMs: 0, featureLevel: 0, sessions: [], commands: [], steps: undefined };
   }
-  const { timeStampMs, featureLevel, sessions, commands } = decodeCommandBatch(entry.data);
-  return { entry, timeStampMs, featureLevel, sessions, commands, steps: stepsIn(commands) };
+  const { timeStampMs, featureLevel, sessions, commands, failoverNumber } = decodeCommandBatch(entry.data);
+  const prepared = { entry, timeStampMs, featureLevel, sessions, commands, steps: stepsIn(commands) };
+  return failoverNumber === undefined ? prepared : { ...prepared, failoverNumber };
 }

@@ -59,6 +59,7 @@ export const SystemKind = {
   UniqueFields: 32,
   Cuts: 33,
   Arc: 40,
+  FailoverLog: 41,
 } as const;
 export type SystemKind = (typeof SystemKind)[keyof typeof SystemKind];
 
@@ -77,6 +78,7 @@ export const shardRecords = [
   SystemKind.UniqueFields,
   SystemKind.Cuts,
   SystemKind.Arc,
+  SystemKind.FailoverLog,
 ] as const;
 
 /** What this replica alone has: removed with the shard, and in no snapshot. */
@@ -91,6 +93,7 @@ export const singleRecords: readonly SystemKind[] = [
   SystemKind.SessionTable,
   SystemKind.DroppedBuckets,
   SystemKind.Arc,
+  SystemKind.FailoverLog,
 ];
 
 export const lastBucketId = 0xffff as BucketId;

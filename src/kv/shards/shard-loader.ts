@@ -1,6 +1,7 @@
 /** Reads back what a shard's state is beside its data. */
 import { systemShardId } from '../../base/index.js';
 import type { Engine } from '../../engine/index.js';
+import { FailoverLog } from '../../wire/index.js';
 import { RememberedCuts } from '../changes/remembered-cuts.js';
 import { decodeRemovalsFrom, removalKey } from '../changes/removals.js';
 import type { KnownIndexes } from '../indexes/known-indexes.js';
@@ -17,14 +18,23 @@ import type { ShardState } from './shard-state.js';
 /** `shard` is a new one, and stays so where this gives false: there is nothing of it here. Rejects with CORRUPT. */
 export async function loadShard(engine: Engine, shard: ShardState, known: KnownIndexes): Promise<boolean> {
   const { shardId } = shard;
-  const kinds = [SystemKind.Position, SystemKind.SessionTable, SystemKind.DroppedBuckets] as const;
+  const kinds = [
+    SystemKind.Position,
+    SystemKind.SessionTable,
+    SystemKind.DroppedBuckets,
+    SystemKind.FailoverLog,
+  ] as const;
   const others = [SystemKind.FieldIndexes, SystemKind.UniqueFields, SystemKind.Cuts, SystemKind.Arc] as const;
   const keys = [...[...kinds, ...others].map((kind) => systemKey(shardId, kind)), removalKey(shardId, 0)];
-  const [position, table, dropped, indexes, unique, cuts, arc, removalsFrom] = await readAllSoundly(engine, keys);
+  const [position, table, dropped, failovers, indexes, unique, cuts, arc, removalsFrom] = await readAllSoundly(
+    engine,
+    keys,
+  );
   if (position === undefined) return false;
   shard.decodePosition(position);
   if (arc !== undefined) shard.keptArc = decodeKeptArc(arc);
   if (dropped !== undefined) shard.droppedBuckets = decodeDroppedBuckets(dropped);
+  if (failovers !== undefined) shard.failoverLog = FailoverLog.decode(failovers);
   if (indexes !== undefined) shard.indexes = ShardIndexes.decode(indexes, (bucketId) => known.of(bucketId));
   if (unique !== undefined) shard.uniqueFields = UniqueFields.decode(unique);
   if (cuts !== undefined) shard.cuts = RememberedCuts.decode(cuts);

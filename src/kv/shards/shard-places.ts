@@ -1,5 +1,6 @@
 /** Where the states of the open shards lie on the ring, and how far they are: the cluster map may be ahead of them. */
 import { mapKey, RingraftError, type ShardId } from '../../base/index.js';
+import type { FailoverLog } from '../../wire/index.js';
 import type { Arc } from '../records/keys.js';
 import { isOfShard, type ShardPosition, type ShardState } from './shard-state.js';
 
@@ -23,9 +24,17 @@ export class ShardPlaces {
 
   /** What the shard has applied, whether the engine has it or not. */
   positionOf(shardId: ShardId): ShardPosition {
+    return this.openShard(shardId).position;
+  }
+
+  failoverLogOf(shardId: ShardId): FailoverLog {
+    return this.openShard(shardId).failoverLog;
+  }
+
+  private openShard(shardId: ShardId): ShardState {
     const shard = this.shards.get(shardId);
     if (shard === undefined) throw new RingraftError('WRONG_SHARD', `shard ${shardId} is not open here`);
-    return shard.position;
+    return shard;
   }
 
   /** Whether a split has given the key to another shard. Hot. */

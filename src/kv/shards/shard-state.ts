@@ -14,7 +14,7 @@ import {
 import type { EngineBatch } from '../../engine/index.js';
 import type { Configuration } from '../../raft/index.js';
 import { ringHash } from '../../ring/index.js';
-import type { Barrier } from '../../wire/index.js';
+import { type Barrier, FailoverLog } from '../../wire/index.js';
 import { RememberedCuts } from '../changes/remembered-cuts.js';
 import { encodeShardIndexes, type ShardIndexes } from '../indexes/shard-indexes.js';
 import { UniqueFields } from '../indexes/unique-fields.js';
@@ -71,6 +71,8 @@ export class ShardState {
   featureLevel = firstFeatureLevel;
   /** The newest revision given; one a mutation, never used twice. */
   revision = 0;
+  /** Under which leadership each revision was given. */
+  failoverLog = FailoverLog.initial;
   /** See `ChangeHead`. A state that is replaced begins anew: memory knows nothing of how it came to be. */
   lastChange = 0;
   /** Every removal after this revision has left its record. */

@@ -11,7 +11,7 @@ import { BackgroundWork, type Clock, messageOf, type ShardId } from '../../base/
 import type { Engine } from '../../engine/index.js';
 import type { Configuration } from '../../raft/index.js';
 import { ringHash } from '../../ring/index.js';
-import type { SplitOrder } from '../../wire/index.js';
+import { FailoverLog, type SplitOrder } from '../../wire/index.js';
 import { RememberedCuts } from '../changes/remembered-cuts.js';
 import { decodeRemoval, removalKey } from '../changes/removals.js';
 import type { AppliedEntry, Applier } from '../commands/apply.js';
@@ -172,6 +172,7 @@ export class Splitter {
     this.copySessions(shard, into, pending);
     const { droppedBuckets, uniqueFields, indexes, featureLevel } = shard;
     if (droppedBuckets.size > 0) put(SystemKind.DroppedBuckets, encodeDroppedBuckets(droppedBuckets, featureLevel));
+    if (shard.failoverLog !== FailoverLog.initial) put(SystemKind.FailoverLog, shard.failoverLog.bytes);
     if (!uniqueFields.isEmpty) put(SystemKind.UniqueFields, uniqueFields.encode());
     if (indexes !== undefined) put(SystemKind.FieldIndexes, encodeShardIndexes(indexes.giveAway(half.start)));
     shard.leases.giveAway(pending, (name) => isOnArc(ringHash(name), half), into);

@@ -41,6 +41,8 @@ export const Question = {
   Gathered: 12,
   /** What was said of deletions in a bucket that two sites write. From feature level 12 on. */
   Forget: 13,
+  /** The clocks of a node's copies, to judge a watcher's token. From feature level 15 on. */
+  WatchedClocks: 20,
 } as const;
 export type Question = (typeof Question)[keyof typeof Question];
 

@@ -27,6 +27,7 @@ import { scanStretch } from '../repair/stretches.js';
 import type { ByteReader, ByteWriter } from '../values/bytes.js';
 import { type Context, readContext, writeContext } from '../values/context.js';
 import { decodeObject, encodeObject, type MergeObject } from '../values/merge-object.js';
+import { LostEvents, type SeenShard } from './lost-events.js';
 
 export type WatchedKeys = { readonly bucketId: BucketId; readonly prefix: Buffer; readonly isExact: boolean };
 export type FoundKey = { readonly key: Buffer; readonly object: MergeObject };
@@ -71,7 +72,10 @@ export type Asked = {
 };
 
 export class WatchedCopies {
+  private readonly lostEvents: LostEvents;
+
   constructor(private readonly parts: WatchedCopiesParts) {
+    this.lostEvents = new LostEvents(parts);
     parts.peers.answer(Question.Watched, (_, question, answer) => {
       this.here(readAsked(question), parts.peers.maxBytes).then(
         (found) => answer((writer) => writeFound(writer, found)),
@@ -88,6 +92,11 @@ export class WatchedCopies {
   /** Whether changes of the shard are followed here; those of others have to be asked for. */
   isHere(shardId: ShardId): boolean {
     return this.parts.places.isReplica(shardId) && this.parts.copies.isComplete(shardId);
+  }
+
+  /** Whether no node has some of these events any more. */
+  hasLost(shards: readonly SeenShard[]): Promise<boolean> {
+    return this.lostEvents.areAmong(shards);
   }
 
   async find({ keys, shards, after }: Asked): Promise<Found> {

@@ -3,9 +3,10 @@
  * decides.
  */
 import test from '#ava';
-import { bucketId, newestFeatureLevel, nodeId, replicaId, systemClock } from '../../../src/base/index.js';
+import { bucketId, newestFeatureLevel, nodeId, replicaId, seededRandom, systemClock } from '../../../src/base/index.js';
 import { Announcer } from '../../../src/host/announcements/announcer.js';
 import { Group } from '../../../src/host/groups/group.js';
+import { SpanOpener } from '../../../src/host/groups/span-opener.js';
 import { LocalMap } from '../../../src/host/index.js';
 import type { Entry } from '../../../src/raft/index.js';
 import { LocalBus } from '../../support/local-bus.js';
@@ -21,7 +22,8 @@ async function fixture(announce = true) {
   const bus = new LocalBus(systemClock);
   const warnings: string[] = [];
   const raft = { isLeader: true, currentTerm: 1, configuration: { voters: [replicaId(1)] } };
-  const group = new Group(theShard, replicaId(1), nodeId('n1'), raft as never, 1000);
+  const spans = new SpanOpener({ random: seededRandom(1), clock: { wallMs: () => 0 } });
+  const group = new Group(theShard, replicaId(1), nodeId('n1'), raft as never, 1000, spans);
   const buckets = [aBucket({ id: orders, name: 'orders', announce }), aBucket({ id: quiet, name: 'quiet' })];
   const announcer = new Announcer({
     clock: { nowMs: () => nowMs } as never,

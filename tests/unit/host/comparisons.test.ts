@@ -3,9 +3,10 @@
  * a cluster of an older level never. Method: groups of one replica whose digests are there as soon as they are wanted, over a virtual clock.
  */
 import test from '#ava';
-import { type ShardId, shardId, silentLogger } from '../../../src/base/index.js';
+import { type ShardId, seededRandom, shardId, silentLogger } from '../../../src/base/index.js';
 import { Comparisons, type ComparisonsParts } from '../../../src/host/digests/comparisons.js';
 import type { Group } from '../../../src/host/groups/group.js';
+import { SpanOpener } from '../../../src/host/groups/span-opener.js';
 import { HashTree, type KnownDigests } from '../../../src/kv/index.js';
 import { initHash } from '../../../src/ring/index.js';
 import { decodeCommandBatch } from '../../../src/wire/index.js';
@@ -48,7 +49,10 @@ function fixture(shards: number, { level = 5, digestMs = 0, isDamaged = false } 
         return { index, term: 1 };
       },
     };
-    return { shardId: id, replicaId: 1, raft, nodes: new Map([[1, 'n1']]) } as unknown as Group & { raft: typeof raft };
+    const spans = new SpanOpener({ random: seededRandom(1), clock });
+    return { shardId: id, replicaId: 1, raft, spans, nodes: new Map([[1, 'n1']]) } as unknown as Group & {
+      raft: typeof raft;
+    };
   });
   const t5 = (data: Buffer): void => {
     if (decodeCommandBatch(data).featureLevel !== level) throw new Error('the entry names its level');

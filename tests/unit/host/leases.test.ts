@@ -3,8 +3,9 @@
  * Method: a keeper over a real state machine. The test says when an entry that it proposes is committed.
  */
 import test from '#ava';
-import { levelFor, newestFeatureLevel, nodeId, replicaId } from '../../../src/base/index.js';
+import { levelFor, newestFeatureLevel, nodeId, replicaId, seededRandom } from '../../../src/base/index.js';
 import { Group } from '../../../src/host/groups/group.js';
+import { SpanOpener } from '../../../src/host/groups/span-opener.js';
 import { LeaseKeeper } from '../../../src/host/leases/lease-keeper.js';
 import { Answers } from '../../../src/host/operations/answers.js';
 import { EntryType } from '../../../src/raft/index.js';
@@ -40,7 +41,8 @@ async function started() {
       return { index: fixture.nextIndex + proposed.length - 1, term: this.currentTerm };
     },
   };
-  const group = new Group(theShard, replicaId(1), nodeId('n1'), raft as never, 1000);
+  const spans = new SpanOpener({ random: seededRandom(1), clock: { wallMs: () => 0 } });
+  const group = new Group(theShard, replicaId(1), nodeId('n1'), raft as never, 1000, spans);
   group.leaderTerm = raft.currentTerm;
   const answered: OperationResult[] = [];
   const outbox = { add: (_: string, result: OperationResult) => answered.push(result) };

@@ -3,8 +3,9 @@
  * answers for.
  */
 import test from '#ava';
-import { nodeId, replicaId, shardId, systemClock } from '../../../src/base/index.js';
+import { nodeId, replicaId, seededRandom, shardId, systemClock } from '../../../src/base/index.js';
 import { Group } from '../../../src/host/groups/group.js';
+import { SpanOpener } from '../../../src/host/groups/span-opener.js';
 import { Answers } from '../../../src/host/operations/answers.js';
 import { Writes } from '../../../src/host/operations/writes.js';
 import type { AppliedEntry } from '../../../src/kv/index.js';
@@ -20,7 +21,8 @@ function fixture() {
     leader: replicaId(2),
     propose: () => state.refusal ?? { index: ++state.lastIndex, term: state.term },
   };
-  const group = new Group(shardId(1), replicaId(1), nodeId('n1'), raft as never, 1000);
+  const spans = new SpanOpener({ random: seededRandom(1), clock: { wallMs: () => 0 } });
+  const group = new Group(shardId(1), replicaId(1), nodeId('n1'), raft as never, 1000, spans);
   group.leaderTerm = state.term;
   const answered: OperationResult[] = [];
   const outbox = { add: (_: string, result: OperationResult) => answered.push(result) };

@@ -3,7 +3,7 @@
  * nonsense of the map. Method: requests over a bus on a virtual clock, to a server over a system shard that a test sets.
  */
 import test from '#ava';
-import { bucketId, silentLogger } from '../../../src/base/index.js';
+import { bucketId, seededRandom, silentLogger } from '../../../src/base/index.js';
 import type { Host } from '../../../src/host/index.js';
 import { ManagerServer } from '../../../src/meta/manager-server.js';
 import { checkMap } from '../../../src/meta/map-changes.js';
@@ -24,6 +24,7 @@ import { aBucket, aMapNode, usualSettings } from '../../support/maps.js';
 import { VirtualClock } from '../../support/virtual-clock.js';
 import { aMap, aReport, busy, FakeSystem, FakeWatch, fakeHost, n1, n2, n3, n4, ownLevels } from './fake-system.js';
 
+const random = seededRandom(1);
 test.before(() => initHash());
 
 type Fixture = {
@@ -54,7 +55,18 @@ async function start(
   const { host, adopted } = fakeHost(founding, system, slowDisks);
   const fatal: unknown[] = [];
   const onFatal = (error: unknown): void => void fatal.push(error);
-  const parts = { bus, clock, logger: silentLogger, host, watch, cluster: 'test', nodeId: n1, ...ownLevels, onFatal };
+  const parts = {
+    bus,
+    clock,
+    random,
+    logger: silentLogger,
+    host,
+    watch,
+    cluster: 'test',
+    nodeId: n1,
+    ...ownLevels,
+    onFatal,
+  };
   const server = new ManagerServer(parts);
   for (const { id } of founding.nodes) {
     bus.subscribe('client', adminSubject('test', id), ({ replyTo }) => {
@@ -275,7 +287,18 @@ test('the level rises when all nodes are ready, and is announced so that nodes o
   }
   const watch = new FakeWatch([n1, n2, n3, n4]);
   const onFatal = (reason: unknown): void => t.fail(String(reason));
-  const parts = { bus, clock, logger: silentLogger, host, watch, cluster: 'test', nodeId: n1, ...ownLevels, onFatal };
+  const parts = {
+    bus,
+    clock,
+    random,
+    logger: silentLogger,
+    host,
+    watch,
+    cluster: 'test',
+    nodeId: n1,
+    ...ownLevels,
+    onFatal,
+  };
   const server = new ManagerServer(parts);
   server.start();
   await clock.advance(1000);
@@ -302,7 +325,18 @@ test('a leaderless bucket waits for a level that rises, and is refused where a n
     const levels = { ...ownLevels, highestLevel: 5 };
     const onFatal = (reason: unknown): void => t.fail(String(reason));
     const watch = new FakeWatch([n1, n2, n3, n4]);
-    const parts = { bus, clock, logger: silentLogger, host, watch, cluster: 'test', nodeId: n1, ...levels, onFatal };
+    const parts = {
+      bus,
+      clock,
+      random,
+      logger: silentLogger,
+      host,
+      watch,
+      cluster: 'test',
+      nodeId: n1,
+      ...levels,
+      onFatal,
+    };
     const server = new ManagerServer(parts);
     server.start();
     const order = Buffer.from('{"op":"createBucket","name":"carts","mode":"leaderless"}');
@@ -397,7 +431,7 @@ test('nothing is founded, and nobody manages, before every founding node has its
     });
   }
   const server = new ManagerServer({
-    ...{ bus, clock, logger: silentLogger, host, watch, cluster: 'test', nodeId: n1, ...ownLevels },
+    ...{ bus, clock, random, logger: silentLogger, host, watch, cluster: 'test', nodeId: n1, ...ownLevels },
     onFatal: (reason) => t.fail(String(reason)),
   });
   server.start();
@@ -421,7 +455,18 @@ test('records that do not read stop the node: no later term can make that good',
   const bus = new LocalBus(clock);
   const watch = new FakeWatch([]);
   const onFatal = (reason: unknown): void => void fatal.push(reason);
-  const parts = { bus, clock, logger: silentLogger, host, watch, cluster: 'test', nodeId: n1, ...ownLevels, onFatal };
+  const parts = {
+    bus,
+    clock,
+    random,
+    logger: silentLogger,
+    host,
+    watch,
+    cluster: 'test',
+    nodeId: n1,
+    ...ownLevels,
+    onFatal,
+  };
   new ManagerServer(parts).start();
   await clock.advance(500);
   t.regex(String(fatal[0]), /record cluster of the system shard is not JSON/);

@@ -3,7 +3,7 @@
  * than it may. Method: a virtual clock, sights of nodes and a system shard that a test sets.
  */
 import test from '#ava';
-import { type NodeId, type ShardId, shardId, silentLogger } from '../../../src/base/index.js';
+import { type NodeId, type ShardId, seededRandom, shardId, silentLogger } from '../../../src/base/index.js';
 import { Manager } from '../../../src/meta/manager.js';
 import { homesOf, isMoving, movesUnderWay } from '../../../src/meta/planning.js';
 import { clusterView } from '../../../src/meta/views.js';
@@ -39,7 +39,7 @@ class Fixture {
     const { clock, watch, system } = this;
     const parts = { clock, logger: silentLogger, watch, onFatal: (error: unknown) => void this.fatal.push(error) };
     const onChange = (change: MapChange): void => void this.changes.push(change);
-    const keeping = { clock, system: system.shard, term: system.leaderTerm, onChange };
+    const keeping = { clock, random: seededRandom(1), system: system.shard, term: system.leaderTerm, onChange };
     this.manager = await clock.until(Manager.begin(parts, keeping, async () => founding));
   }
 

@@ -1,6 +1,6 @@
 /** Goal: changes of the map follow each other, are announced when they are durable, and end with the term. */
 import test from '#ava';
-import { isRingraftError } from '../../../src/base/index.js';
+import { isRingraftError, seededRandom } from '../../../src/base/index.js';
 import { type ChangeDraft, MapKeeper } from '../../../src/meta/map-keeper.js';
 import { keptChanges } from '../../../src/meta/map-records.js';
 import type { ClusterMap, MapChange } from '../../../src/wire/index.js';
@@ -22,6 +22,7 @@ async function open(system: FakeSystem, map: ClusterMap | undefined, term = 1): 
   const announced: (readonly [MapChange, ClusterMap])[] = [];
   const parts = {
     clock: new VirtualClock(),
+    random: seededRandom(1),
     system: system.shard,
     term,
     onChange: (change: MapChange, after: ClusterMap) => announced.push([change, after]),

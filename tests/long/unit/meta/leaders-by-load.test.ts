@@ -3,7 +3,7 @@
  * for hours; each node reports the load of the shards that the map has it lead.
  */
 import test from '#ava';
-import { levelFor, type NodeId, silentLogger } from '../../../../src/base/index.js';
+import { levelFor, type NodeId, seededRandom, silentLogger } from '../../../../src/base/index.js';
 import { leaderOf } from '../../../../src/meta/leader-choice.js';
 import { reportEveryMs } from '../../../../src/meta/load-reporter.js';
 import { Manager } from '../../../../src/meta/manager.js';
@@ -43,7 +43,7 @@ class Fixture {
     const onChange = (change: MapChange): void => {
       if (change.summary.includes('of the load')) this.moves.push(change);
     };
-    const keeping = { clock, system: system.shard, term: system.leaderTerm, onChange };
+    const keeping = { clock, random: seededRandom(1), system: system.shard, term: system.leaderTerm, onChange };
     const parts = { clock, logger: silentLogger, watch, onFatal };
     this.manager = await clock.until(Manager.begin(parts, keeping, async () => founding));
     await clock.advance(2000);

@@ -69,6 +69,10 @@ export const featureLevels = {
   orphanedLeases: 15,
   /** The cluster and its buckets have identities, and each shard keeps a failover log. */
   lineage: 15,
+  /** Leaderless counters can have a TTL. */
+  counterExpiry: 15,
+  /** A write to a leaderless map evicts tombstones whose space it needs. */
+  tombstoneEviction: 15,
 } as const;
 
 export type Feature = keyof typeof featureLevels;

@@ -43,6 +43,8 @@ export type NodeFinding =
   | CopiesFinding
   | DiskFinding
   | LinkFinding
+  /** Its wall clock is so far ahead of the cluster's time, or behind if negative. */
+  | Found<'clockWrong', 'warning', OfNode & { errorMs: number }>
   /** The manager and we see it differently. */
   | Found<'aliveButSilent', 'warning', OfNode>
   | Found<'deadButAnswering', 'warning', OfNode>;

@@ -14,11 +14,17 @@ function disagreements({ id, state }: SurveyedNode, view: ClusterView | undefine
   return [];
 }
 
+function judgeClock({ id, status }: SurveyedNode): readonly NodeFinding[] {
+  const errorMs = status?.counters.clockErrorMs ?? 0;
+  return errorMs === 0 ? [] : [{ type: 'clockWrong', severity: 'warning', node: id, errorMs }];
+}
+
 /** `view` undefined: no manager answers. */
 export const judgeNodes = (nodes: readonly SurveyedNode[], view: ClusterView | undefined): readonly NodeFinding[] => [
   ...judgeLinks(nodes),
   ...nodes.flatMap(({ id, status }) => judgeRoom(id, status?.disk, status?.wal.isFull === true)),
   ...nodes.flatMap(({ id, status }) => judgeSpeed(id, status?.diskSpeed)),
   ...nodes.flatMap(({ id, status }) => judgeCopies(id, status && waitingCopiesOf(status))),
+  ...nodes.flatMap(judgeClock),
   ...nodes.flatMap((node) => disagreements(node, view)),
 ];

@@ -22,6 +22,8 @@ import { Copies } from './copies/copies.js';
 import { type Hurry, Journal } from './copies/journal.js';
 import { readParcel } from './copies/parcel.js';
 import { nothingShared } from './copies/shared.js';
+import { ClockPoll } from './nodes/clock-poll.js';
+import { ClusterTime } from './nodes/cluster-time.js';
 import { HybridClock, parcelPatienceMs } from './nodes/hybrid-clock.js';
 import { type Answerer, notKept, Peers, Question } from './nodes/peers.js';
 import { type Maps, Places } from './nodes/places.js';
@@ -80,6 +82,7 @@ function misfitOf(
 export class Leaderless {
   private readonly peers: Peers;
   private readonly places: Places;
+  readonly time: ClusterTime;
   readonly copies: Copies;
   readonly comparing: Comparing;
   readonly watched: WatchedCopies;
@@ -99,7 +102,9 @@ export class Leaderless {
     private readonly parts: LeaderlessParts,
     options: LeaderlessOptions,
   ) {
-    const { clock, bus, store, maps } = parts;
+    const { bus, store, maps } = parts;
+    const time = new ClusterTime(parts.clock);
+    const { clock } = time;
     const places = new Places(maps, options.nodeId, clock);
     const journal = new Journal(parts);
     const copies = new Copies({
@@ -110,16 +115,17 @@ export class Leaderless {
       shared: () => places.shared,
     });
     const peers = new Peers({ bus, clock, ...options });
-    const times = new HybridClock(clock);
+    const times = new HybridClock(time);
     // The copy was told to doubt itself where that was found. Whoever asked it asks another one.
     const onFatal = (error: unknown): void => {
       if (!isUnreadable(error)) parts.onFatal(error);
     };
-    const shared = { ...parts, onFatal, journal, copies, peers, places, times };
-    const reads = new Reads(shared);
-    const writes = new Writes({ ...shared, look: (asked, done) => reads.look(asked, done) });
     const buckets = (): readonly MapBucket[] =>
       maps.current.buckets.filter((bucket) => isLeaderless(bucket) && !bucket.isRemoved);
+    const poll = new ClockPoll({ ...parts, time, peers, places, isNeeded: () => buckets().length > 0 });
+    const shared = { ...parts, clock, onFatal, journal, copies, peers, places, time, times, poll };
+    const reads = new Reads(shared);
+    const writes = new Writes({ ...shared, reads });
     const exchange: ClockExchange = new ClockExchange({
       ...shared,
       onBehind: (copy, node) => catchingUp.begin(copy, node),
@@ -172,6 +178,7 @@ export class Leaderless {
     peers.answer(Question.Keep, keep('now'));
     peers.answer(Question.KeepInTime, keep('later'));
     peers.onBack = () => exchange.tellSoon();
+    this.time = time;
     this.places = places;
     this.peers = peers;
     this.copies = copies;
@@ -181,8 +188,8 @@ export class Leaderless {
     this.watched = new WatchedCopies(shared);
     this.gathered = new GatheredCopies(shared);
     this.sites = sites;
-    this.living = [peers, journal, exchange, catchingUp, upkeep, comparing, marks, sites];
-    this.counting = [waiting, peers, reads, writes, catchingUp, upkeep, comparing, marks, sites];
+    this.living = [peers, poll, journal, exchange, catchingUp, upkeep, comparing, marks, sites];
+    this.counting = [waiting, peers, poll, reads, writes, catchingUp, upkeep, comparing, marks, sites];
   }
 
   static async start(parts: LeaderlessParts, options: LeaderlessOptions): Promise<Leaderless> {
@@ -192,6 +199,7 @@ export class Leaderless {
     };
     const leaderless: Leaderless = new Leaderless({ ...parts, onFatal }, options);
     await leaderless.copies.open(parts.maps.current);
+    for (const { copy } of leaderless.copies) leaderless.time.notePassed(copy.mentions.newestMs);
     for (const part of leaderless.living) part.start?.();
     leaderless.onMap();
     return leaderless;
@@ -248,8 +256,8 @@ export class Leaderless {
   }
 
   scan(request: ScanRequest, bucket: LeaderlessBucket, maxBytes: number, answer: ScanAnswer): void {
-    const { store, clock } = this.parts;
-    const parts = { store, copies: this.copies, places: this.places, wallMs: () => clock.wallMs() };
+    const { store } = this.parts;
+    const parts = { store, copies: this.copies, places: this.places, wallMs: () => this.time.wallMs() };
     scanCopies(parts, request, bucket, maxBytes, answer);
   }
 

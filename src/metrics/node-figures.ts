@@ -30,6 +30,7 @@ export function nodeFigures(status: NodeStatus, sink: FigureSink): void {
 /** They go down as well. */
 const amounts: ReadonlySet<string> = new Set([
   'cachedBytes',
+  'clockErrorMs',
   'inflightOperations',
   'leaderlessCopies',
   'leaderlessDiffering',

@@ -20,6 +20,7 @@ export type SiteForgettingParts<T> = {
   readonly other: (() => Promise<OtherSite | undefined>) | undefined;
   readonly settled: (signal: AbortSignal) => Promise<T | undefined>;
   readonly hasSeen: (token: string, events: T) => boolean;
+  /** Takes a time of the monotonic clock. */
   readonly forget: (beforeMs: number) => void;
 };
 
@@ -41,7 +42,7 @@ export class SiteForgetting<T> {
   private async round(signal: AbortSignal): Promise<void> {
     const { clock, place, other, settled, hasSeen, forget } = this.parts;
     const written = await place();
-    const atMs = clock.wallMs();
+    const atMs = clock.nowMs();
     const events = await settled(signal);
     if (events === undefined) return;
     this.settled = written;

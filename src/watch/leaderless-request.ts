@@ -34,7 +34,7 @@ const askEveryMs = 500;
 
 export type LeaderlessRequestParts = {
   readonly clock: Clock;
-  readonly copies: Pick<WatchedCopies, 'find' | 'isHere' | 'hasLost'>;
+  readonly copies: Pick<WatchedCopies, 'find' | 'isHere' | 'hasLost' | 'wallMs'>;
   readonly shardAt: ShardAt;
   /** In the order of the ring. */
   readonly shards: readonly ShardId[];
@@ -277,7 +277,7 @@ export class LeaderlessRequest {
       return { op: 'put', key, value: encodeObject(object), revision: 0, expiresAtMs: 0 };
     }
     const { kind } = this.question.bucket.merging;
-    const view = shown(object, kind, '', this.parts.clock.wallMs());
+    const view = shown(object, kind, '', this.parts.copies.wallMs());
     if (!view.found) return { op: 'del', key, revision: 0, expiresAtMs: 0 };
     const { value, values, expiresAtMs } = view;
     const event = { op: 'put', key, value, revision: 0, expiresAtMs } as const;

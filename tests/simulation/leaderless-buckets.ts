@@ -1,5 +1,5 @@
 /** Leaderless buckets in runs of the simulation: which there are, and what nodes hold of them. */
-import { type BucketId, levelFor, type ShardId } from '../../src/base/index.js';
+import { type BucketId, newestFeatureLevel, type ShardId } from '../../src/base/index.js';
 import type { Host } from '../../src/host/index.js';
 import type { HeldCopy } from '../../src/leaderless/copies/held-copy.js';
 import type { Leaderless } from '../../src/leaderless/index.js';
@@ -16,9 +16,14 @@ import type { World } from './world.js';
 
 const firstId = 11;
 
-/** With quorums as the seed says. */
-export const drawBuckets = (world: World): readonly MapBucket[] =>
-  bucketsWith(world.pick([1, 2, 2, 3]), world.pick([1, 2, 2]));
+/** With quorums as the seed says, and a bucket of maps with a TTL. */
+export function drawBuckets(world: World): readonly MapBucket[] {
+  const [writeQuorum, readQuorum] = [world.pick([1, 2, 2, 3]), world.pick([1, 2, 2])];
+  const usual = bucketsWith(writeQuorum, readQuorum);
+  const merging = { kind: 'map', writeQuorum, readQuorum, isStrict: false } as const;
+  const id = (firstId + usual.length) as BucketId;
+  return [...usual, wholeBucket({ id, name: 'carts', mode: 'leaderless', merging, ttlMs: world.pick([400, 1500]) })];
+}
 
 /** One of each kind of merging, and one that is strict. */
 export function bucketsWith(writeQuorum: number, readQuorum: number): readonly MapBucket[] {
@@ -43,13 +48,14 @@ export const sharedSince = (buckets: readonly MapBucket[], epoch: number): reado
 export const wishesOf = (
   buckets: readonly MapBucket[],
 ): readonly ({ readonly name: string; readonly id: number } & BucketWish)[] =>
-  buckets.flatMap(({ name, id, merging }) =>
+  buckets.flatMap(({ name, id, merging, ttlMs }) =>
     merging === undefined
       ? []
       : [
           {
             name,
             id,
+            ttlMs,
             mode: 'leaderless' as const,
             merge: merging.kind,
             writeQuorum: merging.writeQuorum,
@@ -61,7 +67,7 @@ export const wishesOf = (
 
 export const withBuckets = (map: ClusterMap, buckets: readonly MapBucket[]): ClusterMap => ({
   ...map,
-  level: levelFor('leaderlessBuckets'),
+  level: newestFeatureLevel,
   buckets: [...map.buckets, ...buckets],
 });
 

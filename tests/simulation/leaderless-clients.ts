@@ -67,25 +67,30 @@ const attemptMs = 600;
 const maxAttempts = 4;
 
 const K = OperationKind;
+type Writes = readonly (readonly [OperationKind, string?])[];
+const mapWrites: Writes = [
+  [K.Put, 'name'],
+  [K.Put, 'name'],
+  [K.Increment, 'visits'],
+  [K.Add, 'tags'],
+  [K.Remove, 'tags'],
+  [K.Enable, 'open'],
+  [K.Disable, 'open'],
+  [K.Delete, 'name'],
+  [K.Delete, 'visits'],
+  [K.Delete, 'tags'],
+  [K.Delete],
+];
 /** What clients do to a bucket of each kind, the usual more often. */
-const writes: Readonly<Record<string, readonly (readonly [OperationKind, string?])[]>> = {
+const writes: Readonly<Record<string, Writes>> = {
   siblings: [[K.Put], [K.Put], [K.Put], [K.Delete], [K.Touch]],
   strict: [[K.Put], [K.Put], [K.Delete]],
   newest: [[K.Put], [K.Put], [K.Put], [K.Delete], [K.Touch]],
   counter: [[K.Increment], [K.Increment], [K.Increment], [K.Increment], [K.Delete]],
   set: [[K.Add], [K.Add], [K.Remove], [K.Add], [K.Remove], [K.Delete]],
   flag: [[K.Enable], [K.Disable], [K.Enable], [K.Disable], [K.Delete]],
-  map: [
-    [K.Put, 'name'],
-    [K.Increment, 'visits'],
-    [K.Add, 'tags'],
-    [K.Remove, 'tags'],
-    [K.Enable, 'open'],
-    [K.Disable, 'open'],
-    [K.Delete, 'name'],
-    [K.Delete, 'tags'],
-    [K.Delete],
-  ],
+  map: mapWrites,
+  carts: [...mapWrites, ...Array.from({ length: 6 }, () => [K.Increment, 'visits'] as const)],
 };
 
 const takesTtl: ReadonlySet<OperationKind> = new Set([K.Put, K.Touch, K.Add, K.Enable]);
@@ -148,7 +153,9 @@ export class LeaderlessClients {
     this.running++;
     while (!this.isStopped) {
       await this.wait(randomBetween(this.random, 1, this.options.thinkMs));
-      const bucket = this.pick(this.parts.buckets);
+      const bucket = this.pick(
+        this.parts.buckets.filter(({ ttlMs }) => ttlMs === 0 || this.options.areLasting !== true),
+      );
       const key = `key-${randomBetween(this.random, 1, this.options.keys)}`;
       if (this.chance(0.4)) await this.read(bucket, key, this.pick([undefined, undefined, ConsistencyLevel.One]));
       else await this.write(bucket, key);
@@ -161,11 +168,15 @@ export class LeaderlessClients {
     const name = `${bucket.name} ${key}`;
     const known = this.contexts.get(name);
     const context = kind !== K.Touch && kind !== K.Increment && this.chance(0.5) ? known : undefined;
-    const mayEnd = this.options.areLasting !== true && (kind === K.Touch || (takesTtl.has(kind) && this.chance(0.1)));
-    const ttlMs = mayEnd ? this.pick([100, 1000, 5000]) : 0;
+    const mayEnd = this.options.areLasting !== true && (kind === K.Touch || (takesTtl.has(kind) && this.chance(0.3)));
+    const ttlMs = mayEnd ? this.pick([100, 1000, 5000, 600_000, 600_000]) : 0;
     const wish = { kind, field, value: this.valueOf(kind), ttlMs, ...(context === undefined ? {} : { context }) };
+    const before = this.acknowledged.length;
     const answer = await this.ask(bucket, key, wish);
     if (answer === undefined) return;
+    if (bucket.merging?.isStrict === true && kind === K.Delete && context === undefined) {
+      this.judgeStrictDelete(this.nameOf(bucket, key), this.acknowledged.slice(0, before), answer);
+    }
     const { ledger, world } = this.parts;
     const hadSeen = context === undefined ? () => false : seenBy(contextFrom(bucket, key, context));
     const hasSeen = seenBy(contextFrom(bucket, key, answer.facts.context));
@@ -180,6 +191,16 @@ export class LeaderlessClients {
     }
     this.acknowledged.push({ deed, atMs: world.nowMs, copies: answer.facts.copies });
     if (this.chance(0.3)) this.contexts.set(name, Buffer.from(answer.facts.context));
+  }
+
+  /** Every value that was acknowledged before the delete began has been replaced, by it or by another write. */
+  private judgeStrictDelete(name: string, earlier: readonly Acknowledged[], { node }: Answer): void {
+    for (const { deed } of earlier) {
+      const { entry, replacedBy, forgottenBy } = deed;
+      if (deed.name !== name || entry === undefined || replacedBy.length > 0 || forgottenBy.size > 0) continue;
+      if (entry.expiresAtMs > 0 && entry.expiresAtMs <= this.parts.wall().latestMs) continue;
+      throw new Violation('overlap', `a strict delete at ${node.id} met its quorum, and left ${describe(deed)}`);
+    }
   }
 
   private nameOf({ id: bucketId }: MapBucket, key: string): string {
@@ -261,6 +282,8 @@ export class LeaderlessClients {
         return { result, facts, node };
       }
       if (code === 'CONFLICT' || code === 'NO_QUORUM' || code === 'DISK_FULL') return undefined;
+      // The ledger judges that.
+      if (code === 'TOO_LARGE' && bucket.merging?.kind === 'map') return undefined;
       throw new Violation('answer', `${node.id} answered ${code}: ${result.message}`);
     }
     return undefined;

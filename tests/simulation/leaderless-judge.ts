@@ -80,8 +80,18 @@ const notReplaced = (seen: readonly Omit<Left, 'isCertain'>[], { isSeen, isSettl
     return mayBeLeft ? [{ deed, entry, isCertain: !mayBeGone }] : [];
   });
 
+/** Then a write that its deletion had not seen may have lost to it, or not. */
+const wasEvicted = (field: string, { deeds }: Sight): boolean => deeds.some(({ evicted }) => evicted.includes(field));
+
 function faultInCount(field: string, view: View, sight: Sight): string | undefined {
   const left = notReplaced(entriesSeen(field, EntryKind.Count, sight), sight);
+  const all = sight.deeds.flatMap(({ entry }) =>
+    entry?.kind === EntryKind.Count && entry.field === field ? [entry] : [],
+  );
+  const isOverBy = (wallMs: number) => (entry: Entry) => entry.expiresAtMs > 0 && entry.expiresAtMs <= wallMs;
+  const counts = all.filter(({ isDeleted }) => !isDeleted);
+  if (view.has(field) && counts.every(isOverBy(sight.earliestMs))) return 'a counter is shown that has expired';
+  if (counts.some(isOverBy(sight.latestMs)) || wasEvicted(field, sight)) return undefined;
   if (left.some(({ isCertain }) => !isCertain)) return undefined;
   const total = left.reduce((sum, { deed }) => sum + Number(deed.change.value), 0);
   const shown = view.get(field) ?? 0;
@@ -102,9 +112,11 @@ function faultInTexts(field: string, kind: EntryKind, view: View, sight: Sight):
     if (!shown.includes(textOf(entry))) return `${textOf(entry)} is missing among ${show(shown)}`;
     if (!isTold(deed)) return `${textOf(entry)} is not in the context`;
   }
+  const allowed = wasEvicted(field, sight) ? notReplaced(seen, sight).filter(({ entry }) => !entry.isDeleted) : there;
   for (const text of shown) {
     const isThere = ({ expiresAtMs }: Entry): boolean => expiresAtMs === 0 || expiresAtMs > earliestMs;
-    if (!there.some(({ entry }) => textOf(entry) === text && isThere(entry))) return `${text} was replaced, or is over`;
+    if (!allowed.some(({ entry }) => textOf(entry) === text && isThere(entry)))
+      return `${text} was replaced, or is over`;
   }
   return undefined;
 }

@@ -8,10 +8,12 @@ import type { Asked } from '../../src/leaderless/requests/asked.js';
 import { Reads } from '../../src/leaderless/requests/reads.js';
 import type { Change } from '../../src/leaderless/values/changes.js';
 import { type Context, covers, joined, noContext, withEvent } from '../../src/leaderless/values/context.js';
+import { countOf, isCountMark } from '../../src/leaderless/values/counts.js';
 import { type Entry, EntryKind } from '../../src/leaderless/values/entry.js';
 import type { EventClock } from '../../src/leaderless/values/event-clock.js';
 import type { MergeObject } from '../../src/leaderless/values/merge-object.js';
 import type { ToldContext } from '../../src/leaderless/values/told-context.js';
+import { bytesOf } from '../../src/leaderless/values/tombstones.js';
 import { type MergeKind, OperationKind, type OperationResult } from '../../src/wire/index.js';
 import { Violation } from './checks.js';
 
@@ -25,6 +27,10 @@ export type Deed = {
   readonly number: number;
   /** What it wrote; undefined: it only took something away. */
   readonly entry: Entry | undefined;
+  /** The time by which its node hid expired values. */
+  readonly wallMs: number;
+  /** Fields whose tombstones it evicted. */
+  readonly evicted: readonly string[];
   /** Writes that had seen this one, and replaced what it wrote. */
   readonly replacedBy: Deed[];
   /** Some node was told in a context that it was seen, and did not have it: that node's copy counts it as seen without what it replaced. */
@@ -38,6 +44,7 @@ type Written = {
   readonly key: ObjectKey;
   readonly merge: MergeKind;
   readonly change: Change;
+  readonly wallMs: number;
   readonly before: MergeObject;
   readonly after: MergeObject;
   readonly clock: EventClock;
@@ -50,18 +57,33 @@ type Written = {
 /** Of the run that is under way in this process. */
 let onWrite: ((copy: Copy, written: Omit<Written, 'node'>) => void) | undefined;
 
+/** So small that the tombstones of a few fields reach it. */
+const maxMapBytes = 200;
+/** More than any entry takes that clients write to a map, but for their long values. */
+const maxEntryBytes = 45;
+
+/** A map is too large only for what it holds. */
+function judgeExcess({ entries }: MergeObject, { value }: Change): void {
+  const held = entries.filter((one) => !one.isDeleted || (isCountMark(one) && countOf(one, entries) !== undefined));
+  if (bytesOf(held) + maxEntryBytes + value.length > maxMapBytes) return;
+  throw new Violation('size', `a map of ${bytesOf(held)} bytes, beside its tombstones, is too large for a write`);
+}
+
 const { write } = Copy.prototype;
-Copy.prototype.write = function (this: Copy, key, merge, change, nowMs, timeUs) {
-  if (onWrite === undefined) return write.call(this, key, merge, change, nowMs, timeUs);
+Copy.prototype.write = function (this: Copy, key, merge, asked, nowMs, timeUs, upToMs) {
+  if (onWrite === undefined) return write.call(this, key, merge, asked, nowMs, timeUs, upToMs);
+  const change = merge === 'map' ? { ...asked, maxBytes: maxMapBytes } : asked;
   const objects = Reflect.get(this, 'objects') as { find(key: ObjectKey): MergeObject };
   const before = objects.find(key);
-  const written = write.call(this, key, merge, change, nowMs, timeUs);
+  const written = write.call(this, key, merge, change, nowMs, timeUs, upToMs);
+  if (isRefusal(written) && written.code === 'TOO_LARGE') judgeExcess(before, change);
   if (isRefusal(written) || written.events.length === 0) return written;
   const [actor, number] = written.events as [number, number];
   onWrite(this, {
     key,
     merge,
     change,
+    wallMs: nowMs,
     before,
     after: written.object,
     clock: this.clock,
@@ -132,6 +154,7 @@ export class Ledger {
   constructor(
     private readonly running: () => string,
     private readonly trace: (node: string, what: string) => void,
+    private readonly onDeed: (deed: Deed) => void = () => {},
   ) {}
 
   /** Until `close` every write in this process is noted here. */
@@ -176,7 +199,7 @@ export class Ledger {
   }
 
   private note(written: Written): void {
-    const { node, key, merge, change, after, actor, number } = written;
+    const { node, key, merge, change, wallMs, before, after, actor, number } = written;
     const event = eventName(actor, number);
     const same = this.byEvent.get(event);
     if (same !== undefined) throw new Violation('events', `${node} gave out event ${event}, as ${same.node} had`);
@@ -189,6 +212,8 @@ export class Ledger {
       actor,
       number,
       entry,
+      wallMs,
+      evicted: before.entries.filter((one) => one.isDeleted && !hasSuccessor(one, after)).map(({ field }) => field),
       replacedBy: [],
       isForetold: false,
       forgottenBy: new Set(),
@@ -203,8 +228,12 @@ export class Ledger {
     this.byKey.set(deed.name, earlier);
     earlier.push(deed);
     this.trace(node, describe(deed));
+    this.onDeed(deed);
   }
 }
+
+const hasSuccessor = ({ kind, field, member }: Entry, { entries }: MergeObject): boolean =>
+  entries.some((one) => one.kind === kind && one.field === field && one.member === member);
 
 export function describe({ node, change, actor, number, name }: Deed): string {
   const kind = Object.entries(OperationKind).find(([, one]) => one === change.kind)?.[0];

@@ -2,16 +2,23 @@
  * Leaderless buckets in a run: clients that use them while things go wrong, and what must hold once nothing is wrong any more. Copies are
  * equal, no acknowledged write is lost, every node answers the same, guests hold nothing, and nothing is left of what was deleted.
  */
-import type { ShardId } from '../../src/base/index.js';
+import { type ShardId, supports } from '../../src/base/index.js';
 import type { HeldCopy } from '../../src/leaderless/copies/held-copy.js';
 import { bucketOfName, keyOfName } from '../../src/leaderless/copies/object-key.js';
 import type { MergeObject } from '../../src/leaderless/values/merge-object.js';
 import { arcAt, ringHash } from '../../src/ring/index.js';
-import { type ClusterMap, ConsistencyLevel, type MapBucket, type MapShard } from '../../src/wire/index.js';
+import {
+  type ClusterMap,
+  ConsistencyLevel,
+  type MapBucket,
+  type MapShard,
+  OperationKind,
+} from '../../src/wire/index.js';
 import { Violation } from './checks.js';
 import { copiesOf, leftOfCopies, replicasAmong } from './leaderless-buckets.js';
 import { type Acknowledged, LeaderlessClients, type LoadOptions } from './leaderless-clients.js';
-import { describe, Ledger } from './leaderless-ledger.js';
+import { LeaderlessClocks } from './leaderless-clocks.js';
+import { type Deed, describe, Ledger } from './leaderless-ledger.js';
 import { ToldClocks } from './leaderless-told.js';
 import type { SimNode } from './sim-node.js';
 import type { World } from './world.js';
@@ -40,21 +47,28 @@ export class LeaderlessLoad {
   readonly clients: LeaderlessClients;
   private readonly told: ToldClocks;
   private readonly unwellMs = new Map<SimNode, number>();
-  private latestMs = 0;
-  private isOver = false;
+  private readonly clocks: LeaderlessClocks;
   private isSettled = false;
 
   constructor(
     private readonly parts: LoadParts,
     options: LoadOptions,
   ) {
-    this.ledger = new Ledger(() => parts.world.running ?? '?', parts.trace);
+    this.clocks = new LeaderlessClocks(parts.world, parts.nodes);
+    this.ledger = new Ledger(
+      () => parts.world.running ?? '?',
+      parts.trace,
+      (deed) => this.judgeWrite(deed),
+    );
     this.told = new ToldClocks(() => parts.world.running ?? '?');
     this.clients = new LeaderlessClients(
       {
         ...parts,
         ledger: this.ledger,
-        wall: () => ({ earliestMs: this.isOver ? this.wallNowMs : 0, latestMs: this.latestMs }),
+        wall: () => ({
+          earliestMs: this.isSettled ? Math.min(...this.clocks.timesMs) : 0,
+          latestMs: this.isSettled ? this.clocks.removedUpToMs : this.clocks.hiddenUpToMs,
+        }),
         isSettled: () => this.isSettled,
         wasWell: (node, sinceMs) => (this.unwellMs.get(node) ?? 0) < sinceMs,
       },
@@ -70,6 +84,7 @@ export class LeaderlessLoad {
     this.ledger.open();
     this.told.open();
     this.look();
+    this.clocks.start();
     this.clients.start();
   }
 
@@ -81,9 +96,17 @@ export class LeaderlessLoad {
 
   /** After every event of the node. */
   observe(node: SimNode): void {
-    const { life } = node;
     this.told.observe(node);
-    if (life !== undefined) this.latestMs = Math.max(this.latestMs, life.clock.wallMs());
+    this.clocks.observe(node);
+  }
+
+  private judgeWrite(deed: Deed): void {
+    this.clocks.judgeWrite(deed);
+    const { buckets, nodes } = this.parts;
+    const level = nodes().find(({ id }) => id === deed.node)?.host?.maps.current.level ?? 0;
+    const ttlMs = buckets.find(({ id }) => id === bucketOfName(deed.name))?.ttlMs ?? 0;
+    if (deed.change.kind !== OperationKind.Increment || ttlMs === 0 || !supports(level, 'counterExpiry')) return;
+    if (deed.entry?.expiresAtMs === 0) throw new Violation('time', `${describe(deed)} has not the TTL of its bucket`);
   }
 
   private look(): void {
@@ -99,10 +122,6 @@ export class LeaderlessLoad {
       if (!isWell) this.unwellMs.set(node, world.nowMs);
     }
     world.at(lookEveryMs, () => this.look());
-  }
-
-  private get wallNowMs(): number {
-    return Math.min(...this.parts.nodes().map(({ life }) => life?.clock.wallMs() ?? Number.POSITIVE_INFINITY));
   }
 
   private replicasOf(shard: MapShard): readonly SimNode[] {
@@ -122,7 +141,6 @@ export class LeaderlessLoad {
 
   /** Everything is there and equal. */
   async judge(untilMs: number): Promise<void> {
-    this.isOver = true;
     const { world, buckets, nodes, members = nodes } = this.parts;
     let nextLookMs = 0;
     let left: string | undefined = '';
@@ -131,6 +149,7 @@ export class LeaderlessLoad {
       nextLookMs = world.nowMs + 50;
       const before = left;
       left = this.clients.isIdle ? leftOfCopies(this.parts.map(), members()) : 'clients wait for answers';
+      if (!this.clocks.areRight) left ??= 'a node goes by a wrong time';
       if (left !== undefined && left !== before) this.parts.trace('check', left);
       return left === undefined;
     };
@@ -211,7 +230,7 @@ export class LeaderlessLoad {
   /** But for what is over, or may be by some node's clock, and marks of it. */
   private stateOf({ entries }: MergeObject): string {
     const there = entries.filter(
-      ({ expiresAtMs, isDeleted }) => !isDeleted && (expiresAtMs === 0 || expiresAtMs > this.latestMs),
+      ({ expiresAtMs, isDeleted }) => !isDeleted && (expiresAtMs === 0 || expiresAtMs > this.clocks.removedUpToMs),
     );
     return JSON.stringify(there.map(({ value, ...entry }) => ({ ...entry, value: value.toString('latin1') })));
   }

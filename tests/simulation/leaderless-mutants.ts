@@ -7,11 +7,16 @@ import type { Journal } from '../../src/leaderless/copies/journal.js';
 import type { ObjectKey } from '../../src/leaderless/copies/object-key.js';
 import type { Parcel, ParcelItem } from '../../src/leaderless/copies/parcel.js';
 import { Leaderless } from '../../src/leaderless/index.js';
+import { ClusterTime } from '../../src/leaderless/nodes/cluster-time.js';
 import type { Places } from '../../src/leaderless/nodes/places.js';
 import { ClockExchange } from '../../src/leaderless/repair/clock-exchange.js';
+import { Upkeep, type UpkeepParts } from '../../src/leaderless/repair/upkeep.js';
+import type { Asked } from '../../src/leaderless/requests/asked.js';
+import { Writes } from '../../src/leaderless/requests/writes.js';
 import { type Context, noContext } from '../../src/leaderless/values/context.js';
 import { EntryKind } from '../../src/leaderless/values/entry.js';
 import type { MergeObject } from '../../src/leaderless/values/merge-object.js';
+import { OperationKind } from '../../src/wire/index.js';
 
 import { mergingWatchMutants } from './watch-mutants.js';
 
@@ -121,7 +126,45 @@ function tieKeptLocally(): void {
   );
 }
 
+/** A node stamps writes by its own wall clock, whatever its peers' clocks say. */
+function ownClockTrusted(): void {
+  ClusterTime.prototype.wallMs = function (this: ClusterTime) {
+    return this.local.wallMs();
+  };
+}
+
+/** A replica removes what has expired by its own wall clock. */
+function expiryByOneClock(): void {
+  ClusterTime.prototype.expiredUpToMs = function (this: ClusterTime) {
+    return this.local.wallMs();
+  };
+  const { start } = Upkeep.prototype;
+  Upkeep.prototype.start = function (this: Upkeep) {
+    const parts = Reflect.get(this, 'parts') as UpkeepParts;
+    Reflect.set(this, 'parts', { ...parts, clock: parts.time.local });
+    start.call(this);
+  };
+}
+
+/** An increment ignores the TTL of its bucket. */
+function counterNeverExpires(): void {
+  replace<(this: Writes, asked: Asked) => number>(
+    Writes.prototype,
+    'ttlOf',
+    (ttlOf) =>
+      function (this: Writes, asked) {
+        return asked.operation.kind === OperationKind.Increment ? 0 : ttlOf.call(this, asked);
+      },
+  );
+}
+
 export const leaderlessMutants = {
+  'own-clock-trusted': ownClockTrusted,
+  'expiry-by-one-clock': expiryByOneClock,
+  'counter-never-expires': counterNeverExpires,
+  'strict-delete-reads-nothing': (): void => replace(Writes.prototype, 'readsQuorumFirst', () => () => false),
+  'tombstones-fill-the-map': (): void => replace(Writes.prototype, 'evictsTombstones', () => () => false),
+  'difference-not-announced': (): void => replace(Copy.prototype, 'mayDiffer', () => () => false),
   'actor-kept-over-restart': actorKeptOverRestart,
   'clock-before-disk': clockBeforeDisk,
   'context-stripped-too-early': contextStrippedTooEarly,

@@ -17,6 +17,8 @@ export type Asked = {
   readonly key: string;
   readonly kind: OperationKind;
   readonly value?: string;
+  readonly field?: string;
+  readonly isStrict?: boolean;
   readonly context?: Buffer;
   readonly ttlMs?: number;
 };
@@ -27,8 +29,8 @@ export type Answer = { readonly result: OperationResult; readonly facts: MergeFa
 export async function askAt(s: Scenario, node: SimNode, asked: Asked, maxMs = 2000): Promise<Answer> {
   const bucket = s.map.buckets.find(({ name }) => name === asked.bucket);
   if (bucket === undefined) throw new Error(`there is no bucket ${asked.bucket}`);
-  const { kind, key, value = '', context, ttlMs = 0 } = asked;
-  const merging = encodeMergeRequest({ ...plainMergeRequest, context });
+  const { kind, key, value = '', field = '', isStrict, context, ttlMs = 0 } = asked;
+  const merging = encodeMergeRequest({ ...plainMergeRequest, field: Buffer.from(field), isStrict, context });
   const fields = { kind, bucketId: bucket.id, key: Buffer.from(key), value: Buffer.from(value), ttlMs, merging };
   const batch = { clientId: 'scenario', ackedBelow: 0, mapEpoch: s.map.epoch };
   let result: OperationResult | undefined;

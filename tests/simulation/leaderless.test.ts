@@ -121,14 +121,16 @@ test(
   scenario({ isLeaderless: true }, async (t, s) => {
     const [first, second, third] = s.nodes;
     if (first === undefined || second === undefined || third === undefined) throw new Error('there are three nodes');
-    const aheadMs = 10 * 3_600_000;
+    const aheadMs = 3 * 365 * 86_400_000;
     third.crash(false);
+    s.isolate([third.id]);
     third.clockFault.wallOffsetMs += aheadMs;
     third.start();
     await s.until(() => third.isServing, 2000, 'it starts');
     // It has not heard what time it is for the others.
     await askAt(s, third, { bucket: 'newest', key: 'k', kind: K.Put, value: 'ahead' });
     third.clockFault.wallOffsetMs -= aheadMs;
+    s.mend();
     await copiesRest(s);
     const read = await askAt(s, first, { bucket: 'newest', key: 'k', kind: K.Get });
     t.is(String(read.result.value), 'ahead');
@@ -181,8 +183,8 @@ test(
     t.false(await isMissed());
     await s.run(2000);
     first.clockFault.wallOffsetMs -= 10 * 3_600_000;
-    // Others take what it sends for hours old, until it tells them its time.
-    t.true(await isMissed());
+    // It tells the others its time first, or they would take what it sends for hours old.
+    t.false(await isMissed());
     await s.run(2000);
     t.false(await isMissed());
   }),

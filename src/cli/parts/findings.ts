@@ -61,6 +61,8 @@ export function findingText(finding: Finding): string {
       return `${finding.node} has ${counted(finding.copies, 'leaderless replica')} to fill, and none got done for ${formatAge(finding.forMs)}: is another replica there?`;
     case 'guestsWaiting':
       return `${finding.node} keeps leaderless data of ${counted(finding.copies, 'shard')} for other nodes, and could give none back for ${formatAge(finding.forMs)}: are they away?`;
+    case 'clockWrong':
+      return `the clock of ${finding.node} is ${formatAge(Math.abs(finding.errorMs))} ${finding.errorMs > 0 ? 'ahead of' : 'behind'} the cluster's: check its time synchronization`;
     case 'aliveButSilent':
       return `${finding.node} is alive to the manager, but does not answer here`;
     case 'deadButAnswering':

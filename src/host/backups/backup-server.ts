@@ -104,9 +104,9 @@ export class BackupServer {
   }
 
   private async merged(request: Extract<BackupRequest, { readonly op: 'mergedKeys' }>): Promise<BackupAnswer> {
-    const { clock, leaderless, maps } = this.parts;
+    const { leaderless, maps } = this.parts;
     const bucket = maps.bucket(request.bucket as MapBucket['id']);
-    const { lines, next, silent } = await mergedLines(leaderless(), bucket, request, clock.wallMs(), this.usualBytes);
+    const { lines, next, silent } = await mergedLines(leaderless(), bucket, request, this.usualBytes);
     return this.pieceOf(lines.map((line) => `${line}\n`).join(''), {
       records: lines.length,
       ...(next === undefined ? {} : { next }),

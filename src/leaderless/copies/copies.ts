@@ -47,7 +47,7 @@ export class Copies implements Iterable<HeldCopy> {
   private readonly lookUps: LookUps;
 
   constructor(private readonly parts: CopiesParts) {
-    this.startedMs = parts.clock.wallMs();
+    this.startedMs = parts.clock.nowMs();
     this.lookUps = new LookUps(parts);
     const { damage } = parts.store;
     damage.onDamaged = (shardId, reason) => {
@@ -112,7 +112,7 @@ export class Copies implements Iterable<HeldCopy> {
     const { random, clock } = this.parts;
     for (const held of this.held.values()) {
       held.copy.beginActor(newActor(random));
-      held.sinceMs = clock.wallMs();
+      held.sinceMs = clock.nowMs();
     }
   }
 
@@ -175,7 +175,7 @@ export class Copies implements Iterable<HeldCopy> {
     if (copy === undefined || !copy.isIdle) return;
     copy.isGone = true;
     this.held.delete(shardId);
-    this.letGoMs.set(shardId, this.parts.clock.wallMs());
+    this.letGoMs.set(shardId, this.parts.clock.nowMs());
     this.changing.set(shardId, []);
     this.parts.journal.end(shardId);
     void this.change(shardId, () => this.parts.store.removeShard(shardId));

@@ -16,13 +16,14 @@ import { assert } from '../../base/index.js';
 import { type MergeKind, OperationKind } from '../../wire/index.js';
 import { type Change, type Changed, changed } from '../values/changes.js';
 import { beyond, type Context, covers, joined, noContext, withEvent } from '../values/context.js';
-import { countOf, isCountMark } from '../values/counts.js';
+import { countOf, isCountMark, isRenewable } from '../values/counts.js';
 import type { Entry } from '../values/entry.js';
 import { EventClock } from '../values/event-clock.js';
 import { withoutExpired } from '../values/expiry.js';
 import type { Refusal } from '../values/fitting.js';
 import { encodeObject, hasSameEntries, type MergeObject, merged, noObject } from '../values/merge-object.js';
 import type { ToldContext } from '../values/told-context.js';
+import { hasVanished, mayOverrule } from '../values/tombstones.js';
 import { Mentions } from './mentions.js';
 import type { ObjectKey } from './object-key.js';
 import type { Parcel, ParcelItem } from './parcel.js';
@@ -58,6 +59,7 @@ export type Written = Changed & {
 export const isRefusal = (written: Written | Refusal): written is Refusal => 'code' in written;
 
 const noEvents: readonly number[] = [];
+const noKeys: readonly ObjectKey[] = [];
 
 export class Copy {
   clock = new EventClock();
@@ -148,11 +150,18 @@ export class Copy {
     return events;
   }
 
-  /** A write that is taken here. `timeUs`: later than all that this node has seen. */
-  write(key: ObjectKey, merge: MergeKind, change: Change, nowMs: number, timeUs: number): Written | Refusal {
+  /** A write that is taken here. `timeUs`: later than all that this node has seen. Values that expired after `upToMs` are only hidden. */
+  write(
+    key: ObjectKey,
+    merge: MergeKind,
+    change: Change,
+    nowMs: number,
+    timeUs: number,
+    upToMs = nowMs,
+  ): Written | Refusal {
     const sharing = this.sharingOf(key);
     const isLooked = sharing !== undefined || !this.isAllReplaced(merge, change, timeUs);
-    const own = isLooked ? this.current(this.objects.find(key), nowMs) : noObject;
+    const own = isLooked ? this.current(this.objects.find(key), upToMs) : noObject;
     const event = { actor: this.actor, number: this.given + 1, timeUs };
     const done = changed(own, sharing === 'always' ? noContext : this.clock.baseNow, merge, change, event, nowMs);
     if ('code' in done) return done;
@@ -201,13 +210,19 @@ export class Copy {
     return withoutExpired(object, nowMs);
   }
 
-  /** What came from another copy. A key is among the items with an object once at most. */
-  receive({ seen, items }: Pick<Parcel, 'seen' | 'items'>): void {
+  /** What came from another copy. A key is among the items with an object once at most. Gives the keys to `announce`. */
+  receive({ seen, items }: Pick<Parcel, 'seen' | 'items'>): readonly ObjectKey[] {
     // Whoever sent it has seen all that there is here: what is new replaces what its key held.
     const isAhead = this.isPlain && beyond(this.clock.baseNow, seen).size === 0;
     const isAllNew = ({ key, object }: ParcelItem): boolean =>
       isAhead && this.isNew(object) && this.sharingOf(key) === undefined;
-    const all = items.map((item) => (isAllNew(item) ? item.object : this.mergedWith(item, seen)));
+    let differing = noKeys;
+    const all = items.map((item) => {
+      if (isAllNew(item)) return item.object;
+      const object = this.mergedWith(item, seen);
+      if (object !== undefined && this.mayDiffer(item, seen, object)) differing = [...differing, item.key];
+      return object;
+    });
     // Not before: what the clock has, and no object shows, was replaced.
     for (const { key, events } of items) this.count(key, events);
     // Who sent it knew the events that replaced what is missing in it; here they may be yet to come.
@@ -221,6 +236,19 @@ export class Copy {
       const context = isSaid ? object.context : joined(object.context, news);
       this.keep(key, { entries: object.entries, context }, isAsSent ? sent.encoded : undefined);
     }
+    return differing;
+  }
+
+  /**
+   * Whether copies with the same events may hold something else than this merge gave. A tombstone that the sender evicted may have overruled a
+   * write here that the sender has not seen, or has kept. A count may have expired on one copy while another one renewed it.
+   */
+  protected mayDiffer({ key, object: sent = noObject }: ParcelItem, seen: Context, both: MergeObject): boolean {
+    const own = this.objects.find(key);
+    if (hasVanished(own, both, isRenewable) || hasVanished(sent, both, isRenewable)) return true;
+    if (!hasVanished(own, both, mayOverrule)) return false;
+    const [ours, theirs] = [joined(this.seenNow(key), own.context), joined(this.wordOf(key, seen), sent.context)];
+    return beyond(ours, theirs).size > 0 || hasVanished(sent, both, ({ field }) => field !== '');
   }
 
   private isNew(object: MergeObject | undefined): boolean {

@@ -12,7 +12,7 @@ import { copyEventsKey, copyKey, type DirectShard, type ReadValue, type Store } 
 import { ByteReader, ByteWriter } from '../values/bytes.js';
 import type { Entry } from '../values/entry.js';
 import type { EventClock } from '../values/event-clock.js';
-import { nextExpiryMs } from '../values/expiry.js';
+import { beforeAnyExpiryMs, nextExpiryMs } from '../values/expiry.js';
 import { decodeObject, encodeObject, type MergeObject, noObject } from '../values/merge-object.js';
 import { newActor } from './actors.js';
 import { Copy } from './copy.js';
@@ -77,7 +77,7 @@ export class HeldCopy {
   readonly kept = new KeptWords();
   /** Keys with marks of what was deleted, by name. */
   readonly marked = new Map<string, ObjectKey>();
-  /** When its actor began, by the wall clock. */
+  /** When its actor began, by the monotonic clock. */
   sinceMs: number;
   /** Keys without a value that have a context still, by name. */
   private readonly loose = new Map<string, ObjectKey>();
@@ -90,7 +90,7 @@ export class HeldCopy {
     record: CopyRecord | undefined,
   ) {
     const { store, random, clock } = parts;
-    this.sinceMs = clock.wallMs();
+    this.sinceMs = clock.nowMs();
     this.direct = store.direct(shardId);
     const objects = {
       find: (key: ObjectKey) => this.find(key),
@@ -207,7 +207,7 @@ export class HeldCopy {
     const { droppedBuckets } = this.direct;
     if (droppedBuckets.size > 0 && droppedBuckets.has(key.bucketId)) return;
     const isShared = this.parts.shared().has(key.bucketId);
-    if (isShared) this.kept.note(key, object, this.parts.clock.wallMs());
+    if (isShared) this.kept.note(key, object, this.parts.clock.nowMs());
     else if (object.entries.length === 0 && object.context.size > 0) this.loose.set(nameOf(key), key);
     if (!isShared && object.entries.some(({ isDeleted }) => isDeleted)) this.marked.set(nameOf(key), key);
     else if (this.marked.size > 0) this.marked.delete(nameOf(key));
@@ -328,8 +328,9 @@ export class HeldCopy {
     this.do(
       parcel.items.map(({ key }) => key),
       () => {
-        this.copy.receive(parcel);
+        const differing = this.copy.receive(parcel);
         this.log(encoded, hurry);
+        this.announce(differing);
         done();
       },
     );
@@ -348,10 +349,14 @@ export class HeldCopy {
         scratch.piece(key);
       }
       this.append(entryKinds.stretch, scratch.finish());
-      if (differing.length === 0) return;
-      const items = this.copy.announce(differing);
-      this.log(encodeParcel({ shardId: this.shardId, seen: this.copy.clock.base, items }));
+      this.announce(differing);
     });
+  }
+
+  private announce(keys: readonly ObjectKey[]): void {
+    if (keys.length === 0) return;
+    const items = this.copy.announce(keys);
+    this.log(encodeParcel({ shardId: this.shardId, seen: this.copy.clock.base, items }));
   }
 
   /** It has had all that another copy had when it said so; or all that all others had. Gives whether that is so: see `Copy.adopt`. */
@@ -426,7 +431,7 @@ export class HeldCopy {
   private beginAnew(): void {
     this.isWhole = false;
     this.isDoubted = true;
-    this.sinceMs = this.parts.clock.wallMs();
+    this.sinceMs = this.parts.clock.nowMs();
     this.copy.doubt(newActor(this.parts.random));
   }
 
@@ -447,26 +452,21 @@ export class HeldCopy {
     this.append(entryKinds.mark, Buffer.alloc(0));
   }
 
-  /** Takes out what is over by now, and contexts of deleted keys that the clock covers. */
-  tidy(
-    key: ObjectKey,
-    nowMs: number,
-    done: (isChanged: boolean) => void,
-    isForgettable?: (mark: Entry) => boolean,
-  ): void {
+  /** Takes out what expired up to `upToMs`, and contexts of deleted keys that the clock covers. */
+  tidy(key: ObjectKey, upToMs: number, done: (isChanged: boolean) => void, mayForget?: (mark: Entry) => boolean): void {
     this.do([key], () => {
-      const isChanged = this.copy.tidy(key, nowMs, isForgettable);
+      const isChanged = this.copy.tidy(key, upToMs, mayForget);
       if (isChanged) this.noteChange();
       done(isChanged);
     });
   }
 
   /** Deleted keys of which a context was left: a little at a time. */
-  tidyLoose(nowMs: number, maxKeys: number): void {
+  tidyLoose(maxKeys: number): void {
     const keys = [...this.loose.values()].slice(0, maxKeys);
     for (const key of keys) {
       this.loose.delete(nameOf(key));
-      this.tidy(key, nowMs, () => {});
+      this.tidy(key, beforeAnyExpiryMs, () => {});
     }
   }
 

@@ -19,7 +19,7 @@ import type { MergeObject } from '../values/merge-object.js';
 
 export class Mentions {
   private events: Context = noContext;
-  /** The time of the newest register. */
+  /** No register is newer. After a restart it also shows a wall clock that is behind. */
   private newestUs = 0;
   private isComplete = true;
 
@@ -45,6 +45,14 @@ export class Mentions {
       if (!covers(base, actor, number)) this.events = withEvent(this.events, actor, number);
       if (timeUs > this.newestUs) this.newestUs = timeUs;
     }
+  }
+
+  get newestMs(): number {
+    return Math.floor(this.newestUs / 1000);
+  }
+
+  notePassed(wallMs: number): void {
+    this.newestUs = Math.max(this.newestUs, wallMs * 1000);
   }
 
   areCoveredBy(base: Context): boolean {

@@ -1,5 +1,14 @@
 /** Which nodes a shard's leaderless copies belong on, by the map of now, and who stands in for one that is away. */
-import { type BucketId, type Clock, lowest, type NodeId, type ShardId } from '../../base/index.js';
+import {
+  type BucketId,
+  type Clock,
+  type Feature,
+  firstFeatureLevel,
+  lowest,
+  type NodeId,
+  type ShardId,
+  supports,
+} from '../../base/index.js';
 import { ringHash } from '../../ring/index.js';
 import type { ClusterMap, MapBucket, MapShard } from '../../wire/index.js';
 import { nothingShared, type SharedBuckets, type Sharing } from '../copies/shared.js';
@@ -64,6 +73,10 @@ export class Places {
       shared.set(id, merging.sharedSince === merging.since ? 'always' : isLate ? 'later' : 'lately');
     }
     this.sharedBuckets = shared;
+  }
+
+  supports(feature: Feature): boolean {
+    return supports(this.maps.current.level ?? firstFeatureLevel, feature);
   }
 
   replicasOf(shardId: ShardId): readonly NodeId[] {

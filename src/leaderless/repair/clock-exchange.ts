@@ -10,6 +10,8 @@ import { type Clock, type NodeId, type Random, randomBetween, type ShardId, type
 import type { Copies } from '../copies/copies.js';
 import type { HeldCopy } from '../copies/held-copy.js';
 import type { Journal } from '../copies/journal.js';
+import type { ClockPoll } from '../nodes/clock-poll.js';
+import type { ClusterTime } from '../nodes/cluster-time.js';
 import type { HybridClock } from '../nodes/hybrid-clock.js';
 import { type Peers, Question } from '../nodes/peers.js';
 import type { Places } from '../nodes/places.js';
@@ -29,7 +31,9 @@ export type ClockExchangeParts = {
   readonly journal: Journal;
   readonly peers: Peers;
   readonly places: Places;
+  readonly time: ClusterTime;
   readonly times: HybridClock;
+  readonly poll: ClockPoll;
   /** The copy here lacks something that the node has. */
   readonly onBehind: (copy: HeldCopy, node: NodeId) => void;
 };
@@ -128,7 +132,7 @@ export class ClockExchange {
   }
 
   private write(writer: ByteWriter, clocks: readonly { shardId: ShardId; clock: EventClock }[]): void {
-    writer.long(this.parts.clock.wallMs());
+    writer.long(this.parts.time.local.wallMs());
     writer.count(clocks.length);
     for (const { shardId, clock } of clocks) {
       writer.count(shardId);
@@ -140,6 +144,11 @@ export class ClockExchange {
   private onAsked(from: NodeId, question: ByteReader, answer: (write: (writer: ByteWriter) => void) => void): void {
     const { copies, places, journal } = this.parts;
     const shards = this.hear(from, question);
+    // A poll of the wall clock does not wait for the disk.
+    if (shards.length === 0) {
+      answer((writer) => this.write(writer, []));
+      return;
+    }
     let open = 1;
     const finish = (): void => {
       if (--open > 0) return;
@@ -158,8 +167,10 @@ export class ClockExchange {
   }
 
   private hear(node: NodeId, reader: ByteReader): readonly ShardId[] {
-    const { copies, times } = this.parts;
-    times.noteWallOf(node, reader.long());
+    const { copies, times, poll } = this.parts;
+    const wallMs = reader.long();
+    times.noteWallOf(node, wallMs);
+    poll.hear(node, wallMs);
     let known = this.known.get(node);
     if (known === undefined) {
       known = new Map();

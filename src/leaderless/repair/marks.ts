@@ -8,6 +8,7 @@ import type { Copies } from '../copies/copies.js';
 import { forgettable, type ToldOfShard } from '../copies/forgetting.js';
 import type { HeldCopy } from '../copies/held-copy.js';
 import type { Places } from '../nodes/places.js';
+import { beforeAnyExpiryMs } from '../values/expiry.js';
 import type { Telling } from './telling.js';
 
 const everyMs = 20_000;
@@ -47,13 +48,12 @@ export class Marks {
   }
 
   private forget(marked: readonly HeldCopy[], told: ReadonlyMap<ShardId, readonly ToldOfShard[]>): void {
-    const nowMs = this.parts.clock.wallMs();
     for (const copy of marked) {
       const isForgettable = forgettable(copy.copy.clock, told.get(copy.shardId) ?? []);
       for (const key of [...copy.marked.values()].slice(0, maxMarksTogether)) {
         copy.tidy(
           key,
-          nowMs,
+          beforeAnyExpiryMs,
           (isChanged) => {
             if (isChanged) this.counters.leaderlessMarksForgotten++;
           },

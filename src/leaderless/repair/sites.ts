@@ -10,6 +10,7 @@ import { type BucketId, type Clock, emptyBytes, pause, pauseUnlessAborted, type 
 import type { Store } from '../../kv/index.js';
 import type { Copies } from '../copies/copies.js';
 import type { HeldCopy } from '../copies/held-copy.js';
+import type { ClusterTime } from '../nodes/cluster-time.js';
 import { maxSkewMs } from '../nodes/hybrid-clock.js';
 import { type Peers, Question } from '../nodes/peers.js';
 import type { Places } from '../nodes/places.js';
@@ -31,6 +32,7 @@ export type SitesParts = {
   readonly peers: Peers;
   readonly places: Places;
   readonly telling: Telling;
+  readonly time: ClusterTime;
   readonly store: Store;
   readonly shards: () => readonly ShardId[];
   readonly onFatal: (error: unknown) => void;
@@ -86,9 +88,11 @@ export class Sites {
     return undefined;
   }
 
-  /** Everywhere here, what was said of deletions before this time, by the wall clock. */
-  forget(bucketId: BucketId, beforeMs: number): void {
-    const { places, peers } = this.parts;
+  /** Everywhere here, what was said of deletions before this time, by the monotonic clock. */
+  forget(bucketId: BucketId, untilMs: number): void {
+    const { places, peers, clock, time } = this.parts;
+    if (!time.isConfirmed) return;
+    const beforeMs = Math.floor(clock.wallMs() - (clock.nowMs() - untilMs));
     this.forgetHere(bucketId, beforeMs);
     for (const node of places.others) {
       const write = (writer: Parameters<Parameters<Peers['ask']>[2]>[0]): void => {
@@ -100,9 +104,10 @@ export class Sites {
   }
 
   private forgetHere(bucketId: BucketId, beforeMs: number): void {
-    const { copies, places, onFatal } = this.parts;
-    if (!places.shared.has(bucketId)) return;
-    const timeMs = beforeMs - maxSkewMs;
+    const { copies, places, clock, time, onFatal } = this.parts;
+    if (!places.shared.has(bucketId) || !time.isConfirmed) return;
+    // Deletions are dated by the monotonic clock, which was right even while the wall clock was not.
+    const timeMs = clock.nowMs() - (clock.wallMs() - beforeMs) - maxSkewMs;
     for (const held of copies) {
       for (const key of [...held.kept.before(bucketId, timeMs)]) {
         held.do([key], () => {
@@ -128,7 +133,7 @@ export class Sites {
       for (const { key, value } of page.pairs) {
         const found = { bucketId, key: Buffer.from(key) };
         const held: HeldCopy | undefined = copies.get(places.shardOf(found));
-        held?.kept.noteFound(found, decodeObject(value), clock.wallMs());
+        held?.kept.noteFound(found, decodeObject(value), clock.nowMs());
       }
       if (!page.more) return;
       after = Buffer.from(page.resumeAfter);

@@ -20,6 +20,7 @@ import type { HybridClock } from '../nodes/hybrid-clock.js';
 import { type Peers, Question } from '../nodes/peers.js';
 import type { Places } from '../nodes/places.js';
 import { type ByteReader, type ByteWriter, hashBytes } from '../values/bytes.js';
+import { beforeAnyExpiryMs } from '../values/expiry.js';
 import { decodeObject } from '../values/merge-object.js';
 import { hashOfObject } from './stretch-hash.js';
 
@@ -128,7 +129,7 @@ export class StretchDigests {
   private hashOf(copy: HeldCopy, bucketId: BucketId, key: Buffer, value: Buffer, latestMs: number): bigint {
     const object = decodeObject(value);
     if (object.entries.length === 0 || object.context.size > 0)
-      copy.tidy({ bucketId, key }, this.parts.clock.wallMs(), () => {});
+      copy.tidy({ bucketId, key }, beforeAnyExpiryMs, () => {});
     return hashOfObject(key, object, latestMs);
   }
 

@@ -40,9 +40,9 @@ export class Telling {
   private tell(shards: readonly ShardId[]): Told {
     const { clock, copies } = this.parts;
     const wallMs = clock.wallMs();
-    const untilUs = (wallMs - parcelPatienceMs) * 1000;
+    const untilUs = Math.max(0, wallMs - parcelPatienceMs) * 1000;
     const of = (shardId: ShardId): ToldOfShard => {
-      const sinceUs = (copies.sinceMs(shardId) + maxSkewMs) * 1000;
+      const sinceUs = Math.max(0, Math.ceil(wallMs - (clock.nowMs() - copies.sinceMs(shardId))) + maxSkewMs) * 1000;
       return { untilUs, sinceUs, clock: copies.get(shardId)?.copy.clock.copy() };
     };
     return { wallMs, shards: new Map(shards.map((shardId) => [shardId, of(shardId)])) };

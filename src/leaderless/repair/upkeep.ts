@@ -1,9 +1,11 @@
 /** What copies do by themselves: values that are over go, and what deleted keys left, and buckets that were removed. */
-import type { Clock, Timer } from '../../base/index.js';
+import type { Clock, ShardId, Timer } from '../../base/index.js';
 import type { ExpiredKey, Store } from '../../kv/index.js';
 import type { ClusterMap } from '../../wire/index.js';
 import { removedBucketsOf } from '../../wire/index.js';
 import type { Copies } from '../copies/copies.js';
+import type { ClockPoll } from '../nodes/clock-poll.js';
+import { type ClusterTime, toleranceMs } from '../nodes/cluster-time.js';
 import type { Places } from '../nodes/places.js';
 import type { Waiting } from './waiting.js';
 
@@ -14,6 +16,8 @@ export type UpkeepParts = {
   readonly clock: Clock;
   readonly copies: Copies;
   readonly places: Places;
+  readonly time: ClusterTime;
+  readonly poll: ClockPoll;
   readonly waiting: Waiting;
   readonly store: Store;
   readonly map: () => ClusterMap;
@@ -41,7 +45,7 @@ export class Upkeep {
   }
 
   private round(): void {
-    const { copies, waiting, clock, store, map, onFatal } = this.parts;
+    const { copies, waiting, clock, time, store, map, onFatal } = this.parts;
     waiting.look();
     const { epoch } = map();
     if (epoch !== this.epoch) copies.beginLacking(map());
@@ -51,22 +55,36 @@ export class Upkeep {
     const removed = removedBucketsOf(map());
     for (const copy of copies) {
       copy.drop(removed);
-      copy.tidyLoose(wallMs, maxPerRound);
+      copy.tidyLoose(maxPerRound);
+      if (time.isConfirmed) copy.copy.mentions.notePassed(wallMs - toleranceMs);
     }
     store.expired(wallMs, this.after, maxPerRound).then((keys) => {
       this.after = keys.length === maxPerRound ? keys.at(-1)?.hint : undefined;
-      for (const expired of keys) this.end(expired, wallMs);
+      this.endAll(keys);
     }, onFatal);
   }
 
-  private end(expired: ExpiredKey, wallMs: number): void {
-    const { copies, places, store } = this.parts;
-    const copy = copies.get(places.shardOf(expired));
+  /** Values that a majority of their replicas is not yet known to find expired stay for a later round. */
+  private endAll(keys: readonly ExpiredKey[]): void {
+    const { places, time, poll } = this.parts;
+    const upTo = new Map<ShardId, number>();
+    for (const expired of keys) {
+      const shardId = places.shardOf(expired);
+      const upToMs = upTo.get(shardId) ?? time.expiredUpToMs(places.replicasOf(shardId), places.nodeId);
+      upTo.set(shardId, upToMs);
+      if (expired.expiresAtMs <= upToMs) this.end(expired, shardId, upToMs);
+    }
+    for (const shardId of upTo.keys()) poll.poll(places.replicasOf(shardId));
+  }
+
+  private end(expired: ExpiredKey, shardId: ShardId, upToMs: number): void {
+    const { copies, store } = this.parts;
+    const copy = copies.get(shardId);
     if (copy === undefined) {
       store.dropExpired([expired]);
       return;
     }
-    copy.tidy({ bucketId: expired.bucketId, key: expired.key }, wallMs, (isChanged) => {
+    copy.tidy({ bucketId: expired.bucketId, key: expired.key }, upToMs, (isChanged) => {
       if (isChanged) this.counters.leaderlessExpired++;
       // Written anew since: a hint may outlive what it is of.
       else store.dropExpired([expired]);

@@ -3,6 +3,7 @@
  * it no more, one is damaged where the first has seen all that the second has seen. A copy that lost a value would else have it deleted everywhere.
  */
 import { beyond, type Context, covers, joined, noContext } from '../values/context.js';
+import { isRenewable } from '../values/counts.js';
 import type { Entry } from '../values/entry.js';
 import type { MergeObject } from '../values/merge-object.js';
 
@@ -12,9 +13,9 @@ export type Shown = { readonly object: MergeObject; readonly seen: Context; read
 /** Nodes' clocks differ by less, as a rule. */
 const aboutNowMs = 60_000;
 
-/** What a moment changes by itself is left out: what is over, or soon, and marks of deletions. `nowMs`: see `HybridClock.latestMs`. */
-export const isLasting = ({ isDeleted, expiresAtMs }: Entry, nowMs: number): boolean =>
-  !isDeleted && (expiresAtMs === 0 || expiresAtMs > nowMs + aboutNowMs);
+/** What a moment changes by itself is left out: what is over, or soon, counts with a TTL, and marks of deletions. `nowMs`: see `HybridClock.latestMs`. */
+export const isLasting = (entry: Entry, nowMs: number): boolean =>
+  !entry.isDeleted && !isRenewable(entry) && (entry.expiresAtMs === 0 || entry.expiresAtMs > nowMs + aboutNowMs);
 
 export const seenBy = ({ object, seen }: Shown): Context => joined(seen, object.context);
 

@@ -11,6 +11,7 @@ import { ConsistencyLevel, type Operation, OperationKind, type OperationResult }
 import type { Copies } from '../copies/copies.js';
 import type { ObjectKey } from '../copies/object-key.js';
 import { encodeParcel, type Parcel } from '../copies/parcel.js';
+import type { ClusterTime } from '../nodes/cluster-time.js';
 import type { HybridClock } from '../nodes/hybrid-clock.js';
 import { type Peers, Question } from '../nodes/peers.js';
 import type { Places } from '../nodes/places.js';
@@ -25,6 +26,7 @@ import { believable } from './contradictions.js';
 
 export type ReadsParts = {
   readonly clock: Clock;
+  readonly time: ClusterTime;
   readonly times: Pick<HybridClock, 'latestMs'>;
   readonly copies: Copies;
   readonly peers: Peers;
@@ -92,14 +94,14 @@ export class Reads {
     this.read(key, wanted, (reading) => asked.answer(this.answerTo(asked, reading)));
   }
 
-  /** Brings what others have of the key into the copy here. */
-  look({ key, bucket }: Asked, done: () => void): void {
-    this.read(key, bucket.merging.readQuorum, (reading) => {
+  /** Brings what `wanted` replicas have of the key into the copy here. `done` is given what the whole replicas that answered had. */
+  look(key: ObjectKey, wanted: number, done: (replicas: readonly CopyView[]) => void): void {
+    this.read(key, wanted, (reading) => {
       const { object, seen } = this.together(reading, reading.found);
       const events = this.eventsOf(key, object, reading.found);
       this.parts.copies.with(reading.shardId, (copy) => {
         const parcel: Parcel = { shardId: reading.shardId, seen, items: [{ key, events, object }] };
-        copy.receive(parcel, encodeParcel(parcel), done);
+        copy.receive(parcel, encodeParcel(parcel), () => done(reading.found.filter(({ isWhole }) => isWhole)));
       });
     });
   }
@@ -311,7 +313,7 @@ export class Reads {
     const events = this.eventsOf(key, object, lasting);
     const parcel: Parcel = { shardId, seen, items: [{ key, events, object }] };
     const encoded = encodeParcel(parcel);
-    const sentMs = this.parts.clock.wallMs();
+    const sentMs = this.parts.time.local.wallMs();
     for (const { node } of behind) {
       this.counters.readRepairs++;
       if (node === places.nodeId) copies.get(shardId)?.receive(parcel, encoded, () => {});

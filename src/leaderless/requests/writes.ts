@@ -5,8 +5,9 @@
  * Invariants:
  * 1. A write is one event here, whatever becomes of its copies, and is answered once.
  * 2. Only copies on disk count; that of a guest not as one of a replica.
+ * 3. A strict removal without a context first reads enough replicas to see every write that met its quorum.
  */
-import { type Clock, isRingraftError, lowest, type NodeId } from '../../base/index.js';
+import { type Clock, isRingraftError, levelFor, lowest, type NodeId } from '../../base/index.js';
 import { OperationKind, type OperationResult } from '../../wire/index.js';
 import type { Copies } from '../copies/copies.js';
 import { isRefusal, type Written } from '../copies/copy.js';
@@ -14,11 +15,14 @@ import type { HeldCopy } from '../copies/held-copy.js';
 import type { Journal } from '../copies/journal.js';
 import type { ObjectKey } from '../copies/object-key.js';
 import { encodeParcel } from '../copies/parcel.js';
+import type { ClockPoll } from '../nodes/clock-poll.js';
+import type { ClusterTime } from '../nodes/cluster-time.js';
 import type { HybridClock } from '../nodes/hybrid-clock.js';
 import { type Peers, Question } from '../nodes/peers.js';
 import type { Places } from '../nodes/places.js';
 import { noContext } from '../values/context.js';
-import type { MergeObject } from '../values/merge-object.js';
+import { beforeAnyExpiryMs } from '../values/expiry.js';
+import { hasSameEntries, type MergeObject } from '../values/merge-object.js';
 import {
   contextOf,
   decodeToldContext,
@@ -26,7 +30,9 @@ import {
   encodeToldContext,
   type ToldContext,
 } from '../values/told-context.js';
-import { type Asked, okAnswer, refusal } from './asked.js';
+import { type Asked, refusal } from './asked.js';
+import type { CopyView, Reads } from './reads.js';
+import { Round, type Waiting } from './round.js';
 
 export type WritesParts = {
   readonly clock: Clock;
@@ -35,94 +41,27 @@ export type WritesParts = {
   readonly peers: Peers;
   readonly places: Places;
   readonly times: HybridClock;
-  /** Brings what the other replicas have of the key into the copy here, where this node is none of them. */
-  readonly look: (asked: Asked, done: () => void) => void;
+  readonly time: ClusterTime;
+  readonly poll: ClockPoll;
+  readonly reads: Pick<Reads, 'look'>;
 };
+
+/** The replicas that answered the read before a strict removal, and how many must have. */
+type QuorumRead = { readonly views: readonly CopyView[]; readonly needed: number };
+type Begin = (copy: HeldCopy, read?: QuorumRead) => void;
+
+/** Writes that do nothing to a value that their node has not seen. */
+const actsOnExisting: ReadonlySet<OperationKind> = new Set([
+  OperationKind.Delete,
+  OperationKind.Remove,
+  OperationKind.Disable,
+  OperationKind.Touch,
+]);
+
+const hasRegisters = ({ bucket: { merging } }: Asked): boolean => merging.kind === 'newest' || merging.kind === 'map';
 
 /** For a copy to write to. */
 const maxWaitMs = 1000;
-
-/** A write that is done here and not answered yet. */
-type Waiting = {
-  readonly asked: Asked;
-  readonly written: Written;
-  /** Of the answer. */
-  readonly context: Buffer;
-  readonly wanted: number;
-  isAnswered: boolean;
-};
-
-/** Writes of one shard that leave together. */
-class Round {
-  /** On disk: of replicas, and of guests. */
-  private real = 0;
-  private guests = 0;
-  /** Asked, and neither there nor given up. */
-  open = 0;
-
-  constructor(
-    private readonly writes: readonly Waiting[],
-    private readonly isFromReplica: boolean,
-  ) {}
-
-  get isDone(): boolean {
-    return this.writes.every(({ isAnswered }) => isAnswered);
-  }
-
-  /** Whether a guest would help: to a strict write it does not count. */
-  get wantsGuests(): boolean {
-    return this.writes.some(({ isAnswered, asked }) => !isAnswered && !asked.isStrict);
-  }
-
-  noteOwn(): void {
-    this.open--;
-    this.noteCopy(this.isFromReplica);
-  }
-
-  noteCopy(isReplica: boolean): void {
-    if (isReplica) this.real++;
-    else this.guests++;
-    this.settle(false);
-  }
-
-  /** Nobody is left who could take another copy. */
-  giveUp(): void {
-    this.settle(true);
-  }
-
-  private settle(isLast: boolean): void {
-    const copies = this.real + this.guests;
-    // Guests count where no replica is waited for any more.
-    const counted = this.open > 0 ? this.real : copies;
-    for (const write of this.writes) {
-      if (write.isAnswered) continue;
-      const { asked, wanted } = write;
-      const isEnough = (asked.isStrict ? this.real : counted) >= wanted;
-      if (!isEnough && !(isLast && copies > 0)) continue;
-      write.isAnswered = true;
-      asked.answer(isEnough || !asked.isStrict ? this.ok(write, copies) : this.missed(write));
-    }
-  }
-
-  private ok({ asked, written, context, wanted }: Waiting, copies: number): OperationResult {
-    const { requestId, kind } = asked.operation;
-    const result = okAnswer(requestId, {
-      context,
-      values: [],
-      copies,
-      isQuorumMissed: this.real < wanted,
-      isOverlapping: false,
-    });
-    result.found = kind === OperationKind.Put || written.wasThere;
-    result.number = written.total;
-    return result;
-  }
-
-  private missed({ asked, wanted }: Waiting): OperationResult {
-    const message = `${this.real} of the ${wanted} replicas that bucket ${asked.bucket.name} asks for have the write`;
-    return refusal(asked.operation.requestId, 'NO_QUORUM', message, true);
-  }
-}
 
 export class Writes {
   /** Done since the last flush, by copy. */
@@ -132,7 +71,11 @@ export class Writes {
   constructor(private readonly parts: WritesParts) {}
 
   take(asked: Asked): void {
-    const { copies, places } = this.parts;
+    const { copies, places, poll, time } = this.parts;
+    if (!poll.check() && this.dependsOnTime(asked)) {
+      poll.afterFirstPoll(() => this.take(asked));
+      return;
+    }
     const shardId = this.shardOf(asked);
     const wrong = this.obstacleTo(asked);
     if (wrong !== undefined) {
@@ -148,11 +91,46 @@ export class Writes {
       copy.do([asked.key], () => {
         const isHere =
           context === undefined ? places.isReplica(shardId) && copy.isWhole : copy.copy.knows(asked.key, context);
-        if (isHere) begin(copy);
-        // Meanwhile the copy may have gone, and another one begun.
-        else this.parts.look(asked, () => copies.with(shardId, (now) => now.do([asked.key], () => begin(now))));
+        // With a clock that no peer has confirmed, only having seen the current value makes a write newer than it.
+        const isBlind = !time.isConfirmed && hasRegisters(asked);
+        if (isHere && !isBlind && !this.readsQuorumFirst(asked, context)) begin(copy);
+        else this.lookFirst(asked, context, begin);
       });
     });
+  }
+
+  protected readsQuorumFirst({ isStrict, operation }: Asked, context: ToldContext | undefined): boolean {
+    return isStrict && context === undefined && actsOnExisting.has(operation.kind);
+  }
+
+  private lookFirst(asked: Asked, context: ToldContext | undefined, begin: Begin): void {
+    const { copies, places, reads } = this.parts;
+    const shardId = this.shardOf(asked);
+    const { readQuorum, writeQuorum } = asked.bucket.merging;
+    const needsQuorum = this.readsQuorumFirst(asked, context);
+    const overlapping = Math.max(1, places.replicasOf(shardId).length - writeQuorum + 1);
+    reads.look(asked.key, needsQuorum ? overlapping : readQuorum, (views) =>
+      // Meanwhile the copy may have gone, and another one begun.
+      copies.with(shardId, (copy) =>
+        copy.do([asked.key], () =>
+          begin(copy, needsQuorum ? { views, needed: Math.min(readQuorum, overlapping) } : undefined),
+        ),
+      ),
+    );
+  }
+
+  /** Nodes of an earlier release would not announce what an evicted tombstone had overruled. */
+  protected evictsTombstones(): boolean {
+    return this.parts.places.supports('tombstoneEviction');
+  }
+
+  private ttlOf({ operation: { kind, ttlMs }, bucket }: Asked): number {
+    if (kind === OperationKind.Increment && !this.parts.places.supports('counterExpiry')) return 0;
+    return ttlMs || (takesBucketsTtl(kind) ? bucket.ttlMs : 0);
+  }
+
+  private dependsOnTime(asked: Asked): boolean {
+    return asked.sent === undefined && (hasRegisters(asked) || this.ttlOf(asked) > 0);
   }
 
   /** undefined: it is none that an answer told; that is answered. */
@@ -182,7 +160,7 @@ export class Writes {
   /** Why nothing is to be written. */
   private obstacleTo(asked: Asked): OperationResult | undefined {
     const { operation, bucket, isStrict, key } = asked;
-    const { times, places, peers } = this.parts;
+    const { time, places, peers } = this.parts;
     const { requestId } = operation;
     const replicas = places.replicasOf(places.shardOf(key));
     const wanted = this.wantedBy(asked);
@@ -190,8 +168,12 @@ export class Writes {
       const message = `a key has ${replicas.length} replicas: ${wanted} cannot have a write`;
       return refusal(requestId, 'BAD_REQUEST', message, false);
     }
-    if (times.isFarAhead && (bucket.merging.kind === 'newest' || bucket.merging.kind === 'map')) {
-      const message = `the clock of node ${places.nodeId} is more than a minute ahead of the others': its writes would win for as long`;
+    if (operation.kind === OperationKind.Increment && operation.ttlMs > 0 && !places.supports('counterExpiry')) {
+      const message = `a counter has no time to live below feature level ${levelFor('counterExpiry')}: upgrade all nodes`;
+      return refusal(requestId, 'BAD_REQUEST', message, false);
+    }
+    if (time.isUnknown && this.dependsOnTime(asked)) {
+      const message = `the clock of node ${places.nodeId} is behind its own data, and no other node has told it the time`;
       return refusal(requestId, 'BUSY', message, false);
     }
     if (!isStrict) return undefined;
@@ -205,37 +187,43 @@ export class Writes {
    * Carries the write out on the copy that it is given. A node that is no replica may have to let go of the last copy first, which takes long
    * where that was large, or the disk is damaged: others need not.
    */
-  private beginning(asked: Asked, context: ToldContext | undefined): (copy: HeldCopy) => void {
+  private beginning(asked: Asked, context: ToldContext | undefined): Begin {
     const { places, clock } = this.parts;
-    if (places.isReplica(this.shardOf(asked))) return (copy) => this.writeNow(copy, asked, context);
+    if (places.isReplica(this.shardOf(asked))) return (copy, read) => this.writeNow(copy, asked, context, read);
     let isOver = false;
     const timer = clock.after(maxWaitMs, () => {
       isOver = true;
       asked.answer(refusal(asked.operation.requestId, 'BUSY', 'this node has no copy of the key yet', false));
     });
-    return (copy) => {
+    return (copy, read) => {
       timer.cancel();
-      if (!isOver) this.writeNow(copy, asked, context);
+      if (!isOver) this.writeNow(copy, asked, context, read);
     };
   }
 
-  private writeNow(copy: HeldCopy, asked: Asked, context: ToldContext | undefined): void {
-    const { clock, times } = this.parts;
+  private writeNow(copy: HeldCopy, asked: Asked, context: ToldContext | undefined, read?: QuorumRead): void {
+    const { time, times } = this.parts;
     const { operation, key, bucket, request } = asked;
-    const wallMs = clock.wallMs();
-    const ttlMs = operation.ttlMs || (takesBucketsTtl(operation.kind) ? bucket.ttlMs : 0);
+    if (read !== undefined && read.views.length < read.needed) {
+      const message = `${read.views.length} of the ${read.needed} replicas that have to be read first answered; nothing was written`;
+      asked.answer(refusal(operation.requestId, 'NO_QUORUM', message, false));
+      return;
+    }
+    const ttlMs = this.ttlOf(asked);
     const change = {
       kind: operation.kind,
       field: request.field.toString('latin1'),
       value: operation.value,
-      expiresAtMs: ttlMs > 0 ? wallMs + ttlMs : 0,
+      expiresAtMs: ttlMs > 0 ? time.ttlStartMs() + ttlMs : 0,
       context,
       maxBytes: this.parts.peers.maxBytes / maxSides,
+      evictsTombstones: this.evictsTombstones(),
     };
+    // Only the upkeep removes expired values: it knows the clocks of the replicas.
     const written =
       asked.sent !== undefined
-        ? this.takeOver(copy, key, asked.sent, wallMs)
-        : copy.copy.write(key, bucket.merging.kind, change, wallMs, times.next());
+        ? this.takeOver(copy, key, asked.sent)
+        : copy.copy.write(key, bucket.merging.kind, change, time.wallMs(), times.next(), beforeAnyExpiryMs);
     if (isRefusal(written)) {
       const all = contextOf(copy.objectOf(key), copy.copy.seenOf(key));
       const seen = written.code === 'CONFLICT' ? encodeToldContext(all, key) : undefined;
@@ -244,6 +232,7 @@ export class Writes {
     }
     this.counters.leaderlessWrites++;
     if (written.events.length > 0) copy.noteLeaving(key, written.object, written.events);
+    else if (read !== undefined) this.repeatRemoval(copy, asked, written.object, read);
     const waiting = {
       asked,
       written,
@@ -257,10 +246,17 @@ export class Writes {
     this.parts.journal.flushSoon();
   }
 
+  /** There was nothing left to remove here, but the earlier removal may not have reached a quorum. */
+  private repeatRemoval(copy: HeldCopy, asked: Asked, object: MergeObject, { views }: QuorumRead): void {
+    const having = views.filter((view) => view.isLasting && hasSameEntries(view.object, object));
+    if (having.length >= this.wantedBy(asked)) return;
+    for (const { key, events } of copy.copy.announce([asked.key])) copy.noteLeaving(key, object, events);
+  }
+
   /** What another site has of the key. */
-  private takeOver({ copy }: HeldCopy, key: ObjectKey, sent: MergeObject, wallMs: number): Written {
+  private takeOver({ copy }: HeldCopy, key: ObjectKey, sent: MergeObject): Written {
     for (const { timeUs } of sent.entries) if (timeUs > 0) this.parts.times.see(timeUs);
-    return copy.takeOver(key, sent, wallMs);
+    return copy.takeOver(key, sent, beforeAnyExpiryMs);
   }
 
   /** At the end of a turn: what was written becomes part of the log, and leaves for the other replicas. */
@@ -268,9 +264,9 @@ export class Writes {
     if (this.gathered.size === 0) return;
     const { gathered } = this;
     this.gathered = new Map();
-    const { places, journal, peers, clock } = this.parts;
+    const { places, journal, peers, time } = this.parts;
     const toSend = new Map<NodeId, Sending[]>();
-    const sinceMs = clock.wallMs();
+    const sinceMs = time.local.wallMs();
     for (const [copy, writes] of gathered) {
       const isFromReplica = places.isReplica(copy.shardId);
       const round = new Round(writes, isFromReplica);
@@ -407,4 +403,7 @@ type Sending = {
 };
 
 const takesBucketsTtl = (kind: OperationKind): boolean =>
-  kind === OperationKind.Put || kind === OperationKind.Add || kind === OperationKind.Enable;
+  kind === OperationKind.Put ||
+  kind === OperationKind.Increment ||
+  kind === OperationKind.Add ||
+  kind === OperationKind.Enable;

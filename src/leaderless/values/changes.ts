@@ -2,7 +2,7 @@
  * What writes make of an object, on the node that takes them. A write is one event. It replaces what its writer had seen: what the given
  * context says, or, without one, all that this node knows.
  */
-import { emptyBytes } from '../../base/index.js';
+import { emptyBytes, highest } from '../../base/index.js';
 import { type MergeKind, OperationKind } from '../../wire/index.js';
 import { type Context, covers, withEvent } from './context.js';
 import { ownerOf, totalOf } from './counts.js';
@@ -11,6 +11,7 @@ import { isShown } from './expiry.js';
 import { misfit, misfitOfField, type Refusal, unknownOperation } from './fitting.js';
 import { type MergeObject, settled } from './merge-object.js';
 import type { ToldContext } from './told-context.js';
+import { bytesOf, withTombstonesEvicted } from './tombstones.js';
 
 export type Change = {
   readonly kind: OperationKind;
@@ -22,6 +23,8 @@ export type Change = {
   readonly context: ToldContext | undefined;
   /** Of all that the key holds afterwards, roughly: several sides may merge, and one message has to carry the outcome. */
   readonly maxBytes: number;
+  /** Whether the tombstones of a map make way for the write. */
+  readonly evictsTombstones?: boolean;
 };
 
 export type Changed = {
@@ -89,11 +92,13 @@ export function changed(
   const wrong =
     misfit(merge, change.kind, change.field) ??
     (merge === 'map' ? misfitOfField(own.entries, change.kind, change.field, nowMs) : undefined) ??
-    aheadOf(change, event);
+    aheadOf(own, change, event);
   if (wrong !== undefined) return wrong;
   const done = outcomeOf({ own, known, change, event, merge, nowMs });
   if ('code' in done || !growing.has(change.kind)) return done;
-  return excessOf(done.object, merge, change.maxBytes) ?? done;
+  const mayEvict = merge === 'map' && change.evictsTombstones === true;
+  const object = mayEvict ? withTombstonesEvicted(done.object, change.maxBytes) : done.object;
+  return excessOf(object, merge, change.maxBytes, nowMs) ?? (object === done.object ? done : { ...done, object });
 }
 
 function outcomeOf(work: Work): Changed | Refusal {
@@ -209,8 +214,9 @@ function registerOf(work: Work, field: string, more: Partial<Entry>): Entry {
   return entryOf(work, Register, { field, timeUs, ...more });
 }
 
-function aheadOf({ context }: Change, { timeUs }: WriteEvent): Refusal | undefined {
+function aheadOf({ entries }: MergeObject, { context }: Change, { timeUs }: WriteEvent): Refusal | undefined {
   if (context === undefined || context.newestUs <= timeUs + maxAheadUs) return undefined;
+  if (entries.some((entry) => entry.timeUs >= context.newestUs)) return undefined;
   const seconds = Math.round((context.newestUs - timeUs) / 1e6);
   return { code: 'BAD_REQUEST', message: `the context tells of a value that was written ${seconds} s from now` };
 }
@@ -232,14 +238,9 @@ function remove(work: Work): Changed {
 
 /** The writer adds to what there is, whatever it has seen of it. */
 function increment(work: Work): Changed | Refusal {
-  const { own, change, event, merge } = work;
-  if (change.expiresAtMs > 0) {
-    return {
-      code: 'BAD_REQUEST',
-      message: 'a counter has no time to live: parts of it would be over at different times',
-    };
-  }
-  const counts = own.entries.filter(({ kind, field }) => kind === Count && field === change.field);
+  const { own, change, event, merge, nowMs } = work;
+  const isOfCounter = ({ kind, field }: Entry): boolean => kind === Count && field === change.field;
+  const counts = own.entries.filter((entry) => isOfCounter(entry) && (entry.isDeleted || isShown(entry, nowMs)));
   const mine = counts.find(({ actor, isDeleted }) => actor === event.actor && !isDeleted);
   const by = Number(change.value.toString('latin1'));
   const count = (mine?.count ?? 0) + by;
@@ -247,8 +248,18 @@ function increment(work: Work): Changed | Refusal {
   if (!Number.isSafeInteger(count) || !Number.isSafeInteger(total)) {
     return { code: 'BAD_REQUEST', message: `a value of kind ${merge} counts within 2^53` };
   }
-  const entry = entryOf(work, Count, { count, edge: mine?.edge ?? event.number });
-  const entries = own.entries.filter((other) => other !== mine).concat(entry);
+  // Without a TTL of its own an increment keeps that of the counter.
+  const expiresAtMs = change.expiresAtMs || highest([0, ...counts.map((one) => one.expiresAtMs)]);
+  const timeUs = expiresAtMs > 0 ? event.timeUs : 0;
+  const entry = entryOf(work, Count, { count, edge: mine?.edge ?? event.number, expiresAtMs, timeUs });
+  const renewed = (other: Entry): Entry =>
+    other.expiresAtMs !== expiresAtMs && isOfCounter(other) && isShown(other, nowMs)
+      ? { ...other, expiresAtMs, timeUs: Math.max(event.timeUs, other.timeUs + 1) }
+      : other;
+  const entries = own.entries
+    .filter((other) => other !== mine)
+    .map(renewed)
+    .concat(entry);
   if (entries.length > 1) entries.sort(compareEntries);
   const wasThere = counts.some(({ isDeleted }) => !isDeleted);
   return { object: settled({ entries, context: own.context }), wasThere, total };
@@ -273,16 +284,15 @@ function touch(work: Work): Changed | Refusal {
 const isValue: IsMeant = (entry, change) =>
   isOfField(entry, change) && (entry.kind === Value || entry.kind === Register);
 
-/** What would grow without end. */
-function excessOf({ entries }: MergeObject, merge: MergeKind, maxBytes: number): Refusal | undefined {
+/** What would grow without end. Expired values that wait for their removal have as much space again. */
+function excessOf(object: MergeObject, merge: MergeKind, maxBytes: number, nowMs: number): Refusal | undefined {
+  const allBytes = bytesOf(object.entries);
+  if (allBytes <= maxBytes && (merge !== 'siblings' || object.entries.length <= maxSiblings)) return undefined;
+  const entries = object.entries.filter((entry) => entry.isDeleted || isShown(entry, nowMs));
   if (merge === 'siblings' && entries.length > maxSiblings) {
     return { code: 'CONFLICT', message: `${maxSiblings} values stand side by side: ${howToSettle}` };
   }
-  let bytes = 0;
-  for (const { value, member, field } of entries) {
-    bytes += value.length + member.length + field.length + entryOverheadBytes;
-  }
-  if (bytes <= maxBytes) return undefined;
+  if (bytesOf(entries) <= maxBytes && allBytes <= 2 * maxBytes) return undefined;
   if (merge !== 'siblings' || entries.length === 1) {
     return {
       code: 'TOO_LARGE',
@@ -293,4 +303,3 @@ function excessOf({ entries }: MergeObject, merge: MergeKind, maxBytes: number):
 }
 
 const howToSettle = 'read them, and write one with the context of that answer';
-const entryOverheadBytes = 32;

@@ -1,6 +1,8 @@
 /**
  * Counters: each actor counts for itself, and a count is all of its increments together. Whoever deletes a counter leaves a mark for each
  * count, which says how much of it was there: what its actor counts on meanwhile stays, and nothing else comes back with it.
+ *
+ * With a TTL each increment gives all counts of the counter the same new expiry, so that they end together. `timeUs` orders these renewals.
  */
 import { type Entry, EntryKind } from './entry.js';
 
@@ -8,6 +10,10 @@ import { type Entry, EntryKind } from './entry.js';
 export const ownerOf = ({ actor }: Entry): string => actor.toString(36);
 
 export const isCountMark = ({ kind, isDeleted }: Entry): boolean => kind === EntryKind.Count && isDeleted;
+
+/** Whether it is a count whose expiry an increment has set: copies may differ in that for the same event. */
+export const isRenewable = ({ kind, isDeleted, timeUs }: Entry): boolean =>
+  kind === EntryKind.Count && !isDeleted && timeUs > 0;
 
 /** The count of which the mark says how much was deleted; undefined: it is not there. */
 export const countOf = (mark: Entry, entries: readonly Entry[]): Entry | undefined =>

@@ -26,7 +26,7 @@ export type Entry = {
   readonly field: string;
   /** Of a set, one character a byte. Of a deleted count: whose it was. */
   readonly member: string;
-  /** Of registers, and of all that is deleted: microseconds since 1970, by a clock that never falls behind what it has seen. */
+  /** Of registers, of counts with a TTL, and of all that is deleted: microseconds since 1970, by a clock that never falls behind what it has seen. */
   readonly timeUs: number;
   /** Milliseconds since 1970; 0: never. */
   readonly expiresAtMs: number;

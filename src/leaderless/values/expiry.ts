@@ -1,11 +1,14 @@
 /**
- * What is over is taken out by every node by itself, and needs no event: its event is in the clock, so that an entry which is not there
+ * What a majority of the replicas finds expired is taken out by every node by itself, and needs no event: its event is in the clock, so that an entry which is not there
  * counts as replaced. A register leaves a mark, as one that was deleted does.
  */
 import { emptyBytes } from '../../base/index.js';
 import { withEvent } from './context.js';
 import { type Entry, EntryKind } from './entry.js';
 import type { MergeObject } from './merge-object.js';
+
+/** A time at which nothing has expired. */
+export const beforeAnyExpiryMs = 0;
 
 /** Whether readers see it. */
 export const isShown = ({ expiresAtMs, isDeleted }: Entry, nowMs: number): boolean =>

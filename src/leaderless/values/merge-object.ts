@@ -72,8 +72,7 @@ export function merged(one: MergeObject, oneSeen: Context, other: MergeObject, o
     const right = other.entries[b];
     const order = left === undefined ? 1 : right === undefined ? -1 : compareEntries(left, right);
     if (order === 0) {
-      // That it is over is known to one of them alone.
-      const isLeft = (left as Entry).isDeleted || !(right as Entry).isDeleted;
+      const isLeft = !isLaterState(right as Entry, left as Entry);
       entries.push((isLeft ? left : right) as Entry);
       isNew ||= !isLeft;
       a++;
@@ -96,6 +95,12 @@ export function merged(one: MergeObject, oneSeen: Context, other: MergeObject, o
   return settled({ entries, context });
 }
 
+/** Of two states of one event's entry: a register that has expired, or a count that was renewed. */
+function isLaterState(one: Entry, other: Entry): boolean {
+  if (one.isDeleted !== other.isDeleted) return one.isDeleted;
+  return one.timeUs === other.timeUs ? one.expiresAtMs > other.expiresAtMs : one.timeUs > other.timeUs;
+}
+
 const isAll = (some: readonly Entry[], entries: readonly Entry[]): boolean =>
   some.length === entries.length && some.every((entry, at) => entry === entries[at]);
 
@@ -103,9 +108,10 @@ const isAll = (some: readonly Entry[], entries: readonly Entry[]): boolean =>
 export function hasSameEntries({ entries }: MergeObject, { entries: others }: MergeObject): boolean {
   return (
     entries.length === others.length &&
-    entries.every(({ actor, number, isDeleted }, at) => {
+    entries.every(({ actor, number, isDeleted, timeUs, expiresAtMs }, at) => {
       const other = others[at] as Entry;
-      return actor === other.actor && number === other.number && isDeleted === other.isDeleted;
+      const isSameState = isDeleted === other.isDeleted && timeUs === other.timeUs && expiresAtMs === other.expiresAtMs;
+      return actor === other.actor && number === other.number && isSameState;
     })
   );
 }

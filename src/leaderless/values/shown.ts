@@ -48,7 +48,7 @@ function ofKind(kind: EntryKind, entries: readonly Entry[]): Shown {
     case EntryKind.Register:
       return found(first.value, first.expiresAtMs);
     case EntryKind.Count:
-      return found(Buffer.from(String(totalOf(entries))));
+      return found(Buffer.from(String(totalOf(entries))), lastExpiryMs(entries.filter(({ isDeleted }) => !isDeleted)));
     case EntryKind.Member: {
       const members = membersOf(entries);
       return found(json(members.map(shownBytes)), 0, members);
@@ -77,7 +77,7 @@ const topKinds = {
 function entriesOf(entries: readonly Entry[], kind: EntryKind, field: string, nowMs: number): readonly Entry[] {
   const all = entries.filter((entry) => entry.kind === kind && entry.field === field);
   const there = all.filter((entry) => isShown(entry, nowMs));
-  return kind === EntryKind.Count && there.length > 0 ? all : there;
+  return kind === EntryKind.Count && there.length > 0 ? [...there, ...all.filter(({ isDeleted }) => isDeleted)] : there;
 }
 
 const inJson = (kind: EntryKind, entries: readonly Entry[]): unknown => {

@@ -73,6 +73,8 @@ export type Asked = {
 
 export class WatchedCopies {
   private readonly lostEvents: LostEvents;
+  /** The cluster's time, by which expired values are hidden. */
+  readonly wallMs = (): number => this.parts.clock.wallMs();
 
   constructor(private readonly parts: WatchedCopiesParts) {
     this.lostEvents = new LostEvents(parts);

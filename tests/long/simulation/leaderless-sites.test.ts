@@ -12,7 +12,7 @@ const key = Buffer.from('gone');
 /** From now on everything is settled; then all are told to forget. */
 function forget(bench: LeaderlessBench): () => boolean {
   const node = bench.nodes[0] as SimNode;
-  const atMs = bench.nodes[0]?.life?.clock.wallMs() ?? 0;
+  const atMs = bench.nodes[0]?.life?.clock.nowMs() ?? 0;
   let isSettled = false;
   const { sites } = node.host ?? {};
   node.life?.run(() => {

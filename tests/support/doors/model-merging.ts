@@ -103,8 +103,11 @@ function write(state: State, kind: string, cell: Cell, { op, value, options }: C
       skipIf(cell.items.length > 1 || unseen.length > 0);
       return [{ items: cell.items.map((item) => ({ ...item, event })), ttlMs }, { found }];
     case 'incr':
-      refuseIf(ttlMs !== undefined);
-      return [{ items: [...cell.items, { value: String(by), event }] }, { number: sumOf(cell) + by }];
+      if (ttlMs === instantMs) return [{ items: [] }, { number: sumOf(cell) + by }];
+      return [
+        { items: [...cell.items, { value: String(by), event }], ttlMs: ttlMs ?? cell.ttlMs },
+        { number: sumOf(cell) + by },
+      ];
     case 'add':
       return [{ items: [...others, ...added] }, {}];
     case 'remove':

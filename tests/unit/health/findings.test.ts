@@ -86,3 +86,10 @@ test('what ends by itself is a notice', (t) => {
     { type: 'sentSnapshot', severity: 'notice', member: { replicaId: detail.followers[0]?.replicaId, node: n2 } },
   ]);
 });
+
+test('a node that found its own clock wrong is named', (t) => {
+  const told = (clockErrorMs: number) =>
+    judgeNodes([{ id: n1, state: 'up', status: aNode('n1', [], { counters: { clockErrorMs } }) }], undefined);
+  t.deepEqual(told(0), []);
+  t.deepEqual(told(-5000), [{ type: 'clockWrong', severity: 'warning', node: n1, errorMs: -5000 }]);
+});

@@ -214,7 +214,6 @@ test('counter: a deletion takes what it saw, and what is counted meanwhile stays
   meet(a, b);
   t.deepEqual([a.get(), b.get()], ['5', '5']);
   t.regex(a.refusal(Increment, String(Number.MAX_SAFE_INTEGER)) ?? '', /within 2\^53/);
-  t.regex(a.refusal(Increment, '1', { expiresAtMs: 5 }) ?? '', /no time to live/);
   t.regex(a.refusal(Put, '1') ?? '', /kind counter takes incr and del/);
 });
 

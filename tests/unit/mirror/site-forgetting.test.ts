@@ -34,7 +34,7 @@ function keeper(hasOther = true) {
 
 test('the other site is waited for, however long it is away', async (t) => {
   const { forgotten, state, forgetting, control, pass, clock } = keeper();
-  const beganMs = clock.wallMs();
+  const beganMs = clock.nowMs();
   await pass(3_600_000);
   t.deepEqual(forgotten, []);
   t.is(forgetting.settled, 'a', 'it is told what every node here has had all the same');

@@ -50,7 +50,12 @@ async function ask(since: string | undefined, selectionNumber = 5) {
   const request = new LeaderlessRequest(
     {
       clock,
-      copies: { isHere: () => true, hasLost: async () => false, find: async () => ({ keys, shards, last: undefined }) },
+      copies: {
+        isHere: () => true,
+        hasLost: async () => false,
+        wallMs: () => clock.wallMs(),
+        find: async () => ({ keys, shards, last: undefined }),
+      },
       shardAt: () => shard,
       shards: [shard],
       selectionNumber,

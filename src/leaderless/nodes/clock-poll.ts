@@ -1,0 +1,132 @@
+/**
+ * Reads the wall clocks of peers for `ClusterTime`, and reports a local clock that is wrong. The request is an exchange of the event clocks of no
+ * shard, which every release with leaderless buckets answers with its wall clock.
+ *
+ * Invariant: only the response to a short round trip is a reading. A message that was held up would make its sender's clock seem behind.
+ */
+import type { Logger, NodeId, Timer } from '../../base/index.js';
+import { type ClusterTime, toleranceMs } from './cluster-time.js';
+import { type Peers, Question } from './peers.js';
+import type { Places } from './places.js';
+
+const tickMs = 1000;
+const routineMs = 30_000;
+const maxRoundTripMs = toleranceMs / 2;
+/** In a large cluster every node reads these first nodes of the ring, and the replicas that it shares shards with. */
+const maxWitnesses = 6;
+
+export type ClockPollParts = {
+  readonly time: ClusterTime;
+  readonly logger: Logger;
+  readonly peers: Peers;
+  readonly places: Places;
+  /** Whether anything on this node depends on the cluster's time. */
+  readonly isNeeded: () => boolean;
+};
+
+export class ClockPoll {
+  private timer: Timer | undefined;
+  private readonly underWay = new Set<NodeId>();
+  private polledAtMs = Number.NEGATIVE_INFINITY;
+  /** The offset of the local wall clock from the monotonic one at the last poll. */
+  private polledOffsetMs = Number.NaN;
+  /** Writes that wait for the first poll; undefined: it is over. */
+  private waiting: (() => void)[] | undefined = [];
+  private wasWrong = false;
+
+  constructor(private readonly parts: ClockPollParts) {}
+
+  get counters(): Readonly<Record<string, number>> {
+    return { clockErrorMs: this.parts.time.errorMs };
+  }
+
+  start(): void {
+    this.timer = this.parts.time.local.after(tickMs, () => this.start());
+    if (this.parts.isNeeded()) this.tick();
+  }
+
+  stop(): void {
+    this.timer?.cancel();
+  }
+
+  private tick(): void {
+    const { time, places } = this.parts;
+    time.review(places.others);
+    const isDue = time.local.nowMs() - this.polledAtMs >= routineMs;
+    if (isDue || this.hasJumped || !time.isConfirmed || time.errorMs !== 0) this.pollAll();
+    this.report();
+  }
+
+  private get hasJumped(): boolean {
+    const { local } = this.parts.time;
+    return !(Math.abs(local.wallMs() - local.nowMs() - this.polledOffsetMs) <= toleranceMs);
+  }
+
+  /** Polls at once if the local clock jumped or was never compared. False: the first poll is under way, see `afterFirstPoll`. */
+  check(): boolean {
+    if (this.hasJumped) this.pollAll();
+    return this.waiting === undefined;
+  }
+
+  afterFirstPoll(action: () => void): void {
+    if (this.waiting === undefined) action();
+    else this.waiting.push(action);
+  }
+
+  /** A peer's message carried this time. */
+  hear(node: NodeId, wallMs: number): void {
+    if (!this.parts.time.isExpected(node, wallMs)) this.poll([node]);
+  }
+
+  private pollAll(): void {
+    const { time, places } = this.parts;
+    const { others } = places;
+    time.review(others);
+    this.polledAtMs = time.local.nowMs();
+    this.polledOffsetMs = time.local.wallMs() - this.polledAtMs;
+    this.poll([...others.slice(0, maxWitnesses), ...time.peersRead]);
+    this.release();
+  }
+
+  poll(nodes: Iterable<NodeId>): void {
+    for (const node of nodes) if (node !== this.parts.places.nodeId && !this.underWay.has(node)) this.read(node);
+  }
+
+  private read(node: NodeId): void {
+    const { time, peers } = this.parts;
+    const askedMs = time.local.nowMs();
+    this.underWay.add(node);
+    peers.ask(
+      node,
+      Question.Clocks,
+      (writer) => {
+        writer.long(time.local.wallMs());
+        writer.count(0);
+      },
+      (answer) => {
+        const tookMs = time.local.nowMs() - askedMs;
+        this.underWay.delete(node);
+        if (typeof answer === 'string') time.noteSilence(node);
+        else if (tookMs <= maxRoundTripMs) time.noteReading(node, answer.long(), askedMs + tookMs / 2);
+        this.release();
+      },
+      maxRoundTripMs / 2,
+    );
+  }
+
+  private release(): void {
+    const { waiting } = this;
+    if (waiting === undefined || (this.underWay.size > 0 && !this.parts.time.isConfirmed)) return;
+    this.waiting = undefined;
+    for (const action of waiting) action();
+  }
+
+  private report(): void {
+    const { time, logger } = this.parts;
+    const { errorMs } = time;
+    if (this.wasWrong === (errorMs !== 0)) return;
+    this.wasWrong = errorMs !== 0;
+    if (this.wasWrong) logger.warn({ errorMs }, 'the wall clock of this node is wrong, and is not used for data');
+    else logger.info({}, "the wall clock of this node agrees with the cluster's again");
+  }
+}

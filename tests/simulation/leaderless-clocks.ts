@@ -1,0 +1,91 @@
+/**
+ * Wall clocks in a run with leaderless buckets: one of them is set wrong, and the times that nodes use are judged. While only one node has ever
+ * had a wrong clock, it must not matter which: writes are stamped by the true time, and nothing expires before it.
+ */
+import { toleranceMs } from '../../src/leaderless/nodes/cluster-time.js';
+import { Violation } from './checks.js';
+import { leaderlessOf } from './leaderless-buckets.js';
+import { type Deed, describe } from './leaderless-ledger.js';
+import type { SimNode } from './sim-node.js';
+import type { World } from './world.js';
+
+const errorsMs = [8000, 50_000, 3_600_000, 2 * 365 * 86_400_000];
+/** Every run has faults for at least this long, and sets all clocks right when they end. */
+const faultyMs = 1900;
+/** The share by which a simulated monotonic clock drifts at most. */
+const maxDrift = 0.1;
+
+export class LeaderlessClocks {
+  private readonly wrong = new Set<SimNode>();
+  private readonly drifted = new Set<SimNode>();
+  /** The true wall time at the world's time 0. */
+  private originMs = 0;
+  private latestSeenMs = 0;
+
+  constructor(
+    private readonly world: World,
+    private readonly nodes: () => readonly SimNode[],
+  ) {}
+
+  start(): void {
+    const { world } = this;
+    const leftMs = faultyMs - world.nowMs;
+    if (leftMs <= 0 || world.pick([true, false, false])) return;
+    const { clockFault } = world.pick(this.nodes());
+    const errorMs = world.pick(errorsMs) * world.pick([1, -1]);
+    const jumpsAtMs = world.pick([0, world.between(0, leftMs)]);
+    world.at(jumpsAtMs, () => {
+      clockFault.wallOffsetMs += errorMs;
+    });
+    if (world.pick([true, true, false])) return;
+    world.at(world.between(jumpsAtMs, leftMs), () => {
+      clockFault.wallOffsetMs -= errorMs;
+    });
+  }
+
+  /** After every event of the node. */
+  observe(node: SimNode): void {
+    const { life, host, clockFault } = node;
+    if (life === undefined) return;
+    const wallMs = life.clock.wallMs();
+    if (Math.abs(clockFault.wallOffsetMs) >= 1) this.wrong.add(node);
+    else this.originMs = wallMs - this.world.nowMs;
+    if (clockFault.rate !== 1) this.drifted.add(node);
+    this.latestSeenMs = Math.max(this.latestSeenMs, wallMs, (host && leaderlessOf(host)?.time.wallMs()) ?? 0);
+  }
+
+  private get trueMs(): number {
+    return this.originMs + this.world.nowMs;
+  }
+
+  private get slackMs(): number {
+    return 2 * toleranceMs + (this.drifted.size > 0 ? maxDrift * this.world.nowMs : 0);
+  }
+
+  /** A value that ends before this time may be hidden from a read. */
+  get hiddenUpToMs(): number {
+    return this.latestSeenMs;
+  }
+
+  /** A value that ends before this time may have been removed. */
+  get removedUpToMs(): number {
+    return this.wrong.size > 1 ? this.latestSeenMs : Math.min(this.latestSeenMs, this.trueMs + this.slackMs);
+  }
+
+  /** The times of all nodes, which agree again soon after the faults end. */
+  get timesMs(): readonly number[] {
+    return this.nodes().flatMap(({ host }) => (host && leaderlessOf(host)?.time.wallMs()) ?? []);
+  }
+
+  get areRight(): boolean {
+    return this.timesMs.every((wallMs) => Math.abs(wallMs - this.trueMs) < 2);
+  }
+
+  judgeWrite(deed: Deed): void {
+    const host = this.nodes().find(({ id }) => id === deed.node)?.host;
+    if (this.wrong.size > 1 || host === undefined || leaderlessOf(host)?.time.isConfirmed !== true) return;
+    const errorMs = Math.round(deed.wallMs - this.trueMs);
+    if (this.originMs === 0 || Math.abs(errorMs) <= this.slackMs) return;
+    throw new Violation('time', `${describe(deed)} is stamped ${errorMs} ms from the true time`);
+  }
+}

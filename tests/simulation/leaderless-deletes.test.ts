@@ -1,0 +1,87 @@
+/** Goal: in leaderless buckets a strict delete deletes, and what was deleted takes no space from a map. Method: stories in the simulated world. */
+import test from '#ava';
+import { codeOf, OperationKind } from '../../src/wire/index.js';
+import { type Asked, askAt, copiesRest } from './leaderless-scenario.js';
+import { type Scenario, scenario } from './scenario.js';
+import type { SimNode } from './sim-node.js';
+
+const K = OperationKind;
+const three = (s: Scenario) => s.nodes as readonly [SimNode, SimNode, SimNode];
+
+const removals: readonly (readonly [string, OperationKind, OperationKind, string])[] = [
+  ['siblings', K.Put, K.Delete, ''],
+  ['counter', K.Increment, K.Delete, ''],
+  ['set', K.Add, K.Remove, ''],
+  ['flag', K.Enable, K.Disable, ''],
+  ['map', K.Put, K.Delete, 'field'],
+];
+
+test(
+  'a strict removal takes what its node had not received',
+  scenario({ isLeaderless: true }, async (t, s) => {
+    const [first, second, third] = three(s);
+    await copiesRest(s);
+    // The third node gets only the second one's responses: no write, and no word of what it lacks.
+    s.network.watch = ({ from, to, message: { subject } }) =>
+      to !== third.id || (from === second.id && !subject.includes('.copies.'));
+    for (const [bucket, write, removal, field] of removals) {
+      const asked = { bucket, key: 'k', field, isStrict: true };
+      const value = write === K.Enable ? '' : '1';
+      await askAt(s, first, { ...asked, kind: write, value });
+      const { result, facts } = await askAt(s, third, {
+        ...asked,
+        kind: removal,
+        value: removal === K.Remove ? value : '',
+      });
+      t.deepEqual([result.found, facts?.isQuorumMissed], [true, false], bucket);
+      t.false((await askAt(s, second, { ...asked, kind: K.Exists })).result.found, bucket);
+    }
+  }),
+);
+
+test(
+  'a strict delete that cannot read its quorum says that nothing happened',
+  scenario({ isLeaderless: true }, async (t, s) => {
+    const [first, , third] = three(s);
+    await askAt(s, first, { bucket: 'strict', key: 'k', kind: K.Put, value: 'v' });
+    await copiesRest(s);
+    s.isolate([third.id]);
+    const { result } = await askAt(s, third, { bucket: 'strict', key: 'k', kind: K.Delete });
+    t.deepEqual([codeOf(result.code), result.maybeHappened], ['NO_QUORUM', false]);
+    s.mend();
+    await copiesRest(s);
+    t.true((await askAt(s, first, { bucket: 'strict', key: 'k', kind: K.Get })).result.found);
+  }),
+);
+
+test(
+  'a map takes new fields however many were deleted while a node was away, and the copies agree afterwards',
+  scenario({ isLeaderless: true, segmentBytes: 4 * 1024 * 1024 }, async (t, s) => {
+    const [first, second, third] = three(s);
+    const ask = async (node: SimNode, kind: OperationKind, more: Partial<Asked> = {}): Promise<string> => {
+      const { result } = await askAt(s, node, { bucket: 'map', key: 'k', kind, ...more });
+      if (result.code !== 0) throw new Error(result.message);
+      return String(result.value);
+    };
+    await ask(first, K.Put, { field: 'deleted', value: 'v' });
+    await copiesRest(s);
+    s.isolate([second.id]);
+    s.isolate([third.id]);
+    await ask(third, K.Put, { field: 'unseen', value: 'older' });
+    await s.run(10);
+    await ask(first, K.Put, { field: 'unseen', value: 'newer' });
+    await ask(first, K.Delete);
+    // More than a key holds in the simulated network.
+    for (let at = 0; at < 40; at++) {
+      const field = String(at).padEnd(1000, '.');
+      await ask(first, K.Put, { field, value: 'v' });
+      await ask(first, K.Delete, { field });
+    }
+    s.mend();
+    await copiesRest(s);
+    for (const node of s.nodes) s.isolate([node.id]);
+    const fields = new Set<string>();
+    for (const node of s.nodes) fields.add(Object.keys(JSON.parse(await ask(node, K.Get))).join());
+    t.deepEqual([...fields], ['unseen']);
+  }),
+);

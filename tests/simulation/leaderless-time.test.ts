@@ -1,0 +1,123 @@
+/** Goal: in leaderless buckets one wrong clock destroys nothing, and what has a TTL ends. Method: stories in the simulated world. */
+import test from '#ava';
+import { codeOf, OperationKind } from '../../src/wire/index.js';
+import { type Asked, askAt, copiesRest } from './leaderless-scenario.js';
+import { type Scenario, scenario } from './scenario.js';
+import type { SimNode } from './sim-node.js';
+
+const K = OperationKind;
+const hourMs = 3_600_000;
+const yearMs = 365 * 24 * hourMs;
+
+const three = (s: Scenario) => s.nodes as readonly [SimNode, SimNode, SimNode];
+const counterOf = (node: SimNode, name: string): number => node.host?.status.counters[name] ?? 0;
+
+const put = (s: Scenario, node: SimNode, key: string, value: string, more: Partial<Asked> = {}) =>
+  askAt(s, node, { bucket: 'newest', key, kind: K.Put, value, ...more });
+
+async function shownAtAll(s: Scenario, key: string, bucket = 'newest'): Promise<readonly (string | undefined)[]> {
+  const values = new Set<string | undefined>();
+  for (const node of s.nodes) {
+    const { result } = await askAt(s, node, { bucket, key, kind: K.Get });
+    values.add(result.found ? String(result.value) : undefined);
+  }
+  return [...values];
+}
+
+async function restart(s: Scenario, node: SimNode, errorMs: number): Promise<void> {
+  node.crash(false);
+  node.clockFault.wallOffsetMs = errorMs;
+  node.start();
+  await s.until(() => node.isServing, 2000, 'it starts');
+}
+
+for (const errorMs of [20_000, -3 * yearMs]) {
+  for (const how of ['jumps', 'jumps while it is cut off', 'is wrong from the start'] as const) {
+    test(
+      `a clock that ${how}, by ${errorMs} ms, loses no value and no write`,
+      scenario({ isLeaderless: true }, async (t, s) => {
+        const [first, , third] = three(s);
+        await put(s, first, 'session', 'kept', { ttlMs: 15_000 });
+        if (how === 'jumps while it is cut off') s.isolate([third.id]);
+        if (how === 'is wrong from the start') await restart(s, third, errorMs);
+        else third.clockFault.wallOffsetMs = errorMs;
+        await put(s, third, 'own', 'kept', { ttlMs: 15_000 });
+        await put(s, third, 'short', 'gone', { ttlMs: 500 });
+        for (const [key, earlier, later] of [['a', first, third] as const, ['b', third, first] as const]) {
+          await put(s, earlier, key, 'earlier');
+          await s.run(50);
+          await put(s, later, key, 'later');
+        }
+        await s.run(2000);
+        t.is(Math.round(counterOf(third, 'clockErrorMs') / 1000), errorMs / 1000);
+        t.is(counterOf(first, 'clockErrorMs'), 0);
+        t.is(s.logged('the wall clock of this node is wrong'), 1);
+        third.clockFault.wallOffsetMs = 0;
+        s.mend();
+        await copiesRest(s);
+        const wanted = { session: 'kept', own: 'kept', short: undefined, a: 'later', b: 'later' };
+        for (const [key, value] of Object.entries(wanted)) t.deepEqual(await shownAtAll(s, key), [value], key);
+        t.is(counterOf(third, 'clockErrorMs'), 0);
+      }),
+    );
+  }
+}
+
+test(
+  'a node that starts cut off removes nothing by a clock that is ahead, and refuses a TTL by one that is behind',
+  scenario({ isLeaderless: true }, async (t, s) => {
+    const [first, , third] = three(s);
+    await s.run(2000);
+    await askAt(s, first, { bucket: 'set', key: 'k', kind: K.Add, value: 'old', ttlMs: hourMs });
+    await s.run(1000);
+    s.isolate([third.id]);
+    await restart(s, third, -yearMs);
+    const { result } = await put(s, third, 'k', 'v', { bucket: 'siblings', ttlMs: hourMs });
+    t.deepEqual([codeOf(result.code), result.maybeHappened], ['BUSY', false]);
+    t.is((await put(s, third, 'k', 'v', { bucket: 'siblings' })).result.message, '');
+    await restart(s, third, yearMs);
+    await askAt(s, third, { bucket: 'set', key: 'k', kind: K.Add, value: 'new' });
+    await s.run(3000);
+    s.mend();
+    await copiesRest(s);
+    await s.run(1500);
+    t.deepEqual(await shownAtAll(s, 'k', 'set'), ['["new","old"]']);
+  }),
+);
+
+test(
+  'a counter that several nodes count in ends as a whole, and is removed',
+  scenario({ isLeaderless: true }, async (t, s) => {
+    const [first, second] = three(s);
+    const count = async (node: SimNode, ttlMs: number): Promise<number> =>
+      (await askAt(s, node, { bucket: 'counter', key: 'k', kind: K.Increment, value: '1', ttlMs })).result.number;
+    await count(first, 2000);
+    await s.run(1500);
+    await count(second, 4000);
+    await s.run(3000);
+    t.deepEqual(await shownAtAll(s, 'k', 'counter'), ['2']);
+    t.is(await count(first, 0), 3);
+    await s.run(1000);
+    t.deepEqual(await shownAtAll(s, 'k', 'counter'), [undefined]);
+    t.is(await count(second, 500), 1);
+    await s.run(3500);
+    t.true(s.nodes.every((node) => counterOf(node, 'leaderlessExpired') > 0));
+  }),
+);
+
+test(
+  'a counter that expires on one side while the other side renews it ends up the same everywhere',
+  scenario({ isLeaderless: true }, async (t, s) => {
+    const [first, , third] = three(s);
+    const increment = { bucket: 'counter', key: 'k', kind: K.Increment } as const;
+    await askAt(s, first, { ...increment, value: '10', ttlMs: 1000 });
+    await copiesRest(s);
+    s.isolate([third.id]);
+    await askAt(s, third, { ...increment, value: '1', ttlMs: hourMs });
+    await s.run(4000);
+    s.mend();
+    await copiesRest(s);
+    s.isolate([third.id]);
+    t.deepEqual(await shownAtAll(s, 'k', 'counter'), ['1']);
+  }),
+);

@@ -49,6 +49,19 @@ const inTrace = ({ build, optionsAt }: BatchOf, trace: Buffer): BatchOf => ({
   optionsAt,
 });
 
+/** Adds the places of operations that the client itself refuses: a bucket of another kind might take them. */
+const notingRefusals = ({ build, optionsAt }: BatchOf, refused: Set<number>): BatchOf => ({
+  build: (at) => {
+    try {
+      return build(at);
+    } catch (error) {
+      refused.add(at);
+      throw error;
+    }
+  },
+  optionsAt,
+});
+
 export class Batches {
   constructor(private readonly parts: BatchesParts) {}
 
@@ -66,13 +79,32 @@ export class Batches {
     // Operations are made as there is room: somebody else may be calling by then.
     const trace = traceNow(this.parts.traceparent);
     const begin = trace === undefined ? beginAny : (found: MapBucket) => inTrace(beginAny(found), trace);
-    const found = await this.parts.buckets.find(bucket);
-    const settled = await this.allIn(found, count, begin(found), convert);
-    if (!settled.some((one) => !one.ok && isGone(one.error))) return settled;
-    const places = [...settled.keys()].filter((at) => isGone((settled[at] as { readonly error?: unknown }).error));
+    return this.runIn(await this.parts.buckets.find(bucket), count, begin, convert);
+  }
+
+  private async runIn<T>(
+    found: MapBucket,
+    count: number,
+    begin: (bucket: MapBucket) => BatchOf,
+    convert: (result: OperationResult, at: number) => T,
+  ): Promise<Settled<T>[]> {
+    const { buckets } = this.parts;
+    const refused = new Set<number>();
+    let asked: BatchOf;
+    try {
+      asked = notingRefusals(begin(found), refused);
+    } catch (error) {
+      return buckets.refuse(found, error, (next) => this.runIn(next, count, begin, convert));
+    }
+    const settled = await this.allIn(found, count, asked, convert);
+    const hasGone = settled.some((one) => !one.ok && isGone(one.error));
+    if (!hasGone && refused.size === 0) return settled;
+    const places = [...settled.keys()].filter(
+      (at) => refused.has(at) || isGone((settled[at] as { readonly error?: unknown }).error),
+    );
     const placeOf = (at: number): number => places[at] as number;
     try {
-      const next = await this.parts.buckets.after(bucket, found.id);
+      const next = await (hasGone ? buckets.after(found.name, found.id) : buckets.successorOf(found));
       if (next === undefined) return settled;
       const { build, optionsAt } = begin(next);
       const again = await this.allIn(

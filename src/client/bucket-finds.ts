@@ -17,7 +17,7 @@ import { toBytes } from './operation-builder.js';
 import { findOptions } from './options-taken.js';
 import { toScanItem } from './scan.js';
 import { scanLimit } from './scan-bounds.js';
-import type { FindOptions, FoundItem, ReadOptions, RingraftClient } from './types.js';
+import type { FindOptions, FoundItem, Key, ReadOptions, RingraftClient } from './types.js';
 
 export type BucketFindsParts = {
   readonly buckets: BucketNames;
@@ -83,14 +83,27 @@ export class BucketFinds {
   readonly findRank: RingraftClient['findRank'] = async (name, where, key, callOptions = {}) => {
     const options = checkedOptions(callOptions, findOptions);
     this.parts.checkOpen();
+    const asked = askedWhere(where);
+    const found = await this.indexOf(name, asked);
+    const rank = await this.rankIn(found, key, options).catch((error: unknown) => {
+      if (!isGone(error)) throw error;
+      return 'gone' as const;
+    });
+    if (typeof rank === 'number') return rank;
+    // That a key is not among them is found out without a request to the index, which may have been dropped.
+    if (rank === undefined) await this.parts.buckets.renew();
+    const current = await this.indexOf(name, asked, rank === undefined ? undefined : found.index);
+    return current.index.id === found.index.id ? undefined : this.rankIn(current, key, options);
+  };
+
+  private async rankIn(found: Found, key: Key, options: FindOptions): Promise<number | undefined> {
     const limit = scanLimit(options);
-    const found = await this.indexOf(name, askedWhere(where));
     const { places } = found;
     const bytes = toBytes(key, 'key');
     const prefix = asBuffer(options.prefix ?? emptyBytes);
     if (places === undefined || !bytes.subarray(0, prefix.length).equals(prefix)) return undefined;
     const { timeoutMs, consistency, available } = options;
-    const stored = await this.parts.get(name, bytes, { timeoutMs, consistency, available } as ReadOptions);
+    const stored = await this.parts.get(found.bucket.name, bytes, { timeoutMs, consistency, available } as ReadOptions);
     if (stored === undefined) return undefined;
     const [entries = []] = entriesOf([parseSource(found.index.on)], bytes, stored.value);
     const met = entries.filter((entry) => entry.compare(places.gte) >= 0 && entry.compare(places.lt) < 0);
@@ -102,7 +115,7 @@ export class BucketFinds {
     const before = options.reverse === true ? { gte: keyBehind(place), lt } : { gte, lt: place };
     const rank = await this.countIn(found, options, before);
     return rank < limit ? rank : undefined;
-  };
+  }
 
   private async countIn(found: Found, options: FindOptions, part?: Places): Promise<number> {
     let sum = 0;
@@ -133,7 +146,17 @@ export class BucketFinds {
   }
 
   /** NOT_FOUND once a map that is new has no such index either. `gone`: that one was dropped. */
-  private async indexOf(name: string, { index: wanted, conditions }: Asked, gone?: BucketIndex): Promise<Found> {
+  private async indexOf(name: string, asked: Asked, gone?: BucketIndex): Promise<Found> {
+    // No node would see a request that is refused or that nothing can match, and say that the map at hand is out of date.
+    const found = await this.knownIndex(name, asked, gone).catch((error: unknown) => {
+      if (!isRingraftError(error, 'BAD_REQUEST')) throw error;
+    });
+    if (found?.places !== undefined) return found;
+    await this.parts.buckets.renew();
+    return this.knownIndex(name, asked, gone);
+  }
+
+  private async knownIndex(name: string, { index: wanted, conditions }: Asked, gone?: BucketIndex): Promise<Found> {
     const indexIn = ({ indexes = [] }: MapBucket): BucketIndex | undefined =>
       indexes.find((index) => index.name === wanted && index.id !== gone?.id);
     const isMeant = (each: MapBucket): boolean => each.merging !== undefined || indexIn(each) !== undefined;

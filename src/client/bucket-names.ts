@@ -13,6 +13,8 @@ import type { ReadOptions } from './types.js';
 export const mapFreshMs = 100;
 /** Before an unknown bucket is looked for again; a name that is misspelt fails after them all. */
 const pausesMs = [100, 200, 400];
+/** A refusal waits no longer for a newer map. */
+const confirmMs = 1000;
 
 /** The bucket was there and is no more. */
 export const isGone = (error: unknown): error is RingraftError =>
@@ -52,6 +54,28 @@ export class BucketNames {
     if (other !== undefined) return other;
     const fields = { bucket };
     throw new RingraftError('NOT_FOUND', `cluster ${cluster} has no bucket ${JSON.stringify(bucket)}`, { fields });
+  }
+
+  /** Fetches the map, for a response that no node would check. Where no node answers soon, the map at hand stays. */
+  async renew(): Promise<void> {
+    const { maps, timeoutMs } = this.parts;
+    await maps.fetch(Math.min(timeoutMs, confirmMs)).catch((error: unknown) => {
+      if (!isRingraftError(error)) throw error;
+    });
+  }
+
+  /** The other bucket that a new map has under this one's name; undefined: there is no other. */
+  async successorOf({ name, id }: MapBucket): Promise<MapBucket | undefined> {
+    await this.renew();
+    const next = this.known(name);
+    return next?.id === id ? undefined : next;
+  }
+
+  /** The client refuses a request because of the bucket's kind. The refusal stands unless the name has gone to another bucket. */
+  async refuse<T>(bucket: MapBucket, refusal: unknown, attempt: (next: MapBucket) => Promise<T>): Promise<T> {
+    const next = await this.successorOf(bucket);
+    if (next === undefined) throw refusal;
+    return attempt(next);
   }
 
   /** What the name stands for after the bucket `gone`; undefined: nothing. */

@@ -30,6 +30,9 @@ export type BucketScansParts = {
   readonly batch: RingraftClient['batch'];
 };
 
+const lacksLevel = ({ merging }: MapBucket, { consistency }: ScanOptions): boolean =>
+  merging !== undefined && consistency != null && consistency !== 'one';
+
 export class BucketScans {
   constructor(private readonly parts: BucketScansParts) {}
 
@@ -39,8 +42,12 @@ export class BucketScans {
     checkOpen();
     const bounds = scanBounds(options);
     const limit = scanLimit(options);
+    const isEmpty = bounds === undefined || limit === 0;
+    const known = buckets.known(bucket);
+    // No node would see these requests, and say that the bucket is gone.
+    if (known !== undefined && (isEmpty || lacksLevel(known, options))) await buckets.renew();
     const found = await buckets.find(bucket);
-    if (bounds === undefined || limit === 0) return;
+    if (isEmpty) return;
     let hasBegun = false;
     try {
       for await (const item of this.read(found, bounds, limit, options, toScanItem)) {
@@ -73,7 +80,7 @@ export class BucketScans {
     const { cluster, inbox, routes, clock, random, onMapDoubted, batch } = this.parts;
     const { id: bucketId, name, defaultLevel, mode, merging } = bucket;
     const { consistency } = options;
-    if (merging !== undefined && consistency != null && consistency !== 'one') throw notOrdered(bucket, consistency);
+    if (consistency != null && lacksLevel(bucket, options)) throw notOrdered(bucket, consistency);
     // No node leads there: any that has replicas knows as much.
     const isOne = merging !== undefined || (consistency ?? defaultLevel) === 'one';
     const isAvailable = options.available ?? mode === 'available';

@@ -4,7 +4,7 @@
  * - `OperationPipeline` carries single-key operations, `mergedScan` scans, `Administration` the rest.
  * - `RoutingTable` is shared by all of them; `MapSource` renews it.
  */
-import { type Clock, checkedOptions, type Random, RingraftError, wrongOption } from '../base/index.js';
+import { type Clock, checkedOptions, isRingraftError, type Random, RingraftError, wrongOption } from '../base/index.js';
 import { ringHash } from '../ring/index.js';
 import type { Bus } from '../transport/index.js';
 import {
@@ -219,8 +219,9 @@ export class Client extends AdministeredClient implements RingraftClient {
   ): Promise<T> {
     if (bucket.merging !== undefined) return this.merging(bucket, method, key, value, options);
     const wrong = options === noOptions ? undefined : wrongOption(options, method.options.withLeader);
-    if (wrong !== undefined) return Promise.reject(wrong);
-    if (method.isOfLeaderless) return Promise.reject(onlyLeaderless(method, bucket));
+    if (wrong !== undefined || method.isOfLeaderless) {
+      return this.refuse(wrong ?? onlyLeaderless(method, bucket), bucket, method, key, value, options);
+    }
     if (!method.isRead) {
       if (method.tellsOldValue && !this.oldValues.areKnown) {
         return this.writingOnceKnown(bucket, method, key, value, options);
@@ -230,6 +231,20 @@ export class Client extends AdministeredClient implements RingraftClient {
     const asked = optionsIn(bucket, method, options);
     if (isPlain(asked)) return this.reading(bucket, method, key, options, asked);
     return this.fromReplicas(bucket, method, key, options, asked);
+  }
+
+  private refuse<T>(
+    refusal: unknown,
+    bucket: MapBucket,
+    method: Method<T>,
+    key: Key,
+    value: Key,
+    options: ReadOptions | WriteOptions,
+  ): Promise<T> {
+    const mayFitOthers =
+      isRingraftError(refusal, 'BAD_REQUEST') && wrongOption(options, method.options.either) === undefined;
+    if (!mayFitOthers) return Promise.reject(refusal);
+    return this.buckets.refuse(bucket, refusal, (next) => this.askIn(next, method, key, value, options));
   }
 
   private async writingOnceKnown<T>(
@@ -305,7 +320,7 @@ export class Client extends AdministeredClient implements RingraftClient {
         this.buckets.again(bucket, error, (next) => this.askIn(next, method, key, value, options));
       return this.submit(operation, options.timeoutMs, method.convert, onGone, true);
     } catch (error) {
-      return Promise.reject(error);
+      return this.refuse(error, bucket, method, key, value, options);
     }
   }
 

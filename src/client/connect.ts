@@ -29,6 +29,7 @@ export async function connectClient(bus: Bus, options: ConnectOptions): Promise<
     const answer = await maps.fetch(options.timeoutMs ?? defaultTimeoutMs);
     const routes = new RoutingTable(answer, (token) => inbox.subjectOf(token));
     onAnswer = (newer) => routes.update(newer, clock.nowMs());
+    options.door?.followBuckets?.((map) => onAnswer({ map, leaders: [] }));
     return new Client({ bus, inbox, maps, routes, clock, random: options.random ?? systemRandom }, options);
   } catch (error) {
     inbox.close();

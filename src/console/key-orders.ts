@@ -19,6 +19,8 @@ async function upon(
     if (revision) throw wrongField('revision', 'revision and context exclude each other');
     return { context };
   }
+  // The bucket may have been made again, of another kind, since the console last fetched the map.
+  await client.map();
   const { mode } = await client.bucketNamed(bucket);
   if (mode === 'leaderless') {
     if (revision) throw wrongField('revision', `bucket ${bucket} is leaderless: its keys have no revision`);

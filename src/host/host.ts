@@ -266,6 +266,7 @@ export class Host {
       bucketDrops,
       uniqueRules,
       splitNews,
+      operations,
       changes,
       bounds,
       announcer,

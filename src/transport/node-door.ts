@@ -9,7 +9,7 @@
  * 3. What goes through the door is refused, paced and limited as it would be on its way through NATS.
  */
 import type { NodeId } from '../base/index.js';
-import type { OperationBatch, ResultBatch } from '../wire/index.js';
+import type { ClusterMap, OperationBatch, ResultBatch } from '../wire/index.js';
 
 /** Where results are told. One function for each that waits for them, not one a batch: the node knows who asks by it. */
 export type TellResults = (batch: ResultBatch) => void;
@@ -22,4 +22,6 @@ export type NodeDoor = {
   /** Whether somebody is there. What was taken before it closed has been answered; NATS knows whom to ask after that. */
   readonly isOpen: boolean;
   take(batch: OperationBatch, tell: TellResults): void;
+  /** Calls back with each cluster map of the node in which a bucket has changed. */
+  followBuckets?(onMap: (map: ClusterMap) => void): void;
 };

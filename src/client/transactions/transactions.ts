@@ -17,7 +17,7 @@ import {
   type TransactionAnswer,
   TransactionStatus,
 } from '../../wire/index.js';
-import type { BucketNames } from '../bucket-names.js';
+import { type BucketNames, isGone } from '../bucket-names.js';
 import { type LevelWait, lacksLevel } from '../level-needs.js';
 import { identityOf, readOperation } from '../operation-builder.js';
 import { transactionOptions } from '../options-taken.js';
@@ -43,6 +43,9 @@ export type TransactionsParts = {
   readonly timeoutMs: number;
 };
 
+type FoundBuckets = ReadonlyMap<string, MapBucket>;
+type Attempt = { readonly requestId: string | undefined; readonly timeoutMs: number; readonly maxJsonBytes: number };
+
 export class Transactions {
   constructor(private readonly parts: TransactionsParts) {}
 
@@ -57,7 +60,30 @@ export class Transactions {
     const timeoutMs = given.timeoutMs ?? this.parts.timeoutMs;
     checkTransaction(request, requestId);
     if (!this.supports('transactions')) await this.untilKnown('for transactions', 'transactions', timeoutMs);
-    const bucketOf = await this.findBuckets(bucket, request);
+    const found = await this.findBuckets(bucket, request);
+    const attempt = async (buckets: FoundBuckets): Promise<TransactionResult> => {
+      const bucketOf: BucketOf = (name = bucket) => buckets.get(name) as MapBucket;
+      return resultOf(await this.runIn(bucketOf, request, { requestId, timeoutMs, maxJsonBytes }), request, bucket);
+    };
+    try {
+      return await attempt(found);
+    } catch (error) {
+      if (!isGone(error) || !(await this.isAnyMadeAgain(found))) throw error;
+      return attempt(await this.findBuckets(bucket, request));
+    }
+  }
+
+  private async isAnyMadeAgain(found: FoundBuckets): Promise<boolean> {
+    const { buckets } = this.parts;
+    await buckets.renew();
+    return [...found.values()].some(({ name, id }) => (buckets.known(name)?.id ?? id) !== id);
+  }
+
+  private async runIn(
+    bucketOf: BucketOf,
+    request: TransactionRequest,
+    { requestId, timeoutMs, maxJsonBytes }: Attempt,
+  ): Promise<TransactionAnswer> {
     const conditions = conditionsOf(request, bucketOf);
     // Needed comparisons came with unique indexes.
     if ((conditions.length > 0 || request.receipt !== undefined) && !this.supports('uniqueIndexes')) {
@@ -66,10 +92,9 @@ export class Transactions {
     const limit = this.supports('jsonLimits') ? { maxJsonBytes } : {};
     const transaction = { ...knownTransaction(request, bucketOf), ...limit };
     const identity = requestId === undefined ? undefined : identityOf(requestId);
-    const answer = await (conditions.length === 0
+    return conditions.length === 0
       ? this.decide(transaction, identity, timeoutMs)
-      : this.decideWith(conditions, transaction, identity, timeoutMs));
-    return resultOf(answer, request, bucket);
+      : this.decideWith(conditions, transaction, identity, timeoutMs);
   }
 
   private async decide(
@@ -121,12 +146,14 @@ export class Transactions {
     if (!this.supports(feature)) throw lacksLevel(what, feature, levelOf(this.parts.routes.map));
   }
 
-  private async findBuckets(bucket: string, request: TransactionRequest): Promise<BucketOf> {
+  private async findBuckets(bucket: string, request: TransactionRequest): Promise<FoundBuckets> {
     const { buckets } = this.parts;
     const found = new Map<string, MapBucket>();
     for (const parts of [request.if, request.do, request.else, request.receipt && [request.receipt]]) {
       for (const { bucket: name = bucket } of parts ?? []) {
         if (found.has(name)) continue;
+        // No node would see the refused transaction, and say that the bucket was made again.
+        if (buckets.known(name)?.merging !== undefined) await buckets.renew();
         const known = buckets.known(name) ?? (await buckets.find(name));
         if (known.merging !== undefined) {
           throw new RingraftError('BAD_REQUEST', `bucket ${name} is leaderless: it has no transactions`);
@@ -134,7 +161,7 @@ export class Transactions {
         found.set(name, known);
       }
     }
-    return (name = bucket) => found.get(name) as MapBucket;
+    return found;
   }
 }
 

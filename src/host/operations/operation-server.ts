@@ -4,6 +4,7 @@ import { type Leaderless, type LeaderlessBucket, tooLate } from '../../leaderles
 import { ringHash } from '../../ring/index.js';
 import type { Bus, BusMessage, BusSubscription, NodeDoor, ReplyTo } from '../../transport/index.js';
 import {
+  type ClusterMap,
   ConsistencyLevel,
   decodeOperationBatch,
   isLeaseKind,
@@ -44,6 +45,8 @@ export type OperationServerParts = {
 
 export class OperationServer {
   private subscription: BusSubscription | undefined;
+  private readonly bucketFollowers: ((map: ClusterMap) => void)[] = [];
+  private buckets: ClusterMap['buckets'] | undefined;
   readonly counters = { batches: 0 };
 
   constructor(private readonly parts: OperationServerParts) {}
@@ -67,7 +70,15 @@ export class OperationServer {
         return !groups.hasEnded;
       },
       take: (batch, tell) => this.take(batch, tell),
+      followBuckets: (onMap) => void this.bucketFollowers.push(onMap),
     };
+  }
+
+  /** The client of this process decides some requests by its map alone, so it must not know buckets that the node knows to be gone. */
+  onMap(map: ClusterMap): void {
+    if (map.buckets === this.buckets) return;
+    this.buckets = map.buckets;
+    for (const onMap of this.bucketFollowers) onMap(map);
   }
 
   private receive({ replyTo, payload }: BusMessage): void {

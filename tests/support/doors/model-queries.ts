@@ -68,8 +68,6 @@ function meets(value: Scalar, { equals, eq, above, atLeast, below, atMost, start
 export function find(bucket: Bucket, { op, key: ranked, options, parts: [where] = [] }: Call): Outcome {
   refuseIf(isLeaderless(bucket));
   const index = bucket.indexes.get(where?.key ?? '');
-  // A client may remember a dropped index, and answers these without asking it: a rank, and conditions that exclude each other.
-  skipIf(index === undefined && (op === 'findRank' || Object.keys(where?.options ?? {}).length > 1));
   if (where === undefined || index === undefined) throw new Refusal('NOT_FOUND');
   const { prefix = '', reverse = false, everyPlace = false, afterToken, limit } = options;
   const all = liveKeys(bucket)

@@ -1,0 +1,39 @@
+/** Real watchers and the NATS API of every node in a scenario, for stories about watches under partitions. */
+import { emptyBytes } from '../../src/base/index.js';
+import { connectClient } from '../../src/client/index.js';
+import { type Watched, Watcher } from '../../src/requests/index.js';
+import { startService } from '../../src/service/index.js';
+import { Bucket } from '../../src/store/bucket.js';
+import { text } from '../../src/store/codecs.js';
+import type { Replica } from '../../src/store/replica.js';
+import { Watches } from '../../src/watch/index.js';
+import { Life } from './life.js';
+import type { Scenario } from './scenario.js';
+import { scenarioBucket } from './scenario-client.js';
+import type { SimNode } from './sim-node.js';
+
+/** Starts the API of a running node, as `main.ts` does. */
+export async function serve(s: Pick<Scenario, 'wait' | 'world'>, { id, life, endpoint: bus, host }: SimNode) {
+  if (life === undefined || bus === undefined || host === undefined) throw new Error(`${id} is not running`);
+  const named = { cluster: 'sim', clock: life.clock };
+  const client = await s.wait(connectClient(bus, { ...named, random: s.world.fork(), door: host.door }));
+  const parts = { own: host.changes, map: host.homes, copies: host.watchedCopies };
+  const watches = new Watches({ ...named, ...parts, bus, client, nodeId: id });
+  host.onBuckets = () => watches.onMap();
+  startService(bus, client, { ...named, prefix: 'kv', version: '0', nodeId: id, watches });
+  return client;
+}
+
+export const everything: Watched = { bucket: scenarioBucket, prefix: emptyBytes, isExact: false };
+
+/** A program that is connected to the NATS server of that name, so it shares the cuts of the node beside it. */
+export function programAt(s: Scenario, server: string, bucketName = scenarioBucket) {
+  const life = new Life(`program at ${server}`, s.world, { rate: 1, wallOffsetMs: 0 });
+  const bus = s.network.connect(server, life);
+  const keys = s.client.raw;
+  const watcher = new Watcher({ bus, clock: life.clock, random: s.world.fork(), prefix: async () => 'kv', keys });
+  const bucket = new Bucket(bucketName, { keys, watcher, timeoutMs: 5000, valueCodec: text, keyCodec: text });
+  const replicas = (count: number, prefix = ''): Replica<string>[] =>
+    Array.from({ length: count }, () => bucket.replica({ prefix }));
+  return { bus, bucket, watcher, replicas };
+}

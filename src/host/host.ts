@@ -176,7 +176,7 @@ export class Host {
     const leaderless = (): Leaderless | undefined => this.leaderless;
     const operations = new OperationServer({ ...shared, judge, stepJudge, answers, writes, reads, leaderless, bounds });
     const readIndexes = new ReadIndexes({ ...shared, reads });
-    const changes = new ChangeServer({ ...shared, reads });
+    const changes = new ChangeServer({ ...shared, reads, peers });
     const scans = new ScanServer({ ...shared, largeAnswers, readIndexes, leaderless });
 
     const saver = new MapSaver(maps, parts.saveMap);

@@ -1,5 +1,5 @@
 /** Requests to the public subjects (docs/api.md) with the key in the subject: whoever may use the key may ask so. */
-import { errorHeaders, mergedHeaders, requestHeaders } from '../wire/index.js';
+import { errorHeaders, mergedHeaders, nodeHeader, requestHeaders } from '../wire/index.js';
 import type { Payload } from './codecs.js';
 import { errorOf, refused } from './errors.js';
 import type { NatsConnection, NatsHeaders } from './types.js';
@@ -8,6 +8,7 @@ import type { NatsConnection, NatsHeaders } from './types.js';
 export const usualTimeoutMs = 5000;
 /** So much longer its answer is waited for. */
 const patience = 1.15;
+const discoveryMs = 250;
 const maxSpareHeaders = 16;
 
 const decoder = new TextDecoder();
@@ -22,6 +23,16 @@ export type Question = {
   /** Headers; undefined is none. */
   readonly options?: Readonly<Record<string, string | number | boolean | undefined>> | undefined;
   readonly timeoutMs?: number | undefined;
+  /** The response is waited for so much longer than the time-out. */
+  readonly lateMs?: number;
+  /** The node that is to answer, of an operation that can name one. */
+  readonly node?: string | undefined;
+};
+
+/** What a node answers to service discovery. */
+export type Information = {
+  readonly metadata?: { readonly cluster?: string; readonly node?: string };
+  readonly endpoints?: readonly { readonly name?: string; readonly subject?: string }[];
 };
 
 export type Answer = { readonly data: Uint8Array; readonly headers: ReadonlyMap<string, string> };
@@ -46,18 +57,30 @@ export class Asker {
    * wait without sending a header.
    */
   async ask(question: Question, waitMs = question.timeoutMs): Promise<Answer> {
-    const { operation, bucket, key, payload = '', options = {}, timeoutMs } = question;
+    const { operation, bucket, key, payload = '', options = {}, timeoutMs, lateMs = 0, node } = question;
     // In a body it is a field.
     const all = key === undefined ? {} : { ...options, [requestHeaders.timeoutMs]: timeoutMs };
-    const given = Object.entries(all).filter(([, value]) => value !== undefined);
+    const given = Object.entries({ ...all, [nodeHeader]: node }).filter(([, value]) => value !== undefined);
     const headers =
       given.length === 0 ? {} : { headers: await this.headersWith(given as [string, unknown][], question) };
     const subject = [this.prefix, operation, bucket, ...(key === undefined ? [] : [key])].join('.');
-    const timeout = (waitMs ?? usualTimeoutMs) * patience;
+    const timeout = (waitMs ?? usualTimeoutMs) * patience + lateMs;
     const message = await this.connection.request(subject, payload, { timeout, ...headers });
     const answer = { data: message.data, headers: this.taken(message.headers) };
     if (!answer.headers.has(errorHeaders.errorCode)) return answer;
     throw errorOf((JSON.parse(textOf(answer.data)) as { readonly error: object }).error);
+  }
+
+  /** The node that is first to answer service discovery; undefined: none does soon, or it is of another cluster. */
+  async liveNode(): Promise<string | undefined> {
+    try {
+      const { data } = await this.connection.request('$SRV.INFO.ringraft', '', { timeout: discoveryMs });
+      const { metadata, endpoints = [] } = JSON.parse(textOf(data)) as Information;
+      return endpoints.some(({ subject }) => subject === `${this.prefix}.watch-at.>`) ? metadata?.node : undefined;
+    } catch {
+      // The caller's next request goes to any node, and reports what is wrong with the connection.
+      return undefined;
+    }
   }
 
   /** Rejects where there is no such bucket, or one without revisions. */

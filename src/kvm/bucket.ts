@@ -14,6 +14,7 @@ import { checked, KvWatchInclude, knownKvOptions, type OptionsOfCall, ttlMsOf } 
 import { removeAll } from './removal.js';
 import { keysOf } from './scanning.js';
 import type { KV, KvEntry, KvStatus, KvWatchEntry, QueuedIterator } from './types.js';
+import { WatchRequests } from './watch-requests.js';
 import { beginWatch, type Told, watched } from './watching.js';
 
 const missing = new RegExp(`^(${missingKeyMessage}|${missingVersionMessage})`);
@@ -205,12 +206,13 @@ export class Bucket implements KV {
     }
     const filter = this.filter(options.key);
     const ask: Ask = (question) => this.ask(question);
-    const beginning = await beginWatch(ask, filter, include === KvWatchInclude.UpdatesOnly);
+    const requests = new WatchRequests(ask, filter, () => this.parts.asker.liveNode());
+    const beginning = await beginWatch(requests, include === KvWatchInclude.UpdatesOnly);
     const storedOf = (told: Told): Promise<readonly Stored[]> =>
       this.whole(told, include === KvWatchInclude.AllHistory);
     const entry = this.entriesFor(options.headers_only);
     return new Iteration(async function* (signal) {
-      for await (const told of watched(ask, filter, beginning, signal, initializedFn)) {
+      for await (const told of watched(requests, filter, beginning, signal, initializedFn)) {
         if (ignoreDeletes === true && told.operation === 'DEL') continue;
         for (const stored of await storedOf(told)) yield entry(stored);
       }

@@ -10,14 +10,9 @@ import {
   managerSubject,
   mapSubject,
 } from '../wire/index.js';
-import { type Asker, textOf, usualTimeoutMs } from './asking.js';
+import { type Asker, type Information, textOf, usualTimeoutMs } from './asking.js';
 import { errorOf, isDenied, refused } from './errors.js';
 import type { KvStatus } from './types.js';
-
-type Information = {
-  readonly metadata?: { readonly cluster?: string };
-  readonly endpoints?: readonly { readonly name?: string; readonly subject?: string }[];
-};
 
 type BucketOrder = Extract<ManagerRequest, { readonly op: 'createBucket' | 'removeBucket' }>;
 

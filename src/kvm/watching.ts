@@ -6,44 +6,16 @@
  * 2. Where nodes have forgotten which keys went (`reset`), a program is told of them all the same, or that it has to begin anew.
  */
 import { setTimeout as sleep } from 'node:timers/promises';
-import { requestHeaders } from '../wire/index.js';
-import { type Ask, textOf } from './asking.js';
 import { bytesOf, type Change, operations } from './changes.js';
 import type { Stored } from './entries.js';
 import { isDenied, JetStreamApiError, refused } from './errors.js';
 import { unlessAborted } from './iteration.js';
 import type { KeyFilter } from './keys.js';
+import type { Page, WatchRequests } from './watch-requests.js';
 
-/** A request waits so long for a change. One that died with its node is noticed after as long: nobody tells of it. */
-const waitMs = 5000;
 const retryMs = 250;
-/** Longer tokens go into a body: headers have 8192 bytes at most. */
-const maxSinceInHeader = 4096;
 /** Beyond it a program that was cut off for an hour has to begin anew. */
 const maxKnownKeys = 100_000;
-
-/** Without a key: it is no text, and none of JetStream's. */
-type KeyChange = Change & { readonly key?: string };
-
-export type Page = {
-  readonly events: readonly KeyChange[];
-  readonly since: string;
-  readonly caughtUp: boolean;
-  readonly reset?: boolean;
-};
-
-async function pageAfter(ask: Ask, { prefix, isOneKey }: KeyFilter, since: string | undefined): Promise<Page> {
-  const exact = isOneKey ? true : undefined;
-  const question =
-    since !== undefined && since.length > maxSinceInHeader
-      ? { key: undefined, payload: JSON.stringify({ prefix, exact, since, timeoutMs: waitMs }) }
-      : {
-          key: isOneKey ? prefix : `${prefix}>`,
-          options: { [requestHeaders.exact]: exact, [requestHeaders.since]: since },
-        };
-  const { data } = await ask({ operation: 'watch', timeoutMs: waitMs, ...question });
-  return JSON.parse(textOf(data)) as Page;
-}
 
 const closed = /^(CONNECTION_CLOSED|CONNECTION_DRAINING|ClosedConnectionError|DrainingConnectionError)$/;
 
@@ -88,14 +60,14 @@ class KnownKeys {
 }
 
 /** After a loss of nodes, servers or the way to them it goes on where it was. undefined: nobody listens any more. */
-async function nextPage(ask: Ask, filter: KeyFilter, since: string, signal: AbortSignal): Promise<Page | undefined> {
-  while (!signal.aborted) {
+async function nextPage(requests: WatchRequests, since: string, signal: AbortSignal): Promise<Page | undefined> {
+  for (let failures = 0; !signal.aborted; failures++) {
     try {
-      return await unlessAborted(pageAfter(ask, filter, since), signal);
+      return await unlessAborted(requests.pageAfter(since), signal);
     } catch (error) {
       if (isClosed(error)) return undefined;
       if (isFinal(error)) throw error;
-      await unlessAborted(sleep(retryMs), signal);
+      if (failures > 0) await unlessAborted(sleep(retryMs), signal);
     }
   }
   return undefined;
@@ -115,16 +87,20 @@ export type Beginning = {
 };
 
 /** Once it resolves nothing is missed, however late somebody reads. */
-export async function beginWatch(ask: Ask, filter: KeyFilter, isUpdatesOnly: boolean): Promise<Beginning> {
-  let page = await pageAfter(ask, filter, undefined);
+export async function beginWatch(requests: WatchRequests, isUpdatesOnly: boolean): Promise<Beginning> {
+  // The first node may hear no leader, or be silent: the second request goes to more than one.
+  let page = await requests.pageAfter(undefined).catch((error: unknown) => {
+    if (isClosed(error) || isFinal(error)) throw error;
+    return requests.pageAfter(undefined);
+  });
   if (!isUpdatesOnly) return { since: page.since, first: page };
-  while (!page.caughtUp) page = await pageAfter(ask, filter, page.since);
+  while (!page.caughtUp) page = await requests.pageAfter(page.since);
   return { since: page.since, first: undefined };
 }
 
 /** `onCaughtUp`: everything was told that was there. */
 export async function* watched(
-  ask: Ask,
+  requests: WatchRequests,
   filter: KeyFilter,
   { since: begunAt, first }: Beginning,
   signal: AbortSignal,
@@ -135,7 +111,7 @@ export async function* watched(
   if (isCaughtUp) onCaughtUp();
   let since = begunAt;
   for (let page = first; ; page = undefined) {
-    page ??= await nextPage(ask, filter, since, signal);
+    page ??= await nextPage(requests, since, signal);
     if (page === undefined) return;
     const { events, caughtUp, reset } = page;
     if (reset === true) known.reset();

@@ -2,10 +2,13 @@
 import type { ReplicaId } from '../base/index.js';
 import { members } from './configuration.js';
 import { Progress } from './progress.js';
+import { quorumReached } from './quorum.js';
 import type { Replica } from './replica.js';
 
 export class Followers {
   private progress = new Map<ReplicaId, Progress>();
+  /** When the members were last given the benefit of the doubt. */
+  private assumedMs = Number.NEGATIVE_INFINITY;
 
   constructor(private readonly replica: Replica) {}
 
@@ -29,6 +32,7 @@ export class Followers {
 
   /** They are those of the configuration in force. */
   followConfiguration(): void {
+    this.assumedMs = this.replica.clock.nowMs;
     const { id: own, configuration, log, options } = this.replica;
     const wanted = new Set(members(configuration));
     for (const id of this.progress.keys()) if (!wanted.has(id)) this.progress.delete(id);
@@ -57,7 +61,18 @@ export class Followers {
 
   /** They have the benefit of the doubt until the next check of the quorum. */
   assumeActive(): void {
+    this.assumedMs = this.replica.clock.nowMs;
     for (const progress of this.progress.values()) progress.noteActive();
+  }
+
+  /** See `Raft.hearsQuorum`. */
+  hearsQuorum(nodeSilenceMs: (id: ReplicaId) => number): boolean {
+    const { id: own, clock, configuration, options, quiet } = this.replica;
+    const isHeard = (id: ReplicaId): boolean => {
+      const answeredMs = Math.max(this.assumedMs, this.progress.get(id)?.answeredMs ?? Number.NEGATIVE_INFINITY);
+      return Math.max(nodeSilenceMs(id), quiet.isQuiet ? 0 : clock.nowMs - answeredMs) < options.electionTimeoutMs;
+    };
+    return quorumReached(configuration, (id) => (id === own || isHeard(id) ? 1 : 0)) > 0;
   }
 
   /** See `Raft.heldByAll`. */

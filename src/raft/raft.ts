@@ -365,6 +365,14 @@ export class Raft {
     return this.replica.followers.isResponsive(replica);
   }
 
+  /**
+   * Leader: whether a quorum was heard within the last election timeout. If not, another replica may lead already, although this one steps down
+   * up to two timeouts later. A quiet group exchanges no messages, so there only the silence of each member's node counts.
+   */
+  hearsQuorum(nodeSilenceMs: (replica: ReplicaId) => number): boolean {
+    return this.replica.followers.hearsQuorum(nodeSilenceMs);
+  }
+
   get status(): RaftStatus {
     return statusOf(this.replica);
   }

@@ -10,6 +10,7 @@ import { mapKey } from '../base/index.js';
 import type { KeyClient } from '../client/index.js';
 import { AskingAgain, type AskingParts } from './asking-again.js';
 import type { Forms } from './forms.js';
+import { NodeChoice } from './node-choice.js';
 import { type ChangePage, type Watched, type WatchedChange, WatchQuestion } from './watch-question.js';
 
 export type ChangeReaderParts = AskingParts & {
@@ -49,6 +50,7 @@ export class ChangeReader {
   /** Keys whose value was read by itself, and then was newer than the change that told of it. */
   private readonly ahead = new Map<string, number>();
   private readonly asking: AskingAgain;
+  private readonly choice: NodeChoice;
 
   constructor(
     private readonly parts: ChangeReaderParts,
@@ -56,11 +58,12 @@ export class ChangeReader {
     public since: string | undefined,
   ) {
     this.asking = new AskingAgain(parts);
+    this.choice = new NodeChoice(parts);
   }
 
-  /** As far as is known some node has the request. */
+  /** As far as is known, a node that hears the leaders has the request. */
   get isHeard(): boolean {
-    return this.asking.failures === 0 && this.parts.waiting.isConnected;
+    return this.asking.failures === 0 && !this.choice.isInDoubt && this.parts.waiting.isConnected;
   }
 
   /** The next answer; one call at a time. Rejects with what does not pass: NOT_FOUND, DENIED, BAD_REQUEST, CLOSED. */
@@ -112,10 +115,11 @@ export class ChangeReader {
 
   private async ask(isFresh: boolean, signal: AbortSignal): Promise<ChangePage> {
     const { parts, watched, since } = this;
-    const { waiting, forms, prefix } = parts;
+    const { forms, prefix } = parts;
     return this.asking.untilAnswered(signal, async () => {
-      const question = new WatchQuestion(await prefix(), forms, { ...watched, since, isFresh });
-      return this.withValues(await waiting.ask(question, signal, isFresh ? freshTimeoutMs : undefined));
+      const root = await prefix();
+      const question = () => new WatchQuestion(root, forms, { ...watched, since, isFresh });
+      return this.withValues(await this.choice.ask(question, signal, isFresh ? freshTimeoutMs : undefined));
     });
   }
 

@@ -9,9 +9,11 @@ import type { Bus, BusMessage } from '../transport/index.js';
 
 const subject = '$SRV.INFO.ringraft';
 /** nats-server gives up a connection after six minutes, unless its settings say otherwise. */
-const doubtMs = 400_000;
+export const doubtMs = 400_000;
 /** Others come back meanwhile. */
 const askAgainMs = 5000;
+/** Requests that a node gives up together share one search. */
+const freshMs = 500;
 const patienceMs = 250;
 /** After the first answer: the others have had as long. */
 const othersMs = 20;
@@ -40,6 +42,15 @@ export class NodesThere {
     if (this.isRefused || nowMs >= this.doubtUntilMs) return undefined;
     if (nowMs - this.askedMs > askAgainMs) void this.ask();
     return this.nodes.length === 0 ? undefined : this.nodes[randomBetween(random, 0, this.nodes.length - 1)];
+  }
+
+  /** Those that answer now, in random order. None where NATS does not let this user name a node. */
+  async all(): Promise<readonly string[]> {
+    const { clock, random } = this.parts;
+    if (this.isRefused) return [];
+    if (this.asking !== undefined || clock.nowMs() - this.askedMs > freshMs) await (this.asking ?? this.ask());
+    const first = randomBetween(random, 0, Math.max(0, this.nodes.length - 1));
+    return [...this.nodes.slice(first), ...this.nodes.slice(0, first)];
   }
 
   /** A request was lost. Resolves when it is known who is there, or nobody says so. */

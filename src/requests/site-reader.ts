@@ -6,6 +6,7 @@
 import { emptyBytes } from '../base/index.js';
 import { AskingAgain } from './asking-again.js';
 import type { ChangeReaderParts } from './change-reader.js';
+import { NodeChoice } from './node-choice.js';
 import { type ChangePage, WatchQuestion } from './watch-question.js';
 
 export type SitePage = ChangePage & {
@@ -19,6 +20,7 @@ const waitMs = 2000;
 export class SiteReader {
   private readonly control = new AbortController();
   private readonly asking: AskingAgain;
+  private readonly choice: NodeChoice;
 
   constructor(
     private readonly parts: Pick<ChangeReaderParts, 'clock' | 'random' | 'waiting' | 'forms' | 'prefix' | 'onFailing'>,
@@ -28,18 +30,20 @@ export class SiteReader {
     private readonly settled: () => string | undefined,
   ) {
     this.asking = new AskingAgain(parts);
+    this.choice = new NodeChoice(parts);
   }
 
   /** The next answer; one call at a time. Rejects with what does not pass. */
   async next(): Promise<SitePage> {
-    const { clock, waiting, forms, prefix } = this.parts;
+    const { clock, forms, prefix } = this.parts;
     const { signal } = this.control;
     const keys = { bucket: this.bucket, prefix: emptyBytes, isExact: false };
     const page = await this.asking.untilAnswered(signal, async () => {
       const asked = { ...keys, since: this.since, isFresh: false, isForSite: true, settled: this.settled() };
-      const question = new WatchQuestion(await prefix(), forms, asked);
+      const root = await prefix();
+      const question = () => new WatchQuestion(root, forms, asked);
       const askedMs = clock.wallMs();
-      return { ...(await waiting.ask(question, signal, waitMs)), askedMs };
+      return { ...(await this.choice.ask(question, signal, waitMs)), askedMs };
     });
     this.since = page.since;
     return page;

@@ -23,10 +23,20 @@ export type WaitingQuestion<T> = {
   tryOtherForm(): boolean;
 };
 
+export type AskOptions = {
+  /** undefined: as long as is usual. */
+  readonly timeoutMs?: number | undefined;
+  /** The node that is to answer the first attempt; undefined: any. */
+  readonly node?: string | undefined;
+  /** Called when no node is known to have the request any more. It is sent again. */
+  readonly onLost?: () => void;
+};
+
 type Request = {
   readonly question: WaitingQuestion<unknown>;
-  /** undefined: as long as is usual. */
-  readonly timeoutMs: number | undefined;
+  readonly options: AskOptions;
+  /** An attempt was lost. The next ones have a short time-out, so that a response soon shows whether anything was missed. */
+  isLost: boolean;
   readonly settle: (outcome: { readonly answer: BusMessage } | { readonly error: Error }) => void;
   isSettled: boolean;
   /** The last one. */
@@ -48,6 +58,11 @@ type Attempt = {
 /** Nothing was sent for it since. */
 const isMissed = (attempt: Attempt): boolean => !attempt.request.isSettled && attempt.request.attempt === attempt;
 
+function noteLost(request: Request): void {
+  request.isLost = true;
+  request.options.onLost?.();
+}
+
 const lookMs = 200;
 /**
  * Requests of one process end together, so that the next ones are a cohort, of which each node speaks in one message. They wait for one to
@@ -61,6 +76,8 @@ const unheardTimeoutMs = 5000;
 const maxUnheardLosses = 2;
 /** Nodes speak at least twice before an answer that takes so long. */
 const minSpokenMs = 1200;
+/** Of a request whose response is to show that a node hears the leaders. Longer than a node keeps it if it does not. */
+export const probeTimeoutMs = 1000;
 const beatToken = 'b';
 
 export class WaitingRequests {
@@ -68,7 +85,7 @@ export class WaitingRequests {
   private readonly subscription: BusSubscription;
   private readonly attempts = new Map<number, Attempt>();
   private readonly requests = new Set<Request>();
-  private readonly nodes: NodesThere;
+  readonly nodes: NodesThere;
   private readonly cohorts = new Map<string, Cohort<Attempt>>();
   private newest: Cohort<Attempt> | undefined;
   private lastNumber = 0;
@@ -102,7 +119,10 @@ export class WaitingRequests {
       // Answers may have been lost with the old connection.
       this.cohorts.clear();
       this.newest = undefined;
-      for (const request of [...this.requests]) this.send(request);
+      for (const request of [...this.requests]) {
+        if (request.attempt !== undefined) noteLost(request);
+        this.send(request);
+      }
     });
     this.subscription = bus.subscribe('client', subject, (message) => this.receive(message));
   }
@@ -111,7 +131,7 @@ export class WaitingRequests {
    * Rejects with the error that the answer is, with UNREACHABLE when nobody listens, with CLOSED once this is closed. With the reason of the signal
    * when nobody wants the answer any more.
    */
-  ask<T>(question: WaitingQuestion<T>, signal: AbortSignal, timeoutMs?: number): Promise<T> {
+  ask<T>(question: WaitingQuestion<T>, signal: AbortSignal, options: AskOptions = {}): Promise<T> {
     return new Promise((resolve, reject) => {
       signal.throwIfAborted();
       if (this.isClosed) throw closed();
@@ -120,7 +140,7 @@ export class WaitingRequests {
       if (refusal !== undefined) throw refusal;
       const giveUp = (): void => request.settle({ error: signal.reason });
       const request: Request = {
-        ...{ question, timeoutMs, isSettled: false, attempt: undefined },
+        ...{ question, options, isLost: false, isSettled: false, attempt: undefined },
         settle: (outcome) => {
           request.isSettled = true;
           this.requests.delete(request);
@@ -146,8 +166,9 @@ export class WaitingRequests {
     return this.bus.isConnected('client');
   }
 
-  private timeoutOf({ timeoutMs }: Request, nowMs: number): number {
+  private timeoutOf({ options: { timeoutMs }, isLost }: Request, nowMs: number): number {
     if (timeoutMs !== undefined) return timeoutMs;
+    if (isLost) return probeTimeoutMs;
     const isUnheard = !this.hasHeard && this.unheardLosses >= maxUnheardLosses;
     return isUnheard ? unheardTimeoutMs : Math.ceil(2 * commonEndMs - (nowMs % commonEndMs));
   }
@@ -158,7 +179,7 @@ export class WaitingRequests {
     const cohort = this.cohort();
     const nowMs = this.clock.nowMs();
     const timeoutMs = this.timeoutOf(request, nowMs);
-    const node = this.nodes.one();
+    const node = (request.attempt === undefined ? request.options.node : undefined) ?? this.nodes.one();
     try {
       const { subject, payload, headers } = request.question.message(timeoutMs, cohort.subject, node);
       const number = ++this.lastNumber;
@@ -256,6 +277,7 @@ export class WaitingRequests {
       lost.push(attempt);
     }
     const left = lost.filter(isMissed);
+    for (const { request } of left) noteLost(request);
     if (left.length > 0) void this.nodes.doubt().then(() => this.sendAgain(left));
   }
 

@@ -50,6 +50,8 @@ export type ChangePage = {
   readonly resetReason?: ResetReason;
   /** Of an answer for another site: how the bucket merges, and that values are as nodes keep them. */
   readonly merge?: string;
+  /** The node hears no leader of a watched shard. A node of release 0.2 does not say so. */
+  readonly lacksLeader?: true;
 };
 
 export type WatchAsked = Watched & {
@@ -175,6 +177,7 @@ function protobufPage(message: BusMessage, subject: string, bucket: string): Cha
     isCaughtUp: answer.caughtUp ?? false,
     isReset: answer.reset ?? false,
     ...reasonIn(answer.resetReason),
+    ...(answer.noLeader === true && { lacksLeader: true }),
     ...(answer.merge && { merge: answer.merge }),
   };
 }
@@ -200,6 +203,7 @@ function jsonPage(message: BusMessage, subject: string): ChangePage {
     since: typeof since === 'string' ? since : '',
     isCaughtUp: page.caughtUp === true,
     isReset: page.reset === true,
+    ...(page.noLeader === true && { lacksLeader: true }),
     ...reasonIn(page.resetReason),
   };
 }

@@ -61,6 +61,7 @@ export function prepareWatch(
       since,
       timeoutMs,
       isFresh,
+      hasBeat: beat !== undefined,
       isForSite,
       settled,
       pages,
@@ -133,13 +134,14 @@ class EventPage implements EventSink<Answer> {
     return Buffer.from(`${JSON.stringify({ op, ...bytesField('key', key), ...shown, ...facts, ...expiry })},`);
   }
 
-  finish({ since, isCaughtUp: caughtUp, isReset, resetReason, merge }: WatchAnswer): Answer {
+  finish({ since, isCaughtUp: caughtUp, isReset, resetReason, merge, lacksLeader, otherNodes }: WatchAnswer): Answer {
     const headers = headersOf(this.form);
     const rest = {
       since,
       caughtUp,
       ...(isReset ? { reset: true, resetReason } : {}),
       ...(merge === undefined ? {} : { merge }),
+      ...(lacksLeader === true && { noLeader: true, otherNodes: [...(otherNodes ?? [])] }),
     };
     if (this.form === 'protobuf') {
       return { payload: Buffer.concat([...this.pieces, encodePublicAnswer('KvWatchAnswer', rest)]), headers };

@@ -5,6 +5,7 @@
  * Invariants:
  * 1. Of each shard everything up to `revision` was told to `onChanges`, in order, once it is known; or `onGap` said that some was not.
  * 2. A revision never falls. Where a shard's does, or its history is another one, the feed takes nothing more and calls `onRewound`.
+ * 3. When a shard that was heard becomes lost, `onLost` is called.
  */
 import type { BucketId, Clock, NodeId, ShardId, Timer } from '../base/index.js';
 import type { Change } from '../kv/index.js';
@@ -17,15 +18,18 @@ import { changesAfter, noneRecent, type Recent, RecentChanges } from './recent-c
 const waitMs = 1000;
 /** Where no leader is known, or it does not answer. */
 const retryMs = 50;
-/** A shard of which nothing was heard for longer may have changed. */
-const maxSilenceMs = 3000;
+/** A shard is lost when its leader was silent for so long, whatever became of the requests to it. */
+const maxSilenceMs = 2200;
+/** It is lost sooner, so long after a request has failed. A transfer of leadership takes less, and so does a retry after one lost message. */
+const graceMs = 600;
 
 export type ShardFeed = {
   readonly shardId: ShardId;
   revision: number;
   /** All up to `revision` is known. */
   isKnown: boolean;
-  heardMs: number;
+  /** From then on the shard is lost: it may have changes that this node does not hear of. */
+  lostMs: number;
   /** Begun anew where something was lost. */
   recent: Recent;
   /** The shard's own, as of `revision` or later. */
@@ -48,6 +52,7 @@ export type BucketFeedParts = {
   readonly onGap: (shard: ShardFeed, known: number) => void;
   /** What is known here is not of the history that a shard has now. */
   readonly onRewound: () => void;
+  readonly onLost: (shard: ShardFeed) => void;
 };
 
 export class BucketFeed {
@@ -61,6 +66,9 @@ export class BucketFeed {
   /** Somebody else leads them now. */
   private readonly moved = new Set<ShardFeed>();
   private timer: Timer | undefined;
+  /** Due when the next shard would be lost. */
+  private alarm: { readonly atMs: number; readonly timer: Timer } | undefined;
+  private lookedMs = Number.NEGATIVE_INFINITY;
   private isStopped = false;
   private onKnown: (() => void)[] = [];
   /** How many came. */
@@ -74,22 +82,29 @@ export class BucketFeed {
       shardId,
       revision: 0,
       isKnown: false,
-      heardMs: Number.NEGATIVE_INFINITY,
+      lostMs: parts.clock.nowMs() + graceMs,
       recent: noneRecent(0),
       failoverLog: FailoverLog.initial,
       overtakenMs: undefined,
     }));
     this.byId = new Map(this.shards.map((shard) => [shard.shardId, shard]));
+    this.lookBy(parts.clock.nowMs() + graceMs);
     this.pump();
   }
 
   stop(): void {
     this.isStopped = true;
     this.timer?.cancel();
+    this.alarm?.timer.cancel();
+    this.tellNews();
+  }
+
+  private tellNews(): void {
+    this.answers++;
     for (const done of this.onKnown.splice(0)) done();
   }
 
-  /** Resolves when there are more answers than those, or the time is over. */
+  /** Resolves when there are more answers than those, a shard is lost, or the time is over. */
   nextNews(forMs: number, answers = this.answers): Promise<void> {
     if (this.answers > answers) return Promise.resolve();
     return new Promise((resolve) => {
@@ -102,8 +117,34 @@ export class BucketFeed {
   }
 
   /** Whether the shard's leader was heard lately. */
-  isHeard({ isKnown, heardMs }: ShardFeed): boolean {
-    return isKnown && !this.isRewound && this.parts.clock.nowMs() - heardMs <= maxSilenceMs;
+  isHeard(shard: ShardFeed): boolean {
+    return shard.isKnown && !this.isRewound && !this.isLost(shard);
+  }
+
+  isLost({ lostMs }: ShardFeed): boolean {
+    return this.parts.clock.nowMs() >= lostMs;
+  }
+
+  private lookBy(atMs: number): void {
+    if (this.isStopped || atMs >= (this.alarm?.atMs ?? Number.POSITIVE_INFINITY)) return;
+    const { clock } = this.parts;
+    this.alarm?.timer.cancel();
+    this.alarm = { atMs, timer: clock.after(Math.max(1, atMs - clock.nowMs()), () => this.lookForLost()) };
+  }
+
+  private lookForLost(): void {
+    const nowMs = this.parts.clock.nowMs();
+    const lost = this.shards.filter(({ lostMs }) => lostMs > this.lookedMs && lostMs <= nowMs);
+    this.lookedMs = nowMs;
+    this.alarm = undefined;
+    for (const { lostMs } of this.shards) if (lostMs > nowMs) this.lookBy(lostMs);
+    for (const shard of lost) this.parts.onLost(shard);
+    if (lost.length > 0) this.tellNews();
+  }
+
+  private expect(shard: ShardFeed, lostMs: number): void {
+    shard.lostMs = lostMs;
+    this.lookBy(lostMs);
   }
 
   /** Every change of the bucket in the shard after a revision; undefined: not all are known here. */
@@ -186,13 +227,22 @@ export class BucketFeed {
     const question = { shards };
     this.underWay.set(node, question);
     for (const shard of shards) this.asked.set(shard, node);
+    // A leader that was not heard lately is to respond at once: that ends the doubt, or shows sooner that it is silent.
     const request = {
       ...questionAbout(shards),
-      ...{ waitMs, isFresh: false, removals: false, isOver: false, bucketId },
+      ...{
+        waitMs: shards.every((shard) => this.canWait(shard)) ? waitMs : 0,
+        isFresh: false,
+        removals: false,
+        isOver: false,
+        bucketId,
+      },
     };
     const answer = await questions.ask(node, request);
     if (this.isStopped) return;
     this.takeAll(request, answer?.shards);
+    const heardUntilMs = this.parts.clock.nowMs() + maxSilenceMs;
+    for (const shard of shards) if (answer?.notLed.includes(shard.shardId) === false) this.expect(shard, heardUntilMs);
     // A later question has these shards as well.
     const isLast = this.underWay.get(node) === question;
     if (isLast) {
@@ -202,9 +252,13 @@ export class BucketFeed {
       this.noteLeaders(node, asked, answer);
       for (const shard of asked) this.asked.delete(shard);
     }
-    this.answers++;
-    for (const done of this.onKnown.splice(0)) done();
+    this.tellNews();
     if (isLast) this.pump();
+  }
+
+  /** The shard is not lost before a request that waits for changes is answered. */
+  private canWait({ isKnown, lostMs }: ShardFeed): boolean {
+    return isKnown && lostMs - this.parts.clock.nowMs() > waitMs + graceMs / 2;
   }
 
   private noteLeaders(
@@ -217,9 +271,11 @@ export class BucketFeed {
     for (const shard of shards) {
       const at = answer === undefined ? -1 : answer.notLed.indexOf(shard.shardId);
       if (answer !== undefined && at < 0) {
-        shard.heardMs = nowMs;
         leaders.noteRight(shard.shardId, node);
-      } else leaders.noteWrong(shard.shardId, node, (answer?.leaders[at] || undefined) as NodeId | undefined);
+        continue;
+      }
+      if (nowMs + graceMs < shard.lostMs) this.expect(shard, nowMs + graceMs);
+      leaders.noteWrong(shard.shardId, node, (answer?.leaders[at] || undefined) as NodeId | undefined);
     }
   }
 

@@ -15,7 +15,7 @@ export type FoundValue = {
 /** Whoever could not wait for a value comes back for it. */
 const keptReadMs = 500;
 
-export type BucketWatchParts = Omit<BucketFeedParts, 'onChanges' | 'onGap' | 'bucketId'> &
+export type BucketWatchParts = Omit<BucketFeedParts, 'onChanges' | 'onGap' | 'onLost' | 'bucketId'> &
   Pick<AudiencesParts, 'onWoken'> & {
     readonly client: Pick<RingraftClient, 'getMany'>;
     readonly bucket: MapBucket;
@@ -42,6 +42,8 @@ export class BucketWatch {
       bucketId: parts.bucket.id,
       onChanges: (shard, changes) => this.audiences.onChanges(shard, changes),
       onGap: (shard, known) => this.audiences.onGap(shard, known),
+      // Requests for keys of other shards go back to waiting.
+      onLost: (shard) => this.audiences.onGap(shard, shard.revision),
     });
   }
 

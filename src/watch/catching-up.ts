@@ -47,8 +47,8 @@ export class CatchingUp {
         );
       } catch (error) {
         const isLast = this.standing.leftMs === 0;
-        if (!isPassing(error) || (isLast && this.standing.isNew && this.standing.question.events.count === 0))
-          throw error;
+        const { isNew, question, patience } = this.standing;
+        if (!isPassing(error) || (isLast && isNew && question.events.count === 0 && !patience.lacksLeader)) throw error;
         if (isLast) return false;
       }
       await this.standing.rest();

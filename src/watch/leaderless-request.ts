@@ -25,6 +25,7 @@ import { ringHash } from '../ring/index.js';
 import type { ResetReason } from '../wire/index.js';
 import type { ShardAt } from './bucket-watch.js';
 import type { Listener } from './listeners.js';
+import { minHoldMs } from './patience.js';
 import type { AnsweredQuestion, WatchAnswer, WatchEvent } from './standing.js';
 import { leaderlessVersion, partsOfToken, withIdentity } from './token.js';
 
@@ -115,6 +116,8 @@ export class LeaderlessRequest {
   private resetReason: ResetReason | undefined;
   /** The token has an identity, and it is not known yet whether the cluster has all that the token has seen. */
   private isUnproven = false;
+  /** When the first of the searches began that have found no replica of some shard since. */
+  private failingSinceMs: number | undefined;
 
   constructor(
     private readonly parts: LeaderlessRequestParts,
@@ -190,9 +193,12 @@ export class LeaderlessRequest {
     return { bucketId: this.question.bucket.id, ...this.question.selection };
   }
 
-  private find(after: Buffer | undefined): ReturnType<WatchedCopies['find']> {
+  private async find(after: Buffer | undefined): ReturnType<WatchedCopies['find']> {
     const shards = this.shards.map((shardId) => ({ shardId, seen: this.seen.get(shardId) ?? noContext }));
-    return this.parts.copies.find({ keys: this.keys, shards, after });
+    const beganMs = this.parts.clock.nowMs();
+    const found = await this.parts.copies.find({ keys: this.keys, shards, after });
+    this.failingSinceMs = found.shards.length < shards.length ? (this.failingSinceMs ?? beganMs) : undefined;
+    return found;
   }
 
   /** Whether the token has seen writes that the cluster has lost. Only copies that lack some of them give cause to ask the other nodes. */
@@ -210,13 +216,17 @@ export class LeaderlessRequest {
     return new Promise((resolve) => this.parts.clock.after(Math.min(retryMs, this.leftMs), resolve));
   }
 
-  /** Some shard's copies do not answer. */
+  /** Some shard's copies do not answer. The request is given up soon, since another node may reach them. */
   private async without(): Promise<WatchAnswer | undefined> {
-    if (this.leftMs > 0) {
+    const { since, events, hasBeat } = this.question;
+    const hasToken = since !== undefined || events.count > 0;
+    const nowMs = this.parts.clock.nowMs();
+    const isGivenUp = (hasToken || hasBeat === true) && nowMs - (this.failingSinceMs ?? nowMs) >= minHoldMs;
+    if (this.leftMs > 0 && !isGivenUp) {
       await this.rest();
       return undefined;
     }
-    if (this.question.since !== undefined || this.question.events.count > 0) return this.told(false);
+    if (hasToken) return { ...this.told(false), lacksLeader: true };
     throw new RingraftError('NO_LEADER', 'no node that has a copy of a shard answers');
   }
 

@@ -19,6 +19,7 @@ import type { ShardFeed } from './bucket-feed.js';
 import type { BucketWatch, ShardAt } from './bucket-watch.js';
 import type { ChangeQuestions } from './change-questions.js';
 import type { Leaders } from './leaders.js';
+import { Patience } from './patience.js';
 import { afterSplits } from './split-places.js';
 import { decodePlace, encodePlace, hasIdentity, type Identity, newestOf, type Reading } from './token.js';
 import { TokenProof } from './token-proof.js';
@@ -64,6 +65,10 @@ export type WatchAnswer = {
   readonly resetReason?: ResetReason | undefined;
   /** Of an answer for another site: how the bucket merges. */
   readonly merge?: string;
+  /** This node hears no leader of a watched shard, or no replica in a leaderless bucket. Another node may. */
+  readonly lacksLeader?: boolean;
+  /** With `lacksLeader`: some nodes that the watcher can ask instead. */
+  readonly otherNodes?: readonly string[];
 };
 
 export type WatchQuestion<Message = unknown> = {
@@ -74,6 +79,8 @@ export type WatchQuestion<Message = unknown> = {
   readonly timeoutMs: number;
   /** What was committed when it was asked is in the answer before it says `isCaughtUp`. */
   readonly isFresh: boolean;
+  /** The watcher asks again by itself, so even a request that has no token yet may be given up before its time-out. */
+  readonly hasBeat?: boolean | undefined;
   /** Another site that writes the bucket as well is told what keys hold, as nodes keep it. */
   readonly isForSite?: boolean;
   /** With `isForSite`: up to here every node of the other site has everything. */
@@ -117,7 +124,7 @@ const retryMs = 50;
 
 export class Standing {
   readonly shards: readonly ShardFeed[];
-  private readonly endsMs: number;
+  readonly patience: Patience;
   /** By the place of a shard among these: see `Place`. */
   since: number[];
   ahead: number[];
@@ -145,7 +152,8 @@ export class Standing {
     const { shards } = watch.feed;
     const only = selection.isExact ? shardAt(ringHash(selection.prefix)) : undefined;
     this.shards = only === undefined ? shards : shards.filter(({ shardId }) => shardId === only);
-    this.endsMs = clock.nowMs() + question.timeoutMs;
+    const held = { timeoutMs: question.timeoutMs, hasWaited: woken !== undefined, hasBeat: question.hasBeat === true };
+    this.patience = new Patience(clock, watch.feed, this.shards, held);
     this.since = this.shards.map((shard) => (woken === undefined ? 0 : (woken.get(shard) ?? shard.revision)));
     this.ahead = [...this.since];
     this.isTold = woken !== undefined;
@@ -174,8 +182,7 @@ export class Standing {
   }
 
   get leftMs(): number {
-    const { clock, watch } = this.parts;
-    return watch.isReleased ? 0 : Math.max(0, this.endsMs - clock.nowMs());
+    return this.parts.watch.isReleased ? 0 : this.patience.leftMs;
   }
 
   rest(): Promise<void> {

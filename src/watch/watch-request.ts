@@ -48,8 +48,10 @@ export class WatchRequest {
 
   /** undefined: the watcher waits. */
   async answer(): Promise<WatchAnswer | undefined> {
-    const answer = await this.findAnswer();
-    return answer && this.standing.named(answer);
+    const found = await this.findAnswer();
+    const answer = found && (await this.standing.named(found));
+    const isPartial = answer?.isCaughtUp === false && this.standing.patience.lacksLeader;
+    return isPartial ? { ...answer, lacksLeader: true } : answer;
   }
 
   private async findAnswer(): Promise<WatchAnswer | undefined> {
@@ -58,6 +60,9 @@ export class WatchRequest {
       throw this.noLeader(proof.unproven);
     if (unsure.length > 0 && !(await this.standing.reachNow(unsure))) throw this.noLeader(unsure);
     if (this.standing.isNew && !(await this.catchingUp.begin())) throw this.noLeader();
+    const { patience } = this.standing;
+    // From here on there is a token to answer with.
+    patience.mayGiveUp = true;
     const { isFresh, events } = question;
     if (isFresh) {
       this.unreached = this.standing.places;
@@ -66,7 +71,10 @@ export class WatchRequest {
     }
     for (;;) {
       if (!proof.isComplete) await this.prove(this.standing.reading !== undefined);
-      if (this.standing.reading !== undefined && !(proof.isComplete && (await this.catchingUp.read()))) {
+      if (
+        this.standing.reading !== undefined &&
+        !(proof.isComplete && (await patience.unlessGivenUp(this.catchingUp.read())))
+      ) {
         return this.standing.told(false);
       }
       // What there is to tell of other shards does not wait for a leader.

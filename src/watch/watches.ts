@@ -24,6 +24,7 @@ const maxReads = 8;
 const maxBeginners = 16;
 const beginnersPatienceMs = 100;
 const keptMs = 60_000;
+const maxOtherNodes = 4;
 const sweepMs = 10_000;
 
 /** Where shards lie. */
@@ -74,6 +75,7 @@ export class Watches {
   private readonly leaders: Leaders;
   private readonly buckets = new Map<number, WatchRequestParts>();
   private reads = 0;
+  private referrals = 0;
   private readonly queue: (() => void)[] = [];
   private timer: Timer | undefined;
   private isStopped = false;
@@ -159,7 +161,7 @@ export class Watches {
       const hasLineage = pages.hasLineage === true && question.isForSite !== true;
       const identity = hasLineage ? identityIn(this.parts.map.current, bucket.id) : undefined;
       this.answerLeaderless({ ...question, bucket, events, identity, foreign })
-        .then((answer) => events.finish(this.counted(answer)))
+        .then((answer) => events.finish(this.withOtherNodes(this.counted(answer))))
         .then(
           (message) => asker.answer(message),
           (error) => asker.fail(error),
@@ -169,10 +171,10 @@ export class Watches {
     const parts = this.partsOf(bucket);
     const { clock } = this.parts;
     const endsMs = clock.nowMs() + timeoutMs;
-    const { since, isFresh } = question;
+    const { since, isFresh, hasBeat } = question;
     const audience = new Audience(selection, pages, [{ endsMs, asker: asker as Asker }]);
     const serve = (): Promise<void> =>
-      this.serve(parts, audience, { since, timeoutMs: Math.max(0, endsMs - clock.nowMs()), isFresh, foreign });
+      this.serve(parts, audience, { since, timeoutMs: Math.max(0, endsMs - clock.nowMs()), isFresh, foreign, hasBeat });
     // Who has no token reads everything there is.
     if (since === undefined) this.pace.begin(serve);
     else void serve();
@@ -182,7 +184,13 @@ export class Watches {
   private async serve(
     parts: WatchRequestParts,
     audience: Audience,
-    { since, timeoutMs, isFresh, foreign }: Pick<AnsweredQuestion, 'since' | 'timeoutMs' | 'isFresh' | 'foreign'>,
+    {
+      since,
+      timeoutMs,
+      isFresh,
+      foreign,
+      hasBeat,
+    }: Pick<AnsweredQuestion, 'since' | 'timeoutMs' | 'isFresh' | 'foreign' | 'hasBeat'>,
     woken?: Woken,
   ): Promise<void> {
     const { watch, clock } = parts;
@@ -198,6 +206,7 @@ export class Watches {
         since,
         timeoutMs,
         isFresh,
+        hasBeat,
         events,
         woken,
         foreign,
@@ -208,13 +217,13 @@ export class Watches {
       });
       const answer = await request.answer();
       if (answer === undefined) return;
-      const message = events.finish(this.counted(answer, waiters.length));
+      const message = events.finish(this.withOtherNodes(this.counted(answer, waiters.length)));
       for (const { asker } of waiters) asker.answer(message);
     } catch (error) {
       const leftMs = timeoutMs - (clock.nowMs() - beganMs);
       // Nothing was told yet, and the shards are others now, or have another history.
       if (woken === undefined && leftMs > 0 && isPassing(error) && this.isOutdated(watch)) {
-        await this.serve(this.partsOf(watch.bucket), audience, { since, timeoutMs: leftMs, isFresh, foreign });
+        await this.serve(this.partsOf(watch.bucket), audience, { since, timeoutMs: leftMs, isFresh, foreign, hasBeat });
       } else for (const { asker } of waiters) asker.fail(error);
     } finally {
       watch.users--;
@@ -225,6 +234,16 @@ export class Watches {
   private counted(answer: WatchAnswer, watchers = 1): WatchAnswer {
     if (answer.resetReason !== undefined) this.parts.own.countResets?.(answer.resetReason, watchers);
     return answer;
+  }
+
+  /** Each response names other ones, so that a watcher comes to try all nodes of a large cluster. */
+  private withOtherNodes(answer: WatchAnswer): WatchAnswer {
+    if (answer.lacksLeader !== true) return answer;
+    const { map, nodeId } = this.parts;
+    const nodes = new Set(map.layout.shards.flatMap((shardId) => map.replicasOf(shardId)));
+    const others = [...nodes].filter((node) => node !== nodeId);
+    const first = this.referrals++ % Math.max(1, others.length);
+    return { ...answer, otherNodes: [...others.slice(first), ...others.slice(0, first)].slice(0, maxOtherNodes) };
   }
 
   private isOutdated({ feed, bucket }: BucketWatch): boolean {

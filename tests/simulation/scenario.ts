@@ -126,8 +126,8 @@ export class Scenario {
         raft: usualTimings,
       }),
     );
-    const map = options.level === undefined ? founding : { ...founding, level: options.level };
-    this.map = options.isLeaderless === true ? withBuckets(map, bucketsWith(2, 2)) : map;
+    const map = options.isLeaderless === true ? withBuckets(founding, bucketsWith(2, 2)) : founding;
+    this.map = options.level === undefined ? map : { ...map, level: options.level };
     const settings: NodeSettings = {
       raft: { ...usualRaft, ...options.raft },
       limits: { ...usualLimits, ...options.limits },

@@ -12,12 +12,18 @@ import type { Scenario } from './scenario.js';
 import { scenarioBucket } from './scenario-client.js';
 import type { SimNode } from './sim-node.js';
 
+const identities = { cluster: '00000000000000c1', buckets: { 1: '00000000000000b1' }, removed: [] };
+
 /** Starts the API of a running node, as `main.ts` does. */
 export async function serve(s: Pick<Scenario, 'wait' | 'world'>, { id, life, endpoint: bus, host }: SimNode) {
   if (life === undefined || bus === undefined || host === undefined) throw new Error(`${id} is not running`);
   const named = { cluster: 'sim', clock: life.clock };
   const client = await s.wait(connectClient(bus, { ...named, random: s.world.fork(), door: host.door }));
-  const parts = { own: host.changes, map: host.homes, copies: host.watchedCopies };
+  // Only a manager gives out identities. Without them a scenario of bare hosts would have the tokens of release 0.2.
+  const { homes } = host;
+  const current = { get: () => ({ lineage: identities, ...homes.current }) };
+  const map: typeof homes = Object.create(homes, { current });
+  const parts = { own: host.changes, map, copies: host.watchedCopies };
   const watches = new Watches({ ...named, ...parts, bus, client, nodeId: id });
   host.onBuckets = () => watches.onMap();
   startService(bus, client, { ...named, prefix: 'kv', version: '0', nodeId: id, watches });

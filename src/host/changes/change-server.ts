@@ -7,8 +7,9 @@
  * 2. What is told of a shard is all that was applied after what the asker knows, up to the revision in the answer; or it says that some of
  *    it is forgotten.
  * 3. Nothing is told of a shard that lies otherwise in the asker's map: its revisions would be taken for those of the other half.
+ * 4. A leader that hears no quorum answers that it does not lead: its silence would be taken for "nothing has changed".
  */
-import type { BucketId, Clock, Logger, ShardId } from '../../base/index.js';
+import type { BucketId, Clock, Logger, NodeId, ShardId } from '../../base/index.js';
 import type { Change, Removal, Store } from '../../kv/index.js';
 import { ringHash } from '../../ring/index.js';
 import type { Bus, BusMessage, BusSubscription } from '../../transport/index.js';
@@ -33,6 +34,7 @@ import type { Reads } from '../operations/reads.js';
 const maxWaitMs = 10_000;
 /** Less than whoever asks waits for. */
 const maxConfirmMs = 800;
+const quorumCheckEveryMs = 100;
 const maxRemovalsATime = 1000;
 /** After the last question somebody may still come back. */
 const watchedMs = 60_000;
@@ -68,6 +70,7 @@ export type ChangeServerParts = {
   readonly store: Store;
   readonly maps: LocalMap;
   readonly reads: Pick<Reads, 'confirm'>;
+  readonly peers: { lastHeardMs(node: NodeId): number };
 };
 
 export class ChangeServer {
@@ -77,6 +80,7 @@ export class ChangeServer {
   /** Something happened to one of their shards in this turn. */
   private readonly stirred = new Set<Question>();
   private askedMs = Number.NEGATIVE_INFINITY;
+  private quorumCheckDueMs = Number.NEGATIVE_INFINITY;
   readonly counters = { changeQuestions: 0, watchResetsExpired: 0, watchResetsReplaced: 0, watchResetsDiverged: 0 };
 
   constructor(private readonly parts: ChangeServerParts) {}
@@ -121,7 +125,16 @@ export class ChangeServer {
 
   private ledGroup(shardId: number): Group | undefined {
     const group = this.parts.groups.get(shardId as ShardId);
-    return group?.isReadable === true && group.raft.isLeader ? group : undefined;
+    return group?.isReadable === true && group.raft.isLeader && this.hearsQuorum(group) ? group : undefined;
+  }
+
+  private hearsQuorum({ raft, nodes }: Group): boolean {
+    const { clock, peers } = this.parts;
+    const nowMs = clock.nowMs();
+    return raft.hearsQuorum((replica) => {
+      const node = nodes.get(replica);
+      return node === undefined ? Number.POSITIVE_INFINITY : nowMs - peers.lastHeardMs(node);
+    });
   }
 
   private liesAsAsked(shardId: ShardId, { shardCount = 0 }: ChangesRequest): boolean {
@@ -226,6 +239,13 @@ export class ChangeServer {
   check(nowMs: number): void {
     for (const question of [...this.waiting]) {
       if (question.dueMs <= nowMs) this.end(question, this.found(question));
+    }
+    if (nowMs >= this.quorumCheckDueMs) {
+      this.quorumCheckDueMs = nowMs + quorumCheckEveryMs;
+      for (const [shardId, questions] of [...this.byShard]) {
+        if (this.ledGroup(shardId) !== undefined) continue;
+        for (const question of [...questions]) this.end(question, this.found(question));
+      }
     }
     if (nowMs - this.askedMs > watchedMs) this.parts.store.rememberValues(false);
   }

@@ -6,12 +6,13 @@ import test from '#ava';
 import type { Ask } from '../../../src/kvm/asking.js';
 import { errorOf } from '../../../src/kvm/errors.js';
 import { keyFilter } from '../../../src/kvm/keys.js';
+import { WatchRequests } from '../../../src/kvm/watch-requests.js';
 import { beginWatch, type Told, watched } from '../../../src/kvm/watching.js';
 
 type Asked = Parameters<Ask>[0];
 
 /** Answers in order; after the last one the connection is closed. An error is thrown. */
-async function watch(answers: readonly (object | Error)[], filter = '>') {
+async function watch(answers: readonly (object | Error)[], filter = '>', liveNode?: string) {
   const asked: Asked[] = [];
   const ask: Ask = async (question) => {
     const answer = answers[asked.length];
@@ -22,8 +23,9 @@ async function watch(answers: readonly (object | Error)[], filter = '>') {
   };
   const keys = keyFilter(filter, (key) => key);
   const told: Told[] = [];
-  const beginning = await beginWatch(ask, keys, false);
-  for await (const one of watched(ask, keys, beginning, new AbortController().signal, () => {})) told.push(one);
+  const requests = new WatchRequests(ask, keys, async () => liveNode);
+  const beginning = await beginWatch(requests, false);
+  for await (const one of watched(requests, keys, beginning, new AbortController().signal, () => {})) told.push(one);
   return {
     asked,
     told: told.map(({ operation, rawKey, revision }) => `${operation} ${rawKey} ${revision}`),
@@ -76,6 +78,26 @@ test('each request goes on where the last answer ended, also after one that was 
       ['k.2', true, 0],
     ],
   );
+});
+
+test('a watch leaves a node that hears no leader, and stays with the first that does', async (t) => {
+  const givenUp = { events: [], since: '2', caughtUp: false, noLeader: true, otherNodes: ['n2', 'n3'] };
+  const changed = { events: [put('a', 1)], since: '3', caughtUp: true };
+  const { asked, told } = await watch([{ events: [], since: '1', caughtUp: true }, givenUp, givenUp, changed, changed]);
+  t.deepEqual(told, ['PUT a 1']);
+  t.deepEqual(
+    asked.slice(1).map(({ operation, node = 'any' }) => `${operation} ${node}`),
+    ['watch any', 'watch-at n2', 'watch-at n3', 'watch any', 'watch-at n3'],
+  );
+});
+
+test('a request that waits is missed within 3 s, and goes to a node that answers', async (t) => {
+  const first = { events: [], since: '1', caughtUp: true };
+  const changed = { events: [put('a', 1)], since: '2', caughtUp: true };
+  const { asked, told } = await watch([first, new Error('timeout'), changed, new Error('timeout')], '>', 'n2');
+  t.deepEqual(told, ['PUT a 1']);
+  t.like(asked[1], { timeoutMs: 2000, lateMs: 200 });
+  t.like(asked[2], { operation: 'watch-at', node: 'n2' });
 });
 
 test('an error that would come again ends the watch', async (t) => {

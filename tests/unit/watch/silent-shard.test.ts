@@ -16,10 +16,14 @@ test('a value that cannot be read at the moment holds up nothing of other shards
   t.deepEqual(second.told, ['1 short 1']);
   t.false(second.isCaughtUp);
   t.true(second.tookMs <= 500, `${second.tookMs} ms`);
-  shards.clock.after(3000, () => shards.silent.clear());
-  const third = await shards.watch(second.since);
+  const givenUp = await shards.watch(second.since);
+  t.like(givenUp, { told: [], isCaughtUp: false, lacksLeader: true });
+  t.true(givenUp.tookMs >= 500 && givenUp.tookMs <= 700, `${givenUp.tookMs} ms`);
+  shards.silent.clear();
+  await shards.clock.advance(100);
+  const third = await shards.watch(givenUp.since);
   t.deepEqual(third.told, ['2 long 1']);
-  t.true(third.tookMs >= 3000 && third.tookMs <= readTimeoutMs + 500, `${third.tookMs} ms`);
+  t.true(third.tookMs <= readTimeoutMs + 500, `${third.tookMs} ms`);
   shards.watches.stop();
 });
 
@@ -52,7 +56,8 @@ test('who asks for what is committed hears meanwhile what there is, and that it 
   const third = await shards.watch(second.since, { isFresh: true, timeoutMs: 5000 });
   t.deepEqual(third.told, []);
   t.false(third.isCaughtUp);
-  t.is(third.tookMs, 5000);
+  t.true(third.lacksLeader);
+  t.true(third.tookMs >= 500 && third.tookMs <= 700, `${third.tookMs} ms`);
   shards.silent.clear();
   const fourth = await shards.watch(third.since, { isFresh: true, timeoutMs: 5000 });
   t.true(fourth.isCaughtUp);

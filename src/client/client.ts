@@ -230,7 +230,10 @@ export class Client extends AdministeredClient implements RingraftClient {
     }
     const asked = optionsIn(bucket, method, options);
     if (isPlain(asked)) return this.reading(bucket, method, key, options, asked);
-    return this.fromReplicas(bucket, method, key, options, asked);
+    const read = this.fromReplicas(bucket, method, key, options, asked);
+    // A leaderless bucket takes a read quorum without the level.
+    if (asked.readQuorum == null || asked.consistency === 'quorum') return read;
+    return read.catch((error: unknown) => this.refuse(error, bucket, method, key, value, options));
   }
 
   private refuse<T>(

@@ -14,7 +14,7 @@ import {
   systemPorts,
   untilReady,
 } from '../localhost/index.js';
-import { ContenderThread } from './locking/index.js';
+import { ContenderThread, lockBucketTtlMs } from './locking/index.js';
 import { type MergingName, mergeKindOf } from './merging/index.js';
 import type { Contend } from './workloads/index.js';
 
@@ -28,6 +28,8 @@ export type ChaosClusterOptions = {
   readonly merging: readonly MergingName[];
   /** Each node has its data on a small file system of its own, where that can be mounted: it can really be full. */
   readonly hasRealDisks: boolean;
+  /** The buckets of locks and watches have a TTL, history and a quota. */
+  readonly hasBucketLimits: boolean;
 };
 
 /** So small that a full disk is met within seconds. */
@@ -51,6 +53,17 @@ export const chaosBucket = 'chaos';
 /** Nobody but the writers of the watchers writes there. */
 export const watchedBucket = 'watched';
 
+const lockBucket = 'locks';
+
+/** Longer than the TTLs that the writers of the watched bucket give, and short enough that most keys expire during the run. */
+export const watchedBucketTtlMs = 6000;
+
+/** Each shard's part of the watched quota is reached now and then. That of the locks is not, or no client could enter a line. */
+const bucketLimitsOf = (shards: number) => ({
+  watched: { ttlMs: watchedBucketTtlMs, history: 4, maxBytes: Math.max(shards, 16) * 4096 },
+  locks: { ttlMs: lockBucketTtlMs, history: 4, maxBytes: shards * 1024 * 1024 },
+});
+
 export class ChaosCluster {
   readonly ground: FaultGround;
 
@@ -66,6 +79,7 @@ export class ChaosCluster {
   static async start(options: ChaosClusterOptions): Promise<ChaosCluster> {
     const { directory, nodes, replication, shards, backend, merging } = options;
     const leaderless = merging.map((name, at) => ({ name, id: at + 2, mode: 'leaderless', merge: mergeKindOf[name] }));
+    const limits = options.hasBucketLimits ? bucketLimitsOf(shards) : undefined;
     mkdirSync(directory, { recursive: true });
     const configPath = join(directory, 'cluster.config.json');
     const config = {
@@ -73,7 +87,12 @@ export class ChaosCluster {
       shards,
       replication,
       nodes: Array.from({ length: nodes }, (_, at) => ({ id: `n${at + 1}`, zone: `z${at + 1}` })),
-      buckets: [{ name: chaosBucket, id: 1 }, ...leaderless, { name: watchedBucket, id: merging.length + 2 }],
+      buckets: [
+        { name: chaosBucket, id: 1 },
+        ...leaderless,
+        { name: watchedBucket, id: merging.length + 2, ...limits?.watched },
+        { name: lockBucket, id: merging.length + 3, ...limits?.locks },
+      ],
       wal: { segmentBytes },
       management: { downAfterMs },
     };
@@ -109,7 +128,7 @@ export class ChaosCluster {
   contend(timeoutMs: number): Contend {
     return (host, work, ports) => {
       const { servers, cluster } = this.requestOf(host, timeoutMs);
-      return ContenderThread.start({ servers, cluster, bucket: chaosBucket, timeoutMs }, work, ports);
+      return ContenderThread.start({ servers, cluster, bucket: lockBucket, timeoutMs }, work, ports);
     };
   }
 

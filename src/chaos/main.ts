@@ -21,7 +21,7 @@ import type { RingraftClient } from '../client/index.js';
 import { type FaultKind, type FaultSpec, healAll, type Injection } from '../faults/index.js';
 import { colorsFor, exitCodes } from '../terminal/index.js';
 import { writeBallast } from './ballast.js';
-import { ChaosCluster, chaosBucket, watchedBucket } from './cluster.js';
+import { ChaosCluster, chaosBucket, watchedBucket, watchedBucketTtlMs } from './cluster.js';
 import { hangGuardMs, type Limits, limitsOf } from './limits.js';
 import { type MergingName, MergingRun } from './merging/index.js';
 import { type FaultWatch, Nemesis, type NemesisOptions } from './nemesis.js';
@@ -123,7 +123,11 @@ class Session {
       hosts: cluster.ground.nodes,
       connect: (host) => cluster.connect(host, this.limits.clientMs),
       bucket: chaosBucket,
-      watched: { name: watchedBucket, connect: (host) => cluster.connectForChanges(host, this.limits.clientMs) },
+      watched: {
+        name: watchedBucket,
+        ttlMs: this.flags.hasBucketLimits ? watchedBucketTtlMs : undefined,
+        connect: (host) => cluster.connectForChanges(host, this.limits.clientMs),
+      },
       contend: cluster.contend(this.limits.lockClientMs),
       speed,
       workloads,

@@ -21,6 +21,8 @@ export type ChaosFlags = {
   readonly backend: Backend;
   /** Probe writes a second, of each client to each shard: times of availability are as fine. */
   readonly probeRate: number;
+  /** Locks and watches use buckets with a TTL, history and a quota. */
+  readonly hasBucketLimits: boolean;
   readonly speed: SpeedMode;
   /** undefined: a temporary one, kept when something was found. */
   readonly directory: string | undefined;
@@ -42,6 +44,7 @@ export const chaosUsage = `npm run chaos -- [options]: breaks a real cluster whi
   --shards N        shards                                       [default: 16]
   --backend B       proxy, or netns (root)                       [default: proxy]
   --probe-rate N    probe writes a second, client and shard      [default: 3]
+  --bucket-limits   locks and watches use buckets with a TTL, history and a quota
   --speed MODE      enforce: a missed speed target fails the run [default: enforce]
                     report: it is only printed; the run waits up to 5 minutes for each condition, and goes on
                     until every kind of fault has had its turn. For CI and busy machines
@@ -95,6 +98,7 @@ export function parseChaosFlags(args: readonly string[], randomSeed: () => numbe
     shards: parseCount(values.shards ?? '16', '--shards', 1),
     backend,
     probeRate: parseCount(values['probe-rate'] ?? '3', '--probe-rate', 1),
+    hasBucketLimits: values['bucket-limits'] === true,
     speed,
     directory: values.directory,
     keep: values.keep === true,
@@ -131,6 +135,7 @@ function parse(args: readonly string[]) {
         shards: { type: 'string' },
         backend: { type: 'string' },
         'probe-rate': { type: 'string' },
+        'bucket-limits': { type: 'boolean' },
         speed: { type: 'string' },
         directory: { type: 'string' },
         keep: { type: 'boolean' },

@@ -2,6 +2,7 @@
 import { type Column, colorsFor, table } from '../terminal/index.js';
 import { probeKinds, type Share, type Side, sides, type WindowFigures } from './availability.js';
 import { type SpeedMode, speedTargets, type Wait, type Waited, waitNames } from './limits.js';
+import { lockBucketTtlMs } from './locking/index.js';
 import type { MergingResult } from './merging/index.js';
 import type { Violation, WorkloadName } from './operation.js';
 import { type KindFigures, type Spread, unavailabilityByKind, type Vacuous, vacuousWindows } from './unavailability.js';
@@ -160,13 +161,23 @@ function leaderlessPart(result: MergingResult, colors: typeof plain): string {
 const spreadText = (spread: Spread | null): string =>
   spread === null ? '-' : `${spread.median} / ${spread.p99} / ${spread.max}`;
 
-const watchesPart = ({ watchers, events, caughtUp, fresh, resets, behindMs }: WatchFigures): string =>
+const watchesPart = ({
+  watchers,
+  events,
+  caughtUp,
+  fresh,
+  resets,
+  expiries,
+  overQuota,
+  behindMs,
+}: WatchFigures): string =>
   `${count(watchers, 'watcher')} heard ${count(events, 'event')} and ${count(resets, 'reset')}, and had all that there was ` +
-  `${caughtUp} times, ${fresh} of them asked for.\nThey heard of writes after ${spreadText(behindMs)} ms.\n`;
+  `${caughtUp} times, ${fresh} of them asked for.\nThey heard of writes after ${spreadText(behindMs)} ms. ` +
+  `Expiries among the events: ${expiries}. Writes refused by a quota: ${overQuota}.\n`;
 
-const locksPart = ({ held, outlasted, uses, refusedUses }: LockFigures): string =>
-  `Locks were held ${held} times, ${outlasted} of them until the lease was over. ${refusedUses} of ${count(uses, 'use')} were refused, ` +
-  `since the next one had come.\n`;
+const locksPart = ({ held, outlasted, longHolds, uses, refusedUses }: LockFigures): string =>
+  `Locks were held ${held} times, ${outlasted} of them until the lease was over, ${longHolds} for more than ${lockBucketTtlMs} ms. ` +
+  `${refusedUses} of ${count(uses, 'use')} were refused, since the next one had come.\n`;
 
 function timesTable({ unavailability: kinds, watches }: ChaosResult, colors: typeof plain): string {
   if (Object.keys(kinds).length === 0) return '';

@@ -195,9 +195,16 @@ export class ChaosRun {
     const connections = new Map<string, ChangesConnection>();
     for (const host of hosts) connections.set(host, await watched.connect(host));
     return new Watches({
-      ...{ ground, connections, bucket: watched.name, rate: rates?.watch ?? defaultRates.watch },
+      ...{
+        ground,
+        connections,
+        bucket: watched.name,
+        bucketTtlMs: watched.ttlMs,
+        rate: rates?.watch ?? defaultRates.watch,
+      },
       nowMs: () => stampOf(clock, startedMs),
       record: (hearing) => this.recorder.line(hearing),
+      faults: () => this.started().availability.faults,
     });
   }
 

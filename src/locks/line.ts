@@ -171,7 +171,8 @@ export class Place {
     const provisional = this.entry;
     this.entry = this.entryAt(this.ticket);
     this.entryRevision = await this.put(this.entry, waitingValue);
-    await this.retry(() => keys.delete(bucket, provisional));
+    // A bucket with history would keep the versions of a key that is only deleted.
+    await this.retry(() => keys.delete(bucket, provisional, { purge: true }));
   }
 
   private async untilFirst(): Promise<void> {

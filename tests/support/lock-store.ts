@@ -2,7 +2,7 @@
  * One shard in memory with what locks need: leases, keys, scans and watches on a virtual clock. It counts each client's requests and the keys
  * that the client receives. As on a node, a scan lists its keys first and reads their values later.
  */
-import { pause, type Random, RingraftError, seededRandom } from '../../src/base/index.js';
+import { lowerBound, pause, type Random, RingraftError, seededRandom } from '../../src/base/index.js';
 import { type ScanItem, type ScanOptions, scanBounds, type WriteOptions } from '../../src/client/index.js';
 import type { LockParts } from '../../src/locks/index.js';
 import type { ChangePage, Watched, WatchedChange } from '../../src/requests/index.js';
@@ -17,20 +17,18 @@ export type Hooks = {
 };
 
 type Stored = { readonly value: Buffer; readonly revision: number; readonly lease: string | undefined };
-type Lease = { readonly revision: number; readonly ttlMs: number; untilMs: number };
+type Lease = { readonly revision: number; readonly ttlMs: number; readonly keys: string[]; untilMs: number };
 
 const leaseOver = (): RingraftError => new RingraftError('LEASE_OVER', 'there is no such lease');
-const matches = ({ prefix, isExact }: Watched, key: string): boolean =>
-  isExact ? key === prefix.toString() : key.startsWith(prefix.toString());
 
 export class LockStore {
   readonly clock = new VirtualClock();
   readonly random: Random = seededRandom(testSeed);
   readonly keys = new Map<string, Stored>();
   readonly leases = new Map<string, Lease>();
-  private readonly watchers = new Set<(change: WatchedChange) => void>();
+  private readonly watchers = new Set<(key: string, change: WatchedChange) => void>();
   private revision = 0;
-  private sortedKeys: readonly string[] | undefined;
+  private readonly sortedKeys: string[] = [];
   /** Every request fails with this. */
   failure: RingraftError | undefined;
   /** Watches report nothing, as at a node that is cut off. */
@@ -40,9 +38,9 @@ export class LockStore {
   write(key: string, value?: string | Uint8Array, lease?: string): number {
     const revision = ++this.revision;
     const bytes = value === undefined ? undefined : Buffer.from(value);
+    this.sortedKeys.splice(this.positionOf(key), this.keys.has(key) ? 1 : 0, ...(bytes === undefined ? [] : [key]));
     if (bytes === undefined) this.keys.delete(key);
     else this.keys.set(key, { value: bytes, revision, lease });
-    this.sortedKeys = undefined;
     const change = {
       op: bytes ? 'put' : 'del',
       key: Buffer.from(key),
@@ -50,13 +48,14 @@ export class LockStore {
       revision,
       expiresAtMs: 0,
     } as const;
-    for (const watcher of this.watchers) watcher(change);
+    for (const watcher of this.watchers) watcher(key, change);
     return revision;
   }
 
   endLease(name: string): void {
+    const keys = this.leases.get(name)?.keys ?? [];
     this.leases.delete(name);
-    for (const [key, { lease }] of this.keys) if (lease === name) this.write(key);
+    for (const key of keys) if (this.keys.get(key)?.lease === name) this.write(key);
   }
 
   /** Like a new leader, the store then gives every lease its full TTL. */
@@ -68,7 +67,7 @@ export class LockStore {
   }
 
   private grant(name: string, ttlMs: number): { readonly revision: number } {
-    const lease = { revision: ++this.revision, ttlMs, untilMs: this.clock.nowMs() + ttlMs };
+    const lease = { revision: ++this.revision, ttlMs, keys: [], untilMs: this.clock.nowMs() + ttlMs };
     this.leases.set(name, lease);
     const expire = (): void => {
       if (!this.leases.has(name)) return;
@@ -93,14 +92,18 @@ export class LockStore {
     if (ifRevision !== undefined && this.keys.get(key)?.revision !== ifRevision) {
       throw new RingraftError('CONFLICT', 'the key has another revision');
     }
+    this.leases.get(String(lease))?.keys.push(key);
     return { revision: this.write(key, value, String(lease)) };
+  }
+
+  private positionOf(key: string): number {
+    return lowerBound(this.sortedKeys.length, (at) => (this.sortedKeys[at] as string) < key);
   }
 
   private keysIn(options: ScanOptions): readonly string[] {
     const bounds = scanBounds(options);
     const [gte, lt] = [String(bounds?.gte), String(bounds?.lt)];
-    this.sortedKeys ??= [...this.keys.keys()].sort();
-    const found = this.sortedKeys.filter((key) => key >= gte && key < lt);
+    const found = this.sortedKeys.slice(this.positionOf(gte), this.positionOf(lt));
     return options.reverse === true ? found.reverse() : found;
   }
 
@@ -112,8 +115,8 @@ export class LockStore {
       return stored === undefined ? [] : [{ op: 'put', key: Buffer.from(key), expiresAtMs: 0, ...stored }];
     });
     let wake = (): void => {};
-    const watcher = (change: WatchedChange): void => {
-      if (!matches(watched, change.key.toString())) return;
+    const watcher = (key: string, change: WatchedChange): void => {
+      if (watched.isExact ? key !== prefix : !key.startsWith(prefix)) return;
       pending.push(change);
       wake();
     };

@@ -141,7 +141,9 @@ t.test('kvctl runs a command while it holds a lock', async (t) => {
   const held = await bucketAt(0).lock('job');
   const refused = await cluster.kvctl(['lock', 'job', '--wait', '300ms', '--', 'true']);
   t.match(refused, { code: 6, stderr: /others hold job/ });
+  t.equal((await cluster.kvctl(['lock', 'job', '--wait', '0'])).code, 6);
   await held.release();
+  t.equal((await cluster.kvctlProcess(['lock', 'job', '--wait', '0', '--', 'true'])).code, 0);
 });
 
 t.test('kvctl ends the command when the lock is lost, and passes signals on', async (t) => {
@@ -151,7 +153,8 @@ t.test('kvctl ends the command when the lock is lost, and passes signals on', as
     const begun = new Promise((resolve) => child.stdout.once('data', resolve));
     return { child, ended, begun };
   };
-  const lost = begin('lost', 'echo begun; exec sleep 60');
+  // Each `sleep` keeps the output open, so `ended` waits for them too.
+  const lost = begin('lost', '(sleep 3600 &); sh -c "echo begun; sleep 3600"; echo finished');
   await lost.begun;
   const { key } = await until('its lease is listed', async () => (await leasesOf('lost'))[0]);
   await cluster.output('lease', 'revoke', key);

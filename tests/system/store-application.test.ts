@@ -8,6 +8,7 @@ import { connect, json, text } from '../../src/store/index.js';
 import { kvctlPath, runProgram } from '../support/cluster.js';
 import { hangGuardMs } from '../support/hang-guard.js';
 import { SecureCluster } from '../support/secure-cluster.js';
+import { until } from '../support/until.js';
 
 t.setTimeout(hangGuardMs);
 
@@ -68,6 +69,17 @@ t.test('an application of a part of the keys', async (t) => {
     fields: { option: 'writeQuorum' },
   });
   await carts.update('web.7', (cart) => `${cart}, a chair`);
+  const name = `web.${'job'.repeat(400)}`;
+  const takers = [() => carts.lock(name), () => carts.elect(name, 'me'), () => carts.semaphore(name, 1)];
+  for (const take of takers) {
+    const first = await take();
+    const second = take();
+    await until('the second client waits', async () => (await carts.count({ prefix: `{${name}}/tickets/` })) > 1);
+    await first.release();
+    t.ok((await second).fencing > first.fencing);
+    await (await second).release();
+  }
+  await t.rejects(carts.lock('office.job'), { code: 'DENIED' });
   const listed: string[] = [];
   for await (const { key, value } of carts.scan({ prefix: 'web.' })) listed.push(`${key}: ${value}`);
   t.same(listed, ['web.7: a lamp, a chair']);

@@ -3,7 +3,7 @@
  *
  * 1. No two are sure of it at the same time (`locking/contender.ts` says what sure means), and of two who were the later one has the greater
  *    number. Nobody else was ever given the number.
- * 2. Whoever renews in time keeps it, or his place in line, and whoever has lost it is told.
+ * 2. A holder that renews in time keeps it, and a holder that has lost it is told. A waiter that loses its place takes a new one.
  * 3. What is guarded refuses nobody who is sure of the lock. All that it took is there, in order: each holder goes on from where the last one
  *    ended.
  * 4. Once all faults are over somebody gets it within the time that he gives it.
@@ -17,9 +17,6 @@ const isOf =
   <Op extends Locking['op']>(op: Op) =>
   (operation: LockOperation): operation is Of<Op> =>
     operation.call.op === op;
-
-/** In place of the code of an error: it was over though it had been renewed in time. */
-export const cutShort = 'CUT_SHORT';
 
 type Fault = readonly [what: string, ...operations: readonly LockOperation[]];
 
@@ -115,8 +112,8 @@ function* wrongRefusals(takes: readonly Of<'lock'>[]): Generator<Fault> {
   const last = new Map<string, Of<'lock'>[]>();
   for (const take of takes) {
     const { client, call, outcome } = take;
-    if (outcome.kind === 'failed' && outcome.code === cutShort) {
-      yield [`${client} waited and had renewed his place in time, and a node said that it is over`, take];
+    if (outcome.kind === 'failed' && outcome.code === 'LEASE_OVER') {
+      yield [`${client} lost its place in line, and did not take a new one`, take];
     }
     if (call.isLast === true) last.set(client, [...(last.get(client) ?? []), take]);
   }

@@ -6,6 +6,7 @@
  * 3. Whoever is told that he has caught up has each shard as it was at one moment: up to the newest revision that he heard of it he misses no
  *    change that is known. Where he asked for what was committed, he has all that was acknowledged before.
  * 4. In the end he holds what a scan finds.
+ * 5. In a bucket with a TTL, no key expires before its time, and the last scan finds none after its time. Clock jumps excuse both.
  *
  * Known are acknowledged writes, and what any watcher was told. An unknown write may have taken effect, or may yet.
  */
@@ -50,8 +51,17 @@ const isEvent = ({ call: { what } }: Hearing): boolean => what === 'put' || what
 const isPut = ({ call }: Operation): boolean => call.op === 'put' || (call.op === 'hear' && call.what === 'put');
 const mayHaveHappened = ({ outcome }: Operation): boolean =>
   outcome.kind === 'unknown' || (outcome.kind === 'ok' && outcome.found !== false);
-const mayRemove = ({ call }: Operation): boolean =>
-  call.op === 'delete' || (call.op === 'put' && call.ttlMs !== undefined);
+
+/** What decides when the keys of a bucket with a TTL expire. */
+export type Expiry = {
+  readonly bucketTtlMs: number;
+  readonly clockJumps: readonly { readonly fromMs: number; readonly toMs: number }[];
+};
+
+/** Nodes measure a TTL by the time of day and by stamps in the log. The run has a monotonic clock. */
+const clockToleranceMs = 250;
+
+const ttlOf = ({ call }: Operation): number | undefined => (call.op === 'put' ? call.ttlMs : undefined);
 
 /** What is known of the changes that were made. */
 class Known {
@@ -62,7 +72,11 @@ class Known {
   /** In the order in which they were acknowledged. */
   readonly acknowledged: readonly Operation[];
 
-  constructor(writes: readonly Operation[], heard: readonly Hearing[]) {
+  constructor(
+    writes: readonly Operation[],
+    heard: readonly Hearing[],
+    private readonly expiry: Expiry | undefined,
+  ) {
     for (const write of writes) {
       const same = this.writes.get(write.key) ?? [];
       this.writes.set(write.key, same);
@@ -87,6 +101,23 @@ class Known {
     return this.writes.get(key) ?? [];
   }
 
+  /** Whether the key may be gone at `atMs` because of this write. */
+  private mayRemove(write: Operation, atMs: number): boolean {
+    const { expiry } = this;
+    if (write.call.op !== 'put') return write.call.op === 'delete';
+    if (expiry === undefined) return ttlOf(write) !== undefined;
+    if (atMs + clockToleranceMs >= write.startMs + (ttlOf(write) ?? expiry.bucketTtlMs)) return true;
+    return expiry.clockJumps.some(({ fromMs, toMs }) => fromMs <= atMs && write.startMs <= toMs + clockToleranceMs);
+  }
+
+  /** Whether a scan found a value whose TTL had run out. After a clock jump, a shard's time may lag for the rest of the run. */
+  isOverdue({ call, startMs }: Hearing): boolean {
+    const { expiry } = this;
+    const put = this.byValue.get(call.value ?? '');
+    if (expiry === undefined || expiry.clockJumps.length > 0 || put?.outcome.kind !== 'ok') return false;
+    return startMs > put.endMs + (ttlOf(put) ?? expiry.bucketTtlMs) + clockToleranceMs;
+  }
+
   /** The write that an event tells of; else what is wrong with it. */
   originOf({ key, call, outcome, endMs }: Hearing): string | undefined {
     const revision = 'revision' in outcome ? outcome.revision : 0;
@@ -103,18 +134,24 @@ class Known {
       const isMade = before.some((write) => write.call.op === 'delete' && isOf(write));
       return isMade ? undefined : 'which nobody did';
     }
-    // Clocks may be wrong, so any time may be the right one.
-    const isLimited = before.some((write) => write.call.op === 'put' && mayRemove(write) && mayHaveHappened(write));
-    return isLimited ? undefined : 'where nothing had a time to live';
+    const isDue = (write: Operation): boolean => isPut(write) && mayHaveHappened(write) && this.mayRemove(write, endMs);
+    if (this.expiry === undefined) return before.some(isDue) ? undefined : 'where nothing had a time to live';
+    // The value that expired is that of the last acknowledged write before the event, or of a write with an unknown outcome.
+    const earlier = before.filter(
+      (write) => isAcknowledged(write) && mayHaveHappened(write) && revisionOf(write) < revision,
+    );
+    const last = earlier.toSorted((a, b) => revisionOf(a) - revisionOf(b)).slice(-1);
+    const unknown = before.filter((write) => write.outcome.kind === 'unknown');
+    return [...last, ...unknown].some(isDue) ? undefined : 'where no time to live had run out';
   }
 
   /** Somebody who knows only what there is need not know of this put any more. */
   mayBeGone(put: Operation, atMs: number): boolean {
     const own = put.call.op === 'hear' ? this.byValue.get(put.call.value ?? '') : put;
-    if (own !== undefined && mayRemove(own)) return true;
+    if (own !== undefined && this.mayRemove(own, atMs)) return true;
     return this.writesOf(put.key).some((write) => {
       const isLater = write.outcome.kind === 'unknown' || revisionOf(write) > revisionOf(put);
-      return write !== own && mayRemove(write) && mayHaveHappened(write) && isLater && write.startMs <= atMs;
+      return write !== own && this.mayRemove(write, atMs) && mayHaveHappened(write) && isLater && write.startMs <= atMs;
     });
   }
 }
@@ -167,6 +204,9 @@ class WatcherJudge {
     if (before !== undefined && revisionOf(before) > revision) {
       this.report(key, `${told} after it had heard of revision ${revisionOf(before)}.`, [before], event);
     }
+    if (this.name === scanName && this.known.isOverdue(event)) {
+      this.report(key, `${told} after its time to live.`, this.known.writesOf(key), event);
+    }
     const wrong = this.known.originOf(event);
     if (wrong !== undefined) this.report(key, `${told}, ${wrong}.`, this.known.writesOf(key), event);
   }
@@ -215,8 +255,8 @@ class WatcherJudge {
 }
 
 /** Of all writes to the watched bucket, and all that its watchers were told, each in the order in which they were told it. */
-export function judgeWatches(writes: readonly Operation[], heard: readonly Hearing[]): Violation[] {
-  const known = new Known(writes, heard);
+export function judgeWatches(writes: readonly Operation[], heard: readonly Hearing[], expiry?: Expiry): Violation[] {
+  const known = new Known(writes, heard, expiry);
   const scanned = new Copy();
   for (const hearing of heard) if (hearing.client === scanName) scanned.take(hearing);
   const names = new Set(heard.map(({ client }) => client));

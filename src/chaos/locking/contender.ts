@@ -6,7 +6,6 @@
  * after the first, before the last. What he believes without looking, as while he stands still, is no part of it.
  */
 import { type Clock, isRingraftError, pause, type Random, randomBetween } from '../../base/index.js';
-import { cutShort } from '../judges/index.js';
 import type { Locking, Outcome } from '../operation.js';
 import { chance, Pacer, pick } from '../workload.js';
 import type { ContenderWork, Deed, Use, UseAnswer } from './work.js';
@@ -70,7 +69,6 @@ export class Contender {
     for (const name of locks) {
       const untilMs = nowMs() + lastWaitMs;
       let held: HeldLock | undefined;
-      // On a busy machine he may lose his place for not renewing it in time.
       while (held === undefined && nowMs() < untilMs) {
         held = await this.take(name, lastTtlMs, Math.ceil(untilMs - nowMs()), true);
       }
@@ -110,7 +108,7 @@ export class Contender {
       return held;
     } catch (error) {
       if (!isRingraftError(error)) throw error;
-      told({ kind: 'failed', code: isCutShort(error) ? cutShort : error.code });
+      told({ kind: 'failed', code: error.code });
       return undefined;
     }
   }
@@ -162,7 +160,7 @@ function mustBeOperating(error: unknown): void {
   if (!isRingraftError(error)) throw error;
 }
 
-/** A node said that a lease is over which by the count of its holder was not. */
+/** The lease or one of its keys was gone, although the holder had renewed in time. */
 const isCutShort = (reason: unknown): boolean =>
   isRingraftError(reason, 'LEASE_OVER') && isRingraftError(reason.cause, 'LEASE_OVER');
 

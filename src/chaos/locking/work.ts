@@ -1,6 +1,9 @@
 /** What passes between the run and a client that wants locks, which is a program of its own: it can be held up as a whole. */
 import type { Locking, Outcome } from '../operation.js';
 
+/** With `--bucket-limits`. It is shorter than many holds and waits, and must end neither. */
+export const lockBucketTtlMs = 500;
+
 /** A use of what a lock guards, with the number of who holds it. */
 export type Use = Extract<Locking, { op: 'guard' }>;
 

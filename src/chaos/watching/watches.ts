@@ -16,6 +16,8 @@ import { Listener } from './listener.js';
 /** A bucket that nobody else writes to. */
 export type WatchedBucket = {
   readonly name: string;
+  /** The bucket's TTL, if it has one. */
+  readonly ttlMs?: number | undefined;
   /** A connection to the broker of that host alone. The run closes it. */
   readonly connect: (host: string) => Promise<ChangesConnection>;
 };
@@ -27,6 +29,10 @@ export type WatchFigures = {
   /** Answers that have everything from before a question. */
   readonly fresh: number;
   readonly resets: number;
+  /** Events that report an expiry. */
+  readonly expiries: number;
+  /** Writes that the bucket's quota refused. */
+  readonly overQuota: number;
   /** From the acknowledgement of a write until a watcher heard of it, or of something newer, where that came first. */
   readonly behindMs: Spread | null;
   /** The longest of these within each fault, by kind, but for watchers on the side of a minority. */
@@ -36,6 +42,8 @@ export type WatchFigures = {
 export type WatchesParts = {
   readonly ground: Ground;
   readonly bucket: string;
+  readonly bucketTtlMs: number | undefined;
+  readonly faults: () => readonly Fault[];
   /** By host. */
   readonly connections: ReadonlyMap<string, ChangesConnection>;
   /** Writes a second, each client. */
@@ -140,26 +148,28 @@ export class Watches implements Workload {
   }
 
   async finish(): Promise<WorkloadReport> {
-    const { connections, ground } = this.parts;
+    const { connections, ground, bucketTtlMs, faults } = this.parts;
     const beganMs = ground.clock.nowMs();
     const scanned = await this.compare();
     this.comparedMs = ground.clock.nowMs() - beganMs;
     for (const listener of this.listeners) listener.end();
     await Promise.all([...connections.values()].map((connection) => connection.close().catch(() => {})));
-    for (const violation of judgeWatches(this.writes, this.heard)) ground.report(violation);
+    const clockJumps = faults().filter(({ kind }) => kind === 'clock-jump');
+    const expiry = bucketTtlMs === undefined ? undefined : { bucketTtlMs, clockJumps };
+    for (const violation of judgeWatches(this.writes, this.heard, expiry)) ground.report(violation);
     return {
       workload: this.name,
       ...this.counts,
       keysJudged: new Set(this.writes.map(({ key }) => key)).size,
       operationsJudged: this.writes.length + this.heard.length,
-      keysReadAgain: scanned,
+      keysReadAgain: scanned ?? 0,
       undecided: 0,
-      unanswered: scanned === 0 ? ['watch: a scan of the bucket'] : [],
+      unanswered: scanned === undefined ? ['watch: a scan of the bucket'] : [],
     };
   }
 
-  /** Until everybody has what a scan finds, or should have had it long ago. Gives the keys of the last scan. */
-  private async compare(): Promise<number> {
+  /** Until everybody has what a scan finds, or should have had it long ago. Gives the number of keys in the last scan; undefined: it failed. */
+  private async compare(): Promise<number | undefined> {
     const { clock, limits } = this.parts.ground;
     const deadlineMs = clock.nowMs() + limits.watchersMs;
     for (;;) {
@@ -170,7 +180,7 @@ export class Watches implements Workload {
       const isEqual = found.length > 0 && this.listeners.every(({ copy }) => copy.differingFrom(whole).length === 0);
       if (isEqual || isLate) {
         for (const hearing of found) this.hear(hearing);
-        return whole.last.size;
+        return found.length === 0 ? undefined : whole.last.size;
       }
       await pause(clock, comparePauseMs);
     }
@@ -233,6 +243,8 @@ export class Watches implements Workload {
       caughtUp: numberOf(({ what }) => what === 'caughtUp'),
       fresh: numberOf(({ isFresh }) => isFresh === true),
       resets: numberOf(({ what }) => what === 'reset'),
+      expiries: numberOf(({ what }) => what === 'expire'),
+      overQuota: writes.filter(({ outcome }) => outcome.kind === 'failed' && outcome.code === 'BUCKET_FULL').length,
       behindMs: spread(delays.map(({ fromMs, toMs }) => toMs - fromMs)),
       behindByFaultMs: delaysByKind(faults, delays),
     };

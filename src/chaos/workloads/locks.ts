@@ -10,6 +10,7 @@ import {
   type Contending,
   type Deed,
   GuardedFile,
+  lockBucketTtlMs,
   type Use,
 } from '../locking/index.js';
 import type { LockOperation } from '../operation.js';
@@ -21,6 +22,8 @@ export type LockFigures = {
   readonly held: number;
   /** For longer than the lease lasted. */
   readonly outlasted: number;
+  /** For longer than the bucket's TTL with `--bucket-limits`. */
+  readonly longHolds: number;
   readonly uses: number;
   /** Of those who were replaced. */
   readonly refusedUses: number;
@@ -126,6 +129,7 @@ export class Locks implements Workload {
     return {
       held: numberOf(({ call }) => call.op === 'hold'),
       outlasted: numberOf(({ call }) => call.op === 'hold' && call.end === 'over'),
+      longHolds: numberOf(({ call, startMs, endMs }) => call.op === 'hold' && endMs - startMs > lockBucketTtlMs),
       uses: numberOf(({ call }) => call.op === 'guard'),
       refusedUses: numberOf(({ call, outcome }) => call.op === 'guard' && outcome.kind === 'refused'),
     };

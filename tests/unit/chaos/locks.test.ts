@@ -3,14 +3,7 @@
  * deeds by hand, each wrong in one way.
  */
 import test from '#ava';
-import {
-  cutShort,
-  GuardedFile,
-  judgeLocks,
-  type Locking,
-  type LockOperation,
-  type Outcome,
-} from '../../../src/chaos/index.js';
+import { GuardedFile, judgeLocks, type Locking, type LockOperation, type Outcome } from '../../../src/chaos/index.js';
 
 const ok = (revision = 0): Outcome => ({ kind: 'ok', revision });
 const refused: Outcome = { kind: 'refused', revision: 0 };
@@ -52,8 +45,8 @@ finds(/a \(#5\) and b \(#7\) were both sure of it for 0.003 s/, [hold('a', 10, 2
 finds(/b \(#5\) got it after a \(#7\): numbers do not rise/, [hold('a', 10, 20, 7), hold('b', 30, 40, 5)]);
 finds(/a and b both got it as #5/, [take('a', 10, 5), take('b', 20, 5)]);
 finds(/renewed it in time, and a node said that it is over/, [hold('a', 10, 20, 5, 'cutShort')]);
-finds(/a waited and had renewed his place in time/, [
-  deed('a', 0, 900, { op: 'lock', ttlMs: 1000 }, { kind: 'failed', code: cutShort }),
+finds(/a lost its place in line, and did not take a new one/, [
+  deed('a', 0, 900, { op: 'lock', ttlMs: 1000 }, { kind: 'failed', code: 'LEASE_OVER' }),
 ]);
 finds(/its signal did not say so/, [hold('a', 10, 20, 5, 'unsaid')]);
 finds(/the write of a \(#5\) was refused while he was sure of it/, [

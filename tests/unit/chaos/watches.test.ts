@@ -165,3 +165,19 @@ test('a watcher is behind from the acknowledgement of a write until he hears of 
   const cutOff = delaysByKind([{ ...fault, sides: { n1: 'minority' }, fromMs: 25, toMs: 40 }], delays);
   t.is(cutOff.kill?.max, 0);
 });
+
+test('in a bucket with a TTL a key may be gone once its time has run out, and not before', (t) => {
+  const judged = (heard: readonly Hearing[], clockJumps = [] as readonly { fromMs: number; toMs: number }[]): string =>
+    judgeWatches([k.put(0, '1', 1), k.put(3000, '2', 2)], heard, { bucketTtlMs: 5000, clockJumps })
+      .map(({ what }) => what)
+      .join();
+  const expires = (atMs: number) => [w(0, 'begin'), w(3001, 'put', 'k', 2, value('2')), w(atMs, 'expire', 'k', 3)];
+  const misses = (atMs: number) => [w(atMs, 'begin'), w(atMs, 'caughtUp', '', 0, { isFresh: true })];
+  const finds = (atMs: number) => [scan(atMs, 'begin'), scan(atMs, 'put', 'k', 2, value('2'))];
+  t.is([expires(8000), misses(8000), finds(8000)].map((heard) => judged(heard)).join(''), '');
+  t.regex(judged(expires(6000)), /no time to live had run out/);
+  t.regex(judged(misses(6000)), /has nothing there/);
+  t.regex(judged(finds(9000)), /after its time to live/);
+  t.is(judged(expires(6000), [{ fromMs: 4000, toMs: 5000 }]), '');
+  t.regex(judged(expires(6000), [{ fromMs: 1000, toMs: 2000 }]), /no time to live had run out/);
+});

@@ -208,3 +208,13 @@ test('the next waiter of a semaphore follows whichever holder leaves', async (t)
 test('a name may be longer than a request id', async (t) => {
   t.true((await semaphore(new LockStore().client(), 'n'.repeat(3000), 2, { ttlMs })).isHeld);
 });
+
+test('a holder that a simulation kills during a renewal does not renew again', async (t) => {
+  const store = new LockStore();
+  const beforeCall = (operation: string) => (operation === 'renew' ? pause(store.clock, 100) : undefined);
+  const held = await lock(store.client({ beforeCall }), 'job', { ttlMs });
+  await store.clock.advance(ttlMs / 3 + 50);
+  (Reflect.get(held, 'lease') as { stop(): void }).stop();
+  await store.clock.advance(ttlMs + 100);
+  t.is(store.leases.size, 0);
+});

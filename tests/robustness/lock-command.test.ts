@@ -1,0 +1,91 @@
+/**
+ * Goal: no process of a `kvctl lock` command outlives the lock, and a command at a terminal keeps that terminal.
+ * Method: real processes, in a session without a terminal and under `script`, which gives them a pseudo-terminal.
+ */
+import { spawn, spawnSync } from 'node:child_process';
+import { writeFileSync } from 'node:fs';
+import { join } from 'node:path';
+import t from 'tap';
+import { runningProcesses } from '../../src/cli/parts/process-table.js';
+import { kvctlPath, TestCluster } from '../support/cluster.js';
+import { hangGuardMs } from '../support/hang-guard.js';
+import { until } from '../support/until.js';
+
+t.setTimeout(hangGuardMs);
+const cluster = await TestCluster.start({ shards: 1 });
+t.teardown(() => cluster.stop());
+const client = await cluster.client();
+
+const hasScript = /util-linux/.test(spawnSync('script', ['--version'], { encoding: 'utf8' }).stdout ?? '');
+const withTerminal = { skip: !hasScript && 'needs the script program of util-linux' };
+
+/** A child, an orphan that ignores TERM and HUP, and a grandchild. Each prints its pid. */
+const family = `sleep 600 & echo pid=$!
+(trap '' TERM HUP; sleep 600 & echo pid=$!)
+sh -c 'echo pid=$$ ready; exec sleep 600'
+echo finished`;
+
+function begin(name: string, script: string, isAtTerminal: boolean) {
+  const file = join(cluster.directory, `${name}.sh`);
+  writeFileSync(file, script);
+  const args = [kvctlPath, ...cluster.target, 'lock', name, '--', 'sh', file];
+  const line = `exec ${[process.execPath, ...args].map((word) => `'${word}'`).join(' ')}`;
+  const child = isAtTerminal
+    ? spawn('script', ['-qec', line, '/dev/null'])
+    : spawn(process.execPath, args, { detached: true });
+  let output = '';
+  child.stdout.on('data', (data) => {
+    output += data;
+  });
+  const pids = (): readonly number[] => [...output.matchAll(/pid=(\d+)/g)].map(([, pid]) => Number(pid));
+  return {
+    child,
+    exited: new Promise<number | null>((resolve) => child.on('exit', resolve)),
+    prints: (text: string) => until(`the command prints ${text}`, () => output.includes(text)),
+    running: () => runningProcesses().filter(({ pid }) => pids().includes(pid)).length,
+  };
+}
+
+for (const isAtTerminal of [false, true]) {
+  const name = isAtTerminal ? 'terminal' : 'batch';
+  t.test(`a lost lock ends every process of the command (${name})`, isAtTerminal ? withTerminal : {}, async (t) => {
+    const job = begin(name, family, isAtTerminal);
+    await job.prints('ready');
+    t.equal(job.running(), 3);
+    for await (const { key } of client.scan('default', { prefix: Buffer.from(`{${name}}/lock/`) })) {
+      await client.delete('default', key);
+    }
+    t.equal(await job.exited, 4);
+    t.equal(job.running(), 0);
+  });
+}
+
+t.test('TERM ends every process of the command before the lock is released', async (t) => {
+  const job = begin('terminated', family, false);
+  await job.prints('ready');
+  job.child.kill('SIGTERM');
+  await until(
+    'the lock is free',
+    async () => (await client.count('default', { prefix: Buffer.from('{terminated}') })) === 0,
+  );
+  t.equal(job.running(), 0);
+  t.equal(await job.exited, 143);
+});
+
+t.test('the command does not survive a KILL of kvctl', async (t) => {
+  const job = begin('killed', family, false);
+  await job.prints('ready');
+  t.equal(job.running(), 3);
+  job.child.kill('SIGKILL');
+  await until('its processes have ended', () => job.running() === 0);
+});
+
+t.test('a command reads from the terminal, and gets Ctrl-C', withTerminal, async (t) => {
+  const script = `trap 'exit 9' INT; echo ready; read a; read b < /dev/tty; echo "got $a $b"; while :; do sleep 0.1; done`;
+  const job = begin('interactive', script, true);
+  await job.prints('ready');
+  job.child.stdin.write('one\ntwo\n');
+  await job.prints('got one two');
+  job.child.stdin.write('\x03');
+  t.equal(await job.exited, 9);
+});

@@ -111,7 +111,7 @@ async function attempt(
     }
     // If this fails, the lease expires.
     await lease.release().catch(() => {});
-    throw error;
+    throw wait.signal.aborted ? wait.signal.reason : error;
   }
 }
 

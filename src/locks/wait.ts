@@ -87,7 +87,8 @@ export class Wait {
       try {
         return await unlessAborted(signal, call);
       } catch (error) {
-        if (signal.aborted || !isTransient(error)) throw error;
+        signal.throwIfAborted();
+        if (!isTransient(error)) throw error;
         this.noteObstacle(error);
         await pauseUnlessAborted(this.clock, pauseMs, signal);
       }

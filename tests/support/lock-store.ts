@@ -97,7 +97,7 @@ export class LockStore {
   }
 
   private positionOf(key: string): number {
-    return lowerBound(this.sortedKeys.length, (at) => (this.sortedKeys[at] as string) < key);
+    return lowerBound(this.sortedKeys, (other) => other < key);
   }
 
   private keysIn(options: ScanOptions): readonly string[] {

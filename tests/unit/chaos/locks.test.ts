@@ -57,7 +57,7 @@ finds(/b \(#7\) has written 1, not 2/, [use('a', 11, 5, 'write', 1), use('b', 12
 finds(/b \(#7\) has read 0, not 1/, [use('a', 11, 5, 'write', 1), use('b', 12, 7, 'read', 0)]);
 const takeLast = (startMs: number, endMs: number, outcome: Outcome): LockOperation =>
   deed('a', startMs, endMs, { op: 'lock', ttlMs: 1000, isLast: true }, outcome);
-const inVain: Outcome = { kind: 'failed', code: 'LEASE_OVER' };
+const inVain: Outcome = { kind: 'failed', code: 'TIMEOUT' };
 finds(/all faults were over, and a did not get it within 20.000 s/, [
   ...[takeLast(0, 5000, inVain), takeLast(5000, 20_000, inVain)],
 ]);

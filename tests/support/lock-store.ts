@@ -16,7 +16,7 @@ export type Hooks = {
   readonly beforeCall?: (operation: string, key: string) => Promise<void> | undefined;
 };
 
-type Stored = { readonly value: Buffer; readonly revision: number; readonly lease: string | undefined };
+type Stored = { readonly value: Buffer; readonly revision: number; readonly owner: string | undefined };
 type Lease = { readonly revision: number; readonly ttlMs: number; readonly keys: string[]; untilMs: number };
 
 const leaseOver = (): RingraftError => new RingraftError('LEASE_OVER', 'there is no such lease');
@@ -40,7 +40,7 @@ export class LockStore {
     const bytes = value === undefined ? undefined : Buffer.from(value);
     this.sortedKeys.splice(this.positionOf(key), this.keys.has(key) ? 1 : 0, ...(bytes === undefined ? [] : [key]));
     if (bytes === undefined) this.keys.delete(key);
-    else this.keys.set(key, { value: bytes, revision, lease });
+    else this.keys.set(key, { value: bytes, revision, owner: lease });
     const change = {
       op: bytes ? 'put' : 'del',
       key: Buffer.from(key),
@@ -55,7 +55,7 @@ export class LockStore {
   endLease(name: string): void {
     const keys = this.leases.get(name)?.keys ?? [];
     this.leases.delete(name);
-    for (const key of keys) if (this.keys.get(key)?.lease === name) this.write(key);
+    for (const key of keys) if (this.keys.get(key)?.owner === name) this.write(key);
   }
 
   /** Like a new leader, the store then gives every lease its full TTL. */

@@ -23,7 +23,7 @@ for (const [what, remove] of Object.entries(removals)) {
   test(`a leader is told at the next renewal that ${what}, even without a watch`, async (t) => {
     const store = new LockStore();
     store.areWatchesSilent = true;
-    const held = await elect(store.client(), 'job', 'me', String, { ttlMs });
+    const held = await elect<string>(store.client(), 'job', 'me', String, { ttlMs });
     await store.clock.advance(2 * ttlMs);
     t.true(held.isHeld);
     remove(store);

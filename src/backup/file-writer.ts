@@ -1,8 +1,7 @@
 /** Gathers lines into files of a backup: each is whole by itself, packed with gzip, and known by its checksum. */
 import { createHash } from 'node:crypto';
-import { buffer } from 'node:stream/consumers';
-import { createGzip } from 'node:zlib';
 import type { Storage } from '../storage/index.js';
+import { gzip } from './gzip.js';
 import { type BackupFile, fileOf, type Holds } from './manifest.js';
 
 /** Of lines, before they are packed. */
@@ -11,10 +10,8 @@ const bucketPattern = /^\{"bucket":(\d+)/gm;
 
 export const sha256Of = (bytes: Buffer): string => createHash('sha256').update(bytes).digest('hex');
 
-/** Packed as its lines come: to pack a whole file at once takes a core from nodes on the same machine for too long. */
 class BegunFile {
-  private readonly gzip = createGzip({ level: 4 });
-  private readonly packed = buffer(this.gzip);
+  private readonly writer = gzip.begin();
   readonly buckets = new Set<number>();
   lineBytes = 0;
   records = 0;
@@ -23,12 +20,11 @@ class BegunFile {
     for (const [, id] of lines.toString('latin1').matchAll(bucketPattern)) this.buckets.add(Number(id));
     this.lineBytes += lines.length;
     this.records += records;
-    return new Promise((resolve, reject) => this.gzip.write(lines, (error) => (error ? reject(error) : resolve())));
+    return this.writer.write(lines);
   }
 
   end(): Promise<Buffer> {
-    this.gzip.end();
-    return this.packed;
+    return this.writer.end();
   }
 }
 

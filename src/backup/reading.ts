@@ -1,14 +1,11 @@
 /** Lines of backups, file by file. Each is held against its checksum first. */
-import { promisify } from 'node:util';
-import { gunzip } from 'node:zlib';
 import { RingraftError } from '../base/index.js';
 import type { Chain, Layer } from './chain.js';
 import { sha256Of } from './file-writer.js';
+import { gzip } from './gzip.js';
 import { LatestLines } from './latest-lines.js';
 import type { BackupFile, Holds, Manifest } from './manifest.js';
 import { keyIn, type Line, linesIn } from './records.js';
-
-const unpacked = promisify(gunzip);
 
 /** Those that have something of the buckets. */
 export const filesWith = ({ files }: Manifest, holds: Holds, buckets: ReadonlySet<number>): readonly BackupFile[] =>
@@ -21,7 +18,7 @@ export async function readLines({ manifest: { id }, read }: Layer, file: BackupF
   if (sha256Of(bytes) !== file.sha256) {
     throw new RingraftError('CORRUPT', `${file.name} of backup ${id} is not as it was written`);
   }
-  return linesIn((await unpacked(bytes)).toString(), file.name);
+  return linesIn((await gzip.decompress(bytes)).toString(), file.name);
 }
 
 type OnFile = (file: BackupFile) => void;

@@ -13,6 +13,7 @@ import type { ShardId } from '../../src/base/index.js';
 import type { Group, Host } from '../../src/host/index.js';
 import { splitOrderOf } from '../../src/kv/index.js';
 import { type Configuration, decodeConfiguration, type Entry, EntryType } from '../../src/raft/index.js';
+import { imageOf } from './image.js';
 
 export class Violation extends Error {
   override readonly name = 'Violation';
@@ -52,6 +53,11 @@ export class Checks {
     private readonly note: (value: number) => void,
     private readonly onElection: (node: string, shardId: ShardId, term: number) => void,
   ) {}
+
+  /** The result puts back what is known now, for a cluster whose disks are rolled back. */
+  image(): () => void {
+    return imageOf([this.committed, this.known, this.leaders, this.memberships]);
+  }
 
   /** How much of the shard is known to be committed. */
   committedIndex(shardId: ShardId): number {

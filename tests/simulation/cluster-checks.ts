@@ -22,6 +22,7 @@ import { type Configuration, type Entry, EntryType } from '../../src/raft/index.
 import type { Wal } from '../../src/wal/index.js';
 import { type ClusterMap, CommandKind, decodeCommandBatch, levelOf, type MapChange } from '../../src/wire/index.js';
 import { type Checks, Violation } from './checks.js';
+import { imageOf } from './image.js';
 
 /** The greatest feature level that a node can have to do with. */
 export type LevelLimit = (node: NodeId) => number;
@@ -53,6 +54,11 @@ export class ClusterChecks {
   /** The newest map; undefined: the cluster is not founded. */
   get map(): ClusterMap | undefined {
     return this.maps[this.maps.length - 1];
+  }
+
+  /** The result puts back what is known now, for a cluster whose disks are rolled back. */
+  image(): () => void {
+    return imageOf([this.records, this.maps, this.changes, this.homes, this.removed]);
   }
 
   private onCommitted(shardId: ShardId, entry: Entry): void {

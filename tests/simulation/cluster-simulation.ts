@@ -6,13 +6,12 @@
 import { crc32 } from 'node:zlib';
 import { messageOf } from '../../src/base/index.js';
 import type { OperationRecord } from '../../src/checker/index.js';
-import { allShards } from '../../src/host/index.js';
-import { homesOf, isMoving, receivers } from '../../src/meta/planning.js';
 import { initHash } from '../../src/ring/index.js';
 import { foundingShards, type ManagerRequest, type MapBucket } from '../../src/wire/index.js';
-import { assertLinearizable, checkLeases, engineDelayMs, isWhole } from './agreement.js';
+import { assertLinearizable, checkLeases, engineDelayMs } from './agreement.js';
 import { Violation } from './checks.js';
-import { drawClusterFaults, losingKinds } from './cluster-faults.js';
+import { drawClusterFaults } from './cluster-faults.js';
+import { ClusterOrders } from './cluster-orders.js';
 import { drawNodeSettings } from './cluster-settings.js';
 import { clusterKinds, type Fault, type FaultKind, faultKinds } from './faults.js';
 import { Injection } from './injection.js';
@@ -22,8 +21,7 @@ import { Life } from './life.js';
 import type { RunOptions, RunResult } from './run.js';
 import { ScenarioClient } from './scenario-client.js';
 import { clusterBucket, SimCluster } from './sim-cluster.js';
-import type { SimNode } from './sim-node.js';
-import { bucketsOf, companyOf, SplitLoad, splitOrderOf, withSplits } from './split-load.js';
+import { bucketsOf, companyOf, SplitLoad, withSplits } from './split-load.js';
 import { noTransactions } from './transaction-load.js';
 import { noWatches } from './watch-load.js';
 import { Workload } from './workload.js';
@@ -50,11 +48,10 @@ class ClusterSimulation {
   private readonly leaderless: LeaderlessLoad | undefined;
   private readonly splitLoad: SplitLoad | undefined;
   private readonly administrator: ScenarioClient;
+  private readonly orders: ClusterOrders;
   private readonly injection: Injection;
   private readonly faults: readonly Fault[];
   private readonly faultsEndMs: number;
-  /** Machines that hold less than they should for now: another one could be one too many. */
-  private readonly lost = new Set<SimNode>();
   private elections = 0;
   private stamp = 0;
   private isOver = false;
@@ -120,16 +117,19 @@ class ClusterSimulation {
       timeoutMs: orderTimeoutMs,
       nextStamp,
     });
+    this.orders = new ClusterOrders({
+      cluster,
+      order: (request) => this.order(request),
+      faults: () => this.faults,
+      maySpare: (node) => this.leaderless?.maySpare(node) !== false,
+    });
     this.injection = new Injection({
       world,
       network: cluster.network,
       nodes: cluster.nodes,
       clients: [...clients, 'admin'],
       trace,
-      mayLose: (node) => this.maySpare(node) && cluster.whatIsLeft() === undefined,
-      onLost: (node) => void this.lost.add(node),
-      changeMembership: () => false,
-      onCluster: (fault) => this.onCluster(fault),
+      ...this.orders.forInjection,
     });
     if (buckets.length > 0) this.leaderless = this.loadOf(buckets);
     if (company !== undefined) this.splitLoad = new SplitLoad(company, world, cluster, trace);
@@ -178,19 +178,6 @@ class ClusterSimulation {
     this.options.onTrace?.(`${world.nowMs.toFixed(2).padStart(9)} ${node.padEnd(5)} ${what} ${JSON.stringify(fields)}`);
   }
 
-  /** Whether another machine may lose what it holds. */
-  private get isSpare(): boolean {
-    const { cluster } = this;
-    for (const node of this.lost) if (isWhole(node)) this.lost.delete(node);
-    const isReplaced = (node: SimNode): boolean =>
-      allShards(cluster.map).every((shard) => !homesOf(shard).includes(node.id) && !shard.leaving.includes(node.id));
-    return cluster.truth.map !== undefined && this.lost.size === 0 && [...cluster.dead].every(isReplaced);
-  }
-
-  private maySpare(node: SimNode): boolean {
-    return this.isSpare && this.leaderless?.maySpare(node) !== false;
-  }
-
   private order(request: ManagerRequest): void {
     if (!this.isConnected) return;
     this.administrator.raw.manage(request, orderTimeoutMs).catch(() => {});
@@ -215,123 +202,6 @@ class ClusterSimulation {
         if (!this.isOver) this.world.at(100, () => this.connect());
       },
     );
-  }
-
-  private onCluster(fault: Fault): (() => void) | undefined {
-    const { cluster } = this;
-    const { map } = cluster;
-    const first = cluster.nodes[fault.nodes[0] as number] as SimNode;
-    const isMember = map.nodes.some(({ id }) => id === first.id);
-    const { id: node } = first;
-    switch (fault.kind) {
-      case 'join': {
-        const spare = cluster.spares.find((one) => one.isRetired && one.starts === 0);
-        if (spare === undefined) return undefined;
-        spare.isRetired = false;
-        spare.start();
-        return () => {};
-      }
-      case 'drain':
-      case 'recommission':
-      case 'decommission':
-        if (!isMember) return undefined;
-        this.order({ op: fault.kind, node });
-        return () => {
-          // An administrator asks again.
-          if (fault.strength < 0.5) this.order({ op: fault.kind as 'decommission', node });
-        };
-      case 'move':
-      case 'cancel-move':
-        return this.moveShard(fault);
-      case 'split':
-      case 'grow': {
-        const order = splitOrderOf(fault, map);
-        if (order === undefined) return undefined;
-        this.order(order);
-        return () => {};
-      }
-      case 'set-moves':
-        this.order({ op: 'settings', set: { maxMoves: 1 + Math.floor(fault.strength * 4) } });
-        return () => {};
-      case 'set-replication': {
-        const counts = this.faults.some(({ kind }) => losingKinds.includes(kind)) ? [3, 5] : [1, 3, 5];
-        const others = counts.filter((count) => count !== map.replication && count <= receivers(map).length);
-        const replication = others[Math.floor(fault.strength * others.length)];
-        if (replication === undefined) return undefined;
-        this.order({ op: 'settings', set: { replication } });
-        return () => {};
-      }
-      case 'restart':
-        if (first.host === undefined || first.life?.isPaused !== false) return undefined;
-        void first.stop().catch((error: unknown) => this.world.fail(error));
-        return () => {
-          if (first.isUp) first.crash(false);
-          first.start();
-        };
-      case 'die':
-        return this.die(first, fault);
-      case 'lose-disk':
-        if (!this.maySpare(first) || !first.isUp || !isMember || !cluster.truth.maySpare(first.id)) return undefined;
-        if (first.isAheadOfClock(fault.forMs)) return undefined;
-        first.crash(true);
-        first.wipe();
-        this.lost.add(first);
-        return () => first.start();
-      case 'update':
-        return this.update(first, fault);
-      default:
-        return undefined;
-    }
-  }
-
-  /** A node is stopped, or dies, and comes back in the newest version; some hold the level for that time. */
-  private update(drawn: SimNode, { strength }: Fault): (() => void) | undefined {
-    const node = drawn.isOld ? drawn : this.cluster.nodes.find(({ isOld, isUp }) => isOld && isUp);
-    if (node?.life?.isPaused !== false) return undefined;
-    const isHeld = strength < 0.2;
-    if (isHeld) this.order({ op: 'settings', set: { level: 1 } });
-    if (strength < 0.6 && node.host !== undefined) void node.stop().catch((error: unknown) => this.world.fail(error));
-    else node.crash(strength > 0.8);
-    return () => {
-      if (node.isUp) node.crash(false);
-      node.install(false);
-      node.start();
-      if (isHeld) this.order({ op: 'settings', set: { level: 0 } });
-    };
-  }
-
-  private moveShard({ kind, nodes, strength }: Fault): (() => void) | undefined {
-    const { cluster } = this;
-    const all = allShards(cluster.map);
-    if (kind === 'cancel-move') {
-      const shard = all.find(isMoving);
-      if (shard === undefined) return undefined;
-      cluster.wasShardMoved = true;
-      this.order({ op: 'cancelMove', shard: shard.id });
-      return () => {};
-    }
-    const shard = all[Math.floor(strength * all.length)];
-    if (shard === undefined) return undefined;
-    const homes = homesOf(shard);
-    const order = nodes.map((at) => cluster.nodes[at]?.id);
-    const from = order.find((id) => id !== undefined && homes.includes(id));
-    const to = receivers(cluster.map).find(({ id }) => !homes.includes(id))?.id;
-    if (from === undefined || to === undefined) return undefined;
-    cluster.wasShardMoved = true;
-    this.order({ op: 'move', shard: shard.id, from, to });
-    return () => {};
-  }
-
-  /** A machine that never comes back, or only when it is not needed any more. */
-  private die(node: SimNode, { strength }: Fault): (() => void) | undefined {
-    const { cluster } = this;
-    if (!this.maySpare(node) || !node.isUp || !cluster.truth.maySpare(node.id)) return undefined;
-    const left = receivers(cluster.map).filter(({ id }) => id !== node.id && !cluster.dead.has(cluster.node(id)));
-    if (left.length < cluster.map.replication) return undefined;
-    cluster.kill(node, strength < 0.5);
-    if (strength % 0.5 < 0.25) return () => {};
-    this.world.at(8000 * strength, () => cluster.revive(node));
-    return () => {};
   }
 
   async run(): Promise<RunResult> {
@@ -429,21 +299,7 @@ class ClusterSimulation {
     transactions?.stop();
     const isIdle = (): boolean => transactions?.isIdle !== false && this.workloads.every((workload) => workload.isIdle);
     await this.until(isIdle, endMs, 'clients are answered');
-    const makeRoom = (): void => {
-      const { map } = cluster;
-      if (map.settings.level) this.order({ op: 'settings', set: { level: 0 } });
-      // Some were being stopped when the faults ended.
-      for (const node of cluster.nodes) node.start();
-      if (receivers(map).length < map.replication) {
-        // A node that was dead already may have counted when five were ordered.
-        if (map.replication === 5) this.order({ op: 'settings', set: { replication: 3 } });
-        for (const { id, condition } of map.nodes) {
-          if (condition === 'draining' || condition === 'drained') this.order({ op: 'recommission', node: id });
-        }
-      }
-      world.at(4000, makeRoom);
-    };
-    makeRoom();
+    this.orders.makeRoom();
     this.splitLoad?.watches?.stopWriting();
     await this.until(() => cluster.whatIsLeft() === undefined, endMs, 'the cluster comes to rest');
     await this.splitLoad?.judge();

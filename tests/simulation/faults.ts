@@ -48,7 +48,29 @@ export const clusterKinds = [
 export const splitKinds = ['split', 'grow'] as const;
 /** Drawn only where they are asked for. */
 export const furtherKinds = ['set-replication', 'lost-answers'] as const;
-export type FaultKind = (typeof faultKinds | typeof clusterKinds | typeof splitKinds | typeof furtherKinds)[number];
+/** What the operator does in the simulation of the whole store (`store/operator.ts`). */
+export const actionKinds = [
+  'configure',
+  'change-index',
+  'recreate',
+  'backup',
+  'restore-as',
+  'restore-replace',
+  'restore-keys',
+  'new-cluster',
+  'take-images',
+  'roll-back',
+  'mirror',
+  'promote',
+  'resync',
+  'break-lock',
+] as const;
+export type ActionKind = (typeof actionKinds)[number];
+export type FaultKind =
+  | (typeof faultKinds | typeof clusterKinds | typeof splitKinds | typeof furtherKinds)[number]
+  | ActionKind;
+
+export const isAction = (kind: FaultKind): kind is ActionKind => actionKinds.some((action) => action === kind);
 
 export type Fault = {
   readonly kind: FaultKind;
@@ -60,10 +82,12 @@ export type Fault = {
   readonly atLeader: boolean;
   /** Drawn for the kind to use as it likes, of [0, 1). */
   readonly strength: number;
+  /** It happens in the second cluster, which has the mirrors. */
+  readonly isAtMirror?: boolean;
 };
 
 /** How often each kind is drawn. */
-const weights: Readonly<Record<FaultKind, number>> = {
+const weights: Readonly<Record<Exclude<FaultKind, ActionKind>, number>> = {
   loss: 3,
   'lost-answers': 2,
   duplication: 2,
@@ -118,7 +142,7 @@ const isLong = (kind: FaultKind): boolean => kind === 'bridge' || kind === 'lead
 
 /** Draws the faults of a run. */
 export function drawFaults(world: World, { untilMs, most, nodes, kinds }: FaultPlan): readonly Fault[] {
-  const pool = kinds.flatMap((kind) => Array<FaultKind>(weights[kind]).fill(kind));
+  const pool = kinds.flatMap((kind) => Array<FaultKind>(isAction(kind) ? 1 : weights[kind]).fill(kind));
   if (pool.length === 0) return [];
   const count = world.between(1, most);
   const faults: Fault[] = [];
@@ -149,5 +173,8 @@ export function drawFaults(world: World, { untilMs, most, nodes, kinds }: FaultP
   return faults.sort((a, b) => a.atMs - b.atMs);
 }
 
-export const describeFault = ({ kind, atMs, forMs, nodes }: Fault): string =>
-  `${kind} at ${atMs} ms for ${forMs} ms (n${nodes.map((at) => at + 1).join(', n')})`;
+export function describeFault({ kind, atMs, forMs, nodes, isAtMirror }: Fault): string {
+  if (isAction(kind)) return `${kind} at ${atMs} ms`;
+  const letter = isAtMirror === true ? 'm' : 'n';
+  return `${kind} at ${atMs} ms for ${forMs} ms (${nodes.map((at) => letter + (at + 1)).join(', ')})`;
+}

@@ -1,6 +1,6 @@
 /** Carries faults out: what each kind does to the world, and how it ends. */
 import { assertNever } from '../../src/base/index.js';
-import type { Fault, FaultKind } from './faults.js';
+import { type Fault, type FaultKind, isAction } from './faults.js';
 import type { Network } from './network.js';
 import { fairWeather } from './sim-disk.js';
 import type { SimNode } from './sim-node.js';
@@ -47,7 +47,10 @@ export class Injection {
         const end = this.begin(fault);
         if (end === undefined) return;
         this.injected.set(fault.kind, (this.injected.get(fault.kind) ?? 0) + 1);
-        this.parts.trace('fault', fault.kind, { nodes: fault.nodes.map((at) => `n${at + 1}`), forMs: fault.forMs });
+        this.parts.trace('fault', fault.kind, {
+          nodes: fault.nodes.map((at) => this.parts.nodes[at]?.id),
+          forMs: fault.forMs,
+        });
         this.parts.world.at(fault.forMs, () => {
           if (this.over) return;
           this.parts.trace('fault', `end of ${fault.kind}`);
@@ -118,6 +121,7 @@ export class Injection {
   /** Begins the fault; returns how it ends, or undefined when there was nothing to do it to. */
   private begin(drawn: Fault): (() => void) | undefined {
     const fault = this.aimed(drawn);
+    if (isAction(fault.kind)) return undefined;
     const { network, nodes, clients } = this.parts;
     const { weather } = network;
     const first = this.node(fault, 0);

@@ -5,7 +5,7 @@
 import type { Clock, Timer } from '../../src/base/index.js';
 import type { World } from './world.js';
 
-const wallStartMs = 1_700_000_000_000;
+export const wallStartMs = 1_700_000_000_000;
 const minDelayMs = 0.000_01;
 
 /** A node's clocks; they outlive the process. */

@@ -12,6 +12,7 @@ import { modeOfMutant, runInMode, type SeedResult } from './mode.js';
 import { applyMutant, mutantNames } from './mutants.js';
 import { type Options, parseOptions, usage } from './options.js';
 import { runPool } from './pool.js';
+import { PairTable } from './store/features.js';
 
 type Failure = { readonly seed: number; readonly check: string };
 
@@ -68,6 +69,8 @@ async function manySeeds(given: Options): Promise<boolean> {
   const injected = new Map<FaultKind, number>();
   const failures: Failure[] = [];
   const unstable: number[] = [];
+  const pairs = new PairTable();
+  const isStore = given.mode.preset !== undefined;
   let runs = 0;
   const sums = {
     operations: 0,
@@ -89,6 +92,7 @@ async function manySeeds(given: Options): Promise<boolean> {
       runs++;
       progress.advance(1);
       sumFaults(injected, result.injected);
+      pairs.add(result.pairs ?? []);
       sums.operations += result.checked;
       sums.proven += result.operations.proven;
       sums.aged += result.operations.aged;
@@ -114,13 +118,15 @@ async function manySeeds(given: Options): Promise<boolean> {
   const virtualHours = Number((sums.virtualMs / 3_600_000).toFixed(2));
   if (given.json) {
     const { virtualMs: _virtualMs, ...counted } = sums;
-    const closing = { seeds: runs, failures, faults, ...counted };
+    const closing = { seeds: runs, failures, faults, ...counted, ...(isStore && { pairs: pairs.counts }) };
     process.stdout.write(`${JSON.stringify({ ...closing, virtualHours, seedsPerSecond: perSecond })}\n`);
   } else {
     const kinds = Object.entries(faults).map(([kind, count]) => `${kind} ${count}`);
     process.stdout.write(
       `${runs} seeds in ${Math.round(seconds)} s (${perSecond}/s), ${virtualHours} hours of cluster time\n` +
-        `operations checked for linearizability: ${sums.operations}, of them ${sums.proven} quorum reads and ${sums.aged} of one replica\n` +
+        (isStore
+          ? `${pairs.text}operations judged: ${sums.operations}\n`
+          : `operations checked for linearizability: ${sums.operations}, of them ${sums.proven} quorum reads and ${sums.aged} of one replica\n`) +
         `elections ${sums.elections}, snapshots ${sums.snapshots}, membership entries ${sums.configurations}, replicas rebuilt ${sums.repairs}${given.mode.isCluster ? `, map changes ${sums.mapChanges}` : ''}${given.mode.hasSplits ? `, splits ${sums.splits}` : ''}${given.mode.hasValueFiles ? `, value files taken back ${sums.valueFiles}` : ''}\n` +
         `leaderless buckets: ${sums.leaderlessWrites} writes, ${sums.leaderlessReads} reads judged\n` +
         `faults: ${kinds.join(', ') || 'none'}\n` +

@@ -7,6 +7,7 @@ import type { MutantName } from './mutants.js';
 import type { RunOptions, RunResult } from './run.js';
 import { runSeed } from './simulation.js';
 import { isSplitMutant } from './split-mutants.js';
+import { runStoreSeed } from './store/simulation.js';
 import { isTransactionMutant } from './transaction-mutants.js';
 import { isWatchMutant } from './watch-mutants.js';
 
@@ -21,8 +22,10 @@ export type SeedResult = Omit<RunResult, 'history'> & {
   readonly isUnstable: boolean;
 };
 
-export const runInMode = (seed: number, mode: Mode): Promise<RunResult> =>
-  mode.isCluster === true ? runClusterSeed(seed, mode) : runSeed(seed, mode);
+export function runInMode(seed: number, mode: Mode): Promise<RunResult> {
+  if (mode.preset !== undefined) return runStoreSeed(seed, mode);
+  return mode.isCluster === true ? runClusterSeed(seed, mode) : runSeed(seed, mode);
+}
 
 /** Runs a seed. It is run again, and the two runs are compared, if `twice` is set or the first run failed. */
 export async function checkSeed(seed: number, mode: Mode, twice: boolean): Promise<SeedResult> {

@@ -5,6 +5,7 @@ import { usualClusterKinds } from './cluster-simulation.js';
 import { clusterKinds, type FaultKind, faultKinds, furtherKinds } from './faults.js';
 import type { Mode } from './mode.js';
 import { type MutantName, mutantNames } from './mutants.js';
+import { type Feature, features, type Preset } from './store/features.js';
 
 export const usage = `npm run sim -- [options]
 
@@ -13,6 +14,9 @@ safety properties after every event, that all replicas come to agree, and that w
 
   --seeds N        how many                                   [default: 200]
   --from N         the first one                              [default: 1]
+  --store          the whole store: each seed draws features, bucket settings and the operator's actions
+  --on A,B         with --store: these features in every seed. The flags below are presets of it
+  --off A,B        with --store: these features in no seed
   --cluster        clusters that manage themselves: nodes join, leave and die, shards are moved
   --splits         the same, and shards are split: beside watchers, transactions or leaderless buckets by turns
   --value-files    as --cluster, or with --splits, and nearly all values lie in value files
@@ -35,13 +39,70 @@ safety properties after every event, that all replicas come to agree, and that w
 
 Faults: ${faultKinds.join(', ')}
 With --cluster also: ${clusterKinds.join(', ')}; and by --with: ${furtherKinds.join(', ')}
-Exit code 1 when a seed fails, or a mutant escapes.
+Features of --store: ${features.join(', ')}
+A flag that cannot take effect is an error. Exit code 1 when a seed fails, or a mutant escapes.
 `;
 
+/** The feature of the whole store that each flag switches on. */
+const presets = {
+  cluster: 'move',
+  splits: 'split',
+  'value-files': 'value-files',
+  leaderless: 'leaderless',
+  watched: 'watch',
+  indexed: 'index',
+  transactions: 'transaction',
+} as const satisfies Readonly<Record<string, Feature>>;
+
+const clusterFlags = ['cluster', 'splits', 'value-files'];
+
+/** Throws for a flag that would be ignored. */
+function checkFlags(given: ReadonlySet<string>): void {
+  const refuse = (flags: readonly string[], reason: string): void => {
+    const flag = flags.find((name) => given.has(name));
+    if (flag !== undefined) throw new RangeError(`--${flag} ${reason}`);
+  };
+  const isStore = given.has('store');
+  const hasWholeNodes = clusterFlags.some((flag) => given.has(flag));
+  if (!isStore) refuse(['on', 'off'], 'needs --store');
+  if (isStore || hasWholeNodes) refuse(['residents', 'shared-since'], 'is not for whole nodes');
+  if (!isStore && hasWholeNodes) refuse(['watched', 'indexed', 'transactions'], 'needs --store to run on whole nodes');
+  if (!given.has('leaderless')) refuse(['shared-since'], 'needs --leaderless');
+  if (!given.has('mutants')) refuse(['most'], 'needs --mutants');
+  else refuse(['seed', 'seeds', 'mutant', 'store', ...Object.keys(presets)], 'does not go with --mutants');
+  if (given.has('seed')) refuse(['seeds', 'from', 'jobs', 'output'], 'does not go with --seed');
+}
+
+function presetOf(
+  given: ReadonlySet<string>,
+  lists: { readonly on?: string | undefined; readonly off?: string | undefined },
+): Preset {
+  const list = (flag: 'on' | 'off'): readonly Feature[] =>
+    (lists[flag]?.split(',') ?? []).map((name) => {
+      const feature = features.find((known) => known === name);
+      if (feature === undefined) throw new RangeError(`--${flag}: no feature is called ${name}`);
+      return feature;
+    });
+  const on = [
+    ...list('on'),
+    ...Object.entries(presets).flatMap(([flag, feature]) => (given.has(flag) ? [feature] : [])),
+  ];
+  const off = list('off');
+  const both = on.find((feature) =>
+    off.includes(feature === 'promotion' && off.includes('mirror') ? 'mirror' : feature),
+  );
+  if (both !== undefined) throw new RangeError(`${both} is switched on and off`);
+  return { on, off };
+}
+
 export function parseOptions(args: readonly string[]) {
-  const { values } = parseArgs({
+  const { values, tokens } = parseArgs({
     args: [...args],
+    tokens: true,
     options: {
+      store: { type: 'boolean', default: false },
+      on: { type: 'string' },
+      off: { type: 'string' },
       seeds: { type: 'string', default: '200' },
       from: { type: 'string', default: '1' },
       cluster: { type: 'boolean', default: false },
@@ -65,6 +126,8 @@ export function parseOptions(args: readonly string[]) {
       help: { type: 'boolean', short: 'h', default: false },
     },
   });
+  const given = new Set(tokens.flatMap((token) => (token.kind === 'option' ? [token.name] : [])));
+  checkFlags(given);
   const number = (name: 'seeds' | 'from' | 'jobs' | 'most' | 'seed' | 'shared-since', least: number): number => {
     const value = Number(values[name]);
     if (!Number.isSafeInteger(value) || value < least)
@@ -80,9 +143,14 @@ export function parseOptions(args: readonly string[]) {
   const mutant = values.mutant as MutantName | undefined;
   if (mutant !== undefined && !mutantNames.includes(mutant)) throw new RangeError(`no mutant is called ${mutant}`);
   if (values.output !== 'text' && values.output !== 'json') throw new RangeError('-o is text or json');
-  const isCluster = values.cluster || values.splits || values['value-files'];
+  const isCluster = values.store || values.cluster || values.splits || values['value-files'];
   const without = list('without') ?? [];
+  const ofWholeNodes = [...(list('faults') ?? []), ...(list('with') ?? [])].find(
+    (kind) => kind !== 'lost-answers' && !faultKinds.some((usual) => usual === kind),
+  );
+  if (!isCluster && ofWholeNodes !== undefined) throw new RangeError(`the fault ${ofWholeNodes} needs --cluster`);
   const mode: Mode = {
+    ...(values.store && { preset: presetOf(given, values) }),
     isCluster,
     hasSplits: values.splits,
     hasValueFiles: values['value-files'],

@@ -1,6 +1,7 @@
 /** What a run from one seed is asked for, and what comes of it. */
 import type { OperationRecord } from '../../src/checker/index.js';
 import type { Fault, FaultKind } from './faults.js';
+import type { Preset } from './store/features.js';
 import type { TransactionLoad } from './transaction-load.js';
 import type { WatchLoad } from './watch-load.js';
 
@@ -24,6 +25,8 @@ export type RunOptions = {
   readonly hasSplits?: boolean;
   /** Of a cluster that manages itself: values lie in value files. */
   readonly hasValueFiles?: boolean;
+  /** Chooses the simulation of the whole store, with features that are on, or off, whatever the seed draws. */
+  readonly preset?: Preset;
   /** Called with every line of what happens. */
   readonly onTrace?: (line: string) => void;
 };
@@ -57,6 +60,8 @@ export type RunResult = {
   /** How often an index was compared with its data after an entry. */
   readonly indexChecks: number;
   readonly transactions: TransactionLoad['counts'];
+  /** Of the whole store: the pairs of features that met. */
+  readonly pairs?: readonly string[];
   readonly events: number;
   readonly virtualMs: number;
   readonly digest: string;

@@ -43,6 +43,11 @@ export type SimClusterOptions = {
   readonly gossip?: Partial<FailureDetectorOptions>;
   /** A life of a node has begun to serve. */
   readonly onServing?: (node: SimNode) => void;
+  /** The network of an earlier cluster, whose clients live on. */
+  readonly network?: Network;
+  /** Node ids are this letter and a number. Default: `n`. */
+  readonly letter?: string;
+  readonly onStore?: NodeParts['onStore'];
   /** Beside the usual one. */
   readonly buckets?: readonly ({ readonly name: string; readonly id: number } & BucketWish)[];
 };
@@ -60,6 +65,7 @@ export class SimCluster {
   readonly dead = new Set<SimNode>();
   /** Somebody gave orders about single shards, which the manager does not undo. */
   wasShardMoved = false;
+  private isDestroyed = false;
   onChange: (change: MapChange, map: ClusterMap) => void = () => {};
   onElection: (node: string, shardId: ShardId, term: number) => void = () => {};
 
@@ -68,7 +74,7 @@ export class SimCluster {
     options: SimClusterOptions,
     trace: NodeParts['trace'],
   ) {
-    this.network = new Network(world);
+    this.network = options.network ?? new Network(world);
     this.checks = new Checks(
       (value) => world.note(value),
       (node, shardId, term) => this.onElection(node, shardId, term),
@@ -82,7 +88,9 @@ export class SimCluster {
       const { highestLevel, machine } = this.node(id);
       return Math.min(highestLevel, machine.directoryLevel.current);
     });
-    const ids = Array.from({ length: options.founders + options.spares }, (_, at) => nodeId(`n${at + 1}`));
+    const ids = Array.from({ length: options.founders + options.spares }, (_, at) =>
+      nodeId(`${options.letter ?? 'n'}${at + 1}`),
+    );
     const map = foundingMap({
       cluster: 'sim',
       shards: options.shards,
@@ -103,19 +111,40 @@ export class SimCluster {
       gossip: options.gossip ?? {},
     };
     const { network, checks } = this;
-    const { onServing = () => {} } = options;
+    const { settings, onServing = () => {}, onStore = () => {} } = options;
     checks.maySplit = true;
-    const parts: NodeParts = { world, network, checks, map, settings: options.settings, trace, managed, onServing };
+    const parts: NodeParts = { world, network, checks, map, settings, trace, managed, onServing, onStore };
     const nodes = ids.map((id) => new SimNode(id, parts));
     this.founders = nodes.slice(0, options.founders);
     this.spares = nodes.slice(options.founders);
-    world.afterEvent = (process) => {
-      if (process === undefined) return;
-      const node = this.nodes.find(({ id }) => id === process);
-      if (node?.host === undefined) return;
-      this.checks.observe(process, node.host);
-      this.truth.observe(process, node.host);
-      this.truth.afterEvent();
+    world.afterEvent = (process) => this.observe(process);
+  }
+
+  /** Checks the node that has just run, if it is one of this cluster. */
+  observe(process: string | undefined): void {
+    if (process === undefined) return;
+    const node = this.nodes.find(({ id }) => id === process);
+    if (node?.host === undefined) return;
+    this.checks.observe(process, node.host);
+    this.truth.observe(process, node.host);
+    this.truth.afterEvent();
+  }
+
+  /** Takes an image of every disk. The result kills all nodes, puts the images back and starts the nodes. */
+  takeImages(): () => void {
+    const { nodes, dead } = this;
+    const wasDead = [...dead];
+    const retired = nodes.filter(({ isRetired }) => isRetired);
+    const images = [this.checks.image(), this.truth.image(), ...nodes.map(({ machine }) => machine.image())];
+    return () => {
+      for (const node of nodes) node.crash(true);
+      for (const putBack of images) putBack();
+      dead.clear();
+      for (const node of wasDead) dead.add(node);
+      for (const node of nodes) {
+        node.isRetired = retired.includes(node);
+        node.start();
+      }
     };
   }
 
@@ -167,7 +196,14 @@ export class SimCluster {
     node.crash(power);
   }
 
+  /** No node runs ever again. */
+  destroy(): void {
+    this.isDestroyed = true;
+    for (const node of this.nodes) this.kill(node, true);
+  }
+
   revive(node: SimNode): void {
+    if (this.isDestroyed) return;
     this.dead.delete(node);
     node.isRetired = false;
     node.start();

@@ -8,6 +8,7 @@ import type { DirectoryLevel, DiskSpace } from '../../src/host/index.js';
 import type { SnapshotFiles, StagedSnapshot } from '../../src/kv/index.js';
 import type { Disk, DiskFile } from '../../src/wal/index.js';
 import { Violation } from './checks.js';
+import { imageOf } from './image.js';
 import type { Life } from './life.js';
 import { ValueDisk } from './value-disk.js';
 import type { World } from './world.js';
@@ -87,6 +88,22 @@ export class Machine {
     this.staged.clear();
     this.markedLevel = firstFeatureLevel;
     for (const [key] of this.engine.dump()) this.forget(key);
+  }
+
+  /** Takes an image of the disk. The result puts it back, while no process runs. */
+  image(): () => void {
+    const { markedLevel, engine } = this;
+    const putFilesBack = imageOf([this.inodes, this.values.inodes, this.staged]);
+    const pairs = engine.dump();
+    return () => {
+      this.wipe();
+      putFilesBack();
+      this.markedLevel = markedLevel;
+      const batch = engine.batch();
+      for (const [key, value] of pairs) batch.put(key, value);
+      batch.write(true, () => {});
+      this.crash(true);
+    };
   }
 
   /** As the node is told. */

@@ -58,6 +58,8 @@ export type NodeParts = {
   readonly indexes?: IndexJudge;
   /** A life of the node has begun to serve. */
   readonly onServing?: (node: SimNode) => void;
+  /** A life of the node has opened its state machine, and has applied nothing yet. */
+  readonly onStore?: (store: Store, node: SimNode) => void;
   /** Of a cluster that manages itself; absent: a bare host over `map`, of which nothing but the level changes. */
   readonly managed?: ManagedParts;
 };
@@ -208,6 +210,7 @@ export class SimNode {
       onFailure: onFatal,
       pending,
     });
+    this.parts.onStore?.(store, this);
     const apply = store.apply.bind(store);
     store.apply = (shardId, entries, done) => {
       for (const entry of entries) checks.onApply(this.id, shardId, entry);

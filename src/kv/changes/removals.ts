@@ -19,8 +19,6 @@ import { u48At, writeU16, writeU48 } from '../records/numbers.js';
 import { pages, writeBatch } from '../records/ranges.js';
 import type { RememberedCuts } from './remembered-cuts.js';
 
-/** By log time. */
-const keptMs = 3_600_000;
 /** Of one shard. Beyond it the oldest go, however young. */
 export const maxRemovals = 100_000;
 /** Of those that a backup may ask for. */
@@ -101,6 +99,8 @@ type Trimmed = {
   readonly shardId: ShardId;
   /** Log time. */
   readonly timeMs: number;
+  /** Removals are kept as long as request ids, in log time: an hour. */
+  readonly rememberedMs: number;
   readonly cuts: RememberedCuts;
   removalsFrom: number;
 };
@@ -130,7 +130,7 @@ export async function trimRemovals(
     for (const [key, bytes] of pairs) {
       const revision = u48At(key, revisionInKey);
       const isNeeded = revision >= neededFrom;
-      const isYoung = u48At(bytes, 1) >= shard.timeMs - keptMs;
+      const isYoung = u48At(bytes, 1) >= shard.timeMs - shard.rememberedMs;
       if (left <= (isNeeded ? maxForBackups : maxRemovals) && (isNeeded || isYoung)) break;
       from = revision;
       isInPart = isForgotten(key);

@@ -93,7 +93,13 @@ class Run {
   private async overflow(): Promise<void> {
     const { engine } = this.fixture;
     await this.fixture.sync();
-    const shard = { shardId: theShard, timeMs: Number.POSITIVE_INFINITY, cuts: new RememberedCuts(), removalsFrom: 0 };
+    const shard = {
+      shardId: theShard,
+      timeMs: Number.POSITIVE_INFINITY,
+      rememberedMs: 0,
+      cuts: new RememberedCuts(),
+      removalsFrom: 0,
+    };
     await trimRemovals(
       engine,
       shard,

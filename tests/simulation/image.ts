@@ -1,0 +1,34 @@
+/** Deep copies of collections of plain data, for runs in which disks are rolled back. */
+
+type Collection = Map<unknown, unknown> | Set<unknown> | unknown[];
+
+function refill(collection: Collection, copy: Collection): void {
+  if (Array.isArray(collection)) {
+    collection.splice(0, collection.length, ...copy);
+    return;
+  }
+  collection.clear();
+  for (const [key, value] of copy.entries()) {
+    if (collection instanceof Map) collection.set(key, value);
+    else collection.add(value);
+  }
+}
+
+function copyOf<T>(value: T): T {
+  if (typeof value !== 'object' || value === null) return value;
+  if (Buffer.isBuffer(value)) return Buffer.from(value) as T;
+  if (Array.isArray(value)) return value.map(copyOf) as T;
+  if (value instanceof Set) return new Set(value) as T;
+  const entries = [...(value instanceof Map ? value : Object.entries(value))].map(
+    ([key, one]) => [key, copyOf(one)] as const,
+  );
+  return (value instanceof Map ? new Map(entries) : Object.fromEntries(entries)) as T;
+}
+
+/** The result gives the collections their present contents again, any number of times. */
+export function imageOf(collections: readonly Collection[]): () => void {
+  const copies = copyOf(collections);
+  return () => {
+    for (const [at, collection] of collections.entries()) refill(collection, copyOf(copies[at] as Collection));
+  };
+}

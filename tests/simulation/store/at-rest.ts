@@ -1,0 +1,198 @@
+/** What must hold once the faults and the load have ended. Each step runs as a client would, and has until the deadline. */
+import { type BucketId, messageOf, systemBucketId } from '../../../src/base/index.js';
+import { SystemKind } from '../../../src/kv/records/keys.js';
+import { lock } from '../../../src/locks/index.js';
+import { orderBucket } from '../../../src/management/index.js';
+import { gatesBucketId } from '../../../src/wire/index.js';
+import { engineDelayMs } from '../agreement.js';
+import { Violation } from '../checks.js';
+import { leftOfCopies } from '../leaderless-buckets.js';
+import type { Era } from './eras.js';
+import { leaseTtlMs, lockPartsFor } from './lease-load.js';
+import { command } from './operator.js';
+import { expected, type Program } from './program.js';
+import { ReadLoad } from './read-load.js';
+import { Call } from './reads.js';
+import { isUsedByWorkloads, type Run } from './run.js';
+import { orderTimeoutMs, type Site } from './site.js';
+import { judgeTables, judgeTallies } from './tables.js';
+import { isLeased } from './truth.js';
+
+const patienceMs = 120_000;
+
+export class AtRest {
+  constructor(
+    private readonly run: Run,
+    private readonly sites: readonly Site[],
+  ) {}
+
+  /** Waits until `whatIsLeft` returns undefined. */
+  async until(whatIsLeft: () => string | undefined, withinMs = patienceMs, check = 'liveness'): Promise<void> {
+    const { world } = this.run;
+    const endMs = world.nowMs + withinMs;
+    for (let left = whatIsLeft(); left !== undefined; left = whatIsLeft()) {
+      if (world.nowMs >= endMs) throw new Violation(check, `after ${withinMs} ms without faults: ${left}`);
+      await world.runUntil(world.nowMs + 50);
+    }
+  }
+
+  /** Repeats the work after each error that a client may get. */
+  async served(what: string, work: () => Promise<unknown>): Promise<void> {
+    const { world } = this.run;
+    let left: string | undefined = what;
+    const attempt = (): void => {
+      work().then(
+        () => {
+          left = undefined;
+        },
+        (error: unknown) => {
+          left = `${what}: ${messageOf(error)}`;
+          world.at(100, () => {
+            expected(error);
+            attempt();
+          });
+        },
+      );
+    };
+    attempt();
+    await this.until(() => left, 30_000);
+  }
+
+  untilClustersRest(): Promise<void> {
+    const leftAt = ({ cluster, name, eras }: Site): string | undefined => {
+      const unsettled = eras.all.find(({ bucket }) => eras.settled(bucket.name) === undefined);
+      const left =
+        cluster.whatIsLeft() ??
+        leftOfCopies(
+          { ...cluster.map, shards: cluster.map.shards.filter(({ split }) => split === undefined) },
+          cluster.members,
+        ) ??
+        (unsettled && `a shard serves an earlier ${unsettled.bucket.name}`);
+      return left && `${name}: ${left}${cluster.describe()}`;
+    };
+    return this.until(() => this.sites.map(leftAt).find((left) => left !== undefined));
+  }
+
+  /** No transaction is left half done. */
+  untilTransactionsEnd(): Promise<void> {
+    return this.until(() => {
+      for (const { id, host, store } of this.sites.flatMap(({ cluster }) => cluster.members)) {
+        for (const { shardId } of host?.replicas() ?? [])
+          if (store?.transactionsIn(shardId).isEmpty === false)
+            return `${id} has locks or decisions in shard ${shardId}`;
+      }
+      return undefined;
+    }, 30_000);
+  }
+
+  private bucketsAt({ eras }: Site): readonly Era[] {
+    return eras.all.filter(isUsedByWorkloads);
+  }
+
+  /** Every program that lived through the run reads every bucket as it is. */
+  async judgeReads(programs: readonly Program[]): Promise<void> {
+    for (const program of programs) {
+      const reads = new ReadLoad(this.run, program);
+      for (const { bucket } of this.bucketsAt(program.site)) {
+        const call = (): Call => new Call(program.site, bucket.name, program.name);
+        const what = `${program.name} reads ${bucket.name}`;
+        await this.served(what, () => reads.scan(call(), ''));
+        await this.served(what, () => reads.members(call()));
+        if (bucket.indexes?.some(({ name }) => name === 'group')) await this.served(what, () => reads.find(call()));
+      }
+    }
+  }
+
+  /** After all holders have stopped: in any bucket, of any site. */
+  untilLeasedKeysGo(): Promise<void> {
+    const findLeft = (): string | undefined => {
+      for (const site of this.sites) {
+        for (const { bucket, truth } of site.eras.all) {
+          const key = bucket.mirror === undefined ? truth.liveKeys.find(isLeased) : undefined;
+          if (key !== undefined) return `${key} in ${site.name}/${bucket.name} outlives its lease`;
+        }
+      }
+      return undefined;
+    };
+    return this.until(findLeft, 10 * leaseTtlMs, 'lease');
+  }
+
+  /** Replicas hold the same bytes, and their tables agree with them. */
+  async judgeStates(): Promise<void> {
+    const { world } = this.run;
+    const quietMs = (): number => world.nowMs - Math.max(...this.sites.map(({ changedMs }) => changedMs));
+    do {
+      await this.untilClustersRest();
+      await world.runUntil(world.nowMs + 2 * engineDelayMs);
+    } while (quietMs() < 2 * engineDelayMs || this.sites.some(({ cluster }) => cluster.whatIsLeft() !== undefined));
+    for (const { cluster } of this.sites) {
+      cluster.compareStates();
+      for (const node of cluster.members) {
+        await judgeTables(node);
+        judgeTallies(node);
+      }
+    }
+  }
+
+  /** After everything is deleted, each bucket takes a write and a lock from each program. */
+  async judgeEmptied(programs: readonly Program[]): Promise<void> {
+    for (const program of programs) {
+      const { site, keys } = program;
+      for (const {
+        bucket: { name, mirror },
+        truth,
+      } of this.bucketsAt(site)) {
+        if (mirror !== undefined) continue;
+        const all = [...truth.keys.keys()];
+        for (const key of all) site.deletedKeys.add(key);
+        await this.served(`${program.name} empties ${name}`, async () => {
+          for (const outcome of await keys.deleteMany(name, all, { purge: true })) if (!outcome.ok) throw outcome.error;
+        });
+        await this.served(`${program.name} writes to the emptied ${name}`, async () => {
+          const call = new Call(site, name, program.name);
+          const value = `written by ${program.name}`;
+          await keys.put(name, 'kept-1', value);
+          call.judge('write', () =>
+            truth.versionsOf('kept-1').some((one) => one.value === value) ? undefined : 'its write went elsewhere',
+          );
+          const held = await lock(lockPartsFor(program, name), 'job', { ttlMs: leaseTtlMs, waitMs: leaseTtlMs });
+          await held.release();
+        });
+      }
+    }
+  }
+
+  /** After all buckets are removed, no engine has keys, index entries or leases. */
+  async judgeRemoved(): Promise<void> {
+    for (const site of this.sites) {
+      for (const { bucket } of site.eras.all.toReversed()) {
+        const { name } = bucket;
+        await this.served(`${name} is removed`, async () => {
+          if (site.eras.of(name) !== undefined)
+            await command(site, ({ client }) => orderBucket(client, { op: 'removeBucket', name }, orderTimeoutMs));
+        });
+      }
+    }
+    await this.until(() => this.sites.map(findLeftovers).find((left) => left !== undefined), 60_000, 'leftovers');
+  }
+}
+
+const leaseKinds: readonly unknown[] = [SystemKind.Leases, SystemKind.LeasedKeys];
+
+function findLeftovers({ cluster, hasClockJumped }: Site): string | undefined {
+  const isLeftover = (key: Buffer): boolean => {
+    const tag = String.fromCharCode(key[0] as number);
+    if (tag === 'L') return isLeftover(key.subarray(1));
+    // An expiry hint stays until its time, which a wrong clock has put hours ahead.
+    if (tag === 'x') return !hasClockJumped;
+    if (tag === 's') return leaseKinds.includes(key[3]);
+    // The gates of unique values are a fixed number of keys that all buckets share.
+    return 'dif'.includes(tag) && ![systemBucketId, gatesBucketId].includes(key.readUInt16BE(1) as BucketId);
+  };
+  for (const { id, machine } of cluster.members) {
+    const left = machine.engine.dump().filter(([key]) => isLeftover(key));
+    if (left.length > 0)
+      return `${id} has ${left.length} records of removed buckets, such as ${JSON.stringify(left[0]?.[0].toString('latin1'))}`;
+  }
+  return undefined;
+}

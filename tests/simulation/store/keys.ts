@@ -1,0 +1,17 @@
+/** The keys of the shared buckets. Clients delete only `hot` and `member` keys, so any other removal needs a cause. */
+import type { Program } from './program.js';
+
+export const hotKey = (program: Program): string => `${program.pick(['hot', 'hot', 'kept'])}-${program.between(1, 3)}`;
+
+/** Many, and seldom written: they fill a quota, and expire by the bucket's TTL. */
+export const coldKey = (program: Program): string => `kept-${program.between(4, 40)}`;
+
+export const isDeletable = (key: string): boolean => /^(hot|member)-/.test(key);
+
+/** They compete for a few unique values. */
+export const memberKeys = ['member-1', 'member-2', 'member-3', 'member-4'];
+
+export function pairKeys(program: Program): readonly [string, string] {
+  const pair = program.between(1, 2);
+  return [`pair-${pair}-left`, `pair-${pair}-right`];
+}

@@ -1,0 +1,133 @@
+/**
+ * Locks, and keys on leases, in the shared buckets:
+ *
+ * 1. At most one client is sure of a lock, unless the operator took a holder's key away: by deleting it, or with its bucket or cluster.
+ * 2. Such a holder is told within its TTL.
+ * 3. Fencing numbers rise within a timeline.
+ *
+ * `recorder.ts` checks that no key goes while its lease is alive, and `at-rest.ts` that none outlives its lease.
+ */
+import { pause } from '../../../src/base/index.js';
+import { type Held, KeptLease, type LockParts, lock } from '../../../src/locks/index.js';
+import type { ChangePage, Watched } from '../../../src/requests/index.js';
+import { lockPartsOf } from '../../../src/store/locks.js';
+import { Violation } from '../checks.js';
+import type { Program } from './program.js';
+import { Call } from './reads.js';
+import type { Run } from './run.js';
+import type { Timeline } from './truth.js';
+
+export const leaseTtlMs = 2000;
+/** The simulation looks at holders this often. */
+export const lookEveryMs = 50;
+/** Node clocks drift by up to a tenth, and locks are promised for a hundredth. */
+const driftMs = leaseTtlMs / 10;
+
+type Holder = {
+  readonly program: Program;
+  readonly call: Call;
+  readonly held: Held;
+  readonly key: string;
+  /** When its key was last seen in a bucket that clients can reach. */
+  presentMs: number;
+};
+
+export const lockPartsFor = ({ keys, watcher, clock, random }: Program, bucket: string): LockParts => ({
+  ...lockPartsOf(bucket, keys, watcher),
+  ...{ clock, random },
+});
+
+export class LeaseLoad {
+  /** Holders let go, and waiters give up. */
+  private readonly ending = new AbortController();
+  private holders: Holder[] = [];
+  private readonly fencing = new Map<Timeline, Map<string, number>>();
+  private sessions = 0;
+  held = 0;
+
+  constructor(private readonly run: Run) {}
+
+  end(): void {
+    this.ending.abort();
+  }
+
+  /** For longer than a bucket's TTL. After the load it is kept until the end, so that the judges at rest meet leases. */
+  private async keep({ clock }: Program, forMs: number, isHeld: () => boolean): Promise<void> {
+    const untilMs = clock.nowMs() + forMs;
+    while ((clock.nowMs() < untilMs || !this.run.isLoaded) && !this.ending.signal.aborted && isHeld())
+      await pause(clock, 100);
+  }
+
+  async takeLock(program: Program, bucket: string): Promise<void> {
+    const call = new Call(program.site, bucket, program.name);
+    const waitMs = program.pick([undefined, 1500, 0]);
+    const held = await lock(lockPartsFor(program, bucket), 'job', {
+      ttlMs: leaseTtlMs,
+      waitMs,
+      signal: this.ending.signal,
+    });
+    const { name: key } = Reflect.get(held, 'lease') as KeptLease;
+    if (held.isHeld) this.take({ program, call, held, key, presentMs: this.run.world.nowMs });
+    await this.keep(program, program.pick([100, 1000, 4000]), () => held.isHeld);
+    await held.release();
+  }
+
+  private isSure({ program, held }: Holder): boolean {
+    return !program.life.isDead && held.isHeld;
+  }
+
+  private wasRobbed({ call, key }: Holder): boolean {
+    return call.era === undefined || call.site.deletedKeys.has(key);
+  }
+
+  private take(holder: Holder): void {
+    const { call, held, program } = holder;
+    const { site, bucket } = call;
+    site.trace(program.name, 'holds the lock', { bucket, key: holder.key, fencing: held.fencing });
+    const rivals = this.holders.filter((other) => other.call.site === site && other.call.bucket === bucket);
+    this.holders.push(holder);
+    this.held++;
+    this.run.effects.note('lock', bucket);
+    if (this.wasRobbed(holder)) return;
+    const rival = rivals.find((other) => this.isSure(other) && !this.wasRobbed(other));
+    // A leader whose clock runs fast ends the lease early.
+    const isEarly = rival !== undefined && (!site.hasClockDrifted || this.run.world.nowMs - rival.presentMs > driftMs);
+    call.judge('lock', () => (isEarly ? `it got the lock while ${rival.program.name} was sure of it` : undefined));
+    const numbers = this.fencing.get(site.timeline) ?? new Map<string, number>();
+    const last = numbers.get(bucket) ?? 0;
+    call.judge('fencing', () => (held.fencing > last ? undefined : `${held.fencing} came after ${last}`));
+    this.fencing.set(site.timeline, numbers.set(bucket, held.fencing));
+  }
+
+  /** Call every `lookEveryMs`. */
+  look(): void {
+    const { nowMs } = this.run.world;
+    this.holders = this.holders.filter((holder) => this.isSure(holder));
+    for (const holder of this.holders) {
+      const { call, key, program } = holder;
+      const isThere = call.site.eras.reachable(call.bucket).some(({ truth }) => truth.newest(key).value !== undefined);
+      if (isThere) holder.presentMs = nowMs;
+      else if (nowMs - holder.presentMs > leaseTtlMs + lookEveryMs)
+        throw new Violation(
+          'lock',
+          `${program.name} is sure of ${key} in ${call.bucket}, gone since ${holder.presentMs} ms`,
+        );
+    }
+  }
+
+  /** A program says where it is, for as long as it lives. */
+  async keepSession(program: Program, bucket: string): Promise<void> {
+    const tag = `{worker-${++this.sessions}}`;
+    const lease = await KeptLease.grant(lockPartsFor(program, bucket), `${tag}/lease`, leaseTtlMs);
+    try {
+      const options = { lease: lease.name, leaseRevision: lease.revision };
+      for (const name of ['address', 'state', 'state']) {
+        await program.keys.put(bucket, `${tag}/${name}`, this.run.newValue(), options);
+        this.run.effects.note('lease', bucket);
+        await this.keep(program, program.pick([0, 300, 2500]), () => lease.isHeld);
+      }
+    } finally {
+      await lease.release();
+    }
+  }
+}

@@ -1,0 +1,69 @@
+/** A client process: it talks to the shards' leaders as an administrator does, or to the public subjects as an application does. */
+import { type Clock, isRingraftError, pause, type Random, randomBetween } from '../../../src/base/index.js';
+import { connectClient, type KeyClient } from '../../../src/client/index.js';
+import { connectRequests, Watcher } from '../../../src/requests/index.js';
+import { Life } from '../life.js';
+import { clusterName, subjectPrefix } from './node-services.js';
+import type { Site } from './site.js';
+
+/** Throws unless it is an error that the product reports to clients. */
+export function expected(error: unknown): undefined {
+  if (!isRingraftError(error)) throw error;
+  return undefined;
+}
+
+export class Program {
+  readonly clock: Clock;
+  readonly watcher: Watcher;
+
+  private constructor(
+    readonly site: Site,
+    readonly life: Life,
+    readonly random: Random,
+    readonly keys: KeyClient,
+    bus: ReturnType<Site['network']['connect']>,
+  ) {
+    const { clock } = life;
+    this.clock = clock;
+    this.watcher = new Watcher({ bus, clock, random, keys, prefix: async () => subjectPrefix });
+  }
+
+  static async start(site: Site, name: string, isDirect: boolean): Promise<Program> {
+    const { world, network } = site;
+    const life = new Life(name, world, { rate: 1, wallOffsetMs: 0 });
+    const bus = network.connect(name, life);
+    if (!site.clients.includes(name)) site.clients.push(name);
+    const options = { clock: life.clock, random: world.fork(), timeoutMs: world.pick([1000, 3000]) };
+    for (;;) {
+      const keys = isDirect
+        ? await connectClient(bus, { cluster: clusterName, ...options }).catch(expected)
+        : connectRequests(bus, { prefix: subjectPrefix, ...options });
+      if (keys !== undefined) return new Program(site, life, world.fork(), keys, bus);
+      await pause(life.clock, 100);
+    }
+  }
+
+  get name(): string {
+    return this.life.name;
+  }
+
+  between(min: number, max: number): number {
+    return randomBetween(this.random, min, max);
+  }
+
+  pick<T>(choices: readonly T[]): T {
+    return choices[this.between(0, choices.length - 1)] as T;
+  }
+
+  /** Runs a step again and again, with a pause of up to `thinkMs` before each. Resolves when `goesOn` is false. */
+  async repeat(goesOn: () => boolean, thinkMs: number, step: () => Promise<void>): Promise<void> {
+    try {
+      while (goesOn()) {
+        await pause(this.clock, this.between(1, thinkMs));
+        if (goesOn()) await step().catch(expected);
+      }
+    } catch (error) {
+      this.site.world.fail(error);
+    }
+  }
+}

@@ -1,0 +1,91 @@
+/** Reads of every kind in the shared buckets, each held against the truth. */
+import { hotKey, memberKeys, pairKeys } from './keys.js';
+import type { Program } from './program.js';
+import { Call, listed, mayHaveExpired, wrongListing, wrongValue } from './reads.js';
+import { fieldOf, type Run } from './run.js';
+import { describe, shown } from './truth.js';
+
+export class ReadLoad {
+  constructor(
+    private readonly run: Run,
+    private readonly program: Program,
+  ) {}
+
+  step(bucket: string): Promise<void> {
+    const { run, program } = this;
+    const kinds = [this.get, this.get, this.get, this.scan];
+    if (run.has('history')) kinds.push(this.history);
+    if (run.has('index')) kinds.push(this.find);
+    if (run.has('unique')) kinds.push(this.members);
+    if (run.has('transaction')) kinds.push(this.pair);
+    return program.pick(kinds).call(this, new Call(program.site, bucket, program.name));
+  }
+
+  private async get(call: Call): Promise<void> {
+    const { program } = this;
+    const key = hotKey(program);
+    const consistency = program.pick(['linearizable', 'lease', 'quorum'] as const);
+    const { item, maybeStale } = await program.keys.lookUp(call.bucket, key, { consistency });
+    if (!maybeStale) call.judge('read', (moment) => wrongValue(moment, key, item?.value.toString()));
+  }
+
+  async scan(call: Call, prefix = this.program.pick(['k', 'hot', 'member', '{'])): Promise<void> {
+    const found = await listed(this.program.keys.scan(call.bucket, { prefix: Buffer.from(prefix) }));
+    call.judge('scan', (moment) => wrongListing(moment, found, (key) => key.startsWith(prefix)));
+  }
+
+  async find(call: Call): Promise<void> {
+    const group = this.program.between(1, 2);
+    const found = await listed(this.program.keys.find(call.bucket, { group }));
+    call.judge('index', (moment) => wrongListing(moment, found, (_, value) => fieldOf(value, 'group') === group));
+    if (found.size > 0) this.run.effects.note('index', call.bucket);
+  }
+
+  private async history(call: Call): Promise<void> {
+    const key = hotKey(this.program);
+    const { versions = [] } = (await this.program.keys.history(call.bucket, key)) ?? {};
+    if (versions.length > 1) this.run.effects.note('history', call.bucket);
+    call.judge('history', ({ truth }) => {
+      const known = truth.versionsOf(key);
+      // Older ones came from a backup.
+      const puts = versions.filter(({ op, revision }) => op === 'put' && revision >= (known[0]?.revision ?? 0));
+      const wrong = puts.find(
+        ({ revision, value }) => !known.some((one) => one.revision === revision && one.value === value.toString()),
+      );
+      return (
+        wrong &&
+        `${key} has ${shown(wrong.value.toString())} at ${wrong.revision} among its versions, but had ${known.map(describe)}`
+      );
+    });
+  }
+
+  /** Both keys of a pair are written by one transaction, always. */
+  private async pair(call: Call): Promise<void> {
+    const found = await this.program.keys.getTogether(call.bucket, pairKeys(this.program));
+    const [one, other] = found.map((entry) => fieldOf(entry?.value.toString(), 'pair'));
+    // A mirror applies the changes of a transaction one by one.
+    if (one === undefined || other === undefined || this.program.site.source !== undefined) return;
+    call.judge('transaction', () =>
+      one === other ? undefined : `a pair has halves of transactions ${one} and ${other}`,
+    );
+  }
+
+  async members(call: Call): Promise<void> {
+    const { site } = this.program;
+    const uniqueIndex = (): number | undefined => {
+      const { indexes = [], mirror } = site.eras.of(call.bucket)?.bucket ?? {};
+      return mirror === undefined ? indexes.find(({ unique }) => unique === 'kept')?.id : undefined;
+    };
+    const index = uniqueIndex();
+    const found = await this.program.keys.getTogether(call.bucket, memberKeys);
+    if (index === undefined || index !== uniqueIndex()) return;
+    call.judge('unique', ({ truth }) => {
+      const emails = memberKeys.flatMap((key, at) => {
+        const version = truth.versionsOf(key).find(({ revision }) => revision === found[at]?.revision);
+        // A clock that went back shows an expired key again.
+        return version === undefined || mayHaveExpired(site, version) ? [] : [fieldOf(version.value, 'email')];
+      });
+      return new Set(emails).size < emails.length ? `two keys have the same unique value: ${emails}` : undefined;
+    });
+  }
+}

@@ -1,0 +1,80 @@
+/** Holds reads against the truth: a key must show a version that it had between the request and the response. */
+
+import { Violation } from '../checks.js';
+import { wallStartMs } from '../life.js';
+import type { Era } from './eras.js';
+import type { Site } from './site.js';
+import { type BucketTruth, describe, shown, type Version } from './truth.js';
+
+/** Reads hide a key as soon as its TTL is over; the state machine removes it later. */
+export const mayHaveExpired = (site: Site, { expiresAtMs }: Version): boolean =>
+  expiresAtMs > 0 && (site.hasClockJumped || expiresAtMs <= wallStartMs + site.world.nowMs);
+
+export type Selection = (key: string, value: string) => boolean;
+
+export type Moment = { readonly site: Site; readonly truth: BucketTruth; readonly fromMs: number };
+
+/** Why the key cannot have shown this at any time since the moment. `selects`: which versions the reader would be shown. */
+export function wrongValue(
+  { site, truth, fromMs }: Moment,
+  key: string,
+  found: string | undefined,
+  selects: Selection = () => true,
+): string | undefined {
+  const versions = truth.since(key, fromMs);
+  const explains = (version: Version): boolean =>
+    version.value === undefined || !selects(key, version.value)
+      ? found === undefined
+      : found === version.value || (found === undefined && mayHaveExpired(site, version));
+  if (versions.some(explains)) return undefined;
+  return `${key} shows ${shown(found)}, but since ${fromMs.toFixed(1)} ms it had ${versions.map(describe).join(', ')}`;
+}
+
+/** The same for a listing, which must also lack no key. */
+export function wrongListing(
+  moment: Moment,
+  found: ReadonlyMap<string, string>,
+  selects: Selection,
+): string | undefined {
+  for (const key of new Set([...found.keys(), ...moment.truth.keys.keys()])) {
+    const wrong = wrongValue(moment, key, found.get(key), selects);
+    if (wrong !== undefined) return wrong;
+  }
+  return undefined;
+}
+
+/** An operation on a bucket, from its request on. */
+export class Call {
+  readonly fromMs: number;
+  private readonly began: Era | undefined;
+
+  constructor(
+    readonly site: Site,
+    readonly bucket: string,
+    private readonly caller: string,
+  ) {
+    this.fromMs = site.world.nowMs;
+    this.began = site.eras.settled(bucket);
+  }
+
+  /** undefined: the name has not stood for one bucket all the time. */
+  get era(): Era | undefined {
+    return this.site.eras.isCurrent(this.began) ? this.began : undefined;
+  }
+
+  /** Throws what `findWrong` returns, if the call can be judged. */
+  judge(check: string, findWrong: (moment: Moment) => string | undefined): void {
+    const { era, site, fromMs } = this;
+    const wrong = era && findWrong({ site, truth: era.truth, fromMs });
+    if (era !== undefined) site.judged++;
+    if (wrong !== undefined) throw new Violation(check, `${this.caller} in ${site.name}/${this.bucket}: ${wrong}`);
+  }
+}
+
+export async function listed(
+  items: AsyncIterable<{ readonly key: Buffer; readonly value: Buffer }>,
+): Promise<Map<string, string>> {
+  const found = new Map<string, string>();
+  for await (const { key, value } of items) found.set(key.toString(), value.toString());
+  return found;
+}

@@ -1,0 +1,79 @@
+/**
+ * Feeds the truth from a node's state machine, and judges why keys are removed:
+ *
+ * 1. A key on a live lease is removed only by the operator, and has no TTL.
+ * 2. Any other key expires only when its TTL is over, and is deleted only by a client, by eviction or by a mirror.
+ */
+import { type BucketId, systemBucketId } from '../../../src/base/index.js';
+import type { KeyWriter } from '../../../src/kv/commands/key-writer.js';
+import type { Store } from '../../../src/kv/index.js';
+import type { ShardState } from '../../../src/kv/shards/shard-state.js';
+import { KeyChange } from '../../../src/wire/index.js';
+import { Violation } from '../checks.js';
+import type { Site } from './site.js';
+import { type BucketTruth, describe, type Version } from './truth.js';
+
+type Named = { readonly bucketId: BucketId; readonly key: Buffer };
+
+function judgeRemoval(site: Site, shard: ShardState, of: Named, kind: KeyChange, revision: number): void {
+  const bucket = site.timeline.bucket(of.bucketId);
+  const key = of.key.toString();
+  const before = bucket.before(key, revision);
+  const { name = '' } = bucket.settings.at(-1) ?? {};
+  const fail = (check: string, why: string): never => {
+    throw new Violation(check, `${key} in ${site.name}/${name}, ${describe(before)}, was removed ${why}`);
+  };
+  const lease = shard.leases.holding(of.bucketId, of.key)?.lease;
+  if (lease?.isOver === true || (site.deletedKeys.has(key) && kind === KeyChange.Delete)) return;
+  if (lease !== undefined) fail('lease', 'while its lease was alive');
+  // Eviction also removes the versions of a key that is gone.
+  if (before.value === undefined) return;
+  if (kind === KeyChange.Expire) {
+    if (before.expiresAtMs === 0 || before.expiresAtMs > shard.timeMs) fail('expiry', 'before its TTL was over');
+    if (bucket.settings.some(({ ttlMs }) => ttlMs > 0)) site.effects.note('ttl', name);
+  } else if (!wasMirror(bucket)) {
+    if (!bucket.settings.some(({ evict }) => evict !== undefined)) fail('removal', 'though no client asked for it');
+    site.effects.note('eviction', name);
+  }
+}
+
+const wasMirror = ({ settings }: BucketTruth): boolean => settings.some(({ mirror }) => mirror !== undefined);
+
+export function recordChanges(site: Site, store: Store): void {
+  const writer = Reflect.get(store, 'writer') as KeyWriter;
+  const { put, restore, noteGone } = writer;
+  const { timeline, world } = site;
+  /** The state machine must not see the judges' exceptions. */
+  const record = ({ bucketId, key }: Named, change: Omit<Version, 'appliedMs'>, judge = (): void => {}): void => {
+    if (bucketId === systemBucketId) return;
+    const version = { ...change, appliedMs: world.nowMs };
+    try {
+      const bucket = timeline.bucket(bucketId);
+      if (!bucket.record(key.toString('latin1'), version)) return;
+      if (version.value !== undefined) timeline.values.add(version.value);
+      site.changedMs = world.nowMs;
+      site.trace(site.name, 'applied', { bucketId, key: key.toString(), version: describe(version) });
+      judge();
+      site.onChange(bucket, key.toString(), version);
+    } catch (error) {
+      world.fail(error);
+    }
+  };
+  writer.put = (shard, of, expiresAtMs, value, ...rest) => {
+    const text = value.toString();
+    const revision = put.call(writer, shard, of, expiresAtMs, value, ...rest);
+    record(of, { revision, value: text, expiresAtMs, isRestored: false });
+    return revision;
+  };
+  writer.restore = (shard, of, newest, endMs, ...rest) => {
+    const value = newest.kind === KeyChange.Put ? newest.value.toString() : undefined;
+    record(of, { revision: newest.revision, value, expiresAtMs: endMs, isRestored: true });
+    return restore.call(writer, shard, of, newest, endMs, ...rest);
+  };
+  writer.noteGone = (shard, of, kind, ...rest) => {
+    const revision = noteGone.call(writer, shard, of, kind, ...rest);
+    const removal = { revision, value: undefined, expiresAtMs: 0, isRestored: false };
+    record(of, removal, () => judgeRemoval(site, shard, of, kind, revision));
+    return revision;
+  };
+}

@@ -1,0 +1,47 @@
+/** What the parts of one run of the whole store share. */
+import type { World } from '../world.js';
+import type { Era } from './eras.js';
+import type { Effects, Feature } from './features.js';
+import type { Site } from './site.js';
+
+/** Buckets with leaders, which all workloads use. A restore beside one of them makes `a-copy`. */
+export const mainBuckets = ['a', 'b'] as const;
+/** Leaderless; each key is a set. */
+export const setBucket = 'tags';
+
+export const isUsedByWorkloads = ({ bucket }: Era): boolean => /^[ab](-copy)?$/.test(bucket.name);
+
+export class Run {
+  /** False once the workloads are to begin nothing new. */
+  isLoaded = true;
+  readonly counts = { ok: 0, refused: 0, failed: 0, unknown: 0 };
+  private values = 0;
+
+  constructor(
+    readonly world: World,
+    readonly features: ReadonlySet<Feature>,
+    readonly effects: Effects,
+    /** How long nodes remember request ids and removals. */
+    readonly rememberedMs: number,
+  ) {}
+
+  has(feature: Feature): boolean {
+    return this.features.has(feature);
+  }
+
+  /** The names that clients of a site use: also those of buckets that are gone for a moment. */
+  bucketsAt(site: Site): readonly string[] {
+    const known = site.eras.all.filter(isUsedByWorkloads).map(({ bucket }) => bucket.name);
+    return [...new Set([...(site.source === undefined ? mainBuckets : ['a']), ...known])];
+  }
+
+  /** JSON that no other write has. `group` is for the plain index. */
+  newValue(fields: Readonly<Record<string, unknown>> = {}): string {
+    const { world } = this;
+    const pad = 'x'.repeat(world.chance(0.05) ? 1200 : world.between(0, 60));
+    return JSON.stringify({ id: ++this.values, group: world.between(1, 2), ...fields, pad });
+  }
+}
+
+export const fieldOf = (value: string | undefined, name: 'group' | 'email' | 'pair'): unknown =>
+  value?.startsWith('{') === true ? (JSON.parse(value) as Record<string, unknown>)[name] : undefined;

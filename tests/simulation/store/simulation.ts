@@ -1,0 +1,223 @@
+/**
+ * One run of the whole store from one seed. The seed draws which features are on, the settings of the buckets, what the operator does and what
+ * fails. All workloads use the same buckets, and their clients live through everything (docs/testing.md).
+ */
+import { crc32, gunzipSync, gzipSync } from 'node:zlib';
+import { gzip } from '../../../src/backup/gzip.js';
+import { messageOf, newestFeatureLevel } from '../../../src/base/index.js';
+import { defaultSessionLimits } from '../../../src/kv/sessions/sessions.js';
+import { initHash } from '../../../src/ring/index.js';
+import { Violation } from '../checks.js';
+import { drawNodeSettings } from '../cluster-settings.js';
+import { usualClusterKinds } from '../cluster-simulation.js';
+import { type Fault, isAction } from '../faults.js';
+import type { RunOptions, RunResult } from '../run.js';
+import { noTransactions } from '../transaction-load.js';
+import { World } from '../world.js';
+import { AtRest } from './at-rest.js';
+import { drawFeatures, Effects } from './features.js';
+import { lookEveryMs } from './lease-load.js';
+import { Mirroring } from './mirroring.js';
+import { Operator } from './operator.js';
+import { drawPlan } from './plan.js';
+import { Run } from './run.js';
+import { machines, Site } from './site.js';
+import { judgeTables } from './tables.js';
+import { Workloads } from './workloads.js';
+
+/** The newest level of the last release. */
+const releasedLevel = 14;
+
+/** zlib's threads do not run on the virtual clock. */
+const gzipAtOnce: typeof gzip = {
+  begin() {
+    const pieces: Buffer[] = [];
+    return {
+      write: async (bytes) => void pieces.push(Buffer.from(bytes)),
+      end: async () => gzipSync(Buffer.concat(pieces)),
+    };
+  },
+  decompress: async (bytes) => gunzipSync(bytes),
+};
+
+export async function runStoreSeed(seed: number, options: RunOptions = {}): Promise<RunResult> {
+  await initHash();
+  const real = { ...gzip };
+  Object.assign(gzip, gzipAtOnce);
+  try {
+    return await new StoreSimulation(seed, options).result();
+  } finally {
+    Object.assign(gzip, real);
+  }
+}
+
+class StoreSimulation {
+  private readonly world: World;
+  private readonly run: Run;
+  private readonly sites: readonly Site[];
+  private readonly mirroring: Mirroring | undefined;
+  private readonly operator: Operator;
+  private readonly workloads: Workloads;
+  private readonly faults: readonly Fault[];
+  private readonly faultsMs: number;
+
+  constructor(
+    private readonly seed: number,
+    private readonly options: RunOptions,
+  ) {
+    const world = new World(seed);
+    this.world = world;
+    const features = drawFeatures(world, options.preset ?? {});
+    const run = new Run(world, features, new Effects(), world.pick([8000, defaultSessionLimits.idleMs]));
+    this.run = run;
+    this.trace('run', 'features', { on: [...features], rememberedMs: run.rememberedMs });
+    const first = this.foundSite('first', undefined);
+    const second = run.has('mirror') ? this.foundSite('second', first) : undefined;
+    this.sites = second === undefined ? [first] : [first, second];
+    if (second !== undefined) first.clients.push(...second.cluster.nodes.map(({ id }) => id));
+    this.mirroring = second && new Mirroring(run, first, second);
+    this.operator = new Operator(run, first, this.mirroring);
+    this.workloads = new Workloads(run, this.sites);
+    this.faultsMs = world.pick([5000, 8000, 12_000]);
+    const drawn = drawPlan(run, this.faultsMs, options.kinds ?? usualClusterKinds);
+    this.faults = options.faults ?? drawn;
+    this.watchNodes();
+  }
+
+  private readonly trace = (node: string, what: string, fields: Readonly<Record<string, unknown>> = {}): void => {
+    const { world } = this;
+    world.note(crc32(node + what));
+    this.options.onTrace?.(`${world.nowMs.toFixed(2).padStart(9)} ${node.padEnd(5)} ${what} ${JSON.stringify(fields)}`);
+  };
+
+  private foundSite(name: string, source: Site | undefined): Site {
+    const { world, run, trace } = this;
+    const settings = {
+      ...drawNodeSettings(world, run.has('value-files')),
+      sessions: { ...defaultSessionLimits, maxSessions: world.pick([3, 10_000]), idleMs: run.rememberedMs },
+      changeBytes: world.pick([4000, 1_000_000]),
+    };
+    const oldLevel = run.has('upgrade') ? releasedLevel : undefined;
+    // Leaderless copies have no log that says when a lost one is whole again.
+    const maxLosses = run.has('leaderless') ? 1 : machines;
+    return new Site({
+      world,
+      trace,
+      effects: run.effects,
+      name,
+      settings,
+      oldLevel,
+      maxLosses,
+      ...(source && { source }),
+    });
+  }
+
+  /** The judges that run all the time. */
+  private watchNodes(): void {
+    const { world, sites } = this;
+    const observe = (process: string | undefined): void => {
+      for (const { cluster } of sites) cluster.observe(process);
+    };
+    const look = (): void => {
+      for (const { eras, cluster } of sites) eras.settle(cluster);
+      this.workloads.leases.look();
+      world.at(lookEveryMs, look);
+    };
+    world.afterEvent = observe;
+    look();
+    let turn = 0;
+    const reload = (): void => {
+      const nodes = sites.flatMap(({ cluster }) => cluster.nodes);
+      const node = nodes[turn++ % nodes.length];
+      if (node !== undefined) judgeTables(node).catch((error: unknown) => world.fail(error));
+      world.at(200, reload);
+    };
+    reload();
+  }
+
+  private async underFaults(): Promise<void> {
+    const { world, sites, operator, run } = this;
+    const atRest = new AtRest(run, sites);
+    const level = run.has('upgrade') ? releasedLevel : newestFeatureLevel;
+    await atRest.until(() =>
+      sites.every(({ cluster }) => cluster.map.level === level) ? undefined : 'the clusters are founded',
+    );
+    operator.setUp();
+    await atRest.until(() => (operator.isIdle ? undefined : 'the buckets are created'));
+    this.workloads.start();
+    for (const site of sites) {
+      const isHere = ({ kind, isAtMirror = false }: Fault): boolean =>
+        !isAction(kind) && isAtMirror === (site.source !== undefined);
+      site.beginFaults(this.faults.filter(isHere));
+    }
+    for (const { kind, atMs, strength } of this.faults)
+      if (isAction(kind)) world.at(atMs, () => operator.act(kind, strength));
+    await world.runUntil(world.nowMs + this.faultsMs);
+  }
+
+  private async recover(): Promise<void> {
+    const { world, sites, operator, workloads, run } = this;
+    const atRest = new AtRest(run, sites);
+    this.trace('fault', 'all faults end');
+    for (const site of sites) site.endFaults();
+    await atRest.until(() => (operator.isIdle ? undefined : 'the operator finishes'));
+    await world.runUntil(world.nowMs + 1000);
+    run.isLoaded = false;
+    // A rollback may have brought back the time between the removal of a bucket and its creation.
+    operator.setUp();
+    for (const site of sites) site.makeRoom();
+    await atRest.until(() => (operator.isIdle && workloads.isIdle ? undefined : 'clients get their responses'));
+    await atRest.untilClustersRest();
+    await atRest.untilTransactionsEnd();
+    this.trace('run', 'at rest');
+    await workloads.judgeAtRest(atRest);
+    await this.mirroring?.judgeAtRest(atRest);
+    workloads.end();
+    await atRest.untilLeasedKeysGo();
+    await this.mirroring?.end(atRest);
+    await atRest.untilLeasedKeysGo();
+    await atRest.judgeStates();
+    await atRest.judgeEmptied(workloads.survivors);
+    const nodes = sites.flatMap(({ cluster }) => cluster.nodes);
+    if (nodes.some(({ machine }) => machine.values.counts.writes > 0)) run.effects.noteForAll('value-files');
+    await atRest.judgeRemoved();
+  }
+
+  async result(): Promise<RunResult> {
+    const { world, sites, run, workloads } = this;
+    let failure: RunResult['failure'];
+    try {
+      await this.underFaults();
+      await this.recover();
+    } catch (error) {
+      const check = error instanceof Violation ? error.check : error instanceof Error ? error.name : 'error';
+      failure = { check, message: messageOf(error) };
+      this.options.onTrace?.(`FAILED ${error instanceof Error ? (error.stack ?? error.message) : String(error)}`);
+    }
+    const injected = new Map<string, number>(this.operator.done);
+    for (const [kind, count] of sites.flatMap(({ injections }) => injections.flatMap((one) => [...one.injected])))
+      injected.set(kind, (injected.get(kind) ?? 0) + count);
+    const sum = (of: (site: Site) => number): number => sites.reduce((total, site) => total + of(site), 0);
+    const counted = (name: string): number =>
+      sum(({ cluster }) => cluster.nodes.reduce((total, { host }) => total + (host?.status.counters[name] ?? 0), 0));
+    return {
+      ...{ seed: this.seed, failure, faults: this.faults, injected: Object.fromEntries(injected) },
+      operations: { ...run.counts, proven: 0, aged: 0 },
+      checked: sum(({ judged }) => judged),
+      elections: sum(({ cluster }) => cluster.checks.elections),
+      snapshots: counted('snapshotsInstalled'),
+      configurations: sum(({ cluster }) => cluster.checks.configurations),
+      repairs: counted('replicasRebuilt'),
+      mapChanges: sum(({ cluster }) => cluster.truth.changes.length),
+      splits: sum(({ cluster }) => cluster.checks.splits),
+      valueFiles: sum(({ cluster }) =>
+        cluster.nodes.reduce((total, { machine }) => total + machine.values.counts.removed, 0),
+      ),
+      leaderless: workloads.sets.counts,
+      watches: workloads.watchCounts,
+      ...{ transactions: noTransactions, indexChecks: 0, history: [] },
+      pairs: run.effects.pairs,
+      ...{ events: world.events, virtualMs: Math.round(world.nowMs), digest: world.digest },
+    };
+  }
+}

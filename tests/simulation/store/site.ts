@@ -1,0 +1,230 @@
+/** One cluster as its clients see it: its network stays while its disks are rolled back, or another cluster takes its name. */
+import { newestFeatureLevel } from '../../../src/base/index.js';
+import { connectClient, type RingraftClient } from '../../../src/client/index.js';
+import { levelOf, type ManagerRequest, type MapChange } from '../../../src/wire/index.js';
+import { checkLeases } from '../agreement.js';
+import { ClusterOrders } from '../cluster-orders.js';
+import type { Fault } from '../faults.js';
+import { Injection } from '../injection.js';
+import { Life } from '../life.js';
+import { Network } from '../network.js';
+import { SimCluster } from '../sim-cluster.js';
+import type { NodeParts, NodeSettings } from '../sim-node.js';
+import type { World } from '../world.js';
+import { Eras } from './eras.js';
+import type { Effects } from './features.js';
+import { clusterName, startServices } from './node-services.js';
+import { recordChanges } from './recorder.js';
+import { type BucketTruth, Timeline, type Version } from './truth.js';
+import { boundWork } from './work.js';
+
+/** Of each cluster; those that found none may join. */
+export const machines = 5;
+export const orderTimeoutMs = 3000;
+
+export type SiteParts = {
+  readonly world: World;
+  readonly trace: NodeParts['trace'];
+  readonly effects: Effects;
+  readonly name: string;
+  readonly settings: NodeSettings;
+  /** The site whose buckets this one mirrors. */
+  readonly source?: Site;
+  /** The nodes begin with this feature level, and are upgraded during the run. */
+  readonly oldLevel: number | undefined;
+  /** How many machines may lose their data in the whole run. */
+  readonly maxLosses: number;
+};
+
+export class Site {
+  readonly world: World;
+  readonly name: string;
+  readonly trace: SiteParts['trace'];
+  readonly effects: Effects;
+  readonly source: Site | undefined;
+  readonly network: Network;
+  readonly eras = new Eras();
+  /** The newest last. */
+  readonly timelines = [new Timeline()];
+  /** Keys that some client has tried to delete. */
+  readonly deletedKeys = new Set<string>();
+  /** Names of the clients, for partitions. */
+  readonly clients: string[] = [];
+  readonly injections: Injection[] = [];
+  readonly recentBytes: number;
+  cluster!: SimCluster;
+  /** Operations that were held against the truth. */
+  judged = 0;
+  /** World time of the last change that was applied. */
+  changedMs = 0;
+  /** World time since which the feature level is the newest. */
+  upgradedMs = Number.POSITIVE_INFINITY;
+  onChange: (bucket: BucketTruth, key: string, version: Version) => void = () => {};
+  private orders!: ClusterOrders;
+  private faults: readonly Fault[] = [];
+  private faultsBeginMs = 0;
+  private losses = 0;
+
+  constructor(private readonly parts: SiteParts) {
+    ({ world: this.world, name: this.name, trace: this.trace, effects: this.effects, source: this.source } = parts);
+    this.network = new Network(parts.world);
+    this.recentBytes = parts.world.pick([1000, 100_000]);
+    this.clients.push(`${this.name}-admin`);
+    this.found(parts.oldLevel);
+  }
+
+  get timeline(): Timeline {
+    return this.timelines.at(-1) as Timeline;
+  }
+
+  private get injection(): Injection {
+    return this.injections.at(-1) as Injection;
+  }
+
+  /** A wrong clock makes keys with a TTL expire at any time. */
+  get hasClockJumped(): boolean {
+    return this.injections.some(({ injected }) => injected.has('clock-jump')) || this.source?.hasClockJumped === true;
+  }
+
+  get hasClockDrifted(): boolean {
+    return this.injections.some(({ injected }) => injected.has('clock-drift'));
+  }
+
+  get wasUpgraded(): boolean {
+    return this.parts.oldLevel !== undefined;
+  }
+
+  get mayClocksJump(): boolean {
+    return this.hasClockJumped || this.faults.some(({ kind }) => kind === 'clock-jump');
+  }
+
+  private found(oldLevel: number | undefined): void {
+    const { world, trace, settings } = this.parts;
+    const { afterEvent } = world;
+    const founders = world.pick([3, 3, 4]);
+    const cluster = new SimCluster(
+      world,
+      {
+        ...{ founders, spares: machines - founders, shards: world.pick([1, 2, 3]), replication: 3 },
+        ...{ settings, network: this.network, letter: this.source === undefined ? 'n' : 'm' },
+        management: { downAfterMs: world.pick([3000, 6000]), maxMoves: world.pick([1, 4]) },
+        gossip: { periodMs: 500, pingTimeoutMs: 100 },
+        onStore: (store) => recordChanges(this, store),
+        onServing: (node) => void startServices(this, node).catch((error: unknown) => world.fail(error)),
+      },
+      trace,
+    );
+    // The simulation observes the clusters of all sites.
+    world.afterEvent = afterEvent;
+    this.cluster = cluster;
+    cluster.onChange = (change) => this.onMap(change);
+    this.orders = new ClusterOrders({
+      cluster,
+      order: (request) => this.order(request),
+      faults: () => this.faults,
+      maySpare: () => this.losses < this.parts.maxLosses,
+    });
+    const { forInjection } = this.orders;
+    const injection = new Injection({
+      ...{ world, network: this.network, nodes: cluster.nodes, clients: this.clients, trace, ...forInjection },
+      onCluster: (fault) => {
+        const end = forInjection.onCluster?.(fault);
+        if (end !== undefined && (fault.kind === 'die' || fault.kind === 'lose-disk')) this.losses++;
+        return end;
+      },
+    });
+    this.injections.push(injection);
+    cluster.onElection = (node, shardId, term) => {
+      checkLeases(cluster.nodes, node, shardId, term);
+      injection.onElection(node);
+    };
+    for (const node of cluster.nodes) {
+      boundWork(world, node.id, node.machine.engine);
+      node.highestLevel = oldLevel ?? newestFeatureLevel;
+      node.isRetired = cluster.spares.includes(node);
+      node.start();
+    }
+  }
+
+  private onMap({ kind }: MapChange): void {
+    const { cluster, effects, world } = this;
+    const { map } = cluster;
+    this.eras.onMap(map, this.timeline);
+    if (kind === 'moveBegan') effects.noteForAll('move');
+    if (map.replication !== cluster.founding.replication) effects.noteForAll('replication');
+    if (map.shards.length > cluster.founding.shards.length) effects.noteForAll('split');
+    if (levelOf(map) < newestFeatureLevel || this.upgradedMs <= world.nowMs) return;
+    this.upgradedMs = world.nowMs;
+    if (this.parts.oldLevel !== undefined) effects.noteForAll('upgrade');
+  }
+
+  /** A connection of its own for one command, as kvctl has. */
+  async asAdministrator<T>(work: (client: RingraftClient, life: Life) => Promise<T>): Promise<T> {
+    const life = new Life(`${this.name}-admin`, this.world, { rate: 1, wallOffsetMs: 0 });
+    const bus = this.network.connect(life.name, life);
+    const { clock } = life;
+    try {
+      const options = { cluster: clusterName, clock, random: this.world.fork(), timeoutMs: orderTimeoutMs };
+      return await work(await connectClient(bus, options), life);
+    } finally {
+      life.end();
+      void bus.close();
+    }
+  }
+
+  private order(request: ManagerRequest): void {
+    this.asAdministrator((client) => client.manage(request, orderTimeoutMs)).catch(() => {});
+  }
+
+  /** Their times count from now. */
+  beginFaults(faults: readonly Fault[]): void {
+    this.faults = faults;
+    this.faultsBeginMs = this.world.nowMs;
+    this.injection.plan(faults);
+  }
+
+  /** Every node is upgraded, too. */
+  endFaults(): void {
+    for (const node of this.cluster.nodes.filter(({ isOld }) => isOld)) {
+      node.install(false);
+      node.crash(false);
+    }
+    this.faults = [];
+    this.injection.heal();
+  }
+
+  makeRoom(): void {
+    this.orders.makeRoom();
+  }
+
+  /** Every machine is destroyed, and an empty cluster of another shape takes the name. */
+  replaceCluster(): void {
+    this.trace(this.name, 'the cluster is founded anew');
+    this.cluster.destroy();
+    this.injection.heal();
+    this.timelines.push(new Timeline());
+    this.losses = 0;
+    this.found(undefined);
+    this.eras.onMap({ ...this.cluster.map, buckets: [] }, this.timeline);
+    const passedMs = this.world.nowMs - this.faultsBeginMs;
+    const later = this.faults.filter(({ atMs }) => atMs > passedMs);
+    this.injection.plan(later.map((fault) => ({ ...fault, atMs: fault.atMs - passedMs })));
+  }
+
+  /** The result rolls all disks back, unless the cluster was replaced meanwhile. undefined: a disk is damaged or empty at the moment. */
+  takeImages(): (() => boolean) | undefined {
+    const { cluster } = this;
+    if (!this.orders.isSpare || cluster.nodes.some(({ machine }) => machine.engine.isDamaged)) return undefined;
+    this.trace(this.name, 'images of all disks are taken');
+    const putBack = cluster.takeImages();
+    const past = this.timeline.fork();
+    return () => {
+      if (cluster !== this.cluster) return false;
+      this.trace(this.name, 'all disks are rolled back');
+      this.timelines.push(past.fork());
+      putBack();
+      this.eras.onMap(cluster.map, this.timeline);
+      return true;
+    };
+  }
+}

@@ -1,0 +1,84 @@
+/** A shard's tables in memory must be what a restart would load from the engine. */
+import { isDeepStrictEqual } from 'node:util';
+import type { ShardId } from '../../../src/base/index.js';
+import { memoryEngine } from '../../../src/engine/index.js';
+import type { KnownIndexes } from '../../../src/kv/indexes/known-indexes.js';
+import { dataRange, userKeyOfDataKey } from '../../../src/kv/records/keys.js';
+import { decodeValue, valueIn, versionsIn } from '../../../src/kv/records/stored-values.js';
+import type { SessionLimits } from '../../../src/kv/sessions/sessions.js';
+import { loadShard } from '../../../src/kv/shards/shard-loader.js';
+import { ShardState } from '../../../src/kv/shards/shard-state.js';
+import { Violation } from '../checks.js';
+import type { SimNode } from '../sim-node.js';
+
+const shardsOf = ({ store }: SimNode): readonly ShardState[] =>
+  store === undefined ? [] : [...(Reflect.get(store, 'shards') as ReadonlyMap<ShardId, ShardState>).values()];
+
+const isWritten = (shard: ShardState): boolean =>
+  shard.pending === undefined &&
+  shard.writing.length === 0 &&
+  !shard.isApplying &&
+  !shard.isLeaving &&
+  !shard.needsSnapshot;
+
+function tablesOf(shard: ShardState): Readonly<Record<string, unknown>> {
+  const leases = [...shard.leases].map(({ bucketId, name, revision, ttlMs, isOver, keys }) => {
+    const leased = [...keys].map((key) => `${key.bucketId} ${key.key} ${key.revision}`).sort();
+    return `${bucketId} ${name} ${revision} ${ttlMs} ${isOver} [${leased}]`;
+  });
+  return {
+    revision: shard.revision,
+    leases: leases.sort(),
+    locks: [...shard.transactions.locks].map(({ bucketId, key }) => `${bucketId} ${key}`).sort(),
+    uniqueFields: shard.uniqueFields.encode().toString('hex'),
+    cuts: shard.cuts.encode().toString('hex'),
+    droppedBuckets: shard.droppedBuckets.ranges,
+  };
+}
+
+/** Judges the shards that have nothing on its way to the engine. Resolves within the same event, with their number. */
+export async function judgeTables(node: SimNode): Promise<number> {
+  const shards = shardsOf(node).filter((shard) => isWritten(shard) && shard.appliedIndex > 0);
+  if (shards.length === 0 || node.machine.engine.isDamaged) return 0;
+  const copy = memoryEngine(queueMicrotask);
+  const batch = copy.batch();
+  for (const [key, value] of node.machine.engine.dump())
+    if (!'dixf'.includes(String.fromCharCode(key[0] as number))) batch.put(key, value);
+  batch.write(false, () => {});
+  const known = Reflect.get(node.store as object, 'knownIndexes') as KnownIndexes;
+  for (const [shard, inMemory] of shards.map((one) => [one, tablesOf(one)] as const)) {
+    const loaded = new ShardState(shard.shardId, () => shard.arc, Reflect.get(shard, 'limits') as SessionLimits);
+    await loadShard(copy, loaded, known);
+    const inEngine = tablesOf(loaded);
+    const table = Object.keys(inMemory).find((name) => !isDeepStrictEqual(inMemory[name], inEngine[name]));
+    if (table === undefined) continue;
+    const [memory, engine] = [inMemory, inEngine].map((tables) => JSON.stringify(tables[table]));
+    throw new Violation(
+      'tables',
+      `${node.id} shard ${shard.shardId}: ${table} is ${memory} in memory, ${engine} in the engine`,
+    );
+  }
+  return shards.length;
+}
+
+/** At rest, what a node counts against a quota is what its engine holds. */
+export function judgeTallies(node: SimNode): void {
+  const { engine, values } = node.machine;
+  for (const shard of shardsOf(node).filter(isWritten)) {
+    for (const [bucketId, tally] of shard.tallies ?? []) {
+      if (tally.state !== 'counted') continue;
+      const { gte, lt } = dataRange(bucketId, shard.arc.start, shard.arc.end);
+      let bytes = 0;
+      for (const [key, record] of engine.dump()) {
+        if (key.compare(gte) < 0 || key.compare(lt) >= 0) continue;
+        const stored = decodeValue(values.resolve(record));
+        bytes += userKeyOfDataKey(key).length + valueIn(stored).length + versionsIn(stored).length;
+      }
+      if (bytes !== tally.bytes)
+        throw new Violation(
+          'tables',
+          `${node.id} counts ${tally.bytes} bytes of bucket ${bucketId}, and holds ${bytes}`,
+        );
+    }
+  }
+}

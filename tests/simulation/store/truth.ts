@@ -1,0 +1,95 @@
+/**
+ * Every change that the state machines of a cluster applied, as the oracle for what clients are told. The first replica to apply a change
+ * records it, and the others must agree. A rollback or a new cluster begins another timeline.
+ */
+import type { BucketId } from '../../../src/base/index.js';
+import type { MapBucket } from '../../../src/wire/index.js';
+import { Violation } from '../checks.js';
+
+export type Version = {
+  readonly revision: number;
+  /** undefined: the key was removed. */
+  readonly value: string | undefined;
+  readonly expiresAtMs: number;
+  /** World time. The change was committed before, so a read that begins later must show it. */
+  readonly appliedMs: number;
+  readonly isRestored: boolean;
+};
+
+const neverWritten: Version = { revision: 0, value: undefined, expiresAtMs: 0, appliedMs: 0, isRestored: false };
+
+/** Workloads give a `{tag}` to leased keys and to no others. */
+export const isLeased = (key: string): boolean => key.startsWith('{');
+
+export class BucketTruth {
+  readonly keys = new Map<string, readonly Version[]>();
+  /** Every setting that the bucket has had, the newest last. */
+  settings: readonly MapBucket[] = [];
+  isRemoved = false;
+
+  /** Returns false if another replica has applied the change before. */
+  record(key: string, version: Version): boolean {
+    const versions = this.keys.get(key) ?? [];
+    const last = versions.at(-1);
+    if (last === undefined || version.revision > last.revision) {
+      this.keys.set(key, [...versions, version]);
+      return true;
+    }
+    const known = versions.find(({ revision }) => revision === version.revision);
+    if (known !== undefined && known.value === version.value) return false;
+    throw new Violation('replicas', `${key} gets ${describe(version)} after ${versions.map(describe).join(', ')}`);
+  }
+
+  versionsOf(key: string): readonly Version[] {
+    return this.keys.get(key) ?? [];
+  }
+
+  newest(key: string): Version {
+    return this.versionsOf(key).at(-1) ?? neverWritten;
+  }
+
+  /** The version before the one with this revision. */
+  before(key: string, revision: number): Version {
+    return this.versionsOf(key).findLast((version) => version.revision < revision) ?? neverWritten;
+  }
+
+  /** What the key held at that time, and all later versions. */
+  since(key: string, fromMs: number): readonly Version[] {
+    const versions = this.versionsOf(key);
+    const at = versions.findLastIndex(({ appliedMs }) => appliedMs < fromMs);
+    return at < 0 ? [neverWritten, ...versions] : versions.slice(at);
+  }
+
+  get liveKeys(): readonly string[] {
+    return [...this.keys.keys()].filter((key) => this.newest(key).value !== undefined);
+  }
+}
+
+export class Timeline {
+  readonly buckets = new Map<BucketId, BucketTruth>();
+  /** Workloads never write a value twice. */
+  readonly values = new Set<string>();
+
+  bucket(id: BucketId): BucketTruth {
+    const bucket = this.buckets.get(id) ?? new BucketTruth();
+    this.buckets.set(id, bucket);
+    return bucket;
+  }
+
+  /** A timeline with the same past. */
+  fork(): Timeline {
+    const fork = new Timeline();
+    for (const value of this.values) fork.values.add(value);
+    for (const [id, { keys, settings, isRemoved }] of this.buckets) {
+      const bucket = fork.bucket(id);
+      Object.assign(bucket, { settings, isRemoved });
+      for (const [key, versions] of keys) bucket.keys.set(key, versions);
+    }
+    return fork;
+  }
+}
+
+export const shown = (value: string | undefined): string => value?.replace(/,"pad":"x*"/, '') ?? 'nothing';
+
+export const describe = ({ value, revision, appliedMs }: Version): string =>
+  `${shown(value)} (revision ${revision}, ${appliedMs.toFixed(1)} ms)`;

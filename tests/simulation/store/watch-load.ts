@@ -1,0 +1,128 @@
+/**
+ * A watcher that keeps a copy of a bucket, goes away now and then, and comes back with its token, whatever became of the bucket meanwhile.
+ *
+ * 1. Every event is a change that was made, and of one key none is older than the last.
+ * 2. A watcher that asks for everything and is told "caught up" has everything that was committed before it asked, and nothing else.
+ * 3. It is told `diverged` only after a rollback or a new cluster.
+ */
+import { pause } from '../../../src/base/index.js';
+import type { ChangeReader } from '../../../src/requests/index.js';
+import { Violation } from '../checks.js';
+import { expected, type Program } from './program.js';
+import { Call, wrongListing } from './reads.js';
+import type { Run } from './run.js';
+import { shown } from './truth.js';
+
+type Page = Awaited<ReturnType<ChangeReader['next']>>;
+
+export class WatchLoad {
+  private readonly copy = new Map<string, string>();
+  private readonly revisions = new Map<string, number>();
+  private since: string | undefined;
+  /** The timeline and the time of the last page; that may have left a node a little earlier. */
+  private heard = { timelines: 1, atMs: 0 };
+  private isStopped = false;
+  /** When it asked for the last time that it was caught up, in a settled bucket. */
+  caughtUpMs = 0;
+  readonly counts = { answers: 0, events: 0, caughtUp: 0, resets: 0 };
+  private readonly prefix: string;
+
+  constructor(
+    private readonly run: Run,
+    readonly program: Program,
+    readonly bucket: string,
+  ) {
+    this.prefix = program.pick(['', '', 'k', 'hot-1']);
+    void program.repeat(
+      () => !this.isStopped,
+      100,
+      () => this.attend(),
+    );
+  }
+
+  stop(): void {
+    this.isStopped = true;
+  }
+
+  private async attend(): Promise<void> {
+    const { program, bucket, prefix, run } = this;
+    const { site, clock } = program;
+    if (run.isLoaded && program.between(0, 2) === 0) await pause(clock, program.pick([300, 3000, 9000]));
+    // Tokens of the last release name no history.
+    if (this.heard.atMs < site.upgradedMs + 4000 && site.wasUpgraded && this.heard.timelines < site.timelines.length)
+      this.forget();
+    const reader = program.watcher.read(
+      { bucket, prefix: Buffer.from(prefix), isExact: prefix === 'hot-1' },
+      this.since,
+    );
+    const calls = new Map<number, Call>();
+    const confirm = (): void => {
+      calls.set(reader.confirm(), new Call(site, bucket, `the watcher of ${program.name}`));
+      timer = clock.after(program.between(100, 1500), confirm);
+    };
+    let timer = clock.after(program.between(0, 500), confirm);
+    const untilMs = clock.nowMs() + program.between(500, 6000);
+    try {
+      while (!this.isStopped && clock.nowMs() < untilMs) this.hear(await reader.next(), calls);
+    } catch (error) {
+      expected(error);
+    } finally {
+      timer.cancel();
+      reader.close();
+    }
+  }
+
+  private forget(): void {
+    this.since = undefined;
+    this.copy.clear();
+    this.revisions.clear();
+  }
+
+  private fail(what: string): never {
+    throw new Violation('watch', `the watcher of ${this.program.name} in ${this.bucket}: ${what}`);
+  }
+
+  private hear(page: Page, calls: ReadonlyMap<number, Call>): void {
+    const { counts, program, prefix } = this;
+    const { site } = program;
+    const { isReset, isCaughtUp, confirms, changes } = page;
+    const events = changes.map(({ op, key, revision }) => `${op} ${key} ${revision}`);
+    site.trace(program.name, 'heard', {
+      bucket: this.bucket,
+      isReset,
+      isCaughtUp,
+      confirms,
+      events,
+      since: page.since,
+    });
+    counts.answers++;
+    if (isReset) {
+      if (page.resetReason === 'diverged' && site.timelines.length === 1)
+        this.fail('its history is intact, and is called diverged');
+      counts.resets++;
+      this.forget();
+    }
+    for (const change of changes) this.take(change);
+    this.since = page.since;
+    this.heard = { timelines: site.timelines.length, atMs: site.world.nowMs };
+    const call = isCaughtUp ? calls.get(confirms) : undefined;
+    if (call?.era === undefined) return;
+    call.judge('watch', (moment) => wrongListing(moment, this.copy, (key) => key.startsWith(prefix)));
+    counts.caughtUp++;
+    this.caughtUpMs = call.fromMs;
+    if (this.copy.size > 0) this.run.effects.note('watch', this.bucket);
+  }
+
+  private take({ key: bytes, op, value, revision }: Page['changes'][number]): void {
+    const key = bytes.toString();
+    const text = op === 'put' ? value?.toString() : undefined;
+    this.counts.events++;
+    if (text !== undefined && !this.program.site.timelines.some(({ values }) => values.has(text)))
+      this.fail(`no client wrote ${shown(text)} to ${key}`);
+    const last = this.revisions.get(key) ?? 0;
+    if (revision < last) this.fail(`${op} ${key} ${revision} came after ${last}, without a reset`);
+    this.revisions.set(key, revision);
+    if (text === undefined) this.copy.delete(key);
+    else this.copy.set(key, text);
+  }
+}

@@ -1,0 +1,32 @@
+/** Bounds the work of one turn of a node's event loop, counted in records that it reads from the engine or writes to it. */
+import type { Engine } from '../../../src/engine/index.js';
+import { Violation } from '../checks.js';
+import type { World } from '../world.js';
+
+/** Background work takes pages of 1,024 records, and a turn may write a page that it has read. */
+export const maxRecordsPerTurn = 4096;
+
+/** Replaces methods of the engine. */
+export function boundWork(world: World, node: string, engine: Engine): void {
+  let event = 0;
+  let records = 0;
+  const count = (more: number): void => {
+    records = (event === world.events ? records : 0) + more;
+    event = world.events;
+    if (records > maxRecordsPerTurn) world.fail(new Violation('work', `${node} moved ${records} records in one turn`));
+  };
+  const { getMany, iterate } = engine;
+  engine.getMany = (keys, callback) => {
+    count(keys.length);
+    getMany(keys, callback);
+  };
+  engine.iterate = (range) => {
+    const iterator = iterate(range);
+    const next: typeof iterator.next = (most, callback) =>
+      iterator.next(most, (error, pairs) => {
+        count(pairs.length);
+        callback(error, pairs);
+      });
+    return { ...iterator, next };
+  };
+}

@@ -1,0 +1,127 @@
+/** The client processes of a run and what they do. Two at each site live through everything; a third keeps dying and pausing in mid-work. */
+import type { AtRest } from './at-rest.js';
+import { LeaseLoad } from './lease-load.js';
+import { Program } from './program.js';
+import { ReadLoad } from './read-load.js';
+import type { Run } from './run.js';
+import { SetLoad } from './set-load.js';
+import type { Site } from './site.js';
+import { WatchLoad } from './watch-load.js';
+import { WriteLoad } from './write-load.js';
+
+/** Once nothing fails. */
+const maxBehindMs = 20_000;
+
+export class Workloads {
+  readonly survivors: Program[] = [];
+  readonly leases: LeaseLoad;
+  readonly sets: SetLoad;
+  private readonly writes: WriteLoad;
+  private readonly watches: WatchLoad[] = [];
+  /** Of each loop of reads or writes that has not ended. */
+  private readonly busy: Program[] = [];
+  private starting = 0;
+  private readonly thinkMs: number;
+
+  constructor(
+    private readonly run: Run,
+    private readonly sites: readonly Site[],
+  ) {
+    this.leases = new LeaseLoad(run);
+    this.sets = new SetLoad(run);
+    this.writes = new WriteLoad(run);
+    this.thinkMs = run.world.pick([60, 150, 400]);
+  }
+
+  get isIdle(): boolean {
+    return this.starting === 0 && this.busy.every(({ life }) => life.isDead);
+  }
+
+  get watchCounts(): WatchLoad['counts'] {
+    const sum = (name: keyof WatchLoad['counts']): number =>
+      this.watches.reduce((total, { counts }) => total + counts[name], 0);
+    return { answers: sum('answers'), events: sum('events'), caughtUp: sum('caughtUp'), resets: sum('resets') };
+  }
+
+  start(): void {
+    for (const site of this.sites) {
+      this.launch(site, 'direct', true, (program) => this.survive(program));
+      this.launch(site, 'app', false, (program) => this.survive(program));
+      this.launchMortal(site);
+    }
+  }
+
+  private launch(site: Site, role: string, isDirect: boolean, then: (program: Program) => void): void {
+    this.starting++;
+    Program.start(site, `${site.name}-${role}`, isDirect)
+      .then((program) => {
+        this.starting--;
+        this.work(program);
+        then(program);
+      })
+      .catch((error: unknown) => this.run.world.fail(error));
+  }
+
+  private survive(program: Program): void {
+    const { run } = this;
+    this.survivors.push(program);
+    if (!run.has('watch')) return;
+    const buckets = program.site.source === undefined ? ['a', program.pick(['a', 'b'])] : ['a'];
+    for (const bucket of buckets) this.watches.push(new WatchLoad(run, program, bucket));
+  }
+
+  private launchMortal(site: Site): void {
+    const { world } = this.run;
+    this.launch(site, 'mortal', world.chance(0.5), ({ life }) => {
+      const livesMs = world.between(500, 5000);
+      if (world.chance(0.3)) {
+        world.at(livesMs / 2, () => life.pause());
+        world.at(livesMs / 2 + world.between(10, 2500), () => life.resume());
+      }
+      world.at(livesMs + 1000, () => {
+        life.end();
+        if (this.run.isLoaded) this.launchMortal(site);
+      });
+    });
+  }
+
+  private work(program: Program): void {
+    const { run, leases } = this;
+    const { site } = program;
+    const goesOn = (): boolean => run.isLoaded;
+    // Most features meet in the first bucket.
+    const bucket = (): string => program.pick(['a', ...run.bucketsAt(site)]);
+    const loop = (thinkMs: number, step: () => Promise<void>): void => {
+      this.busy.push(program);
+      void program.repeat(goesOn, thinkMs, step).then(() => this.busy.splice(this.busy.indexOf(program), 1));
+    };
+    const reads = new ReadLoad(run, program);
+    const thinkMs = site.source === undefined ? this.thinkMs : 2 * this.thinkMs;
+    loop(thinkMs, () => this.writes.step(program, bucket()));
+    loop(2 * thinkMs, () => reads.step(bucket()));
+    if (run.has('leaderless') && site.source === undefined) loop(4 * thinkMs, () => this.sets.step(program));
+    if (run.has('lock')) void program.repeat(goesOn, 400, () => leases.takeLock(program, bucket()));
+    if (run.has('lease')) void program.repeat(goesOn, 400, () => leases.keepSession(program, bucket()));
+  }
+
+  async judgeAtRest(atRest: AtRest): Promise<void> {
+    const { run, survivors } = this;
+    this.writes.judgeAtRest();
+    await atRest.judgeReads(survivors);
+    for (const program of survivors.filter(({ site }) => site.source === undefined && run.has('leaderless')))
+      await atRest.served(`${program.name} reads the sets`, () => this.sets.judgeAtRest(program));
+    const { nowMs } = run.world;
+    await atRest.until(() => {
+      const behind = this.watches.find(
+        ({ caughtUpMs, program, bucket }) => caughtUpMs < nowMs && program.site.eras.of(bucket),
+      );
+      return behind && `the watcher of ${behind.program.name} in ${behind.bucket} has not caught up`;
+    }, maxBehindMs);
+  }
+
+  /** Watchers stop, and holders let go. */
+  end(): void {
+    for (const watch of this.watches) watch.stop();
+    this.leases.end();
+  }
+}

@@ -1,0 +1,190 @@
+/**
+ * Writes of every kind in the shared buckets, each held against the truth:
+ *
+ * 1. An acknowledged write was applied, once, with the revision that the client got; a refused one never is.
+ * 2. A conditional write was applied right after the revision that it named.
+ * 3. A transaction is applied as a whole or not at all.
+ * 4. A repeated request id gets its first response, for as long as nodes remember it.
+ * 5. A key without a TTL of its own expires if the bucket has one, and only then.
+ */
+import { isRingraftError } from '../../../src/base/index.js';
+import type { WriteOptions } from '../../../src/client/index.js';
+import { coldKey, hotKey, isDeletable, memberKeys, pairKeys } from './keys.js';
+import type { Program } from './program.js';
+import { Call, mayHaveExpired } from './reads.js';
+import type { Run } from './run.js';
+import { type BucketTruth, describe, shown } from './truth.js';
+
+/** Values that are written together, and how often each must be applied: undefined, once or never. */
+type Write = { readonly call: Call; readonly values: ReadonlyMap<string, string>; times: 0 | 1 | undefined };
+
+/** Any client may send it again. */
+type Request = { readonly call: Call; readonly send: (program: Program) => Promise<unknown>; response?: string };
+
+const timesApplied = (truth: BucketTruth, key: string, value: string): number =>
+  truth.versionsOf(key).filter((version) => version.value === value).length;
+
+/** Shared by all clients of a run. */
+export class WriteLoad {
+  private readonly writes: Write[] = [];
+  private readonly requests: Request[] = [];
+
+  constructor(private readonly run: Run) {}
+
+  async step(program: Program, bucket: string): Promise<void> {
+    const { run } = this;
+    const kinds = [this.putHot, this.putHot, this.putCold, this.putCold, this.swap, this.delete];
+    if (run.has('unique')) kinds.push(this.putMember, this.putMember);
+    if (run.has('transaction')) kinds.push(this.transact);
+    if (run.has('request-id')) kinds.push(this.request, this.repeat);
+    try {
+      await program.pick(kinds).call(this, program, new Call(program.site, bucket, program.name));
+      run.counts.ok++;
+    } catch (error) {
+      if (!isRingraftError(error)) throw error;
+      if (error.code === 'BUCKET_FULL') run.effects.note('quota', bucket);
+      if (error.code === 'NOT_UNIQUE') run.effects.note('unique', bucket);
+      const isRefusal = ['BUCKET_FULL', 'NOT_UNIQUE', 'CONFLICT'].includes(error.code);
+      run.counts[isRefusal ? 'refused' : error.happened === 'no' ? 'failed' : 'unknown']++;
+      program.site.trace(program.name, 'a write failed', { bucket, code: error.code, message: error.message });
+      throw error;
+    }
+  }
+
+  /** `send` resolves with whether the values were written. */
+  private async track(call: Call, values: Write['values'], send: () => Promise<boolean>): Promise<void> {
+    const write: Write = { call, values, times: undefined };
+    this.writes.push(write);
+    try {
+      write.times = (await send()) ? 1 : 0;
+    } catch (error) {
+      if (isRingraftError(error) && error.happened === 'no') write.times = 0;
+      throw error;
+    }
+  }
+
+  put(program: Program, call: Call, key: string, value: string, options: WriteOptions = {}): Promise<void> {
+    return this.track(call, new Map([[key, value]]), async () => {
+      const { revision } = await program.keys.put(call.bucket, key, value, options);
+      call.judge('write', ({ site, truth }) => {
+        const version = truth.versionsOf(key).find((one) => one.value === value);
+        if (version?.revision !== revision)
+          return `${key} got ${shown(value)} at ${revision}, but had ${truth.versionsOf(key).map(describe)}`;
+        const before = truth.before(key, revision);
+        const isAbsent = before.value === undefined || mayHaveExpired(site, before);
+        if (
+          options.ifRevision !== undefined &&
+          before.revision !== options.ifRevision &&
+          !(options.ifRevision === 0 && isAbsent)
+        )
+          return `${key} was to have revision ${options.ifRevision}, and had ${describe(before)}`;
+        const mayExpire = options.ttlMs === undefined ? truth.settings.map(({ ttlMs }) => ttlMs > 0) : [true];
+        return mayExpire.includes(version.expiresAtMs > 0) ? undefined : `${key} expires at ${version.expiresAtMs}`;
+      });
+      return true;
+    });
+  }
+
+  private putHot(program: Program, call: Call): Promise<void> {
+    const options = program.between(0, 5) === 0 ? { ttlMs: program.between(20, 1500) } : {};
+    return this.put(program, call, hotKey(program), this.run.newValue(), options);
+  }
+
+  private putCold(program: Program, call: Call): Promise<void> {
+    return this.put(program, call, coldKey(program), this.run.newValue());
+  }
+
+  private putMember(program: Program, call: Call): Promise<void> {
+    const value = this.run.newValue({ email: program.pick(['a@x', 'b@x', 'c@x', 'd@x', 'e@x']) });
+    return this.put(program, call, program.pick(memberKeys), value);
+  }
+
+  private async swap(program: Program, call: Call): Promise<void> {
+    const key = hotKey(program);
+    const found = await program.keys.get(call.bucket, key);
+    await this.put(program, call, key, this.run.newValue(), { ifRevision: found?.revision ?? 0 });
+  }
+
+  private async delete(program: Program, call: Call): Promise<void> {
+    const key = program.between(0, 3) === 0 ? program.pick(memberKeys) : hotKey(program);
+    if (!isDeletable(key)) return;
+    program.site.deletedKeys.add(key);
+    await program.keys.delete(call.bucket, key, { purge: program.between(0, 3) === 0 });
+    call.judge('write', ({ site, truth, fromMs }) => {
+      const versions = truth.since(key, fromMs);
+      const isGone = versions.some((version) => version.value === undefined || mayHaveExpired(site, version));
+      return isGone ? undefined : `${key} was deleted, but had ${versions.map(describe)}`;
+    });
+  }
+
+  private async transact(program: Program, call: Call): Promise<void> {
+    const keys = pairKeys(program);
+    const pair = this.writes.length;
+    const values = new Map(keys.map((key) => [key, this.run.newValue({ pair })]));
+    const [left] = keys;
+    const isConditional = program.between(0, 1) === 0;
+    const revision = isConditional ? ((await program.keys.get(call.bucket, left))?.revision ?? 0) : undefined;
+    const request = {
+      if: revision === undefined ? [] : [{ key: left, revision }],
+      do: [...values].map(([key, value]) => ({ op: 'put', key, value }) as const),
+    };
+    await this.track(call, values, async () => {
+      const requestId = `transaction ${shown(values.get(left))}`;
+      const { succeeded } = await program.keys.transact(call.bucket, request, { requestId });
+      if (succeeded) this.run.effects.note('transaction', call.bucket);
+      return succeeded;
+    });
+  }
+
+  private request(program: Program, call: Call): Promise<void> {
+    const { bucket, site } = call;
+    const options = { requestId: `request ${this.requests.length}` };
+    const key = program.pick([`hot-${program.between(1, 3)}`, program.pick(memberKeys)]);
+    const value = this.run.newValue({ email: `${program.between(1, 9)}@x` });
+    const kind = program.between(0, 2);
+    if (kind === 0) this.writes.push({ call, values: new Map([[key, value]]), times: undefined });
+    if (kind === 1) site.deletedKeys.add(key);
+    const send: Request['send'] = ({ keys }) => {
+      if (kind === 0) return keys.put(bucket, key, value, options);
+      return kind === 1 ? keys.delete(bucket, key, options) : keys.incr(bucket, 'counter', 1, options);
+    };
+    const request = { call, send };
+    this.requests.push(request);
+    return this.send(program, request);
+  }
+
+  private async repeat(program: Program): Promise<void> {
+    const { site } = program;
+    const known = this.requests.filter(({ call }) => call.site === site && this.isRemembered(call, 5000));
+    if (known.length > 0) await this.send(program, program.pick(known));
+  }
+
+  /** A clock that jumps ages request ids by up to 10 s with each entry. */
+  private isRemembered({ site, fromMs }: Call, laterMs: number): boolean {
+    const jumpedMs = site.mayClocksJump ? 600_000 : 0;
+    return site.world.nowMs + laterMs + jumpedMs < fromMs + this.run.rememberedMs;
+  }
+
+  private async send(program: Program, request: Request): Promise<void> {
+    const { call } = request;
+    const response = JSON.stringify(await request.send(program));
+    const first = request.response;
+    request.response ??= response;
+    if (first === undefined || !this.isRemembered(call, 0)) return;
+    call.judge('request id', () => (first === response ? undefined : `a repeat got ${response} after ${first}`));
+    this.run.effects.note('request-id', call.bucket);
+  }
+
+  /** Once nothing is under way. */
+  judgeAtRest(): void {
+    for (const { call, values, times } of this.writes) {
+      call.judge(values.size > 1 ? 'transaction' : 'write', ({ truth }) => {
+        const applied = [...values].map(([key, value]) => timesApplied(truth, key, value));
+        const wanted = times ?? Math.min(1, applied[0] ?? 0);
+        if (applied.every((count) => count === wanted)) return undefined;
+        const outcome = ['refused', 'acknowledged'][times ?? 2] ?? 'without a response';
+        return `${[...values].map(([key, value]) => `${key} = ${shown(value)}`)} was ${outcome}, and applied ${applied} times`;
+      });
+    }
+  }
+}

@@ -6,6 +6,7 @@ import { maxRemovals, type Removal } from '../changes/removals.js';
 import { decodeExpiryKey, type ExpiredKey, expiryRange, storedKeyOf } from '../records/keys.js';
 import { pages } from '../records/ranges.js';
 import { isLive, type StoredValue } from '../records/stored-values.js';
+import { isRemoved } from '../records/versions.js';
 import { isOfShard, type ShardState } from '../shards/shard-state.js';
 import type { Reader } from '../values/reader.js';
 
@@ -41,6 +42,8 @@ export async function keysOver(
     .flatMap(({ key }, at) => {
       const value = found[at];
       if (value === undefined || value.revision <= revision || isLive(value, nowMs)) return [];
+      // In a bucket with history, a deleted key leaves a record that looks expired. Its removal is reported with its true kind.
+      if (isRemoved(value)) return [];
       return [{ revision: value.revision, kind: KeyChange.Expire, bucketId, key }];
     })
     .sort((one, other) => one.revision - other.revision);

@@ -267,3 +267,11 @@ test('versions of a removed key go when the time of the bucket is over once more
   t.is(await historyOf(fixture, 'expired', 3700), undefined);
   t.is(await sweep(9000), 0, 'nothing is left to be found');
 });
+
+test('a watcher that catches up is not told that a deleted key has expired', async (t) => {
+  const fixture = await StoreFixture.start();
+  for (const value of ['one', undefined]) await versioned(fixture, 'deleted', value);
+  await fixture.sync();
+  t.is(fixture.expiryHints, 1);
+  t.deepEqual(await fixture.store.overSince(theShard, bucketId(bucket), 0), []);
+});

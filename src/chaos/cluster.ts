@@ -60,7 +60,7 @@ export const watchedBucketTtlMs = 6000;
 
 /** Each shard's part of the watched quota is reached now and then. That of the locks is not, or no client could enter a line. */
 const bucketLimitsOf = (shards: number) => ({
-  watched: { ttlMs: watchedBucketTtlMs, history: 4, maxBytes: Math.max(shards, 16) * 4096 },
+  watched: { ttlMs: watchedBucketTtlMs, history: 4, maxBytes: shards * 3072 },
   locks: { ttlMs: lockBucketTtlMs, history: 4, maxBytes: shards * 1024 * 1024 },
 });
 

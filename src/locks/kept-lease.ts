@@ -148,8 +148,6 @@ export class KeptLease {
     if (!this.isRunning || !isRingraftError(error) || !['LEASE_OVER', 'NOT_FOUND', 'CLOSED'].includes(error.code))
       return;
     this.lose(error);
-    // The holder's remaining keys would block the waiters until the lease expires.
-    if (this.required.length > 0) this.release().catch(() => {});
   }
 
   private lose(cause?: unknown): void {

@@ -105,7 +105,20 @@ export class Place {
     const revision = this.line.limit > 1 ? await this.announceHolding() : this.ticket;
     await this.require([{ key: this.lease.name, revision }, { key: this.entry }]);
     this.lease.checkOnChange((signal) => untilChanged(this.parts, [oneKey(this.lease.name, revision)], signal));
+    this.lease.signal.addEventListener('abort', () => void this.leaveIfRemoved(revision).catch(() => {}));
     return this.ticket;
+  }
+
+  /**
+   * A place that was removed by force frees the lock, but waiters go by the index. After any other loss the keys stay until the holder releases
+   * them or the lease expires, which gives the holder time to stop its work.
+   */
+  private async leaveIfRemoved(revision: number): Promise<void> {
+    const { keys, bucket } = this.parts;
+    const found = await keys.exists(bucket, this.lease.name, linearizable);
+    if (found?.revision === revision) return;
+    await keys.delete(bucket, this.entry, { purge: true });
+    if (this.line.limit > 1) await keys.delete(bucket, this.line.holders + this.id, { purge: true });
   }
 
   /** Writes a key that the holder needs besides its place. */

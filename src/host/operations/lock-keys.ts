@@ -1,4 +1,4 @@
-/** How the keys of locks, elections and semaphores are named (docs/locks.md, "Where they lie"). Each is also the name of its lease. */
+/** How the keys of locks, elections and semaphores are named (docs/locks.md, "Keys"). Each is also the name of its lease. */
 const placeInLine = /^(.*\/(?:lock|election|semaphore)\/)[^/]+$/s;
 
 /** The prefix that all places in the line of one lock share; undefined: the key is no such place. */

@@ -218,3 +218,14 @@ test('a holder that a simulation kills during a renewal does not renew again', a
   await store.clock.advance(ttlMs + 100);
   t.is(store.leases.size, 0);
 });
+
+test('a leader that lost only its value keeps the next candidate waiting until it has released', async (t) => {
+  const store = new LockStore();
+  const held = await elect(store.client(), 'job', 'first', String, { ttlMs });
+  const next = elect(store.client(), 'job', 'next', String, { ttlMs });
+  store.write('{job}/leader');
+  await store.clock.advance(ttlMs / 2);
+  t.deepEqual([held.isHeld, store.keys.has('{job}/leader')], [false, false]);
+  await held.release();
+  t.true((await store.clock.until(next, 0)).isHeld);
+});

@@ -39,7 +39,7 @@ import { Splitter } from './splits/splitter.js';
 import type { StoreOptions, StoreStatistics } from './store-options.js';
 import { Transactions } from './transactions/transactions.js';
 import { Compactor } from './upkeep/compactor.js';
-import { expiredKeys, keysOver } from './upkeep/expired-keys.js';
+import { expiredKeys, keysOver, staleHints } from './upkeep/expired-keys.js';
 import { IndexKeeper } from './upkeep/index-keeper.js';
 import { ShardCleaner } from './upkeep/shard-cleaner.js';
 import { TallyKeeper } from './upkeep/tally-keeper.js';
@@ -372,7 +372,12 @@ export class Store {
     return expiredKeys(this.engine, nowMs, after, count);
   }
 
-  /** What hints say of keys that this node holds no replica of. */
+  /** See `staleHints`. */
+  staleHints(hints: readonly ExpiredKey[]): Promise<readonly ExpiredKey[]> {
+    return staleHints(this.reader, hints);
+  }
+
+  /** Removes hints that no leader will ask this node to remove. */
   dropExpired(keys: readonly ExpiredKey[]): void {
     for (const { hint } of keys) this.pipeline.deleteStray(hint);
   }

@@ -6,6 +6,8 @@
  * 1. Only a leader has keys of its shards reclaimed, by a command in the log: every replica removes the same. Whether the
  *    key is still expired is decided when that command is applied.
  * 2. One round of commands is under way at a time, of at most `maxPerRound` keys.
+ * 3. Hints are a node's own: a snapshot brings only those of current values. So a follower can have a stale hint that its leader lacks, and
+ *    removes it by itself once it is overdue.
  */
 import type { Clock, ShardId, Timer } from '../../base/index.js';
 import type { ExpiredKey, Store } from '../../kv/index.js';
@@ -23,6 +25,8 @@ const soonMs = 20;
 const maxPerRound = 512;
 /** A command whose fate is not known by then is not waited for. */
 const patienceMs = 10_000;
+/** By then a leader that has the same hint has usually had it removed, which spares the follower a read. */
+const overdueMs = 10_000;
 
 export type ExpirySweeperParts = {
   readonly clock: Clock;
@@ -80,19 +84,33 @@ export class ExpirySweeper {
     const { maps, groups, store, clock, halves } = this.parts;
     const commands = new Map<Group, Command[]>();
     const strays: ExpiredKey[] = [];
+    const overdue: ExpiredKey[] = [];
     for (const expired of keys) {
       const shardId = maps.shardAt(ringHash(expired.key));
       const group = groups.get(shardId);
       if (group === undefined && !halves.isExpected(shardId)) strays.push(expired);
-      if (group === undefined || !group.raft.isLeader || group.installing) continue;
+      if (group === undefined || group.installing) continue;
+      if (!group.raft.isLeader) {
+        if (expired.expiresAtMs < clock.wallMs() - overdueMs) overdue.push(expired);
+        continue;
+      }
       const known = commands.get(group);
       const command = reclaimOf(expired, maps.bucket(expired.bucketId));
       if (known === undefined) commands.set(group, [command]);
       else known.push(command);
     }
     if (strays.length > 0) store.dropExpired(strays);
+    if (overdue.length > 0) void this.dropStale(overdue);
     this.roundEndsMs = clock.nowMs() + patienceMs;
     for (const [group, some] of commands) this.propose(group, some);
+  }
+
+  private async dropStale(hints: readonly ExpiredKey[]): Promise<void> {
+    const { store, groups, maps } = this.parts;
+    const stale = await store.staleHints(hints);
+    // A snapshot that is being installed may bring the key back.
+    const isSettled = ({ key }: ExpiredKey): boolean => groups.get(maps.shardAt(ringHash(key)))?.installing !== true;
+    if (!this.stopped) store.dropExpired(stale.filter(isSettled));
   }
 
   private propose(group: Group, commands: Command[]): void {

@@ -25,6 +25,17 @@ export async function expiredKeys(
   return keys.slice(0, count);
 }
 
+/** The hints whose keys are gone or have another expiry. A key that cannot be read keeps its hint. */
+export function staleHints(reader: Reader, hints: readonly ExpiredKey[]): Promise<readonly ExpiredKey[]> {
+  const isStale = ({ expiresAtMs }: ExpiredKey, value: StoredValue | undefined): boolean =>
+    value === undefined || (!isRemoved(value) && value.expiresAtMs !== expiresAtMs);
+  return new Promise((resolve) =>
+    reader.fetch(hints.map(storedKeyOf), (error, values) =>
+      resolve(error === undefined ? hints.filter((hint, at) => isStale(hint, values[at])) : []),
+    ),
+  );
+}
+
 /** Keys of a bucket that were written after a revision, and whose time is over: still there, and shown to nobody. */
 export async function keysOver(
   { engine, reader }: { readonly engine: Engine; readonly reader: Reader },

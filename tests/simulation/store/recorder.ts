@@ -24,7 +24,9 @@ function judgeRemoval(site: Site, shard: ShardState, of: Named, kind: KeyChange,
     throw new Violation(check, `${key} in ${site.name}/${name}, ${describe(before)}, was removed ${why}`);
   };
   const lease = shard.leases.holding(of.bucketId, of.key)?.lease;
-  if (lease?.isOver === true || (site.deletedKeys.has(key) && kind === KeyChange.Delete)) return;
+  // A waiter for a lock deletes its provisional ticket.
+  const wasAsked = kind === KeyChange.Delete && (site.deletedKeys.has(key) || key.includes('/tickets/'));
+  if (lease?.isOver === true || wasAsked) return;
   if (lease !== undefined) fail('lease', 'while its lease was alive');
   // Eviction also removes the versions of a key that is gone.
   if (before.value === undefined) return;

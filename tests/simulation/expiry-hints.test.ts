@@ -1,0 +1,34 @@
+/** Goal: no replica keeps an expiry hint for ever. Method: a scripted scenario in which the new leader began from a snapshot. */
+import test from '#ava';
+import type { MapShard } from '../../src/wire/index.js';
+import { boundScenario } from './bound-load.js';
+import { clusterScenario } from './cluster-scenario.js';
+
+test(
+  'followers remove the hints of deleted keys that their leader never had, and keep those of other keys',
+  clusterScenario({ ...boundScenario, shards: 1, seeds: [1] }, async (t, s) => {
+    await s.begin();
+    const { raw } = s.client;
+    await s.wait(raw.put('default', 'deleted', 'v', { ttlMs: 15_000 }));
+    await s.wait(raw.delete('default', 'deleted'));
+    await s.wait(raw.put('default', 'lasting', 'v', { ttlMs: 3_600_000 }));
+    await s.fill(60, 1000);
+    s.node('n4').start();
+    await s.until(() => s.map.nodes.length === 4, 10_000, 'n4 joins');
+    await s.rest('the cluster rests');
+    const { id: shard, replicas } = s.map.shards[0] as MapShard;
+    s.cluster.wasShardMoved = true;
+    await s.ask({ op: 'move', shard, from: replicas[0]?.nodeId as string, to: 'n4' });
+    await s.rest('the shard has moved');
+    await s.wait(raw.transferLeader(shard, 'n4'));
+    await s.run(500);
+    const hints = (): readonly string[] =>
+      (s.map.shards[0] as MapShard).replicas.map(({ nodeId }) => {
+        const records = s.node(nodeId).machine.engine.dump();
+        return records.flatMap(([key]) => (key[0] === 0x78 ? [key.subarray(14).toString()] : [])).join();
+      });
+    t.deepEqual(hints().toSorted(), ['deleted,lasting', 'deleted,lasting', 'lasting']);
+    await s.run(28_000);
+    t.deepEqual(hints(), ['lasting', 'lasting', 'lasting']);
+  }),
+);

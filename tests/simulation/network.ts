@@ -54,6 +54,8 @@ export class Network {
   private inboxes = 0;
   /** Sees every message before the weather does; false: it is lost. */
   watch: (passage: Passage) => boolean = () => true;
+  /** Whether the weather may deliver a message with this subject twice. */
+  mayDouble: (subject: string) => boolean = () => true;
   /** What a message takes beyond the usual, one way. */
   distanceMs: (from: string, to: string) => number = () => 0;
   readonly counts = { messages: 0, lost: 0, doubled: 0, reordered: 0, refused: 0, damaged: 0 };
@@ -163,7 +165,7 @@ export class Network {
       return;
     }
     let copies = 1;
-    if (from !== to && world.chance(weather.duplication)) {
+    if (from !== to && world.chance(weather.duplication) && this.mayDouble(message.subject)) {
       counts.doubled++;
       copies = 2;
     }

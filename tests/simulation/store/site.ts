@@ -13,7 +13,7 @@ import type { NodeParts, NodeSettings } from '../sim-node.js';
 import type { World } from '../world.js';
 import { Eras } from './eras.js';
 import type { Effects } from './features.js';
-import { clusterName, startServices } from './node-services.js';
+import { clusterName, startServices, subjectPrefix } from './node-services.js';
 import { recordChanges } from './recorder.js';
 import { type BucketTruth, Timeline, type Version } from './truth.js';
 import { boundWork } from './work.js';
@@ -68,6 +68,8 @@ export class Site {
   constructor(private readonly parts: SiteParts) {
     ({ world: this.world, name: this.name, trace: this.trace, effects: this.effects, source: this.source } = parts);
     this.network = new Network(parts.world);
+    // NATS delivers at most once, and a plain request without a request id relies on that.
+    this.network.mayDouble = (subject) => !subject.startsWith(`${subjectPrefix}.`);
     this.recentBytes = parts.world.pick([1000, 100_000]);
     this.clients.push(`${this.name}-admin`);
     this.found(parts.oldLevel);

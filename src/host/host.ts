@@ -7,7 +7,7 @@
  */
 import type { Clock, Logger, NodeId, Random, ShardId } from '../base/index.js';
 import { type NodeNotebook, type SnapshotFiles, type Store, wantedIndexes } from '../kv/index.js';
-import { Leaderless, type Sites, shareMemory, type WatchedCopies } from '../leaderless/index.js';
+import { ClusterTime, Leaderless, type Sites, shareMemory, type WatchedCopies } from '../leaderless/index.js';
 import { type Bus, holding, LargeAnswers, type NodeDoor } from '../transport/index.js';
 import type { Wal } from '../wal/index.js';
 import type {
@@ -293,7 +293,9 @@ export class Host {
   }
 
   /** Brings up the replicas of this node. Rejects when its data do not fit together. */
-  static async start(parts: HostParts, options: HostOptions): Promise<Host> {
+  static async start(given: HostParts, options: HostOptions): Promise<Host> {
+    // Log entries are stamped, and TTLs judged, by the cluster's time: one wrong wall clock must not expire keys.
+    const parts = { ...given, clock: new ClusterTime(given.clock) };
     const host = new Host(parts, options);
     host.peers.onMap(host.maps.current);
     useBuckets(parts, host.maps.current);

@@ -7,6 +7,7 @@ export {
   type LeaderlessParts,
 } from './leaderless.js';
 export { shareMemory } from './memory.js';
+export { ClusterTime } from './nodes/cluster-time.js';
 export type { SiteEvents, Sites } from './repair/sites.js';
 export { tooLate } from './requests/asked.js';
 export { ByteReader, ByteWriter } from './values/bytes.js';

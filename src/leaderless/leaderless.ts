@@ -2,7 +2,7 @@
  * Leaderless buckets on one node: copies of shards, requests that this node takes, and what keeps copies equal. Everything it needs is a
  * port, so that a simulation can own it.
  */
-import { type Clock, isRingraftError, type Logger, type NodeId, type Random } from '../base/index.js';
+import { isRingraftError, type Logger, type NodeId, type Random } from '../base/index.js';
 import { isUnreadable, type Store } from '../kv/index.js';
 import type { Bus } from '../transport/index.js';
 import type { Wal } from '../wal/index.js';
@@ -23,7 +23,7 @@ import { type Hurry, Journal } from './copies/journal.js';
 import { readParcel } from './copies/parcel.js';
 import { nothingShared } from './copies/shared.js';
 import { ClockPoll } from './nodes/clock-poll.js';
-import { ClusterTime } from './nodes/cluster-time.js';
+import type { ClusterTime } from './nodes/cluster-time.js';
 import { HybridClock, parcelPatienceMs } from './nodes/hybrid-clock.js';
 import { type Answerer, notKept, Peers, Question } from './nodes/peers.js';
 import { type Maps, Places } from './nodes/places.js';
@@ -46,7 +46,8 @@ import { GatheredCopies } from './watching/gathered-copies.js';
 import { WatchedCopies } from './watching/watched-copies.js';
 
 export type LeaderlessParts = {
-  readonly clock: Clock;
+  /** This part of the node takes the readings for it, whether or not there are leaderless buckets. */
+  readonly clock: ClusterTime;
   readonly random: Random;
   readonly logger: Logger;
   readonly bus: Bus;
@@ -82,7 +83,6 @@ function misfitOf(
 export class Leaderless {
   private readonly peers: Peers;
   private readonly places: Places;
-  readonly time: ClusterTime;
   readonly copies: Copies;
   readonly comparing: Comparing;
   readonly watched: WatchedCopies;
@@ -102,9 +102,7 @@ export class Leaderless {
     private readonly parts: LeaderlessParts,
     options: LeaderlessOptions,
   ) {
-    const { bus, store, maps } = parts;
-    const time = new ClusterTime(parts.clock);
-    const { clock } = time;
+    const { clock, bus, store, maps } = parts;
     const places = new Places(maps, options.nodeId, clock);
     const journal = new Journal(parts);
     const copies = new Copies({
@@ -115,15 +113,15 @@ export class Leaderless {
       shared: () => places.shared,
     });
     const peers = new Peers({ bus, clock, ...options });
-    const times = new HybridClock(time);
+    const times = new HybridClock(clock);
     // The copy was told to doubt itself where that was found. Whoever asked it asks another one.
     const onFatal = (error: unknown): void => {
       if (!isUnreadable(error)) parts.onFatal(error);
     };
     const buckets = (): readonly MapBucket[] =>
       maps.current.buckets.filter((bucket) => isLeaderless(bucket) && !bucket.isRemoved);
-    const poll = new ClockPoll({ ...parts, time, peers, places, isNeeded: () => buckets().length > 0 });
-    const shared = { ...parts, clock, onFatal, journal, copies, peers, places, time, times, poll };
+    const poll = new ClockPoll({ ...parts, time: clock, peers, places });
+    const shared = { ...parts, onFatal, journal, copies, peers, places, time: clock, times, poll };
     const reads = new Reads(shared);
     const writes = new Writes({ ...shared, reads });
     const exchange: ClockExchange = new ClockExchange({
@@ -178,7 +176,6 @@ export class Leaderless {
     peers.answer(Question.Keep, keep('now'));
     peers.answer(Question.KeepInTime, keep('later'));
     peers.onBack = () => exchange.tellSoon();
-    this.time = time;
     this.places = places;
     this.peers = peers;
     this.copies = copies;
@@ -199,7 +196,7 @@ export class Leaderless {
     };
     const leaderless: Leaderless = new Leaderless({ ...parts, onFatal }, options);
     await leaderless.copies.open(parts.maps.current);
-    for (const { copy } of leaderless.copies) leaderless.time.notePassed(copy.mentions.newestMs);
+    for (const { copy } of leaderless.copies) parts.clock.notePassed(copy.mentions.newestMs);
     for (const part of leaderless.living) part.start?.();
     leaderless.onMap();
     return leaderless;
@@ -256,8 +253,8 @@ export class Leaderless {
   }
 
   scan(request: ScanRequest, bucket: LeaderlessBucket, maxBytes: number, answer: ScanAnswer): void {
-    const { store } = this.parts;
-    const parts = { store, copies: this.copies, places: this.places, wallMs: () => this.time.wallMs() };
+    const { store, clock } = this.parts;
+    const parts = { store, copies: this.copies, places: this.places, wallMs: () => clock.wallMs() };
     scanCopies(parts, request, bucket, maxBytes, answer);
   }
 

@@ -166,6 +166,7 @@ t.test('clocks that jump an hour ahead and back end times to live early, and har
   t.ok(Math.abs(wallMs - Date.now() - hourMs) < 60_000, 'it tells the time it believes in');
   await test.writeUntil(async () => true);
   t.strictSame(await test.wrong(), [], 'what has no time to live is untouched');
+  await test.writeUntil(async () => (await client.get(bucket, 'short')) === undefined);
   t.equal(await client.get(bucket, 'short'), undefined, 'half an hour is over');
   t.ok(await client.get(bucket, 'long'), 'three hours are not');
 

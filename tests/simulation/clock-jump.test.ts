@@ -1,5 +1,5 @@
 /**
- * Goal: a wall clock that jumps harms nothing but times to live. Method: stories in the simulated world: the leader's clock is
+ * Goal: one wall clock that jumps harms nothing, and all of them nothing but times to live. Method: stories in the simulated world: the leader's clock is
  * set forward by hours and back, at the moments when that would hurt most.
  */
 import test from '#ava';
@@ -20,7 +20,7 @@ const counter = async (s: Scenario): Promise<string | undefined> => {
 
 for (const hours of [1, 24]) {
   test(
-    `the leader's clock jumps ${hours} h forward while a client waits for an answer: its retry takes effect once`,
+    `all clocks jump ${hours} h forward while a client waits for an answer: its retry takes effect once`,
     scenario({ timeoutMs: 20_000 }, async (t, s) => {
       const other = s.newClient('c2');
       await s.wait(other.connect());
@@ -28,14 +28,13 @@ for (const hours of [1, 24]) {
       const stopLosing = s.traffic.lose(({ to, lane }) => to === s.client.name && lane === 'client');
       const retried = s.client.raw.incr(scenarioBucket, 'counter', 1);
       await s.run(50);
-      const leader = s.leader();
-      jump(leader, hours * hourMs);
+      for (const node of s.nodes) jump(node, hours * hourMs);
       // What happens to the shard meanwhile is all that it knows of time.
       for (let n = 0; n < 5; n++) await s.wait(other.put('a', String(n)));
       stopLosing();
       await s.wait(retried);
       t.is(await counter(s), '2');
-      jump(leader, -hours * hourMs);
+      for (const node of s.nodes) jump(node, -hours * hourMs);
       t.is((await s.wait(s.client.raw.incr(scenarioBucket, 'counter', 1))).value, 3);
     }),
   );
@@ -64,6 +63,25 @@ test(
   }),
 );
 
+for (const byMs of [hourMs, -hourMs]) {
+  test(
+    `a leader whose clock alone jumps by ${byMs} ms ends no time to live early or late`,
+    scenario({}, async (t, s) => {
+      const put = (key: string, ttlMs: number) =>
+        s.wait(s.client.raw.put(scenarioBucket, key, Buffer.from('v'), { ttlMs }));
+      const isThere = async (key: string) => (await s.wait(s.client.raw.get(scenarioBucket, key))) !== undefined;
+      await put('before', hourMs / 2);
+      const leader = s.leader();
+      jump(leader, byMs);
+      await put('meanwhile', hourMs / 2);
+      await put('short', 1000);
+      await s.run(2500);
+      jump(leader, -byMs);
+      t.deepEqual([await isThere('before'), await isThere('meanwhile'), await isThere('short')], [true, true, false]);
+    }),
+  );
+}
+
 /** Takes the lock for five seconds, unless somebody has it. */
 const lockOn =
   (s: Scenario) =>
@@ -76,13 +94,14 @@ const lockOn =
     );
 
 test(
-  "what a lock with a time to live keeps out, it keeps out after the leader's clock jumped an hour ahead and back",
+  'what a lock with a time to live keeps out, it keeps out after all clocks jumped an hour ahead and back',
   scenario({}, async (t, s) => {
     const lock = lockOn(s);
-    const leader = s.leader();
-    jump(leader, hourMs);
-    await s.put('a', '1');
-    jump(leader, -hourMs);
+    for (const byMs of [hourMs, -hourMs]) {
+      for (const node of s.nodes) jump(node, byMs);
+      await s.run(1100);
+      if (byMs > 0) await s.put('a', '1');
+    }
     t.true(await lock('one'));
     t.false(await lock('two'), 'it is held');
     const held = await s.wait(s.client.raw.get(scenarioBucket, 'lock'));

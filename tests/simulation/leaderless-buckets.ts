@@ -2,7 +2,7 @@
 import { type BucketId, newestFeatureLevel, type ShardId } from '../../src/base/index.js';
 import type { Host } from '../../src/host/index.js';
 import type { HeldCopy } from '../../src/leaderless/copies/held-copy.js';
-import type { Leaderless } from '../../src/leaderless/index.js';
+import type { ClusterTime, Leaderless } from '../../src/leaderless/index.js';
 import {
   type BucketWish,
   type ClusterMap,
@@ -74,6 +74,10 @@ export const withBuckets = (map: ClusterMap, buckets: readonly MapBucket[]): Clu
 /** The part of a node that has them; undefined: it is about to begin. */
 export const leaderlessOf = (host: Host): Leaderless | undefined =>
   Reflect.get(host, 'leaderless') as Leaderless | undefined;
+
+/** The time that a node goes by. */
+export const timeOf = (host: Host): ClusterTime =>
+  (Reflect.get(host, 'parts') as { readonly clock: ClusterTime }).clock;
 
 /** The copies that a node holds, by shard. */
 export function copiesOf(host: Host | undefined): ReadonlyMap<ShardId, HeldCopy> {

@@ -4,7 +4,7 @@
  */
 import { toleranceMs } from '../../src/leaderless/nodes/cluster-time.js';
 import { Violation } from './checks.js';
-import { leaderlessOf } from './leaderless-buckets.js';
+import { timeOf } from './leaderless-buckets.js';
 import { type Deed, describe } from './leaderless-ledger.js';
 import type { SimNode } from './sim-node.js';
 import type { World } from './world.js';
@@ -51,7 +51,7 @@ export class LeaderlessClocks {
     if (Math.abs(clockFault.wallOffsetMs) >= 1) this.wrong.add(node);
     else this.originMs = wallMs - this.world.nowMs;
     if (clockFault.rate !== 1) this.drifted.add(node);
-    this.latestSeenMs = Math.max(this.latestSeenMs, wallMs, (host && leaderlessOf(host)?.time.wallMs()) ?? 0);
+    this.latestSeenMs = Math.max(this.latestSeenMs, wallMs, (host && timeOf(host).wallMs()) ?? 0);
   }
 
   private get trueMs(): number {
@@ -74,7 +74,7 @@ export class LeaderlessClocks {
 
   /** The times of all nodes, which agree again soon after the faults end. */
   get timesMs(): readonly number[] {
-    return this.nodes().flatMap(({ host }) => (host && leaderlessOf(host)?.time.wallMs()) ?? []);
+    return this.nodes().flatMap(({ host }) => (host && timeOf(host).wallMs()) ?? []);
   }
 
   get areRight(): boolean {
@@ -83,7 +83,7 @@ export class LeaderlessClocks {
 
   judgeWrite(deed: Deed): void {
     const host = this.nodes().find(({ id }) => id === deed.node)?.host;
-    if (this.wrong.size > 1 || host === undefined || leaderlessOf(host)?.time.isConfirmed !== true) return;
+    if (this.wrong.size > 1 || host === undefined || !timeOf(host).isConfirmed) return;
     const errorMs = Math.round(deed.wallMs - this.trueMs);
     if (this.originMs === 0 || Math.abs(errorMs) <= this.slackMs) return;
     throw new Violation('time', `${describe(deed)} is stamped ${errorMs} ms from the true time`);

@@ -1,16 +1,17 @@
 /** Mistakes that leases could have, and others' have had, switched on by name; see `mutants.ts`. Each gives what switches it off again. */
-import type { Clock, ShardId } from '../../src/base/index.js';
+import type { ShardId } from '../../src/base/index.js';
 import { LeaseKeeper } from '../../src/host/leases/lease-keeper.js';
 import { LedLeases } from '../../src/host/leases/led-leases.js';
 import { LeaseRules } from '../../src/host/operations/lease-rules.js';
 import { type HangingKey, LeaseTable } from '../../src/kv/leases/lease-table.js';
 import { SystemKind, systemKey } from '../../src/kv/records/keys.js';
+import type { ClusterTime } from '../../src/leaderless/index.js';
 
 /** How long a lease has left goes by the time of day of whoever leads. */
 function leaseByLocalClock(): () => void {
   const { now } = LeaseKeeper.prototype as unknown as { now: () => number };
   Reflect.set(LeaseKeeper.prototype, 'now', function (this: LeaseKeeper) {
-    return (Reflect.get(this, 'parts') as { readonly clock: Clock }).clock.wallMs();
+    return (Reflect.get(this, 'parts') as { readonly clock: ClusterTime }).clock.local.wallMs();
   });
   return () => void Reflect.set(LeaseKeeper.prototype, 'now', now);
 }

@@ -106,7 +106,13 @@ export class BackupServer {
   private async merged(request: Extract<BackupRequest, { readonly op: 'mergedKeys' }>): Promise<BackupAnswer> {
     const { leaderless, maps } = this.parts;
     const bucket = maps.bucket(request.bucket as MapBucket['id']);
-    const { lines, next, silent } = await mergedLines(leaderless(), bucket, request, this.usualBytes);
+    const { lines, next, silent } = await mergedLines(
+      leaderless(),
+      bucket,
+      request,
+      this.parts.clock.wallMs(),
+      this.usualBytes,
+    );
     return this.pieceOf(lines.map((line) => `${line}\n`).join(''), {
       records: lines.length,
       ...(next === undefined ? {} : { next }),

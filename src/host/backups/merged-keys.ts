@@ -20,13 +20,13 @@ export async function mergedLines(
   leaderless: Leaderless | undefined,
   bucket: MapBucket | undefined,
   { after = '' }: Question,
+  nowMs: number,
   maxBytes: number,
 ): Promise<MergedLines> {
   if (leaderless === undefined || bucket === undefined || !isLeaderless(bucket)) {
     throw new RingraftError('NOT_FOUND', 'this node knows no such leaderless bucket');
   }
   const { keys, last, silent } = await leaderless.gathered.gather(bucket.id, Buffer.from(after, 'base64'));
-  const nowMs = leaderless.time.wallMs();
   const lines: string[] = [];
   let bytes = 0;
   let told: Buffer | undefined;

@@ -20,8 +20,6 @@ export type ClockPollParts = {
   readonly logger: Logger;
   readonly peers: Peers;
   readonly places: Places;
-  /** Whether anything on this node depends on the cluster's time. */
-  readonly isNeeded: () => boolean;
 };
 
 export class ClockPoll {
@@ -30,11 +28,14 @@ export class ClockPoll {
   private polledAtMs = Number.NEGATIVE_INFINITY;
   /** The offset of the local wall clock from the monotonic one at the last poll. */
   private polledOffsetMs = Number.NaN;
-  /** Writes that wait for the first poll; undefined: it is over. */
+  /** Writes that wait for the poll after the start or a jump; undefined: none is under way. */
   private waiting: (() => void)[] | undefined = [];
   private wasWrong = false;
+  private isCheckDue = false;
 
-  constructor(private readonly parts: ClockPollParts) {}
+  constructor(private readonly parts: ClockPollParts) {
+    parts.time.onOverruled = () => this.checkSoon();
+  }
 
   get counters(): Readonly<Record<string, number>> {
     return { clockErrorMs: this.parts.time.errorMs };
@@ -42,18 +43,20 @@ export class ClockPoll {
 
   start(): void {
     this.timer = this.parts.time.local.after(tickMs, () => this.start());
-    if (this.parts.isNeeded()) this.tick();
+    this.tick();
   }
 
   stop(): void {
     this.timer?.cancel();
+    this.timer = undefined;
   }
 
   private tick(): void {
     const { time, places } = this.parts;
     time.review(places.others);
+    this.check();
     const isDue = time.local.nowMs() - this.polledAtMs >= routineMs;
-    if (isDue || this.hasJumped || !time.isConfirmed || time.errorMs !== 0) this.pollAll();
+    if (isDue || !time.isConfirmed || time.errorMs !== 0) this.pollAll();
     this.report();
   }
 
@@ -62,13 +65,28 @@ export class ClockPoll {
     return !(Math.abs(local.wallMs() - local.nowMs() - this.polledOffsetMs) <= toleranceMs);
   }
 
-  /** Polls at once if the local clock jumped or was never compared. False: the first poll is under way, see `afterFirstPoll`. */
+  /**
+   * Polls at once if the local clock jumped: all clocks may have, as they do when a machine resumes. False: that poll, or the first one, is under
+   * way; see `afterPoll`.
+   */
   check(): boolean {
-    if (this.hasJumped) this.pollAll();
+    if (this.hasJumped) {
+      this.waiting ??= [];
+      this.pollAll();
+    }
     return this.waiting === undefined;
   }
 
-  afterFirstPoll(action: () => void): void {
+  private checkSoon(): void {
+    if (this.isCheckDue || !this.hasJumped) return;
+    this.isCheckDue = true;
+    this.parts.time.defer(() => {
+      this.isCheckDue = false;
+      if (this.timer !== undefined) this.check();
+    });
+  }
+
+  afterPoll(action: () => void): void {
     if (this.waiting === undefined) action();
     else this.waiting.push(action);
   }
@@ -115,8 +133,12 @@ export class ClockPoll {
   }
 
   private release(): void {
-    const { waiting } = this;
-    if (waiting === undefined || (this.underWay.size > 0 && !this.parts.time.isConfirmed)) return;
+    const {
+      waiting,
+      parts: { time },
+    } = this;
+    const isAgreed = time.isConfirmed && time.errorMs === 0;
+    if (waiting === undefined || (this.underWay.size > 0 && !isAgreed)) return;
     this.waiting = undefined;
     for (const action of waiting) action();
   }

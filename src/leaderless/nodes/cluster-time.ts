@@ -7,7 +7,7 @@
  * 2. Nodes report their own wall clocks, never the median, so an error does not feed back.
  * 3. A value is removed as expired only at a time that the clocks of a majority of its replicas have just shown.
  */
-import { type Clock, highest, lowest, type NodeId } from '../../base/index.js';
+import { type Clock, highest, lowest, type NodeId, type Timer } from '../../base/index.js';
 
 /** Clocks that differ by no more than this agree. */
 export const toleranceMs = 1000;
@@ -21,9 +21,9 @@ type Reading = { readonly wallMs: number; readonly atMs: number };
 const offsetOf = ({ wallMs, atMs }: Reading): number => wallMs - atMs;
 const agree = (oneMs: number, otherMs: number): boolean => Math.abs(oneMs - otherMs) <= toleranceMs;
 
-export class ClusterTime {
-  /** The node's clock, with the cluster's time of day. */
-  readonly clock: Clock;
+export class ClusterTime implements Clock {
+  /** Called when the local wall clock is overruled. */
+  onOverruled: () => void = () => {};
   private readonly readings = new Map<NodeId, Reading>();
   /** The offset of the median from the monotonic clock; undefined: no two clocks have agreed since the start. */
   private medianMs: number | undefined;
@@ -35,12 +35,18 @@ export class ClusterTime {
 
   constructor(readonly local: Clock) {
     this.steady = { wallMs: local.wallMs(), atMs: local.nowMs() };
-    this.clock = {
-      nowMs: () => local.nowMs(),
-      wallMs: () => this.wallMs(),
-      after: (delayMs, action) => local.after(delayMs, action),
-      defer: (action) => local.defer(action),
-    };
+  }
+
+  nowMs(): number {
+    return this.local.nowMs();
+  }
+
+  after(delayMs: number, action: () => void): Timer {
+    return this.local.after(delayMs, action);
+  }
+
+  defer(action: () => void): void {
+    this.local.defer(action);
   }
 
   /** The time by which this node stamps writes and hides expired values. While clocks are in dispute it is the earliest of them. */
@@ -48,7 +54,9 @@ export class ClusterTime {
     const ownMs = this.local.wallMs();
     if (!this.hasPeers) return ownMs;
     const agreedMs = this.medianMs === undefined ? lowest(this.candidates()) : this.medianMs + this.local.nowMs();
-    return agree(ownMs, agreedMs) || !Number.isFinite(agreedMs) ? ownMs : Math.round(agreedMs);
+    if (agree(ownMs, agreedMs) || !Number.isFinite(agreedMs)) return ownMs;
+    this.onOverruled();
+    return Math.round(agreedMs);
   }
 
   /** The time from which a TTL counts. While clocks are in dispute it is the latest of them, so that no value ends early. */

@@ -73,7 +73,7 @@ export class Writes {
   take(asked: Asked): void {
     const { copies, places, poll, time } = this.parts;
     if (!poll.check() && this.dependsOnTime(asked)) {
-      poll.afterFirstPoll(() => this.take(asked));
+      poll.afterPoll(() => this.take(asked));
       return;
     }
     const shardId = this.shardOf(asked);

@@ -65,11 +65,14 @@ test(
     };
     await ask(first, K.Put, { field: 'deleted', value: 'v' });
     await copiesRest(s);
-    s.isolate([second.id]);
+    // An older write reaches the second node alone, and loses there to a write whose tombstone is going to be evicted.
     s.isolate([third.id]);
-    await ask(third, K.Put, { field: 'unseen', value: 'older' });
-    await s.run(10);
     await ask(first, K.Put, { field: 'unseen', value: 'newer' });
+    s.mend();
+    s.isolate([first.id]);
+    third.clockFault.wallOffsetMs -= 200;
+    await ask(third, K.Put, { field: 'unseen', value: 'older' });
+    s.isolate([second.id]);
     await ask(first, K.Delete);
     // More than a key holds in the simulated network.
     for (let at = 0; at < 40; at++) {
@@ -77,11 +80,15 @@ test(
       await ask(first, K.Put, { field, value: 'v' });
       await ask(first, K.Delete, { field });
     }
+    await ask(first, K.Put, { field: 'last', value: 'v' });
+    s.mend();
+    s.isolate([second.id]);
+    await s.run(2000);
     s.mend();
     await copiesRest(s);
     for (const node of s.nodes) s.isolate([node.id]);
     const fields = new Set<string>();
     for (const node of s.nodes) fields.add(Object.keys(JSON.parse(await ask(node, K.Get))).join());
-    t.deepEqual([...fields], ['unseen']);
+    t.deepEqual([...fields], ['last']);
   }),
 );

@@ -384,6 +384,7 @@ async function serve(setting: Setting, opened: Opened, stopping: AbortSignal): P
     version,
     nodeId,
     clock,
+    map: () => host.maps.current,
     watches,
     tracer,
     ...memory.service,

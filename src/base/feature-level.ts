@@ -73,6 +73,8 @@ export const featureLevels = {
   counterExpiry: 15,
   /** A write to a leaderless map evicts tombstones whose space it needs. */
   tombstoneEviction: 15,
+  /** A public request can name the node that executes it, and other nodes relay it there. */
+  namedRequests: 15,
 } as const;
 
 export type Feature = keyof typeof featureLevels;

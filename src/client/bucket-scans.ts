@@ -7,6 +7,7 @@ import type { Inbox } from './inbox.js';
 import { notOrdered } from './merging.js';
 import { scanOptions } from './options-taken.js';
 import { addExpiries } from './page-expiries.js';
+import type { Presence } from './presence.js';
 import type { RoutingTable } from './routing-table.js';
 import { mergedScan, toScanItem } from './scan.js';
 import { oneOfSamePlace, type ScanBounds, scanBounds, scanLimit } from './scan-bounds.js';
@@ -22,6 +23,7 @@ export type BucketScansParts = {
   readonly random: Random;
   readonly inbox: Inbox;
   readonly routes: RoutingTable;
+  readonly presence: Presence;
   readonly buckets: BucketNames;
   /** For scans that name none. */
   readonly timeoutMs: number;
@@ -77,7 +79,7 @@ export class BucketScans {
     show: (pair: ScanPair) => T,
     query?: IndexQuery,
   ): AsyncGenerator<T> {
-    const { cluster, inbox, routes, clock, random, onMapDoubted, batch } = this.parts;
+    const { cluster, inbox, routes, presence, clock, random, onMapDoubted, batch } = this.parts;
     const { id: bucketId, name, defaultLevel, mode, merging } = bucket;
     const { consistency } = options;
     if (consistency != null && lacksLevel(bucket, options)) throw notOrdered(bucket, consistency);
@@ -92,6 +94,7 @@ export class BucketScans {
     const isMerging = merging !== undefined;
     const allRoutes = isMerging ? routes.mergingShards : routes.shards;
     const routeAt = (position: number) => (isMerging ? routes.mergingRouteAt(position) : routes.routeAt(position));
+    if (isOne) presence.avoidOverdue(clock.nowMs());
     return mergedScan(
       {
         cluster,
@@ -107,6 +110,7 @@ export class BucketScans {
         progress: new ScanProgress(clock, { timeoutMs, stallTimeoutMs: options.stallTimeoutMs ?? timeoutMs }),
         inbox,
         routes,
+        presence,
         clock,
         random,
         onMapDoubted,

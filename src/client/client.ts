@@ -37,6 +37,7 @@ import { OperationPipeline } from './operation-pipeline.js';
 import { checkedTimeoutMs, noOptions, wrongBatchOperation } from './options-taken.js';
 import { toPutResult } from './outcome.js';
 import { type OutcomeSink, PendingOperation } from './pending-operation.js';
+import { Presence } from './presence.js';
 import { isPlain, Reads } from './reads.js';
 import { ReplicaReads, replicaToken, SeenIndexes } from './replica-reads.js';
 import type { RoutingTable } from './routing-table.js';
@@ -121,8 +122,9 @@ export class Client extends AdministeredClient implements RingraftClient {
     this.levels = levels;
     this.oldValues = new OldValues({ levels, routes, maxPayloadBytes: () => bus.maxPayloadBytes, newIdentity });
     const seen = new SeenIndexes();
+    const presence = new Presence({ bus, clock, routes, home: door?.nodeId });
     this.pipeline = new OperationPipeline({
-      ...{ bus, clock, random, routes, clientId, door, node, seen },
+      ...{ bus, clock, random, routes, clientId, door, node, seen, presence },
       maxInFlight: options.maxInFlight ?? defaultMaxInFlight,
       onMapDoubted: () => this.doubtMap(),
       nearestFor: ({ operation }, route) => this.replicas.nearestFor(operation, route),
@@ -161,6 +163,7 @@ export class Client extends AdministeredClient implements RingraftClient {
       buckets: this.buckets,
       timeoutMs,
       checkOpen,
+      presence,
       onMapDoubted: () => this.doubtMap(),
       batch: (bucket, operations) => this.batch(bucket, operations),
     });
@@ -436,7 +439,7 @@ export class Client extends AdministeredClient implements RingraftClient {
   private doubtMap(freshMs = mapFreshMs): void {
     const { maps } = this.parts;
     if (this.ending.isOver || maps.ageMs() < freshMs) return;
-    maps.fetch(this.timeoutMs).catch(() => {});
+    maps.fetch(this.timeoutMs, true).catch(() => {});
   }
 
   async bucketNamed(name: string): Promise<MapBucket> {

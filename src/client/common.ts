@@ -22,7 +22,14 @@ export {
 export { levelOf } from './outcome.js';
 export { addExpiries } from './page-expiries.js';
 export { checkReadNumbers } from './reads.js';
-export { attemptTimeoutMs, backOffMs, sweepIntervalMs, waitingSweepIntervalMs } from './retry-policy.js';
+export {
+  attemptTimeoutMs,
+  backOffMs,
+  nodesPerPatience,
+  provenMs,
+  sweepIntervalMs,
+  waitingSweepIntervalMs,
+} from './retry-policy.js';
 export { toScanItem } from './scan.js';
 export { boundsAfter, type ScanBounds, scanBounds, scanLimit } from './scan-bounds.js';
 export type { TraceSource } from './trace-source.js';

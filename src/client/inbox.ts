@@ -105,8 +105,15 @@ export class Inbox {
    * One request, one answer. Rejects with UNREACHABLE at once when nobody listens on the subject, with TIMEOUT after
    * `timeoutMs`, with DENIED when NATS does not permit it, with CLOSED when the client is closed. The payload of the answer is valid as long as it is kept.
    * `isOrder`: the request changes something, so without a response it may have happened.
+   * `copyIntervalMs`: the request is sent again at this interval, and the first response to any copy counts.
    */
-  request(subject: string, payload: Buffer, timeoutMs: number, isOrder = false): Promise<BusMessage> {
+  request(
+    subject: string,
+    payload: Buffer,
+    timeoutMs: number,
+    isOrder = false,
+    copyIntervalMs?: number,
+  ): Promise<BusMessage> {
     const happened = isOrder ? 'unknown' : 'no';
     return new Promise((resolve, reject) => {
       if (this.closed) {
@@ -130,13 +137,18 @@ export class Inbox {
       });
       const waiting: Waiting = { subject, timer, happened, resolve, reject, stream: undefined };
       this.waiting.set(replyTo, waiting);
-      try {
-        this.bus.publish('client', subject, payload, { replyTo });
-      } catch (error) {
-        this.waiting.delete(replyTo);
-        timer.cancel();
-        reject(error);
-      }
+      const send = (): void => {
+        if (!this.waiting.has(replyTo)) return;
+        try {
+          this.bus.publish('client', subject, payload, { replyTo });
+          if (copyIntervalMs !== undefined) this.clock.after(copyIntervalMs, send);
+        } catch (error) {
+          this.waiting.delete(replyTo);
+          timer.cancel();
+          reject(error);
+        }
+      };
+      send();
     });
   }
 

@@ -21,11 +21,15 @@ import { type Inbox, isNoResponders, streamWords } from './inbox.js';
 const firstAttemptMs = 250;
 const longestAttemptMs = 1000;
 const pauseMs = 100;
+/** After a silence: on the small side of a partition only a few of the copies reach a node. */
+const copyIntervalMs = 80;
 /** "Nobody listens" is believed the second time: a server learns of subscriptions elsewhere a little late. */
 const noResponderAttempts = 2;
 
 export class MapSource {
   private inFlight: Promise<ClusterMapAnswer> | undefined;
+  /** A caller waits for the request in flight. Requests in the background send no copies, which would burden busy nodes. */
+  private isAwaited = false;
   private fetchedAtMs = Number.NEGATIVE_INFINITY;
 
   constructor(
@@ -41,10 +45,12 @@ export class MapSource {
   }
 
   /** Rejects with UNREACHABLE when no node answers, TIMEOUT, or the error that a node answered. */
-  fetch(timeoutMs: number): Promise<ClusterMapAnswer> {
+  fetch(timeoutMs: number, isInBackground = false): Promise<ClusterMapAnswer> {
+    this.isAwaited ||= !isInBackground;
     if (this.inFlight !== undefined) return this.join(this.inFlight, timeoutMs);
     this.inFlight = this.ask(timeoutMs).finally(() => {
       this.inFlight = undefined;
+      this.isAwaited = false;
     });
     return this.inFlight;
   }
@@ -68,7 +74,10 @@ export class MapSource {
     for (let noResponders = 0; ; attemptMs = Math.min(2 * attemptMs, longestAttemptMs)) {
       const leftMs = deadlineMs - this.clock.nowMs();
       try {
-        const answer = parseMapAnswer(await this.inbox.request(subject, emptyBytes, Math.min(attemptMs, leftMs)));
+        const copies = this.isAwaited && attemptMs > firstAttemptMs ? copyIntervalMs : undefined;
+        const answer = parseMapAnswer(
+          await this.inbox.request(subject, emptyBytes, Math.min(attemptMs, leftMs), false, copies),
+        );
         this.fetchedAtMs = this.clock.nowMs();
         this.onAnswer(answer);
         return answer;

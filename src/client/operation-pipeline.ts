@@ -19,6 +19,7 @@ import { type NodeLink, silentMs } from './node-link.js';
 import { NodePost } from './node-post.js';
 import { errorOfAge, errorOfDeadline, errorOfResult, happenedSoFar, refusalOf } from './outcome.js';
 import { OperationState, type PendingOperation, type Refusal } from './pending-operation.js';
+import type { Presence } from './presence.js';
 import type { SeenIndexes } from './replica-reads.js';
 import {
   attemptTimeoutMs,
@@ -49,6 +50,7 @@ export type PipelineParts = {
   readonly node: NodeId | undefined;
   readonly maxInFlight: number;
   readonly seen: SeenIndexes;
+  readonly presence: Presence;
   /** Of the replicas of a read's key. Asked only where there are regions. */
   readonly nearestFor: (read: PendingOperation, route: ShardRoute) => readonly NodeLink[];
   /** The map, or what it says of leaders, looks out of date. Called often; must be cheap. */
@@ -173,7 +175,18 @@ export class OperationPipeline {
     const isByDistance =
       routes.hasRegions && this.parts.node === undefined && !pending.isWrite && pending.link === undefined;
     const near = isByDistance ? this.anyNode.chooseAmong(route, this.parts.nearestFor(pending, route)) : undefined;
-    return near ?? this.anyNode.choose(route, pending.link, nowMs, !pending.isRepeatable);
+    const link = near ?? this.anyNode.choose(route, pending.link, nowMs, !pending.isRepeatable);
+    const { presence, node } = this.parts;
+    if (link === undefined || pending.isRepeatable || node !== undefined || !presence.hasRoutes) return link;
+    const mayWait = pending.deadlineMs - nowMs > pending.timeoutMs / 2;
+    return presence.proven(link, route, nowMs) ?? (mayWait ? undefined : link);
+  }
+
+  /** A node answered a ping: increments that waited for that can leave. */
+  private onPong(): void {
+    for (const pending of this.live.all) {
+      if (pending.state === OperationState.BackingOff && pending.attempts === 0) this.sendSoon(pending);
+    }
   }
 
   /** A message on the reply subject of `link`. */
@@ -190,6 +203,10 @@ export class OperationPipeline {
       return;
     }
     link.hear(this.parts.clock.nowMs());
+    if (link.isProbe(token)) {
+      this.onPong();
+      return;
+    }
     let batch: ResultBatch;
     try {
       batch = decodeResultBatch(message.payload);

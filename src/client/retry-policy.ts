@@ -9,6 +9,8 @@ export const waitingSweepIntervalMs = 50;
 export const downMs = 500;
 /** A node that owes answers and was not heard for this long is probed, and again each time it passes. */
 export const probeAfterMs = 40;
+/** A response proves the path to its node for this long. */
+export const provenMs = 2000;
 /** Hints followed at once before they are taken for a ping-pong. */
 export const maxHops = 3;
 

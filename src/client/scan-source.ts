@@ -27,6 +27,7 @@ import {
 } from '../wire/index.js';
 import { type Inbox, isNoResponders } from './inbox.js';
 import type { NodeLink } from './node-link.js';
+import type { Presence } from './presence.js';
 import { backOffMs, downMs, maxHops } from './retry-policy.js';
 import type { NodeShards, RoutingTable, ShardRoute } from './routing-table.js';
 import { boundsAfter, type ScanBounds } from './scan-bounds.js';
@@ -50,6 +51,7 @@ export type ScanContext = {
   readonly progress: ScanProgress;
   readonly inbox: Inbox;
   readonly routes: RoutingTable;
+  readonly presence: Presence;
   readonly clock: Clock;
   readonly random: Random;
   readonly onMapDoubted: () => void;
@@ -75,12 +77,17 @@ export type ScanPart = {
 /** A page of some shards, and what is left of them. */
 type PageOutcome = { readonly items: readonly ScanPair[]; readonly next: ScanPart | undefined };
 
+/** Whether any replica can serve the scan, and a silent route may hide some of them. */
+const seeksReachable = ({ isMerging, level, presence }: ScanContext): boolean =>
+  presence.hasRoutes && (isMerging || level === ConsistencyLevel.One);
+
 /** Shards grouped by their leaders. */
 function groupByLeaders(
   context: ScanContext,
   routes: readonly ShardRoute[],
   avoid: NodeLink | undefined,
 ): readonly NodeShards[] {
+  if (seeksReachable(context)) context.presence.avoidOverdue(context.clock.nowMs());
   const groups = new Map<NodeLink, ShardRoute[]>();
   for (const route of routes) {
     const link = context.routes.choose(route, avoid, context.clock.nowMs());
@@ -271,6 +278,7 @@ class PageAttempt {
     } catch (error) {
       if (isRingraftError(error, 'TIMEOUT')) this.wait.noteSilence(requestMs, clock.nowMs() - sentMs);
       this.onFailure(link, error);
+      if (isRingraftError(error, 'TIMEOUT') && seeksReachable(this.context)) await this.context.presence.pingAll();
       return undefined;
     }
   }

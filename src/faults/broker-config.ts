@@ -24,7 +24,7 @@ export type BrokerOptions = {
   readonly maxPendingBytes: number;
   /**
    * A link that answers no ping is given up after `pingsOutMax + 1` of these, when it was idle or new. While anything is
-   * written to it, nats-server 2.9 puts its pings off: a cut below steady traffic shows only when the writes block.
+   * written to it, nats-server before 2.9.16 puts its pings off: only intervals without traffic count.
    */
   readonly pingIntervalMs?: number;
   readonly pingsOutMax?: number;

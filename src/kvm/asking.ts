@@ -1,7 +1,9 @@
 /** Requests to the public subjects (docs/api.md) with the key in the subject: whoever may use the key may ask so. */
+import { systemClock, systemRandom } from '../base/index.js';
 import { errorHeaders, mergedHeaders, nodeHeader, requestHeaders } from '../wire/index.js';
 import type { Payload } from './codecs.js';
 import { errorOf, refused } from './errors.js';
+import { Resender } from './resending.js';
 import type { NatsConnection, NatsHeaders } from './types.js';
 
 /** What a node takes by itself. */
@@ -10,6 +12,9 @@ export const usualTimeoutMs = 5000;
 const patience = 1.15;
 const discoveryMs = 250;
 const maxSpareHeaders = 16;
+const writes: readonly string[] = ['put', 'del'];
+/** How many times longer than for one key a node may need. */
+const patienceFor: Readonly<Record<string, number>> = { scan: 2, watch: 2, count: 4 };
 
 const decoder = new TextDecoder();
 export const textOf = (bytes: Uint8Array): string => decoder.decode(bytes);
@@ -35,6 +40,10 @@ export type Information = {
   readonly endpoints?: readonly { readonly name?: string; readonly subject?: string }[];
 };
 
+/** Silence is normal for such a request. Its reader asks again when it times out. */
+const waitsForChanges = ({ operation, key, options }: Question): boolean =>
+  operation.startsWith('watch') && (key === undefined || options?.[requestHeaders.since] !== undefined);
+
 export type Answer = { readonly data: Uint8Array; readonly headers: ReadonlyMap<string, string> };
 
 /** About one bucket. */
@@ -50,6 +59,7 @@ export class Asker {
   constructor(
     readonly connection: NatsConnection,
     readonly prefix: string,
+    readonly resender = new Resender(systemClock, systemRandom),
   ) {}
 
   /**
@@ -59,16 +69,31 @@ export class Asker {
   async ask(question: Question, waitMs = question.timeoutMs): Promise<Answer> {
     const { operation, bucket, key, payload = '', options = {}, timeoutMs, lateMs = 0, node } = question;
     // In a body it is a field.
-    const all = key === undefined ? {} : { ...options, [requestHeaders.timeoutMs]: timeoutMs };
+    const isWrite = writes.includes(operation);
+    const requestId = isWrite && key !== undefined ? this.resender.requestId() : undefined;
+    const all =
+      key === undefined
+        ? {}
+        : { [requestHeaders.requestId]: requestId, ...options, [requestHeaders.timeoutMs]: timeoutMs };
     const given = Object.entries({ ...all, [nodeHeader]: node }).filter(([, value]) => value !== undefined);
     const headers =
       given.length === 0 ? {} : { headers: await this.headersWith(given as [string, unknown][], question) };
     const subject = [this.prefix, operation, bucket, ...(key === undefined ? [] : [key])].join('.');
     const timeout = (waitMs ?? usualTimeoutMs) * patience + lateMs;
-    const message = await this.connection.request(subject, payload, { timeout, ...headers });
+    let copies = 0;
+    const send = (leftMs: number) => {
+      copies++;
+      return this.connection.request(subject, payload, { timeout: leftMs, ...headers });
+    };
+    const isRepeatable = !isWrite || requestId !== undefined;
+    const message = await (waitsForChanges(question)
+      ? send(timeout)
+      : this.resender.send(send, timeout, isRepeatable, patienceFor[operation]));
     const answer = { data: message.data, headers: this.taken(message.headers) };
     if (!answer.headers.has(errorHeaders.errorCode)) return answer;
-    throw errorOf((JSON.parse(textOf(answer.data)) as { readonly error: object }).error);
+    const { error } = JSON.parse(textOf(answer.data)) as { readonly error: { readonly code?: unknown } };
+    // A refusal is about one copy. Only a CONFLICT is certain to be the recorded outcome.
+    throw errorOf(isWrite && copies > 1 && error.code !== 'CONFLICT' ? { ...error, happened: 'unknown' } : error);
   }
 
   /** The node that is first to answer service discovery; undefined: none does soon, or it is of another cluster. */

@@ -49,7 +49,9 @@ export class Cluster {
   /** `instead`: what an administrator types. */
   private async ask<Answer>(subject: string, request: object | undefined, instead: string): Promise<Answer> {
     const payload = request === undefined ? '' : JSON.stringify(request);
-    const asked = this.asker.connection.request(subject, payload, { timeout: this.timeoutMs ?? usualTimeoutMs });
+    const { connection, resender } = this.asker;
+    const send = (timeout: number) => connection.request(subject, payload, { timeout });
+    const asked = resender.send(send, this.timeoutMs ?? usualTimeoutMs, request === undefined);
     const { data } = await asked.catch((error: unknown) => {
       throw isDenied(error) ? refused(`NATS lets only administrators do this: ${instead}`) : error;
     });

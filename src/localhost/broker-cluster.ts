@@ -4,6 +4,7 @@
  */
 import { mkdirSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
+import { pingSettings } from '../base/index.js';
 import { freePorts } from './ports.js';
 import type { BrokerPlan } from './topology.js';
 
@@ -24,7 +25,7 @@ export async function planBrokerCluster(
     const path = join(directory, `${name}.conf`);
     const text = `server_name: "${name}"
 listen: "${host}:${port}"
-cluster {
+${pingSettings}cluster {
   name: "ringraft"
   listen: "${host}:${routePorts[at]}"
   routes: [${routes}]

@@ -22,6 +22,9 @@ export function findNatsServer(env: Environment): string {
   );
 }
 
+/** What `nats-server -v` prints; empty if it does not run. */
+export const natsServerVersion = (path: string): string => spawnSync(path, ['-v'], { encoding: 'utf8' }).stdout ?? '';
+
 /** With the packages of this system. None: it has none that we know, or does not let this user install them. */
 function installSteps(env: Environment): readonly Step[] {
   if (process.platform === 'darwin' && programPath('brew', env) !== undefined) {

@@ -4,7 +4,14 @@
  */
 import { mkdirSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
-import { isRingraftError, packageRoot, pause, RingraftError, systemRandom } from '../base/index.js';
+import {
+  isRingraftError,
+  packageRoot,
+  pause,
+  postponesRoutePings,
+  RingraftError,
+  systemRandom,
+} from '../base/index.js';
 import {
   addressOf,
   brokerConfig,
@@ -17,6 +24,7 @@ import {
   setUpNetns,
   tearDownNetns,
 } from '../faults/index.js';
+import { natsServerVersion } from './nats-server.js';
 import { logPathOf, logTail } from './places.js';
 import { freePorts } from './ports.js';
 import { type LocalPorts, startCommand, untilStopped } from './processes.js';
@@ -25,6 +33,8 @@ import type { Backend, LocalBroker, LocalState, LocalTopology } from './state.js
 const listenTimeoutMs = 10_000;
 const stopTimeoutMs = 5000;
 const pollMs = 20;
+/** For a server that pings only idle routes: the interval has to fit between the messages that a node sends to lost peers. */
+const densePings = { pingIntervalMs: 20, pingsOutMax: 125 };
 const loopback = '127.0.0.1';
 const faultServerName = 'faults';
 
@@ -70,6 +80,7 @@ export async function planTopology(
     backend === 'proxy' ? await proxyGround(nodes, controlSocket) : await netnsGround(nodes, controlSocket);
   const configPath = join(directory, 'faults.json');
   writeFileSync(configPath, `${JSON.stringify(config, null, 2)}\n`);
+  const pings = postponesRoutePings(natsServerVersion(natsServer)) ? densePings : {};
   const brokers = hosts.map((host) => {
     const name = brokerOf(host.node);
     const path = join(directory, `${name}.conf`);
@@ -83,6 +94,7 @@ export async function planTopology(
       routePort,
       routes,
       ...limits,
+      ...pings,
     });
     writeFileSync(path, text);
     return { name, url: `nats://${address}:${clientPort}`, command: [...host.prefix, natsServer, '-c', path] };

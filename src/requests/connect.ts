@@ -46,6 +46,7 @@ export function connectRequests(bus: Bus, options: RequestsOptions): KeyClient {
   const forms = new Forms();
   const exchange = new Exchange({
     bus,
+    prefix: options.prefix,
     clock: options.clock ?? systemClock,
     random: options.random ?? systemRandom,
     maxInFlight: options.maxInFlight ?? defaultMaxInFlight,

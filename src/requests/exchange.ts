@@ -4,6 +4,7 @@
  * Invariants:
  * 1. A request is settled exactly once, and holds its number and its room until then.
  * 2. What may have been carried out is asked again only where that does no harm: a read, or a write that has a name.
+ *    The copies of a named attempt are one attempt: its node executes only the first.
  * 3. There is no timer for each request: one sweep runs while there are any.
  */
 import { assert, type Clock, isRingraftError, type Random, RingraftError } from '../base/index.js';
@@ -12,20 +13,25 @@ import {
   backOffMs,
   LiveList,
   NumberedTable,
+  nodesPerPatience,
   streamIn,
   streamWords,
   sweepIntervalMs,
   type TraceSource,
   waitingSweepIntervalMs,
 } from '../client/index.js';
-import type { Bus, BusMessage, BusSubscription } from '../transport/index.js';
-import { PendingAnswer, type PendingRequest, RequestState } from './pending-request.js';
+import { type Bus, type BusMessage, type BusSubscription, maxHeaderBytes } from '../transport/index.js';
+import { onceHeader } from '../wire/index.js';
+import { type NamedAttempt, PendingAnswer, type PendingRequest, RequestState } from './pending-request.js';
 import type { Question } from './question.js';
 import { RequestLine } from './request-line.js';
+import { RollCall } from './roll-call.js';
 import { isPassing, marginMs, nodeTimeMs } from './times.js';
 
 export type ExchangeParts = {
   readonly bus: Bus;
+  /** First token or tokens of the public subjects. */
+  readonly prefix: string;
   readonly clock: Clock;
   readonly random: Random;
   /** Weight of the requests under way beyond which others wait. */
@@ -35,7 +41,14 @@ export type ExchangeParts = {
   readonly traceparent: TraceSource | undefined;
 };
 
+/** The last token of a reply subject is the number of a request, or begins with one of these. */
+const rollCallMark = 'c';
+const receiptMark = 't';
+/** The time between the copies of a named attempt grows by its first value with every so many copies. */
+const copiesPerStep = 16;
+
 export class Exchange {
+  private readonly rollCall: RollCall;
   private readonly root: string;
   private readonly subscription: BusSubscription;
   private readonly numbers = new NumberedTable<PendingRequest>();
@@ -49,13 +62,16 @@ export class Exchange {
   private isClosed = false;
 
   constructor(private readonly parts: ExchangeParts) {
-    const { bus } = parts;
+    const { bus, clock, prefix } = parts;
     this.root = bus.newInbox();
+    const replyRoot = `${this.root}.${rollCallMark}`;
+    this.rollCall = new RollCall({ bus, clock, prefix, replyRoot, onResult: () => this.sendWaiting() });
     const subject = `${this.root}.*`;
     bus.onError((lane, error) => {
       if (lane !== 'client' || error.code !== 'DENIED' || this.isClosed) return;
       if (error.fields.subject === subject) this.onDeaf(error);
       else this.onDenied(error);
+      this.rollCall.onDenied(error.fields.subject);
     });
     bus.onConnectionChange((lane, isConnected) => {
       if (lane === 'client' && isConnected && !this.isClosed) this.onConnected();
@@ -104,31 +120,77 @@ export class Exchange {
   private send(pending: PendingRequest): void {
     const { bus, clock } = this.parts;
     pending.dueMs = Number.POSITIVE_INFINITY;
-    if (!bus.isConnected('client')) {
-      pending.state = RequestState.Waiting;
-      return;
-    }
+    pending.named = undefined;
     const { question, deadlineMs, silences } = pending;
     const nowMs = clock.nowMs();
+    const isConnected = bus.isConnected('client');
+    if (!isConnected || this.rollCall.delays(pending, nowMs)) {
+      pending.state = RequestState.Waiting;
+      if (isConnected) pending.dueMs = nowMs + waitingSweepIntervalMs;
+      return;
+    }
+    pending.order = ++this.sent;
     try {
       const { subject, payload, headers } = question.message(nodeTimeMs(deadlineMs - nowMs));
       pending.subject = subject;
       const { traceparent } = pending;
       const all = traceparent === undefined ? headers : { ...headers, traceparent };
-      bus.publish('client', subject, payload, { replyTo: `${this.root}.${pending.number}`, headers: all });
+      const { pass, copyIntervalMs } = this.rollCall;
+      if (pass !== undefined && payload.length + maxHeaderBytes <= bus.maxPayloadBytes) {
+        const once = `${pass} ${this.root}.${receiptMark}${pending.number}-${pending.order}`;
+        const message = { subject, payload, headers: { ...all, [onceHeader]: once } };
+        pending.named = { message, pass, copies: 1, copyDueMs: nowMs + copyIntervalMs };
+      }
+      const replyTo = `${this.root}.${pending.number}`;
+      bus.publish('client', subject, payload, { replyTo, headers: pending.named?.message.headers ?? all });
     } catch (error) {
       this.fail(pending, isRingraftError(error) ? pending.asOutcome(error) : (error as Error));
       return;
     }
     pending.state = RequestState.Sent;
-    pending.order = ++this.sent;
-    if (question.isRepeatable) pending.dueMs = nowMs + question.patience * attemptTimeoutMs(silences);
+    const steps = this.rollCall.isWithoutPass ? Math.floor(silences / nodesPerPatience) : silences;
+    pending.dueMs = nowMs + question.patience * attemptTimeoutMs(steps);
+  }
+
+  private sendWaiting(): void {
+    if (this.isClosed) return;
+    for (const pending of this.live.all.filter(({ state }) => state === RequestState.Waiting)) this.send(pending);
+  }
+
+  private sendCopy(pending: PendingRequest, named: NamedAttempt, nowMs: number): void {
+    const { subject, payload, headers } = named.message;
+    named.copyDueMs = nowMs + this.rollCall.copyIntervalMs * (1 + named.copies++ / copiesPerStep);
+    pending.hasCopies = true;
+    try {
+      this.parts.bus.publish('client', subject, payload, { replyTo: `${this.root}.${pending.number}`, headers });
+    } catch (error) {
+      // A copy that cannot be sent counts as lost.
+      if (!isRingraftError(error)) throw error;
+    }
+  }
+
+  /** A response to a roll call, or a node's receipt for a named attempt. */
+  private receiveNotice(token: string, payload: Buffer): void {
+    const [number = Number.NaN, order] = token.slice(1).split('-').map(Number);
+    if (token.startsWith(rollCallMark)) this.rollCall.receive(number, payload);
+    const pending = token.startsWith(receiptMark) ? this.numbers.get(number) : undefined;
+    if (pending?.named === undefined || pending.order !== order) return;
+    this.rollCall.renew(pending.named.pass, payload.toString());
+    pending.named = undefined;
   }
 
   private receive(message: BusMessage): void {
-    const pending = this.numbers.get(Number(message.subject.slice(this.root.length + 1)));
+    const token = message.subject.slice(this.root.length + 1);
+    const number = Number(token);
+    if (Number.isNaN(number)) {
+      this.receiveNotice(token, message.payload);
+      return;
+    }
+    const pending = this.numbers.get(number);
     if (pending === undefined) return;
     if (message.noResponders) {
+      pending.isUncertain ||= pending.hasCopies;
+      if (pending.hasCopies && !pending.question.isRepeatable) return;
       this.onRefusal(pending, new RingraftError('UNREACHABLE', `no node listens on ${pending.subject}`));
       return;
     }
@@ -138,6 +200,7 @@ export class Exchange {
       pending.stream = stream;
       return;
     }
+    this.rollCall.noteResponse(this.parts.clock.nowMs());
     try {
       pending.succeed(message);
     } catch (error) {
@@ -192,6 +255,7 @@ export class Exchange {
   /** Answers may have been lost with the old connection. */
   private onConnected(): void {
     this.parts.onConnected();
+    this.rollCall.forget();
     this.live.forEach((pending) => {
       const { state, question } = pending;
       if (state !== RequestState.Waiting && !question.isRepeatable) return;
@@ -214,15 +278,23 @@ export class Exchange {
   private sweep(nowMs: number): void {
     this.live.forEach((pending) => {
       if (nowMs >= pending.deadlineMs) this.fail(pending, this.errorOfDeadline(pending));
-      else if (nowMs >= pending.dueMs) this.onDue(pending);
+      else if (nowMs >= pending.dueMs) this.onDue(pending, nowMs);
+      else if (pending.state === RequestState.Sent && pending.named !== undefined && nowMs >= pending.named.copyDueMs) {
+        this.sendCopy(pending, pending.named, nowMs);
+      }
     });
     if (nowMs < this.nextExpiryMs) return;
     this.nextExpiryMs = nowMs + waitingSweepIntervalMs;
     for (const pending of this.waiting.expire(nowMs)) pending.fail(this.errorOfDeadline(pending));
   }
 
-  private onDue(pending: PendingRequest): void {
+  private onDue(pending: PendingRequest, nowMs: number): void {
     if (pending.state === RequestState.Sent) {
+      this.rollCall.call(nowMs);
+      if (!pending.question.isRepeatable) {
+        pending.dueMs = Number.POSITIVE_INFINITY;
+        return;
+      }
       pending.isUncertain = true;
       pending.silences++;
     }

@@ -1,10 +1,10 @@
 /** One request from its call to its outcome. */
 import { RingraftError } from '../base/index.js';
 import type { BusMessage } from '../transport/index.js';
-import type { Question } from './question.js';
+import type { Outgoing, Question } from './question.js';
 
 export const RequestState = {
-  /** In the client: there is no room, or no connection. */
+  /** In the client: there is no room or no connection, or a roll call is under way. */
   Waiting: 0,
   /** An attempt is outstanding. */
   Sent: 1,
@@ -12,6 +12,9 @@ export const RequestState = {
   BackingOff: 2,
 } as const;
 export type RequestState = (typeof RequestState)[keyof typeof RequestState];
+
+/** An attempt that names its node. Copies are sent until that node confirms one. */
+export type NamedAttempt = { readonly message: Outgoing; readonly pass: string; copies: number; copyDueMs: number };
 
 export abstract class PendingRequest {
   state: RequestState = RequestState.Waiting;
@@ -24,6 +27,10 @@ export abstract class PendingRequest {
   /** Where the last attempt went, and as which of all messages. */
   subject = '';
   order = 0;
+  /** undefined: the last attempt is not named, or its node has confirmed it. */
+  named: NamedAttempt | undefined = undefined;
+  /** Several copies of an attempt were sent, so "no responders" for one of them proves nothing. */
+  hasCopies = false;
   silences = 0;
   backOffs = 0;
   /** An attempt may have been carried out, or may yet be, without our knowing. */

@@ -1,4 +1,5 @@
 /** The text of a nats-server configuration with TLS and one account whose users have nkeys. Pure. */
+import { pingSettings } from '../base/index.js';
 import type { Permissions, UserName } from './permissions.js';
 
 export type ServerUser = {
@@ -39,6 +40,7 @@ export const serverConfigText = ({ listen, certFile, keyFile, caFile, users }: S
 # that includes this one.
 listen: ${quoted(listen)}
 
+${pingSettings}
 tls {
   cert_file: ${quoted(certFile)}
   key_file: ${quoted(keyFile)}

@@ -1,5 +1,6 @@
 /** NATS service discovery (ADR-32): PING, INFO and STATS, asked of all services, of ours by name, or of one of ours. */
 import type { Bus, BusSubscription } from '../transport/index.js';
+import { type PassOffer, passRequest } from '../wire/index.js';
 import type { EndpointStatistics } from './statistics.js';
 
 export const serviceName = 'ringraft';
@@ -21,13 +22,16 @@ export function serveDiscovery(
   identity: ServiceIdentity,
   endpoints: () => readonly EndpointStatistics[],
   mayAnswer: (replyTo: string) => boolean,
+  offer: () => PassOffer,
 ): readonly BusSubscription[] {
   const subscriptions: BusSubscription[] = [];
   for (const verb of verbs) {
     for (const suffix of ['', `.${serviceName}`, `.${serviceName}.${identity.id}`]) {
-      const subscription = bus.subscribe('client', `$SRV.${verb}${suffix}`, ({ replyTo }) => {
+      const subscription = bus.subscribe('client', `$SRV.${verb}${suffix}`, ({ replyTo, payload }) => {
         if (replyTo === undefined || !mayAnswer(replyTo)) return;
-        bus.publish('client', replyTo, Buffer.from(JSON.stringify(discoveryAnswer(verb, identity, endpoints()))));
+        const answer = discoveryAnswer(verb, identity, verb === 'PING' ? [] : endpoints());
+        const wantsPass = verb === 'PING' && payload.toString() === passRequest;
+        bus.publish('client', replyTo, Buffer.from(JSON.stringify(wantsPass ? { ...answer, offer: offer() } : answer)));
       });
       subscriptions.push(subscription);
     }

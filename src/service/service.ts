@@ -4,15 +4,32 @@
  *
  * Invariants:
  * 1. Every request with a reply subject gets exactly one answer, whatever it holds; from each node, where it names none that is to give it.
+ *    The copies of a named request count as one request (named-requests.ts).
  * 2. A write without a reply subject is executed all the same; a read without one is nothing.
  * 3. No answer goes to a subject of the cluster's own: a user who may not publish there must not make a node do it.
  * 4. An answer fits into a message: what a stranger wrote is never quoted at length.
  */
-import { append, type Clock, isRingraftError, type NodeId, systemClock } from '../base/index.js';
+import {
+  append,
+  type Clock,
+  isRingraftError,
+  type NodeId,
+  RingraftError,
+  supports,
+  systemClock,
+} from '../base/index.js';
 import type { RingraftClient } from '../client/index.js';
 import type { Bus, BusMessage, BusSubscription } from '../transport/index.js';
 import type { Watches } from '../watch/index.js';
-import { nodeHeader, queueGroup, traceParentIn } from '../wire/index.js';
+import {
+  type ClusterMap,
+  levelOf,
+  nodeHeader,
+  onceHeader,
+  type PassOffer,
+  queueGroup,
+  traceParentIn,
+} from '../wire/index.js';
 import { Admission, type AdmissionLimits, type Ticket, waitingLimits } from './admission.js';
 import { type Answer, errorAnswer, type Form } from './answer.js';
 import { Beats } from './beats.js';
@@ -21,6 +38,7 @@ import { serveDiscovery } from './discovery.js';
 import type { Endpoint, Serving } from './endpoint.js';
 import { endpoints } from './endpoints.js';
 import { LongRequest, type Received, type Served } from './long-request.js';
+import { NamedRequests } from './named-requests.js';
 import { fieldsOf, formOf, prefixOf, type Target, targetOf } from './request.js';
 import { EndpointCounter, type EndpointStatistics } from './statistics.js';
 import type { Tracer } from './traces.js';
@@ -32,6 +50,8 @@ export type ServiceOptions = {
   readonly version: string;
   readonly nodeId: NodeId;
   readonly clock?: Clock;
+  /** The node's cluster map. Absent: the service offers no pass for named requests. */
+  readonly map?: () => ClusterMap;
   readonly limits?: AdmissionLimits;
   /** Of requests that wait for something to happen. */
   readonly waitingLimits?: AdmissionLimits;
@@ -66,6 +86,7 @@ class KvService implements Service {
   private readonly waitingRoom: Admission;
   private readonly watches: ServiceOptions['watches'];
   private readonly beats: Beats;
+  private readonly named: NamedRequests;
   private readonly subscriptions: BusSubscription[] = [];
   private underWay = 0;
   private stopping: Promise<void> | undefined;
@@ -89,8 +110,19 @@ class KvService implements Service {
       const queue = endpoint.isForOne ? '' : queueGroup;
       return { endpoint, subjectRoot, counter: new EndpointCounter(endpoint.name, `${subjectRoot}>`, queue) };
     });
+    this.named = new NamedRequests({
+      ...{ bus, cluster, nodeId },
+      mayAnswer: (subject) => this.desk.mayAnswer(subject),
+      execute: (message) => {
+        const served = this.servedAt(message);
+        if (served !== undefined) this.receive(served, message);
+      },
+      refuse: (message, reason) => this.refuse(message, reason),
+    });
+    this.subscriptions.push(this.named.listen());
     for (const served of this.served) {
-      const handle = (message: BusMessage): void => this.receive(served, message);
+      const handle = (message: BusMessage): void =>
+        message.headers?.[onceHeader] === undefined ? this.receive(served, message) : this.named.receive(message);
       const subjects = [
         served.counter.subject,
         ...(served.endpoint.limitsKeys ? [`${prefix}.${served.endpoint.name}`] : []),
@@ -108,8 +140,26 @@ class KvService implements Service {
       identity,
       () => this.statistics,
       (replyTo) => this.desk.mayAnswer(replyTo),
+      () => this.offer(prefix, options.map?.()),
     );
     append(this.subscriptions, discovery);
+  }
+
+  private offer(prefix: string, map: ClusterMap | undefined): PassOffer {
+    const hasPass = map !== undefined && supports(levelOf(map), 'namedRequests');
+    return { prefix, nodes: map?.nodes.length ?? 1, ...(hasPass && { pass: this.named.pass }) };
+  }
+
+  private servedAt({ subject }: BusMessage): Served | undefined {
+    return this.served.find(({ subjectRoot }) => `${subject}.`.startsWith(subjectRoot));
+  }
+
+  private refuse(message: BusMessage, reason: string): void {
+    const { replyTo, subject } = message;
+    const served = this.servedAt(message);
+    if (served === undefined || replyTo === undefined || !this.desk.mayAnswer(replyTo)) return;
+    const form = formOf(served.endpoint, targetOf(subject, served.subjectRoot), message);
+    this.replyError(replyTo, form, new RingraftError('BAD_REQUEST', reason));
   }
 
   get statistics(): readonly EndpointStatistics[] {

@@ -21,6 +21,7 @@ export * from './loads.js';
 export * from './management.js';
 export * from './merging.js';
 export * from './mirrors.js';
+export * from './named-requests.js';
 export * from './operation-codec.js';
 export * from './operations.js';
 export * from './public-api.js';

@@ -13,6 +13,8 @@ export const readIndexSubject = (cluster: string, node: NodeId): string => `_kv.
 export const changesSubject = (cluster: string, node: NodeId): string => `_kv.${cluster}.changes.${node}`;
 /** Between the copies that nodes hold of leaderless buckets. */
 export const copiesSubject = (cluster: string, node: NodeId): string => `_kv.${cluster}.copies.${node}`;
+/** Public requests that another node received for this one. */
+export const relaySubject = (cluster: string, node: NodeId): string => `_kv.${cluster}.relay.${node}`;
 export const mapSubject = (cluster: string): string => `_kv.${cluster}.map`;
 export const raftSubject = (cluster: string, node: NodeId): string => `_kv.${cluster}.raft.${node}`;
 /** For what is too long for one message. */

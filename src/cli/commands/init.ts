@@ -1,7 +1,7 @@
 /** kvctl init: a configuration to begin with, and, with --secure, everything that NATS needs to let in only whom it knows. */
 import { existsSync, writeFileSync } from 'node:fs';
-import { join, resolve } from 'node:path';
-import { RingraftError } from '../../base/index.js';
+import { dirname, join, resolve } from 'node:path';
+import { pingSettings, RingraftError } from '../../base/index.js';
 import { loadConfig } from '../../config/index.js';
 import {
   applicationUser,
@@ -26,7 +26,7 @@ import { ordersAfter, type ServerOrders } from '../parts/server-orders.js';
 
 const changes = ['addApp', 'removeApp', 'rotateKey', 'renewCertificate'] as const;
 
-/** Without --secure: the one file. */
+/** Without --secure: the configuration, and settings for nats-server unless it has a file there. */
 async function writePlain(context: Context, args: Arguments): Promise<void> {
   const { configPath, io } = context;
   if (existsSync(configPath) && !flag(args, 'force')) {
@@ -37,8 +37,19 @@ async function writePlain(context: Context, args: Arguments): Promise<void> {
   const config = { ...firstConfig(context, args, undefined), nats: { servers } };
   writeFileSync(configPath, `${JSON.stringify(config, null, 2)}\n`);
   const next = ['kvctl up'];
-  if (context.args.output === 'json') await write(io.out, json({ config: configPath, next }));
-  else await write(io.out, `wrote ${configPath}; ${next[0]} starts the cluster on this machine\n`);
+  const serverConfig = join(dirname(configPath), fileNames.server);
+  const isNew = !existsSync(serverConfig);
+  if (isNew)
+    writeFileSync(
+      serverConfig,
+      `# Written by kvctl init, for servers that you start yourself.\nport: ${portOf(args)}\n\n${pingSettings}`,
+    );
+  if (context.args.output === 'json') {
+    await write(io.out, json({ config: configPath, ...(isNew && { serverConfig }), next }));
+    return;
+  }
+  const also = isNew ? `wrote ${serverConfig}, for servers that you start yourself\n` : '';
+  await write(io.out, `wrote ${configPath}; ${next[0]} starts the cluster on this machine\n${also}`);
 }
 
 /** rotate-key takes an application's name; node and admin are the other two users. */

@@ -41,6 +41,19 @@ test('a repeatable option keeps all its values in camel case too', (t) => {
   t.deepEqual(hideOperands(['init', '--removeApp', 'a', '--removeApp=b']).visible, ['init', '--remove-app=a,b']);
 });
 
+test('init writes ping settings for nats-server, and keeps a server configuration that is there', async (t) => {
+  const { root, config, read, init } = place(t);
+  const pings = /^ping_interval: "2s"\nping_max: 4$/m;
+  await init();
+  t.regex(read('nats-server.conf'), pings);
+  const server = join(root, 'nats-server.conf');
+  await kvctl(['init', '-c', config, '--force']);
+  t.regex(readFileSync(server, 'utf8'), pings);
+  writeFileSync(server, 'port: 1\n');
+  t.is((await kvctl(['init', '-c', config, '--force'])).code, 0);
+  t.is(readFileSync(server, 'utf8'), 'port: 1\n');
+});
+
 test('every user has a seed of its own, a configuration that loads, and its public key with the server', async (t) => {
   const { directory, path, read, init } = place(t);
   const { files, users } = await init('--app', 'shop:orders,carts', '--app', 'web:carts.web.>');

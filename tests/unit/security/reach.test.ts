@@ -15,7 +15,13 @@ import { endpoints } from '../../../src/service/endpoints.js';
 import { startService } from '../../../src/service/index.js';
 import type { Bus, BusMessage } from '../../../src/transport/index.js';
 import { announcementOf } from '../../../src/wire/announcements.js';
-import { announcementRoot, gossipSubject, mapChangeSubject, raftSubject } from '../../../src/wire/subjects.js';
+import {
+  announcementRoot,
+  gossipSubject,
+  mapChangeSubject,
+  raftSubject,
+  relaySubject,
+} from '../../../src/wire/subjects.js';
 import { fc } from '../../support/fast-check.js';
 import { matches } from '../../support/subjects.js';
 
@@ -236,10 +242,12 @@ test('an application hears announcements of its grants, and of nothing else', (t
 test('only nodes hear requests, and only nodes send responses, announcements and messages between nodes', (t) => {
   const property = fc.property(anyRoots, anyGrants, anyTokens, (roots, grants, tail) => {
     const { cluster, subjectPrefix } = roots;
+    const relay = relaySubject(cluster, nodeId('n1'));
     const requests = startDoors(roots)
-      .subjects.filter((subject) => !subject.startsWith('_INBOX.'))
+      .subjects.filter((subject) => !subject.startsWith('_INBOX.') && subject !== relay)
       .flatMap((subject) => subjectsOf(subject, tail));
     const ofNodes = [
+      relay,
       ...[raftSubject(cluster, nodeId('n1')), gossipSubject(cluster, nodeId('n1')), mapChangeSubject(cluster)],
       ...[announcementRoot(subjectPrefix), '_INBOX.app.other'].map((root) => [root, ...tail].join('.')),
     ];

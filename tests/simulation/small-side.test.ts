@@ -1,0 +1,130 @@
+/**
+ * Goal: on the small side of a partition that the servers never notice, every client is served by the node that it reaches, and no
+ * increment counts twice. Method: five nodes with the public service on the virtual clock. The queue groups go on choosing among all five.
+ */
+import test from '#ava';
+import { newestFeatureLevel } from '../../src/base/index.js';
+import { connectClient, type KeyClient } from '../../src/client/index.js';
+import { connectRequests } from '../../src/requests/index.js';
+import { startService } from '../../src/service/index.js';
+import { copiesRest } from './leaderless-scenario.js';
+import { Life } from './life.js';
+import type { Endpoint, Passage } from './network.js';
+import { type Scenario, scenario } from './scenario.js';
+
+const options = { isLeaderless: true, nodes: 5, shards: 3, timeoutMs: 5000 };
+const farSide = ['n3', 'n4', 'n5'];
+
+const behindRoutes = (endpoint: Endpoint): Endpoint => Object.assign(endpoint, { hasSingleServer: false });
+
+async function serve(s: Scenario, level = newestFeatureLevel): Promise<void> {
+  for (const node of s.nodes) {
+    const bus = behindRoutes(node.endpoint as Endpoint);
+    const { raw, life } = await s.clientIn(node);
+    startService(bus, raw, {
+      ...{ prefix: 'kv', cluster: 'sim', version: '0', nodeId: node.id, clock: life.clock },
+      map: () => ({ ...s.map, level }),
+      watches: { ask: () => {}, stop: () => {} },
+    });
+  }
+}
+
+function partsOf(s: Scenario) {
+  const life = new Life('user', s.world, { rate: 1, wallOffsetMs: 0 });
+  return { bus: behindRoutes(s.network.connect('user', life)), clock: life.clock, random: s.world.fork() };
+}
+
+const kinds = {
+  direct(s: Scenario): Promise<KeyClient> {
+    const { bus, ...parts } = partsOf(s);
+    return s.wait(connectClient(bus, { cluster: 'sim', ...parts }));
+  },
+  async application(s: Scenario): Promise<KeyClient> {
+    const { bus, ...parts } = partsOf(s);
+    return connectRequests(bus, { prefix: 'kv', ...parts });
+  },
+};
+
+async function keysIn(client: KeyClient, bucket: string): Promise<string[]> {
+  const keys: string[] = [];
+  for await (const { key } of client.scan(bucket)) keys.push(key.toString());
+  return keys;
+}
+
+const keys = ['a', 'b', 'c', 'd', 'e', 'f'];
+
+for (const [kind, connect] of Object.entries(kinds)) {
+  test(
+    `${kind} clients that connect before and during a silent cut are served on the small side`,
+    scenario(options, async (t, s) => {
+      await serve(s);
+      await s.wait(s.client.put('plain', 'v'));
+      const early = await connect(s);
+      await s.wait(early.incr('counter', 'a', 0));
+      await s.run(500);
+      s.cut(['n1', 'n2', 'user'], farSide);
+      await s.run(3000);
+      const late = await connect(s);
+      for (const [round, client] of [early, late, late].entries()) {
+        await s.wait(Promise.all(keys.map((key) => client.incr('counter', key, 1))));
+        await s.wait(client.put('newest', 'k', `v${round}`));
+        t.is((await s.wait(client.get('newest', 'k')))?.value.toString(), `v${round}`);
+        t.deepEqual(await s.wait(keysIn(client, 'counter')), keys);
+        t.is((await s.wait(client.get('default', 'plain', { consistency: 'one' })))?.value.toString(), 'v');
+        if (round === 1) await s.run(2500);
+      }
+      s.mend();
+      await copiesRest(s, 60_000);
+      for (const key of keys) t.is((await s.wait(late.get('counter', key)))?.value.toString(), '3', key);
+    }),
+  );
+
+  test(
+    `steady ${kind} clients of a healthy cluster send one message for each increment`,
+    scenario(options, async (t, s) => {
+      await serve(s);
+      const client = await connect(s);
+      await s.wait(client.incr('counter', 'a', 1));
+      await s.run(100);
+      const sent: Passage[] = [];
+      s.network.watch = (passage) => passage.from !== 'user' || sent.push(passage) > 0;
+      for (let count = 0; count < 8; count++) {
+        await s.wait(client.incr('counter', 'a', 1));
+        await s.run(500);
+      }
+      t.is(sent.length, 8);
+      t.false(sent.some(({ message }) => message.headers?.['Kv-Once'] !== undefined));
+    }),
+  );
+}
+
+test(
+  'an increment counts once although its receipts are lost and many copies arrive',
+  scenario(options, async (t, s) => {
+    await serve(s);
+    const client = await kinds.application(s);
+    s.cut(['n1', 'n2', 'user'], farSide);
+    let receipts = 0;
+    s.network.watch = ({ to, message }) => to !== 'user' || !/\.t\d/.test(message.subject) || ++receipts < 0;
+    s.network.distanceMs = (_, to) => (to === 'user' && receipts > 0 ? 1000 : 0);
+    await s.wait(client.incr('counter', 'a', 1));
+    t.true(receipts > 1, `${receipts} copies arrived`);
+    s.network.distanceMs = () => 0;
+    t.is((await s.wait(client.get('counter', 'a')))?.value.toString(), '1');
+  }),
+);
+
+test(
+  'while older nodes may be in the cluster, an increment is sent once and its loss is reported as unknown',
+  scenario(options, async (t, s) => {
+    await serve(s, newestFeatureLevel - 1);
+    const client = await kinds.application(s);
+    s.cut(['n1', 'n2', 'user'], farSide);
+    let sent = 0;
+    s.network.watch = ({ message }) => message.subject !== 'kv.incr.counter' || ++sent > 0;
+    const outcomes = await s.wait(Promise.allSettled(Array.from({ length: 30 }, () => client.incr('counter', 'a', 1))));
+    const lost = outcomes.flatMap((outcome) => (outcome.status === 'rejected' ? [outcome.reason.happened] : []));
+    t.is(sent, 30);
+    t.deepEqual([...new Set(lost)], ['unknown']);
+  }),
+);

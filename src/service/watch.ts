@@ -125,13 +125,13 @@ class EventPage implements EventSink<Answer> {
   }
 
   private encode({ op, key, value, revision, expiresAtMs, siblings, isLeased }: WatchEvent): Buffer {
-    const expiry = { ...(expiresAtMs > 0 && { expiresAtMs }), ...(isLeased && { leased: true }) };
+    const lifetime = { ...(expiresAtMs > 0 && { expiresAtMs }), ...(isLeased && { leased: true }) };
     if (this.form === 'protobuf') {
-      return encodePublicAnswer('KvWatchAnswer', { events: [{ op, key, value, revision, ...expiry, siblings }] });
+      return encodePublicAnswer('KvWatchAnswer', { events: [{ op, key, value, revision, ...lifetime, siblings }] });
     }
     const shown = value === undefined ? {} : bytesField('value', value);
     const facts = revision === 0 ? { siblings: siblings && shownList(siblings) } : { revision };
-    return Buffer.from(`${JSON.stringify({ op, ...bytesField('key', key), ...shown, ...facts, ...expiry })},`);
+    return Buffer.from(`${JSON.stringify({ op, ...bytesField('key', key), ...shown, ...facts, ...lifetime })},`);
   }
 
   finish({ since, isCaughtUp: caughtUp, isReset, resetReason, merge, lacksLeader, otherNodes }: WatchAnswer): Answer {

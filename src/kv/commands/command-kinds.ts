@@ -66,6 +66,6 @@ export const needsOldValue = ({ kind, condition, maxOldValueBytes, maxVersions, 
 export const hasKey = ({ kind }: Command): boolean =>
   kind === CommandKind.Restore || (kind !== CommandKind.Transaction && kind < CommandKind.DropBucket);
 
-/** Whether it has something to do although its bucket was dropped; the others do nothing then. */
+/** Whether it has something to do although its bucket was dropped, as the end of an orphaned lease has; the others do nothing then. */
 export const outlivesBucket = ({ kind }: Command): boolean =>
   kind === CommandKind.DropBucket || kind === CommandKind.Reclaim || kind === CommandKind.EndLease;

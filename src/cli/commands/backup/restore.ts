@@ -12,8 +12,11 @@ import { settingsLine } from '../../parts/cluster-settings.js';
 const leftOutWords = (count: number | undefined): string =>
   count === undefined ? '' : `; left out ${counted(count, 'key')} on a lease`;
 
+const mirrorWords = (followed: string | undefined): string =>
+  followed === undefined ? '' : `; it was a mirror of ${followed}, and is none now`;
+
 const lineOf = ({ bucket, keys, leasedLeftOut, followed }: Restored): string =>
-  `${bucket}: ${counted(keys, 'key')}${leftOutWords(leasedLeftOut)}${followed === undefined ? '' : `; it was a mirror of ${followed}, and is none now`}\n`;
+  `${bucket}: ${counted(keys, 'key')}${leftOutWords(leasedLeftOut)}${mirrorWords(followed)}\n`;
 
 /** The buckets are there by now, whatever becomes of this. */
 async function settingsBack(context: Context, kept: Manifest['settings']): Promise<Partial<ClusterSettings>> {

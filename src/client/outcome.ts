@@ -7,6 +7,7 @@ import {
   decodeLeaseFacts,
   decodeMergeFacts,
   decodeVersions,
+  heldLeaseWords,
   type MergeFacts,
   type OperationResult,
 } from '../wire/index.js';
@@ -191,7 +192,7 @@ export function refusalOf(result: OperationResult): Refusal | undefined {
     case 'CLOSED':
       return 'noLeader';
     case 'BUSY':
-      return 'busy';
+      return result.message.startsWith(heldLeaseWords) ? undefined : 'busy';
     case 'NO_QUORUM':
     case 'TIMEOUT':
       return 'noQuorum';

@@ -6,6 +6,9 @@ export const minLeaseTtlMs = 1000;
 /** Who is gone for longer holds nothing that others wait for. */
 export const maxLeaseTtlMs = 86_400_000;
 
+/** Begins the message of a BUSY that lasts until a lease of a replaced bucket ends. A client reports it at once, and does not retry. */
+export const heldLeaseWords = 'nothing was written: the bucket was replaced while lease';
+
 export type LeaseReference = {
   readonly name: Buffer;
   /** Of its grant. 0: whichever lease has the name. */

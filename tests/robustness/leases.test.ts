@@ -97,16 +97,17 @@ t.test('restores', async (t) => {
   const { out } = await kvctl('backup', 'restore', backups, 'jobs', '--prefix', '{mail}/');
   t.match(out, 'jobs: 0 keys; left out 2 keys on a lease');
 
-  const held = await store.bucket('jobs').lock('report', { ttl: '1h' });
+  // A holder that is paused, and so does not notice the restore.
+  const place = '{report}/lock/1f';
+  await client.grant('jobs', place, hourMs);
+  const { revision: fencing } = await client.put('jobs', place, '{}', { lease: place });
   await kvctl('backup', 'restore', backups, 'jobs', '--replace');
-  await (await store.bucket('jobs').lock('other')).release();
-  await t.rejects(
-    store.bucket('jobs').lock('report', { wait: '500ms' }),
-    { code: 'TIMEOUT' },
-    'a held lock stays held',
-  );
-  await held.release();
-  const next = await store.bucket('jobs').lock('report');
-  t.ok(next.fencing > held.fencing, 'and passes on with a greater fencing number');
+  await (await store.bucket('jobs').lock('other', { wait: '30s' })).release();
+  const second = await cluster.kvctl(['lock', '-b', 'jobs', 'report', '--wait', '1s', '--', 'true']);
+  t.equal(second.code, 6, 'a held lock stays held');
+  t.match(String(second.stderr), `was replaced while lease ${place} was held`);
+  await kvctl('lease', 'revoke', '-b', 'jobs', place);
+  const next = await store.bucket('jobs').lock('report', { wait: '30s' });
+  t.ok(next.fencing > fencing, 'and passes on with a greater fencing number');
   await next.release();
 });

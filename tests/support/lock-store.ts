@@ -160,7 +160,10 @@ export class LockStore {
         await hooks.beforeValues?.(options);
         const items = listed.filter((key) => stored.has(key)).slice(0, options.limit);
         cost.keys += items.length;
-        yield* items.map((key) => ({ key: Buffer.from(key), ...(stored.get(key) as Stored) }));
+        yield* items.map((key) => {
+          const { value, revision } = stored.get(key) as Stored;
+          return { key: Buffer.from(key), value, revision };
+        });
       },
     };
     return {

@@ -1,7 +1,7 @@
 /** What a leader decides about a put that attaches its key to a lease, before it proposes it. */
 import type { ShardId } from '../../base/index.js';
 import type { Lease, Store } from '../../kv/index.js';
-import { ConditionKind, decodeLease, type MapBucket, type Operation } from '../../wire/index.js';
+import { ConditionKind, decodeLease, heldLeaseWords, type MapBucket, type Operation } from '../../wire/index.js';
 import { lineOf } from './lock-keys.js';
 
 export class LeaseRules {
@@ -22,12 +22,12 @@ export class LeaseRules {
     const line = decodeLease(lease).name.equals(key) ? lineOf(key) : undefined;
     if (line === undefined && condition !== ConditionKind.Absent) return undefined;
     const isInTheWay = (orphan: Lease): boolean => line === undefined || lineOf(orphan.name) === line;
-    const replaced = `nothing was written: bucket ${name} was replaced`;
     for (const id of replaces) {
-      if (!this.store.droppedBuckets(shardId).has(id)) return `${replaced} a moment ago`;
+      if (!this.store.droppedBuckets(shardId).has(id))
+        return `nothing was written: bucket ${name} was replaced a moment ago`;
       for (const orphan of this.store.leasesOf(shardId).orphansBeside(id, key)) {
         if (isInTheWay(orphan))
-          return `${replaced} while lease ${orphan.name} was held, which has to end or be revoked first`;
+          return `${heldLeaseWords} ${orphan.name} was held, which has to end or be revoked first`;
       }
     }
     return undefined;

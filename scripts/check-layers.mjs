@@ -50,7 +50,7 @@ export const allowed = {
   faults: ['base', 'config', 'transport', 'wal'],
   load: ['base'],
   storage: ['base'],
-  mirror: ['base', 'client', 'requests', 'ring', 'transport', 'wire'],
+  mirror: ['base', 'client', 'management', 'requests', 'ring', 'transport', 'wire'],
   text: ['base'],
   terminal: ['base', 'text'],
   connection: ['base', 'client', 'config', 'requests', 'ring', 'transport'],

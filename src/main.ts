@@ -411,6 +411,7 @@ async function serve(setting: Setting, opened: Opened, stopping: AbortSignal): P
       forget: (bucketId, beforeMs) => host.sites?.forget(bucketId, beforeMs),
     },
   });
+  host.mirrors = mirrors;
   const servers = config.nats.servers.map((server) => parseNatsAddress(server).shown);
   logger.info({ directory, servers, shards, version }, 'serving');
   setting.parent?.tellServing();

@@ -3,9 +3,11 @@ import { checkArgument, optionKinds } from '../base/index.js';
 import type {
   BackupAnswer,
   BackupRequest,
+  InspectedSource,
   ListedLeases,
   ManagerAnswer,
   ManagerRequest,
+  Mirroring,
   NodeComparisons,
   NodeStatus,
   NodeTraffic,
@@ -44,6 +46,10 @@ export abstract class AdministeredClient extends ManyMethods {
 
   async leases(nodeId: string, bucket: number, timeoutMs = this.timeoutMs): Promise<ListedLeases> {
     return this.openAdministration().leases(nodeId, checkedTimeoutMs(timeoutMs), bucket);
+  }
+
+  async inspectSource(nodeId: string, source: Mirroring, timeoutMs = this.timeoutMs): Promise<InspectedSource> {
+    return this.openAdministration().inspectSource(nodeId, source, checkedTimeoutMs(timeoutMs));
   }
 
   async metrics(nodeId: string, timeoutMs = this.timeoutMs): Promise<string> {

@@ -18,9 +18,11 @@ import {
   type BackupAnswer,
   type BackupRequest,
   decodeCopyPiece,
+  type InspectedSource,
   type ListedLeases,
   type ManagerAnswer,
   type ManagerRequest,
+  type Mirroring,
   type NodeComparisons,
   type NodeStatus,
   type NodeTraffic,
@@ -77,6 +79,12 @@ export class Administration {
   async leases(nodeId: string, timeoutMs: number, bucket: number): Promise<ListedLeases> {
     const answer = await this.ask(asNodeId(nodeId), { op: 'leases', bucket }, timeoutMs);
     if ('leases' in answer) return answer;
+    throw unexpected(nodeId);
+  }
+
+  async inspectSource(nodeId: string, { from, bucket }: Mirroring, timeoutMs: number): Promise<InspectedSource> {
+    const answer = await this.ask(asNodeId(nodeId), { op: 'inspectSource', from, bucket }, timeoutMs);
+    if ('source' in answer) return answer;
     throw unexpected(nodeId);
   }
 

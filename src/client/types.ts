@@ -8,10 +8,12 @@ import {
   type BackupRequest,
   bucketLevels,
   type ClusterMapAnswer,
+  type InspectedSource,
   type ListedLeases,
   type ManagerAnswer,
   type ManagerRequest,
   type MapBucket,
+  type Mirroring,
   type NodeComparisons,
   type NodeStatus,
   type NodeTraffic,
@@ -287,6 +289,8 @@ export type RingraftClient = Pick<KeyMethods, keyof KeyMethods> & {
   ): Promise<NodeComparisons>;
   /** Leases of a bucket in the shards that the node leads. */
   leases(nodeId: string, bucket: number, timeoutMs?: number): Promise<ListedLeases>;
+  /** Has the node describe a bucket of another cluster, for a mirror of it. BAD_REQUEST from an older node. */
+  inspectSource(nodeId: string, source: Mirroring, timeoutMs?: number): Promise<InspectedSource>;
   metrics(nodeId: string, timeoutMs?: number): Promise<string>;
   /** Busy keys and slow operations. BAD_REQUEST of an older node, which does not tell. */
   traffic(nodeId: string, timeoutMs?: number): Promise<NodeTraffic>;

@@ -62,6 +62,7 @@ export type Changes = Pick<ChangeReader, 'next' | 'confirm' | 'since' | 'close'>
 export type ChangesConnection = {
   read(watched: Watched, since: string | undefined): Changes;
   readForSite: (...args: Parameters<Watcher['readForSite']>) => Pick<SiteReader, 'next' | 'close'>;
+  describe: Watcher['describe'];
   close(): Promise<void>;
 };
 
@@ -88,6 +89,7 @@ export async function connectForChanges(
     return {
       read: (watched, since) => watcher.read(watched, since),
       readForSite: (...args) => watcher.readForSite(...args),
+      describe: (...args) => watcher.describe(...args),
       close,
     };
   } catch (error) {

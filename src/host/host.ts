@@ -18,7 +18,7 @@ import type {
   ShardComparisons,
   ShardReport,
 } from '../wire/index.js';
-import { AdminServer } from './administration/admin-server.js';
+import { AdminServer, type NodeMirrors } from './administration/admin-server.js';
 import { MapServer } from './administration/map-server.js';
 import { nodeStatus, type Program, thisProgram } from './administration/status.js';
 import { SystemShard } from './administration/system-shard.js';
@@ -143,6 +143,8 @@ export class Host {
   transactionDoor: TransactionDoor | undefined;
   /** Told afterwards: buckets may have gone. */
   onBuckets: () => void = () => {};
+  /** Absent until the node serves. */
+  mirrors: NodeMirrors | undefined;
 
   private constructor(
     private readonly parts: HostParts,
@@ -234,6 +236,7 @@ export class Host {
     const admin = new AdminServer({
       ...shared,
       ...{ replicas, system, leases, backups, comparisons, compareLeaderless, onOutvoted, slowDisks, status, traffic },
+      mirrors: () => this.mirrors,
     });
     const mapServer = new MapServer(shared);
 
@@ -408,7 +411,12 @@ export class Host {
       latencies: this.latencies(),
       counters: Object.assign({}, ...this.counting.map(({ counters }) => counters), this.leaderless?.counters),
     };
-    return nodeStatus({ ...facts, indexes: this.parts.store.indexes.progress, buckets: this.bounds.uses }, only);
+    const status = nodeStatus(
+      { ...facts, indexes: this.parts.store.indexes.progress, buckets: this.bounds.uses },
+      only,
+    );
+    const mirrors = this.mirrors?.status ?? [];
+    return mirrors.length === 0 ? status : { ...status, mirrors };
   }
 
   /**

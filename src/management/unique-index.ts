@@ -16,7 +16,7 @@ export type UniqueIndexOptions = Waiter & {
 };
 
 /** Equal values that are named. */
-const maxNamed = 10;
+const usualNamed = 10;
 /** Longer than any node that is well takes. */
 const maxAnswerMs = 2000;
 
@@ -39,19 +39,28 @@ async function askHolders(
     : statuses.map((status) => status?.indexes?.find((index) => index.id === id));
 }
 
-/** Groups of keys with the same value, and how many there are. */
-async function findEqual(
+/** How many values several keys have, and the first groups of such keys. */
+export type EqualValues = { readonly count: number; readonly named: readonly (readonly string[])[] };
+
+export function equalValuesWords({ count, named }: EqualValues): string {
+  const groups = named.map((keys) => keys.join(', ')).join('; ');
+  const more = count > named.length ? `; and ${count - named.length} more` : '';
+  const values = count === 1 ? 'one value is that of several keys' : `${count} values are those of several keys`;
+  return `${values}: ${groups}${more}`;
+}
+
+export async function findEqual(
   client: RingraftClient,
-  { name, index }: UniqueIndexOrder,
-  onLooked: () => void,
-): Promise<{ readonly count: number; readonly named: readonly (readonly string[])[] }> {
+  { name, index }: Omit<UniqueIndexOrder, 'on'>,
+  { maxNamed = usualNamed, onLooked }: { readonly maxNamed?: number; readonly onLooked?: () => void },
+): Promise<EqualValues> {
   const named: string[][] = [];
   let count = 0;
   let last: { readonly entry: Buffer; readonly key: Buffer } | undefined;
   let group: string[] | undefined;
   const options = { consistency: 'linearizable', keysOnly: true, everyPlace: true } as const;
   for await (const { key, place = key } of client.find(name, { [index]: {} }, options)) {
-    onLooked();
+    onLooked?.();
     const entry = place.subarray(0, place.length - keyOfPlace(place).length);
     const isEqual = last?.entry.equals(entry) === true && isCompared(entry);
     if (!isEqual) group = undefined;
@@ -109,14 +118,13 @@ async function makeUnique(
   await orderBucket(client, { op: 'setUnique', name, index, unique: 'checking' }, timeoutMs);
   if (!(await until('telling all shards', (held) => (held?.isUnique === true ? 1 : 0)))) return undefined;
   let looked = 0;
-  const { count, named } = await findEqual(client, order, () => {
-    if (++looked % 10_000 === 0) onProgress(1, `${looked} values compared`);
+  const { count, named } = await findEqual(client, order, {
+    onLooked: () => {
+      if (++looked % 10_000 === 0) onProgress(1, `${looked} values compared`);
+    },
   });
   if (count === 0) return orderBucket(client, { op: 'setUnique', name, index, unique: 'kept' }, timeoutMs);
   await orderBucket(client, { op: 'setUnique', name, index, unique: 'none' }, timeoutMs);
-  const groups = named.map((keys) => keys.join(', ')).join('; ');
-  const more = count > named.length ? `; and ${count - named.length} more` : '';
-  const values = count === 1 ? 'one value is that of several keys' : `${count} values are those of several keys`;
-  const message = `index ${index} of bucket ${name} is there, and is not unique: ${values}: ${groups}${more}`;
+  const message = `index ${index} of bucket ${name} is there, and is not unique: ${equalValuesWords({ count, named })}`;
   throw new RingraftError('NOT_UNIQUE', message, { fields: { index, keys: named } });
 }

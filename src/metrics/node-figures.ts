@@ -25,6 +25,17 @@ export function nodeFigures(status: NodeStatus, sink: FigureSink): void {
   noteDisk(status, sink);
   noteLatencies(status, sink);
   noteShards(status.shards, sink);
+  noteMirrors(status, sink);
+}
+
+function noteMirrors({ mirrors = [] }: NodeStatus, { gauge }: FigureSink): void {
+  for (const { bucket, problem, isDiverged, behindMs } of mirrors) {
+    const labels = { bucket };
+    gauge('mirror_failing', '1 while a mirror does not follow its source', problem === undefined ? 0 : 1, labels);
+    gauge('mirror_diverged', '1 while a mirror has stopped because its source diverged', isDiverged ? 1 : 0, labels);
+    const behindHelp = 'Age of the last moment of which a mirror has everything; NaN: it never had everything';
+    gauge('mirror_behind_seconds', behindHelp, behindMs === null ? Number.NaN : behindMs / 1000, labels);
+  }
 }
 
 /** They go down as well. */

@@ -1,30 +1,19 @@
-/** The bucket that follows, in this cluster: how far it is stands beside its data, in a bucket of its own, shard by shard. */
+/** The mirror in this cluster. Its progress is stored shard by shard, in keys of `mirrorsBucket` that share a shard with the data. */
 import { type Clock, RingraftError } from '../base/index.js';
 import type { RingraftClient } from '../client/index.js';
 import { arcAt, ringHash } from '../ring/index.js';
-import { type ClusterMap, type MapBucket, mirrorsBucket } from '../wire/index.js';
+import { type ClusterMap, type MapBucket, mirrorsBucket, notesPrefixOf } from '../wire/index.js';
 import type { HeldProgress, MirroredChange, MirrorTarget, OldKey } from './follower.js';
 import { decodeProgress, encodeProgress, type Progress } from './progress.js';
 
 export type ClusterTargetParts = {
   readonly clock: Clock;
-  readonly client: Pick<RingraftClient, 'get' | 'transact' | 'scan'>;
+  readonly client: Pick<RingraftClient, 'get' | 'transact' | 'scan' | 'restoreMany'>;
   readonly map: Pick<ClusterMap, 'shards'>;
   readonly bucket: Pick<MapBucket, 'id' | 'name'>;
 };
 
 const keysTogether = 1000;
-
-/** Of everything that is noted of a mirror. Its id tells it from an earlier one of the same name. */
-const prefixOf = ({ id, name }: Pick<MapBucket, 'id' | 'name'>): string => `${name}.${id}`;
-
-export const statusKeyOf = (bucket: Pick<MapBucket, 'id' | 'name'>): string => `${prefixOf(bucket)}/status`;
-
-/** Of a leaderless bucket: how far it is. */
-export const placeKeyOf = (bucket: Pick<MapBucket, 'id' | 'name'>): string => `${prefixOf(bucket)}/place`;
-
-/** Of a leaderless bucket: what the other site has of it. */
-export const otherKeyOf = (bucket: Pick<MapBucket, 'id' | 'name'>): string => `${prefixOf(bucket)}/other`;
 
 /** Keys that a tag puts into each of the shards, in the order of the ring. */
 function keysIn(starts: readonly number[], prefix: string): readonly string[] {
@@ -47,7 +36,7 @@ export class ClusterTarget implements MirrorTarget {
     const { map, bucket } = parts;
     // They stay: no shard is split while there is a mirror.
     this.starts = map.shards.map(({ arcStart }) => arcStart).sort((one, other) => one - other);
-    this.progressKeys = keysIn(this.starts, prefixOf(bucket));
+    this.progressKeys = keysIn(this.starts, notesPrefixOf(bucket));
   }
 
   get shards(): number {
@@ -84,6 +73,13 @@ export class ClusterTarget implements MirrorTarget {
     const written = results[0]?.revision;
     if (written !== undefined) return written;
     throw new RingraftError('BAD_REQUEST', `bucket ${bucket.name} and its mirror's progress do not share a shard`);
+  }
+
+  /** Every revision that a shard gives from now on is greater than `floor`. */
+  async raiseRevisions(floor: number): Promise<void> {
+    const keys = this.progressKeys.map((key) => ({ key: Buffer.from(key), versions: [], floor, expiresAtMs: 0 }));
+    for (const outcome of await this.parts.client.restoreMany(mirrorsBucket, keys))
+      if (!outcome.ok) throw outcome.error;
   }
 
   async *keys(): AsyncGenerator<readonly OldKey[]> {

@@ -1,14 +1,16 @@
 /**
- * Follows a bucket elsewhere: writes here what is told there.
+ * Follows a bucket of another cluster: writes its changes into the mirror.
  *
  * Invariants:
- * 1. What a page of changes says of a shard is written there in entries that say so: whoever goes on knows what may be here already.
+ * 1. A page's changes to a shard are written in entries that also record the page: the next follower knows what may be here already.
  * 2. A page is begun when all of the one before is written. So the newest page that any shard knows of is the only one that may be here in
  *    part, and all before is here.
- * 3. Each write names the last one to the shard, and comes to nothing where another follower wrote meanwhile: of two, one gives up.
- * 4. Of a key nothing is written that is older than what is here. Who goes on tells the source how far it had told, and is told nothing older.
+ * 3. Each write names the last one to the shard, and fails if another follower wrote meanwhile: of two followers, one gives up.
+ * 4. No key goes back to an older value. The next follower tells the source how far the last one got, and is sent nothing older.
+ * 5. Nothing of another history is written until an operator asks for it. The progress always has a token of the history that is here.
  */
-import { isRingraftError, mapKey, type Random, randomId } from '../base/index.js';
+import { highest, isRingraftError, mapKey, type Random, randomId } from '../base/index.js';
+import type { BucketRules, ResetReason } from '../wire/index.js';
 import type { Progress } from './progress.js';
 
 export type MirroredChange = {
@@ -17,15 +19,25 @@ export type MirroredChange = {
   readonly value: Buffer | undefined;
   /** Milliseconds since 1970; 0: never. */
   readonly expiresAtMs: number;
+  /** At the source. */
+  readonly revision?: number;
+  /** The key is attached to a lease at the source. */
+  readonly isLeased?: true | undefined;
 };
 
 export type MirroredPage = {
   readonly changes: readonly MirroredChange[];
   readonly since: string;
   readonly isCaughtUp: boolean;
-  /** All there is comes again; what does not is gone. */
+  /** Every key is sent again; a key that is not sent is gone. */
   readonly isReset: boolean;
-  /** By the wall clock: all that was there then was told, this page included. undefined: that is not known. */
+  /** With `isReset`. A source of release 0.2 gives none. */
+  readonly resetReason?: ResetReason | undefined;
+  /** Every node of the source sets `isLeased`. */
+  readonly flagsLeases?: boolean;
+  /** The source's rules, as it reported them before this page was requested. */
+  readonly rules?: BucketRules | undefined;
+  /** By the wall clock: everything that the source had then is in this page or an earlier one. undefined: that is not known. */
   readonly asOfMs: number | undefined;
 };
 
@@ -67,6 +79,8 @@ export type FollowerParts = {
   readonly joined: (since: string, told: string) => string;
   /** After a write that may have happened. */
   readonly rest: () => Promise<void>;
+  /** The source's rules, once a page has shown that the source has the history that is here. */
+  readonly onRules?: (rules: BucketRules) => Promise<void>;
   /** A page is written. */
   readonly onPage: (state: FollowerState) => void;
 };
@@ -82,11 +96,23 @@ export type FollowerState = {
 /** Another follower is at work, or none is to be any more. */
 export class Superseded extends Error {}
 
+/** The source has another history than the mirror, which has stopped and keeps its data. */
+export class Diverged extends Error {}
+
+/** Whether the mirror has stopped at a divergence, and no operator has let it go on. */
+export async function hasDiverged(target: Pick<MirrorTarget, 'progressOf'>): Promise<boolean> {
+  const { progress } = await target.progressOf(0);
+  return progress?.isDiverged === true && progress.isEnded !== true;
+}
+
 /** Of one entry: a transaction takes 128 operations, the progress among them. */
 const maxTogether = 100;
 const maxBytesTogether = 256 * 1024;
 /** Where nothing changes the place is noted now and then: a source remembers for an hour which keys went. */
 const noteEveryMs = 60_000;
+
+const noPlace: Partial<Progress> = {};
+const firstPage = (source: MirrorSource): Promise<MirroredPage> => source.next();
 
 export class Follower {
   private readonly writer: string;
@@ -96,6 +122,10 @@ export class Follower {
   private isCopying = false;
   private page = 0;
   private since: string | undefined;
+  private anchor: string | undefined;
+  private omitsLeased = false;
+  private sourceRevision = 0;
+  private isDiverged = false;
   private notedMs = 0;
   private wholeMs = 0;
   private changes = 0;
@@ -104,22 +134,65 @@ export class Follower {
     this.writer = randomId(parts.random).toString('hex');
   }
 
-  /** Until it is stopped, which closes the source, or superseded. Rejects with what the source or the target says for good. */
+  /** Until the signal is aborted. Rejects with `Superseded`, `Diverged`, or a lasting error of the source or the target. */
   async run(signal: AbortSignal): Promise<void> {
-    const token = await this.takeOver();
-    if (token === undefined) await this.beginCopy();
-    const source = this.parts.open(token);
+    for (let token = await this.takeOver(); !signal.aborted; token = undefined) {
+      const since = token;
+      await this.reading(since, signal, (source) => this.follow(source, since === undefined, signal));
+    }
+  }
+
+  private async reading<T>(
+    since: string | undefined,
+    signal: AbortSignal,
+    read: (source: MirrorSource) => Promise<T>,
+  ): Promise<T> {
+    signal.throwIfAborted();
+    const source = this.parts.open(since);
     const close = (): void => source.close();
     signal.addEventListener('abort', close);
     try {
-      while (!signal.aborted) await this.take(await source.next());
+      return await read(source);
     } finally {
       signal.removeEventListener('abort', close);
       source.close();
     }
   }
 
-  /** From here on no other follower writes. Gives the token to go on with. */
+  /** Resolves when the signal is aborted, or a new copy is needed to get rid of leased keys. */
+  private async follow(source: MirrorSource, isFromScratch: boolean, signal: AbortSignal): Promise<void> {
+    for (let isFirst = isFromScratch; !signal.aborted; isFirst = false) {
+      const page = await source.next();
+      // A request without a token says nothing about the history. The anchor is tried after it, so that no other source can come between.
+      const { anchor } = this;
+      if (isFirst && anchor !== undefined) await this.checkHistory(await this.reading(anchor, signal, firstPage));
+      await this.checkHistory(page);
+      if (isFirst || page.isReset) await this.beginCopy(page);
+      await this.take(page);
+      if (page.flagsLeases !== true || this.omitsLeased) continue;
+      this.anchor = page.since;
+      return;
+    }
+  }
+
+  /** Whether the mirror must keep its data rather than follow this page. */
+  mustStop({ resetReason }: MirroredPage): boolean {
+    return resetReason === 'diverged';
+  }
+
+  /** What a change leaves in the mirror. A lease stays at the source, and without it its keys would never end. */
+  mirrored(change: MirroredChange): MirroredChange {
+    return change.isLeased === true ? { ...change, value: undefined } : change;
+  }
+
+  private async checkHistory(page: MirroredPage): Promise<void> {
+    if (!this.mustStop(page)) return;
+    this.isDiverged = true;
+    await this.write(0, [], undefined);
+    throw new Diverged();
+  }
+
+  /** From here on no other follower writes. Gives the token to go on with; undefined: a copy begins. */
   private async takeOver(): Promise<string | undefined> {
     const { target, joined } = this.parts;
     const places = Array.from({ length: target.shards }, (_, shard) => shard);
@@ -127,23 +200,33 @@ export class Follower {
     this.revisions = held.map(({ revision }) => revision);
     this.floors = held.map(({ progress }) => progress?.floor);
     const known = held.flatMap(({ progress }) => progress ?? []);
-    if (known.some(({ isEnded }) => isEnded)) throw new Superseded('the bucket follows nobody any more');
-    this.isCopying = known.some(({ isCopying }) => isCopying);
+    if (known.some(({ isEnded }) => isEnded)) throw new Superseded('the bucket is no mirror any more');
+    if (known.some(({ isDiverged }) => isDiverged)) throw new Diverged();
     const newest = known.reduce<Progress | undefined>(
       (one, other) => (one && one.page >= other.page ? one : other),
       undefined,
     );
-    this.page = newest?.page ?? 0;
-    this.since = newest?.since;
-    const told = newest?.told;
+    const isResync = known.some(({ isResyncAsked }) => isResyncAsked);
+    const { since, told, anchor, omitsLeased = false } = isResync ? noPlace : (newest ?? noPlace);
+    this.page = (newest?.page ?? 0) + (isResync ? 1 : 0);
+    this.since = since;
+    this.anchor = since === undefined ? (anchor ?? told) : undefined;
+    this.omitsLeased = omitsLeased;
+    this.isCopying = since === undefined || known.some(({ isCopying }) => isCopying);
+    this.sourceRevision = highest(
+      known.map(({ sourceRevision = 0 }) => sourceRevision),
+      0,
+    );
     await Promise.all(places.map((shard) => this.write(shard, [], told)));
-    return this.since === undefined || told === undefined ? this.since : joined(this.since, told);
+    return since === undefined || told === undefined ? since : joined(since, told);
   }
 
-  /** Whoever goes on before anything of it was told begins it anew: a copy that lacks something would take away what it lacks. */
-  private async beginCopy(): Promise<void> {
+  /** The next follower begins the copy again unless its first page is complete: a copy that lacks a key would delete that key. */
+  private async beginCopy(first: MirroredPage): Promise<void> {
     this.isCopying = true;
     this.since = undefined;
+    this.anchor = first.since;
+    this.omitsLeased = first.flagsLeases === true;
     this.page++;
     const begin = async (_: unknown, shard: number): Promise<void> => {
       await this.write(shard, [], undefined);
@@ -154,14 +237,16 @@ export class Follower {
   }
 
   private async take(page: MirroredPage): Promise<void> {
-    const { onPage } = this.parts;
-    if (page.isReset) await this.beginCopy();
+    const { onPage, onRules } = this.parts;
+    if (page.rules !== undefined) await onRules?.(page.rules);
+    for (const { revision = 0 } of page.changes) this.sourceRevision = Math.max(this.sourceRevision, revision);
     // An entry writes a key once.
-    const newest = new Map(page.changes.map((change) => [mapKey(change.key), change]));
+    const newest = new Map(page.changes.map((change) => [mapKey(change.key), this.mirrored(change)]));
     const byShard = this.byShard(newest.values());
     if (byShard.size > 0) this.page++;
     await Promise.all([...byShard].map(([shard, changes]) => this.writeAll(shard, changes, page.since)));
     this.since = page.since;
+    this.anchor = undefined;
     this.changes += newest.size;
     if (page.isCaughtUp && this.isCopying) await this.endCopy();
     if (page.isCaughtUp && page.asOfMs !== undefined) await this.noteWhole(page.asOfMs, byShard.size > 0);
@@ -180,6 +265,9 @@ export class Follower {
   }
 
   private async noteWhole(asOfMs: number, isNoted: boolean): Promise<void> {
+    // An idle follower writes seldom, and would not notice a request to resync.
+    const { revision } = await this.parts.target.progressOf(0);
+    if (revision !== this.revisions[0]) throw new Superseded('the progress of the first shard was changed');
     this.wholeMs = asOfMs;
     if (!isNoted && asOfMs - this.notedMs < noteEveryMs) return;
     this.notedMs = asOfMs;
@@ -220,9 +308,12 @@ export class Follower {
 
   private async write(shard: number, changes: readonly MirroredChange[], told: string | undefined): Promise<void> {
     const { target, rest } = this.parts;
-    const { page, since, isCopying } = this;
+    const { page, since, anchor, isCopying, omitsLeased, sourceRevision } = this;
     const writer = `${this.writer}.${++this.writes}`;
-    const progress: Progress = { writer, page, since, told, isCopying, floor: this.floors[shard] };
+    const progress: Progress = {
+      ...{ writer, page, since, told, anchor, isCopying, floor: this.floors[shard], omitsLeased, sourceRevision },
+      ...(this.isDiverged && { isDiverged: true }),
+    };
     const known = this.revisions[shard] as number;
     for (;;) {
       try {

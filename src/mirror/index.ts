@@ -1,6 +1,8 @@
-export { ClusterTarget, otherKeyOf, statusKeyOf } from './cluster-target.js';
-export { checkJoin, noteJoined } from './joined-before.js';
+export { ClusterTarget } from './cluster-target.js';
+export { createMirror, type MirrorOrderParts, type MirrorWish } from './creation.js';
 export { MirrorKeeper, type MirrorKeeperParts } from './keeper.js';
+export { askStatus, isMirror, type MirroredBucket, otherKeyOf } from './notes.js';
 export { decodeOtherSite, type OtherSite, OtherSites } from './other-sites.js';
-export { endMirror } from './promotion.js';
+export { endMirror, type Promoted, promoteMirror, wholeWords } from './promotion.js';
+export { checkResync, resyncMirror } from './resync.js';
 export { decodeStatus, type MirrorStatus } from './status.js';

@@ -1,5 +1,5 @@
 /**
- * The mirrors of a cluster: the node that leads the shard where a mirror's status lies follows its source. Where two take themselves for it,
+ * The mirrors of a cluster. The node that leads the shard of a mirror's status follows its source. If two nodes think that they lead it,
  * one gives up (`follower.ts`).
  */
 import {
@@ -17,19 +17,32 @@ import type { RingraftClient } from '../client/index.js';
 import { ringHash } from '../ring/index.js';
 import {
   type ClusterMap,
+  type FollowedMirror,
+  type InspectedSource,
   type MapBucket,
   type Merging,
   type Mirroring,
   mirrorsBucket,
   type TakenKey,
 } from '../wire/index.js';
-import { ClusterTarget, otherKeyOf, placeKeyOf, statusKeyOf } from './cluster-target.js';
-import { Follower, type FollowerParts, Superseded } from './follower.js';
+import { ClusterTarget } from './cluster-target.js';
+import { Diverged, Follower, type FollowerParts, hasDiverged, Superseded } from './follower.js';
+import {
+  askStatus,
+  divergedWords,
+  isMirror,
+  type MirroredBucket,
+  otherKeyOf,
+  placeKeyOf,
+  statusKeyOf,
+} from './notes.js';
 import { decodeOtherSite, type OtherSite, settledWord } from './other-sites.js';
 import { type Remote, RemoteBucket } from './remote-bucket.js';
+import { RuleKeeper } from './rules.js';
 import { Said } from './said.js';
 import { SiteFollower } from './site-follower.js';
 import { SiteForgetting } from './site-forgetting.js';
+import { SourceMonitor } from './source-monitor.js';
 
 export type MirrorKeeperParts = {
   readonly clock: Clock;
@@ -64,9 +77,14 @@ type SiteEvents = ReadonlyMap<ShardId, object>;
 /** Every node here has had what the other site told up to this token. */
 type Settled = () => string | undefined;
 
-type Mirrored = MapBucket & { readonly mirror: Mirroring };
+/** One connection to a source. The signal is aborted when it ends. */
+type Connection = {
+  readonly remote: Remote;
+  readonly monitor: SourceMonitor;
+  readonly said: Said;
+  readonly signal: AbortSignal;
+};
 
-const isMirror = (bucket: MapBucket): bucket is Mirrored => bucket.mirror !== undefined;
 /** Two sites write it, or did: what they deleted is to be forgotten. */
 const isShared = ({ merging }: MapBucket): boolean => merging?.sharedSince !== undefined;
 
@@ -78,10 +96,28 @@ export class MirrorKeeper {
     BucketId,
     { readonly control: AbortController; readonly end: Promise<void>; readonly task: string }
   >();
+  private readonly statuses = new Set<Said>();
+  private readonly stopping = new AbortController();
   private timer: { cancel(): void } | undefined;
 
   constructor(private readonly parts: MirrorKeeperParts) {
     this.look();
+  }
+
+  /** The mirrors whose sources this node follows. */
+  get status(): readonly FollowedMirror[] {
+    return Array.from(this.statuses, ({ summary }) => summary);
+  }
+
+  /** What is at an address now. Only nodes know the names of remotes and have their logins, so kvctl asks a node. */
+  async inspect({ from, bucket }: Mirroring): Promise<InspectedSource> {
+    try {
+      const remote = await this.parts.connect(from, () => {});
+      const source = await remote.describe(bucket, this.stopping.signal).finally(() => remote.close());
+      return { source: source ?? null };
+    } catch (error) {
+      return { source: null, problem: messageOf(error) };
+    }
   }
 
   private readonly look = (): void => {
@@ -136,50 +172,77 @@ export class MirrorKeeper {
     return (await this.parts.client.get(mirrorsBucket, placeKeyOf(bucket), options))?.value.toString();
   }
 
-  private async follow(bucket: Mirrored, settled: Settled, signal: AbortSignal): Promise<void> {
+  private async follow(bucket: MirroredBucket, settled: Settled, signal: AbortSignal): Promise<void> {
     const { clock, logger } = this.parts;
-    const { name, mirror } = bucket;
-    logger.info({ bucket: name, from: mirror.from }, 'follows a bucket of another cluster');
+    logger.info({ bucket: bucket.name, from: bucket.mirror.from }, 'follows a bucket of another cluster');
+    const said = new Said(this.parts, bucket);
+    this.statuses.add(said);
     while (!signal.aborted) {
-      const said = new Said(this.parts, bucket);
       try {
         await this.followOnce(bucket, said, settled, signal);
       } catch (error) {
         if (signal.aborted) break;
-        const problem = messageOf(error);
-        if (!(error instanceof Superseded)) {
-          logger.warn(
-            { bucket: name, from: mirror.from, error: problem },
-            'could not follow a bucket of another cluster',
-          );
-          await said.fail(problem);
-        }
+        if (!(error instanceof Superseded)) await this.report(bucket, said, error);
         await pauseUnlessAborted(clock, restMs, signal);
-      } finally {
-        said.stop();
       }
     }
+    said.stop();
+    this.statuses.delete(said);
   }
 
-  private async followOnce(bucket: Mirrored, said: Said, settled: Settled, signal: AbortSignal): Promise<void> {
-    const { from } = bucket.mirror;
-    const remote = await this.parts.connect(from, (error) => void said.fail(error.message));
+  private report(bucket: MirroredBucket, said: Said, error: unknown): Promise<void> {
+    const isDiverged = error instanceof Diverged;
+    const problem = isDiverged ? divergedWords(bucket) : messageOf(error);
+    if (problem !== said.summary.problem) {
+      const fields = { bucket: bucket.name, from: bucket.mirror.from, error: problem };
+      this.parts.logger.warn(fields, 'could not follow a bucket of another cluster');
+    }
+    return isDiverged ? said.fail(problem, true) : said.fail(problem);
+  }
+
+  private targetOf(bucket: MapBucket): ClusterTarget {
+    const { clock, client, map } = this.parts;
+    return new ClusterTarget({ clock, client, bucket, map: map() });
+  }
+
+  private async followOnce(bucket: MirroredBucket, said: Said, settled: Settled, ended: AbortSignal): Promise<void> {
+    const { clock, client, map } = this.parts;
+    said.resume((await askStatus(client, bucket))?.wholeMs ?? 0);
+    // Before the connection is made: the divergence is what the operator must see, also while the source is away.
+    if (bucket.merging === undefined && (await hasDiverged(this.targetOf(bucket)))) throw new Diverged();
+    said.endDivergence();
+    const remote = await this.parts.connect(bucket.mirror.from, (error) => void said.fail(error.message));
+    const control = new AbortController();
+    const { signal } = control;
+    const end = (): void => control.abort();
+    ended.addEventListener('abort', end);
     try {
-      await (bucket.merging === undefined
-        ? this.followLeaders(bucket, remote, said, signal)
-        : this.followSite({ ...bucket, merging: bucket.merging }, remote, said, settled, signal));
+      ended.throwIfAborted();
+      const monitor = new SourceMonitor({
+        clock,
+        client,
+        remote,
+        bucket,
+        signal,
+        cluster: () => map().lineage?.cluster,
+      });
+      await monitor.refresh();
+      const connection = { remote, monitor, said, signal };
+      const { merging } = bucket;
+      if (merging === undefined) await this.followLeaders(bucket, connection);
+      else await Promise.race([this.followSite({ ...bucket, merging }, connection, settled), monitor.run()]);
     } finally {
+      ended.removeEventListener('abort', end);
+      end();
       await remote.close();
     }
   }
 
-  /** A leaderless bucket, which may be written here as well. */
+  /** A leaderless bucket, which may be written here as well. Pages are merged and delete nothing, so every reset is followed. */
   private async followSite(
-    bucket: Mirrored & { readonly merging: Merging },
-    remote: Remote,
-    said: Said,
+    bucket: MirroredBucket & { readonly merging: Merging },
+    { remote, said, signal }: Connection,
     settled: Settled,
-    signal: AbortSignal,
   ): Promise<void> {
     const { clock, client, logger } = this.parts;
     const { name, mirror, merging } = bucket;
@@ -211,18 +274,20 @@ export class MirrorKeeper {
     await follower.run(signal);
   }
 
-  private async followLeaders(bucket: Mirrored, remote: Remote, said: Said, signal: AbortSignal): Promise<void> {
-    const { clock, random, client, map, joined } = this.parts;
+  private async followLeaders(bucket: MirroredBucket, { remote, monitor, said, signal }: Connection): Promise<void> {
+    const { clock, random, client, logger, joined } = this.parts;
     const { from, bucket: source } = bucket.mirror;
-    const silent = (silentMs: number): void =>
+    const onSilence = (silentMs: number): void =>
       void said.fail(`${from} has not answered for ${formatDuration(silentMs)}`);
     const watched = { bucket: source, prefix: emptyBytes, isExact: false };
+    const rules = new RuleKeeper({ client, logger, bucket });
     const follower: Follower = new Follower({
       random,
       joined,
-      target: new ClusterTarget({ clock, client, bucket, map: map() }),
-      open: (since) => new RemoteBucket(clock, remote.read(watched, since), silent),
+      target: this.targetOf(bucket),
+      open: (since) => new RemoteBucket({ clock, changes: remote.read(watched, since), monitor, onSilence }),
       rest: () => pauseUnlessAborted(clock, restMs / 10, signal),
+      onRules: (reported) => rules.take(reported),
       onPage: ({ wholeMs, isCopying, changes }) => said.note({ wholeMs, isCopying, changes }),
     });
     await follower.run(signal);
@@ -230,6 +295,7 @@ export class MirrorKeeper {
 
   async stop(): Promise<void> {
     this.timer?.cancel();
+    this.stopping.abort();
     const all = [...this.followed.values()];
     for (const { control } of all) control.abort();
     await Promise.all(all.map(({ end }) => end));

@@ -5,7 +5,7 @@
 import type { Clock } from '../base/index.js';
 import type { RingraftClient } from '../client/index.js';
 import { isObject, type MapBucket, mirrorsBucket } from '../wire/index.js';
-import { otherKeyOf } from './cluster-target.js';
+import { otherKeyOf } from './notes.js';
 
 export type OtherSite = {
   /** By the wall clock: all that was here then is there. */

@@ -1,36 +1,47 @@
-/** How far a mirror is in one shard: a record that is written in one entry with the data that it speaks of. */
+/** How far a mirror is in one shard: a record that is written in one log entry with the data that it describes. */
 import { isObject } from '../wire/index.js';
 
 export type Progress = {
-  /** Whose write it was, and which: who has heard nothing of a write finds out what became of it. */
+  /** Identifies the write, so that a follower that got no response can find out whether it happened. */
   readonly writer: string;
   /** Pages of changes are numbered; this is the newest of which something was written here. */
   readonly page: number;
-  /** All that was told up to here is in every shard. undefined: nothing was told yet. */
+  /** Every change up to this token is in every shard. undefined: a copy has not got past its first page. */
   readonly since: string | undefined;
-  /** Up to here some of it is. */
+  /** Some changes up to this token are here. */
   readonly told: string | undefined;
-  /** All there is is being told. Keys whose revision is not greater than `floor` are of before, unless they are told again. */
+  /** While there is no `since`: a token of the history that the mirror's data belong to. */
+  readonly anchor?: string | undefined;
+  /** A full copy is under way. Keys whose revision is at most `floor` are from before it, and are deleted at its end. */
   readonly isCopying: boolean;
   /** undefined: nothing of this copy is here. */
   readonly floor: number | undefined;
-  /** The bucket follows nobody any more. */
+  /** The source has flagged leased keys since the last copy began, so that copy leaves none here. */
+  readonly omitsLeased?: boolean;
+  /** The greatest revision that the source has reported. */
+  readonly sourceRevision?: number;
+  /** In the first shard only: the source has another history, and the mirror has stopped. */
+  readonly isDiverged?: true | undefined;
+  /** In the first shard only: the next follower copies the source, whatever its history. */
+  readonly isResyncAsked?: true;
+  /** The bucket is being promoted, or was. */
   readonly isEnded?: true;
 };
 
-export const endedProgress: Progress = {
+export const noProgress: Progress = {
   writer: '',
   page: 0,
   since: undefined,
   told: undefined,
   isCopying: false,
   floor: undefined,
-  isEnded: true,
 };
 
 export const encodeProgress = (progress: Progress): Buffer => Buffer.from(JSON.stringify(progress));
 
-/** undefined: it is none. */
+const tokenIn = (value: unknown): string | undefined => (typeof value === 'string' ? value : undefined);
+
+/** undefined: the bytes are no progress record. */
 export function decodeProgress(bytes: Buffer): Progress | undefined {
   let found: unknown;
   try {
@@ -39,14 +50,19 @@ export function decodeProgress(bytes: Buffer): Progress | undefined {
     return undefined;
   }
   if (!isObject(found) || typeof found.writer !== 'string' || typeof found.page !== 'number') return undefined;
-  const { writer, page, since, told, isCopying, floor, isEnded } = found;
+  const { writer, page, floor, sourceRevision, isDiverged, isResyncAsked, isEnded } = found;
   return {
     writer,
     page,
-    since: typeof since === 'string' ? since : undefined,
-    told: typeof told === 'string' ? told : undefined,
-    isCopying: isCopying === true,
+    since: tokenIn(found.since),
+    told: tokenIn(found.told),
+    anchor: tokenIn(found.anchor),
+    isCopying: found.isCopying === true,
     floor: typeof floor === 'number' ? floor : undefined,
+    omitsLeased: found.omitsLeased === true,
+    sourceRevision: typeof sourceRevision === 'number' ? sourceRevision : 0,
+    ...(isDiverged === true && { isDiverged }),
+    ...(isResyncAsked === true && { isResyncAsked }),
     ...(isEnded === true && { isEnded }),
   };
 }

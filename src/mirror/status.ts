@@ -15,6 +15,8 @@ export type MirrorStatus = {
   readonly changes: number;
   /** Why nothing comes. */
   readonly problem?: string;
+  /** The source has another history, and the mirror has stopped. */
+  readonly isDiverged?: true;
 };
 
 export const encodeStatus = (status: MirrorStatus): string => JSON.stringify(status);
@@ -24,7 +26,7 @@ const count = (value: unknown): number => (typeof value === 'number' ? value : 0
 export function decodeStatus(bytes: Buffer): MirrorStatus | undefined {
   const found: unknown = JSON.parse(bytes.toString());
   if (!isObject(found)) return undefined;
-  const { node, saidMs, wholeMs, confirmed, isCopying, changes, problem } = found;
+  const { node, saidMs, wholeMs, confirmed, isCopying, changes, problem, isDiverged } = found;
   return {
     node: String(node),
     saidMs: count(saidMs),
@@ -33,5 +35,6 @@ export function decodeStatus(bytes: Buffer): MirrorStatus | undefined {
     isCopying: isCopying === true,
     changes: count(changes),
     ...(typeof problem === 'string' && { problem }),
+    ...(isDiverged === true && { isDiverged }),
   };
 }

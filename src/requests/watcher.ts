@@ -1,9 +1,11 @@
 /** All that a process watches in a cluster, over one subscription. */
-import type { Clock, Random, RingraftError } from '../base/index.js';
+import { type Clock, type Random, RingraftError } from '../base/index.js';
 import type { KeyClient } from '../client/index.js';
 import type { Bus } from '../transport/index.js';
+import type { SourceDescription } from '../wire/index.js';
 import { checkBucketName } from './bucket-name.js';
 import { ChangeReader } from './change-reader.js';
+import { DescribeQuestion } from './describe-question.js';
 import { Forms } from './forms.js';
 import { SiteReader } from './site-reader.js';
 import { WaitingRequests } from './waiting-requests.js';
@@ -20,6 +22,8 @@ export type WatcherParts = {
   /** Called when a request has come to nothing several times in a row. It is asked again, for ever. */
   readonly onFailing?: (error: RingraftError) => void;
 };
+
+const describeTimeoutMs = 4000;
 
 export class Watcher {
   private readonly forms = new Forms();
@@ -50,6 +54,24 @@ export class Watcher {
     checkBucketName(bucket);
     const { prefix, forms } = this;
     return new SiteReader({ ...this.parts, prefix, forms, waiting: this.requests() }, bucket, since, settled);
+  }
+
+  /** The settings of a bucket and what it follows, for its mirror. undefined: the node is of release 0.2. One attempt. */
+  async describe(bucket: string, signal: AbortSignal): Promise<SourceDescription | undefined> {
+    checkBucketName(bucket);
+    const question = new DescribeQuestion(await this.prefix(), bucket);
+    const control = new AbortController();
+    const giveUp = (): void => control.abort(signal.reason);
+    const late = (): void => control.abort(new RingraftError('TIMEOUT', `no node has described bucket ${bucket}`));
+    const timer = this.parts.clock.after(describeTimeoutMs, late);
+    signal.addEventListener('abort', giveUp);
+    try {
+      signal.throwIfAborted();
+      return await this.requests().ask(question, control.signal, { timeoutMs: describeTimeoutMs });
+    } finally {
+      timer.cancel();
+      signal.removeEventListener('abort', giveUp);
+    }
   }
 
   private requests(): WaitingRequests {

@@ -5,6 +5,7 @@ import { type EventSink, hasIdentity, type Pages, type WatchAnswer, type WatchEv
 import { encodePublicAnswer, lineageHeader } from '../wire/index.js';
 import { type Answer, bytesField, type Form, headersOf, shownList } from './answer.js';
 import { surroundingBytes } from './answer-room.js';
+import { descriptionWork } from './description.js';
 import type { Serving, Work } from './endpoint.js';
 import { badRequest, type Fields, quoted } from './fields.js';
 import type { LongRequest } from './long-request.js';
@@ -40,6 +41,13 @@ export function prepareWatch(
   _prefix: Buffer,
   headers: BusMessage['headers'],
 ): Work {
+  if (fields.boolean('describe') === true) {
+    // It is answered at once, so neither has anything to do.
+    timeoutOf(fields);
+    beatOf(fields);
+    fields.finish();
+    return descriptionWork(bucketName, form);
+  }
   const prefix = fields.bytes('prefix') ?? emptyBytes;
   const isExact = fields.boolean('exact') === true;
   const since = fields.string('since');

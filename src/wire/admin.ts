@@ -7,6 +7,7 @@ import type { bucketLevels } from './buckets.js';
 import type { ClusterMap } from './cluster-map.js';
 import type { DigestAnswer, NodeComparisons, ReplicaDifference } from './comparisons.js';
 import type { ComparedDiskSpeed } from './disk-speed.js';
+import type { FollowedMirror, InspectedSource } from './mirror-sources.js';
 import type { NodeTraffic } from './traffic.js';
 
 /** What a leader knows of one other member. */
@@ -122,6 +123,8 @@ export type NodeStatus = {
     /** Writes that bring in a value of another key are refused in all of its shards here. */
     readonly isUnique?: boolean;
   }[];
+  /** The mirrors whose sources the node follows. Absent: there are none, or the node is an older one. */
+  readonly mirrors?: readonly FollowedMirror[];
   /** Of each bucket that has a bound. Absent: none has. */
   readonly buckets?: readonly BucketUse[];
   /** Absent: an older node, which does not tell. */
@@ -185,6 +188,8 @@ export type AdminRequest =
   | { readonly op: 'comparisons'; readonly order?: readonly number[]; readonly leaderlessOrder?: readonly number[] }
   /** The leases of a bucket in the shards that are led here. */
   | { readonly op: 'leases'; readonly bucket: number }
+  /** The description of a bucket in another cluster, which a mirror is to follow. An older node knows no such operation. */
+  | { readonly op: 'inspectSource'; readonly from: string; readonly bucket: string }
   | BackupRequest
   /** Prometheus text. */
   | { readonly op: 'metrics' }
@@ -225,6 +230,7 @@ export type AdminAnswer =
   | { readonly member: number; readonly level?: number }
   | { readonly metrics: string }
   | { readonly traffic: NodeTraffic }
+  | InspectedSource
   | { readonly map: ClusterMap }
   | { readonly founding: FoundingState }
   | { readonly digest: DigestAnswer }

@@ -20,6 +20,7 @@ export * from './lineage.js';
 export * from './loads.js';
 export * from './management.js';
 export * from './merging.js';
+export * from './mirror-sources.js';
 export * from './mirrors.js';
 export * from './named-requests.js';
 export * from './operation-codec.js';

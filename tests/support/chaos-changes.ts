@@ -71,5 +71,6 @@ export const changesOf = (store: ChaosStore, host: string): ChangesConnection =>
   readForSite() {
     throw new RangeError('a store has one site');
   },
+  describe: async () => undefined,
   close: async () => {},
 });

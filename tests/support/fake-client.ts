@@ -291,6 +291,8 @@ export class FakeClient extends KeyMethods implements RingraftClient {
 
   trafficOf: (nodeId: string) => NodeTraffic = () => ({ seconds: 0, keys: [], shards: [], slow: [] });
 
+  inspectSource: RingraftClient['inspectSource'] = async () => ({ source: null });
+
   async mapEpoch(): Promise<number> {
     return (await this.map()).map.epoch;
   }

@@ -54,6 +54,17 @@ groups:
         labels: { severity: critical }
         annotations:
           summary: 'Replicas of {{ $value }} shards that {{ $labels.node }} compared do not hold the same'
+      - alert: RingraftMirrorDiverged
+        expr: ringraft_mirror_diverged == 1
+        labels: { severity: critical }
+        annotations:
+          summary: 'The source of mirror {{ $labels.bucket }} has another history: the mirror has stopped, and keeps its data'
+      - alert: RingraftMirrorFailing
+        expr: ringraft_mirror_failing == 1 unless ringraft_mirror_diverged == 1
+        for: 5m
+        labels: { severity: warning }
+        annotations:
+          summary: 'Mirror {{ $labels.bucket }} does not follow its source'
       - alert: RingraftConnectionsLost
         expr: increase(ringraft_connections_lost_total[10m]) > 5
         labels: { severity: warning }

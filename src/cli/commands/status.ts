@@ -40,6 +40,8 @@ type NodeRow = {
   readonly waitingCopies: WaitingCopies | null;
   /** Of the shards it leads, those whose replicas do not hold the same. */
   readonly differing: readonly Differing[];
+  /** The mirrors whose sources it follows. Absent: there are none. */
+  readonly mirrors?: NodeStatus['mirrors'];
 };
 
 type Differing = Pick<ReplicaDifference, 'sides' | 'isDecided'> & { readonly shardId: number };
@@ -70,6 +72,7 @@ async function nodeRow(context: Context, id: NodeId, pid: number | null): Promis
       rebuilding: status.shards.filter(({ role }) => role === 'damaged' || role === 'learner').length,
       waitingCopies: waitingCopiesOf(status),
       differing: leading.flatMap(({ shardId, difference }) => (difference ? [{ shardId, ...difference }] : [])),
+      ...(status.mirrors && { mirrors: status.mirrors }),
     };
   } catch (error) {
     if (!isRingraftError(error, 'UNREACHABLE') && !isRingraftError(error, 'TIMEOUT')) throw error;
@@ -104,8 +107,10 @@ type Found = {
   }[];
 };
 
-const isWell = ({ running, rebuilding, differing, waitingCopies }: NodeRow): boolean =>
-  running && rebuilding + differing.length + (waitingCopies?.differing ?? 0) === 0;
+const isWell = ({ running, rebuilding, differing, waitingCopies, mirrors = [] }: NodeRow): boolean =>
+  running &&
+  rebuilding + differing.length + (waitingCopies?.differing ?? 0) === 0 &&
+  !mirrors.some(({ isDiverged }) => isDiverged);
 
 async function look(context: Context): Promise<Found> {
   const local = readState(context.stateDirectory);
@@ -165,6 +170,17 @@ const differingLines = (nodes: readonly NodeRow[], colors: Colors): string =>
     .map((line) => `${colors.red('problem:')} the replicas do not hold the same. ${line}\n`)
     .join('');
 
+/** A divergence waits for the operator. Other failures may pass by themselves. */
+const mirrorLines = (nodes: readonly NodeRow[], colors: Colors): string =>
+  nodes
+    .flatMap(({ mirrors = [] }) => mirrors)
+    .filter(({ problem }) => problem !== undefined)
+    .map(({ bucket, problem, isDiverged }) => {
+      const text = `mirror ${bucket}: ${problem}`;
+      return isDiverged ? `${colors.red('problem:')} ${text}\n` : warningLines([text], colors);
+    })
+    .join('');
+
 function drawn({ cluster, leaderless, nodes, shards }: Found, withShards: boolean, colors: Colors): string {
   const led = `${shards.length - leaderless} of ${shards.length} shards have a leader`;
   const findings = nodes.flatMap(({ id, diskSpeed, disk, waitingCopies }) => [
@@ -178,6 +194,7 @@ function drawn({ cluster, leaderless, nodes, shards }: Found, withShards: boolea
     engineLine(nodes),
     withShards ? drawShards(shards, colors) : '',
     differingLines(nodes, colors),
+    mirrorLines(nodes, colors),
     warningLines(findings.map(findingText), colors),
   ].join('');
 }

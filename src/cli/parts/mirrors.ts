@@ -1,17 +1,19 @@
 /** Mirrors as kvctl shows them. */
+import { RingraftError } from '../../base/index.js';
 import type { RingraftClient } from '../../client/index.js';
-import { askBuckets } from '../../management/index.js';
+import { askBucket, askBuckets } from '../../management/index.js';
 import {
+  askStatus,
   decodeOtherSite,
-  decodeStatus,
+  isMirror,
+  type MirroredBucket,
+  type MirrorOrderParts,
   type MirrorStatus,
   type OtherSite,
   otherKeyOf,
-  statusKeyOf,
 } from '../../mirror/index.js';
-import { type MapBucket, type Mirroring, mirrorsBucket } from '../../wire/index.js';
-
-export type MirroredBucket = MapBucket & { readonly mirror: Mirroring };
+import { type MapBucket, mirrorsBucket } from '../../wire/index.js';
+import type { Context } from '../frame/context.js';
 
 export type ShownMirror = {
   readonly bucket: MirroredBucket;
@@ -20,7 +22,16 @@ export type ShownMirror = {
   readonly other: OtherSite | undefined;
 };
 
-const isMirror = (bucket: MapBucket): bucket is MirroredBucket => bucket.mirror !== undefined;
+export async function orderPartsOf(context: Context): Promise<MirrorOrderParts> {
+  const { clock, signal, timeoutMs } = context;
+  return { client: await context.connect(), clock, signal, timeoutMs };
+}
+
+export async function askMirror(context: Context, name: string): Promise<MirroredBucket> {
+  const { bucket } = await askBucket(await context.connect(), context.cluster, name, context.timeoutMs);
+  if (isMirror(bucket)) return bucket;
+  throw new RingraftError('BAD_REQUEST', `bucket ${name} follows no other one`);
+}
 
 export async function askMirrors(client: RingraftClient, timeoutMs: number): Promise<readonly ShownMirror[]> {
   const { buckets } = await askBuckets(client, timeoutMs);
@@ -36,16 +47,6 @@ export async function askMirrors(client: RingraftClient, timeoutMs: number): Pro
 async function askOther(client: RingraftClient, bucket: MapBucket, timeoutMs: number): Promise<OtherSite | undefined> {
   const found = await client.get(mirrorsBucket, otherKeyOf(bucket), { timeoutMs });
   return found && decodeOtherSite(found.value);
-}
-
-/** undefined: no node has begun to follow. */
-export async function askStatus(
-  client: RingraftClient,
-  bucket: MapBucket,
-  timeoutMs: number,
-): Promise<MirrorStatus | undefined> {
-  const found = await client.get(mirrorsBucket, statusKeyOf(bucket), { timeoutMs });
-  return found && decodeStatus(found.value);
 }
 
 /** In a word. */

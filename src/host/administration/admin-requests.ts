@@ -60,6 +60,10 @@ const operations: OperationChecks & Readonly<Record<AdminRequest['op'], unknown>
   },
   comparisons: { order: shardIds, leaderlessOrder: shardIds },
   leases: { bucket: required('the number of a bucket', isPositive) },
+  inspectSource: {
+    from: required('a remote or its servers', isText),
+    bucket: required('the name of a bucket', isText),
+  },
   hold: { cut, forMs: required('milliseconds above 0', isPositive) },
   cut: { cut, shards: required('a list of shards with their terms', listOf(isHeldShard)), over: cuts },
   copies: { cut, base: optional('the name of a cut', isText) },

@@ -23,6 +23,9 @@ import {
   encodeAnswer,
   encodeCopyPiece,
   errorAnswer,
+  type FollowedMirror,
+  type InspectedSource,
+  type Mirroring,
   type NodeLevel,
   type NodeStatus,
   type NodeTraffic,
@@ -64,6 +67,13 @@ export type AdminServerParts = {
   /** With `only`: of that shard alone, in detail. */
   readonly status: (only?: ShardId) => NodeStatus;
   readonly traffic: () => NodeTraffic;
+  readonly mirrors: () => NodeMirrors | undefined;
+};
+
+/** The part of the node that follows the sources of mirrors. */
+export type NodeMirrors = {
+  readonly status: readonly FollowedMirror[];
+  inspect(source: Mirroring): Promise<InspectedSource>;
 };
 
 export class AdminServer {
@@ -149,6 +159,8 @@ export class AdminServer {
         return this.parts.backups.answer(request);
       case 'leases':
         return this.parts.leases.list(request.bucket as BucketId);
+      case 'inspectSource':
+        return this.parts.mirrors()?.inspect(request) ?? { source: null, problem: 'the node is still starting' };
       case 'hostReplica':
         this.parts.replicas.accept(request);
         return { done: true };

@@ -12,6 +12,7 @@ import {
   ComparisonOperator,
   decodeStep,
   encodeStep,
+  isKeptUnique,
   type KeyName,
   keysOfStep,
   type MapBucket,
@@ -78,6 +79,14 @@ export type StepJudgeParts = {
 /** What the decoder makes is ours. */
 type Own<T> = { -readonly [Name in keyof T]: T[Name] };
 
+/** A mirror holds what its source holds: its own TTL and size limit apply from its promotion on. */
+const inForce = (bucket: MapBucket): MapBucket =>
+  bucket.mirror === undefined ? bucket : { ...bucket, ttlMs: 0, maxValueBytes: 0 };
+
+/** A unique index does not hold up a mirror. Changes arrive one by one, so two keys may share a value for a moment. */
+const isCheckedAtSource = ({ kind }: TransactionOperation, { mirror, indexes }: MapBucket): boolean =>
+  mirror !== undefined && kind === OperationKind.Put && indexes?.some(isKeptUnique) === true;
+
 export class StepJudge {
   constructor(private readonly parts: StepJudgeParts) {}
 
@@ -101,11 +110,15 @@ export class StepJudge {
     let isChanged = false;
     for (const one of [...step.thenDo, ...step.elseDo]) {
       const { bucketId, key, value, ttlMs, kind } = one;
-      const bucket = this.parts.maps.bucket(bucketId) as MapBucket;
+      const bucket = inForce(this.parts.maps.bucket(bucketId) as MapBucket);
       const size = faultOfSize({ key, value, expectedValue: emptyBytes }, bucket, this.parts.options.limits);
       if (size !== undefined) return errorResult(requestId, 'TOO_LARGE', size);
       if (bucket.mirror !== undefined && kind !== OperationKind.Get && !this.isOfMirror(step)) {
         return errorResult(requestId, 'BAD_REQUEST', followsWords(bucket));
+      }
+      if (isCheckedAtSource(one, bucket)) {
+        (one as Own<TransactionOperation>).isUnique = true;
+        isChanged = true;
       }
       const isToldTime = ttlMs === 0 && givesTime(kind) && bucket.ttlMs > 0;
       const isToldMore = kind === OperationKind.Append || (bucket.history ?? 0) > 1;

@@ -28,6 +28,7 @@ const connectorTo =
     return {
       read: (...args) => watcher.read(...args),
       readForSite: (...args) => watcher.readForSite(...args),
+      describe: (...args) => watcher.describe(...args),
       async close() {
         watcher.close();
         await keys.close();
@@ -59,7 +60,7 @@ export async function startServices(site: Site, node: SimNode): Promise<void> {
   startService(bus, client, { prefix: subjectPrefix, cluster, version: 'simulated', nodeId, clock, watches });
   if (site.source === undefined) return;
   const log = (fields: Readonly<Record<string, unknown>>, message: string): void => site.trace(nodeId, message, fields);
-  new MirrorKeeper({
+  host.mirrors = new MirrorKeeper({
     ...{ clock, random, nodeId, client, joined: joinedTokens },
     logger: { debug: log, info: log, warn: log, error: log },
     connect: connectorTo(site.source.network, life, random),

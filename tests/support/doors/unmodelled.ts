@@ -5,7 +5,18 @@ import { Kvm } from '../../../src/kvm/index.js';
 import { knownIn, misspelt, patienceMs, unknownOption } from './door.js';
 import type { Opened } from './run.js';
 
-export const watchFields = ['prefix', 'exact', 'since', 'timeoutMs', 'fresh', 'forSite', 'settled', 'beat', 'lineage'];
+export const watchFields = [
+  'prefix',
+  'exact',
+  'since',
+  'timeoutMs',
+  'fresh',
+  'forSite',
+  'settled',
+  'beat',
+  'lineage',
+  'describe',
+];
 export const watchHeaders = ['Kv-Exact', 'Kv-Since', 'Kv-Timeout', 'Kv-Fresh', 'Kv-Beat'];
 
 const login = 'user password token credentialsFile nkeySeedFile inboxPrefix tls';

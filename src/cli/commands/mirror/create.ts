@@ -1,49 +1,11 @@
 /** kvctl mirror create: a new bucket that follows one of another cluster. */
-import { afterEffect, isRingraftError, parseNatsAddress, RingraftError } from '../../../base/index.js';
-import type { RingraftClient } from '../../../client/index.js';
-import { askBuckets, orderBucket, shownBucket } from '../../../management/index.js';
-import { checkJoin, noteJoined } from '../../../mirror/index.js';
+import { shownBucket } from '../../../management/index.js';
+import { createMirror } from '../../../mirror/index.js';
 import { exitCodes, json, write } from '../../../terminal/index.js';
-import { type MergeKind, type Mirroring, mergeKinds, mirrorsBucket } from '../../../wire/index.js';
+import { type MergeKind, mergeKinds } from '../../../wire/index.js';
 import { type Command, optionalText, text } from '../../frame/command.js';
 import { nameArgument } from '../../parts/bucket-settings.js';
-
-/** The cluster map has it, and everybody may read that. */
-function checkOpenly(from: string): void {
-  const hasSecret = from.split(',').some((address) => {
-    const { password, token, user } = parseNatsAddress(address);
-    return password !== undefined || token !== undefined || user !== undefined;
-  });
-  if (!hasSecret) return;
-  const instead = 'name the cluster under "remotes" in the configuration of the nodes, and give that name';
-  throw new RingraftError('BAD_REQUEST', `--from has a password, which everybody could read: ${instead}`);
-}
-
-/** Where nodes note how far their mirrors are. */
-async function makeRoomForNotes(client: RingraftClient, timeoutMs: number): Promise<void> {
-  const { buckets } = await askBuckets(client, timeoutMs);
-  if (buckets.some(({ name }) => name === mirrorsBucket)) return;
-  try {
-    await orderBucket(client, { op: 'createBucket', name: mirrorsBucket }, timeoutMs);
-  } catch (error) {
-    if (!isRingraftError(error, 'CONFLICT')) throw error;
-  }
-}
-
-/** A leaderless bucket may have been written before: it goes on with what it has. */
-async function ordered(client: RingraftClient, wish: MirrorWish, timeoutMs: number) {
-  const { name, mirror, merge } = wish;
-  const { buckets } = await askBuckets(client, timeoutMs);
-  const known = buckets.find((bucket) => bucket.name === name);
-  if (known?.merging !== undefined) {
-    await checkJoin(client, known, mirror, buckets);
-    return orderBucket(client, { op: 'configureBucket', name, mirror, ...(merge && { merge }) }, timeoutMs);
-  }
-  const merging = merge && ({ mode: 'leaderless', merge } as const);
-  return orderBucket(client, { op: 'createBucket', name, mirror, ...merging }, timeoutMs);
-}
-
-type MirrorWish = { readonly name: string; readonly mirror: Mirroring; readonly merge: MergeKind | undefined };
+import { orderPartsOf } from '../../parts/mirrors.js';
 
 export const create: Command = {
   command: 'create <name>',
@@ -66,18 +28,10 @@ export const create: Command = {
     const name = text(args, 'name');
     const from = text(args, 'from');
     const bucket = optionalText(args, 'source') ?? name;
-    checkOpenly(from);
-    const { io, timeoutMs } = context;
-    const client = await context.connect();
-    await makeRoomForNotes(client, timeoutMs);
+    const { io } = context;
     const merge = optionalText(args, 'merge') as MergeKind | undefined;
-    const made = await ordered(client, { name, mirror: { from, bucket }, merge }, timeoutMs);
+    const made = await createMirror(await orderPartsOf(context), { name, mirror: { from, bucket }, merge });
     const isShared = made.bucket.merging !== undefined;
-    if (isShared) {
-      await noteJoined(client, made.bucket, { from, bucket }).catch((error: unknown) => {
-        throw afterEffect(error, `bucket ${name} follows ${from}`);
-      });
-    }
     const next = isShared
       ? `both sites may write it once that one follows this one, too: run there\n  kvctl mirror create ${bucket} --from <this cluster>${name === bucket ? '' : ` --source ${name}`}`
       : 'kvctl mirror status says how far it is';

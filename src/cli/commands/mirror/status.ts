@@ -49,6 +49,7 @@ export const status: Command = {
         ...(isShared(mirror) && { otherBehindMs: otherBehindMs(mirror, nowMs) ?? null }),
         ...{ changes: mirror.status?.changes ?? 0, node: mirror.status?.node ?? null },
         ...(mirror.status?.problem !== undefined && { problem: mirror.status.problem }),
+        ...(mirror.status?.isDiverged && { isDiverged: true }),
       }));
       await write(io.out, json({ cluster: context.cluster, mirrors: shown }));
       return exitCode;

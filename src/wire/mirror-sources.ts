@@ -1,0 +1,147 @@
+/**
+ * What a cluster reports about a bucket to its mirrors, and what a mirror stores of that report (docs/protocol.md, "Between sites").
+ * The decoders accept reports of later versions: they leave out what this version does not know.
+ */
+import { policyOf, policyWords } from './bounds.js';
+import { type BucketSettings, bucketLevels, bucketModes, type MapBucket } from './buckets.js';
+import { isObject } from './request-checks.js';
+import { isKeptUnique } from './unique.js';
+
+export type IndexRule = { readonly name: string; readonly on: string; readonly isUnique: boolean };
+
+type RuleName = 'mode' | 'defaultLevel' | 'ttlMs' | 'maxValueBytes' | 'maxBytes' | 'evict' | 'history' | 'announce';
+
+/** The settings and indexes that a promoted mirror takes over. A setting is absent where it has its default. */
+export type BucketRules = Partial<Pick<BucketSettings, RuleName>> & { readonly indexes: readonly IndexRule[] };
+
+/** A bucket name in a cluster, whichever address leads there. */
+export type BucketAddress = {
+  /** The identity of the cluster. */
+  readonly cluster: string;
+  readonly bucket: string;
+};
+
+/** What a mirror last found at the address that it follows. */
+export type SourceLink = {
+  /** Its source, then the source of that one, and so on. */
+  readonly upstream: readonly BucketAddress[];
+  /** Whether the source bucket existed. */
+  readonly exists: boolean;
+  /** By the wall clock of the mirror's cluster. */
+  readonly seenMs: number;
+};
+
+export type SourceDescription = {
+  /** The identity of the cluster. Absent below feature level 15, where some nodes may not flag leased keys either. */
+  readonly cluster?: string;
+  /** By the wall clock of that cluster. */
+  readonly nowMs: number;
+  /** Absent: there is no such bucket. */
+  readonly rules?: BucketRules;
+  /** Absent: the bucket is no mirror. `link` is absent until it has reached its own source. */
+  readonly follows?: { readonly from: string; readonly link?: SourceLink };
+};
+
+/** What the node that follows a mirror's source reports in its status. */
+export type FollowedMirror = {
+  readonly bucket: string;
+  /** The mirror has stopped until an operator decides. */
+  readonly isDiverged: boolean;
+  /** null: it never had all of its source. */
+  readonly behindMs: number | null;
+  readonly problem?: string;
+};
+
+/** `source` null: it is of release 0.2, or could not be reached, for which `problem` gives the reason. */
+export type InspectedSource = { readonly source: SourceDescription | null; readonly problem?: string };
+
+/** A longer chain of mirrors is cut off, and a cycle through it goes unnoticed. */
+export const maxUpstream = 16;
+
+type BucketName = Pick<MapBucket, 'id' | 'name'>;
+
+/** The prefix of a mirror's keys in `mirrorsBucket`. The id tells it from an earlier bucket of the same name. */
+export const notesPrefixOf = ({ id, name }: BucketName): string => `${name}.${id}`;
+
+/** A leaderless bucket can be given another source, so the key names the source. */
+export const linkKeyOf = (bucket: BucketName & Pick<MapBucket, 'mirror'>): string =>
+  `${notesPrefixOf(bucket)}/link/${bucket.mirror?.bucket}/${bucket.mirror?.from}`;
+
+export const rulesKeyOf = (bucket: BucketName): string => `${notesPrefixOf(bucket)}/rules`;
+
+const isAmount = (value: unknown, min = 1): value is number => Number.isSafeInteger(value) && (value as number) >= min;
+const objectsIn = (value: unknown) => (Array.isArray(value) ? value.filter(isObject) : []);
+
+function rulesIn(found: Readonly<Record<string, unknown>>, indexes: readonly IndexRule[]): BucketRules {
+  const { ttlMs, maxValueBytes, maxBytes, history } = found;
+  const mode = bucketModes.find((word) => word === found.mode && word !== 'consistent');
+  const defaultLevel = bucketLevels.find((word) => word === found.defaultLevel && word !== 'linearizable');
+  const evict = policyOf(policyWords.find((word) => word === found.evict));
+  return {
+    ...(mode && { mode }),
+    ...(defaultLevel && { defaultLevel }),
+    ...(isAmount(ttlMs) && { ttlMs }),
+    ...(isAmount(maxValueBytes) && { maxValueBytes }),
+    ...(isAmount(maxBytes) && { maxBytes, ...(evict && { evict }) }),
+    ...(isAmount(history, 2) && { history }),
+    ...(found.announce === true && { announce: true }),
+    indexes,
+  };
+}
+
+export const rulesOfBucket = (bucket: MapBucket): BucketRules =>
+  rulesIn(
+    bucket,
+    (bucket.indexes ?? []).map((index) => ({ name: index.name, on: index.on, isUnique: isKeptUnique(index) })),
+  );
+
+export function decodeRules(found: unknown): BucketRules | undefined {
+  if (!isObject(found)) return undefined;
+  const indexes = objectsIn(found.indexes).flatMap(({ name, on, isUnique }) =>
+    typeof name === 'string' && typeof on === 'string' ? [{ name, on, isUnique: isUnique === true }] : [],
+  );
+  return rulesIn(found, indexes);
+}
+
+export function decodeLink(found: unknown): SourceLink | undefined {
+  if (!isObject(found) || typeof found.seenMs !== 'number') return undefined;
+  const upstream = objectsIn(found.upstream).flatMap(({ cluster, bucket }) =>
+    typeof cluster === 'string' && typeof bucket === 'string' ? [{ cluster, bucket }] : [],
+  );
+  return { upstream: upstream.slice(0, maxUpstream), exists: found.exists === true, seenMs: found.seenMs };
+}
+
+export function decodeDescription(found: unknown): SourceDescription | undefined {
+  if (!isObject(found) || typeof found.nowMs !== 'number') return undefined;
+  const { cluster, nowMs, follows } = found;
+  const rules = decodeRules(found.rules);
+  const link = isObject(follows) ? decodeLink(follows.link) : undefined;
+  return {
+    ...(typeof cluster === 'string' && { cluster }),
+    nowMs,
+    ...(rules && { rules }),
+    ...(isObject(follows) && { follows: { from: String(follows.from), ...(link && { link }) } }),
+  };
+}
+
+/** The record under `rulesKeyOf`. */
+export type NotedRules = {
+  /** Those of the source, when it last had the history that the mirror follows. */
+  readonly source: BucketRules | undefined;
+  /** Those whose history and indexes the mirror was last given. What the source drops from them, the mirror drops. */
+  readonly adopted: BucketRules | undefined;
+};
+
+export function decodeNotedRules(found: unknown): NotedRules {
+  const { source, adopted } = isObject(found) ? found : {};
+  return { source: decodeRules(source), adopted: decodeRules(adopted) };
+}
+
+/** undefined: there are no bytes, or they are no JSON. */
+export function jsonOfNote(note: { readonly value: Buffer } | undefined): unknown {
+  try {
+    return note && JSON.parse(note.value.toString());
+  } catch {
+    return undefined;
+  }
+}

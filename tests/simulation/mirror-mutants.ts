@@ -1,0 +1,17 @@
+/** Mistakes that mirrors have had, switched on by name; see `mutants.ts`. Only a simulation with two clusters can find them. */
+import { Follower } from '../../src/mirror/follower.js';
+
+/** A key on a lease is copied without its lease, and is permanent once the mirror is promoted. */
+function keepsLeasedKeys(): void {
+  Follower.prototype.mirrored = (change) => change;
+}
+
+/** A source with another history is copied like one that has only forgotten old changes (valkey#579). */
+function followsDivergedSource(): void {
+  Follower.prototype.mustStop = () => false;
+}
+
+export const mirrorMutants = {
+  'mirror-keeps-leased-keys': keepsLeasedKeys,
+  'mirror-follows-diverged-source': followsDivergedSource,
+} as const;

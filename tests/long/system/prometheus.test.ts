@@ -13,7 +13,9 @@ import { kvctlPath, type RunResult, runProgram } from '../../support/cluster.js'
 import { hangGuardMs } from '../../support/hang-guard.js';
 import { type KvctlOptions, kvctl as runKvctl } from '../../support/kvctl.js';
 import { startKvctlServer } from '../../support/kvctl-server.js';
+import { Link } from '../../support/link.js';
 import { findProgram, Prometheus } from '../../support/prometheus.js';
+import { readyCluster } from '../../support/ready-cluster.js';
 import { changeSilently } from '../../support/silent-change.js';
 import { until } from '../../support/until.js';
 
@@ -148,6 +150,17 @@ t.test('figures, alerts and dashboard on a cluster that comes to harm', { skip }
     return (await prometheus.firing()).has('RingraftReplicasDiffer');
   });
   await untilFired('RingraftReplicasDiffer');
+  const [first, second] = await Promise.all([1, 2].map(() => readyCluster(t, { nodes: 1, shards: 1 })));
+  const link = await Link.open();
+  t.teardown(() => link.close());
+  link.leadTo(first?.nats.url ?? '');
+  await works('mirror', 'create', 'copy', '--source', 'default', '--from', link.url);
+  await until('the mirror follows', async () => /follows/.test(await works('mirror', 'status')));
+  link.cut();
+  await untilFired('RingraftMirrorFailing');
+  link.leadTo(second?.nats.url ?? '');
+  link.heal();
+  await untilFired('RingraftMirrorDiverged');
   await works('fault', 'kill', 'n3', '--detach');
   await untilFired('RingraftNodeSilent', 'RingraftShardsShort');
   await works('fault', 'kill', 'n2', '--detach');

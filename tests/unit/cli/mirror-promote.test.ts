@@ -16,7 +16,7 @@ const bucket = {
 } as const;
 const map = aClusterMap([nodeId('n1')], [], { buckets: [bucket] });
 
-type Said = readonly [node: string, confirmed: number] | undefined;
+type Said = readonly [node: string, confirmed: number, copied?: number] | undefined;
 
 /** The last status stays. */
 async function promote(...statuses: Said[]) {
@@ -25,7 +25,8 @@ async function promote(...statuses: Said[]) {
   client.get = async () => {
     const said = statuses.length > 1 ? statuses.shift() : statuses[0];
     if (said === undefined) return undefined;
-    const status = { node: said[0], confirmed: said[1], saidMs: 1, wholeMs: 1, isCopying: false, changes: 0 };
+    const [node, confirmed, copied] = said;
+    const status = { node, confirmed, saidMs: 1, wholeMs: 1, isCopying: copied !== undefined, changes: copied ?? 0 };
     return { value: Buffer.from(encodeStatus(status)), revision: 1, consistency: 'linearizable', maybeStale: false };
   };
   return kvctl(['mirror', 'promote', 'carts', '--cluster', 'test'], { client, clock: hastyClock() });
@@ -45,4 +46,13 @@ test('a mirror is promoted though no node followed yet at first', async (t) => {
 
 test('what the next node confirmed before it was first seen does not count', async (t) => {
   t.not((await promote(['n1', 1], ['n2', 7], ['n2', 8])).code, 0);
+});
+
+test('a promotion waits for as long as the first copy advances', async (t) => {
+  const copying = Array.from({ length: 200 }, (_, changes): Said => ['n1', 0, changes]);
+  t.is((await promote(...copying, ['n1', 1], ['n1', 2])).code, 0);
+});
+
+test('a promotion gives up on a copy that stands still', async (t) => {
+  t.regex((await promote(['n1', 0, 5])).err, /does not say whether that is all/);
 });

@@ -1,0 +1,134 @@
+/**
+ * Goal: a follower keeps the mirror's data when the source diverges, also in the midst of a copy, and gets rid of leased keys that release 0.2 left.
+ * Method: a source of one page whose tokens name its history, and a target in memory. Each follower runs until it has caught up or stops.
+ */
+import test from '#ava';
+import { seededRandom } from '../../../src/base/index.js';
+import { Diverged, Follower, type MirroredChange, type MirroredPage } from '../../../src/mirror/follower.js';
+import { findLockKeys } from '../../../src/mirror/lock-keys.js';
+import { decodeProgress, encodeProgress, noProgress, type Progress } from '../../../src/mirror/progress.js';
+import { askForResync } from '../../../src/mirror/resync.js';
+
+class Target {
+  readonly shards = 1;
+  readonly data = new Map<string, number>();
+  private held: { progress: Progress | undefined; revision: number };
+  private revision = 1;
+
+  constructor(keys: readonly string[], progress: Partial<Progress> = {}) {
+    for (const key of keys) this.data.set(key, 1);
+    this.held = { progress: { ...noProgress, ...progress }, revision: 1 };
+  }
+
+  shardOf = () => 0;
+  progressOf = async () => this.held;
+
+  async write(_shard: number, revision: number, progress: Progress, changes: readonly MirroredChange[]) {
+    if (revision !== this.held.revision) return undefined;
+    this.held = { progress: decodeProgress(encodeProgress(progress)), revision: ++this.revision };
+    for (const { key, value } of changes) {
+      if (value === undefined) this.data.delete(key.toString());
+      else this.data.set(key.toString(), ++this.revision);
+    }
+    return this.held.revision;
+  }
+
+  async *keys() {
+    yield Array.from(this.data, ([key, revision]) => ({ key: Buffer.from(key), revision }));
+  }
+
+  get listed(): string {
+    return [...this.data.keys()].sort().join();
+  }
+}
+
+/** A key with a tag is leased. The token is the name of the history. */
+function pageOf(history: string, keys: readonly string[], since: string | undefined): MirroredPage {
+  const isReset = since !== undefined && since !== history;
+  const changes = (since === history ? [] : keys).map((key) => ({
+    ...{ key: Buffer.from(key), value: Buffer.from('v'), expiresAtMs: 0 },
+    ...(key.includes('{') && { isLeased: true as const }),
+  }));
+  const resetReason = since === 'expired' || since === 'replaced' ? since : 'diverged';
+  return {
+    changes,
+    since: history,
+    isCaughtUp: true,
+    isReset,
+    ...(isReset && { resetReason }),
+    flagsLeases: true,
+    asOfMs: 1,
+  };
+}
+
+async function follow(target: Target, history: string, keys: readonly string[]): Promise<'follows' | 'diverged'> {
+  const control = new AbortController();
+  let pages = 0;
+  const follower = new Follower({
+    random: seededRandom(1),
+    target,
+    open(begin) {
+      let since = begin;
+      const next = async () => {
+        const page = pageOf(history, keys, since);
+        since = page.since;
+        return page;
+      };
+      return { next, close() {} };
+    },
+    joined: (since) => since,
+    rest: async () => {},
+    onPage: () => void (++pages === 3 && control.abort()),
+  });
+  try {
+    await follower.run(control.signal);
+    return 'follows';
+  } catch (error) {
+    if (error instanceof Diverged) return 'diverged';
+    throw error;
+  }
+}
+
+for (const reason of ['expired', 'replaced']) {
+  test(`a reset for the reason ${reason} is followed`, async (t) => {
+    const target = new Target(['old'], { since: reason, omitsLeased: true });
+    t.deepEqual([await follow(target, 'first', ['new']), target.listed], ['follows', 'new']);
+  });
+}
+
+for (const [when, progress] of [
+  ['after a copy', { since: 'first' }],
+  ['before the first page of a copy is written', { anchor: 'first', isCopying: true }],
+  ['when the first page of a copy is written in part', { told: 'first', isCopying: true }],
+] as const) {
+  test(`a divergence ${when} stops every follower until a resync`, async (t) => {
+    const target = new Target(['old'], progress);
+    t.deepEqual([await follow(target, 'second', ['new']), target.listed], ['diverged', 'old']);
+    t.is(await follow(target, 'first', ['old']), 'diverged');
+    await askForResync(target);
+    t.deepEqual([await follow(target, 'second', ['new']), target.listed], ['follows', 'new']);
+    t.deepEqual([await follow(target, 'third', []), target.listed], ['diverged', 'new']);
+  });
+}
+
+test('a mirror that release 0.2 filled is copied once more, without its leased keys', async (t) => {
+  const keys = ['plain', '{job}/address'];
+  const target = new Target(keys, { since: 'first' });
+  t.deepEqual([await follow(target, 'first', keys), target.listed], ['follows', 'plain']);
+  const revision = target.data.get('plain');
+  await follow(target, 'first', keys);
+  t.is(target.data.get('plain'), revision);
+});
+
+test('the keys of locks are found by their names, and no others', async (t) => {
+  const id = '0123456789abcdef';
+  const ofLocks = [
+    `{a}/lock/${id}`,
+    `x{b}y/semaphore/q${id}`,
+    `{c}/election/${id}`,
+    `{a}/tickets/lock/${'0'.repeat(16)}-q${id}`,
+  ];
+  const others = [`a/lock/${id}`, '{a}/lock/mine', '{a}/leader', `{a}/lock/${id}/note`];
+  const found = await findLockKeys(new Target([...ofLocks, '{c}/leader', ...others]));
+  t.deepEqual(found.map(String), ['{c}/leader', ...ofLocks]);
+});

@@ -1,5 +1,6 @@
 export type { ChangePage, Watched, WatchedChange } from '../requests/index.js';
 export type { JetStreamEntry } from '../transport/index.js';
+export type { ResetReason } from '../wire/index.js';
 export {
   type Changes,
   type ChangesConnection,

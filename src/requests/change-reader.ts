@@ -125,6 +125,8 @@ export class ChangeReader {
 
   /** Values that had no room in the answer are read by themselves. */
   private async withValues(page: ChangePage): Promise<ChangePage> {
+    // After a reset the same revision may be another write.
+    if (page.isReset) this.ahead.clear();
     const isWhole = page.changes.every(({ op, value }) => op !== 'put' || value !== undefined);
     if (isWhole && this.ahead.size === 0) return page;
     const changes: WatchedChange[] = [];

@@ -58,6 +58,8 @@ export class Replica<Value, Key = string> implements Iterable<CopiedEntry<Value,
   private growing: Copies<Value, Key> | undefined = new Map();
   private readonly waiters = new Set<Waiter>();
   private isCaughtUp = false;
+  /** What is told anew is of another history, where a key may have another value under the same revision. */
+  private hasOtherRevisions = false;
   /** Some key had a time to live. */
   private hasMortals = false;
   private failure: { readonly error: unknown } | undefined;
@@ -89,7 +91,8 @@ export class Replica<Value, Key = string> implements Iterable<CopiedEntry<Value,
     }
   }
 
-  private take({ changes, isCaughtUp, isReset }: ReadPage): void {
+  private take({ changes, isCaughtUp, isReset, resetReason }: ReadPage): void {
+    this.hasOtherRevisions ||= resetReason === 'diverged' || resetReason === 'replaced';
     if (isReset) this.growing = new Map();
     for (const change of changes) this.apply(change);
     this.isCaughtUp = isCaughtUp;
@@ -99,6 +102,7 @@ export class Replica<Value, Key = string> implements Iterable<CopiedEntry<Value,
     this.copies = growing;
     this.growing = undefined;
     if (this.hasListener) this.tellDifference(before, growing);
+    this.hasOtherRevisions = false;
   }
 
   private apply(change: WatchedChange): void {
@@ -146,7 +150,7 @@ export class Replica<Value, Key = string> implements Iterable<CopiedEntry<Value,
     }
     for (const [name, copied] of now) {
       // Leaderless buckets have no revisions: any value may be another one.
-      if (copied.revision > 0 && before.get(name)?.revision === copied.revision) continue;
+      if (copied.revision > 0 && !this.hasOtherRevisions && before.get(name)?.revision === copied.revision) continue;
       this.tell(() => ({ type: 'put', ...copied.read(this.codecs.wrapping) }));
     }
   }

@@ -1,6 +1,7 @@
 /** The changes of a bucket as programs hear them: events with keys and values of their own types. */
 import { RingraftError } from '../base/index.js';
 import type { ChangePage, ChangeReader, Watched, WatchedChange } from '../requests/index.js';
+import type { ResetReason } from '../wire/index.js';
 import type { Codecs } from './codecs.js';
 import type { WatchOptions } from './options.js';
 import { WatchPosition } from './watch-position.js';
@@ -24,13 +25,15 @@ export type GoneEvent<Key = string> = {
   readonly revision: number;
 };
 
+type ResetEvent = { readonly type: 'reset'; readonly reason?: ResetReason };
+
 export type WatchEvent<Value, Key = string> =
   | PutEvent<Value, Key>
   | GoneEvent<Key>
   /** Everything there was is told. From here on events are changes. */
   | { readonly type: 'caughtUp' }
-  /** Forget what was told before: everything comes again, up to another `caughtUp`. */
-  | { readonly type: 'reset' };
+  /** Forget what was told before: everything comes again, up to another `caughtUp`. A node of release 0.2 gives no `reason`. */
+  | ResetEvent;
 
 /** Throws BAD_REQUEST for options that are wrong. */
 export function watchedOf<Key>(
@@ -45,7 +48,7 @@ export function watchedOf<Key>(
   return { bucket, prefix: only === undefined ? Buffer.alloc(0) : codecs.keyBytes(only), isExact: key !== undefined };
 }
 
-type Step = WatchedChange | { readonly op: 'caughtUp' | 'reset' };
+type Step = WatchedChange | ResetEvent | { readonly type: 'caughtUp' };
 
 /**
  * What `for await` goes through. It never ends by itself, and holds nothing while nobody waits for the next event.
@@ -123,15 +126,15 @@ export class Watch<Value, Key = string> implements AsyncIterableIterator<WatchEv
   private async read(): Promise<void> {
     try {
       const page = await this.reader.next();
-      const { isCaughtUp } = page;
+      const { isCaughtUp, resetReason: reason } = page;
       const isReset = page.isReset || (this.page === undefined && this.position.isRestart);
       if (isReset) this.isCaughtUp = false;
       const isNews = isCaughtUp && !this.isCaughtUp;
       if (isNews) this.isCaughtUp = true;
       this.steps = [
-        ...(isReset ? [{ op: 'reset' } as const] : []),
+        ...(isReset ? [{ type: 'reset', ...(reason && { reason }) } as const] : []),
         ...this.position.enter(page),
-        ...(isNews ? [{ op: 'caughtUp' } as const] : []),
+        ...(isNews ? [{ type: 'caughtUp' } as const] : []),
       ];
       this.at = 0;
       this.page = page;
@@ -147,7 +150,7 @@ export class Watch<Value, Key = string> implements AsyncIterableIterator<WatchEv
   private advance(step: Step): WatchEvent<Value, Key> {
     this.at++;
     try {
-      return 'key' in step ? eventOf(this.codecs, step) : { type: step.op };
+      return 'key' in step ? eventOf(this.codecs, step) : step;
     } catch (error) {
       if ('key' in step) this.position.pass(step);
       throw error;

@@ -5,7 +5,7 @@ import { Watcher } from '../../src/requests/index.js';
 import { Bucket } from '../../src/store/bucket.js';
 import { type Codec, text } from '../../src/store/codecs.js';
 import type { BusMessage, BusSubscription } from '../../src/transport/index.js';
-import { decodePublicRequest, encodePublicAnswer } from '../../src/wire/index.js';
+import { decodePublicRequest, encodePublicAnswer, type ResetReason } from '../../src/wire/index.js';
 import { LocalBus } from './local-bus.js';
 import { VirtualClock } from './virtual-clock.js';
 
@@ -23,6 +23,7 @@ export class WatchedKeys {
   private readonly listeners = new Set<() => void>();
   /** Tokens of another one are good for nothing. */
   generation = 1;
+  resetReason: ResetReason | undefined;
   private revision = 0;
 
   put(key: string, value: string, expiresAtMs?: number): void {
@@ -55,6 +56,14 @@ export class WatchedKeys {
   /** Whoever watches has to begin anew. */
   forget(): void {
     this.generation++;
+  }
+
+  /** All keys are gone, and revisions are given again. */
+  rollBack(): void {
+    this.changes.length = 0;
+    this.revision = 0;
+    this.resetReason = 'diverged';
+    this.forget();
   }
 
   /** Of each key the newest; in the beginning none that is gone. */
@@ -167,6 +176,7 @@ export class WatchNode {
         since: `${this.keys.generation}-${revision}`,
         caughtUp: isWhole,
         reset: isReset(),
+        resetReason: isReset() ? this.keys.resetReason : undefined,
       });
       this.bus.publish('client', replyTo, payload, { headers: { 'Content-Type': 'application/protobuf' } });
     };

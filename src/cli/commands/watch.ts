@@ -21,9 +21,13 @@ function watchedKeys(context: Context, args: Arguments): { readonly prefix: Buff
 }
 
 /** Runs the command for each change in turn; the exit code of the one that failed, else 0. */
-async function carryOut(context: Context, command: string, { changes, isReset }: ChangePage): Promise<number> {
+async function carryOut(
+  context: Context,
+  command: string,
+  { changes, isReset, resetReason }: ChangePage,
+): Promise<number> {
   for (const change of isReset ? [undefined, ...changes] : changes) {
-    const code = await runFor(context, command, change);
+    const code = await runFor(context, command, change, resetReason);
     if (code === exitCodes.ok) continue;
     const what = change === undefined ? 'reset' : `${change.op} ${inOneLine(context.keyText(change.key))}`;
     if (!context.signal.aborted) {
@@ -58,7 +62,7 @@ async function run(context: Context, args: Arguments): Promise<number> {
     if (isReset) isCaughtUp = false;
     const isNews = page.isCaughtUp && !isCaughtUp;
     isCaughtUp ||= page.isCaughtUp;
-    const before = isReset ? tellSign(context, 'reset') : '';
+    const before = isReset ? tellSign(context, 'reset', page.resetReason) : '';
     if (command === undefined) {
       warnOfLostBytes(context, page);
       await write(context.io.out, before + changes.map((change) => changeLine(context, change)).join(''));

@@ -2,7 +2,7 @@
 import { isUtf8 } from 'node:buffer';
 import { spawn } from 'node:child_process';
 import { constants } from 'node:os';
-import type { WatchedChange } from '../../connection/index.js';
+import type { ResetReason, WatchedChange } from '../../connection/index.js';
 import { exitCodes, unguarded } from '../../terminal/index.js';
 import type { Context } from '../frame/context.js';
 
@@ -13,18 +13,23 @@ function keyVariables(context: Context, key: Buffer): Record<string, string> {
 }
 
 /** A command that is run for a change may watch something itself. */
-const noVariables = { KV_KEY: undefined, KV_KEY_B64: undefined, KV_REVISION: undefined };
+const noVariables = { KV_KEY: undefined, KV_KEY_B64: undefined, KV_REVISION: undefined, KV_RESET_REASON: undefined };
 
 /** As a shell has it. */
 const codeOf = (code: number | null, signal: NodeJS.Signals | null): number =>
   code ?? 128 + (signal === null ? 0 : constants.signals[signal]);
 
-/** Its exit code. `undefined`: everything comes anew. */
-export function runFor(context: Context, command: string, change: WatchedChange | undefined): Promise<number> {
+/** Its exit code. `undefined`: everything comes anew, for that reason. */
+export function runFor(
+  context: Context,
+  command: string,
+  change: WatchedChange | undefined,
+  reason?: ResetReason,
+): Promise<number> {
   const { io, args } = context;
   const variables =
     change === undefined
-      ? { KV_OP: 'reset' }
+      ? { KV_OP: 'reset', KV_RESET_REASON: reason }
       : { ...keyVariables(context, change.key), KV_OP: change.op, KV_REVISION: String(change.revision) };
   const child = spawn(command, {
     shell: true,

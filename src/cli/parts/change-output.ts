@@ -1,5 +1,5 @@
 /** Changes of a watch in each form, a line each. Siblings have a line each, except in JSON. */
-import type { WatchedChange } from '../../connection/index.js';
+import type { ResetReason, WatchedChange } from '../../connection/index.js';
 import { inOneLine, jsonLine } from '../../terminal/index.js';
 import type { Context } from '../frame/context.js';
 import { keyFields, valueFields } from './key-options.js';
@@ -9,9 +9,12 @@ import { shownKey, shownRevision, shownValue } from './shown.js';
 /** Everything there was is told; or everything is told anew. */
 export type Sign = 'caughtUp' | 'reset';
 
-const signWords: Readonly<Record<Sign, string>> = {
-  caughtUp: 'that is all there is; changes follow, until Ctrl-C',
-  reset: 'nobody remembers what was removed since: forget what was told before, everything comes anew',
+const caughtUpWords = 'that is all there is; changes follow, until Ctrl-C';
+const resetCauses: Readonly<Record<ResetReason, string>> = {
+  expired: 'nobody remembers what was removed since',
+  replaced: 'the bucket was removed, and another one has its name',
+  diverged:
+    'the cluster does not have the history that was watched: it is another cluster, or was restored or rolled back',
 };
 
 const opWidth = 'expire'.length;
@@ -44,8 +47,9 @@ function textLine(context: Context, change: WatchedChange, value: Buffer): strin
 }
 
 /** For a program a line as well, for people words on standard error. */
-export function tellSign({ io, args }: Context, sign: Sign): string {
-  if (args.output === 'json') return jsonLine({ op: sign });
-  io.err.write(`kvctl: ${signWords[sign]}\n`);
+export function tellSign({ io, args }: Context, sign: Sign, reason?: ResetReason): string {
+  if (args.output === 'json') return jsonLine({ op: sign, ...(reason && { reason }) });
+  const resetWords = `${resetCauses[reason ?? 'expired']}: forget what was told before, everything comes anew`;
+  io.err.write(`kvctl: ${sign === 'reset' ? resetWords : caughtUpWords}\n`);
   return '';
 }

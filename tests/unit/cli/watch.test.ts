@@ -65,7 +65,7 @@ test('raw output goes on behind bytes that are not UTF-8, and a warning names th
 });
 
 test('for programs an object on each line, and the signs among them', async (t) => {
-  const anew = page('t4', [put('c', Buffer.from([0xff]), 9)], { isReset: true });
+  const anew = page('t4', [put('c', Buffer.from([0xff]), 9)], { isReset: true, resetReason: 'diverged' });
   const { out, err, asked } = await watched(['--key', 'k', '-o', 'json'], [...pages, anew]);
   t.deepEqual(
     out
@@ -78,7 +78,7 @@ test('for programs an object on each line, and the signs among them', async (t) 
       { op: 'caughtUp' },
       { op: 'del', key: 'a', revision: 7 },
       { op: 'expire', key: 'b\n', revision: 8 },
-      { op: 'reset' },
+      { op: 'reset', reason: 'diverged' },
       { op: 'put', key: 'c', valueB64: '/w==', revision: 9 },
       { op: 'caughtUp' },
     ],
@@ -105,13 +105,19 @@ test('--since-file goes on where the last one ended', async (t) => {
 });
 
 test('--exec runs for each change, in order; users text is in no command line', async (t) => {
-  const env = { ...namedServer, PATH: process.env.PATH as string, KV_KEY: 'of another watch' };
+  const env = {
+    ...namedServer,
+    PATH: process.env.PATH as string,
+    KV_KEY: 'of another watch',
+    KV_RESET_REASON: 'its reason',
+  };
   const key = '$(touch hurt); "`\'';
   const changes = [
     page('t1', [put(key, 'value\n', 5), put('with \0', 'z', 6), gone('del', 'a', 7)]),
-    page('t2', [put('d', 'last\n', 8)], { isReset: true }),
+    page('t2', [put('d', 'last\n', 8)], { isReset: true, resetReason: 'replaced' }),
   ];
-  const script = 'printf "%s|%s|%s|%s|%s|" "$KV_OP" "$KV_KEY" "$KV_KEY_B64" "$KV_REVISION" "$KV_BUCKET"; cat; echo';
+  const script =
+    'printf "%s|%s|%s|%s|%s|" "$KV_OP$KV_RESET_REASON" "$KV_KEY" "$KV_KEY_B64" "$KV_REVISION" "$KV_BUCKET"; cat; echo';
   const { out, code } = await watched(['-b', 'jobs', '--exec', script], changes, { env });
   t.deepEqual(
     out.split('\n').filter((line) => line !== ''),
@@ -119,7 +125,7 @@ test('--exec runs for each change, in order; users text is in no command line', 
       `put|${key}||5|jobs|value`,
       `put||${Buffer.from('with \0').toString('base64')}|6|jobs|z`,
       'del|a||7|jobs|',
-      'reset||||jobs|',
+      'resetreplaced||||jobs|',
       'put|d||8|jobs|last',
     ],
   );

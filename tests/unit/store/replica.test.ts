@@ -128,3 +128,16 @@ test('a key whose time is over is gone, also before the cluster says so', async 
   t.deepEqual([replica.has('a'), replica.has('b'), replica.size], [false, true, 1]);
   t.deepEqual(contents(replica), { b: '1' });
 });
+
+test('after a rollback onChange hears of a key that has another value under the same revision', async (t) => {
+  const { clock, keys, bucket, start } = watchedBucket();
+  start('n1');
+  keys.put('a', 'undone');
+  const changes: unknown[] = [];
+  const replica = bucket.replica({ onChange: (event) => changes.push(event) });
+  await clock.until(replica.ready);
+  keys.rollBack();
+  keys.put('a', 'new');
+  await clock.advance(100);
+  t.deepEqual(changes.slice(1), [{ type: 'put', key: 'a', value: 'new', revision: 1 }]);
+});

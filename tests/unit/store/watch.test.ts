@@ -359,3 +359,24 @@ test('a value that cannot be read ends the loop, and the next loop goes on behin
   await clock.advance(100);
   t.deepEqual([...first.events, ...second.events], ['a=1', 'c=3', 'caughtUp']);
 });
+
+test('a reset has its reason, and a long value of the old history hides no change of the new one', async (t) => {
+  const { clock, keys, bucket, start, long } = watchedBucket();
+  long.set('a', { value: Buffer.from('undone'), revision: 3, consistency: 'linearizable', maybeStale: false });
+  start('n1');
+  keys.putLong('a');
+  const events: Event[] = [];
+  const watch = bucket.watch();
+  const take = async (count: number): Promise<void> => {
+    for (let left = count; left > 0; left--) events.push((await clock.until(watch.next())).value as Event);
+  };
+  await take(2);
+  keys.rollBack();
+  keys.put('a', 'new');
+  await take(2);
+  t.deepEqual(events.slice(2), [
+    { type: 'reset', reason: 'diverged' },
+    { type: 'put', key: 'a', value: 'new', revision: 1 },
+  ]);
+  await watch.return?.();
+});

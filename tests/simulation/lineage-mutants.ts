@@ -1,0 +1,73 @@
+/** Mistakes in judging which history a watch token belongs to, switched on by name. `lineage-stories.ts` has a story that shows each. */
+import { SpanOpener } from '../../src/host/groups/span-opener.js';
+import { LostEvents } from '../../src/leaderless/watching/lost-events.js';
+import type { ShardFeed } from '../../src/watch/bucket-feed.js';
+import { IdentityJudge } from '../../src/watch/identity-judge.js';
+import { type Pages, Watches } from '../../src/watch/index.js';
+import { TokenProof } from '../../src/watch/token-proof.js';
+import { FailoverLog } from '../../src/wire/index.js';
+
+/** As in release 0.2: a token has a bucket id and revisions, and a reset for another id has no reason. */
+function tokenOfAnotherHistory(): void {
+  const { ask } = Watches.prototype;
+  // Watchers wait together only if their pages are the same object.
+  const released = new WeakMap<Pages, Pages>();
+  Watches.prototype.ask = function (this: Watches, question, asker) {
+    const pages = released.get(question.pages) ?? { begin: () => question.pages.begin() };
+    released.set(question.pages, pages);
+    ask.call(this, { ...question, pages }, asker);
+  };
+  IdentityJudge.prototype.verdictOf = () => 'own';
+}
+
+/** Any revision that the shard has reached counts as its own. */
+function revisionAlone(): void {
+  TokenProof.prototype.verdictOf = (shard, { revision }) => (revision > shard.revision ? 'ahead' : 'proven');
+}
+
+/** Terms recur after a rollback. */
+function termsForNumbers(): void {
+  SpanOpener.prototype.draw = (term) => term;
+}
+
+/** A shard that has a number goes on under it. */
+function numberKeptOverRestart(): void {
+  const { opened } = FailoverLog.prototype;
+  FailoverLog.prototype.opened = function (this: FailoverLog, number, revision) {
+    return this === FailoverLog.initial ? opened.call(this, number, revision) : this;
+  };
+}
+
+/** A token has the number of the shard's newest span, not that of its own revision. */
+function newestNumberInToken(): void {
+  TokenProof.prototype.numberAt = function (this: TokenProof, at) {
+    const { shards } = Reflect.get(this, 'parts') as { readonly shards: readonly ShardFeed[] };
+    return shards[at]?.failoverLog.numberAt(Number.MAX_SAFE_INTEGER);
+  };
+}
+
+/** A leaderless copy that lacks what a token has seen is always taken to lag. */
+function lostEventsOverlooked(): void {
+  LostEvents.prototype.areAmong = async () => false;
+}
+
+export const lineageMutants = {
+  'token-of-another-history': tokenOfAnotherHistory,
+  'revision-alone': revisionAlone,
+  'terms-for-numbers': termsForNumbers,
+  'number-kept-over-restart': numberKeptOverRestart,
+  'newest-number-in-token': newestNumberInToken,
+  'lost-events-overlooked': lostEventsOverlooked,
+} as const;
+
+/** Runs with the mutant, and takes it out again. */
+export async function withLineageMutant(name: keyof typeof lineageMutants, run: () => Promise<void>): Promise<void> {
+  const classes = [Watches, IdentityJudge, TokenProof, SpanOpener, FailoverLog, LostEvents];
+  const before = classes.map(({ prototype }) => [prototype, Object.getOwnPropertyDescriptors(prototype)] as const);
+  lineageMutants[name]();
+  try {
+    await run();
+  } finally {
+    for (const [prototype, methods] of before) Object.defineProperties(prototype, methods);
+  }
+}

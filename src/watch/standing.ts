@@ -303,9 +303,10 @@ export class Standing {
   /** The answer that `told` made, with a number for each shard. Throws NO_LEADER: the watcher then repeats its request. */
   async named(answer: WatchAnswer): Promise<WatchAnswer> {
     if (!this.lacksNumbers) return answer;
-    const silent = (await this.proof.learn(newestOf(this))).map((at) => this.shards[at]?.shardId);
-    if (silent.length === 0) return this.told(answer.isCaughtUp);
-    throw new RingraftError('NO_LEADER', `no node that leads shard ${silent.join(', ')} answers`);
+    await this.proof.learn(newestOf(this));
+    const named = this.told(answer.isCaughtUp);
+    if (!this.lacksNumbers) return named;
+    throw new RingraftError('NO_LEADER', 'the leader of a shard that was just read does not answer');
   }
 
   /** Judges the token's claims, and forgets the token where they fail. True: it is forgotten. See `TokenProof.judge`. */

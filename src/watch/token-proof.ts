@@ -119,11 +119,9 @@ export class TokenProof {
     return revision > shard.revision ? undefined : (shard.failoverLog.numberAt(revision) ?? 0);
   }
 
-  /** Asks the leaders for the revisions that have no number here. Gives the places that still have none. */
-  async learn(revisions: Revisions): Promise<readonly number[]> {
-    const lacking = (): number[] =>
-      [...revisions.keys()].filter((at) => this.numberAt(at, revisions[at] as number) === undefined);
-    await this.confirm(lacking(), true);
-    return lacking();
+  /** Asks the leaders for the revisions that have no number here. */
+  async learn(revisions: Revisions): Promise<void> {
+    const lacking = [...revisions.keys()].filter((at) => this.numberAt(at, revisions[at] as number) === undefined);
+    await this.confirm(lacking, true);
   }
 }

@@ -47,8 +47,9 @@ export class CatchingUp {
         );
       } catch (error) {
         const isLast = this.standing.leftMs === 0;
-        const { isNew, question, patience } = this.standing;
-        if (!isPassing(error) || (isLast && isNew && question.events.count === 0 && !patience.lacksLeader)) throw error;
+        const { isNew, isReset, question, patience } = this.standing;
+        if (!isPassing(error) || (isLast && isNew && !isReset && question.events.count === 0 && !patience.lacksLeader))
+          throw error;
         if (isLast) return false;
       }
       await this.standing.rest();

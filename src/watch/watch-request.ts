@@ -38,6 +38,8 @@ export class WatchRequest {
   private reaching: Promise<void> | undefined;
   /** Something of a shard is not known here, and its leader was not to be had. */
   private isWithoutLeader = false;
+  /** The last look at the news left a shard out. */
+  private hasSkippedShard = false;
   /** For values that have to be read. */
   private patientUntilMs = 0;
 
@@ -133,6 +135,8 @@ export class WatchRequest {
         const since = this.standing.since[at] as number;
         return feed.isHeard(shard) && shard.revision >= since && (this.standing.ahead[at] as number) <= since;
       });
+    // That shard became known, or proven, while the others were told.
+    if (isCurrent && this.hasSkippedShard) return 'look again';
     const { leftMs } = this.standing;
     const hasSomething = events.count > 0 || this.standing.isReset;
     if (isCurrent && (hasSomething || !this.standing.isTold)) return this.standing.told(true);
@@ -165,10 +169,12 @@ export class WatchRequest {
     const all: News[] = [];
     const forgotten: number[] = [];
     this.isWithoutLeader = false;
+    this.hasSkippedShard = false;
     for (const [at, shard] of this.standing.shards.entries()) {
       const since = this.standing.since[at] as number;
       // Another node was further, or nothing is known here yet.
       if (!shard.isKnown || shard.revision < (this.standing.ahead[at] as number) || !this.standing.proof.isProven(at)) {
+        this.hasSkippedShard = true;
         all.push({ revision: since, changes: [] });
         continue;
       }

@@ -1,0 +1,26 @@
+/** Goal: the stories of lineage notice each mistake that they are about. Method: a mutant is switched on, and its story must fail in that way. */
+import test from '#ava';
+import { type lineageMutants, withLineageMutant } from '../../simulation/lineage-mutants.js';
+import { type lineageStories, tellLineageStory } from '../../simulation/lineage-stories.js';
+
+const wrongData = /caught up with wrong data/;
+
+const cases: readonly (readonly [keyof typeof lineageMutants, keyof typeof lineageStories, RegExp])[] = [
+  ['token-of-another-history', 'foundedAnew', wrongData],
+  ['token-of-another-history', 'restoredIntoNewCluster', wrongData],
+  ['token-of-another-history', 'rolledBack', /never catches up/],
+  ['revision-alone', 'rolledBack', wrongData],
+  ['terms-for-numbers', 'rolledBack', wrongData],
+  ['number-kept-over-restart', 'rolledBack', wrongData],
+  ['newest-number-in-token', 'intact', /reset as \[diverged/],
+  ['lost-events-overlooked', 'rolledBack', /reset as \[\] instead of \[diverged\]/],
+];
+
+for (const [mutant, story, message] of cases) {
+  test.serial(`${mutant} fails the story ${story}`, async (t) => {
+    await t.throwsAsync(
+      withLineageMutant(mutant, () => tellLineageStory(story, 1)),
+      { message },
+    );
+  });
+}

@@ -56,6 +56,8 @@ export class Network {
   watch: (passage: Passage) => boolean = () => true;
   /** Whether the weather may deliver a message with this subject twice. */
   mayDouble: (subject: string) => boolean = () => true;
+  /** What clients are told of the servers; undefined: nothing. */
+  hasSingleServer: boolean | undefined;
   /** What a message takes beyond the usual, one way. */
   distanceMs: (from: string, to: string) => number = () => 0;
   readonly counts = { messages: 0, lost: 0, doubled: 0, reordered: 0, refused: 0, damaged: 0 };
@@ -212,6 +214,7 @@ export class Network {
 /** The bus of one process. */
 export class Endpoint implements Bus {
   readonly maxPayloadBytes = 64 * 1024;
+  readonly hasSingleServer?: boolean;
   connected = true;
   /** The process died with what it had sent still in its own buffers. */
   lostUnsent = false;
@@ -221,7 +224,9 @@ export class Endpoint implements Bus {
     private readonly network: Network,
     readonly name: string,
     readonly life: Life,
-  ) {}
+  ) {
+    if (network.hasSingleServer !== undefined) this.hasSingleServer = network.hasSingleServer;
+  }
 
   subscribe(
     lane: Lane,

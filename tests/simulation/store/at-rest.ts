@@ -107,8 +107,9 @@ export class AtRest {
   untilLeasedKeysGo(): Promise<void> {
     const findLeft = (): string | undefined => {
       for (const site of this.sites) {
+        const mustGo = (key: string): boolean => (site.keepsLeasedKeys ? key.startsWith('{job}') : isLeased(key));
         for (const { bucket, truth } of site.eras.all) {
-          const key = bucket.mirror === undefined ? truth.liveKeys.find(isLeased) : undefined;
+          const key = bucket.mirror === undefined ? truth.liveKeys.find(mustGo) : undefined;
           if (key !== undefined) return `${key} in ${site.name}/${bucket.name} outlives its lease`;
         }
       }
@@ -120,11 +121,15 @@ export class AtRest {
   /** Replicas hold the same bytes, and their tables agree with them. */
   async judgeStates(): Promise<void> {
     const { world } = this.run;
-    const quietMs = (): number => world.nowMs - Math.max(...this.sites.map(({ changedMs }) => changedMs));
-    do {
+    const positions = (): string =>
+      this.sites.map(({ cluster }) => cluster.map.shards.map(({ id }) => cluster.checks.committedIndex(id))).join();
+    // Keys go on expiring, and each replica's engine shows an entry a little later.
+    for (let before = ''; before !== positions(); ) {
       await this.untilClustersRest();
+      before = positions();
       await world.runUntil(world.nowMs + 2 * engineDelayMs);
-    } while (quietMs() < 2 * engineDelayMs || this.sites.some(({ cluster }) => cluster.whatIsLeft() !== undefined));
+      if (this.sites.some(({ cluster }) => cluster.whatIsLeft() !== undefined)) before = '';
+    }
     for (const { cluster } of this.sites) {
       cluster.compareStates();
       for (const node of cluster.members) {

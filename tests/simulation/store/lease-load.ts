@@ -1,7 +1,8 @@
 /**
  * Locks, and keys on leases, in the shared buckets:
  *
- * 1. At most one client is sure of a lock, unless the operator took a holder's key away: by deleting it, or with its bucket or cluster.
+ * 1. At most one client is sure of a lock, unless the operator took a holder's key away: by deleting it, or by removing its
+ *    bucket or losing its cluster. A restore over the bucket is no excuse.
  * 2. Such a holder is told within its TTL.
  * 3. Fencing numbers rise within a timeline.
  *
@@ -12,6 +13,7 @@ import { type Held, KeptLease, type LockParts, lock } from '../../../src/locks/i
 import type { ChangePage, Watched } from '../../../src/requests/index.js';
 import { lockPartsOf } from '../../../src/store/locks.js';
 import { Violation } from '../checks.js';
+import type { Era } from './eras.js';
 import type { Program } from './program.js';
 import { Call } from './reads.js';
 import type { Run } from './run.js';
@@ -28,6 +30,8 @@ type Holder = {
   readonly call: Call;
   readonly held: Held;
   readonly key: string;
+  /** The bucket in which it took its place. undefined: that is gone. */
+  readonly era: Era | undefined;
   /** When its key was last seen in a bucket that clients can reach. */
   presentMs: number;
 };
@@ -43,7 +47,6 @@ export class LeaseLoad {
   private holders: Holder[] = [];
   private readonly fencing = new Map<Timeline, Map<string, number>>();
   private sessions = 0;
-  held = 0;
 
   constructor(private readonly run: Run) {}
 
@@ -67,7 +70,8 @@ export class LeaseLoad {
       signal: this.ending.signal,
     });
     const { name: key } = Reflect.get(held, 'lease') as KeptLease;
-    if (held.isHeld) this.take({ program, call, held, key, presentMs: this.run.world.nowMs });
+    const era = program.site.eras.reachable(bucket).find(({ truth }) => truth.versionsOf(key)[0]?.isRestored === false);
+    if (held.isHeld) this.take({ program, call, held, key, era, presentMs: this.run.world.nowMs });
     await this.keep(program, program.pick([100, 1000, 4000]), () => held.isHeld);
     await held.release();
   }
@@ -76,27 +80,31 @@ export class LeaseLoad {
     return !program.life.isDead && held.isHeld;
   }
 
-  private wasRobbed({ call, key }: Holder): boolean {
-    return call.era === undefined || call.site.deletedKeys.has(key);
+  /** Whether both could be sure without a fault of the product. */
+  private mayOverlap(holder: Holder, rival: Holder): boolean {
+    const { site } = holder.call;
+    if ([holder, rival].some(({ key }) => site.deletedKeys.has(key))) return true;
+    // A leader whose clock runs fast ends the lease early.
+    if (site.hasClockDrifted && this.run.world.nowMs - rival.presentMs <= driftMs + lookEveryMs) return true;
+    const [era, other] = [holder.era, rival.era];
+    if (era === undefined || other === undefined || era.timeline !== other.timeline) return true;
+    return era !== other && era.bucket.replaces?.includes(other.bucket.id) !== true;
   }
 
   private take(holder: Holder): void {
-    const { call, held, program } = holder;
+    const { call, held, program, era } = holder;
     const { site, bucket } = call;
     site.trace(program.name, 'holds the lock', { bucket, key: holder.key, fencing: held.fencing });
     const rivals = this.holders.filter((other) => other.call.site === site && other.call.bucket === bucket);
+    const rival = rivals.find((other) => this.isSure(other) && !this.mayOverlap(holder, other));
+    if (rival !== undefined) throw new Violation('lock', `${program.name} got the lock in ${bucket} while ${rival.program.name} was sure of it`);
     this.holders.push(holder);
-    this.held++;
     this.run.effects.note('lock', bucket);
-    if (this.wasRobbed(holder)) return;
-    const rival = rivals.find((other) => this.isSure(other) && !this.wasRobbed(other));
-    // A leader whose clock runs fast ends the lease early.
-    const isEarly = rival !== undefined && (!site.hasClockDrifted || this.run.world.nowMs - rival.presentMs > driftMs);
-    call.judge('lock', () => (isEarly ? `it got the lock while ${rival.program.name} was sure of it` : undefined));
-    const numbers = this.fencing.get(site.timeline) ?? new Map<string, number>();
+    if (!site.eras.isCurrent(era) || site.deletedKeys.has(holder.key)) return;
+    const numbers = this.fencing.get(era.timeline) ?? new Map<string, number>();
     const last = numbers.get(bucket) ?? 0;
-    call.judge('fencing', () => (held.fencing > last ? undefined : `${held.fencing} came after ${last}`));
-    this.fencing.set(site.timeline, numbers.set(bucket, held.fencing));
+    if (held.fencing <= last) throw new Violation('fencing', `${program.name} got ${held.fencing} in ${bucket} after ${last}`);
+    this.fencing.set(era.timeline, numbers.set(bucket, held.fencing));
   }
 
   /** Call every `lookEveryMs`. */

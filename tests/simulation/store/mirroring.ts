@@ -5,29 +5,37 @@
  * 2. When it says that it has everything up to a moment, it has.
  * 3. It never gives up the last copy of a value: one that its source lost in a rollback or with its cluster. Only `resync` allows that.
  */
-import { isRingraftError } from '../../../src/base/index.js';
-import { askBucket, askMap, orderBucket } from '../../../src/management/index.js';
-import { ClusterTarget, decodeStatus, endMirror, type MirrorStatus } from '../../../src/mirror/index.js';
-import { mirrorsBucket } from '../../../src/wire/index.js';
+import { RingraftError } from '../../../src/base/index.js';
+import { askBucket } from '../../../src/management/index.js';
+import { createMirror, decodeStatus, isMirror, type MirroredBucket, type MirrorOrderParts, promoteMirror, resyncMirror, type MirrorStatus } from '../../../src/mirror/index.js';
+import type { MapBucket } from '../../../src/wire/index.js';
 import { Violation } from '../checks.js';
 import { wallStartMs } from '../life.js';
 import type { AtRest } from './at-rest.js';
 import type { Era } from './eras.js';
 import { clusterName } from './node-services.js';
 import { command } from './operator.js';
-import { mayHaveExpired, wrongListing } from './reads.js';
+import { Call, type Moment, mayHaveExpired, wrongListing } from './reads.js';
 import type { Run } from './run.js';
 import { orderTimeoutMs, type Site } from './site.js';
 import { type BucketTruth, describe, isLeased, type Timeline, type Version } from './truth.js';
 
 const name = 'a';
+/** A mirror asks its source every two seconds. */
+const settleMs = 4000;
 
 export class Mirroring {
   status: MirrorStatus | undefined;
   /** World time up to which the mirror was last found whole. */
   wholeMs = 0;
-  /** The number of the source's timelines when the operator last allowed the mirror to start over. */
-  private resyncedAt = 1;
+  /** The operator allowed it to start over, and it has not been whole since this time. */
+  private resyncedMs = Number.NEGATIVE_INFINITY;
+  private hasPromotionBegun = false;
+  private reportedMs = 0;
+  /** World time of its last change as a mirror. */
+  private followedMs = 0;
+  /** Its source may have diverged while it was unprotected. */
+  private mayBeWrong = false;
 
   constructor(
     private readonly run: Run,
@@ -43,53 +51,78 @@ export class Mirroring {
     return era?.bucket.mirror === undefined ? undefined : era;
   }
 
-  get mayHaveDiverged(): boolean {
-    return this.source.timelines.length > 1;
+  private order<T>(work: (parts: MirrorOrderParts, bucket: MirroredBucket) => Promise<T>): Promise<T> {
+    return command(this.site, async (parts) => {
+      const { bucket } = await askBucket(parts.client, clusterName, name, orderTimeoutMs);
+      if (!isMirror(bucket)) throw new RingraftError('BAD_REQUEST', 'it is promoted already');
+      return work({ ...parts, timeoutMs: orderTimeoutMs }, bucket);
+    });
   }
 
   async mirror(): Promise<boolean> {
-    await command(this.site, async ({ client }) => {
-      await orderBucket(client, { op: 'createBucket', name: mirrorsBucket }, orderTimeoutMs).catch((error: unknown) => {
-        if (!isRingraftError(error, 'CONFLICT')) throw error;
-      });
-      await orderBucket(client, { op: 'createBucket', name, mirror: { from: 'first', bucket: name } }, orderTimeoutMs);
-    });
+    const wish = { name, mirror: { from: 'first', bucket: name } };
+    await command(this.site, (parts) => createMirror({ ...parts, timeoutMs: orderTimeoutMs }, wish));
     return true;
   }
 
-  async promote(): Promise<boolean> {
-    if (this.following === undefined) return false;
-    await command(this.site, async ({ client, clock }) => {
-      const { bucket } = await askBucket(client, clusterName, name, orderTimeoutMs);
-      await endMirror(new ClusterTarget({ clock, client, bucket, map: await askMap(client, orderTimeoutMs) }));
-      await orderBucket(client, { op: 'configureBucket', name, mirror: null }, orderTimeoutMs);
+  async promote(isForced = this.run.world.chance(0.7)): Promise<boolean> {
+    const { source, site, run, following } = this;
+    if (following === undefined) return false;
+    this.hasPromotionBegun = true;
+    const call = new Call(source, name, 'a promotion');
+    const settingsBefore = call.era?.truth.settings.length ?? 0;
+    // A mirror of the last release cannot tell leased keys from others, except those of locks.
+    site.keepsLeasedKeys ||= !this.isProtected;
+    const { isWhole, rules } = await this.order((parts, bucket) => promoteMirror(parts, bucket, { isForced }));
+    if (run.isLoaded) run.effects.note('promotion', name);
+    if (!isWhole || !this.isProtected || this.mayBeWrong) return true;
+    call.judge('promotion', (moment) => this.wrongCopy(following, moment));
+    call.judge('promotion', ({ truth }) => {
+      const promoted = rulesOf(following.bucket);
+      const had = truth.settings.slice(settingsBefore - 1).map(rulesOf);
+      return had.includes(promoted) ? undefined : `it has ${promoted} from ${JSON.stringify(rules)}, the source ${had}`;
     });
-    if (this.run.isLoaded) this.run.effects.note('promotion', name);
     return true;
   }
 
   async resync(): Promise<boolean> {
-    return false;
+    if (this.following === undefined || this.status?.isDiverged !== true) return false;
+    this.resyncedMs = Number.POSITIVE_INFINITY;
+    try {
+      await this.order(resyncMirror);
+    } finally {
+      this.resyncedMs = this.run.world.nowMs + orderTimeoutMs;
+    }
+    return true;
   }
 
-  /** The mirror catches up, or says that it cannot and does so after `resync`. */
+  /** The mirror catches up, or says that its source has diverged and catches up after `resync`. */
   async judgeAtRest(atRest: AtRest): Promise<void> {
     if (this.following === undefined) return;
     const { nowMs } = this.run.world;
-    await atRest.until(
-      () => (this.wholeMs > nowMs ? undefined : `the mirror says ${JSON.stringify(this.status)}`),
-      30_000,
-    );
+    const unless = (isDone: boolean): string | undefined => (isDone ? undefined : `the mirror says ${JSON.stringify(this.status)}`);
+    // An interrupted promotion has ended it.
+    if (this.hasPromotionBegun) return;
+    await atRest.until(() => unless(this.wholeMs > nowMs || this.status?.isDiverged === true), 30_000);
+    await atRest.served('the mirror is resynchronised', () => this.resync());
+    await atRest.until(() => unless(this.wholeMs > nowMs), 30_000);
   }
 
   /** A mirror reports its state for ever, which keeps the cluster from resting. */
   async end(atRest: AtRest): Promise<void> {
-    await atRest.served('the mirror is promoted', () => this.promote());
+    await atRest.served('the mirror is promoted', () => this.promote(true));
+  }
+
+  /** Whether it has been whole since both clusters were upgraded. Tokens of the last release name no history. */
+  private get isProtected(): boolean {
+    const { source, site } = this;
+    return !source.wasUpgraded || this.wholeMs > Math.max(source.upgradedMs, site.upgradedMs) + settleMs;
   }
 
   private onChange(bucket: BucketTruth, key: string, version: Version): void {
     const era = this.following;
     if (era === undefined) return;
+    this.followedMs = version.appliedMs;
     if (bucket === era.truth) this.judgeChange(era, key, version);
     else if (key === `${name}.${era.bucket.id}/status` && version.value !== undefined) {
       this.status = decodeStatus(Buffer.from(version.value));
@@ -107,30 +140,39 @@ export class Mirroring {
     const { value: old } = before;
     if (old === undefined || !old.startsWith('{"id"') || isLeased(key) || mayHaveExpired(site, before)) return;
     const last = source.timelines.findLastIndex(({ values }) => values.has(old));
-    // Tokens of the last release name no history.
-    const isProtected = !source.wasUpgraded || this.wholeMs > source.upgradedMs;
-    if (last === source.timelines.length - 1 || last + 1 < this.resyncedAt || !isProtected) return;
+    if (last === source.timelines.length - 1 || this.wholeMs <= this.resyncedMs || !this.isProtected || this.mayBeWrong) return;
     if (source.timelines.some((timeline) => wasFollowedBy(timeline, key, old, value))) return;
     throw new Violation('mirror', `the last copy of ${key}, ${describe(before)}, became ${describe(version)}`);
   }
 
-  private judgeWhole({ truth }: Era, { wholeMs, isCopying }: MirrorStatus): void {
+  private judgeWhole(mirror: Era, { wholeMs, isCopying, isDiverged }: MirrorStatus): void {
     const { source, site } = this;
-    const fromMs = wholeMs - wallStartMs;
-    if (isCopying || fromMs <= this.wholeMs) return;
-    this.wholeMs = site.hasClockJumped ? site.world.nowMs - 2000 : fromMs;
+    if (isDiverged && source.timelines.length === 1) throw new Violation('mirror', 'an intact source is called diverged');
+    if (isCopying || wholeMs === 0 || wholeMs === this.reportedMs) return;
+    this.reportedMs = wholeMs;
+    const fromMs = site.hasClockJumped ? site.world.nowMs - settleMs : wholeMs - wallStartMs;
+    if (!this.isProtected && source.timelines.length > 1) this.mayBeWrong = true;
+    this.wholeMs = Math.max(this.wholeMs, fromMs);
     const era = source.eras.of(name);
-    if (era === undefined || era.settledMs > fromMs || site.hasClockJumped) return;
-    const found = new Map(
-      truth.liveKeys.flatMap((key) => {
-        const version = truth.newest(key);
-        return isLeased(key) || mayHaveExpired(site, version) ? [] : [[key, version.value as string] as const];
-      }),
-    );
-    const wrong = wrongListing({ site: source, truth: era.truth, fromMs }, found, (key) => !isLeased(key));
+    if (era === undefined || era.settledMs > fromMs || site.hasClockJumped || this.mayBeWrong) return;
+    const wrong = this.wrongCopy(mirror, { site: source, truth: era.truth, fromMs });
     site.judged++;
     if (wrong !== undefined) throw new Violation('mirror', `it says that it has everything: ${wrong}`);
   }
+
+  /** Clients' writes to a promoted mirror do not count. */
+  private wrongCopy({ truth }: Era, moment: Moment): string | undefined {
+    const found = new Map<string, string>();
+    for (const key of truth.keys.keys()) {
+      const version = truth.versionsOf(key).findLast(({ appliedMs }) => appliedMs <= this.followedMs);
+      if (version?.value !== undefined && !isLeased(key) && !mayHaveExpired(this.site, version)) found.set(key, version.value);
+    }
+    return wrongListing(moment, found, (key) => !isLeased(key));
+  }
+}
+
+function rulesOf({ ttlMs, history, maxBytes, evict, indexes = [] }: MapBucket): string {
+  return JSON.stringify({ ttlMs, history, maxBytes, evict, indexes: indexes.map(({ name }) => name) });
 }
 
 /** Whether the key went on from one value to the other in this timeline, or its bucket was replaced there. */

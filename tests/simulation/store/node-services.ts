@@ -5,6 +5,7 @@ import { MirrorKeeper, type MirrorKeeperParts, OtherSites } from '../../../src/m
 import { connectRequests, findCluster, Watcher } from '../../../src/requests/index.js';
 import { startService } from '../../../src/service/index.js';
 import { joinedTokens, Watches } from '../../../src/watch/index.js';
+import type { ClusterMap } from '../../../src/wire/index.js';
 import type { Life } from '../life.js';
 import type { Network } from '../network.js';
 import type { SimNode } from '../sim-node.js';
@@ -50,6 +51,7 @@ export async function startServices(site: Site, node: SimNode): Promise<void> {
     clock.after(50, () => void startServices(site, node));
     return;
   }
+  const map = (): ClusterMap => host.maps.current;
   host.transactionDoor = client.homeDoor;
   const watches = new Watches({
     ...{ bus, clock, cluster, nodeId, client, recentBytes: site.recentBytes },
@@ -57,14 +59,14 @@ export async function startServices(site: Site, node: SimNode): Promise<void> {
     otherSites: new OtherSites({ clock, client }),
   });
   host.onBuckets = () => watches.onMap();
-  startService(bus, client, { prefix: subjectPrefix, cluster, version: 'simulated', nodeId, clock, watches });
+  startService(bus, client, { prefix: subjectPrefix, cluster, version: 'simulated', nodeId, clock, watches, map });
   if (site.source === undefined) return;
   const log = (fields: Readonly<Record<string, unknown>>, message: string): void => site.trace(nodeId, message, fields);
   host.mirrors = new MirrorKeeper({
     ...{ clock, random, nodeId, client, joined: joinedTokens },
     logger: { debug: log, info: log, warn: log, error: log },
     connect: connectorTo(site.source.network, life, random),
-    map: () => host.maps.current,
+    map,
     leadsAt: (position) => host.homes.leaderOf(host.homes.shardAt(position)) === nodeId,
     sites: { settled: async () => undefined, hasSeen: () => false, forget: () => {} },
   });

@@ -16,7 +16,7 @@ import { mainBuckets, type Run, setBucket } from './run.js';
 import { orderTimeoutMs, type Site } from './site.js';
 
 /** The operator interrupts a command that takes longer. */
-const patienceMs = 8000;
+const patienceMs = 12_000;
 const bulkKeys = 1500;
 
 type Command = { readonly client: RingraftClient; readonly clock: Life['clock']; readonly signal: AbortSignal };

@@ -53,7 +53,6 @@ export function recordChanges(site: Site, store: Store): void {
       const bucket = timeline.bucket(bucketId);
       if (!bucket.record(key.toString('latin1'), version)) return;
       if (version.value !== undefined) timeline.values.add(version.value);
-      site.changedMs = world.nowMs;
       site.trace(site.name, 'applied', { bucketId, key: key.toString(), version: describe(version) });
       judge();
       site.onChange(bucket, key.toString(), version);

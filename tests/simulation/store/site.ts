@@ -53,10 +53,10 @@ export class Site {
   readonly injections: Injection[] = [];
   readonly recentBytes: number;
   cluster!: SimCluster;
+  /** A mirror was promoted that may have copied leased keys without their leases. */
+  keepsLeasedKeys = false;
   /** Operations that were held against the truth. */
   judged = 0;
-  /** World time of the last change that was applied. */
-  changedMs = 0;
   /** World time since which the feature level is the newest. */
   upgradedMs = Number.POSITIVE_INFINITY;
   onChange: (bucket: BucketTruth, key: string, version: Version) => void = () => {};
@@ -68,6 +68,7 @@ export class Site {
   constructor(private readonly parts: SiteParts) {
     ({ world: this.world, name: this.name, trace: this.trace, effects: this.effects, source: this.source } = parts);
     this.network = new Network(parts.world);
+    this.network.hasSingleServer = false;
     // NATS delivers at most once, and a plain request without a request id relies on that.
     this.network.mayDouble = (subject) => !subject.startsWith(`${subjectPrefix}.`);
     this.recentBytes = parts.world.pick([1000, 100_000]);

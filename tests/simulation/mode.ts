@@ -7,6 +7,7 @@ import type { MutantName } from './mutants.js';
 import type { RunOptions, RunResult } from './run.js';
 import { runSeed } from './simulation.js';
 import { isSplitMutant } from './split-mutants.js';
+import { isStoreMutant } from './store/mutants.js';
 import { runStoreSeed } from './store/simulation.js';
 import { isTransactionMutant } from './transaction-mutants.js';
 import { isWatchMutant } from './watch-mutants.js';
@@ -41,7 +42,8 @@ export async function checkSeed(seed: number, mode: Mode, twice: boolean): Promi
 
 /** The kind of simulation that reaches the code of a mutant. */
 export const modeOfMutant = (name: MutantName): Mode => ({
-  isCluster: isClusterMutant(name) || isSplitMutant(name),
+  ...(isStoreMutant(name) && { preset: {} }),
+  isCluster: isClusterMutant(name) || isSplitMutant(name) || isStoreMutant(name),
   hasSplits: isSplitMutant(name),
   isLeaderless: isLeaderlessMutant(name),
   isWatched: isWatchMutant(name),

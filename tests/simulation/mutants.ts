@@ -32,6 +32,7 @@ import { entriesLater } from './index-mutants.js';
 import { leaderlessMutants } from './leaderless-mutants.js';
 import { quorumMutants } from './quorum-mutants.js';
 import { splitMutants } from './split-mutants.js';
+import { storeMutants } from './store/mutants.js';
 import { transactionMutants } from './transaction-mutants.js';
 import { mergingWatchMutants, watchMutants } from './watch-mutants.js';
 
@@ -320,6 +321,7 @@ const mutants = {
   ...watchMutants,
   ...transactionMutants,
   ...mergingWatchMutants,
+  ...storeMutants,
 } as const;
 
 export type MutantName = keyof typeof mutants;

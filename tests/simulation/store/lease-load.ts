@@ -10,7 +10,6 @@
  */
 import { pause } from '../../../src/base/index.js';
 import { type Held, KeptLease, type LockParts, lock } from '../../../src/locks/index.js';
-import type { ChangePage, Watched } from '../../../src/requests/index.js';
 import { lockPartsOf } from '../../../src/store/locks.js';
 import { Violation } from '../checks.js';
 import type { Era } from './eras.js';
@@ -97,13 +96,18 @@ export class LeaseLoad {
     site.trace(program.name, 'holds the lock', { bucket, key: holder.key, fencing: held.fencing });
     const rivals = this.holders.filter((other) => other.call.site === site && other.call.bucket === bucket);
     const rival = rivals.find((other) => this.isSure(other) && !this.mayOverlap(holder, other));
-    if (rival !== undefined) throw new Violation('lock', `${program.name} got the lock in ${bucket} while ${rival.program.name} was sure of it`);
+    if (rival !== undefined)
+      throw new Violation(
+        'lock',
+        `${program.name} got the lock in ${bucket} while ${rival.program.name} was sure of it`,
+      );
     this.holders.push(holder);
     this.run.effects.note('lock', bucket);
     if (!site.eras.isCurrent(era) || site.deletedKeys.has(holder.key)) return;
     const numbers = this.fencing.get(era.timeline) ?? new Map<string, number>();
     const last = numbers.get(bucket) ?? 0;
-    if (held.fencing <= last) throw new Violation('fencing', `${program.name} got ${held.fencing} in ${bucket} after ${last}`);
+    if (held.fencing <= last)
+      throw new Violation('fencing', `${program.name} got ${held.fencing} in ${bucket} after ${last}`);
     this.fencing.set(era.timeline, numbers.set(bucket, held.fencing));
   }
 

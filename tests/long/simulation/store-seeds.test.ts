@@ -1,0 +1,62 @@
+/**
+ * Goal: the whole store passes a sample of seeds in which every pair of features meets, and its judges find known bugs. Method: `samples.ts`;
+ * each bug is switched on in a process of its own, with the features that bring it out soonest.
+ */
+import test from '#ava';
+import type { SeedResult } from '../../simulation/mode.js';
+import { runPool } from '../../simulation/pool.js';
+import { seedTimeoutMs, simulationSample } from '../../simulation/samples.js';
+import { type Feature, PairTable } from '../../simulation/store/features.js';
+import type { storeMutants } from '../../simulation/store/mutants.js';
+import { maxSeeds } from './mutant-search.js';
+
+function holesIn(results: readonly SeedResult[]): readonly string[] {
+  const table = new PairTable();
+  for (const { pairs = [] } of results) table.add(pairs);
+  return table.holes;
+}
+
+test.serial(
+  'all features hold together',
+  simulationSample(['--store'], {
+    seeds: 100,
+    // Few runs have thousands of keys.
+    coverage: { 'every pair of the usual features': (all) => holesIn(all).every((pair) => pair.includes('bulk')) },
+  }),
+);
+
+const bugs: Readonly<Record<keyof typeof storeMutants, readonly [on: readonly Feature[], checks: readonly string[]]>> =
+  {
+    'ttl-ends-leased-key': [
+      ['ttl', 'lock'],
+      ['lease', 'lock'],
+    ],
+    'restore-drops-leases': [
+      ['lease', 'restore-as'],
+      ['tables', 'lease', 'replicas'],
+    ],
+    'restore-gives-held-lock': [['lock', 'restore-replace'], ['lock']],
+    'mirror-keeps-leased-keys': [['lease', 'promotion'], ['lease']],
+    'mirror-follows-diverged-source': [['mirror', 'new-cluster'], ['mirror']],
+    'token-of-another-history': [
+      ['watch', 'new-cluster', 'rollback'],
+      ['watch', 'mirror'],
+    ],
+    'holder-ignores-its-key': [['lock'], ['lock']],
+  };
+
+for (const [mutant, [on, checks]] of Object.entries(bugs)) {
+  test.serial(`the bug "${mutant}" is found`, async (t) => {
+    t.timeout(seedTimeoutMs);
+    let found: SeedResult | undefined;
+    const onResult = (result: SeedResult): boolean => {
+      t.timeout(seedTimeoutMs);
+      if (checks.includes(result.failure?.check ?? '')) found = result;
+      return found === undefined;
+    };
+    const search = { from: 1, seeds: maxSeeds, checkEvery: 0, jobs: 1, onResult };
+    await runPool({ ...search, mode: { preset: { on } }, mutant: mutant as keyof typeof bugs });
+    t.not(found, undefined, `escaped ${maxSeeds} seeds`);
+    t.log(`seed ${found?.seed}: ${found?.failure?.message}`);
+  });
+}

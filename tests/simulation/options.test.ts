@@ -1,0 +1,38 @@
+/** Goal: `npm run sim` takes the old flags as presets of the whole store, and refuses a flag that cannot take effect. */
+import test from '#ava';
+import { parseOptions } from './options.js';
+import { Effects, features, PairTable } from './store/features.js';
+
+test('flags of single features are presets of --store', (t) => {
+  const { mode } = parseOptions(['--store', '--splits', '--watched', '--on', 'ttl', '--off', 'mirror']);
+  t.deepEqual(mode.preset, { on: ['ttl', 'split', 'watch'], off: ['mirror'] });
+  t.is(parseOptions(['--splits']).mode.preset, undefined);
+});
+
+test('a flag that cannot take effect is an error', (t) => {
+  const refused = {
+    '--cluster --watched': '--watched needs --store to run on whole nodes',
+    '--splits --residents': '--residents is not for whole nodes',
+    '--shared-since 2': '--shared-since needs --leaderless',
+    '--on ttl': '--on needs --store',
+    '--with join': 'the fault join needs --cluster',
+    '--most 5': '--most needs --mutants',
+    '--seed 1 --seeds 5': '--seeds does not go with --seed',
+    '--store --on tll': '--on: no feature is called tll',
+    '--store --on promotion --off mirror': 'promotion is switched on and off',
+  };
+  for (const [line, message] of Object.entries(refused)) t.throws(() => parseOptions(line.split(' ')), { message });
+});
+
+test('features of buckets meet only in the same bucket or its copy', (t) => {
+  const effects = new Effects();
+  effects.note('ttl', 'a');
+  effects.note('lock', 'a-copy');
+  effects.note('watch', 'b');
+  effects.noteForAll('split');
+  t.deepEqual(effects.pairs, ['lock + split', 'lock + ttl', 'split + ttl', 'split + watch']);
+  const table = new PairTable();
+  table.add(effects.pairs);
+  t.is(table.holes.length, (features.length * (features.length - 1)) / 2 - 4);
+  t.true(table.holes.includes('ttl + watch'));
+});

@@ -1,0 +1,20 @@
+/** Known bugs that show only where features meet, so that only the simulation of the whole store finds them; see `../mutants.ts`. */
+import { KeptLease } from '../../../src/locks/index.js';
+import { leaseMeetingMutants } from '../lease-mutants.js';
+import { lineageMutants } from '../lineage-mutants.js';
+import { mirrorMutants } from '../mirror-mutants.js';
+
+/** A holder renews its lease, and never looks at its key. */
+function holderIgnoresItsKey(): void {
+  Reflect.set(KeptLease.prototype, 'confirmKeys', async () => {});
+  KeptLease.prototype.checkOnChange = () => {};
+}
+
+export const storeMutants = {
+  ...leaseMeetingMutants,
+  ...mirrorMutants,
+  'token-of-another-history': lineageMutants['token-of-another-history'],
+  'holder-ignores-its-key': holderIgnoresItsKey,
+} as const;
+
+export const isStoreMutant = (name: string): boolean => Object.hasOwn(storeMutants, name);

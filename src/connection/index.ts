@@ -1,6 +1,5 @@
-export type { ChangePage, Watched, WatchedChange } from '../requests/index.js';
+export type { ChangePage, ResetReason, Watched, WatchedChange } from '../requests/index.js';
 export type { JetStreamEntry } from '../transport/index.js';
-export type { ResetReason } from '../wire/index.js';
 export {
   type Changes,
   type ChangesConnection,

@@ -1,3 +1,4 @@
+export type { ResetReason } from '../wire/index.js';
 export type { ChangeReader, ReadPage } from './change-reader.js';
 export { connectRequests } from './connect.js';
 export { findCluster } from './discovery.js';

@@ -1,4 +1,4 @@
-export type { ResetReason } from '../wire/index.js';
+export type { ResetReason } from '../requests/index.js';
 export type { BucketInfo, BucketSettings, IndexInfo, StoreAdministration } from './administration.js';
 export type { Bucket, Changed, Entry, History, ListedEntry, Members, Version } from './bucket.js';
 export { bytes, type Codec, json, text } from './codecs.js';

@@ -1,7 +1,6 @@
 /** The changes of a bucket as programs hear them: events with keys and values of their own types. */
 import { RingraftError } from '../base/index.js';
-import type { ChangePage, ChangeReader, Watched, WatchedChange } from '../requests/index.js';
-import type { ResetReason } from '../wire/index.js';
+import type { ChangePage, ChangeReader, ResetReason, Watched, WatchedChange } from '../requests/index.js';
 import type { Codecs } from './codecs.js';
 import type { WatchOptions } from './options.js';
 import { WatchPosition } from './watch-position.js';

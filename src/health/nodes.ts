@@ -1,4 +1,5 @@
 /** What is off with the nodes, by what they tell themselves and of each other, and what the manager says of them. Pure. */
+import type { NodeId } from '../base/index.js';
 import type { ClusterView } from '../wire/index.js';
 import { judgeCopies, waitingCopiesOf } from './copies.js';
 import { judgeRoom, judgeSpeed } from './disks.js';
@@ -14,10 +15,8 @@ function disagreements({ id, state }: SurveyedNode, view: ClusterView | undefine
   return [];
 }
 
-function judgeClock({ id, status }: SurveyedNode): readonly NodeFinding[] {
-  const errorMs = status?.counters.clockErrorMs ?? 0;
-  return errorMs === 0 ? [] : [{ type: 'clockWrong', severity: 'warning', node: id, errorMs }];
-}
+export const judgeClock = (node: NodeId, errorMs = 0): readonly NodeFinding[] =>
+  errorMs === 0 ? [] : [{ type: 'clockWrong', severity: 'warning', node, errorMs }];
 
 /** `view` undefined: no manager answers. */
 export const judgeNodes = (nodes: readonly SurveyedNode[], view: ClusterView | undefined): readonly NodeFinding[] => [
@@ -25,6 +24,6 @@ export const judgeNodes = (nodes: readonly SurveyedNode[], view: ClusterView | u
   ...nodes.flatMap(({ id, status }) => judgeRoom(id, status?.disk, status?.wal.isFull === true)),
   ...nodes.flatMap(({ id, status }) => judgeSpeed(id, status?.diskSpeed)),
   ...nodes.flatMap(({ id, status }) => judgeCopies(id, status && waitingCopiesOf(status))),
-  ...nodes.flatMap(judgeClock),
+  ...nodes.flatMap(({ id, status }) => judgeClock(id, status?.counters.clockErrorMs)),
   ...nodes.flatMap((node) => disagreements(node, view)),
 ];

@@ -1,6 +1,7 @@
 /** kvctl status: what runs, who leads, who lags. */
 import { highest, isRingraftError, type NodeId } from '../../base/index.js';
 import {
+  judgeClock,
   judgeCopies,
   judgeRoom,
   judgeSpeed,
@@ -38,6 +39,7 @@ type NodeRow = {
   readonly rebuilding: number;
   /** Its leaderless copies that wait. null: it does not run. */
   readonly waitingCopies: WaitingCopies | null;
+  readonly clockErrorMs?: number;
   /** Of the shards it leads, those whose replicas do not hold the same. */
   readonly differing: readonly Differing[];
   /** The mirrors whose sources it follows. Absent: there are none. */
@@ -71,6 +73,7 @@ async function nodeRow(context: Context, id: NodeId, pid: number | null): Promis
         .map(({ shardId, damage }) => ({ shardId, reason: damage })),
       rebuilding: status.shards.filter(({ role }) => role === 'damaged' || role === 'learner').length,
       waitingCopies: waitingCopiesOf(status),
+      ...(status.counters.clockErrorMs ? { clockErrorMs: status.counters.clockErrorMs } : {}),
       differing: leading.flatMap(({ shardId, difference }) => (difference ? [{ shardId, ...difference }] : [])),
       ...(status.mirrors && { mirrors: status.mirrors }),
     };
@@ -183,10 +186,11 @@ const mirrorLines = (nodes: readonly NodeRow[], colors: Colors): string =>
 
 function drawn({ cluster, leaderless, nodes, shards }: Found, withShards: boolean, colors: Colors): string {
   const led = `${shards.length - leaderless} of ${shards.length} shards have a leader`;
-  const findings = nodes.flatMap(({ id, diskSpeed, disk, waitingCopies }) => [
+  const findings = nodes.flatMap(({ id, diskSpeed, disk, waitingCopies, clockErrorMs }) => [
     ...judgeRoom(id, disk ?? undefined, false),
     ...judgeSpeed(id, diskSpeed ?? undefined),
     ...judgeCopies(id, waitingCopies ?? undefined),
+    ...judgeClock(id, clockErrorMs),
   ]);
   return [
     `cluster ${cluster}, ${led}\n`,

@@ -102,6 +102,7 @@ async function checkNoThirdSite(
 async function checkOtherSiteIsGone(
   { client }: MirrorOrderParts,
   map: ClusterMap,
+  own: BucketAddress,
   { name, mirror: former }: MapBucket,
   mirror: Mirroring,
   source: SourceDescription,
@@ -110,6 +111,8 @@ async function checkOtherSiteIsGone(
   const partner = await inspect(client, map, former);
   if (partner?.cluster === undefined || partner.follows === undefined || source.cluster === undefined) return;
   if (partner.cluster === source.cluster && former.bucket === mirror.bucket) return;
+  // The former site has joined another one since.
+  if (thirdSiteOf(own, former, partner) !== undefined) return;
   const joined = `bucket ${name} is joined with ${former.bucket} of ${former.from}`;
   throw refusal(`${joined}, and a leaderless bucket has no third site; end that first: kvctl mirror promote ${name}`);
 }
@@ -126,7 +129,7 @@ async function checkSource(
   const own = { cluster, bucket: name };
   const cycle = cycleOf(own, mirror, source);
   if (cycle !== undefined) throw refusal(cycle);
-  if (known?.merging !== undefined) await checkOtherSiteIsGone(parts, map, known, mirror, source);
+  if (known?.merging !== undefined) await checkOtherSiteIsGone(parts, map, own, known, mirror, source);
   if (isLeaderlessSource(source) && source.follows) await checkNoThirdSite(parts, map, own, mirror, source);
   return source;
 }

@@ -157,14 +157,14 @@ async function freeLocks(target: ClusterTarget, level: number): Promise<readonly
   else warnings.push('fencing numbers may be smaller here than they were at the source');
   if (progress.every(({ omitsLeased, isCopying }) => omitsLeased && !isCopying)) return warnings;
   await deleteLockKeys(target);
-  if (progress.every(({ omitsLeased }) => omitsLeased)) return warnings;
+  if (progress.every(({ omitsLeased, page }) => omitsLeased || page === 0)) return warnings;
   return [...warnings, unflaggedWords];
 }
 
 const unflaggedWords =
-  'the keys were not copied from a source that flags leases, as release 0.2 does not: the keys of locks were deleted, and other keys that were on a lease stay until they are deleted';
+  'keys were copied by or from release 0.2, which does not flag leases: the keys of locks were deleted, and other keys that were on a lease stay until they are deleted';
 const undescribedWords =
-  'the source never reported its TTL, history, quota and indexes, as release 0.2 does not: set them with kvctl bucket set and kvctl bucket index';
+  'the TTL, history, quota and indexes of the source are unknown, because it was never reached or a site runs release 0.2: set them with kvctl bucket set and kvctl bucket index';
 
 type Takeover = {
   readonly rules: BucketRules | undefined;

@@ -104,7 +104,7 @@ export class Batches {
     );
     const placeOf = (at: number): number => places[at] as number;
     try {
-      const next = await (hasGone ? buckets.after(found.name, found.id) : buckets.successorOf(found));
+      const next = await (hasGone ? buckets.after(found) : buckets.successorOf(found));
       if (next === undefined) return settled;
       const { build, optionsAt } = begin(next);
       const again = await this.allIn(
@@ -124,9 +124,15 @@ export class Batches {
   private async allIn<T>(
     bucket: MapBucket,
     count: number,
-    asked: BatchOf,
+    { build, optionsAt }: BatchOf,
     convert: (result: OperationResult, at: number) => T,
   ): Promise<Settled<T>[]> {
+    // Operations are built long after the bucket was looked up.
+    const buildIfPresent = (at: number): Operation => {
+      this.parts.buckets.checkHistory(bucket);
+      return build(at);
+    };
+    const asked = { build: buildIfPresent, optionsAt };
     const settled = await this.manyIn(bucket, count, asked, convert);
     if (settled.some((one) => !one.ok && isUnlookedFor(one.error))) await this.lookFor(settled, asked, convert);
     return settled;

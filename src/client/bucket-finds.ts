@@ -61,7 +61,7 @@ export class BucketFinds {
         return;
       } catch (error) {
         if (given > 0 || !isGone(error)) throw error;
-        found = await this.indexOf(name, asked, found.index);
+        found = await this.indexOf(name, asked, found);
       }
     }
   }
@@ -74,7 +74,7 @@ export class BucketFinds {
     const found = await this.indexOf(name, asked);
     const count = await this.countIn(found, options).catch(async (error: unknown) => {
       if (!isGone(error)) throw error;
-      return this.countIn(await this.indexOf(name, asked, found.index), options);
+      return this.countIn(await this.indexOf(name, asked, found), options);
     });
     return Math.min(count, limit);
   };
@@ -92,8 +92,8 @@ export class BucketFinds {
     if (typeof rank === 'number') return rank;
     // That a key is not among them is found out without a request to the index, which may have been dropped.
     if (rank === undefined) await this.parts.buckets.renew();
-    const current = await this.indexOf(name, asked, rank === undefined ? undefined : found.index);
-    return current.index.id === found.index.id ? undefined : this.rankIn(current, key, options);
+    const current = await this.indexOf(name, asked, rank === undefined ? undefined : found);
+    return this.isIndexOf(found, current.index) ? undefined : this.rankIn(current, key, options);
   };
 
   private async rankIn(found: Found, key: Key, options: FindOptions): Promise<number | undefined> {
@@ -145,8 +145,13 @@ export class BucketFinds {
     yield* this.parts.scans.read(bucket, part ?? restOf(places, options), limit, others, show, query);
   }
 
+  /** Ids of indexes recur in another history. */
+  private isIndexOf(found: Found | undefined, { id }: BucketIndex): boolean {
+    return found?.index.id === id && !this.parts.buckets.isLost(found.bucket);
+  }
+
   /** NOT_FOUND once a map that is new has no such index either. `gone`: that one was dropped. */
-  private async indexOf(name: string, asked: Asked, gone?: BucketIndex): Promise<Found> {
+  private async indexOf(name: string, asked: Asked, gone?: Found): Promise<Found> {
     // No node would see a request that is refused or that nothing can match, and say that the map at hand is out of date.
     const found = await this.knownIndex(name, asked, gone).catch((error: unknown) => {
       if (!isRingraftError(error, 'BAD_REQUEST')) throw error;
@@ -156,9 +161,9 @@ export class BucketFinds {
     return this.knownIndex(name, asked, gone);
   }
 
-  private async knownIndex(name: string, { index: wanted, conditions }: Asked, gone?: BucketIndex): Promise<Found> {
+  private async knownIndex(name: string, { index: wanted, conditions }: Asked, gone?: Found): Promise<Found> {
     const indexIn = ({ indexes = [] }: MapBucket): BucketIndex | undefined =>
-      indexes.find((index) => index.name === wanted && index.id !== gone?.id);
+      indexes.find((index) => index.name === wanted && !this.isIndexOf(gone, index));
     const isMeant = (each: MapBucket): boolean => each.merging !== undefined || indexIn(each) !== undefined;
     const bucket = await this.parts.buckets.find(name, isMeant);
     const index = indexIn(bucket);

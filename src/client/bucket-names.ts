@@ -2,10 +2,11 @@
  * What names of buckets stand for. A bucket may be created after this client's map, or removed and its name given to another
  * one; nodes asked for the map may be behind for a moment.
  */
-import { type BucketId, type Clock, isRingraftError, ownOptions, pause, RingraftError } from '../base/index.js';
+import { type Clock, isRingraftError, ownOptions, pause, RingraftError } from '../base/index.js';
 import type { MapBucket } from '../wire/index.js';
 import type { MapSource } from './map-source.js';
 import type { Method } from './methods.js';
+import { errorOfLostHistory } from './outcome.js';
 import type { RoutingTable } from './routing-table.js';
 import type { ReadOptions } from './types.js';
 
@@ -38,6 +39,20 @@ export class BucketNames {
     return this.parts.routes.bucket(bucket);
   }
 
+  isLost(bucket: MapBucket): boolean {
+    return this.parts.routes.isLost(bucket);
+  }
+
+  /** Whether two maps mean the same bucket. Ids recur in another history. */
+  isSame(earlier: MapBucket, later: MapBucket | undefined): boolean {
+    return later?.id === earlier.id && !this.isLost(earlier);
+  }
+
+  /** Throws NOT_FOUND if the bucket is of a history that is lost. */
+  checkHistory(bucket: MapBucket): void {
+    if (this.isLost(bucket)) throw errorOfLostHistory('no');
+  }
+
   /** One that is not what is meant may have been changed after the map at hand; it is given all the same where it stays so. */
   async find(bucket: string, isMeant: (found: MapBucket) => boolean = () => true): Promise<MapBucket> {
     const { maps, routes, clock, cluster, timeoutMs, checkOpen } = this.parts;
@@ -65,10 +80,10 @@ export class BucketNames {
   }
 
   /** The other bucket that a new map has under this one's name; undefined: there is no other. */
-  async successorOf({ name, id }: MapBucket): Promise<MapBucket | undefined> {
+  async successorOf(bucket: MapBucket): Promise<MapBucket | undefined> {
     await this.renew();
-    const next = this.known(name);
-    return next?.id === id ? undefined : next;
+    const next = this.known(bucket.name);
+    return this.isSame(bucket, next) ? undefined : next;
   }
 
   /** The client refuses a request because of the bucket's kind. The refusal stands unless the name has gone to another bucket. */
@@ -79,20 +94,20 @@ export class BucketNames {
   }
 
   /** What the name stands for after the bucket `gone`; undefined: nothing. */
-  async after(bucket: string, gone: BucketId): Promise<MapBucket | undefined> {
+  async after(gone: MapBucket): Promise<MapBucket | undefined> {
     const { maps, routes, clock, timeoutMs } = this.parts;
     for (const pauseMs of pausesMs) {
       await maps.fetch(timeoutMs);
-      const next = routes.bucket(bucket);
-      if (next?.id !== gone) return next;
+      const next = routes.bucket(gone.name);
+      if (!this.isSame(gone, next)) return next;
       await pause(clock, pauseMs);
     }
     return undefined;
   }
 
   /** A bucket is gone; where its name stands for another one by now that is the one that was meant. */
-  async again<T>({ name, id }: MapBucket, error: unknown, attempt: (next: MapBucket) => Promise<T>): Promise<T> {
-    const next = isGone(error) ? await this.after(name, id) : undefined;
+  async again<T>(bucket: MapBucket, error: unknown, attempt: (next: MapBucket) => Promise<T>): Promise<T> {
+    const next = isGone(error) ? await this.after(bucket) : undefined;
     if (next === undefined) throw error;
     return attempt(next);
   }

@@ -57,7 +57,7 @@ export class BucketScans {
         yield item;
       }
     } catch (error) {
-      const next = hasBegun || !isGone(error) ? undefined : await buckets.after(bucket, found.id);
+      const next = hasBegun || !isGone(error) ? undefined : await buckets.after(found);
       if (next === undefined) throw error;
       yield* this.read(next, bounds, limit, options, toScanItem);
     }
@@ -114,6 +114,7 @@ export class BucketScans {
         clock,
         random,
         onMapDoubted,
+        checkHistory: () => this.parts.buckets.checkHistory(bucket),
         addExpiries:
           options.withExpiry === true ? (pairs) => addExpiries((asked) => batch(name, asked), pairs) : undefined,
         level: isOne ? ConsistencyLevel.One : ConsistencyLevel.Default,

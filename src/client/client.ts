@@ -39,10 +39,12 @@ import { toPutResult } from './outcome.js';
 import { type OutcomeSink, PendingOperation } from './pending-operation.js';
 import { Presence } from './presence.js';
 import { isPlain, Reads } from './reads.js';
-import { ReplicaReads, replicaToken, SeenIndexes } from './replica-reads.js';
+import { ReplicaReads, replicaToken } from './replica-reads.js';
 import type { RoutingTable } from './routing-table.js';
+import { SeenIndexes } from './seen-indexes.js';
 import { SingleSink } from './sinks.js';
 import { nameTrace, type TraceSource } from './trace-source.js';
+import { type BoundSteps, bindSteps } from './transactions/bound-steps.js';
 import { Coordinator } from './transactions/coordinator.js';
 import { HomeDoor } from './transactions/home-door.js';
 import { Transactions } from './transactions/transactions.js';
@@ -60,8 +62,7 @@ import type {
   Settled,
   WriteOptions,
 } from './types.js';
-import { UniqueChecks } from './unique/checks.js';
-import { isUnlookedFor, UniqueWrites } from './unique/writes.js';
+import { isUnlookedFor } from './unique/writes.js';
 
 export const defaultTimeoutMs = 5000;
 const defaultMaxInFlight = 8192;
@@ -99,7 +100,7 @@ export class Client extends AdministeredClient implements RingraftClient {
   private readonly levels: LevelWait;
   private readonly oldValues: OldValues;
   private readonly transactions: Transactions;
-  private readonly unique: UniqueWrites;
+  private steps: BoundSteps;
   /** For the node of this process. */
   readonly homeDoor: HomeDoor;
   private readonly ending: Ending;
@@ -132,13 +133,9 @@ export class Client extends AdministeredClient implements RingraftClient {
     });
     this.administration = new Administration(options.cluster, inbox, clock, maps, clientId);
     const replicas = new ReplicaReads({
-      bus,
-      clock,
-      routes,
-      clientId,
-      door,
-      seen,
+      ...{ bus, clock, routes, clientId, door, seen },
       replySubject: (token) => inbox.subjectOf(token),
+      onMapOutdated: () => this.doubtMap(mapStaleMs),
       onMapDoubted: () => this.doubtMap(),
     });
     this.replicas = replicas;
@@ -151,30 +148,28 @@ export class Client extends AdministeredClient implements RingraftClient {
       pipeline: this.pipeline,
       reads: this.reads,
       pending: (operation, forMs, sink, at, isMerging) => this.pending(operation, forMs, sink, at, isMerging),
-      lookingFor: (operation, deadlineMs) => this.unique.write(operation, deadlineMs),
+      lookingFor: (operation, deadlineMs) => this.steps.unique.write(operation, deadlineMs),
     });
     const submit = levels.onceKnown('transactions', lead);
-    const coordinator = new Coordinator({ clock, random, routes, submit, newIdentity });
-    this.homeDoor = new HomeDoor(submit, coordinator);
-    this.ending = new Ending({ clock, coordinator, stop: () => this.stop(), bus: options.ownsBus ? bus : undefined });
+    this.homeDoor = new HomeDoor(submit, new Coordinator({ clock, random, routes, submit, newIdentity }));
+    const endings = () => this.steps.coordinator.endings;
+    this.ending = new Ending({ clock, endings, stop: () => this.stop(), bus: options.ownsBus ? bus : undefined });
     this.scans = new BucketScans({
       ...parts,
-      cluster,
-      buckets: this.buckets,
-      timeoutMs,
-      checkOpen,
-      presence,
+      ...{ cluster, buckets: this.buckets, timeoutMs, checkOpen, presence },
       onMapDoubted: () => this.doubtMap(),
       batch: (bucket, operations) => this.batch(bucket, operations),
     });
     const { buckets, scans } = this;
-    const checks = new UniqueChecks({ routes, scans, submit });
-    this.unique = new UniqueWrites({ clock, random, maps, routes, checks, coordinator });
-    this.transactions = new Transactions({
-      ...{ clock, random, submit, levels, routes, buckets, coordinator },
-      unique: this.unique,
-      timeoutMs,
-    });
+    const stepParts = { ...parts, levels, scans, lead, newIdentity };
+    this.steps = bindSteps(stepParts);
+    routes.onNewHistory = () => {
+      this.steps = bindSteps(stepParts);
+      seen.clear();
+      replicas.onNewHistory();
+      this.pipeline.onNewHistory();
+    };
+    this.transactions = new Transactions({ ...parts, levels, buckets, timeoutMs, steps: () => this.steps });
     const finds = new BucketFinds({ buckets, scans, checkOpen, get: (...asked) => this.get(...asked) });
     ({ find: this.find, findCount: this.findCount, findRank: this.findRank } = finds);
     inbox.handleResults((token, message) => {
@@ -220,6 +215,7 @@ export class Client extends AdministeredClient implements RingraftClient {
     value: Key,
     options: ReadOptions | WriteOptions,
   ): Promise<T> {
+    if (this.parts.routes.isLost(bucket)) return this.askOnceFound(method, bucket.name, key, value, options);
     if (bucket.merging !== undefined) return this.merging(bucket, method, key, value, options);
     const wrong = options === noOptions ? undefined : wrongOption(options, method.options.withLeader);
     if (wrong !== undefined || method.isOfLeaderless) {
@@ -261,6 +257,7 @@ export class Client extends AdministeredClient implements RingraftClient {
     options: WriteOptions,
   ): Promise<T> {
     await this.oldValues.untilKnown(options.timeoutMs ?? this.timeoutMs);
+    if (this.parts.routes.isLost(bucket)) return this.askIn(bucket, method, key, value, options);
     return this.writing(bucket, method, key, value, options);
   }
 
@@ -342,10 +339,13 @@ export class Client extends AdministeredClient implements RingraftClient {
     checkSize(operation, this.parts.bus.maxPayloadBytes);
     return new Promise<T>((resolve, reject) => {
       const fail = (error: Error, pending: PendingOperation): void => {
-        if (onGone !== undefined && isGone(error)) onGone(error).then(resolve, reject);
-        else if (isUnlookedFor(error))
-          this.unique.write(operation, pending.deadlineMs).then(convert).then(resolve, reject);
-        else reject(error);
+        const end = (last: unknown): void => {
+          if (onGone !== undefined && isGone(last)) onGone(last).then(resolve, reject);
+          else reject(last);
+        };
+        if (isUnlookedFor(error))
+          this.steps.unique.write(operation, pending.deadlineMs).then(convert).then(resolve, end);
+        else end(error);
       };
       this.pipeline.submit(this.pending(operation, timeoutMs, new SingleSink(convert, resolve, fail), 0, isMerging));
     });

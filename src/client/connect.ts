@@ -7,6 +7,7 @@ import { Client, defaultTimeoutMs } from './client.js';
 import { Inbox } from './inbox.js';
 import { MapSource } from './map-source.js';
 import { wrongConnectOption } from './options-taken.js';
+import { RollbackCheck } from './rollback-check.js';
 import { RoutingTable } from './routing-table.js';
 import type { ConnectOptions } from './types.js';
 
@@ -28,6 +29,8 @@ export async function connectClient(bus: Bus, options: ConnectOptions): Promise<
   try {
     const answer = await maps.fetch(options.timeoutMs ?? defaultTimeoutMs);
     const routes = new RoutingTable(answer, (token) => inbox.subjectOf(token));
+    const rollback = new RollbackCheck(inbox, routes);
+    routes.onOlderMap = () => void rollback.run();
     onAnswer = (newer) => routes.update(newer, clock.nowMs());
     options.door?.followBuckets?.((map) => onAnswer({ map, leaders: [] }));
     return new Client({ bus, inbox, maps, routes, clock, random: options.random ?? systemRandom }, options);

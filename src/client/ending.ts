@@ -8,7 +8,7 @@ const maxFinishMs = 300;
 
 export type EndingParts = {
   readonly clock: Clock;
-  readonly coordinator: Pick<Coordinator, 'endings'>;
+  readonly endings: () => Coordinator['endings'];
   /** What is under way ends, and nothing new begins. */
   readonly stop: () => void;
   /** undefined: somebody else closes it. */
@@ -31,15 +31,15 @@ export class Ending {
   }
 
   close(): Promise<void> {
-    this.closing ??= this.parts.coordinator.endings.size === 0 ? this.shutDown() : this.finish();
+    this.closing ??= this.parts.endings().size === 0 ? this.shutDown() : this.finish();
     return this.closing;
   }
 
   private async finish(): Promise<void> {
-    const { clock, coordinator } = this.parts;
+    const { clock, endings } = this.parts;
     this.isFinishing = true;
     const control = new AbortController();
-    void Promise.all(coordinator.endings).then(() => control.abort());
+    void Promise.all(endings()).then(() => control.abort());
     await pauseUnlessAborted(clock, maxFinishMs, control.signal);
     this.isFinishing = false;
     await this.shutDown();

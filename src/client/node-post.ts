@@ -3,13 +3,14 @@ import { type Clock, isRingraftError } from '../base/index.js';
 import type { Bus, NodeDoor } from '../transport/index.js';
 import { encodeOperationBatch, type Operation, type ResultBatch } from '../wire/index.js';
 import type { NodeLink } from './node-link.js';
+import type { RoutingTable } from './routing-table.js';
 
 export type NodePostParts = {
   readonly bus: Bus;
   readonly clock: Clock;
   /** latin1 of 8 random bytes. */
   readonly clientId: string;
-  readonly mapEpoch: () => number;
+  readonly routes: Pick<RoutingTable, 'map' | 'branches'>;
   /** Absent: there is no node in this process. */
   readonly door: NodeDoor | undefined;
 };
@@ -41,9 +42,16 @@ export class NodePost {
     replyTo: string,
     givenUpMs = Number.POSITIVE_INFINITY,
   ): void {
-    const { bus, clientId, mapEpoch, door } = this.parts;
+    const { bus, clientId, routes, door } = this.parts;
     const notAfterMs = givenUpMs === Number.POSITIVE_INFINITY ? 0 : this.wallAt(link, givenUpMs);
-    const batch = { clientId, ackedBelow, mapEpoch: mapEpoch(), operations, notAfterMs };
+    const batch = {
+      clientId,
+      ackedBelow,
+      mapEpoch: routes.map.epoch,
+      operations,
+      notAfterMs,
+      mapBranches: routes.branches,
+    };
     if (door !== undefined && this.isNear(link)) {
       this.near = link;
       door.take(batch, this.tell);

@@ -7,6 +7,7 @@
  * 3. There is no timer per operation: one sweep runs while anything is live or waiting.
  * 4. Whoever leads executes a write once, however often it is sent. Leaderless buckets do not know one again: there an increment that
  *    may have been executed is not sent again.
+ * 5. An operation is sent only under maps of the history in which it was submitted.
  */
 import { type Clock, type NodeId, type Random, RingraftError } from '../base/index.js';
 import type { Bus, BusMessage, NodeDoor } from '../transport/index.js';
@@ -17,10 +18,9 @@ import { BatchSender } from './batch-sender.js';
 import { LiveList } from './live-list.js';
 import { type NodeLink, silentMs } from './node-link.js';
 import { NodePost } from './node-post.js';
-import { errorOfAge, errorOfDeadline, errorOfResult, happenedSoFar, refusalOf } from './outcome.js';
+import { errorOfAge, errorOfDeadline, errorOfLostHistory, errorOfResult, happenedSoFar, refusalOf } from './outcome.js';
 import { OperationState, type PendingOperation, type Refusal } from './pending-operation.js';
 import type { Presence } from './presence.js';
-import type { SeenIndexes } from './replica-reads.js';
 import {
   attemptTimeoutMs,
   backOffMs,
@@ -33,6 +33,7 @@ import {
   waitingSweepIntervalMs,
 } from './retry-policy.js';
 import type { RoutingTable, ShardRoute } from './routing-table.js';
+import type { SeenIndexes } from './seen-indexes.js';
 import { SendPacing } from './send-pacing.js';
 import { SequenceWindow } from './sequence-window.js';
 import { WaitingLine } from './waiting-line.js';
@@ -55,7 +56,7 @@ export type PipelineParts = {
   readonly nearestFor: (read: PendingOperation, route: ShardRoute) => readonly NodeLink[];
   /** The map, or what it says of leaders, looks out of date. Called often; must be cheap. */
   readonly onMapDoubted: () => void;
-  /** A node has a newer map. Called often; must be cheap. */
+  /** A node has a map of another epoch. Called often; must be cheap. */
   readonly onMapOutdated: () => void;
 };
 
@@ -68,6 +69,8 @@ export class OperationPipeline {
   private readonly pacing: SendPacing;
   private readonly anyNode: AnyNode;
   private outgoing: PendingOperation[] = [];
+  /** Operations that were live when the history changed; undefined: it never has. */
+  private stranded: WeakSet<PendingOperation> | undefined;
   private sweepScheduled = false;
   private nextExpiryMs = 0;
   private closed = false;
@@ -80,7 +83,7 @@ export class OperationPipeline {
       for (const [half, whole] of halves) parts.seen.note(half, parts.seen.at(whole));
     };
     this.anyNode = new AnyNode(parts.routes, parts.door?.nodeId, parts.node);
-    const post = new NodePost({ ...parts, mapEpoch: () => parts.routes.map.epoch }, (link, batch) => {
+    const post = new NodePost(parts, (link, batch) => {
       if (this.closed) return;
       link.hear(parts.clock.nowMs());
       this.onResults(batch, link.lastHeardMs);
@@ -151,6 +154,10 @@ export class OperationPipeline {
     const isConnected = bus.isConnected('client');
     for (const pending of outgoing) {
       if (pending.state !== OperationState.Outgoing) continue;
+      if (this.stranded?.has(pending)) {
+        this.fail(pending, errorOfLostHistory(happenedSoFar(pending)));
+        continue;
+      }
       if (pending.attempts === 0) pending.firstSentWallMs = wallMs;
       else if (pending.isUncertain && pending.isRemembered && wallMs - pending.firstSentWallMs > maxResendSpanMs) {
         this.fail(pending, errorOfAge(pending));
@@ -219,7 +226,7 @@ export class OperationPipeline {
   }
 
   private onResults({ results, mapEpoch }: ResultBatch, nowMs: number): void {
-    if (mapEpoch > this.parts.routes.map.epoch) this.parts.onMapOutdated();
+    if (mapEpoch !== this.parts.routes.map.epoch) this.parts.onMapOutdated();
     for (const result of results) this.onResult(result, nowMs);
     this.admitWaiting();
   }
@@ -244,7 +251,8 @@ export class OperationPipeline {
       return;
     }
     if (refusal === undefined || (pending.isMerging && this.isFinal(pending, refusal, result))) {
-      this.fail(pending, errorOfResult(pending, result));
+      const error = errorOfResult(pending, result);
+      this.fail(pending, this.stranded?.has(pending) ? errorOfLostHistory(error.happened) : error);
       return;
     }
     if (result.maybeHappened) pending.maybeHappened = true;
@@ -398,6 +406,14 @@ export class OperationPipeline {
       if (pending.state === OperationState.Sent && pending.isRepeatable) this.attempts.lose(pending);
       if (pending.state === OperationState.BackingOff) this.sendSoon(pending);
     }
+  }
+
+  /** Live operations fail when they are next due to be sent: an outstanding attempt may yet be refused, and then has not happened. */
+  onNewHistory(): void {
+    this.stranded = new WeakSet(this.live.all);
+    this.sequences.noteNewArcs();
+    this.waiting.expire(Number.POSITIVE_INFINITY, (pending) => pending.sink.fail(pending, errorOfLostHistory('no')));
+    for (const pending of this.live.all) if (pending.state === OperationState.BackingOff) this.sendSoon(pending);
   }
 
   private fail(pending: PendingOperation, error: RingraftError): void {

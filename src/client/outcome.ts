@@ -269,6 +269,14 @@ export const errorOfAge = (pending: PendingOperation): RingraftError =>
     happened: happenedSoFar(pending),
   });
 
+/** The error of a request that names a bucket of a lost history. Where it has not happened, callers look the name up again. */
+export function errorOfLostHistory(happened: Happened): RingraftError {
+  const what = 'the cluster was founded anew or rolled back';
+  return happened === 'no'
+    ? new RingraftError('NOT_FOUND', `${what}, and the bucket that the request began in is gone`, { happened })
+    : new RingraftError('UNREACHABLE', `${what} before the write was answered; it was not sent again`, { happened });
+}
+
 /** The error of an operation whose time is out. */
 export function errorOfDeadline(pending: PendingOperation, isConnected: boolean): RingraftError {
   const { timeoutMs, attempts } = pending;

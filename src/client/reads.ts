@@ -8,6 +8,7 @@
 import { type Clock, isRingraftError, RingraftError } from '../base/index.js';
 import { ConsistencyLevel, type Operation, type OperationResult } from '../wire/index.js';
 import { prepareForLevel } from './level-needs.js';
+import { errorOfLostHistory } from './outcome.js';
 import type { ReplicaReads } from './replica-reads.js';
 import type { RoutingTable } from './routing-table.js';
 import type { ReadOptions } from './types.js';
@@ -59,9 +60,11 @@ export class Reads {
     if (options.available !== true) return this.at(operation.level, operation, ringPosition, options, timeoutMs);
     const { clock, routes } = this.parts;
     const deadlineMs = clock.nowMs() + timeoutMs;
+    const { generation } = routes;
     const shard = routes.routeAt(ringPosition).id;
     const levels = [operation.level, ...weakerLevels.filter((level) => level > operation.level)];
     for (const level of levels) {
+      if (routes.generation !== generation) throw errorOfLostHistory('no');
       const ask = (forMs: number): Promise<OperationResult> => this.at(level, operation, ringPosition, options, forMs);
       const leftMs = Math.max(1, deadlineMs - clock.nowMs());
       if (level === levels.at(-1)) return ask(leftMs);

@@ -8,7 +8,7 @@
  * 2. Every answer counted was given after the read began; that is all the proof asks of it.
  * 3. There is no timer per read: one sweep runs while any is live.
  */
-import { assert, type Clock, lowest, RingraftError, type ShardId } from '../base/index.js';
+import { type Clock, lowest, RingraftError } from '../base/index.js';
 import type { Bus, BusMessage, NodeDoor } from '../transport/index.js';
 import {
   ConsistencyLevel,
@@ -17,6 +17,7 @@ import {
   type Operation,
   type OperationResult,
   okCode,
+  type ResultBatch,
 } from '../wire/index.js';
 import { maxBatchOperations } from './batch-sender.js';
 import { type Listed, LiveList } from './live-list.js';
@@ -24,8 +25,10 @@ import { Nearness } from './nearness.js';
 import type { NodeLink } from './node-link.js';
 import { NodePost } from './node-post.js';
 import { NumberedTable } from './numbered-table.js';
+import { errorOfLostHistory } from './outcome.js';
 import { judge } from './quorum-proof.js';
 import type { RoutingTable, ShardRoute } from './routing-table.js';
+import type { SeenIndexes } from './seen-indexes.js';
 import { SendPacing } from './send-pacing.js';
 
 const sweepMs = 10;
@@ -46,20 +49,6 @@ const noLinks: readonly NodeLink[] = [];
 /** First letter of reply tokens: they tell these answers from those to batches of the pipeline. */
 export const replicaToken = 'q';
 
-/** What the client has seen of each shard. */
-export class SeenIndexes {
-  private readonly seen = new Map<ShardId, number>();
-
-  at(shard: ShardId): number {
-    return this.seen.get(shard) ?? 0;
-  }
-
-  note(shard: ShardId, index: number): void {
-    assert(index >= 0, () => `shard ${shard} was seen at ${index}`);
-    if (index > this.at(shard)) this.seen.set(shard, index);
-  }
-}
-
 export type ReplicaReadsParts = {
   readonly bus: Bus;
   readonly clock: Clock;
@@ -72,6 +61,8 @@ export type ReplicaReadsParts = {
   readonly replySubject: (token: string) => string;
   /** The map looks out of date. Cheap. */
   readonly onMapDoubted: () => void;
+  /** A node has an older map: it lags, or the cluster was rolled back. Cheap. */
+  readonly onMapOutdated: () => void;
 };
 
 export type ReplicaRead = {
@@ -122,9 +113,7 @@ export class ReplicaReads {
   private closed = false;
 
   constructor(private readonly parts: ReplicaReadsParts) {
-    this.post = new NodePost({ ...parts, mapEpoch: () => parts.routes.map.epoch }, (_, { results }) =>
-      this.onResults(results),
-    );
+    this.post = new NodePost(parts, (_, batch) => this.onResults(batch));
     const load = () => ({ toSend: this.toSend.length, inFlight: this.asked.size });
     this.pacing = new SendPacing(parts.clock, load, () => this.flush());
   }
@@ -277,17 +266,18 @@ export class ReplicaReads {
       this.onNobody(token);
       return;
     }
-    let results: readonly OperationResult[];
+    let batch: ResultBatch;
     try {
-      ({ results } = decodeResultBatch(message.payload));
+      batch = decodeResultBatch(message.payload);
     } catch {
       return;
     }
-    this.onResults(results);
+    this.onResults(batch);
   }
 
-  private onResults(results: readonly OperationResult[]): void {
+  private onResults({ results, mapEpoch }: ResultBatch): void {
     if (this.closed) return;
+    if (mapEpoch < this.parts.routes.map.epoch) this.parts.onMapOutdated();
     for (const result of results) this.onResult(result);
   }
 
@@ -461,6 +451,14 @@ export class ReplicaReads {
   private end(live: Live): void {
     this.live.remove(live);
     for (const requestId of live.asked) this.asked.delete(requestId);
+  }
+
+  onNewHistory(): void {
+    this.outgoing = new Map();
+    this.toSend = [];
+    this.live.forEach((live) => {
+      this.fail(live, errorOfLostHistory('no'));
+    });
   }
 
   close(): void {

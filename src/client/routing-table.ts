@@ -2,13 +2,22 @@
  * Which node to ask for which key: the cluster map, and what answers taught about leaders since.
  *
  * Invariants:
- * 1. A map replaces an older one whole; an older map (by epoch) never replaces a newer one.
+ * 1. A map replaces another one whole. Within one history an older map never replaces a newer one; a map of another history begins
+ *    a new generation, in which no bucket id, shard or index of the one before means anything.
  * 2. A leader learned from an answer is only displaced by an answer, or because nobody listens there.
  * 3. A route is of one map. Who works with it for longer than a request asks for the present ones (`present`).
  */
-import { isNodeId, type NodeId, RingraftError, type ShardId } from '../base/index.js';
+import { emptyBytes, isNodeId, type NodeId, RingraftError, type ShardId } from '../base/index.js';
 import { arcAt, regionsOf } from '../ring/index.js';
-import { type ClusterMap, type ClusterMapAnswer, type MapBucket, nodeSubject } from '../wire/index.js';
+import {
+  type ClusterMap,
+  type ClusterMapAnswer,
+  compareHistories,
+  encodeBranches,
+  historyOf,
+  type MapBucket,
+  nodeSubject,
+} from '../wire/index.js';
 import { NodeLink } from './node-link.js';
 
 export type ShardRoute = {
@@ -37,7 +46,17 @@ export class RoutingTable {
   private founding: readonly ShardRoute[] = [];
   private foundingStarts: readonly number[] = [];
   private buckets: ReadonlyMap<string, MapBucket> = new Map();
+  /** The buckets of all maps since the history last changed; undefined: it never has. */
+  private ofGeneration: WeakSet<MapBucket> | undefined;
   private nextCover = 0;
+  /** Rises with each map of another history. */
+  generation = 0;
+  /** Of the map, for requests. */
+  branches = emptyBytes;
+  /** Told after a map of another history was installed. */
+  onNewHistory: () => void = () => {};
+  /** Told when a node has answered with an older map, which is ignored. */
+  onOlderMap: () => void = () => {};
   /** Whether some nodes are much further away than others. */
   hasRegions = false;
   /** Told when a newer map gives shards other arcs, with each new one and the shard that had its keys. */
@@ -61,15 +80,38 @@ export class RoutingTable {
   }
 
   update(answer: ClusterMapAnswer, nowMs: number): void {
-    if (answer.map.epoch > this.clusterMap.epoch) this.install(answer.map);
-    if (answer.map.epoch === this.clusterMap.epoch) this.learnLeaders(answer, nowMs);
+    const { map } = answer;
+    const relation = compareHistories(historyOf(map), historyOf(this.clusterMap));
+    if (map.epoch < this.clusterMap.epoch && relation !== 'forked') {
+      this.onOlderMap();
+      return;
+    }
+    if (relation !== 'related') this.replace(map);
+    else if (map.epoch > this.clusterMap.epoch) this.install(map);
+    this.learnLeaders(answer, nowMs);
+  }
+
+  /** The map at hand is of a history that is lost. */
+  replace(map: ClusterMap): void {
+    checkShards(map);
+    this.generation++;
+    this.ofGeneration = new WeakSet();
+    this.routes = [];
+    this.install(map);
+    this.onNewHistory();
+  }
+
+  /** Whether the bucket is of a history that is lost: its id may be that of another bucket now. */
+  isLost(bucket: MapBucket): boolean {
+    return this.ofGeneration !== undefined && !this.ofGeneration.has(bucket);
   }
 
   private install(map: ClusterMap): void {
-    if (map.shards.length === 0) throw new RingraftError('BAD_REQUEST', `the map of ${map.cluster} has no shards`);
+    checkShards(map);
     const known = new Map(this.routes.map((route) => [route.id, route.leader]));
     const shards = [...map.shards].sort((a, b) => a.arcStart - b.arcStart);
     this.clusterMap = map;
+    this.branches = encodeBranches(map);
     this.hasRegions = regionsOf(map.nodes.filter(({ region }) => region !== undefined)).length > 0;
     const before = this.routes;
     const startsBefore = this.arcStarts;
@@ -93,6 +135,7 @@ export class RoutingTable {
     }
     const live = map.buckets.filter(({ isRemoved }) => !isRemoved);
     this.buckets = new Map(live.map((bucket) => [bucket.name, bucket]));
+    for (const bucket of live) this.ofGeneration?.add(bucket);
   }
 
   private learnLeaders({ map, leaders }: ClusterMapAnswer, nowMs: number): void {
@@ -215,6 +258,10 @@ export class RoutingTable {
     link.downUntilMs = downUntilMs;
     for (const route of this.routes) if (route.leader === link) route.leader = undefined;
   }
+}
+
+function checkShards({ shards, cluster }: ClusterMap): void {
+  if (shards.length === 0) throw new RingraftError('BAD_REQUEST', `the map of ${cluster} has no shards`);
 }
 
 const haveSameArcs = (some: readonly ShardRoute[], others: readonly ShardRoute[]): boolean =>

@@ -55,6 +55,8 @@ export type ScanContext = {
   readonly clock: Clock;
   readonly random: Random;
   readonly onMapDoubted: () => void;
+  /** Throws once the bucket is of a history that is lost. */
+  readonly checkHistory: () => void;
   /** For pages that do not tell when their pairs expire; undefined: nobody wants to know. */
   readonly addExpiries: ((pairs: readonly ScanPair[]) => Promise<void>) | undefined;
   /** Level `one` asks any replica; becomes that in the middle of a scan where it may, and there is no leader. */
@@ -200,6 +202,7 @@ export class ScanSource {
     const attempt = new PageAttempt(this.context, part, new PageWait(progress, limitMs));
     for (let backOffs = 0; ; ) {
       // A scan may take longer than its map holds.
+      this.context.checkHistory();
       attempt.routes = isMerging
         ? attempt.routes.map(({ arcStart }) => table.mergingRouteAt(arcStart))
         : table.present(attempt.routes);
@@ -297,6 +300,7 @@ class PageAttempt {
       shards: this.routes.map((route) => route.id),
       maxBytes: pageBytes,
       mapEpoch: this.context.routes.map.epoch,
+      mapBranches: this.context.routes.branches,
       shardCount: this.context.routes.shards.length,
       withOver,
       ...(query === undefined ? {} : { query }),
@@ -328,6 +332,8 @@ class PageAttempt {
     } else if (error.code === 'BUSY' || error.code === 'NO_QUORUM') {
       this.lastError = error;
       this.hops = maxHops;
+      // A node that was rolled back says BUSY for ever about a bucket or index that only this client's map has.
+      if (error.code === 'BUSY') onMapDoubted();
     } else if (error.code === 'NOT_LEADER' || error.code === 'WRONG_SHARD') {
       for (const route of this.routes) routes.onSilent(route, link);
       this.noteNoLeader(link);

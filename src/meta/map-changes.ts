@@ -6,6 +6,7 @@ import {
   type MapChange,
   type MapShard,
   removedBucketsOf,
+  withBranch,
   withoutMarks,
 } from '../wire/index.js';
 import { lineageAfter } from './identities.js';
@@ -25,6 +26,9 @@ export function applyChange(map: ClusterMap, change: MapChange): ClusterMap {
     ...map,
     ...(change.level === undefined ? {} : { level: change.level }),
     ...(lineage === undefined ? {} : { lineage }),
+    ...(change.branchMark === undefined
+      ? {}
+      : { branches: withBranch(map.branches, [change.epoch, change.branchMark]) }),
     epoch: change.epoch,
     replication: change.settings?.replication ?? map.replication,
     nodes: added.length === 0 ? kept : [...kept, ...added].sort(byId),

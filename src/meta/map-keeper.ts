@@ -29,6 +29,8 @@ export type MapKeeperParts = {
 export class MapKeeper {
   private work: Promise<unknown> = Promise.resolve();
   private failure: unknown;
+  /** Whether this keeper has begun its branch of the map's history. */
+  private hasBranch = false;
 
   private constructor(
     private readonly parts: MapKeeperParts,
@@ -100,8 +102,10 @@ export class MapKeeper {
     const drafted: MapChange = { ...draft, ...(shards === undefined ? {} : { shards }), epoch, atMs: clock.wallMs() };
     const draftedMap = applyChange(this.map, drafted);
     const identities = drawIdentities(draftedMap, random);
-    const change = identities === undefined ? drafted : { ...drafted, identities };
-    const map = identities === undefined ? draftedMap : applyChange(this.map, change);
+    const identified = identities === undefined ? drafted : { ...drafted, identities };
+    const beginsBranch = !this.hasBranch && supports(levelOf(draftedMap), 'lineage');
+    const change = beginsBranch ? { ...identified, branchMark: random.nextU32() || 1 } : identified;
+    const map = change === drafted ? draftedMap : applyChange(this.map, change);
     // Below that level this manager alone remembers the id.
     const { orderId: _, ...anonymous } = change;
     const stored = supports(levelOf(map), 'orderIds') ? change : anonymous;
@@ -113,6 +117,7 @@ export class MapKeeper {
       throw error;
     }
     this.map = map;
+    this.hasBranch ||= beginsBranch;
     this.changes.push(change);
     if (this.changes.length > keptChanges) this.changes.shift();
     onChange(stored, map);

@@ -1,6 +1,6 @@
 /**
  * The cluster map as nodes hand it to each other and to clients (JSON: rare, and people read it). The system shard keeps
- * it; every node and client has a copy, and of two copies the one of the greater epoch is right.
+ * it; every node and client has a copy, and of two copies of one history the one of the greater epoch is right.
  */
 import { firstFeatureLevel, type IdRange, type NodeId, type ShardId } from '../base/index.js';
 import type { MapBucket } from './buckets.js';
@@ -85,6 +85,9 @@ export type RaftTimings = {
   readonly leaseMs: number;
 };
 
+/** The maps from this epoch on, up to the next branch, were made by the manager that drew the mark (`map-branches.ts`). */
+export type MapBranch = readonly [firstEpoch: number, mark: number];
+
 export type ClusterMap = {
   readonly cluster: string;
   /** 0: as the founding nodes have it from their configuration, before the system shard keeps it. */
@@ -105,6 +108,8 @@ export type ClusterMap = {
   readonly removedBuckets?: readonly IdRange[];
   /** From feature level 15 on. */
   readonly lineage?: MapLineage;
+  /** From feature level 15 on: the last ones, oldest first. */
+  readonly branches?: readonly MapBranch[];
   readonly settings: ClusterSettings;
 };
 
@@ -153,6 +158,8 @@ export type MapChange = {
   readonly buckets?: readonly MapBucket[];
   /** The cluster's identity, and those of the buckets that had none. From feature level 15 on. */
   readonly identities?: Omit<MapLineage, 'removed'>;
+  /** The change begins a branch with this mark. From feature level 15 on. */
+  readonly branchMark?: number;
   /** Of the order that made the change. Stored and announced from feature level 15 on. */
   readonly orderId?: string;
 };

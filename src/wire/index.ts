@@ -19,6 +19,7 @@ export * from './leases.js';
 export * from './lineage.js';
 export * from './loads.js';
 export * from './management.js';
+export * from './map-branches.js';
 export * from './merging.js';
 export * from './mirror-sources.js';
 export * from './mirrors.js';

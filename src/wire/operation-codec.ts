@@ -58,9 +58,9 @@ function writeOperation(writer: WireWriter, operation: Operation): void {
 }
 
 export function encodeOperationBatch(batch: OperationBatch): Buffer {
-  const { clientId, ackedBelow, mapEpoch, operations, notAfterMs = 0 } = batch;
+  const { clientId, ackedBelow, mapEpoch, operations, notAfterMs = 0, mapBranches = emptyBytes } = batch;
   let size = latin1FieldBytes(clientId) + numberFieldBytes(ackedBelow) + numberFieldBytes(mapEpoch);
-  size += numberFieldBytes(notAfterMs);
+  size += numberFieldBytes(notAfterMs) + bytesFieldBytes(mapBranches);
   const sizes = operations.map(operationBytes);
   for (const bytes of sizes) size += lengthFieldBytes(bytes);
   const writer = new WireWriter(Buffer.allocUnsafe(size));
@@ -73,6 +73,7 @@ export function encodeOperationBatch(batch: OperationBatch): Buffer {
     writeOperation(writer, operation);
   }
   writer.numberField(40, notAfterMs);
+  writer.bytesField(50, mapBranches);
   return writer.finish();
 }
 
@@ -164,7 +165,14 @@ function readOperation(reader: WireReader): Operation {
 
 export function decodeOperationBatch(payload: Buffer): OperationBatch {
   const reader = new WireReader(payload, 'batch of operations');
-  const batch: OperationBatch = { clientId: '', ackedBelow: 0, mapEpoch: 0, operations: [], notAfterMs: 0 };
+  const batch: OperationBatch = {
+    clientId: '',
+    ackedBelow: 0,
+    mapEpoch: 0,
+    operations: [],
+    notAfterMs: 0,
+    mapBranches: emptyBytes,
+  };
   while (reader.hasMore) {
     const tag = reader.tag();
     switch (tag) {
@@ -185,6 +193,9 @@ export function decodeOperationBatch(payload: Buffer): OperationBatch {
       }
       case 40:
         batch.notAfterMs = reader.uint64();
+        break;
+      case 50:
+        batch.mapBranches = reader.view();
         break;
       default:
         reader.skip(tag, 0);

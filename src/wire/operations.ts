@@ -171,6 +171,8 @@ export type OperationBatch = {
   operations: Operation[];
   /** By the node's wall clock: writes to leaderless buckets that come later were given up, and are refused. 0 or absent: none. */
   notAfterMs?: number;
+  /** Of the client's map, as `map-branches.ts` writes them. Absent or empty: not told. */
+  mapBranches?: Buffer;
 };
 
 /** What a replica says for a quorum read. */
@@ -247,6 +249,8 @@ export type ScanRequest = {
   mapEpoch: number;
   /** In the client's map: it says where the shards lie that are asked for. 0 or absent: not told. */
   shardCount?: number;
+  /** As in `OperationBatch`. */
+  mapBranches?: Buffer;
   /** Keys whose time is over are asked for, too. */
   withOver: boolean;
   query?: IndexQuery | null;

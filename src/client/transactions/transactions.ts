@@ -22,24 +22,23 @@ import { type LevelWait, lacksLevel } from '../level-needs.js';
 import { identityOf, readOperation } from '../operation-builder.js';
 import { transactionOptions } from '../options-taken.js';
 import type { RoutingTable } from '../routing-table.js';
-import { isUnlookedForIn, type UniqueWrites } from '../unique/writes.js';
+import { isUnlookedForIn } from '../unique/writes.js';
+import type { BoundSteps } from './bound-steps.js';
 import { assuming, type FailedCondition, failedConditions, type WriteCondition } from './conditions.js';
-import type { Coordinator } from './coordinator.js';
 import { checkTransaction } from './fields.js';
 import type { RefusableTransaction } from './recorded-refusals.js';
 import { type BucketOf, conditionsOf, errorOfOutcome, knownTransaction, outcomeOf, receiptPlace } from './request.js';
-import type { Identity, Submit } from './steps.js';
+import type { Identity } from './steps.js';
 import type { TransactionOptions, TransactionRequest, TransactionResult } from './types.js';
 
 export type TransactionsParts = {
   readonly clock: Clock;
   readonly random: Random;
-  readonly submit: Submit;
   readonly levels: LevelWait;
   readonly routes: RoutingTable;
   readonly buckets: BucketNames;
-  readonly coordinator: Coordinator;
-  readonly unique: UniqueWrites;
+  /** Of the present history. */
+  readonly steps: () => BoundSteps;
   readonly timeoutMs: number;
 };
 
@@ -62,6 +61,7 @@ export class Transactions {
     if (!this.supports('transactions')) await this.untilKnown('for transactions', 'transactions', timeoutMs);
     const found = await this.findBuckets(bucket, request);
     const attempt = async (buckets: FoundBuckets): Promise<TransactionResult> => {
+      for (const one of buckets.values()) this.parts.buckets.checkHistory(one);
       const bucketOf: BucketOf = (name = bucket) => buckets.get(name) as MapBucket;
       return resultOf(await this.runIn(bucketOf, request, { requestId, timeoutMs, maxJsonBytes }), request, bucket);
     };
@@ -76,7 +76,7 @@ export class Transactions {
   private async isAnyMadeAgain(found: FoundBuckets): Promise<boolean> {
     const { buckets } = this.parts;
     await buckets.renew();
-    return [...found.values()].some(({ name, id }) => (buckets.known(name)?.id ?? id) !== id);
+    return [...found.values()].some((bucket) => !buckets.isSame(bucket, buckets.known(bucket.name) ?? bucket));
   }
 
   private async runIn(
@@ -84,6 +84,7 @@ export class Transactions {
     request: TransactionRequest,
     { requestId, timeoutMs, maxJsonBytes }: Attempt,
   ): Promise<TransactionAnswer> {
+    const steps = this.parts.steps();
     const conditions = conditionsOf(request, bucketOf);
     // Needed comparisons came with unique indexes.
     if ((conditions.length > 0 || request.receipt !== undefined) && !this.supports('uniqueIndexes')) {
@@ -93,16 +94,17 @@ export class Transactions {
     const transaction = { ...knownTransaction(request, bucketOf), ...limit };
     const identity = requestId === undefined ? undefined : identityOf(requestId);
     return conditions.length === 0
-      ? this.decide(transaction, identity, timeoutMs)
-      : this.decideWith(conditions, transaction, identity, timeoutMs);
+      ? this.decide(steps, transaction, identity, timeoutMs)
+      : this.decideWith(steps, conditions, transaction, identity, timeoutMs);
   }
 
   private async decide(
+    { coordinator, unique }: BoundSteps,
     transaction: RefusableTransaction,
     identity: Identity | undefined,
     timeoutMs: number,
   ): Promise<TransactionAnswer> {
-    const { clock, coordinator, unique } = this.parts;
+    const { clock } = this.parts;
     const deadlineMs = clock.nowMs() + timeoutMs;
     const first = await coordinator.run(transaction, identity, timeoutMs);
     return isUnlookedForIn(first) ? unique.run(transaction, identity, deadlineMs - clock.nowMs()) : first;
@@ -110,12 +112,13 @@ export class Transactions {
 
   /** The first round assumes that all conditions hold, so that a transaction that succeeds reads nothing before. */
   private async decideWith(
+    steps: BoundSteps,
     conditions: readonly WriteCondition[],
     transaction: RefusableTransaction,
     identity: Identity | undefined,
     timeoutMs: number,
   ): Promise<TransactionAnswer> {
-    const { clock, random, submit } = this.parts;
+    const { clock, random } = this.parts;
     const deadlineMs = clock.nowMs() + timeoutMs;
     const leftMs = (): number => {
       const left = deadlineMs - clock.nowMs();
@@ -123,10 +126,10 @@ export class Transactions {
       throw new RingraftError('BUSY', 'the keys of the conditions change again and again; nothing was changed');
     };
     const read = async ({ bucketId, key }: KeyName) =>
-      submit(readOperation(bucketId, key, { consistency: 'linearizable' }), leftMs());
+      steps.submit(readOperation(bucketId, key, { consistency: 'linearizable' }), leftMs());
     const between = new GrowingRest(clock, random);
     for (let failed: readonly FailedCondition[] = []; ; ) {
-      const answer = await this.decide(assuming(transaction, conditions, failed), identity, leftMs());
+      const answer = await this.decide(steps, assuming(transaction, conditions, failed), identity, leftMs());
       if (answer.status !== TransactionStatus.Outdated) return answer;
       const assumed = failed;
       await between.rest();

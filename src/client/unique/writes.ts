@@ -37,6 +37,8 @@ export type UniqueWritesParts = {
   readonly routes: RoutingTable;
   readonly checks: UniqueChecks;
   readonly coordinator: Pick<Coordinator, 'run'>;
+  /** Throws once the client has a map of another history. */
+  readonly checkHistory: () => void;
 };
 
 /** The shard wants to know that nobody else has the value. */
@@ -74,6 +76,7 @@ export class UniqueWrites {
     const hasNeeds = asked.comparisons.some(({ isNeeded }) => isNeeded);
     const between = new GrowingRest(clock, random);
     for (;;) {
+      this.parts.checkHistory();
       const checked = await this.check(asked, leftMs());
       const answer = checked && (await coordinator.run(checked, name, leftMs()));
       if (answer === undefined || isUnlookedForIn(answer)) {

@@ -17,6 +17,7 @@ import type { BucketBounds } from '../bounds/bucket-bounds.js';
 import type { Groups } from '../groups/groups.js';
 import type { HostOptions } from '../groups/options.js';
 import type { PendingOperation } from '../groups/pending.js';
+import { HistoryCheck, otherHistoryWords } from '../map/history-check.js';
 import type { LocalMap } from '../map/local-map.js';
 import type { Answers } from './answers.js';
 import { faultOfBatch, isOfTransaction, isRead, isWrite, type Judge } from './judging.js';
@@ -47,6 +48,7 @@ export class OperationServer {
   private subscription: BusSubscription | undefined;
   private readonly bucketFollowers: ((map: ClusterMap) => void)[] = [];
   private buckets: ClusterMap['buckets'] | undefined;
+  private readonly history = new HistoryCheck();
   readonly counters = { batches: 0 };
 
   constructor(private readonly parts: OperationServerParts) {}
@@ -96,17 +98,18 @@ export class OperationServer {
 
   /** Operations of one client, whichever way they came. The batch is the node's from here on; each operation is answered once. */
   take(batch: OperationBatch, replyTo: ReplyTo): void {
-    const { clock, groups, answers } = this.parts;
+    const { clock, maps, groups, answers } = this.parts;
     const fault = faultOfBatch(batch);
-    if (fault === undefined) {
+    if (fault === undefined && this.history.admits(maps.current, batch.mapEpoch, batch.mapBranches)) {
       this.counters.batches++;
       const wallMs = clock.wallMs();
       const takenAt = momentOf(clock.nowMs());
       for (const operation of batch.operations)
         this.accept({ operation, replyTo, takenAt, steps: undefined }, batch, wallMs);
     } else {
+      const code = fault === undefined ? 'WRONG_SHARD' : 'BAD_REQUEST';
       for (const { requestId } of batch.operations) {
-        answers.refuse(replyTo, errorResult(requestId, 'BAD_REQUEST', fault));
+        answers.refuse(replyTo, errorResult(requestId, code, fault ?? otherHistoryWords));
       }
     }
     groups.schedule();

@@ -79,6 +79,8 @@ export class ReplicaReads {
       if (appliedIndex < operation.atLeastIndex || (isHidden && operation.atLeastIndex > 0)) {
         // The index may be one of the other half of a split, which this one need never reach. Whoever leads has all there is.
         if (group.raft.isLeader && store.places.positionOf(group.shardId).keptArc !== undefined) return false;
+        // Or it is of a history that was rolled back. The leader confirms that it still leads, and answers.
+        if (group.raft.isLeader && operation.atLeastIndex > group.raft.lastIndex) return false;
         answers.answer(pending, errorResult(requestId, 'BUSY', 'the replica is behind what this session has seen'));
         return true;
       }

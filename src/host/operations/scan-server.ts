@@ -30,6 +30,7 @@ import {
 import type { Group } from '../groups/group.js';
 import type { Groups } from '../groups/groups.js';
 import type { HostOptions } from '../groups/options.js';
+import { HistoryCheck, otherHistoryWords } from '../map/history-check.js';
 import type { LocalMap } from '../map/local-map.js';
 import { type AskedIndex, IndexQueries } from './index-queries.js';
 import type { ReadIndexes } from './read-indexes.js';
@@ -61,6 +62,7 @@ export class ScanServer {
 
   private readonly queries: IndexQueries;
   private readonly layouts = new ScanLayouts();
+  private readonly history = new HistoryCheck();
 
   constructor(private readonly parts: ScanServerParts) {
     this.queries = new IndexQueries(parts);
@@ -107,6 +109,10 @@ export class ScanServer {
       return;
     }
     const { maps, store } = this.parts;
+    if (!this.history.admits(maps.current, request.mapEpoch, request.mapBranches)) {
+      answer(failure('WRONG_SHARD', otherHistoryWords));
+      return;
+    }
     if (maps.bucket(request.bucketId) === undefined || store.isDropped(request.bucketId)) {
       const { code, message } = maps.refusalOf(request.bucketId, request.mapEpoch);
       answer(failure(code, message));

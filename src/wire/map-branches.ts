@@ -1,0 +1,56 @@
+/**
+ * Which history a cluster map belongs to (docs/protocol.md, "Maps of another history"). Epochs and bucket ids recur when a cluster is
+ * founded anew or rolled back. So the first change of each manager begins a branch with a random mark, and the map lists the last branches.
+ *
+ * Invariant: two maps that have the same mark at an epoch were the same map up to that epoch.
+ */
+import type { ClusterMap, MapBranch } from './cluster-map.js';
+
+const maxKeptBranches = 64;
+/** A node that lags by more cannot check a request, and refuses it. */
+const maxSentBranches = 3;
+const branchBytes = 8;
+/** The maps before the first branch. */
+const unmarked: MapBranch = [0, 0];
+
+/** A map, as far as its history goes. The branches are the newest ones, oldest first. */
+export type MapHistory = { readonly epoch: number; readonly branches: readonly MapBranch[] };
+
+export const withBranch = (branches: readonly MapBranch[] | undefined, branch: MapBranch): readonly MapBranch[] =>
+  [...(branches ?? []), branch].slice(-maxKeptBranches);
+
+export const historyOf = ({ epoch, branches = [] }: ClusterMap): MapHistory => ({
+  epoch,
+  branches: branches.length < maxKeptBranches ? [unmarked, ...branches] : branches,
+});
+
+const markAt = ({ branches }: MapHistory, epoch: number): number | undefined =>
+  branches.findLast(([firstEpoch]) => firstEpoch <= epoch)?.[1];
+
+/** `related`: one map follows from the other, or they are the same. `unknown`: the branches do not reach back far enough. */
+export function compareHistories(one: MapHistory, other: MapHistory): 'related' | 'forked' | 'unknown' {
+  const epoch = Math.min(one.epoch, other.epoch);
+  const [mark, otherMark] = [markAt(one, epoch), markAt(other, epoch)];
+  if (mark === undefined || otherMark === undefined) return 'unknown';
+  return mark === otherMark ? 'related' : 'forked';
+}
+
+/** What a request carries of the map by which it names buckets and shards. */
+export function encodeBranches(map: ClusterMap): Buffer {
+  const sent = historyOf(map).branches.slice(-maxSentBranches);
+  const bytes = Buffer.alloc(sent.length * branchBytes);
+  for (const [at, [firstEpoch, mark]] of sent.entries()) {
+    bytes.writeUInt32BE(firstEpoch, at * branchBytes);
+    bytes.writeUInt32BE(mark, at * branchBytes + 4);
+  }
+  return bytes;
+}
+
+/** Ignores an incomplete branch at the end. */
+export function decodeBranches(bytes: Buffer): readonly MapBranch[] {
+  const length = Math.min(Math.floor(bytes.length / branchBytes), maxKeptBranches);
+  return Array.from({ length }, (_, at) => [
+    bytes.readUInt32BE(at * branchBytes),
+    bytes.readUInt32BE(at * branchBytes + 4),
+  ]);
+}

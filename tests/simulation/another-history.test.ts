@@ -1,0 +1,189 @@
+/**
+ * Goal: a direct client that outlives its cluster's history never acts on another bucket, and goes on with the present map by itself.
+ * Method: clients connect, the cluster is founded anew or rolled back, and each request is the first of a client of its own.
+ */
+import test from '#ava';
+import { connectClient, type RingraftClient } from '../../src/client/index.js';
+import { initHash } from '../../src/ring/index.js';
+import type { BucketWish, ManagerRequest } from '../../src/wire/index.js';
+import { ClusterScenario } from './cluster-scenario.js';
+import { usualLimits, usualRaft } from './scenario.js';
+import { SimCluster } from './sim-cluster.js';
+
+const leaderless: BucketWish = { mode: 'leaderless', merge: 'newest' };
+
+async function begun(): Promise<ClusterScenario> {
+  await initHash();
+  const s = new ClusterScenario(1, { shards: 2 });
+  await s.begin();
+  return s;
+}
+
+function connect(s: ClusterScenario): Promise<RingraftClient> {
+  const { life } = s.client;
+  const options = { cluster: 'sim', clock: life.clock, random: s.world.fork(), timeoutMs: 20_000 };
+  return s.wait(connectClient(s.cluster.network.connect('c1', life), options));
+}
+
+async function order(s: ClusterScenario, ...requests: readonly ManagerRequest[]): Promise<void> {
+  const client = await connect(s);
+  for (const request of requests) await s.wait(client.manage(request));
+  await s.run(500);
+}
+
+const create = (name: string, wish: BucketWish = {}): ManagerRequest => ({ op: 'createBucket', name, ...wish });
+const index = (name: string): ManagerRequest => ({ op: 'createIndex', name, index: 'price', on: '$.price' });
+
+async function foundAnew(s: ClusterScenario, shards: number): Promise<void> {
+  s.cluster.destroy();
+  const settings = { raft: usualRaft, limits: usualLimits, segmentBytes: 256 * 1024, cacheBytes: 100_000 };
+  const options = { founders: 3, spares: 0, shards, replication: 3, settings, management: {} };
+  const next = new SimCluster(s.world, { ...options, network: s.cluster.network }, () => {});
+  for (const node of next.founders) node.start();
+  await s.until(() => next.whatIsLeft() === undefined, 20_000, 'the new cluster is founded');
+}
+
+async function rollBack(s: ClusterScenario, putBack: () => void): Promise<void> {
+  putBack();
+  await s.rest('the cluster is back');
+}
+
+async function keysOf(client: RingraftClient, bucket: string): Promise<string[]> {
+  const keys: string[] = [];
+  for await (const { key } of client.scan(bucket)) keys.push(String(key));
+  return keys;
+}
+
+const value = '{"price":1}';
+const put = (key: string) => ({ op: 'put', key, value }) as const;
+const textOf = (item: { readonly value: Buffer } | undefined): string => String(item?.value);
+
+/** With what each must come to. */
+const calls: readonly (readonly [(client: RingraftClient) => Promise<unknown>, unknown])[] = [
+  [async (client) => textOf(await client.get('a', 'seed')), value],
+  [async (client) => textOf(await client.get('a', 'seed', { consistency: 'one' })), value],
+  [async (client) => textOf(await client.get('a', 'seed', { consistency: 'quorum' })), value],
+  [(client) => keysOf(client, 'a'), ['seed']],
+  [(client) => client.findCount('a', { price: 1 }), 1],
+  [async (client) => (await client.put('a', 'put', value)).revision > 0, true],
+  [async (client) => (await client.batch('a', [put('b1'), put('b2')])).map(({ ok }) => ok), [true, true]],
+  [async (client) => (await client.transact('a', { do: ['t1', 't2', 't3'].map(put) })).succeeded, true],
+  [async (client) => (await client.put('l', 'merged', value)).quorum, 'met'],
+  [(client) => client.put('lost', 'k', value).catch(({ code, happened }) => [code, happened]), ['NOT_FOUND', 'no']],
+];
+
+const before = [create('a'), create('l', leaderless), create('lost'), index('a')];
+/** The ids of `before` go to other buckets. */
+const after = [create('x'), create('y', leaderless), create('a'), index('a'), create('l', leaderless)];
+const settings = (count: number): ManagerRequest[] =>
+  Array.from({ length: count }, (_, at) => ({ op: 'settings', set: { maxMoves: 20 + at } }));
+
+const epochs = { greater: 0, equal: 1, lower: 4 } as const;
+for (const disaster of ['founded anew', 'rolled back'] as const) {
+  for (const [epoch, moreChanges] of Object.entries(epochs)) {
+    test(`a cluster that is ${disaster}, with a map whose epoch is ${epoch}, serves every request in the right bucket`, async (t) => {
+      const s = await begun();
+      const putBack = s.cluster.takeImages();
+      await order(s, ...before, ...settings(moreChanges));
+      const clients: RingraftClient[] = [];
+      for (const _ of calls) clients.push(await connect(s));
+      const lostEpoch = s.map.epoch;
+      await (disaster === 'founded anew' ? foundAnew(s, 3) : rollBack(s, putBack));
+      await order(s, ...after);
+      const fresh = await connect(s);
+      t.is(Math.sign(lostEpoch - (await s.wait(fresh.map())).map.epoch), Math.sign(moreChanges - 1));
+      await s.wait(fresh.put('a', 'seed', value));
+      await s.run(1000);
+      for (const [at, [call, expected]] of calls.entries())
+        t.deepEqual(await s.wait(call(clients[at] as RingraftClient)), expected, `call ${at}`);
+      await s.run(500);
+      const keys = await s.wait(Promise.all(['a', 'l', 'x', 'y'].map((bucket) => keysOf(fresh, bucket))));
+      t.deepEqual(keys, [['b1', 'b2', 'put', 'seed', 't1', 't2', 't3'], ['merged'], [], []]);
+    });
+  }
+}
+
+test('a client goes back to the older map of a cluster that was rolled back and has not changed since', async (t) => {
+  const s = await begun();
+  await order(s, create('a'));
+  await s.wait((await connect(s)).put('a', 'old', 'v'));
+  const putBack = s.cluster.takeImages();
+  await order(s, { op: 'removeBucket', name: 'a' }, create('a'), { op: 'settings', set: { minShards: 3 } });
+  await s.rest('a shard is split');
+  const [reader, replicaReader, scanner] = [await connect(s), await connect(s), await connect(s)];
+  await rollBack(s, putBack);
+  t.is(textOf(await s.wait(reader.get('a', 'old'))), 'v');
+  t.is(textOf(await s.wait(replicaReader.get('a', 'old', { consistency: 'one' }))), 'v');
+  t.deepEqual(await s.wait(keysOf(scanner, 'a')), ['old']);
+});
+
+test('a node that lags neither takes a client back to its map, nor refuses it', async (t) => {
+  const s = await begun();
+  await order(s, create('a'));
+  const client = await connect(s);
+  await s.wait(client.put('a', 'k', 'v'));
+  await s.run(500);
+  const { network } = s.cluster;
+  const cut = (one: string, others: readonly string[]): void => {
+    for (const other of others) {
+      network.cut(one, other, 0);
+      network.cut(other, one, 0);
+    }
+  };
+  // The node that is cut off goes on as a manager for a moment; the next one begins a branch that it does not know.
+  const lagging = String(s.map.system.replicas[0]?.nodeId);
+  const others = ['n1', 'n2', 'n3'].filter((id) => id !== lagging);
+  cut(lagging, others);
+  await s.run(2000);
+  await order(s, create('b'));
+  const bucket = await s.wait(client.bucketNamed('b'));
+  t.is(s.map.branches?.length, 2);
+  for (let round = 0; round < 10; round++) await s.wait(client.map());
+  cut('c1', others);
+  t.true((await s.wait(client.map())).map.epoch < s.map.epoch);
+  await s.run(1500);
+  t.deepEqual(await s.wait(client.bucketNamed('b')), bucket);
+  t.is(textOf(await s.wait(client.get('a', 'k', { consistency: 'one' }))), 'v');
+});
+
+test('a session that has seen more than a rolled-back shard has is served at level one', async (t) => {
+  const s = await begun();
+  await order(s, create('a'));
+  const client = await connect(s);
+  await s.wait(client.put('a', 'k', 'old'));
+  const putBack = s.cluster.takeImages();
+  for (let round = 0; round < 30; round++) await s.wait(client.put('a', 'k', 'lost'));
+  await rollBack(s, putBack);
+  t.is(textOf(await s.wait(client.get('a', 'k', { consistency: 'one' }))), 'old');
+});
+
+test('a write that the lost history may have applied is not sent to the new one', async (t) => {
+  const s = await begun();
+  await order(s, create('a'));
+  const [client, witness] = [await connect(s), await connect(s)];
+  await s.wait(client.put('a', 'n', '0'));
+  for (const { id } of s.cluster.nodes) s.cluster.network.cut(id, 'c1', Number.POSITIVE_INFINITY);
+  const outcome = client.increment('a', 'n', 1).catch(({ code, happened }) => [code, happened]);
+  await s.run(200);
+  await foundAnew(s, 2);
+  s.mend();
+  await order(s, create('a'));
+  t.deepEqual(await s.wait(outcome), ['UNREACHABLE', 'unknown']);
+  t.is(await s.wait(witness.get('a', 'n')), undefined);
+});
+
+test('a scan that has begun does not go on in another history', async (t) => {
+  const s = await begun();
+  await order(s, create('a'));
+  const client = await connect(s);
+  const pairs = Array.from({ length: 40 }, (_, at) => [`k${at}`, 'x'.repeat(60_000)] as const);
+  await s.wait(client.putMany('a', pairs));
+  const scan = client.scan('a');
+  t.false((await s.wait(scan.next())).done);
+  await foundAnew(s, 2);
+  await order(s, create('x'), create('a'));
+  const rest = async (): Promise<void> => {
+    for await (const _ of scan);
+  };
+  await t.throwsAsync(s.wait(rest()), { code: 'NOT_FOUND', message: /founded anew or rolled back/ });
+});

@@ -1,0 +1,16 @@
+/** Mistakes of the direct client, which the simulation of the whole store finds; see `mutants.ts`. */
+import { RoutingTable } from '../../src/client/routing-table.js';
+import { HistoryCheck } from '../../src/host/map/history-check.js';
+import type { ClusterMapAnswer } from '../../src/wire/index.js';
+
+/** Clients and nodes compare maps by their epochs alone. */
+function mapOfAnotherHistory(): void {
+  HistoryCheck.prototype.admits = () => true;
+  const { update } = RoutingTable.prototype;
+  RoutingTable.prototype.update = function (this: RoutingTable, { map, leaders }: ClusterMapAnswer, nowMs: number) {
+    if (map.epoch >= this.map.epoch)
+      update.call(this, { map: { ...map, branches: this.map.branches ?? [] }, leaders }, nowMs);
+  };
+}
+
+export const clientMutants = { 'map-of-another-history': mapOfAnotherHistory } as const;

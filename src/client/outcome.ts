@@ -274,7 +274,7 @@ export function errorOfLostHistory(happened: Happened): RingraftError {
   const what = 'the cluster was founded anew or rolled back';
   return happened === 'no'
     ? new RingraftError('NOT_FOUND', `${what}, and the bucket that the request began in is gone`, { happened })
-    : new RingraftError('UNREACHABLE', `${what} before the write was answered; it was not sent again`, { happened });
+    : new RingraftError('TIMEOUT', `${what} before the write was answered; it was not sent again`, { happened });
 }
 
 /** The error of an operation whose time is out. */

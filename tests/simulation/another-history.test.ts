@@ -163,12 +163,12 @@ test('a write that the lost history may have applied is not sent to the new one'
   const [client, witness] = [await connect(s), await connect(s)];
   await s.wait(client.put('a', 'n', '0'));
   for (const { id } of s.cluster.nodes) s.cluster.network.cut(id, 'c1', Number.POSITIVE_INFINITY);
-  const outcome = client.increment('a', 'n', 1).catch(({ code, happened }) => [code, happened]);
+  const outcome = client.incr('a', 'n').catch(({ code, happened }) => [code, happened]);
   await s.run(200);
   await foundAnew(s, 2);
   s.mend();
   await order(s, create('a'));
-  t.deepEqual(await s.wait(outcome), ['UNREACHABLE', 'unknown']);
+  t.deepEqual(await s.wait(outcome), ['TIMEOUT', 'unknown']);
   t.is(await s.wait(witness.get('a', 'n')), undefined);
 });
 
@@ -176,14 +176,14 @@ test('a scan that has begun does not go on in another history', async (t) => {
   const s = await begun();
   await order(s, create('a'));
   const client = await connect(s);
-  const pairs = Array.from({ length: 40 }, (_, at) => [`k${at}`, 'x'.repeat(60_000)] as const);
+  const pairs = Array.from({ length: 400 }, (_, at) => [`k${at}`, 'x'.repeat(4000)] as const);
   await s.wait(client.putMany('a', pairs));
-  const scan = client.scan('a');
+  const scan = client.scan('a')[Symbol.asyncIterator]();
   t.false((await s.wait(scan.next())).done);
   await foundAnew(s, 2);
   await order(s, create('x'), create('a'));
   const rest = async (): Promise<void> => {
-    for await (const _ of scan);
+    while (!(await scan.next()).done);
   };
   await t.throwsAsync(s.wait(rest()), { code: 'NOT_FOUND', message: /founded anew or rolled back/ });
 });

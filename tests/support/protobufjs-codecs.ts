@@ -68,7 +68,7 @@ const resultFields = [
   'shownIndex',
   'merged',
 ];
-const batchFields = ['clientId', 'ackedBelow', 'mapEpoch', 'operations', 'notAfterMs'];
+const batchFields = ['clientId', 'ackedBelow', 'mapEpoch', 'operations', 'notAfterMs', 'mapBranches'];
 const factsFields = ['replicaId', 'touchedIndex', 'voters', 'outgoing'];
 
 type Fields = Record<string, unknown>;

@@ -80,6 +80,7 @@ export const operationBatch: fc.Arbitrary<wire.OperationBatch> = fc.record({
   mapEpoch: number,
   operations: list(withLeaseAnd('trace', operation)),
   notAfterMs: number,
+  mapBranches: bytes,
 });
 
 const result = fc.record({

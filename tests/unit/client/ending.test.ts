@@ -17,7 +17,7 @@ function start(...endings: readonly Promise<void>[]) {
   };
   const ending = new Ending({
     clock,
-    coordinator: { endings: new Set(endings) },
+    endings: () => new Set(endings),
     stop: () => void seen.push(`stopped at ${clock.nowMs()}`),
     bus: undefined,
   });

@@ -331,10 +331,12 @@ export class SimNode {
     this.isStopping = true;
     this.engine?.letGo();
     await cluster.stop();
-    await objects?.close();
-    await store?.close().catch((error: unknown) => {
+    try {
+      await objects?.close();
+      await store?.close();
+    } catch (error) {
       if (!isRingraftError(error, 'DISK_FULL')) throw error;
-    });
+    }
     await wal?.close();
     if (this.life === life) this.crash(false);
   }

@@ -42,6 +42,7 @@ const bugs: Readonly<Record<keyof typeof storeMutants, readonly [on: readonly Fe
       ['watch', 'new-cluster', 'rollback'],
       ['watch', 'mirror'],
     ],
+    'map-of-another-history': [['new-cluster'], ['write', 'read', 'scan', 'replicas']],
     'holder-ignores-its-key': [['lock'], ['lock']],
   };
 

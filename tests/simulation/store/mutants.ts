@@ -1,5 +1,6 @@
 /** Known bugs that show only where features meet, so that only the simulation of the whole store finds them; see `../mutants.ts`. */
 import { KeptLease } from '../../../src/locks/index.js';
+import { clientMutants } from '../client-mutants.js';
 import { leaseMeetingMutants } from '../lease-mutants.js';
 import { lineageMutants } from '../lineage-mutants.js';
 import { mirrorMutants } from '../mirror-mutants.js';
@@ -13,6 +14,7 @@ function holderIgnoresItsKey(): void {
 export const storeMutants = {
   ...leaseMeetingMutants,
   ...mirrorMutants,
+  ...clientMutants,
   'token-of-another-history': lineageMutants['token-of-another-history'],
   'holder-ignores-its-key': holderIgnoresItsKey,
 } as const;

@@ -1,9 +1,9 @@
-/** Bounds the work of one turn of a node's event loop, counted in records that it reads from the engine or writes to it. */
+/** Bounds the work of one turn of a node's event loop, counted in records that it reads from the engine. */
 import type { Engine } from '../../../src/engine/index.js';
 import { Violation } from '../checks.js';
 import type { World } from '../world.js';
 
-/** Background work takes pages of 1,024 records, and a turn may write a page that it has read. */
+/** Background work reads pages of 1,024 records. */
 export const maxRecordsPerTurn = 4096;
 
 /** Replaces methods of the engine. */
@@ -13,7 +13,7 @@ export function boundWork(world: World, node: string, engine: Engine): void {
   const count = (more: number): void => {
     records = (event === world.events ? records : 0) + more;
     event = world.events;
-    if (records > maxRecordsPerTurn) world.fail(new Violation('work', `${node} moved ${records} records in one turn`));
+    if (records > maxRecordsPerTurn) world.fail(new Violation('work', `${node} read ${records} records in one turn`));
   };
   const { getMany, iterate } = engine;
   engine.getMany = (keys, callback) => {

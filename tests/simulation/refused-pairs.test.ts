@@ -1,0 +1,72 @@
+/** Goal: the manual's table of refused pairs of features is true. Method: each pair that one cluster can show is tried, and compared with its row. */
+import { readFileSync } from 'node:fs';
+import { join } from 'node:path';
+import test from '#ava';
+import { packageRoot } from '../../src/base/index.js';
+import { createUniqueIndex, orderBucket } from '../../src/management/index.js';
+import { checkResync, createMirror, type MirroredBucket } from '../../src/mirror/index.js';
+import type { BucketOrder, BucketWish, MapShard } from '../../src/wire/index.js';
+import { middleOf } from '../../src/wire/index.js';
+import { clusterScenario } from './cluster-scenario.js';
+
+/** `robustness/mirrors.test.ts` has the first two, and the tests of `ringraft/kv` the last. */
+const testedElsewhere = [
+  'leaderless bucket + third site',
+  'mirror + itself, or a cycle',
+  'leaderless bucket + `ringraft/kv`',
+];
+
+function rowsOfManual(): Record<string, string> {
+  const page = readFileSync(join(packageRoot(), 'docs/guarantees.md'), 'utf8');
+  const [section = ''] = /## Features that are refused together[^]*?\n## /.exec(page) ?? [];
+  const rows = [...section.matchAll(/^\| (.+?) \| (.+?) \| `(\w+)` \|/gm)];
+  const pairs = rows.map(([, one, other, code]) => [`${one} + ${other}`, code as string] as const);
+  return Object.fromEntries(pairs.filter(([pair]) => !testedElsewhere.includes(pair)));
+}
+
+test(
+  'each refused pair fails with the error of its row, and says that nothing happened',
+  clusterScenario({ shards: 1, seeds: [1] }, async (t, s) => {
+    await s.begin();
+    const { raw: client, life } = s.client;
+    const parts = { client, clock: life.clock, signal: new AbortController().signal, timeoutMs: 5000 };
+    const order = (request: BucketOrder) => orderBucket(client, request, parts.timeoutMs);
+    const mirror = { from: 'elsewhere', bucket: 'source' };
+    const { bucket: merging } = await s.wait(order({ op: 'createBucket', name: 'merging', mode: 'leaderless' }));
+    await s.wait(order({ op: 'createBucket', name: 'mirror', mirror }));
+    await s.wait(createUniqueIndex(client, { name: 'default', index: 'email', on: '$.email' }, parts));
+    await s.wait(client.grant('default', '{a}', 60_000));
+    const configure = (name: string, wish: BucketWish) => () => order({ op: 'configureBucket', name, ...wish });
+    const shard = s.map.shards[0] as MapShard;
+    const leased = { op: 'put', key: '{a}1', value: 'v', lease: '{a}' } as const;
+    const attempts: Record<string, () => Promise<unknown>> = {
+      'leaderless bucket + history': configure('merging', { history: 2 }),
+      'leaderless bucket + quota or eviction': configure('merging', { maxBytes: 100_000 }),
+      'leaderless bucket + index': () => order({ op: 'createIndex', name: 'merging', index: 'i', on: '$.i' }),
+      'leaderless bucket + announcements': configure('merging', { announce: true }),
+      'leaderless bucket + default read level': configure('merging', { defaultLevel: 'one' }),
+      'leaderless bucket + transaction': () =>
+        client.transact('merging', { do: [{ op: 'put', key: 'k', value: 'v' }] }),
+      'leaderless bucket + condition': () => client.put('merging', 'k', 'v', { ifRevision: 1 }),
+      'leaderless bucket + request id': () => client.put('merging', 'k', 'v', { requestId: 'r' }),
+      'leaderless bucket + lease or lock': () => client.grant('merging', '{a}', 5000),
+      'leaderless bucket + `mirror resync`': async () => checkResync({ ...merging, mirror } as MirroredBucket),
+      'lease + value of a unique index': () => client.put('default', '{a}1', '{"email":"a@x"}', { lease: '{a}' }),
+      'lease + transaction': () => client.transact('default', { do: [leased] }),
+      'mirror with leaders + write, lease or lock': () => client.grant('mirror', '{a}', 5000),
+      'mirror with leaders + quota or eviction': configure('mirror', { maxBytes: 100_000 }),
+      'mirror with leaders + bucket that exists': () => createMirror(parts, { name: 'default', mirror }),
+      'mirror with leaders + split in its cluster': () =>
+        client.manage({ op: 'split', shard: shard.id, at: middleOf(shard) }),
+    };
+    const codes: Record<string, string> = {};
+    for (const [pair, attempt] of Object.entries(attempts)) {
+      const refusal = attempt().then(
+        () => 'accepted',
+        ({ code, happened }) => (happened === 'no' ? code : `${code}, ${happened}`),
+      );
+      codes[pair] = await s.wait(refusal);
+    }
+    t.deepEqual(codes, rowsOfManual());
+  }),
+);

@@ -129,7 +129,7 @@ export class TransactionLoad {
 
   /** Of what a client sends again for want of an answer a copy may come when all is over. Here that happens often. */
   private sendLateCopies(client: RingraftClient, { clock, name }: Life): void {
-    const { coordinator } = Reflect.get(Reflect.get(client, 'transactions'), 'parts') as { coordinator: Coordinator };
+    const { coordinator } = Reflect.get(client, 'steps') as { coordinator: Coordinator };
     const parts = Reflect.get(coordinator, 'parts') as { submit: Submit };
     const { submit } = parts;
     parts.submit = async (operation, timeoutMs) => {

@@ -23,13 +23,12 @@ export class RollbackCheck {
   async run(): Promise<void> {
     if (this.isAsking) return;
     this.isAsking = true;
-    const { inbox, routes } = this;
-    const doubted = routes.map;
+    const doubted = this.routes.map;
     try {
-      const response = await inbox.request(managerSubject(doubted.cluster), request, timeoutMs);
+      const response = await this.inbox.request(managerSubject(doubted.cluster), request, timeoutMs);
       const { map } = parseAnswer<{ readonly map?: ClusterMap }>(response);
       // A map that came meanwhile may be newer than the manager's response.
-      if (map !== undefined && routes.map === doubted && map.epoch < doubted.epoch) routes.replace(map);
+      if (map !== undefined && this.routes.map === doubted && map.epoch < doubted.epoch) this.routes.replace(map);
     } catch (error) {
       if (!isRingraftError(error)) throw error;
     } finally {

@@ -300,7 +300,13 @@ export class SimCluster {
         states.set(state.toString('latin1'), node.id);
       }
       if (states.size > 1) {
-        throw new Violation('convergence', `shard ${shard.id} differs on ${[...states.values()].join(' and ')}`);
+        const [one = '', other = ''] = states.keys();
+        const at = Math.max(0, [...one].findIndex((byte, place) => byte !== other[place]) - 40);
+        const near = [one, other].map((state) => JSON.stringify(state.slice(at, at + 80))).join(' and ');
+        throw new Violation(
+          'convergence',
+          `shard ${shard.id} differs on ${[...states.values()].join(' and ')}: ${near}`,
+        );
       }
     }
   }

@@ -7,7 +7,16 @@
  */
 import { RingraftError } from '../../../src/base/index.js';
 import { askBucket } from '../../../src/management/index.js';
-import { createMirror, decodeStatus, isMirror, type MirroredBucket, type MirrorOrderParts, promoteMirror, resyncMirror, type MirrorStatus } from '../../../src/mirror/index.js';
+import {
+  createMirror,
+  decodeStatus,
+  isMirror,
+  type MirroredBucket,
+  type MirrorOrderParts,
+  type MirrorStatus,
+  promoteMirror,
+  resyncMirror,
+} from '../../../src/mirror/index.js';
 import type { MapBucket } from '../../../src/wire/index.js';
 import { Violation } from '../checks.js';
 import { wallStartMs } from '../life.js';
@@ -100,7 +109,8 @@ export class Mirroring {
   async judgeAtRest(atRest: AtRest): Promise<void> {
     if (this.following === undefined) return;
     const { nowMs } = this.run.world;
-    const unless = (isDone: boolean): string | undefined => (isDone ? undefined : `the mirror says ${JSON.stringify(this.status)}`);
+    const unless = (isDone: boolean): string | undefined =>
+      isDone ? undefined : `the mirror says ${JSON.stringify(this.status)}`;
     // An interrupted promotion has ended it.
     if (this.hasPromotionBegun) return;
     await atRest.until(() => unless(this.wholeMs > nowMs || this.status?.isDiverged === true), 30_000);
@@ -115,8 +125,7 @@ export class Mirroring {
 
   /** Whether it has been whole since both clusters were upgraded. Tokens of the last release name no history. */
   private get isProtected(): boolean {
-    const { source, site } = this;
-    return !source.wasUpgraded || this.wholeMs > Math.max(source.upgradedMs, site.upgradedMs) + settleMs;
+    return !this.source.wasUpgraded || this.wholeMs > Math.max(this.source.upgradedMs, this.site.upgradedMs) + settleMs;
   }
 
   private onChange(bucket: BucketTruth, key: string, version: Version): void {
@@ -140,14 +149,16 @@ export class Mirroring {
     const { value: old } = before;
     if (old === undefined || !old.startsWith('{"id"') || isLeased(key) || mayHaveExpired(site, before)) return;
     const last = source.timelines.findLastIndex(({ values }) => values.has(old));
-    if (last === source.timelines.length - 1 || this.wholeMs <= this.resyncedMs || !this.isProtected || this.mayBeWrong) return;
+    if (last === source.timelines.length - 1 || this.wholeMs <= this.resyncedMs || !this.isProtected || this.mayBeWrong)
+      return;
     if (source.timelines.some((timeline) => wasFollowedBy(timeline, key, old, value))) return;
     throw new Violation('mirror', `the last copy of ${key}, ${describe(before)}, became ${describe(version)}`);
   }
 
   private judgeWhole(mirror: Era, { wholeMs, isCopying, isDiverged }: MirrorStatus): void {
     const { source, site } = this;
-    if (isDiverged && source.timelines.length === 1) throw new Violation('mirror', 'an intact source is called diverged');
+    if (isDiverged && source.timelines.length === 1)
+      throw new Violation('mirror', 'an intact source is called diverged');
     if (isCopying || wholeMs === 0 || wholeMs === this.reportedMs) return;
     this.reportedMs = wholeMs;
     const fromMs = site.hasClockJumped ? site.world.nowMs - settleMs : wholeMs - wallStartMs;
@@ -165,7 +176,8 @@ export class Mirroring {
     const found = new Map<string, string>();
     for (const key of truth.keys.keys()) {
       const version = truth.versionsOf(key).findLast(({ appliedMs }) => appliedMs <= this.followedMs);
-      if (version?.value !== undefined && !isLeased(key) && !mayHaveExpired(this.site, version)) found.set(key, version.value);
+      if (version?.value !== undefined && !isLeased(key) && !mayHaveExpired(this.site, version))
+        found.set(key, version.value);
     }
     return wrongListing(moment, found, (key) => !isLeased(key));
   }

@@ -77,7 +77,7 @@ export class Operator {
 
   /** Returns false if there was nothing to do. */
   private async carryOut(kind: ActionKind, bucket: string): Promise<boolean> {
-    const { site, mirroring } = this;
+    const { site } = this;
     switch (kind) {
       case 'configure':
         return this.configure(bucket);
@@ -107,7 +107,7 @@ export class Operator {
       case 'break-lock':
         return this.breakLock(bucket);
       default:
-        return mirroring?.[kind]() ?? false;
+        return this.mirroring?.[kind]() ?? false;
     }
   }
 

@@ -76,7 +76,7 @@ class StoreSimulation {
     this.sites = second === undefined ? [first] : [first, second];
     if (second !== undefined) first.clients.push(...second.cluster.nodes.map(({ id }) => id));
     this.mirroring = second && new Mirroring(run, first, second);
-    this.operator = new Operator(run, first, this.mirroring);
+    this.operator = new Operator(this.run, first, this.mirroring);
     this.workloads = new Workloads(run, this.sites);
     this.faultsMs = world.pick([5000, 8000, 12_000]);
     const drawn = drawPlan(run, this.faultsMs, options.kinds ?? usualClusterKinds);
@@ -85,9 +85,10 @@ class StoreSimulation {
   }
 
   private readonly trace = (node: string, what: string, fields: Readonly<Record<string, unknown>> = {}): void => {
-    const { world } = this;
-    world.note(crc32(node + what));
-    this.options.onTrace?.(`${world.nowMs.toFixed(2).padStart(9)} ${node.padEnd(5)} ${what} ${JSON.stringify(fields)}`);
+    this.world.note(crc32(node + what));
+    this.options.onTrace?.(
+      `${this.world.nowMs.toFixed(2).padStart(9)} ${node.padEnd(5)} ${what} ${JSON.stringify(fields)}`,
+    );
   };
 
   private foundSite(name: string, source: Site | undefined): Site {

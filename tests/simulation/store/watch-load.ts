@@ -83,7 +83,7 @@ export class WatchLoad {
   }
 
   private hear(page: Page, calls: ReadonlyMap<number, Call>): void {
-    const { counts, program, prefix } = this;
+    const { counts, program } = this;
     const { site } = program;
     const { isReset, isCaughtUp, confirms, changes } = page;
     const events = changes.map(({ op, key, revision }) => `${op} ${key} ${revision}`);
@@ -107,7 +107,7 @@ export class WatchLoad {
     this.heard = { timelines: site.timelines.length, atMs: site.world.nowMs };
     const call = isCaughtUp ? calls.get(confirms) : undefined;
     if (call?.era === undefined) return;
-    call.judge('watch', (moment) => wrongListing(moment, this.copy, (key) => key.startsWith(prefix)));
+    call.judge('watch', (moment) => wrongListing(moment, this.copy, (key) => key.startsWith(this.prefix)));
     counts.caughtUp++;
     this.caughtUpMs = call.fromMs;
     if (this.copy.size > 0) this.run.effects.note('watch', this.bucket);

@@ -311,12 +311,12 @@ export class Standing {
 
   /** Judges the token's claims, and forgets the token where they fail. True: it is forgotten. See `TokenProof.judge`. */
   async isRefuted(isUrgent: boolean): Promise<boolean> {
-    let reason = await this.proof.judge(isUrgent);
+    let isRefuted = await this.proof.judge(isUrgent);
     while (isUrgent && !this.proof.isComplete && this.leftMs > 0) {
       await this.rest();
-      reason = await this.proof.judge(isUrgent);
+      isRefuted = await this.proof.judge(isUrgent);
     }
-    if (reason === undefined) return false;
+    if (!isRefuted) return false;
     this.question.events.clear();
     this.since = this.shards.map(() => 0);
     this.ahead = [...this.since];
@@ -324,7 +324,7 @@ export class Standing {
     this.isTold = false;
     this.isNew = true;
     this.isReset = true;
-    this.resetReason = reason;
+    this.resetReason = 'diverged';
     return true;
   }
 }

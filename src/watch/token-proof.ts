@@ -5,15 +5,14 @@
  * Invariants:
  * 1. Nothing of a shard is told, and its place in the token does not move, before its claim is proven.
  * 2. A claim is refuted only by what a confirmed leader said after the token had arrived. A feed that lags refutes nothing.
- * 3. Lineage is judged before age: a token is `expired` only once no shard says `diverged`.
+ * 3. A claim whose span has left the failover log cannot be proven, and counts as refuted: a mirror must not delete keys on a guess.
  */
 import { type Clock, RingraftError, type Timer } from '../base/index.js';
-import type { ResetReason } from '../wire/index.js';
 import type { BucketFeed, ShardFeed } from './bucket-feed.js';
 import type { Claim, Revisions } from './token.js';
 
-/** `ahead`: the feed does not know the revision. `too old`: the failover log no longer has its span. */
-export type ClaimVerdict = 'proven' | 'ahead' | 'differs' | 'too old';
+/** `ahead`: the feed does not know the revision. `differs`: the failover log has another number for it, or none any more. */
+export type ClaimVerdict = 'proven' | 'ahead' | 'differs';
 
 /** Feeds of different nodes are often a little apart. A leader is asked about a token that is ahead once the feed has stood still so long. */
 const lagPatienceMs = 250;
@@ -47,9 +46,7 @@ export class TokenProof {
 
   verdictOf(shard: ShardFeed, { revision, number }: Claim): ClaimVerdict {
     if (revision > shard.revision) return 'ahead';
-    const known = shard.failoverLog.numberAt(revision);
-    if (known === undefined) return 'too old';
-    return known === number ? 'proven' : 'differs';
+    return shard.failoverLog.numberAt(revision) === number ? 'proven' : 'differs';
   }
 
   isProven(at: number): boolean {
@@ -69,20 +66,15 @@ export class TokenProof {
   }
 
   /**
-   * Asks the leaders about the claims that are in doubt, or about all open ones where the request cannot go on without them. Gives the reason
-   * for a reset, after which no claim is left; undefined: there is none so far.
+   * Asks the leaders about the claims that are in doubt, or about all open ones where the request cannot go on without them. True: the token
+   * has diverged, and no claim is left.
    */
-  async judge(isUrgent: boolean): Promise<ResetReason | undefined> {
+  async judge(isUrgent: boolean): Promise<boolean> {
     const asked = this.unproven.filter((at) => !this.confirmed.has(at) && (isUrgent || this.isInDoubt(at)));
     for (const at of await this.confirm(asked, isUrgent)) this.confirmed.add(at);
-    const { unproven } = this;
-    const verdicts = unproven
-      .filter((at) => this.confirmed.has(at))
-      .map((at) => this.verdictOf(this.shardAt(at), this.open.get(at) as Claim));
-    const isRefuted = verdicts.some((verdict) => verdict !== 'too old');
-    if (!isRefuted && (unproven.length === 0 || verdicts.length < unproven.length)) return undefined;
-    this.open.clear();
-    return isRefuted ? 'diverged' : 'expired';
+    const isRefuted = this.unproven.some((at) => this.confirmed.has(at));
+    if (isRefuted) this.open.clear();
+    return isRefuted;
   }
 
   private isInDoubt(at: number): boolean {
@@ -115,7 +107,7 @@ export class TokenProof {
     const claim = this.open.get(at);
     if (claim !== undefined && !this.isProven(at)) return claim.revision === revision ? claim.number : undefined;
     const shard = this.shardAt(at);
-    // A revision whose span is gone is too old under any number.
+    // A revision whose span is gone cannot be proven under any number.
     return revision > shard.revision ? undefined : (shard.failoverLog.numberAt(revision) ?? 0);
   }
 

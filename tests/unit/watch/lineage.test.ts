@@ -139,7 +139,7 @@ for (const writes of [0, 6, 20]) {
   });
 }
 
-test('leaders that write nothing cost no span; a token older than all spans is expired', async (t) => {
+test('leaders that write nothing cost no span; a token older than all spans cannot be proven, and is diverged', async (t) => {
   const cluster = new Cluster();
   const { since } = await cluster.start()();
   const elect = (count: number, writes: number): void => {
@@ -150,8 +150,21 @@ test('leaders that write nothing cost no span; a token older than all spans is e
   elect(maxSpans - 1, 1);
   t.false((await cluster.start()(since)).isReset);
   elect(1, 1);
-  t.like(await cluster.start()(since), { isReset: true, resetReason: 'expired' });
+  t.like(await cluster.start()(since), { isReset: true, resetReason: 'diverged' });
   t.is(cluster.history.log.bytes.length, 10 * maxSpans);
+});
+
+test('a watcher of an idle bucket outlasts any number of leaders that write to other buckets', async (t) => {
+  const cluster = new Cluster();
+  const ask = cluster.start();
+  let { since } = await ask();
+  for (let round = 0; round < 4; round++) {
+    for (let n = 0; n < maxSpans / 2; n++) cluster.history = led(cluster.history, 100 + round * maxSpans + n, 1);
+    const answer = await ask(since);
+    t.like(answer, { isReset: false, isCaughtUp: true });
+    ({ since } = answer);
+  }
+  t.false((await cluster.start()(since)).isReset);
 });
 
 test('a token of release 0.2 goes on and gains its lineage; one of another history is not judged', async (t) => {

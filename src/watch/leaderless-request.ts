@@ -13,6 +13,7 @@ import {
   encodeObject,
   type Found,
   type FoundKey,
+  joined,
   type LeaderlessBucket,
   noContext,
   readContext,
@@ -67,6 +68,8 @@ type ToldToken = {
   readonly seen: readonly Context[];
   /** While everything is told: keys up to here are. */
   readonly last: Buffer | undefined;
+  /** By shard: see `LeaderlessRequest.missing`. Empty where no shard has any. */
+  readonly missing: readonly Context[];
 };
 
 /** undefined: it is of another version. Throws CORRUPT. */
@@ -78,7 +81,9 @@ function readToken(bytes: Buffer): ToldToken | undefined {
   const selectionNumber = reader.count();
   const seen = Array.from({ length: reader.countOf(1) }, () => readContext(reader));
   const last = Buffer.from(reader.piece());
-  return { bucketId, selectionNumber, isTold: (flags & 1) !== 0, seen, last: (flags & 2) !== 0 ? last : undefined };
+  const missing = (flags & 4) === 0 ? [] : seen.map(() => readContext(reader));
+  const isTold = (flags & 1) !== 0;
+  return { bucketId, selectionNumber, isTold, seen, last: (flags & 2) !== 0 ? last : undefined, missing };
 }
 
 /** Whether the token has seen all these events of the bucket; `shards`: in the order of the ring. */
@@ -116,6 +121,8 @@ export class LeaderlessRequest {
   private resetReason: ResetReason | undefined;
   /** The token has an identity, and it is not known yet whether the cluster has all that the token has seen. */
   private isUnproven = false;
+  /** Writes that the watcher was told and a copy lacks, while a node that may have them is away. The token keeps them until that is decided. */
+  private readonly missing = new Map<ShardId, Context>();
   /** When the first of the searches began that have found no replica of some shard since. */
   private failingSinceMs: number | undefined;
 
@@ -150,6 +157,9 @@ export class LeaderlessRequest {
       this.seen = new Map(this.shards.map((shardId, at) => [shardId, told.seen[at] as Context]));
       this.isTold = told.isTold;
       this.last = told.last;
+      for (const [at, events] of told.missing.entries()) {
+        if (events.size > 0) this.missing.set(this.shards[at] as ShardId, events);
+      }
     } catch (error) {
       throw error instanceof RingraftError && error.code === 'CORRUPT' ? wrong() : error;
     }
@@ -158,12 +168,15 @@ export class LeaderlessRequest {
   private told(isCaughtUp: boolean): WatchAnswer {
     const writer = new ByteWriter();
     writer.u8(leaderlessVersion);
-    writer.u8((isCaughtUp ? 1 : 0) | (this.last === undefined ? 0 : 2));
+    writer.u8((isCaughtUp ? 1 : 0) | (this.last === undefined ? 0 : 2) | (this.missing.size === 0 ? 0 : 4));
     writer.count(this.question.bucket.id);
     writer.count(this.parts.selectionNumber);
     writer.count(this.shards.length);
     for (const shardId of this.shards) writeContext(writer, this.seen.get(shardId) ?? noContext);
     writer.piece(this.last ?? Buffer.alloc(0));
+    if (this.missing.size > 0) {
+      for (const shardId of this.shards) writeContext(writer, this.missing.get(shardId) ?? noContext);
+    }
     const { isForSite, bucket } = this.question;
     const merge = isForSite === true ? { merge: bucket.merging.kind } : {};
     const since = withIdentity(this.question.identity, writer.finish().toString('base64url'));
@@ -184,7 +197,7 @@ export class LeaderlessRequest {
       if (this.last !== undefined) continue;
       if (events.count > 0 || this.isReset || !this.isTold) return this.told(true);
       if (this.leftMs === 0) return this.told(true);
-      const isHere = this.shards.every((shardId) => this.parts.copies.isHere(shardId));
+      const isHere = this.missing.size === 0 && this.shards.every((shardId) => this.parts.copies.isHere(shardId));
       await this.parts.listener.change(isHere ? this.leftMs : Math.min(askEveryMs, this.leftMs));
     }
   }
@@ -204,12 +217,15 @@ export class LeaderlessRequest {
   /** Whether the token has seen writes that the cluster has lost. Only copies that lack some of them give cause to ask the other nodes. */
   private async hasDiverged({ shards }: Found): Promise<boolean> {
     if (!this.isUnproven) return false;
-    this.isUnproven = shards.length < this.shards.length;
     const ahead = shards.flatMap(({ shardId, seen }) => {
-      const more = beyond(this.seen.get(shardId) ?? noContext, seen);
+      const more = beyond(joined(this.seen.get(shardId) ?? noContext, this.missing.get(shardId) ?? noContext), seen);
       return more.size === 0 ? [] : { shardId, seen: more };
     });
-    return ahead.length > 0 && this.parts.copies.hasLost(ahead);
+    const isLost = ahead.length > 0 && (await this.parts.copies.hasLost(ahead));
+    for (const { shardId } of shards) this.missing.delete(shardId);
+    if (isLost === undefined) for (const { shardId, seen } of ahead) this.missing.set(shardId, seen);
+    this.isUnproven = shards.length < this.shards.length || this.missing.size > 0;
+    return isLost === true;
   }
 
   private rest(): Promise<void> {
@@ -250,6 +266,7 @@ export class LeaderlessRequest {
   private beginAnew(reason: ResetReason = 'expired'): undefined {
     this.resetReason ??= reason;
     this.isUnproven = false;
+    this.missing.clear();
     this.question.events.clear();
     this.isReset = true;
     this.last = Buffer.alloc(0);

@@ -183,6 +183,26 @@ async function rolledBack(site: Site): Promise<void> {
   await early[0]?.expect();
 }
 
+async function rolledBackWithNodeAway(site: Site): Promise<void> {
+  await found(site);
+  await site.order(leaderless);
+  await site.write('merging', 'kept');
+  await site.s.run(2000);
+  const rollBack = site.s.cluster.takeImages();
+  await site.write('merging', 'undone');
+  const copy = await new Copy(site, 'merging').expect();
+  rollBack();
+  await site.settle();
+  const late = site.s.cluster.members.at(-1);
+  late?.crash(false);
+  await site.s.run(3000);
+  // The missing node may have the writes, so nothing is decided yet.
+  for (let n = 0; n < 3; n++) await copy.ask();
+  late?.start();
+  await site.settle();
+  await copy.expect('diverged');
+}
+
 async function replaced(site: Site): Promise<void> {
   await found(site);
   await site.order({ op: 'createBucket', name: 'orders' });
@@ -218,7 +238,14 @@ async function intact(site: Site): Promise<void> {
   await slow.expect();
 }
 
-export const lineageStories = { foundedAnew, restoredIntoNewCluster, rolledBack, replaced, intact } as const;
+export const lineageStories = {
+  foundedAnew,
+  restoredIntoNewCluster,
+  rolledBack,
+  rolledBackWithNodeAway,
+  replaced,
+  intact,
+} as const;
 
 export async function tellLineageStory(name: keyof typeof lineageStories, seed: number): Promise<void> {
   await initHash();

@@ -11,6 +11,7 @@ const titles = {
   restoredIntoNewCluster: 'a restore into a new cluster of the same name is diverged',
   rolledBack:
     'disks that were rolled back are diverged for later tokens, before and after new writes, and not for earlier ones',
+  rolledBackWithNodeAway: 'a leaderless token that is first presented while a node is away is diverged once it is back',
   replaced: 'a bucket that was removed, or renamed over, is replaced',
   intact: 'restarts and a split reset no watcher, whether it is absent, slow or still listing',
 } as const;

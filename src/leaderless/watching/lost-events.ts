@@ -29,8 +29,8 @@ export class LostEvents {
     return this.parts.copies.get(shardId)?.copy.clock.base ?? noContext;
   }
 
-  /** Asks one node after the other while an event is missing. Nearly always another replica has it. */
-  async areAmong(shards: readonly SeenShard[]): Promise<boolean> {
+  /** Asks one node after the other while an event is missing. Nearly always another replica has it. undefined: a node does not answer. */
+  async areAmong(shards: readonly SeenShard[]): Promise<boolean | undefined> {
     const { places } = this.parts;
     const nodes = new Set([
       ...shards.flatMap(({ shardId }) => places.replicasOf(shardId)),
@@ -41,7 +41,7 @@ export class LostEvents {
     // Twice, because a copy may be handed to a node that was asked before.
     for (const node of [...nodes, ...nodes]) {
       const clocks = await this.clocksOf(node, missing);
-      if (clocks === undefined) return false;
+      if (clocks === undefined) return undefined;
       missing = missing
         .map(({ shardId, seen }, at) => ({ shardId, seen: beyond(seen, clocks[at] as Context) }))
         .filter(({ seen }) => seen.size > 0);

@@ -96,8 +96,8 @@ export class WatchedCopies {
     return this.parts.places.isReplica(shardId) && this.parts.copies.isComplete(shardId);
   }
 
-  /** Whether no node has some of these events any more. */
-  hasLost(shards: readonly SeenShard[]): Promise<boolean> {
+  /** Whether no node has some of these events any more; undefined: a node that may have them does not answer. */
+  hasLost(shards: readonly SeenShard[]): Promise<boolean | undefined> {
     return this.lostEvents.areAmong(shards);
   }
 

@@ -2,7 +2,7 @@
  * The requests of one watch, and which node gets them. The program's connection only lets this client make requests, so it hears no beats:
  * a request that waits for a change has a short time-out, and a missing response shows that its node is silent.
  */
-import { requestHeaders } from '../wire/index.js';
+import { lineageHeader, maxTokenInHeader, requestHeaders } from '../wire/index.js';
 import { type Ask, textOf } from './asking.js';
 import type { Change } from './changes.js';
 import { isDenied } from './errors.js';
@@ -13,8 +13,6 @@ const readMs = 5000;
 /** Of a request that waits for a change, and how much later its response may come. */
 const waitMs = 2000;
 const lateMs = 200;
-/** Longer tokens go into a body: headers have 8192 bytes at most. */
-const maxSinceInHeader = 4096;
 /** Every node receives a request that names a node, so one is named only for so many requests. */
 const maxNamedRequests = 200;
 
@@ -67,11 +65,11 @@ export class WatchRequests {
     const { prefix, isOneKey } = this.filter;
     const exact = isOneKey ? true : undefined;
     const question =
-      since !== undefined && since.length > maxSinceInHeader
+      since !== undefined && since.length > maxTokenInHeader
         ? { key: undefined, payload: JSON.stringify({ prefix, exact, since, timeoutMs }) }
         : {
             key: isOneKey ? prefix : `${prefix}>`,
-            options: { [requestHeaders.exact]: exact, [requestHeaders.since]: since },
+            options: { [requestHeaders.exact]: exact, [requestHeaders.since]: since, [lineageHeader]: true },
           };
     const operation = node === undefined ? 'watch' : 'watch-at';
     try {

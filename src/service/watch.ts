@@ -1,8 +1,8 @@
 /** Watches: a request that waits for a change, and an answer that says where the next one goes on. */
 import { emptyBytes } from '../base/index.js';
-import { type BusMessage, maxHeaderBytes } from '../transport/index.js';
+import type { BusMessage } from '../transport/index.js';
 import { type EventSink, hasIdentity, type Pages, type WatchAnswer, type WatchEvent } from '../watch/index.js';
-import { encodePublicAnswer, lineageHeader } from '../wire/index.js';
+import { encodePublicAnswer, lineageHeader, maxTokenInHeader } from '../wire/index.js';
 import { type Answer, bytesField, type Form, headersOf, shownList } from './answer.js';
 import { surroundingBytes } from './answer-room.js';
 import { descriptionWork } from './description.js';
@@ -15,8 +15,8 @@ const usualTimeoutMs = 30_000;
 /** Of a token: some bytes for each of so many shards as a cluster can have. */
 const tokenShare = 0.1;
 const maxBeatLength = 200;
-/** The other headers of a request need some space too. */
-const maxTokenInHeader = maxHeaderBytes - 600;
+/** `ringraft/kv` of release 0.2 sends a longer token in a body, which NATS denies to an application that is limited to some keys. */
+const maxUnaskedTokenInHeader = 4096;
 
 function beatOf(fields: Fields): string | undefined {
   const beat = fields.string('beat');
@@ -56,14 +56,16 @@ export function prepareWatch(
   const isForSite = fields.boolean('forSite') === true;
   const settled = fields.string('settled');
   const beat = beatOf(fields);
+  const askedLineage = lineageOf(fields, headers);
   // A mirror of release 0.2 parses its tokens and would fail on the new form. It always sends a beat.
-  const hasLineage = lineageOf(fields, headers) ?? (beat === undefined || hasIdentity(since ?? ''));
+  const hasLineage = askedLineage ?? (beat === undefined || hasIdentity(since ?? ''));
+  const maxTokenLength = askedLineage === true ? maxTokenInHeader : maxUnaskedTokenInHeader;
   fields.finish();
   if (isExact && prefix.length === 0) throw badRequest(`${fields.nameOf('exact')}: there is no key`);
   // What this has read is not held while the watcher waits: there may be thousands of them.
   const wait = ({ client, watches, beats, maxPayloadBytes }: Serving, request: LongRequest): void => {
     if (beat !== undefined) request.hold(beats.hold(beat));
-    const pages = pagesOf(form, maxPayloadBytes, hasLineage);
+    const pages = pagesOf(form, maxPayloadBytes, hasLineage, form === 'raw' ? maxTokenLength : undefined);
     const asked = {
       selection: { prefix, isExact },
       since,
@@ -85,15 +87,15 @@ export function prepareWatch(
 const allPages = new Map<string, Pages<Answer>>();
 
 /** One for each form and size: who waits for the same gets the same. */
-function pagesOf(form: Form, maxPayloadBytes: number, hasLineage: boolean): Pages<Answer> {
-  const name = `${form} ${maxPayloadBytes} ${hasLineage}`;
+function pagesOf(form: Form, maxPayloadBytes: number, hasLineage: boolean, maxTokenLength?: number): Pages<Answer> {
+  const name = `${form} ${maxPayloadBytes} ${hasLineage} ${maxTokenLength}`;
   let pages = allPages.get(name);
   if (pages === undefined) {
     const maxBytes = maxPayloadBytes * (1 - tokenShare) - surroundingBytes;
     pages = {
       begin: () => new EventPage(form, maxBytes),
       hasLineage,
-      ...(form === 'raw' && { maxTokenLength: maxTokenInHeader }),
+      ...(maxTokenLength !== undefined && { maxTokenLength }),
     };
     allPages.set(name, pages);
   }

@@ -16,6 +16,9 @@ export function resetReasonOf(word: unknown): ResetReason | undefined {
 /** Means the same as the field `lineage`, in every form of request. Release 0.2 ignores it, whereas it refuses an unknown field or `Kv-` header. */
 export const lineageHeader = 'Ringraft-Lineage';
 
+/** Of a token in a header. All headers have 8192 bytes at most, and the others of a request need some. */
+export const maxTokenInHeader = 7592;
+
 /** The identities in the cluster map. Each is 64 random bits, as 16 hexadecimal digits. */
 export type MapLineage = {
   readonly cluster: string;

@@ -2,6 +2,7 @@
 import { nodeId, RingraftError } from '../../src/base/index.js';
 import { type Service, type ServiceOptions, startService } from '../../src/service/index.js';
 import type { BusMessage } from '../../src/transport/index.js';
+import type { WatchQuestion } from '../../src/watch/index.js';
 import { type Fixture, type FixtureOptions, startFixture } from './client-fixture.js';
 
 export type ServiceFixture = Fixture & {
@@ -11,17 +12,21 @@ export type ServiceFixture = Fixture & {
 };
 export type Asked = { readonly body: string; readonly headers: Record<string, string>; readonly message: BusMessage };
 
-type ServiceFixtureOptions = FixtureOptions & Pick<ServiceOptions, 'limits' | 'tracer'>;
+type ServiceFixtureOptions = FixtureOptions &
+  Pick<ServiceOptions, 'limits' | 'tracer'> & { readonly onWatch?: (question: WatchQuestion) => void };
 
 export async function startServiceFixture(options: ServiceFixtureOptions = {}): Promise<ServiceFixture> {
-  const { limits, tracer, ...fixtureOptions } = options;
+  const { limits, tracer, onWatch, ...fixtureOptions } = options;
   const fixture = await startFixture(fixtureOptions);
   const { bus, client, clock } = fixture;
   const identity = { prefix: 'kv', cluster: 'test', version: '1.2.3', nodeId: nodeId('n1') };
   const service = startService(bus, client, {
     ...identity,
     watches: {
-      ask: (_, asker) => asker.fail(new RingraftError('NO_LEADER', 'these nodes are not there')),
+      ask: (question, asker) => {
+        onWatch?.(question);
+        asker.fail(new RingraftError('NO_LEADER', 'these nodes are not there'));
+      },
       stop: () => {},
     },
     clock,

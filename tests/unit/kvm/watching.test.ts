@@ -56,7 +56,7 @@ test('a second loss of memory while everything is told again loses nothing', asy
 });
 
 test('each request goes on where the last answer ended, also after one that was lost', async (t) => {
-  const long = 'x'.repeat(5000);
+  const long = 'x'.repeat(8000);
   const { asked, all } = await watch(
     [
       { events: [put('k.1', 1), put('k', 1)], since: 'one', caughtUp: true },

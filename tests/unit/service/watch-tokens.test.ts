@@ -1,0 +1,21 @@
+/** Goal: a watcher gets tokens that it can parse and send back, also when it is of release 0.2. */
+import test from '#ava';
+import type { Pages } from '../../../src/watch/index.js';
+import { startServiceFixture } from '../../support/service-fixture.js';
+
+async function pagesFor(subject: string, body: string | object, headers?: Record<string, string>) {
+  const asked: Pages[] = [];
+  const { ask } = await startServiceFixture({ onWatch: ({ pages }) => asked.push(pages) });
+  await ask(subject, body, headers);
+  return asked.map(({ hasLineage, maxTokenLength }) => [hasLineage, maxTokenLength]);
+}
+
+test('a request in the subject form gets tokens of more than 4096 characters only if it asks for lineage', async (t) => {
+  t.deepEqual(await pagesFor('kv.watch.default.web.>', ''), [[true, 4096]]);
+  t.deepEqual(await pagesFor('kv.watch.default.web.>', '', { 'Ringraft-Lineage': 'true' }), [[true, 7592]]);
+});
+
+test('a request with a beat, as from a released mirror, gets lineage only if it asks', async (t) => {
+  t.deepEqual(await pagesFor('kv.watch.default', { beat: '_INBOX.b' }), [[false, undefined]]);
+  t.deepEqual(await pagesFor('kv.watch.default', { beat: '_INBOX.b', lineage: true }), [[true, undefined]]);
+});

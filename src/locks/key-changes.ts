@@ -2,6 +2,7 @@
 import { isRingraftError, pauseUnlessAborted } from '../base/index.js';
 import type { ChangePage } from '../requests/index.js';
 import type { LockParts } from './parts.js';
+import { isTransient } from './wait.js';
 
 /** Keys with the revisions at which they were read. They begin with `prefix`, or `prefix` is the only one. */
 export type KnownKeys = {
@@ -10,8 +11,8 @@ export type KnownKeys = {
   readonly revisions: ReadonlyMap<string, number>;
 };
 
-/** Before the next read, when a watch does not find the bucket. */
-const missingBucketPauseMs = 100;
+/** Before the next read, when a watch has failed. */
+const failurePauseMs = 250;
 
 export const oneKey = (key: string, revision: number): KnownKeys => ({
   prefix: key,
@@ -40,9 +41,9 @@ async function watch({ bucket, changes, clock }: LockParts, keys: KnownKeys, sig
     }
   } catch (error) {
     if (signal.aborted) return;
-    // The bucket may have been replaced. The next read fails if it is gone.
-    if (!isRingraftError(error, 'NOT_FOUND')) throw error;
-    await pauseUnlessAborted(clock, missingBucketPauseMs, signal);
+    // The bucket may have been replaced, or an outage kept the watch from starting. The next read fails if the bucket is gone.
+    if (!isRingraftError(error, 'NOT_FOUND') && !isTransient(error)) throw error;
+    await pauseUnlessAborted(clock, failurePauseMs, signal);
   }
 }
 

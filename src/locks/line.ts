@@ -1,11 +1,12 @@
 /**
  * One client's place in the line for a lock, an election or a semaphore. The first `limit` clients in the line hold it.
  *
- *   {name}/KIND/ID                    The place. The revision of its first write is the client's ticket, and tickets order the line.
- *   {name}/tickets/KIND/NUMBER-ID     The index entry, which lets a client find its predecessors with a short reverse scan.
- *   {name}/tickets/KIND-holders/ID    Only for holders of a semaphore, so that the first waiter needs one watch for all of them.
+ *   {name}/KIND/ID                         The place. The revision of its first write is the client's ticket, and tickets order the line.
+ *   {name}/tickets/KIND-order/NUMBER-ID    The index entry, which lets a client find its predecessors with a short reverse scan.
+ *   {name}/tickets/KIND-holders/ID         Only for holders of a semaphore, so that the first waiter needs one watch for all of them.
  *
  * All three are attached to the client's lease, which has the name of the place. Clients of release 0.2 write and read places only.
+ * No other prefix may end in `/KIND/`, or its keys would be places in the line of another name.
  *
  * Invariants:
  * 1. A holder has seen, in linearizable reads after it got its ticket, that fewer than `limit` clients have a smaller one.
@@ -33,7 +34,7 @@ export type Line = {
 
 export const lineOf = (taggedName: string, kind: LineKind, limit: number): Line => ({
   places: `${taggedName}/${kind}/`,
-  index: `${taggedName}/tickets/${kind}/`,
+  index: `${taggedName}/tickets/${kind}-order/`,
   holders: `${taggedName}/tickets/${kind}-holders/`,
   limit,
 });

@@ -16,7 +16,7 @@ import {
 const minRetryMs = 100;
 const maxRetryMs = 1000;
 
-const isTransient = (error: unknown): boolean =>
+export const isTransient = (error: unknown): boolean =>
   isRingraftError(error) && error.code !== 'CLOSED' && (error.mayRetry || error.happened === 'unknown');
 
 /** Rejects with the signal's reason as soon as it is aborted. */

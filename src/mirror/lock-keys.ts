@@ -6,7 +6,7 @@ import type { MirrorTarget } from './follower.js';
 
 /** Each pattern begins with a name that has a tag. */
 const place = /^(.*\{[^}]+\}.*)\/(lock|semaphore|election)\/q?[0-9a-f]{16}$/s;
-const ticket = /\{[^}]+\}.*\/tickets\/(lock|semaphore|election)(-holders\/|\/\d{16}-)q[0-9a-f]{16}$/s;
+const ticket = /\{[^}]+\}.*\/tickets\/(lock|semaphore|election)(-holders\/|-order\/\d{16}-)q[0-9a-f]{16}$/s;
 
 /** The value of an elected leader is among them if its election has a candidate. That key may not exist. */
 export async function findLockKeys(target: Pick<MirrorTarget, 'keys'>): Promise<readonly Buffer[]> {

@@ -89,3 +89,12 @@ t.test('a command reads from the terminal, and gets Ctrl-C', withTerminal, async
   job.child.stdin.write('\x03');
   t.equal(await job.exited, 9);
 });
+
+t.test('Ctrl-C also ends the background processes of the command, which ignore it', withTerminal, async (t) => {
+  const job = begin('interrupted', `(trap '' HUP; sleep 600 & echo pid=$!); echo ready; sleep 600`, true);
+  await job.prints('ready');
+  t.equal(job.running(), 1);
+  job.child.stdin.write('\x03');
+  t.equal(await job.exited, 130);
+  t.equal(job.running(), 0);
+});

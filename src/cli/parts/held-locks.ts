@@ -61,9 +61,10 @@ export async function runWhileHeld(context: Context, held: Held, words: readonly
   const variables = { KV_LOCK: held.name, KV_FENCING: String(held.fencing), KV_BUCKET: args.bucket };
   const job = new Job(words, io.env, variables);
   const restore = passSignals((signal) => {
-    // A terminal sends these to the command itself.
-    if (io.in.isTTY === true && job.sharesTerminal && (signal === 'SIGINT' || signal === 'SIGQUIT')) return;
-    job.pass(signal);
+    // A terminal sends these to the command itself. A shell's background processes ignore them.
+    const isFromTerminal = io.in.isTTY === true && job.sharesTerminal && (signal === 'SIGINT' || signal === 'SIGQUIT');
+    if (isFromTerminal) job.noteAskedToEnd();
+    else job.pass(signal);
   });
   const end = (): void => {
     io.err.write(`kvctl: ${held.name} was lost: the command is ended\n`);

@@ -83,13 +83,16 @@ export class Job {
     return this.sharesTerminal ? undefined : this.child?.pid;
   }
 
+  /** Once the command has exited, its remaining processes are ended too. */
+  noteAskedToEnd(): void {
+    this.wasAskedToEnd = true;
+    this.processes();
+  }
+
   /** Passes on a signal that kvctl received. USR1 and USR2 go to the command alone: they would kill helpers that do not expect them. */
   pass(signal: NodeJS.Signals): void {
     const isUserSignal = signal === 'SIGUSR1' || signal === 'SIGUSR2';
-    if (!isUserSignal) {
-      this.wasAskedToEnd = true;
-      this.processes();
-    }
+    if (!isUserSignal) this.noteAskedToEnd();
     if (isUserSignal || this.group === undefined) this.child?.kill(signal);
     else send(-this.group, signal);
   }

@@ -28,6 +28,7 @@ import type { PendingOperation } from '../groups/pending.js';
 import { keptVersions } from '../map/kept-versions.js';
 import type { LocalMap } from '../map/local-map.js';
 import type { Answers } from '../operations/answers.js';
+import { isSingleUse } from '../operations/lock-keys.js';
 import { elsewhereResult, errorResult, okResult } from '../operations/results.js';
 import type { AppliedFollower, RoleFollower } from '../turn/subscribers.js';
 import { migrationOf } from './lease-migration.js';
@@ -130,9 +131,11 @@ export class LeaseKeeper implements AppliedFollower, RoleFollower {
         ending.push(lease);
         commands.push(ownCommand(CommandKind.EndLease, bucketId, name, { expectedRevision }));
       }
-      const kept = keptVersions(maps.bucket(bucketId));
+      const bucket = maps.bucket(bucketId);
       for (const { key, revision } of lease.keys) {
         if (commands.length >= maxCommands) break;
+        // Otherwise every acquisition of a lock would leave versions behind, and fill the bucket's quota.
+        const kept = keptVersions(isSingleUse(key, name) ? undefined : bucket);
         commands.push(ownCommand(CommandKind.ExpireLeased, bucketId, key, { ...kept, expectedRevision: revision }));
       }
     }

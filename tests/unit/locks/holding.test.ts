@@ -229,3 +229,24 @@ test('a leader that lost only its value keeps the next candidate waiting until i
   await held.release();
   t.true((await store.clock.until(next, 0)).isHeld);
 });
+
+test('the index of one lock is not the line of another', async (t) => {
+  const store = new LockStore();
+  await lock(store.client(), 'shop', tryOnce);
+  t.true((await lock(store.client(), '{shop}/tickets', tryOnce)).isHeld);
+});
+
+test('a waiter outlasts an outage that keeps its watch from starting', async (t) => {
+  const store = new LockStore();
+  const first = await lock(store.client(), 'job', { ttlMs });
+  const client = store.client();
+  // kvctl opens a connection for each watch.
+  const changes: typeof client.changes = (...watch) => {
+    if (store.clock.nowMs() < endMs) throw new RingraftError('UNREACHABLE', 'no node answers');
+    return client.changes(...watch);
+  };
+  const endMs = store.clock.nowMs() + 2000;
+  const waiting = lock({ ...client, changes }, 'job', { ttlMs });
+  store.clock.after(2500, () => void first.release());
+  t.true((await store.clock.until(waiting)).isHeld);
+});

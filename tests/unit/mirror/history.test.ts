@@ -126,7 +126,7 @@ test('the keys of locks are found by their names, and no others', async (t) => {
     `{a}/lock/${id}`,
     `x{b}y/semaphore/q${id}`,
     `{c}/election/${id}`,
-    `{a}/tickets/lock/${'0'.repeat(16)}-q${id}`,
+    `{a}/tickets/lock-order/${'0'.repeat(16)}-q${id}`,
   ];
   const others = [`a/lock/${id}`, '{a}/lock/mine', '{a}/leader', `{a}/lock/${id}/note`];
   const found = await findLockKeys(new Target([...ofLocks, '{c}/leader', ...others]));

@@ -102,6 +102,7 @@ export class Place {
       if (this.wait.isPastDeadline) this.wait.noteObstacle();
       await this.moveEntry();
       await this.untilFirst();
+      await this.confirmLease();
     }
     const revision = this.line.limit > 1 ? await this.announceHolding() : this.ticket;
     await this.require([{ key: this.lease.name, revision }, { key: this.entry }]);
@@ -199,6 +200,13 @@ export class Place {
         await untilChanged(this.parts, this.toWatch(ahead.slice(-limit)), this.signal);
       } else if ((await this.recount(ahead)) < limit) return;
     }
+  }
+
+  /** A restore may have replaced the bucket during the wait. It brings this client's keys back with their revisions, but on another lease. */
+  private async confirmLease(): Promise<void> {
+    const { keys, bucket } = this.parts;
+    const { name, revision: ifRevision } = this.lease;
+    await this.retry(() => keys.renew(bucket, name, { ifRevision }));
   }
 
   /** A scan is no snapshot, and can miss an entry that is being moved. An entry moves once, so one of two scans has it. */

@@ -250,3 +250,18 @@ test('a waiter outlasts an outage that keeps its watch from starting', async (t)
   store.clock.after(2500, () => void first.release());
   t.true((await store.clock.until(waiting)).isHeld);
 });
+
+test('a waiter does not take the lock by a restored copy of its place', async (t) => {
+  const store = new LockStore();
+  const first = await lock(store.client(), 'job', { ttlMs });
+  const waiting = lock(store.client(), 'job', { ttlMs: 60_000 });
+  await store.clock.advance(0);
+  // A restore brings keys back with their revisions, but on another lease.
+  const place = [...store.leases.keys()][1] ?? '';
+  const copies = [...store.keys].filter(([, { owner }]) => owner === place).map(([key]) => key);
+  const ticket = store.keys.get(place)?.revision ?? 0;
+  store.leases.delete(place);
+  store.clock.after(60_000, () => copies.map((key) => store.write(key)));
+  await first.release();
+  t.true((await store.clock.until(waiting, 120_000)).fencing > ticket);
+});

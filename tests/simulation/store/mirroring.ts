@@ -151,7 +151,7 @@ export class Mirroring {
     const last = source.timelines.findLastIndex(({ values }) => values.has(old));
     if (last === source.timelines.length - 1 || this.wholeMs <= this.resyncedMs || !this.isProtected || this.mayBeWrong)
       return;
-    if (source.timelines.some((timeline) => wasFollowedBy(timeline, key, old, value))) return;
+    if (wasFollowedBy(source.timelines, key, old, value)) return;
     throw new Violation('mirror', `the last copy of ${key}, ${describe(before)}, became ${describe(version)}`);
   }
 
@@ -187,16 +187,16 @@ function rulesOf({ ttlMs, history, maxBytes, evict, indexes = [] }: MapBucket): 
   return JSON.stringify({ ttlMs, history, maxBytes, evict, indexes: indexes.map(({ name }) => name) });
 }
 
-/** Whether the key went on from one value to the other in this timeline, or its bucket was replaced there. */
-function wasFollowedBy({ buckets }: Timeline, key: string, old: string, next: string | undefined): boolean {
-  const named = [...buckets.values()].filter(({ settings }) => settings.at(-1)?.name === name);
+/** Whether the key went on from one value to the other in some timeline, or the operator removed its bucket, even after a rollback. */
+function wasFollowedBy(timelines: readonly Timeline[], key: string, old: string, next: string | undefined): boolean {
+  const all = timelines.flatMap(({ buckets }) => [...buckets.values()]);
+  const named = all.filter(({ settings }) => settings.at(-1)?.name === name);
   return named.some((bucket) => {
     const versions = bucket.versionsOf(key);
     const at = versions.findIndex(({ value }) => value === old);
     if (at < 0) return false;
-    return (
-      bucket.isRemoved ||
-      versions.slice(at).some((later) => later.value === next || (next === undefined && later.expiresAtMs > 0))
-    );
+    // Timelines share the settings of their common past.
+    if (named.some(({ isRemoved, settings }) => isRemoved && settings[0] === bucket.settings[0])) return true;
+    return versions.slice(at).some((later) => later.value === next || (next === undefined && later.expiresAtMs > 0));
   });
 }

@@ -383,7 +383,7 @@ async function serve(setting: Setting, opened: Opened, stopping: AbortSignal): P
     cluster,
     version,
     nodeId,
-    clock,
+    clock: host.clusterClock,
     map: () => host.maps.current,
     watches,
     tracer,
@@ -397,6 +397,7 @@ async function serve(setting: Setting, opened: Opened, stopping: AbortSignal): P
   warnOfStreams(bus, ownSubjects, { clock, logger });
   const mirrors = new MirrorKeeper({
     clock,
+    clusterClock: host.clusterClock,
     random: systemRandom,
     logger,
     nodeId,

@@ -111,6 +111,8 @@ type Counting = { readonly counters: Readonly<Record<string, number>> };
 const maxLargeWaitMs = 300;
 
 export class Host {
+  /** Its wall time is the cluster's, by which expiry times are set and judged. */
+  readonly clusterClock: Clock;
   readonly maps: LocalMap;
   readonly system: SystemShard;
   /** For the client of this process. */
@@ -246,6 +248,7 @@ export class Host {
     this.door = operations.door;
     this.changes = changes;
     this.homes = homes;
+    this.clusterClock = clock;
     this.startedAtMs = clock.wallMs();
     this.startedMs = clock.nowMs();
     this.groups = groups;

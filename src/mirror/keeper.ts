@@ -46,6 +46,8 @@ import { SourceMonitor } from './source-monitor.js';
 
 export type MirrorKeeperParts = {
   readonly clock: Clock;
+  /** Turns the source's expiry times into TTLs. A wrong local clock would delete keys from the mirror. */
+  readonly clusterClock: Clock;
   readonly random: Random;
   readonly logger: Logger;
   readonly nodeId: string;
@@ -201,8 +203,8 @@ export class MirrorKeeper {
   }
 
   private targetOf(bucket: MapBucket): ClusterTarget {
-    const { clock, client, map } = this.parts;
-    return new ClusterTarget({ clock, client, bucket, map: map() });
+    const { clusterClock, client, map } = this.parts;
+    return new ClusterTarget({ clock: clusterClock, client, bucket, map: map() });
   }
 
   private async followOnce(bucket: MirroredBucket, said: Said, settled: Settled, ended: AbortSignal): Promise<void> {

@@ -59,11 +59,12 @@ export async function startServices(site: Site, node: SimNode): Promise<void> {
     otherSites: new OtherSites({ clock, client }),
   });
   host.onBuckets = () => watches.onMap();
-  startService(bus, client, { prefix: subjectPrefix, cluster, version: 'simulated', nodeId, clock, watches, map });
+  const named = { prefix: subjectPrefix, cluster, version: 'simulated', nodeId };
+  startService(bus, client, { ...named, clock: host.clusterClock, watches, map });
   if (site.source === undefined) return;
   const log = (fields: Readonly<Record<string, unknown>>, message: string): void => site.trace(nodeId, message, fields);
   host.mirrors = new MirrorKeeper({
-    ...{ clock, random, nodeId, client, joined: joinedTokens },
+    ...{ clock, clusterClock: host.clusterClock, random, nodeId, client, joined: joinedTokens },
     logger: { debug: log, info: log, warn: log, error: log },
     connect: connectorTo(site.source.network, life, random),
     map,

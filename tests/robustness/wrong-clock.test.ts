@@ -1,0 +1,82 @@
+/**
+ * Goal: `kvctl status` names a node whose wall clock is wrong, and that node's public API and mirror follower go by the cluster's time.
+ * Method: three real nodes that mirror a bucket of another cluster. Each node's clock in turn is a day ahead, since any node may be the follower.
+ */
+import { mkdirSync, mkdtempSync, rmSync, writeFileSync } from 'node:fs';
+import { tmpdir } from 'node:os';
+import { join } from 'node:path';
+import t from 'tap';
+import { readState } from '../../src/localhost/state.js';
+import { connectRequests } from '../../src/requests/index.js';
+import { connectNats } from '../../src/transport/index.js';
+import { kvctlPath, runProgram } from '../support/cluster.js';
+import { hangGuardMs } from '../support/hang-guard.js';
+import { kvctl as inProcess } from '../support/kvctl.js';
+import { until } from '../support/until.js';
+
+t.setTimeout(hangGuardMs);
+
+const hourMs = 3_600_000;
+const root = mkdtempSync(join(tmpdir(), 'ringraft wrong clock '));
+
+async function start(cluster: string, ids: readonly string[]) {
+  const cwd = join(root, cluster);
+  const stateDirectory = join(cwd, '.ringraft');
+  const nodes = ids.map((id) => ({ id, zone: id }));
+  mkdirSync(cwd);
+  writeFileSync(
+    join(cwd, 'cluster.config.json'),
+    JSON.stringify({ cluster, shards: 1, replication: ids.length, nodes }),
+  );
+  const started = await runProgram(kvctlPath, ['up', '--topology', 'clustered'], { cwd });
+  if (started.code !== 0) throw new Error(`kvctl up: ${started.stderr}`);
+  async function kvctl(...args: readonly string[]): Promise<string> {
+    const { code, stdout, stderr } = await inProcess(['--state-dir', stateDirectory, '--timeout', '60s', ...args]);
+    if (code !== 0) throw new Error(`kvctl ${args.join(' ')}: ${stderr}`);
+    return stdout.toString();
+  }
+  t.teardown(async () => void (await kvctl('down')));
+  return { kvctl, urls: readState(stateDirectory)?.brokers.map(({ url }) => url) ?? [] };
+}
+
+t.teardown(() => rmSync(root, { recursive: true, force: true }));
+
+const ids = ['n1', 'n2', 'n3'];
+const source = await start('source', ['n1']);
+const { kvctl, urls } = await start('second', ids);
+await source.kvctl('bucket', 'create', 'sessions');
+await kvctl('mirror', 'create', 'sessions', '--from', source.urls[0] ?? '');
+await kvctl('put', 'own', 'v', '--ttl', '1h');
+
+for (const [at, id] of ids.entries()) {
+  await t.test(`the clock of ${id} is a day ahead`, async (t) => {
+    const bus = await connectNats({ servers: urls.slice(at, at + 1), name: 'test' }, ['client']);
+    const client = connectRequests(bus, { prefix: 'kv', ownsBus: true, timeoutMs: 60_000 });
+    t.teardown(() => client.close());
+    await kvctl('fault', 'clock-jump', id, '24h', '--detach');
+    const warning = new RegExp(`warning: the clock of ${id} is .* ahead of the cluster's`);
+    await until('kvctl status names the node', async () => warning.test(await kvctl('status')));
+
+    // NATS chooses the node of each request.
+    const request = () =>
+      new Promise<number>((resolve) => {
+        const replyTo = bus.newInbox();
+        bus.subscribe('client', replyTo, ({ payload }) => resolve(Number(payload.toString())));
+        bus.publish('client', 'kv.ttl.default.own', Buffer.alloc(0), { replyTo });
+      });
+    const ttlsMs = await Promise.all(Array.from({ length: 30 }, request));
+    t.same(
+      ttlsMs.filter((ttlMs) => !(ttlMs > hourMs / 2)),
+      [],
+      'every node reports the TTL that is left',
+    );
+
+    await source.kvctl('put', '-b', 'sessions', id, 'v', '--ttl', '1h');
+    await source.kvctl('put', '-b', 'sessions', `after-${id}`, 'v');
+    await until('the mirror has followed', async () => (await client.get('sessions', `after-${id}`)) !== undefined);
+    t.ok(await client.get('sessions', id), 'the mirror has the key with a TTL');
+
+    await kvctl('fault', 'heal');
+    await until('the warning is gone', async () => !warning.test(await kvctl('status')));
+  });
+}

@@ -63,6 +63,41 @@ for (const errorMs of [20_000, -3 * yearMs]) {
   }
 }
 
+for (const end of ['corrected', 'stopped'] as const) {
+  test(
+    `a wrong clock that has just been ${end} makes no majority with the next wrong one`,
+    scenario({ isLeaderless: true }, async (t, s) => {
+      const [first, second, third] = three(s);
+      second.clockFault.wallOffsetMs = hourMs;
+      await s.run(2500);
+      const errorsMs = new Set<number>();
+      if (end === 'stopped') second.crash(false);
+      second.clockFault.wallOffsetMs = 0;
+      third.clockFault.wallOffsetMs = hourMs;
+      for (let step = 0; step < 300; step++) {
+        errorsMs.add(counterOf(first, 'clockErrorMs'));
+        t.not(counterOf(third, 'clockErrorMs'), 0);
+        await s.run(5);
+      }
+      t.deepEqual([...errorsMs], [0]);
+      third.clockFault.wallOffsetMs = 0;
+    }),
+  );
+}
+
+test(
+  'a node on another continent finds out that its clock is wrong',
+  scenario({ isLeaderless: true }, async (t, s) => {
+    const [, , third] = three(s);
+    s.network.distanceMs = (from, to) => ((from === third.id) !== (to === third.id) ? 210 : 0);
+    await restart(s, third, hourMs);
+    await s.run(3000);
+    t.is(Math.round(counterOf(third, 'clockErrorMs') / 1000), hourMs / 1000);
+    third.clockFault.wallOffsetMs = 0;
+    s.network.distanceMs = () => 0;
+  }),
+);
+
 test(
   'a node that starts cut off removes nothing by a clock that is ahead, and refuses a TTL by one that is behind',
   scenario({ isLeaderless: true }, async (t, s) => {

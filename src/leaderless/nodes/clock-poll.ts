@@ -5,6 +5,7 @@
  * Invariant: only the response to a short round trip is a reading. A message that was held up would make its sender's clock seem behind.
  */
 import type { Logger, NodeId, Timer } from '../../base/index.js';
+import type { ByteReader } from '../values/bytes.js';
 import { type ClusterTime, toleranceMs } from './cluster-time.js';
 import { type Peers, Question } from './peers.js';
 import type { Places } from './places.js';
@@ -53,8 +54,8 @@ export class ClockPoll {
 
   private tick(): void {
     const { time, places } = this.parts;
-    time.review(places.others);
     this.check();
+    time.review(places.others);
     const isDue = time.local.nowMs() - this.polledAtMs >= routineMs;
     if (isDue || !time.isConfirmed || time.errorMs !== 0) this.pollAll();
     this.report();
@@ -99,20 +100,28 @@ export class ClockPoll {
   private pollAll(): void {
     const { time, places } = this.parts;
     const { others } = places;
-    time.review(others);
     this.polledAtMs = time.local.nowMs();
     this.polledOffsetMs = time.local.wallMs() - this.polledAtMs;
     this.poll([...others.slice(0, maxWitnesses), ...time.peersRead]);
+    time.review(others);
     this.release();
   }
 
-  poll(nodes: Iterable<NodeId>): void {
-    for (const node of nodes) if (node !== this.parts.places.nodeId && !this.underWay.has(node)) this.read(node);
+  /** Clocks that are off the median are read again with these. */
+  poll(nodes: readonly NodeId[]): void {
+    const { time, places } = this.parts;
+    const isDue = (node: NodeId): boolean => node !== places.nodeId && !this.underWay.has(node);
+    if (!nodes.some(isDue)) return;
+    for (const node of [...nodes, ...time.takeOutliers()]) if (isDue(node)) this.read(node);
   }
 
   private read(node: NodeId): void {
     const { time, peers } = this.parts;
     const askedMs = time.local.nowMs();
+    const note = (answer: ByteReader): void => {
+      const tookMs = time.local.nowMs() - askedMs;
+      if (tookMs <= maxRoundTripMs) time.noteReading(node, answer.long(), askedMs + tookMs / 2);
+    };
     this.underWay.add(node);
     peers.ask(
       node,
@@ -122,13 +131,13 @@ export class ClockPoll {
         writer.count(0);
       },
       (answer) => {
-        const tookMs = time.local.nowMs() - askedMs;
         this.underWay.delete(node);
-        if (typeof answer === 'string') time.noteSilence(node);
-        else if (tookMs <= maxRoundTripMs) time.noteReading(node, answer.long(), askedMs + tookMs / 2);
+        if (typeof answer !== 'string') note(answer);
         this.release();
       },
+      // Writes do not wait for a distant peer, but its response is still a reading.
       maxRoundTripMs / 2,
+      note,
     );
   }
 

@@ -95,7 +95,7 @@ export class ClusterTime implements Clock {
   expiredUpToMs(replicas: readonly NodeId[], self: NodeId): number {
     const [nowMs, wallMs] = [this.local.nowMs(), this.wallMs()];
     if (!this.hasPeers) return Math.min(wallMs, Math.round(offsetOf(this.steady) + nowMs) + toleranceMs);
-    if (this.medianMs === undefined) return 0;
+    if (this.medianMs === undefined && this.readings.size === 0) return 0;
     const shownMs = replicas.map((node) => {
       if (node === self) return wallMs;
       const reading = this.readings.get(node);
@@ -125,11 +125,13 @@ export class ClusterTime implements Clock {
     this.vote();
   }
 
-  /** A wrong clock that cannot be read any more may have been corrected. It must not make a majority with the next wrong one. */
-  noteSilence(node: NodeId): void {
-    const reading = this.readings.get(node);
-    if (reading === undefined || this.medianMs === undefined || agree(offsetOf(reading), this.medianMs)) return;
-    this.readings.delete(node);
+  /** Forgets the clocks that are off the median and returns their nodes. Each may have been corrected, and must not make a majority with the next wrong one. */
+  takeOutliers(): readonly NodeId[] {
+    const { medianMs } = this;
+    if (medianMs === undefined) return [];
+    const outliers = [...this.readings].filter(([, reading]) => !agree(offsetOf(reading), medianMs));
+    for (const [node] of outliers) this.readings.delete(node);
+    return outliers.map(([node]) => node);
   }
 
   /** Called regularly, with the other nodes of the cluster. */

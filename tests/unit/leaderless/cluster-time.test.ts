@@ -26,9 +26,10 @@ function newNode(errorMs = 0, peers = [n2, n3]) {
 for (const errorMs of [5000, -5000, 20_000 * hourMs, -20_000 * hourMs]) {
   test(`a clock that is off by ${errorMs} ms from the start is outvoted`, (t) => {
     const { time, read, trueMs } = newNode(errorMs);
+    t.is(time.expiredUpToMs([n1], n1), 0, 'its own clock alone removes nothing');
     read(n2);
     t.is(time.ttlStartMs(), trueMs() + Math.max(0, errorMs), 'one against one: no TTL ends early');
-    t.is(time.expiredUpToMs(all, n1), 0);
+    t.is(time.expiredUpToMs(all, n1), trueMs() + Math.min(0, errorMs), 'what both clocks find expired is removed');
     read(n3);
     t.deepEqual([time.wallMs(), time.ttlStartMs(), time.errorMs], [trueMs(), trueMs(), errorMs]);
   });
@@ -56,11 +57,29 @@ test('where most clocks move, the time moves', (t) => {
   t.deepEqual([time.wallMs(), time.errorMs], [trueMs() + hourMs, 0]);
 });
 
-test('a wrong clock that went silent makes no majority with the next wrong one', (t) => {
+test('two of five clocks that jump the same way are outvoted', (t) => {
+  const [n4, n5] = [nodeId('n4'), nodeId('n5')];
+  const { state, time, read, trueMs } = newNode(0, [n2, n3, n4, n5]);
+  for (const node of [n2, n3, n4, n5]) read(node);
+  state.errorMs = hourMs;
+  read(n2, hourMs);
+  t.deepEqual([time.wallMs(), time.expiredUpToMs(all, n1)], [trueMs(), trueMs()]);
+});
+
+test('a node whose monotonic clock stood still takes the time of the first peer that agrees with its wall clock', (t) => {
+  const { state, time, read, trueMs } = newNode();
+  for (const node of [n2, n3]) read(node);
+  state.errorMs = hourMs;
+  t.is(time.wallMs(), trueMs());
+  read(n2, hourMs);
+  t.deepEqual([time.wallMs(), time.errorMs], [trueMs() + hourMs, 0]);
+});
+
+test('a wrong clock that is not read again makes no majority with the next wrong one', (t) => {
   const { state, time, read, trueMs } = newNode();
   read(n2);
   read(n3, hourMs);
-  time.noteSilence(n3);
+  t.deepEqual(time.takeOutliers(), [n3]);
   state.errorMs = hourMs;
   time.review([n2, n3]);
   t.is(time.wallMs(), trueMs());

@@ -1,7 +1,7 @@
 /** kvctl init: a configuration to begin with, and, with --secure, everything that NATS needs to let in only whom it knows. */
 import { existsSync, writeFileSync } from 'node:fs';
 import { dirname, join, resolve } from 'node:path';
-import { pingSettings, RingraftError } from '../../base/index.js';
+import { messageOf, pingSettings, RingraftError } from '../../base/index.js';
 import { loadConfig } from '../../config/index.js';
 import {
   applicationUser,
@@ -26,6 +26,24 @@ import { ordersAfter, type ServerOrders } from '../parts/server-orders.js';
 
 const changes = ['addApp', 'removeApp', 'rotateKey', 'renewCertificate'] as const;
 
+/** Returns the path if it wrote the file. The cluster does not need the file, so a failure is only a warning. */
+function writeServerConfig({ configPath, io }: Context, port: number): string | undefined {
+  const path = join(dirname(configPath), fileNames.server);
+  if (existsSync(path)) {
+    io.err.write(`kept ${path} as it is\n`);
+    return undefined;
+  }
+  const text = `# Written by kvctl init, for servers that you start yourself.\nport: ${port}\n\n${pingSettings}`;
+  try {
+    writeFileSync(path, text, { flag: 'wx' });
+  } catch (error) {
+    io.err.write(`warning: could not write ${path}: ${messageOf(error)}\n`);
+    return undefined;
+  }
+  io.err.write(`wrote ${path}, for servers that you start yourself\n`);
+  return path;
+}
+
 /** Without --secure: the configuration, and settings for nats-server unless it has a file there. */
 async function writePlain(context: Context, args: Arguments): Promise<void> {
   const { configPath, io } = context;
@@ -37,19 +55,9 @@ async function writePlain(context: Context, args: Arguments): Promise<void> {
   const config = { ...firstConfig(context, args, undefined), nats: { servers } };
   writeFileSync(configPath, `${JSON.stringify(config, null, 2)}\n`);
   const next = ['kvctl up'];
-  const serverConfig = join(dirname(configPath), fileNames.server);
-  const isNew = !existsSync(serverConfig);
-  if (isNew)
-    writeFileSync(
-      serverConfig,
-      `# Written by kvctl init, for servers that you start yourself.\nport: ${portOf(args)}\n\n${pingSettings}`,
-    );
-  if (context.args.output === 'json') {
-    await write(io.out, json({ config: configPath, ...(isNew && { serverConfig }), next }));
-    return;
-  }
-  const also = isNew ? `wrote ${serverConfig}, for servers that you start yourself\n` : '';
-  await write(io.out, `wrote ${configPath}; ${next[0]} starts the cluster on this machine\n${also}`);
+  const serverConfig = writeServerConfig(context, portOf(args));
+  if (context.args.output === 'json') await write(io.out, json({ config: configPath, serverConfig, next }));
+  else await write(io.out, `wrote ${configPath}; ${next[0]} starts the cluster on this machine\n`);
 }
 
 /** rotate-key takes an application's name; node and admin are the other two users. */

@@ -47,10 +47,11 @@ test('init writes ping settings for nats-server, and keeps a server configuratio
   await init();
   t.regex(read('nats-server.conf'), pings);
   const server = join(root, 'nats-server.conf');
-  await kvctl(['init', '-c', config, '--force']);
+  const { out } = await kvctl(['init', '-c', config, '--force']);
+  t.is(out.toString(), `wrote ${config}; kvctl up starts the cluster on this machine\n`, 'as in release 0.2');
   t.regex(readFileSync(server, 'utf8'), pings);
   writeFileSync(server, 'port: 1\n');
-  t.is((await kvctl(['init', '-c', config, '--force'])).code, 0);
+  t.like(await kvctl(['init', '-c', config, '--force']), { code: 0, err: `kept ${server} as it is\n` });
   t.is(readFileSync(server, 'utf8'), 'port: 1\n');
 });
 

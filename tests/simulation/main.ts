@@ -9,7 +9,7 @@ import { usualClusterKinds } from './cluster-simulation.js';
 import { describeFault, type FaultKind } from './faults.js';
 import { minimizeFaults, sumFaults } from './minimize.js';
 import { modeOfMutant, runInMode, type SeedResult } from './mode.js';
-import { applyMutant, mutantNames } from './mutants.js';
+import { applyMutant, seededMutantNames } from './mutants.js';
 import { type Options, parseOptions, usage } from './options.js';
 import { runPool } from './pool.js';
 import { PairTable } from './store/features.js';
@@ -140,7 +140,7 @@ async function manySeeds(given: Options): Promise<boolean> {
 
 async function allMutants(given: Options): Promise<boolean> {
   const found: { name: string; foundAtSeed: number | null; seeds: number; check: string | null }[] = [];
-  for (const name of mutantNames) {
+  for (const name of seededMutantNames) {
     let seen: SeedResult | undefined;
     let seeds = 0;
     const mode = { ...given.mode, ...modeOfMutant(name) };

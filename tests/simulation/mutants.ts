@@ -327,5 +327,13 @@ const mutants = {
 export type MutantName = keyof typeof mutants;
 export const mutantNames = Object.keys(mutants) as readonly MutantName[];
 
+/** Seeds do not find these. docs/testing.md names the scripted test that fails with each. */
+const scriptedMutants: readonly MutantName[] = [
+  'sessions-age-by-stamps',
+  'strict-delete-reads-nothing',
+  'difference-not-announced',
+];
+export const seededMutantNames = mutantNames.filter((name) => !scriptedMutants.includes(name));
+
 /** Switches the bug on in this process. */
 export const applyMutant = (name: MutantName): void => void mutants[name]();

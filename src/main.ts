@@ -70,7 +70,7 @@ import { initHash } from './ring/index.js';
 import { startService, streamNamesSubject, warnOfStreams } from './service/index.js';
 import { connectNats, lanes } from './transport/index.js';
 import { nodeDisk, openWal } from './wal/index.js';
-import { hasSeen, joinedTokens, type SiteEvents, Watches } from './watch/index.js';
+import { greatestRevision, hasSeen, joinedTokens, type SiteEvents, Watches, withoutLineage } from './watch/index.js';
 import { announcementRoot, isAnnouncement } from './wire/index.js';
 
 /** Of one message: four times the longest key, and what surrounds it. */
@@ -405,7 +405,7 @@ async function serve(setting: Setting, opened: Opened, stopping: AbortSignal): P
     connect: (from, onFailing) => connectForChanges(remoteOf(config, from), onFailing),
     map: () => host.maps.current,
     leadsAt: (position) => host.homes.leaderOf(host.homes.shardAt(position)) === nodeId,
-    joined: joinedTokens,
+    tokens: { joined: joinedTokens, greatestRevision, withoutLineage },
     sites: {
       settled: async (signal) => host.sites?.settled(signal),
       hasSeen: (token, bucket, events) => hasSeen(token, bucket, host.homes.founding.shards, events as SiteEvents),

@@ -35,6 +35,8 @@ export type Restored = {
   readonly leasedLeftOut?: number;
   /** The cluster that it followed as a mirror. It follows none now. */
   readonly followed?: string;
+  /** Indexes that refuse new duplicates, but have some, as they had in the bucket that was backed up. Absent: none. */
+  readonly indexesWithDuplicates?: readonly string[];
 };
 
 type Wanted = {
@@ -50,6 +52,8 @@ const isOfUsers = (name: string): boolean => !isInterim(name) && name !== mirror
 const isLeaderless = ({ bucket }: Wanted): boolean => bucket.mode === 'leaderless';
 
 const leftOutOf = (leasedLeftOut: number) => leasedLeftOut > 0 && { leasedLeftOut };
+
+const duplicatesOf = (names: readonly string[] = []) => names.length > 0 && { indexesWithDuplicates: names };
 
 export async function restoreBackup(
   parts: RestoringParts & { readonly random: Random },
@@ -72,7 +76,8 @@ export async function restoreBackup(
       if (isRingraftError(error, 'NOT_FOUND')) await checkInterims(parts.client, wanted);
       throw error;
     });
-    for (const one of wanted) await addIndexes(parts, one);
+    const duplicated = new Map<number, readonly string[]>();
+    for (const one of wanted) duplicated.set(one.bucket.id, await addIndexes(parts, one));
     if (parts.signal.aborted) throw new RingraftError('CLOSED', 'interrupted');
     // Somebody may have begun to use an empty one.
     await checkNames(parts.client, wanted, options.replaces);
@@ -83,6 +88,7 @@ export async function restoreBackup(
       keys: counts.get(id) ?? 0,
       ...leftOutOf(leftOut.get(id) ?? 0),
       ...(mirror && { followed: mirror.from }),
+      ...duplicatesOf(duplicated.get(id)),
     }));
   } catch (error) {
     for (const { interim } of wanted) await removeIfThere(parts.client, interim).catch(() => {});
@@ -199,10 +205,23 @@ async function fill(
   return { counts, leftOut: restoring.leftOut };
 }
 
-async function addIndexes({ client, clock, signal }: RestoringParts, { bucket, interim: name }: Wanted): Promise<void> {
+/** Gives the unique indexes that have duplicates. A mirror may have them, and so may a bucket after a forced promotion. */
+async function addIndexes(
+  { client, clock, signal }: RestoringParts,
+  { bucket, interim: name }: Wanted,
+): Promise<readonly string[]> {
+  const duplicated: string[] = [];
   for (const { name: index, on, unique } of bucket.indexes ?? []) {
     const order = { name, index, on };
-    if (unique === undefined) await orderBucket(client, { op: 'createIndex', ...order }, managerMs);
-    else await createUniqueIndex(client, order, { clock, signal, timeoutMs: managerMs });
+    try {
+      if (unique === undefined) await orderBucket(client, { op: 'createIndex', ...order }, managerMs);
+      else await createUniqueIndex(client, order, { clock, signal, timeoutMs: managerMs });
+    } catch (error) {
+      if (!isRingraftError(error, 'NOT_UNIQUE') || (unique === true && bucket.mirror === undefined)) throw error;
+      await orderBucket(client, { op: 'createIndex', ...order, unique: true }, managerMs);
+      await orderBucket(client, { op: 'setUnique', name, index, unique: 'checking' }, managerMs);
+      duplicated.push(index);
+    }
   }
+  return duplicated;
 }

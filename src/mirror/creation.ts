@@ -145,6 +145,10 @@ export async function createMirror(
   const { buckets } = await askBuckets(client, timeoutMs);
   const known = buckets.find((bucket) => bucket.name === name);
   const source = await checkSource(parts, wish, known);
+  if (source && isLeaderlessSource(source) && known === undefined && merge === undefined) {
+    const why = 'a bucket with leaders cannot follow it; say with --merge how it merges there';
+    throw new RingraftError('BAD_REQUEST', `bucket ${mirror.bucket} of ${mirror.from} is leaderless: ${why}`);
+  }
   await createNotesBucket(parts);
   const isJoin = known?.merging !== undefined;
   if (isJoin) await checkJoin(client, known, mirror, buckets);

@@ -19,8 +19,6 @@ export type MirroredChange = {
   readonly value: Buffer | undefined;
   /** Milliseconds since 1970; 0: never. */
   readonly expiresAtMs: number;
-  /** At the source. */
-  readonly revision?: number;
   /** The key is attached to a lease at the source. */
   readonly isLeased?: true | undefined;
 };
@@ -77,6 +75,10 @@ export type FollowerParts = {
   readonly open: (since: string | undefined) => MirrorSource;
   /** A token from which on everything behind `since` is told, and nothing that is older than `told`. */
   readonly joined: (since: string, told: string) => string;
+  /** Of the source. The changes do not show it: the keys with the greatest revisions, such as those of locks, may be gone. */
+  readonly greatestRevision?: (token: string) => number;
+  /** The token in a form that every node of this cluster can take over. */
+  readonly readable?: (token: string) => string;
   /** After a write that may have happened. */
   readonly rest: () => Promise<void>;
   /** The source's rules, once a page has shown that the source has the history that is here. */
@@ -95,6 +97,13 @@ export type FollowerState = {
 
 /** Another follower is at work, or none is to be any more. */
 export class Superseded extends Error {}
+
+/** A promotion has stopped the mirror. */
+export class Ended extends Superseded {
+  constructor() {
+    super('a promotion has stopped the mirror; if it was interrupted, run kvctl mirror promote again');
+  }
+}
 
 /** The source has another history than the mirror, which has stopped and keeps its data. */
 export class Diverged extends Error {}
@@ -200,14 +209,16 @@ export class Follower {
     this.revisions = held.map(({ revision }) => revision);
     this.floors = held.map(({ progress }) => progress?.floor);
     const known = held.flatMap(({ progress }) => progress ?? []);
-    if (known.some(({ isEnded }) => isEnded)) throw new Superseded('the bucket is no mirror any more');
+    if (known.some(({ isEnded }) => isEnded)) throw new Ended();
     if (known.some(({ isDiverged }) => isDiverged)) throw new Diverged();
     const newest = known.reduce<Progress | undefined>(
       (one, other) => (one && one.page >= other.page ? one : other),
       undefined,
     );
     const isResync = known.some(({ isResyncAsked }) => isResyncAsked);
-    const { since, told, anchor, omitsLeased = false } = isResync ? noPlace : (newest ?? noPlace);
+    const place = isResync ? noPlace : (newest ?? noPlace);
+    const { anchor, omitsLeased = false } = place;
+    const { since, told } = place.withLineage ?? place;
     this.page = (newest?.page ?? 0) + (isResync ? 1 : 0);
     this.since = since;
     this.anchor = since === undefined ? (anchor ?? told) : undefined;
@@ -217,6 +228,7 @@ export class Follower {
       known.map(({ sourceRevision = 0 }) => sourceRevision),
       0,
     );
+    if (since !== undefined) this.noteRevision(since);
     await Promise.all(places.map((shard) => this.write(shard, [], told)));
     return since === undefined || told === undefined ? since : joined(since, told);
   }
@@ -239,7 +251,7 @@ export class Follower {
   private async take(page: MirroredPage): Promise<void> {
     const { onPage, onRules } = this.parts;
     if (page.rules !== undefined) await onRules?.(page.rules);
-    for (const { revision = 0 } of page.changes) this.sourceRevision = Math.max(this.sourceRevision, revision);
+    this.noteRevision(page.since);
     // An entry writes a key once.
     const newest = new Map(page.changes.map((change) => [mapKey(change.key), this.mirrored(change)]));
     const byShard = this.byShard(newest.values());
@@ -251,6 +263,10 @@ export class Follower {
     if (page.isCaughtUp && this.isCopying) await this.endCopy();
     if (page.isCaughtUp && page.asOfMs !== undefined) await this.noteWhole(page.asOfMs, byShard.size > 0);
     onPage({ wholeMs: this.wholeMs, isCopying: this.isCopying, changes: this.changes });
+  }
+
+  private noteRevision(token: string): void {
+    this.sourceRevision = Math.max(this.sourceRevision, this.parts.greatestRevision?.(token) ?? 0);
   }
 
   private byShard(changes: Iterable<MirroredChange>): ReadonlyMap<number, readonly MirroredChange[]> {
@@ -307,11 +323,13 @@ export class Follower {
   }
 
   private async write(shard: number, changes: readonly MirroredChange[], told: string | undefined): Promise<void> {
-    const { target, rest } = this.parts;
+    const { target, rest, readable = (token) => token } = this.parts;
     const { page, since, anchor, isCopying, omitsLeased, sourceRevision } = this;
     const writer = `${this.writer}.${++this.writes}`;
+    const tokens = { since: since && readable(since), told: told && readable(told) };
     const progress: Progress = {
-      ...{ writer, page, since, told, anchor, isCopying, floor: this.floors[shard], omitsLeased, sourceRevision },
+      ...{ writer, page, ...tokens, anchor, isCopying, floor: this.floors[shard], omitsLeased, sourceRevision },
+      ...((tokens.since !== since || tokens.told !== told) && { withLineage: { since, told } }),
       ...(this.isDiverged && { isDiverged: true }),
     };
     const known = this.revisions[shard] as number;

@@ -12,6 +12,7 @@ import {
   pauseUnlessAborted,
   type Random,
   type ShardId,
+  supports,
 } from '../base/index.js';
 import type { RingraftClient } from '../client/index.js';
 import { ringHash } from '../ring/index.js';
@@ -19,6 +20,7 @@ import {
   type ClusterMap,
   type FollowedMirror,
   type InspectedSource,
+  levelOf,
   type MapBucket,
   type Merging,
   type Mirroring,
@@ -26,7 +28,7 @@ import {
   type TakenKey,
 } from '../wire/index.js';
 import { ClusterTarget } from './cluster-target.js';
-import { Diverged, Follower, type FollowerParts, hasDiverged, Superseded } from './follower.js';
+import { Diverged, Ended, Follower, type FollowerParts, hasDiverged, Superseded } from './follower.js';
 import {
   askStatus,
   divergedWords,
@@ -57,8 +59,10 @@ export type MirrorKeeperParts = {
   readonly leadsAt: (ringPosition: number) => boolean;
   /** To the cluster that a mirror names. `onFailing`: told why, where it has not answered several times in a row. */
   readonly connect: (from: string, onFailing: (error: Error) => void) => Promise<Remote>;
-  /** See `FollowerParts`. */
-  readonly joined: FollowerParts['joined'];
+  /** What a follower needs to know of watch tokens. */
+  readonly tokens: Pick<Required<FollowerParts>, 'joined' | 'greatestRevision'> & {
+    readonly withoutLineage: (token: string) => string;
+  };
   /** Of leaderless buckets that two sites write: see `SiteForgettingParts`. undefined: this node serves none. */
   readonly sites: {
     settled(signal: AbortSignal): Promise<SiteEvents | undefined>;
@@ -184,7 +188,7 @@ export class MirrorKeeper {
         await this.followOnce(bucket, said, settled, signal);
       } catch (error) {
         if (signal.aborted) break;
-        if (!(error instanceof Superseded)) await this.report(bucket, said, error);
+        if (!(error instanceof Superseded) || error instanceof Ended) await this.report(bucket, said, error);
         await pauseUnlessAborted(clock, restMs, signal);
       }
     }
@@ -277,7 +281,7 @@ export class MirrorKeeper {
   }
 
   private async followLeaders(bucket: MirroredBucket, { remote, monitor, said, signal }: Connection): Promise<void> {
-    const { clock, random, client, logger, joined } = this.parts;
+    const { clock, random, client, logger, tokens, map } = this.parts;
     const { from, bucket: source } = bucket.mirror;
     const onSilence = (silentMs: number): void =>
       void said.fail(`${from} has not answered for ${formatDuration(silentMs)}`);
@@ -285,7 +289,9 @@ export class MirrorKeeper {
     const rules = new RuleKeeper({ client, logger, bucket });
     const follower: Follower = new Follower({
       random,
-      joined,
+      joined: tokens.joined,
+      greatestRevision: tokens.greatestRevision,
+      readable: (token) => (supports(levelOf(map()), 'lineage') ? token : tokens.withoutLineage(token)),
       target: this.targetOf(bucket),
       open: (since) => new RemoteBucket({ clock, changes: remote.read(watched, since), monitor, onSilence }),
       rest: () => pauseUnlessAborted(clock, restMs / 10, signal),

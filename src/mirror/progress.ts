@@ -10,6 +10,8 @@ export type Progress = {
   readonly since: string | undefined;
   /** Some changes up to this token are here. */
   readonly told: string | undefined;
+  /** Below feature level 15, `since` and `told` have the form of release 0.2, whose nodes may take over. These are the tokens as they came. */
+  readonly withLineage?: { readonly since: string | undefined; readonly told: string | undefined };
   /** While there is no `since`: a token of the history that the mirror's data belong to. */
   readonly anchor?: string | undefined;
   /** A full copy is under way. Keys whose revision is at most `floor` are from before it, and are deleted at its end. */
@@ -37,7 +39,11 @@ export const noProgress: Progress = {
   floor: undefined,
 };
 
-export const encodeProgress = (progress: Progress): Buffer => Buffer.from(JSON.stringify(progress));
+/** A node of release 0.2 knows no divergence, and would go on and delete the data. It leaves a mirror alone that looks ended. */
+export function encodeProgress(progress: Progress): Buffer {
+  const isResumable = progress.isDiverged === true && progress.isEnded !== true;
+  return Buffer.from(JSON.stringify(isResumable ? { ...progress, isEnded: true, isResumable } : progress));
+}
 
 const tokenIn = (value: unknown): string | undefined => (typeof value === 'string' ? value : undefined);
 
@@ -50,12 +56,15 @@ export function decodeProgress(bytes: Buffer): Progress | undefined {
     return undefined;
   }
   if (!isObject(found) || typeof found.writer !== 'string' || typeof found.page !== 'number') return undefined;
-  const { writer, page, floor, sourceRevision, isDiverged, isResyncAsked, isEnded } = found;
+  const { writer, page, floor, sourceRevision, isDiverged, isResyncAsked, isEnded, withLineage } = found;
   return {
     writer,
     page,
     since: tokenIn(found.since),
     told: tokenIn(found.told),
+    ...(isObject(withLineage) && {
+      withLineage: { since: tokenIn(withLineage.since), told: tokenIn(withLineage.told) },
+    }),
     anchor: tokenIn(found.anchor),
     isCopying: found.isCopying === true,
     floor: typeof floor === 'number' ? floor : undefined,
@@ -63,6 +72,6 @@ export function decodeProgress(bytes: Buffer): Progress | undefined {
     sourceRevision: typeof sourceRevision === 'number' ? sourceRevision : 0,
     ...(isDiverged === true && { isDiverged }),
     ...(isResyncAsked === true && { isResyncAsked }),
-    ...(isEnded === true && { isEnded }),
+    ...(isEnded === true && found.isResumable !== true && { isEnded }),
   };
 }

@@ -118,7 +118,7 @@ async function checkWhole(
 
 const shardsOf = ({ shards }: MirrorTarget): readonly number[] => Array.from({ length: shards }, (_, shard) => shard);
 
-const readProgress = (target: MirrorTarget): Promise<readonly Progress[]> =>
+export const readProgress = (target: MirrorTarget): Promise<readonly Progress[]> =>
   Promise.all(shardsOf(target).map(async (shard) => (await target.progressOf(shard)).progress ?? noProgress));
 
 /** Marks the shard as ended, and deletes the keys with it. */
@@ -163,6 +163,7 @@ async function freeLocks(target: ClusterTarget, level: number): Promise<readonly
 
 const unflaggedWords =
   'keys were copied by or from release 0.2, which does not flag leases: the keys of locks were deleted, and other keys that were on a lease stay until they are deleted';
+const copyingWords = 'a copy of the source was not complete: keys may be missing, or left from before that copy';
 const undescribedWords =
   'the TTL, history, quota and indexes of the source are unknown, because it was never reached or a site runs release 0.2: set them with kvctl bucket set and kvctl bucket index';
 
@@ -229,13 +230,14 @@ export async function promoteMirror(
   try {
     await endMirror(target);
     const ofLocks = await freeLocks(target, levelOf(map));
+    const ofCopy = (await readProgress(target)).some(({ isCopying }) => isCopying) ? [copyingWords] : [];
     const duplicates: Duplicates[] = [];
     for (const index of uniqueIndexes) {
       const found = await enforceUnique(parts, bucket, index);
       if (found !== undefined) duplicates.push(found);
     }
     const { epoch } = await open(settings);
-    return { epoch, ...whole, ...(rules && { rules }), duplicates, warnings: [...warnings, ...ofLocks] };
+    return { epoch, ...whole, ...(rules && { rules }), duplicates, warnings: [...ofCopy, ...warnings, ...ofLocks] };
   } catch (error) {
     throw afterEffect(error, `bucket ${bucket.name} has stopped following; run the promotion again`);
   }

@@ -94,11 +94,10 @@ export class RemoteBucket implements MirrorSource {
     const description = answered?.description ?? this.firstDescription;
     this.firstDescription = undefined;
     return {
-      changes: changes.map(({ op, key, value, expiresAtMs, revision, isLeased }) => ({
+      changes: changes.map(({ op, key, value, expiresAtMs, isLeased }) => ({
         key,
         value: op === 'put' ? (value ?? emptyBytes) : undefined,
         expiresAtMs,
-        revision,
         isLeased,
       })),
       since,

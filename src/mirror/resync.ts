@@ -1,20 +1,29 @@
 /** Has a mirror copy its source again, whatever history that has now. Keys that the source lacks are deleted when the copy is complete. */
-import { isRingraftError, RingraftError } from '../base/index.js';
+import { highest, isRingraftError, RingraftError } from '../base/index.js';
 import { askMap, waitUntil } from '../management/index.js';
 import { ClusterTarget } from './cluster-target.js';
 import type { MirrorOrderParts } from './creation.js';
 import type { MirrorTarget } from './follower.js';
 import { askStatus, type MirroredBucket } from './notes.js';
 import { noProgress } from './progress.js';
+import { readProgress } from './promotion.js';
 
 /** Safe to repeat. The running follower's next write to the first shard fails, and the next follower finds the request. */
 export async function askForResync(target: MirrorTarget): Promise<void> {
   for (;;) {
     const { progress = noProgress, revision } = await target.progressOf(0);
-    if (progress.isEnded) {
+    const all = await readProgress(target);
+    if (all.some(({ isEnded }) => isEnded)) {
       throw new RingraftError('CONFLICT', 'a promotion has begun: run kvctl mirror promote again', { happened: 'no' });
     }
-    const asked = { ...progress, writer: '', isDiverged: undefined, isResyncAsked: true } as const;
+    // A node of release 0.2 does not know the request, but it too begins a copy when the newest page has no token.
+    const page =
+      highest(
+        all.map((each) => each.page),
+        0,
+      ) + 1;
+    const { floor, isCopying, sourceRevision = 0 } = progress;
+    const asked = { ...noProgress, page, floor, isCopying, sourceRevision, isResyncAsked: true } as const;
     if ((await target.write(0, revision, asked, [])) !== undefined) return;
   }
 }

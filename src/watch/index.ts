@@ -4,6 +4,6 @@ export type { OwnChanges } from './change-questions.js';
 export { hasSeen } from './leaderless-request.js';
 export type { ShardHomes } from './leaders.js';
 export type { EventSink, Pages, WatchAnswer, WatchEvent, WatchQuestion } from './standing.js';
-export { hasIdentity, joinedTokens } from './token.js';
+export { greatestRevision, hasIdentity, joinedTokens, withoutLineage } from './token.js';
 export type { Selection } from './waiting.js';
 export { type WatchedMap, Watches, type WatchesParts } from './watches.js';

@@ -11,7 +11,7 @@
  * As text it is base64 for addresses, without padding. Numbers are counts: seven bits a byte, the lowest first.
  */
 import { crc32 } from 'node:zlib';
-import { RingraftError } from '../base/index.js';
+import { highest, RingraftError } from '../base/index.js';
 import type { Selection } from './waiting.js';
 
 const version = 1;
@@ -227,6 +227,18 @@ function readingIn(reader: Reader, shards: number, hasLast: boolean): Reading {
   const revision = reader.count();
   const removals = shard < 0 ? undefined : { shard, revision };
   return { targets, removals, last: hasLast ? reader.piece() : undefined };
+}
+
+/** The same place in the form that release 0.2 reads. Throws BAD_REQUEST for a text that is no token. */
+export function withoutLineage(token: string): string {
+  const place = decodePlace(token);
+  return place ? encodePlace({ ...place, identity: undefined, numbers: undefined }) : partsOfToken(token).rest;
+}
+
+/** The greatest revision that the token has of any shard; 0 for a leaderless bucket. */
+export function greatestRevision(token: string): number {
+  const place = decodePlace(token);
+  return place ? highest(newestOf(place), 0) : 0;
 }
 
 /** A token from which on all behind `since` is told, and nothing that is older than what was told up to `told`. Both are of one watch. */

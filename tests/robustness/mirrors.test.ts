@@ -4,8 +4,10 @@
  * Method: three real clusters of one node and of the same name. The address of the source is a link that can be led to another cluster.
  */
 import t from 'tap';
+import { systemClock } from '../../src/base/index.js';
 import type { RingraftClient } from '../../src/client/index.js';
 import { askBucket } from '../../src/management/index.js';
+import { ClusterTarget, endMirror } from '../../src/mirror/index.js';
 import { rulesOfBucket } from '../../src/wire/index.js';
 import type { TestCluster } from '../support/cluster.js';
 import { hangGuardMs } from '../support/hang-guard.js';
@@ -71,6 +73,16 @@ t.test('a promotion right after the creation brings the rules along, and no leas
   t.ok((await target.put('users', '{job}/next', 'x')).revision > revision + 1e9, 'fencing numbers go on rising');
 });
 
+t.test('fencing numbers go on rising when the first site takes the bucket back', async (t) => {
+  const { revision: fence } = await target.put('users', '{job}/next', 'x');
+  await target.delete('users', '{job}/next');
+  await paris.output('bucket', 'rm', 'users', '--yes');
+  t.equal((await create(paris, 'users', oslo)).code, 0);
+  await paris.output('mirror', 'promote', 'users');
+  const { revision } = await source.put('users', '{job}/next', 'x');
+  t.ok(revision > fence + 2 ** 32 - 1, `${revision} leaves room above ${fence}, which no key has any more`);
+});
+
 t.test("the mirror's own rules neither change nor stop it, and a forced promotion lists duplicates", async (t) => {
   await paris.output('bucket', 'create', 'seats');
   await paris.output('bucket', 'index', 'seats', 'row', '$.row');
@@ -92,6 +104,22 @@ t.test("the mirror's own rules neither change nor stop it, and a forced promotio
   t.same(duplicates, [{ index: 'seat', count: 1, keys: [['a', 'b']] }]);
   t.match((await bucketOf(target, 'seats')).indexes, { length: 1, 0: { name: 'seat', unique: 'checking' } });
   t.equal(await codeOf(target.put('seats', 'c', '{"seat":1}')), 'NOT_UNIQUE');
+
+  const backups = t.testdir();
+  await oslo.output('backup', 'create', backups);
+  const restored = await oslo.kvctl(['backup', 'restore', backups, 'seats', '--as', 'restored']);
+  t.match(`${restored.stdout}${restored.stderr}`, /^restored: 2 keys; index seat has duplicates/m);
+  t.equal(await codeOf(target.put('restored', 'c', '{"seat":1}')), 'NOT_UNIQUE');
+});
+
+t.test('a mirror whose promotion was interrupted fails until the promotion is finished', async (t) => {
+  await paris.output('bucket', 'create', 'halted');
+  await create(oslo, 'halted', paris);
+  await untilMirror(oslo, 'halted', follows);
+  const [bucket, { map }] = await Promise.all([bucketOf(target, 'halted'), target.map()]);
+  await endMirror(new ClusterTarget({ clock: systemClock, client: target, bucket, map }));
+  await untilMirror(oslo, 'halted', ({ problem = '' }) => /kvctl mirror promote/.test(problem));
+  t.match(await oslo.kvctl(['mirror', 'promote', 'halted']), { code: 0 });
 });
 
 t.test('a bucket follows neither itself, nor its own mirror, nor as a third site', async (t) => {
@@ -104,6 +132,7 @@ t.test('a bucket follows neither itself, nor its own mirror, nor as a third site
   t.match(await create(paris, 'ring', rome), { code: 4, stderr: /cycle/ });
 
   t.equal((await create(oslo, 'carts', paris, '--merge', 'set')).code, 0);
+  t.match(await create(paris, 'carts', oslo), { code: 2, stderr: /is leaderless.*--merge/ });
   t.equal((await create(paris, 'carts', oslo, '--merge', 'set')).code, 0);
   await until('the bucket is known', () => source.add('carts', 'anna', 'tea'));
   t.match(await create(rome, 'carts', paris, '--merge', 'set'), { code: 4, stderr: /no third site/ });

@@ -4,7 +4,7 @@ import { connectClient } from '../../../src/client/index.js';
 import { MirrorKeeper, type MirrorKeeperParts, OtherSites } from '../../../src/mirror/index.js';
 import { connectRequests, findCluster, Watcher } from '../../../src/requests/index.js';
 import { startService } from '../../../src/service/index.js';
-import { joinedTokens, Watches } from '../../../src/watch/index.js';
+import { greatestRevision, joinedTokens, Watches, withoutLineage } from '../../../src/watch/index.js';
 import type { ClusterMap } from '../../../src/wire/index.js';
 import type { Life } from '../life.js';
 import type { Network } from '../network.js';
@@ -64,7 +64,14 @@ export async function startServices(site: Site, node: SimNode): Promise<void> {
   if (site.source === undefined) return;
   const log = (fields: Readonly<Record<string, unknown>>, message: string): void => site.trace(nodeId, message, fields);
   host.mirrors = new MirrorKeeper({
-    ...{ clock, clusterClock: host.clusterClock, random, nodeId, client, joined: joinedTokens },
+    ...{
+      clock,
+      clusterClock: host.clusterClock,
+      random,
+      nodeId,
+      client,
+      tokens: { joined: joinedTokens, greatestRevision, withoutLineage },
+    },
     logger: { debug: log, info: log, warn: log, error: log },
     connect: connectorTo(site.source.network, life, random),
     map,

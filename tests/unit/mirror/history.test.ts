@@ -8,6 +8,7 @@ import { Diverged, Follower, type MirroredChange, type MirroredPage } from '../.
 import { findLockKeys } from '../../../src/mirror/lock-keys.js';
 import { decodeProgress, encodeProgress, noProgress, type Progress } from '../../../src/mirror/progress.js';
 import { askForResync } from '../../../src/mirror/resync.js';
+import { encodePlace, greatestRevision, withoutLineage } from '../../../src/watch/token.js';
 
 class Target {
   readonly shards = 1;
@@ -77,6 +78,7 @@ async function follow(target: Target, history: string, keys: readonly string[]):
       return { next, close() {} };
     },
     joined: (since) => since,
+    readable: (token) => `old form of ${token}`,
     rest: async () => {},
     onPage: () => void (++pages === 3 && control.abort()),
   });
@@ -118,6 +120,25 @@ test('a mirror that release 0.2 filled is copied once more, without its leased k
   const revision = target.data.get('plain');
   await follow(target, 'first', keys);
   t.is(target.data.get('plain'), revision);
+});
+
+test('a node of release 0.2 finds tokens of its own form, leaves a diverged mirror alone, and copies after a resync', async (t) => {
+  const target = new Target([]);
+  const stored = async () => JSON.parse(encodeProgress((await target.progressOf()).progress ?? noProgress).toString());
+  await follow(target, 'first', ['old']);
+  t.like(await stored(), { since: 'old form of first', isEnded: undefined });
+  t.is(await follow(target, 'first', ['old']), 'follows');
+  t.is(await follow(target, 'second', []), 'diverged');
+  t.like(await stored(), { isEnded: true });
+  await askForResync(target);
+  t.like(await stored(), { since: undefined, isEnded: undefined });
+});
+
+test('a token without its lineage is the token of release 0.2', (t) => {
+  const place = { bucketId: 3, selection: 7, since: [5, 2 ** 33], ahead: undefined, isTold: true, reading: undefined };
+  const identity = { cluster: '1'.repeat(16), bucket: '2'.repeat(16) };
+  const token = encodePlace({ ...place, identity, numbers: [8, 9] });
+  t.deepEqual([withoutLineage(token), greatestRevision(token)], [encodePlace(place), 2 ** 33]);
 });
 
 test('the keys of locks are found by their names, and no others', async (t) => {

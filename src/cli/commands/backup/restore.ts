@@ -15,8 +15,11 @@ const leftOutWords = (count: number | undefined): string =>
 const mirrorWords = (followed: string | undefined): string =>
   followed === undefined ? '' : `; it was a mirror of ${followed}, and is none now`;
 
-const lineOf = ({ bucket, keys, leasedLeftOut, followed }: Restored): string =>
-  `${bucket}: ${counted(keys, 'key')}${leftOutWords(leasedLeftOut)}${mirrorWords(followed)}\n`;
+const duplicatesWords = (indexes: readonly string[] = []): string =>
+  indexes.map((index) => `; index ${index} has duplicates, and refuses new ones`).join('');
+
+const lineOf = ({ bucket, keys, leasedLeftOut, followed, indexesWithDuplicates }: Restored): string =>
+  `${bucket}: ${counted(keys, 'key')}${leftOutWords(leasedLeftOut)}${mirrorWords(followed)}${duplicatesWords(indexesWithDuplicates)}\n`;
 
 /** The buckets are there by now, whatever becomes of this. */
 async function settingsBack(context: Context, kept: Manifest['settings']): Promise<Partial<ClusterSettings>> {

@@ -217,12 +217,11 @@ export class Follower {
     );
     const isResync = known.some(({ isResyncAsked }) => isResyncAsked);
     const place = isResync ? noPlace : (newest ?? noPlace);
-    const { anchor, omitsLeased = false } = place;
     const { since, told } = place.withLineage ?? place;
     this.page = (newest?.page ?? 0) + (isResync ? 1 : 0);
     this.since = since;
-    this.anchor = since === undefined ? (anchor ?? told) : undefined;
-    this.omitsLeased = omitsLeased;
+    this.anchor = since === undefined ? (place.anchor ?? told) : undefined;
+    this.omitsLeased = newest?.omitsLeased === true;
     this.isCopying = since === undefined || known.some(({ isCopying }) => isCopying);
     this.sourceRevision = highest(
       known.map(({ sourceRevision = 0 }) => sourceRevision),

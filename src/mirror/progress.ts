@@ -11,7 +11,7 @@ export type Progress = {
   /** Some changes up to this token are here. */
   readonly told: string | undefined;
   /** Below feature level 15, `since` and `told` have the form of release 0.2, whose nodes may take over. These are the tokens as they came. */
-  readonly withLineage?: { readonly since: string | undefined; readonly told: string | undefined };
+  readonly withLineage?: { readonly since: string | undefined; readonly told: string | undefined } | undefined;
   /** While there is no `since`: a token of the history that the mirror's data belong to. */
   readonly anchor?: string | undefined;
   /** A full copy is under way. Keys whose revision is at most `floor` are from before it, and are deleted at its end. */

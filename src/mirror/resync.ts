@@ -17,13 +17,9 @@ export async function askForResync(target: MirrorTarget): Promise<void> {
       throw new RingraftError('CONFLICT', 'a promotion has begun: run kvctl mirror promote again', { happened: 'no' });
     }
     // A node of release 0.2 does not know the request, but it too begins a copy when the newest page has no token.
-    const page =
-      highest(
-        all.map((each) => each.page),
-        0,
-      ) + 1;
-    const { floor, isCopying, sourceRevision = 0 } = progress;
-    const asked = { ...noProgress, page, floor, isCopying, sourceRevision, isResyncAsked: true } as const;
+    const pages = all.map(({ page }) => page);
+    const noPlace = { since: undefined, told: undefined, withLineage: undefined, page: highest(pages, 0) + 1 };
+    const asked = { ...progress, ...noPlace, writer: '', isDiverged: undefined, isResyncAsked: true } as const;
     if ((await target.write(0, revision, asked, [])) !== undefined) return;
   }
 }

@@ -9,10 +9,11 @@ import type { BucketOrder, BucketWish, MapShard } from '../../src/wire/index.js'
 import { middleOf } from '../../src/wire/index.js';
 import { clusterScenario } from './cluster-scenario.js';
 
-/** `robustness/mirrors.test.ts` has the first two, and the tests of `ringraft/kv` the last. */
+/** `robustness/mirrors.test.ts` has the first three, and the tests of `ringraft/kv` the last. */
 const testedElsewhere = [
   'leaderless bucket + third site',
   'mirror + itself, or a cycle',
+  'mirror with leaders + leaderless source',
   'leaderless bucket + `ringraft/kv`',
 ];
 

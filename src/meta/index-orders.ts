@@ -82,7 +82,9 @@ export function setUnique(
   const bucket = bucketOf(map, name);
   const { unique: before, ...index } = indexNamed(bucket, wanted);
   const known = before ?? 'none';
-  if (known === unique || (known === 'kept' && unique === 'checking')) return undefined;
+  // A mirror does not enforce its indexes, so it may have got duplicates since they were compared.
+  const isStillKept = known === 'kept' && bucket.mirror === undefined;
+  if (known === unique || (isStillKept && unique === 'checking')) return undefined;
   if (unique !== 'none' && before === undefined) throw bad(`index ${wanted} of bucket ${name} is not to be unique`);
   if (unique === 'kept' && before !== 'checking') throw bad(`nobody has looked for equal values of ${wanted} yet`);
   const next = unique === 'none' ? index : { ...index, unique };

@@ -77,12 +77,13 @@ export async function enforceUnique(
   const set = (unique: 'checking' | 'kept' | 'none') =>
     orderBucket(client, { op: 'setUnique', ...names, unique }, timeoutMs);
   const duplicates = await findDuplicates(parts, bucket, index);
-  if (duplicates !== undefined && index.unique === 'kept') {
-    // No order leads from `kept` straight back to `checking`.
+  const { indexes = [] } = (await set('checking')).bucket;
+  if (duplicates !== undefined && indexes.some(({ id, unique }) => id === index.id && unique === 'kept')) {
+    // A manager of release 0.2 does not go from `kept` straight back to `checking`.
     await set('none');
     await orderBucket(client, { op: 'createIndex', ...names, on: index.on, unique: true }, timeoutMs);
+    await set('checking');
   }
-  await set('checking');
   await untilIndex(parts, index, ({ isUnique }) => isUnique === true);
   if (duplicates === undefined) await set('kept');
   return duplicates;

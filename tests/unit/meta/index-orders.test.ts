@@ -78,3 +78,14 @@ test('an index is unique in steps, none of which can be left out, and one that i
     t.is(same, undefined);
   t.is(stateOf(after(kept, setUnique(kept, set('none')))), undefined);
 });
+
+test('the unique index of a mirror goes back to checking in one change, so an interrupted promotion never leaves it plain', (t) => {
+  const index = { name: 'email', on: '$.email', id: 1 };
+  const mirror = { from: 'paris', bucket: 'users' };
+  const users = aBucket({ name: 'users', mirror, indexes: [{ ...index, unique: 'kept' }] });
+  const draft = setUnique(
+    { ...map, buckets: [users] },
+    { op: 'setUnique', name: 'users', index: 'email', unique: 'checking' },
+  );
+  t.deepEqual(draft?.buckets?.[0]?.indexes, [{ ...index, unique: 'checking' }]);
+});

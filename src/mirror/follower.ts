@@ -121,7 +121,14 @@ const maxBytesTogether = 256 * 1024;
 const noteEveryMs = 60_000;
 
 const noPlace: Partial<Progress> = {};
-const firstPage = (source: MirrorSource): Promise<MirroredPage> => source.next();
+
+/** A node that hears no leader gives the token back in an empty page, without having judged its history. */
+async function firstPage(source: MirrorSource): Promise<MirroredPage> {
+  for (;;) {
+    const page = await source.next();
+    if (page.isReset || page.isCaughtUp || page.changes.length > 0) return page;
+  }
+}
 
 export class Follower {
   private readonly writer: string;

@@ -62,15 +62,25 @@ function pageOf(history: string, keys: readonly string[], since: string | undefi
   };
 }
 
-async function follow(target: Target, history: string, keys: readonly string[]): Promise<'follows' | 'diverged'> {
+/** `undecided`: how often the source first gives a token back unjudged, as a node does that hears no leader. */
+async function follow(
+  target: Target,
+  history: string,
+  keys: readonly string[],
+  undecided = 0,
+): Promise<'follows' | 'diverged'> {
   const control = new AbortController();
   let pages = 0;
+  let unjudged = 0;
   const follower = new Follower({
     random: seededRandom(1),
     target,
     open(begin) {
       let since = begin;
       const next = async () => {
+        if (since !== undefined && unjudged++ < undecided) {
+          return { changes: [], since, isCaughtUp: false, isReset: false, asOfMs: undefined };
+        }
         const page = pageOf(history, keys, since);
         since = page.since;
         return page;
@@ -112,6 +122,11 @@ for (const [when, progress] of [
     t.deepEqual([await follow(target, 'third', []), target.listed], ['diverged', 'new']);
   });
 }
+
+test('a copy does not begin again before the source has judged the token of the data that are here', async (t) => {
+  const target = new Target(['old'], { anchor: 'first', isCopying: true });
+  t.deepEqual([await follow(target, 'second', ['new'], 2), target.listed], ['diverged', 'old']);
+});
 
 test('a mirror that release 0.2 filled is copied once more, without its leased keys', async (t) => {
   const keys = ['plain', '{job}/address'];

@@ -230,7 +230,8 @@ export function errorOfResult(pending: PendingOperation, result: OperationResult
     const message = `the node answered with code ${result.code}, which this client does not know`;
     return new RingraftError('BAD_REQUEST', message, { happened: pending.isWrite ? 'unknown' : 'no' });
   }
-  return new RingraftError(code, result.message || `the node answered ${code}`, { happened });
+  const earlier = mayHave && !result.maybeHappened ? ', but an earlier attempt got no response' : '';
+  return new RingraftError(code, (result.message || `the node answered ${code}`) + earlier, { happened });
 }
 
 type LastKnown = { readonly code: ErrorCode; readonly why: string };

@@ -154,7 +154,7 @@ export class Watches {
     }
     const { bucket, selection, pages, timeoutMs } = question;
     // Whoever looked the bucket up may know an older map. No other map would end his watch.
-    if (this.parts.map.isRemoved(bucket)) throw new RingraftError('NOT_FOUND', `bucket ${bucket.name} was removed`);
+    if (this.parts.map.isRemoved(bucket)) throw this.errorOfRemoved(bucket.id, bucket.name);
     if (question.isForSite === true) checkSite(bucket, this.parts.map.follows(bucket));
     if (isLeaderless(bucket)) {
       const events = pages.begin();
@@ -336,18 +336,25 @@ export class Watches {
     watch.stop(reason);
   }
 
+  /** A bucket that a restore has replaced was never missing. Its watchers ask again, and get a reset from the new one. */
+  private errorOfRemoved(id: BucketId, name?: string): RingraftError {
+    const successor = this.parts.map.current?.buckets.find(({ replaces }) => replaces?.includes(id));
+    if (successor !== undefined) return new RingraftError('BUSY', `bucket ${successor.name} was replaced: ask again`);
+    return new RingraftError('NOT_FOUND', `${name === undefined ? 'the bucket' : `bucket ${name}`} was removed`);
+  }
+
   /** There is another cluster map. */
   onMap(): void {
     for (const id of this.listeners.bucketIds) {
       if (!this.parts.map.isRemoved({ id: id as BucketId })) continue;
-      this.listeners.release(id, new RingraftError('NOT_FOUND', 'the bucket was removed'));
+      this.listeners.release(id, this.errorOfRemoved(id as BucketId));
     }
     for (const [id, { watch }] of this.buckets) {
       const { bucket } = watch;
       // Everybody is answered with a token of the shards as they were, and asks again.
       if (this.isOutdated(watch)) this.end(id, watch);
       if (!this.parts.map.isRemoved(bucket)) continue;
-      this.end(id, watch, new RingraftError('NOT_FOUND', `bucket ${bucket.name} was removed`));
+      this.end(id, watch, this.errorOfRemoved(bucket.id, bucket.name));
     }
   }
 

@@ -131,3 +131,29 @@ test(
     }
   }),
 );
+
+test(
+  'a watcher that waits while a restore replaces its bucket gets a reset, and no error',
+  clusterScenario(small, async (t, s) => {
+    await s.begin();
+    for (const node of s.cluster.founders) await serve(s, node);
+    const { life, raw: keys } = s.client;
+    const parts = { bus: s.cluster.network.connect('c1', life), clock: life.clock, random: s.world.fork(), keys };
+    const watcher = new Watcher({ ...parts, prefix: async () => 'kv' });
+    for (const [to, wish] of Object.entries({ led: {}, merging: leaderless })) {
+      const restored = `restored-${to}`;
+      for (const one of [to, restored]) await s.ask({ op: 'createBucket', name: one, ...wish });
+      await s.wait(keys.put(restored, 'new', 'v'));
+      const reader = watcher.read({ bucket: to, prefix: emptyBytes, isExact: false }, undefined);
+      await s.wait(reader.next());
+      const next = reader.next();
+      await s.run(500);
+      await s.ask({ op: 'renameBucket', name: restored, to, replace: true });
+      const pages = [await s.wait(next)];
+      while (pages.at(-1)?.isCaughtUp !== true) pages.push(await s.wait(reader.next()));
+      const keysHeard = pages.flatMap(({ changes }) => changes.map(({ key }) => String(key)));
+      t.deepEqual([pages[0]?.resetReason, keysHeard], ['replaced', ['new']], to);
+      reader.close();
+    }
+  }),
+);

@@ -70,7 +70,7 @@ export function warnIfMissed(
 ): void {
   if (quorum !== 'missed' || context.args.output === 'json') return;
   context.io.err.write(
-    `kvctl: quorum missed: ${done} ${counted(copies ?? 0, 'node')}, too few the key's own replicas\n`,
+    `kvctl: quorum missed: ${done} ${counted(copies ?? 0, 'node')}, too few of the key's own replicas\n`,
   );
 }
 

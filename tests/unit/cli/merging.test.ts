@@ -71,7 +71,7 @@ test('a write that has too few copies says so, and is done', async (t) => {
   client.result = { copies: 1, quorum: 'missed' };
   const { code, out, err } = await ran(client, 'put', 'k', 'v');
   t.deepEqual([code, out], [0, '']);
-  t.is(err, "kvctl: quorum missed: stored on 1 node, too few the key's own replicas\n");
+  t.is(err, "kvctl: quorum missed: stored on 1 node, too few of the key's own replicas\n");
 });
 
 test('members go in and out of sets, and are listed one a line', async (t) => {

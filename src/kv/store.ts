@@ -360,11 +360,11 @@ export class Store {
     return revision < shard.removalsFrom ? undefined : removals;
   }
 
-  /** Keys of a bucket that were written after a revision, and whose time is over: still there, and shown to nobody. */
-  async overSince(shardId: ShardId, bucketId: BucketId, revision: number): Promise<readonly Removal[]> {
+  /** Keys of a bucket that were written after a revision, and whose time is over at `wallMs`: still there, and shown to nobody. */
+  async overSince(shardId: ShardId, bucketId: BucketId, revision: number, wallMs: number): Promise<readonly Removal[]> {
     const shard = this.shard(shardId);
     await this.written(shard);
-    return keysOver(this.scanParts, shard, bucketId, revision, this.options.clock.wallMs());
+    return keysOver(this.scanParts, shard, bucketId, revision, wallMs);
   }
 
   /** See `expiredKeys`. */

@@ -3,9 +3,11 @@
  * set forward by hours and back, at the moments when that would hurt most.
  */
 import test from '#ava';
+import { newestFeatureLevel } from '../../src/base/index.js';
 import { type Scenario, scenario } from './scenario.js';
 import { scenarioBucket } from './scenario-client.js';
 import type { SimNode } from './sim-node.js';
+import { everything, programAt, serve } from './watch-cuts.js';
 
 const hourMs = 3_600_000;
 
@@ -81,6 +83,38 @@ for (const byMs of [hourMs, -hourMs]) {
     }),
   );
 }
+
+test(
+  'a leader whose clock alone is ahead does not tell a returning watcher that a live key has expired',
+  scenario({ level: newestFeatureLevel }, async (t, s) => {
+    const catchUp = async (since: string | undefined) => {
+      const { id } = s.leader();
+      await serve(s, s.leader());
+      const { watcher } = programAt(s, id);
+      const reader = watcher.read(everything, since);
+      const events: string[] = [];
+      for (;;) {
+        const page = await s.wait(reader.next());
+        events.push(...page.changes.map(({ op, key }) => `${op} ${key}`));
+        if (!page.isCaughtUp) continue;
+        watcher.close();
+        return { events, since: page.since };
+      }
+    };
+    await s.put('a', '1');
+    const { since } = await catchUp(undefined);
+    await s.wait(s.client.raw.put(scenarioBucket, 'session', Buffer.from('v'), { ttlMs: hourMs / 2 }));
+    // After a restart no node has the change in memory, so the watcher is served from the engine.
+    await s.run(3000);
+    for (const node of s.nodes) node.crash(false);
+    for (const node of s.nodes) node.start();
+    await s.run(3000);
+    const leader = s.leader();
+    jump(leader, hourMs);
+    t.deepEqual((await catchUp(since)).events, ['put session']);
+    jump(leader, -hourMs);
+  }),
+);
 
 /** Takes the lock for five seconds, unless somebody has it. */
 const lockOn =

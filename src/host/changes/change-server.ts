@@ -319,12 +319,12 @@ export class ChangeServer {
       done({ shards: [], notLed: [shardId], leaders: [''] });
       return;
     }
-    const { store, bus } = this.parts;
+    const { store, bus, clock } = this.parts;
     const newest = store.revisionOf(shardId);
     try {
       const known = (since[0] ?? 1) - 1;
       const removals = isOver
-        ? await store.overSince(shardId, bucketId as BucketId, known)
+        ? await store.overSince(shardId, bucketId as BucketId, known, clock.wallMs())
         : await store.removalsSince(shardId, known, maxRemovalsATime);
       if (!this.liesAsAsked(shardId, request)) {
         done({ shards: [], notLed: [shardId], leaders: [''] });

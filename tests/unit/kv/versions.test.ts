@@ -273,5 +273,5 @@ test('a watcher that catches up is not told that a deleted key has expired', asy
   for (const value of ['one', undefined]) await versioned(fixture, 'deleted', value);
   await fixture.sync();
   t.is(fixture.expiryHints, 1);
-  t.deepEqual(await fixture.store.overSince(theShard, bucketId(bucket), 0), []);
+  t.deepEqual(await fixture.store.overSince(theShard, bucketId(bucket), 0, 9000), []);
 });

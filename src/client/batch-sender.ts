@@ -12,13 +12,35 @@ import type { PendingOperation } from './pending-operation.js';
 import type { SequenceWindow } from './sequence-window.js';
 
 /** Most operations in one batch. */
-export const maxBatchOperations = 1024;
+const maxBatchOperations = 1024;
 /** Everything of an operation on the wire beside its bytes, and everything of a batch beside its operations. */
 const operationOverheadBytes = 64;
 const batchOverheadBytes = 64;
 
 const bytesOf = ({ key, value, expectedValue, merging }: Operation): number =>
   key.length + value.length + expectedValue.length + merging.length + operationOverheadBytes;
+
+/** The limit of a single operation leaves out its lease and trace, so that it depends on key and value alone. */
+const bytesInBatch = (operation: Operation): number =>
+  bytesOf(operation) + (operation.lease?.length ?? 0) + (operation.trace?.length ?? 0);
+
+/** Splits operations into batches that each fit into a message. */
+export function inBatches(operations: readonly Operation[], maxPayloadBytes: number): Operation[][] {
+  const batches: Operation[][] = [];
+  let bytes = 0;
+  for (const operation of operations) {
+    const size = bytesInBatch(operation);
+    const last = batches.at(-1);
+    if (last === undefined || last.length === maxBatchOperations || bytes + size > maxPayloadBytes) {
+      batches.push([operation]);
+      bytes = batchOverheadBytes + size;
+    } else {
+      last.push(operation);
+      bytes += size;
+    }
+  }
+  return batches;
+}
 
 /** Whether the operation fits into a message of its own. */
 export const fitsMessage = (operation: Operation, maxPayloadBytes: number): boolean =>
@@ -50,7 +72,7 @@ export class BatchSender {
     let givenUpMs = Number.POSITIVE_INFINITY;
     link.beginBatch();
     for (const pending of outgoing) {
-      const size = bytesOf(pending.operation);
+      const size = bytesInBatch(pending.operation);
       const isFull = operations.length === maxBatchOperations || bytes + size > this.bus.maxPayloadBytes;
       if (isFull && operations.length > 0) {
         this.publish(link, operations, ackedBelow, givenUpMs);

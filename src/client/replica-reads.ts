@@ -19,7 +19,7 @@ import {
   okCode,
   type ResultBatch,
 } from '../wire/index.js';
-import { maxBatchOperations } from './batch-sender.js';
+import { inBatches } from './batch-sender.js';
 import { type Listed, LiveList } from './live-list.js';
 import { Nearness } from './nearness.js';
 import type { NodeLink } from './node-link.js';
@@ -249,9 +249,7 @@ export class ReplicaReads {
     const nowMs = this.parts.clock.nowMs();
     for (const question of toSend) question.sentMs = nowMs;
     for (const [link, operations] of outgoing) {
-      for (let from = 0; from < operations.length; from += maxBatchOperations) {
-        this.publish(link, operations.slice(from, from + maxBatchOperations));
-      }
+      for (const batch of inBatches(operations, this.parts.bus.maxPayloadBytes)) this.publish(link, batch);
     }
   }
 

@@ -3,7 +3,7 @@
  * Method: a client against fake nodes on a virtual clock; messages are counted.
  */
 import test from '#ava';
-import { isRingraftError } from '../../../src/base/index.js';
+import { featureLevels, isRingraftError } from '../../../src/base/index.js';
 import { rejection, startFixture } from '../../support/client-fixture.js';
 
 test('a hundred gets of one turn to one node are one message', async (t) => {
@@ -46,6 +46,23 @@ test('a batch is split before it exceeds the payload limit', async (t) => {
   t.true(results.every(({ ok }) => ok));
   t.is(cluster.batches.length, 4);
   t.true(bus.published.every(({ payload }) => payload.length <= maxPayloadBytes));
+});
+
+test('the name of a lease counts towards the payload limit', async (t) => {
+  const { clock, cluster, client } = await startFixture({ nodes: 1, maxPayloadBytes: 10_000 });
+  cluster.map = { ...cluster.map, epoch: cluster.map.epoch + 1, level: featureLevels.leases };
+  await clock.until(client.map());
+  const pairs = Array.from({ length: 100 }, (_, at) => [`{t}${at}`, 'v'] as const);
+  const results = await clock.until(client.putMany('default', pairs, { lease: `{t}${'l'.repeat(200)}` }));
+  t.true(results.every(({ ok }) => ok));
+  t.is(cluster.applied.length, 100);
+});
+
+test('reads from replicas are split before they exceed the payload limit', async (t) => {
+  const { clock, client } = await startFixture({ nodes: 1, maxPayloadBytes: 10_000 });
+  const keys = Array.from({ length: 100 }, (_, at) => String(at).padEnd(200, 'k'));
+  const results = await clock.until(client.getMany('default', keys, { consistency: 'one' }));
+  t.true(results.every(({ ok }) => ok));
 });
 
 test('a value that fits no message is refused before anything is sent', async (t) => {

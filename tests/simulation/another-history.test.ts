@@ -3,6 +3,7 @@
  * Method: clients connect, the cluster is founded anew or rolled back, and each request is the first of a client of its own.
  */
 import test from '#ava';
+import { systemShardId } from '../../src/base/index.js';
 import { connectClient, type RingraftClient } from '../../src/client/index.js';
 import { initHash } from '../../src/ring/index.js';
 import type { BucketWish, ManagerRequest } from '../../src/wire/index.js';
@@ -187,3 +188,30 @@ test('a scan that has begun does not go on in another history', async (t) => {
   };
   await t.throwsAsync(s.wait(rest()), { code: 'NOT_FOUND', message: /founded anew or rolled back/ });
 });
+
+/** Each manager makes one change, which begins a branch. */
+async function changeManagers(s: ClusterScenario, count: number): Promise<void> {
+  const admin = await connect(s);
+  const branches = (): number => s.cluster.truth.changes.filter(({ branchMark }) => branchMark !== undefined).length;
+  const wanted = branches() + count;
+  for (let at = 0; branches() < wanted; at++) {
+    if (at > 4 * count) throw new Error(`only ${branches()} of ${wanted} branches`);
+    await s.wait(admin.transferLeader(systemShardId, `n${1 + (at % 3)}`));
+    await s.wait(admin.manage({ op: 'settings', set: { maxMoves: 20 + (at % 2) } }));
+  }
+  await s.run(500);
+}
+
+// Requests carry three branches, and a map keeps 64.
+for (const managers of [5, 70]) {
+  test(`a client that was idle during ${managers} changes of the manager is served`, async (t) => {
+    const s = await begun();
+    await order(s, create('a'), create('l', leaderless), index('a'));
+    const clients: RingraftClient[] = [];
+    for (const _ of calls) clients.push(await connect(s));
+    await s.wait((await connect(s)).put('a', 'seed', value));
+    await changeManagers(s, managers);
+    for (const [at, [call, expected]] of calls.entries())
+      t.deepEqual(await s.wait(call(clients[at] as RingraftClient)), expected, `call ${at}`);
+  });
+}

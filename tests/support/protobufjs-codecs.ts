@@ -92,9 +92,12 @@ export const commandBatchReference = {
     return written(messages.CommandBatch, { ...batch, sessions: ids });
   },
   decode: (payload: Buffer): unknown => {
-    const { timeStampMs, featureLevel, sessions, commands } = generated(messages.CommandBatch).decode(payload);
+    const { timeStampMs, featureLevel, sessions, commands, failoverNumber } = generated(messages.CommandBatch).decode(
+      payload,
+    );
     const ids = (sessions as Fields[]).map(({ clientId, ackedBelow }) => ({ clientId: idOf(clientId), ackedBelow }));
-    return { timeStampMs, featureLevel, sessions: ids, commands: each(commands, commandFields) };
+    const batch = { timeStampMs, featureLevel, sessions: ids, commands: each(commands, commandFields) };
+    return failoverNumber === 0 ? batch : { ...batch, failoverNumber };
   },
 };
 

@@ -8,9 +8,8 @@ import { VirtualClock } from '../../support/virtual-clock.js';
 
 test('whoever asks what is committed is told of each shard that can be vouched for, within a second', async (t) => {
   const clock = new VirtualClock();
-  const groups = new Map(
-    [1, 2].map((shardId) => [shardId, { shardId, isReadable: true, raft: { isLeader: true }, leaderNode: 'n1' }]),
-  );
+  const raft = { isLeader: true, hearsQuorum: () => true };
+  const groups = new Map([1, 2].map((shardId) => [shardId, { shardId, isReadable: true, raft, leaderNode: 'n1' }]));
   const late: ((index: number) => void)[] = [];
   const server = new ChangeServer({
     clock,

@@ -24,6 +24,7 @@ function fixture() {
   const reads: { readonly share: number; readonly done: () => void }[] = [];
   const store = {
     isDropped: () => false,
+    leasesOf: () => ({ size: 0 }),
     damage,
     scan: (_bucket: number, { share }: { share: number }, done: (error: undefined, found: unknown) => void) =>
       void reads.push({ share, done: () => done(undefined, { ...page, resumeAfter: Buffer.alloc(0) }) }),

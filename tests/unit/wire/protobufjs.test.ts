@@ -259,6 +259,17 @@ for (const [name, one] of Object.entries(cases)) {
   });
 }
 
+test('a failover number that is appended to a batch of commands gives the same bytes as protobufjs', (t) => {
+  fc.assert(
+    fc.property(commandBatch, fc.integer({ min: 1, max: 2 ** 32 - 1 }), (batch, failoverNumber) => {
+      const bytes = wire.withFailoverNumber(wire.encodeCommandBatch(batch), failoverNumber);
+      t.true(bytes.equals(commandBatchReference.encode({ ...batch, failoverNumber })));
+      isSame(t, wire.decodeCommandBatch(bytes), { ...batch, failoverNumber });
+    }),
+    { numRuns: 30 },
+  );
+});
+
 test('a snapshot that comes in two parts is merged as well', (t) => {
   const part = (snapshot: object): Buffer => sized(messages.RaftSnapshot.encode(snapshot as never).finish() as Buffer);
   const message = Buffer.concat([

@@ -73,11 +73,13 @@ export class Wait {
   }
 
   private timeOut(): void {
-    const { name, waitMs, failure: cause } = this;
+    const cause = this.failure;
     const error =
       cause === undefined
-        ? new RingraftError('TIMEOUT', `others hold ${name}, and did not let go of it within ${waitMs} ms`)
-        : new RingraftError('TIMEOUT', `${name} was not acquired within ${waitMs} ms: ${messageOf(cause)}`, { cause });
+        ? new RingraftError('TIMEOUT', `others hold ${this.name}, and did not let go of it within ${this.waitMs} ms`)
+        : new RingraftError('TIMEOUT', `${this.name} was not acquired within ${this.waitMs} ms: ${messageOf(cause)}`, {
+            cause,
+          });
     this.control.abort(error);
   }
 

@@ -180,7 +180,7 @@ export class Follower {
     for (let isFirst = isFromScratch; !signal.aborted; isFirst = false) {
       const page = await source.next();
       // A request without a token says nothing about the history. The anchor is tried after it, so that no other source can come between.
-      const { anchor } = this;
+      const anchor = this.anchor;
       if (isFirst && anchor !== undefined) await this.checkHistory(await this.reading(anchor, signal, firstPage));
       await this.checkHistory(page);
       if (isFirst || page.isReset) await this.beginCopy(page);

@@ -111,7 +111,7 @@ export class RemoteBucket implements MirrorSource {
   }
 
   private takeConfirmation(confirms: number): Confirmation | undefined {
-    const { confirmation } = this;
+    const confirmation = this.confirmation;
     if (confirmation === undefined || confirmation.number > confirms) return undefined;
     this.confirmation = undefined;
     this.beganMs = undefined;

@@ -108,7 +108,7 @@ export class RuleKeeper {
   async take(source: BucketRules): Promise<void> {
     const { client, bucket } = this.parts;
     this.noted ??= await askRules(client, bucket);
-    const { adoption } = this;
+    const adoption = this.adoption;
     const next = {
       source,
       adopted: adoption === undefined || adoption.isRunning ? this.noted.adopted : adoption.rules,

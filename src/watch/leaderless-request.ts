@@ -180,8 +180,8 @@ export class LeaderlessRequest {
     const { isForSite, bucket } = this.question;
     const merge = isForSite === true ? { merge: bucket.merging.kind } : {};
     const since = withIdentity(this.question.identity, writer.finish().toString('base64url'));
-    const { isReset, resetReason } = this;
-    return { since, isCaughtUp, isReset, ...(resetReason && { resetReason }), ...merge };
+    const resetReason = this.resetReason;
+    return { since, isCaughtUp, isReset: this.isReset, ...(resetReason && { resetReason }), ...merge };
   }
 
   private get leftMs(): number {

@@ -4,6 +4,7 @@
  * Invariant: a batch carries only unsettled operations, and the least `ackedBelow` of the shards it writes to, as it
  * stands when the batch is encoded; so no batch carries a write's sequence below its own `ackedBelow`.
  */
+import type { RingraftError } from '../base/index.js';
 import type { Bus } from '../transport/index.js';
 import type { Operation } from '../wire/index.js';
 import type { NodeLink } from './node-link.js';
@@ -58,6 +59,8 @@ export class BatchSender {
     private readonly bus: Pick<Bus, 'maxPayloadBytes'>,
     private readonly post: NodePost,
     private readonly sequences: SequenceWindow,
+    /** Called for an attempt that was not sent, because it exceeds a message even alone. */
+    private readonly onTooLarge: (requestId: number, error: RingraftError) => void,
   ) {}
 
   /** Sends everything in `link.outgoing`; `onSend` is told of each operation just before it leaves, and sets when it is given up. */
@@ -100,7 +103,19 @@ export class BatchSender {
   }
 
   private publish(link: NodeLink, operations: Operation[], ackedBelow: number, givenUpMs: number): void {
-    this.batches++;
-    this.post.send(link, operations, ackedBelow, link.replyTo, givenUpMs);
+    const refusal = this.post.send(link, operations, ackedBelow, link.replyTo, givenUpMs);
+    if (refusal === undefined) {
+      this.batches++;
+      return;
+    }
+    link.cancelBatch();
+    // The size of a batch is an estimate, so its operations may still fit one by one.
+    for (const operation of operations) {
+      if (operations.length === 1) this.onTooLarge(operation.requestId, refusal);
+      else {
+        link.beginBatch();
+        this.publish(link, [operation], ackedBelow, givenUpMs);
+      }
+    }
   }
 }

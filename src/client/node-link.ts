@@ -117,6 +117,11 @@ export class NodeLink {
     this.batches++;
   }
 
+  /** The batch that was begun last was not sent, so no 503 can come back for it. */
+  cancelBatch(): void {
+    this.batches--;
+  }
+
   /** Attempts were given up without an answer. */
   abandon(attempts: number): void {
     this.outstanding -= attempts;

@@ -1,5 +1,5 @@
 /** Takes batches of operations to nodes: to the one of this very process in memory, to all others through NATS. */
-import { type Clock, isRingraftError } from '../base/index.js';
+import { type Clock, isRingraftError, type RingraftError } from '../base/index.js';
 import type { Bus, NodeDoor } from '../transport/index.js';
 import { encodeOperationBatch, type Operation, type ResultBatch } from '../wire/index.js';
 import type { NodeLink } from './node-link.js';
@@ -34,6 +34,7 @@ export class NodePost {
   /**
    * The operations are the node's from here on. What is lost on the way is not heard of again: the operations run into their
    * deadlines. `givenUpMs`: when writes among them are sent elsewhere that the node would not know again; `Infinity`: there are none.
+   * Returns TOO_LARGE if the bus refuses the message for its size; then nothing was sent.
    */
   send(
     link: NodeLink,
@@ -41,7 +42,7 @@ export class NodePost {
     ackedBelow: number,
     replyTo: string,
     givenUpMs = Number.POSITIVE_INFINITY,
-  ): void {
+  ): RingraftError | undefined {
     const { bus, clientId, routes, door } = this.parts;
     const notAfterMs = givenUpMs === Number.POSITIVE_INFINITY ? 0 : this.wallAt(link, givenUpMs);
     const batch = {
@@ -55,15 +56,17 @@ export class NodePost {
     if (door !== undefined && this.isNear(link)) {
       this.near = link;
       door.take(batch, this.tell);
-      return;
+      return undefined;
     }
     const payload = encodeOperationBatch(batch);
     try {
       bus.publish('client', link.subject, payload, { replyTo });
     } catch (error) {
-      // The bus is closed: like a lost message.
       if (!isRingraftError(error)) throw error;
+      // Any other error means that the bus is closed, which is like a lost message.
+      if (error.code === 'TOO_LARGE') return error;
     }
+    return undefined;
   }
 
   private wallAt(link: NodeLink, atMs: number): number {

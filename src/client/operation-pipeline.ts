@@ -88,7 +88,7 @@ export class OperationPipeline {
       link.hear(parts.clock.nowMs());
       this.onResults(batch, link.lastHeardMs);
     });
-    this.sender = new BatchSender(parts.bus, post, this.sequences);
+    this.sender = new BatchSender(parts.bus, post, this.sequences, (id, error) => this.onTooLarge(id, error));
     const load = () => ({ toSend: this.outgoing.length, inFlight: this.live.size });
     this.pacing = new SendPacing(parts.clock, load, () => this.flush());
   }
@@ -173,6 +173,13 @@ export class OperationPipeline {
       pending.link = link ?? pending.link;
     }
     for (const link of routes.allLinks) if (link.outgoing.length > 0) this.sender.send(link, this.noteSent);
+  }
+
+  private onTooLarge(requestId: number, { code, message }: RingraftError): void {
+    const pending = this.attempts.operationOf(requestId);
+    if (pending === undefined) return;
+    this.attempts.end(pending, requestId);
+    this.fail(pending, new RingraftError(code, message, { happened: happenedSoFar(pending) }));
   }
 
   private choose(pending: PendingOperation, nowMs: number): NodeLink | undefined {

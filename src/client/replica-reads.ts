@@ -255,7 +255,13 @@ export class ReplicaReads {
 
   private publish(link: NodeLink, operations: Operation[]): void {
     // What nobody listens to comes back under the reply subject: it names the node.
-    this.post.send(link, operations, 0, this.parts.replySubject(`${replicaToken}${link.number}`));
+    const refusal = this.post.send(link, operations, 0, this.parts.replySubject(`${replicaToken}${link.number}`));
+    if (refusal === undefined) return;
+    for (const operation of operations) {
+      const question = this.asked.get(operation.requestId);
+      if (operations.length > 1) this.publish(link, [operation]);
+      else if (question !== undefined) this.fail(question.live, refusal);
+    }
   }
 
   onMessage(token: string, message: BusMessage): void {

@@ -3,7 +3,7 @@
  * Method: a client against fake nodes on a virtual clock; messages are counted.
  */
 import test from '#ava';
-import { featureLevels, isRingraftError } from '../../../src/base/index.js';
+import { featureLevels, isRingraftError, RingraftError } from '../../../src/base/index.js';
 import { rejection, startFixture } from '../../support/client-fixture.js';
 
 test('a hundred gets of one turn to one node are one message', async (t) => {
@@ -74,6 +74,37 @@ test('a value that fits no message is refused before anything is sent', async (t
   await clock.until(client.put('default', 'k', Buffer.alloc(9_871)));
   t.is(cluster.applied.length, 1);
 });
+
+test('a leased write is refused at once if its lease makes the message too large, and only then', async (t) => {
+  const { clock, cluster, client } = await startFixture({ nodes: 1, maxPayloadBytes: 10_000 });
+  cluster.map = { ...cluster.map, epoch: cluster.map.epoch + 1, level: featureLevels.leases };
+  await clock.until(client.map());
+  const put = (lease: string) => client.put('default', '{t}', Buffer.alloc(9_869), { lease });
+  const beganMs = clock.nowMs();
+  const beside = client.put('default', 'small', 'v');
+  t.like(await rejection(clock, put('{t}'.padEnd(200, 'l'))), { code: 'TOO_LARGE', happened: 'no' });
+  t.true(clock.nowMs() - beganMs < 100);
+  await clock.until(beside);
+  await clock.until(put('{t}short'));
+  t.is(cluster.applied.length, 2);
+});
+
+for (const consistency of ['linearizable', 'one'] as const) {
+  test(`a batch that the bus refuses fails only the reads that are too large alone (${consistency})`, async (t) => {
+    const { clock, bus, client } = await startFixture({ nodes: 1 });
+    await clock.until(client.map());
+    const publish = bus.publish.bind(bus);
+    bus.publish = (lane, subject, payload, options) => {
+      if (lane === 'client' && payload.length > 300) throw new RingraftError('TOO_LARGE', 'too large');
+      publish(lane, subject, payload, options);
+    };
+    const results = await clock.until(client.getMany('default', ['a', 'k'.repeat(400), 'b'], { consistency }));
+    t.deepEqual(
+      results.map((result) => result.ok || (isRingraftError(result.error, 'TOO_LARGE') && 'refused')),
+      [true, 'refused', true],
+    );
+  });
+}
 
 test('operations beyond the window wait, and go in the order of their calls', async (t) => {
   const { clock, cluster, client } = await startFixture({ nodes: 1, maxInFlight: 10 });

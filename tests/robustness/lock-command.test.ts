@@ -40,6 +40,7 @@ function begin(name: string, script: string, isAtTerminal: boolean) {
   const pids = (): readonly number[] => [...output.matchAll(/pid=(\d+)/g)].map(([, pid]) => Number(pid));
   return {
     child,
+    pids,
     exited: new Promise<number | null>((resolve) => child.on('exit', resolve)),
     prints: (text: string) => until(`the command prints ${text}`, () => output.includes(text)),
     running: () => runningProcesses().filter(({ pid }) => pids().includes(pid)).length,
@@ -60,16 +61,39 @@ for (const isAtTerminal of [false, true]) {
   });
 }
 
-t.test('TERM ends every process of the command before the lock is released', async (t) => {
-  const job = begin('terminated', family, false);
+for (const [signal, code] of [
+  ['SIGTERM', 143],
+  ['SIGHUP', 129],
+] as const) {
+  t.test(`a command that dies of ${signal} loses all its processes before the lock is released`, async (t) => {
+    const job = begin('terminated', family, false);
+    await job.prints('ready');
+    job.child.kill(signal);
+    await until(
+      'the lock is free',
+      async () => (await client.count('default', { prefix: Buffer.from('{terminated}') })) === 0,
+    );
+    t.equal(job.running(), 0);
+    t.equal(await job.exited, code);
+  });
+}
+
+t.test('a command that survives HUP keeps its processes, also when it exits later', async (t) => {
+  const script = `trap 'echo reloaded' HUP; trap 'exit 3' USR1; sleep 600 & echo pid=$! ready; while :; do sleep 0.1; done`;
+  const job = begin('reloading', script, false);
   await job.prints('ready');
-  job.child.kill('SIGTERM');
-  await until(
-    'the lock is free',
-    async () => (await client.count('default', { prefix: Buffer.from('{terminated}') })) === 0,
-  );
-  t.equal(job.running(), 0);
-  t.equal(await job.exited, 143);
+  job.child.kill('SIGHUP');
+  await job.prints('reloaded');
+  job.child.kill('SIGUSR1');
+  t.equal(await job.exited, 3);
+  t.equal(job.running(), 1);
+  for (const pid of job.pids()) process.kill(pid);
+});
+
+t.test('a command that does not exist is named once', async (t) => {
+  const { code, stderr } = await cluster.kvctlProcess(['lock', 'missing', '--', 'nosuchcmd']);
+  t.equal(code, 1);
+  t.match(stderr, 'cannot spawn nosuchcmd: there is no such file or directory (ENOENT)');
 });
 
 t.test('the command does not survive a KILL of kvctl', async (t) => {

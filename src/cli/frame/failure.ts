@@ -26,7 +26,8 @@ const refusals: Readonly<Record<string, string>> = {
 function systemRefusal(error: unknown): string | undefined {
   const { code = '', syscall, path } = error as Partial<NodeJS.ErrnoException>;
   const reason = refusals[code];
-  const what = path === undefined ? syscall : `${syscall} ${path}`;
+  // Node names the program in the `syscall` of a failed spawn too.
+  const what = path === undefined || syscall === `spawn ${path}` ? syscall : `${syscall} ${path}`;
   return reason === undefined || syscall === undefined ? undefined : `cannot ${what}: ${reason} (${code})`;
 }
 

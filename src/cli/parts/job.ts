@@ -43,12 +43,16 @@ function killWithKvctl(group: number): () => void {
   return () => void watchdog.stdin.end('\n');
 }
 
+const pidsOf = (rows: readonly ProcessRow[]): ReadonlySet<number> => new Set(rows.map(({ pid }) => pid));
+
 export class Job {
   readonly sharesTerminal = hasControllingTerminal();
   private child: ChildProcess | undefined;
   /** The job's processes at the last look. An orphan is no longer recognisable by its parent. */
   private known: ReadonlySet<number> = new Set();
   private wasAskedToEnd = false;
+  /** The job's processes when HUP was last passed on. Kept apart from `known`, because a daemon may run on until these pids are reused. */
+  private atHangUp: ReadonlySet<number> | undefined;
   private termination: Promise<void> | undefined;
 
   constructor(
@@ -70,6 +74,10 @@ export class Job {
         child.on('error', reject);
         child.on('close', (own, signal) => resolve(own ?? 128 + (signal === null ? 0 : constants.signals[signal])));
       });
+      if (this.atHangUp !== undefined && code === 128 + constants.signals.SIGHUP) {
+        this.known = new Set([...this.known, ...this.atHangUp]);
+        this.terminate();
+      }
       if (this.wasAskedToEnd) this.terminate();
       await this.termination;
       return code;
@@ -89,11 +97,15 @@ export class Job {
     this.processes();
   }
 
-  /** Passes on a signal that kvctl received. USR1 and USR2 go to the command alone: they would kill helpers that do not expect them. */
+  /**
+   * Passes on a signal that kvctl received. HUP, USR1 and USR2 go to the command alone: a daemon reloads on them, and they would kill its
+   * helpers. HUP ends the job only if the command dies of it.
+   */
   pass(signal: NodeJS.Signals): void {
-    const isUserSignal = signal === 'SIGUSR1' || signal === 'SIGUSR2';
-    if (!isUserSignal) this.noteAskedToEnd();
-    if (isUserSignal || this.group === undefined) this.child?.kill(signal);
+    const asksToEnd = signal !== 'SIGHUP' && signal !== 'SIGUSR1' && signal !== 'SIGUSR2';
+    if (asksToEnd) this.noteAskedToEnd();
+    if (signal === 'SIGHUP') this.atHangUp = pidsOf(this.find());
+    if (!asksToEnd || this.group === undefined) this.child?.kill(signal);
     else send(-this.group, signal);
   }
 
@@ -116,8 +128,15 @@ export class Job {
     for (const { pid } of outside) send(pid, signal);
   }
 
-  /** The command, the members of its group, and all their descendants. */
+  /** Finds the job's processes, and remembers them. */
   private processes(): readonly ProcessRow[] {
+    const found = this.find();
+    this.known = pidsOf(found);
+    return found;
+  }
+
+  /** The command, the members of its group, and all their descendants. */
+  private find(): readonly ProcessRow[] {
     const all = runningProcesses();
     const { child, variables } = this;
     const ownGroup = all.find(({ pid }) => pid === process.pid)?.group;
@@ -130,7 +149,6 @@ export class Job {
     const found = new Set(all.filter((row) => isCommand(row.pid) || this.known.has(row.pid) || isMember(row)));
     // The iteration of a set also visits the elements that are added meanwhile.
     for (const { pid } of found) for (const row of all) if (row.parent === pid) found.add(row);
-    this.known = new Set([...found].map(({ pid }) => pid));
     return [...found];
   }
 }

@@ -1,12 +1,13 @@
 /** What must hold once the faults and the load have ended. Each step runs as a client would, and has until the deadline. */
 import { type BucketId, messageOf, systemBucketId } from '../../../src/base/index.js';
-import { SystemKind } from '../../../src/kv/records/keys.js';
+import { decodeExpiryKey, SystemKind } from '../../../src/kv/records/keys.js';
 import { lock } from '../../../src/locks/index.js';
 import { orderBucket } from '../../../src/management/index.js';
 import { gatesBucketId } from '../../../src/wire/index.js';
 import { engineDelayMs } from '../agreement.js';
 import { Violation } from '../checks.js';
 import { leftOfCopies } from '../leaderless-buckets.js';
+import { wallStartMs } from '../life.js';
 import type { Era } from './eras.js';
 import { leaseTtlMs, lockPartsFor } from './lease-load.js';
 import { command } from './operator.js';
@@ -178,18 +179,23 @@ export class AtRest {
         });
       }
     }
-    await this.until(() => this.sites.map(findLeftovers).find((left) => left !== undefined), 60_000, 'leftovers');
+    const { nowMs } = this.run.world;
+    await this.until(
+      () => this.sites.map((site) => findLeftovers(site, nowMs)).find((left) => left !== undefined),
+      60_000,
+      'leftovers',
+    );
   }
 }
 
 const leaseKinds: readonly unknown[] = [SystemKind.Leases, SystemKind.LeasedKeys];
 
-function findLeftovers({ cluster, hasClockJumped }: Site): string | undefined {
+function findLeftovers({ cluster }: Site, restMs: number): string | undefined {
   const isLeftover = (key: Buffer): boolean => {
     const tag = String.fromCharCode(key[0] as number);
     if (tag === 'L') return isLeftover(key.subarray(1));
-    // An expiry hint stays until its time, which a wrong clock has put hours ahead.
-    if (tag === 'x') return !hasClockJumped;
+    // An expiry hint stays until its time, and a follower's a little longer.
+    if (tag === 'x') return decodeExpiryKey(key).expiresAtMs < wallStartMs + restMs;
     if (tag === 's') return leaseKinds.includes(key[3]);
     // The gates of unique values are a fixed number of keys that all buckets share.
     return 'dif'.includes(tag) && ![systemBucketId, gatesBucketId].includes(key.readUInt16BE(1) as BucketId);

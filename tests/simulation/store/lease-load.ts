@@ -84,8 +84,9 @@ export class LeaseLoad {
     const { site } = holder.call;
     if ([holder, rival].some(({ key }) => site.deletedKeys.has(key))) return true;
     // A leader whose clock runs fast ends the lease early.
-    if (site.hasClockDrifted && this.run.world.nowMs - rival.presentMs <= driftMs + lookEveryMs) return true;
     const [era, other] = [holder.era, rival.era];
+    const { value, appliedMs = 0 } = other?.truth.newest(rival.key) ?? {};
+    if (site.hasClockDrifted && value === undefined && this.run.world.nowMs - appliedMs <= driftMs) return true;
     if (era === undefined || other === undefined || era.timeline !== other.timeline) return true;
     return era !== other && era.bucket.replaces?.includes(other.bucket.id) !== true;
   }

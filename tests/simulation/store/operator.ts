@@ -161,10 +161,11 @@ export class Operator {
 
   private async configure(name: string): Promise<boolean> {
     const wish = this.drawSettings();
+    const before = JSON.stringify(this.site.eras.of(name)?.bucket);
     await command(this.site, ({ client }) =>
       orderBucket(client, { op: 'configureBucket', name, ...wish }, orderTimeoutMs),
     );
-    this.run.effects.note('configure', name);
+    if (JSON.stringify(this.site.eras.of(name)?.bucket) !== before) this.run.effects.note('configure', name);
     return true;
   }
 
@@ -214,7 +215,7 @@ export class Operator {
     for (const { bucket: name } of all.prefix === undefined ? restored : []) {
       const backup = this.backedUp?.get(all.bucket ?? name);
       const era = site.eras.of(name);
-      if (backup !== undefined && era !== undefined) judgeRestored(backup, era);
+      if (backup !== undefined && era !== undefined) judgeRestored(this.run, backup, era);
     }
     return restored.map(({ bucket }) => bucket);
   }

@@ -1,4 +1,5 @@
 /** Reads of every kind in the shared buckets, each held against the truth. */
+import { wallStartMs } from '../life.js';
 import { hotKey, memberKeys, pairKeys } from './keys.js';
 import type { Program } from './program.js';
 import { Call, listed, mayHaveExpired, wrongListing, wrongValue } from './reads.js';
@@ -26,7 +27,11 @@ export class ReadLoad {
     const key = hotKey(program);
     const consistency = program.pick(['linearizable', 'lease', 'quorum'] as const);
     const { item, maybeStale } = await program.keys.lookUp(call.bucket, key, { consistency });
-    if (!maybeStale) call.judge('read', (moment) => wrongValue(moment, key, item?.value.toString()));
+    if (maybeStale) return;
+    call.judge('read', (moment) => wrongValue(moment, key, item?.value.toString()));
+    const overdueMs = wallStartMs + call.fromMs - (item?.expiresAtMs ?? Number.POSITIVE_INFINITY);
+    if (overdueMs > 1 && !call.site.hasClockJumped)
+      call.judge('expiry', () => `${key} is shown ${overdueMs} ms after its TTL`);
   }
 
   async scan(call: Call, prefix = this.program.pick(['k', 'hot', 'member', '{'])): Promise<void> {
@@ -45,7 +50,14 @@ export class ReadLoad {
     const key = hotKey(this.program);
     const { versions = [] } = (await this.program.keys.history(call.bucket, key)) ?? {};
     if (versions.length > 1) this.run.effects.note('history', call.bucket);
+    const newest = versions.at(-1);
+    call.judge('history', (moment) =>
+      wrongValue(moment, key, newest?.op === 'put' ? newest.value.toString() : undefined),
+    );
     call.judge('history', ({ truth }) => {
+      const revisions = versions.map(({ revision }) => revision);
+      if (revisions.some((revision, at) => revision < (revisions[at - 1] ?? 0)))
+        return `${key} has versions ${revisions}`;
       const known = truth.versionsOf(key);
       // Older ones came from a backup.
       const puts = versions.filter(({ op, revision }) => op === 'put' && revision >= (known[0]?.revision ?? 0));

@@ -1,14 +1,13 @@
 /** Holds reads against the truth: a key must show a version that it had between the request and the response. */
 
 import { Violation } from '../checks.js';
-import { wallStartMs } from '../life.js';
 import type { Era } from './eras.js';
 import type { Site } from './site.js';
 import { type BucketTruth, describe, shown, type Version } from './truth.js';
 
 /** Reads hide a key as soon as its TTL is over; the state machine removes it later. */
 export const mayHaveExpired = (site: Site, { expiresAtMs }: Version): boolean =>
-  expiresAtMs > 0 && (site.hasClockJumped || expiresAtMs <= wallStartMs + site.world.nowMs);
+  expiresAtMs > 0 && expiresAtMs <= site.expiredUpToMs;
 
 export type Selection = (key: string, value: string) => boolean;
 
@@ -71,10 +70,16 @@ export class Call {
   }
 }
 
+/** In key order, which is also that of an index over one value. */
 export async function listed(
   items: AsyncIterable<{ readonly key: Buffer; readonly value: Buffer }>,
 ): Promise<Map<string, string>> {
   const found = new Map<string, string>();
-  for await (const { key, value } of items) found.set(key.toString(), value.toString());
+  let last: Buffer | undefined;
+  for await (const { key, value } of items) {
+    if (last !== undefined && key.compare(last) <= 0) throw new Violation('scan', `${key} is listed after ${last}`);
+    last = Buffer.from(key);
+    found.set(key.toString(), value.toString());
+  }
   return found;
 }

@@ -11,7 +11,7 @@ import type { ShardState } from '../../../src/kv/shards/shard-state.js';
 import { KeyChange } from '../../../src/wire/index.js';
 import { Violation } from '../checks.js';
 import type { Site } from './site.js';
-import { type BucketTruth, describe, type Version } from './truth.js';
+import { describe, type Version } from './truth.js';
 
 type Named = { readonly bucketId: BucketId; readonly key: Buffer };
 
@@ -19,7 +19,7 @@ function judgeRemoval(site: Site, shard: ShardState, of: Named, kind: KeyChange,
   const bucket = site.timeline.bucket(of.bucketId);
   const key = of.key.toString();
   const before = bucket.before(key, revision);
-  const { name = '' } = bucket.settings.at(-1) ?? {};
+  const { name = '', mirror } = bucket.settings.at(-1) ?? {};
   const fail = (check: string, why: string): never => {
     throw new Violation(check, `${key} in ${site.name}/${name}, ${describe(before)}, was removed ${why}`);
   };
@@ -31,15 +31,14 @@ function judgeRemoval(site: Site, shard: ShardState, of: Named, kind: KeyChange,
   // Eviction also removes the versions of a key that is gone.
   if (before.value === undefined) return;
   if (kind === KeyChange.Expire) {
-    if (before.expiresAtMs === 0 || before.expiresAtMs > shard.timeMs) fail('expiry', 'before its TTL was over');
+    if (before.expiresAtMs === 0 || before.expiresAtMs > Math.min(shard.timeMs, site.expiredUpToMs))
+      fail('expiry', 'before its TTL was over');
     if (bucket.settings.some(({ ttlMs }) => ttlMs > 0)) site.effects.note('ttl', name);
-  } else if (!wasMirror(bucket)) {
+  } else if (mirror === undefined) {
     if (!bucket.settings.some(({ evict }) => evict !== undefined)) fail('removal', 'though no client asked for it');
     site.effects.note('eviction', name);
   }
 }
-
-const wasMirror = ({ settings }: BucketTruth): boolean => settings.some(({ mirror }) => mirror !== undefined);
 
 export function recordChanges(site: Site, store: Store): void {
   const writer = Reflect.get(store, 'writer') as KeyWriter;

@@ -2,12 +2,16 @@
 import { Violation } from '../checks.js';
 import type { Era } from './eras.js';
 import { type Moment, mayHaveExpired } from './reads.js';
-import { fieldOf } from './run.js';
+import { fieldOf, type Run } from './run.js';
 import { describe, isLeased, shown, type Version } from './truth.js';
 
 export type Backup = Moment & { readonly untilMs: number };
 
-export function judgeRestored({ site, truth: original, fromMs, untilMs }: Backup, { truth, bucket }: Era): void {
+export function judgeRestored(
+  { issuedMs }: Run,
+  { site, truth: original, fromMs, untilMs }: Backup,
+  { truth, bucket }: Era,
+): void {
   const fail = (what: string): never => {
     throw new Violation('restore', `${bucket.name}: ${what}`);
   };
@@ -23,6 +27,7 @@ export function judgeRestored({ site, truth: original, fromMs, untilMs }: Backup
     const mayBeDecided =
       found !== undefined &&
       /^(pair|member|hot)-/.test(key) &&
+      (issuedMs.get(found) ?? Number.POSITIVE_INFINITY) <= untilMs &&
       !original.versionsOf(key).some(({ value, appliedMs }) => value === found && appliedMs <= untilMs);
     if (!versions.some(explains) && !mayBeDecided)
       fail(`${key} has ${shown(found)}, but had ${versions.map(describe).join(', ')}`);

@@ -15,7 +15,8 @@ export class Run {
   /** False once the workloads are to begin nothing new. */
   isLoaded = true;
   readonly counts = { ok: 0, refused: 0, failed: 0, unknown: 0 };
-  private values = 0;
+  /** World time at which each value was made, right before a client sent it. */
+  readonly issuedMs = new Map<string, number>();
 
   constructor(
     readonly world: World,
@@ -39,7 +40,9 @@ export class Run {
   newValue(fields: Readonly<Record<string, unknown>> = {}): string {
     const { world } = this;
     const pad = 'x'.repeat(world.chance(0.05) ? 1200 : world.between(0, 60));
-    return JSON.stringify({ id: ++this.values, group: world.between(1, 2), ...fields, pad });
+    const value = JSON.stringify({ id: this.issuedMs.size + 1, group: world.between(1, 2), ...fields, pad });
+    this.issuedMs.set(value, world.nowMs);
+    return value;
   }
 }
 

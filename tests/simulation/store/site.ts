@@ -6,7 +6,7 @@ import { checkLeases } from '../agreement.js';
 import { ClusterOrders } from '../cluster-orders.js';
 import type { Fault } from '../faults.js';
 import { Injection } from '../injection.js';
-import { Life } from '../life.js';
+import { Life, wallStartMs } from '../life.js';
 import { Network } from '../network.js';
 import { SimCluster } from '../sim-cluster.js';
 import type { NodeParts, NodeSettings } from '../sim-node.js';
@@ -21,6 +21,8 @@ import { boundWork } from './work.js';
 /** Of each cluster; those that found none may join. */
 export const machines = 5;
 export const orderTimeoutMs = 3000;
+/** A node with a wrong clock estimates the time from its peers' clocks and its own monotonic one, which may drift. */
+const outvotedSlackMs = 5000;
 
 export type SiteParts = {
   readonly world: World;
@@ -84,9 +86,19 @@ export class Site {
     return this.injections.at(-1) as Injection;
   }
 
-  /** A wrong clock makes keys with a TTL expire at any time. */
+  private get clockJumps(): number {
+    const here = this.injections.reduce((sum, { injected }) => sum + (injected.get('clock-jump') ?? 0), 0);
+    return here + (this.source?.clockJumps ?? 0);
+  }
+
   get hasClockJumped(): boolean {
-    return this.injections.some(({ injected }) => injected.has('clock-jump')) || this.source?.hasClockJumped === true;
+    return this.clockJumps > 0;
+  }
+
+  /** A key whose TTL ends by this wall time may be hidden or removed. One wrong clock is outvoted; two may be a majority. */
+  get expiredUpToMs(): number {
+    const { clockJumps } = this;
+    return clockJumps > 1 ? Number.POSITIVE_INFINITY : wallStartMs + this.world.nowMs + clockJumps * outvotedSlackMs;
   }
 
   get hasClockDrifted(): boolean {
@@ -153,12 +165,13 @@ export class Site {
     const { cluster, effects, world } = this;
     const { map } = cluster;
     this.eras.onMap(map, this.timeline);
+    if (levelOf(map) === newestFeatureLevel) this.upgradedMs = Math.min(this.upgradedMs, world.nowMs);
+    // The workloads of the second cluster run only in the mirror.
+    if (this.source !== undefined) return;
     if (kind === 'moveBegan') effects.noteForAll('move');
     if (map.replication !== cluster.founding.replication) effects.noteForAll('replication');
     if (map.shards.length > cluster.founding.shards.length) effects.noteForAll('split');
-    if (levelOf(map) < newestFeatureLevel || this.upgradedMs <= world.nowMs) return;
-    this.upgradedMs = world.nowMs;
-    if (this.parts.oldLevel !== undefined) effects.noteForAll('upgrade');
+    if (this.wasUpgraded && levelOf(map) === newestFeatureLevel) effects.noteForAll('upgrade');
   }
 
   /** A connection of its own for one command, as kvctl has. */

@@ -3,8 +3,8 @@ import type { Engine } from '../../../src/engine/index.js';
 import { Violation } from '../checks.js';
 import type { World } from '../world.js';
 
-/** Background work reads pages of 1,024 records. */
-export const maxRecordsPerTurn = 4096;
+/** Two pages of 1,024 records and what goes with them. The 1,500 keys of `bulk` are 3,000 records. */
+export const maxRecordsPerTurn = 2500;
 
 /** Replaces methods of the engine. */
 export function boundWork(world: World, node: string, engine: Engine): void {

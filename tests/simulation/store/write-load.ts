@@ -5,24 +5,72 @@
  * 2. A conditional write was applied right after the revision that it named.
  * 3. A transaction is applied as a whole or not at all.
  * 4. A repeated request id gets its first response, for as long as nodes remember it.
- * 5. A key without a TTL of its own expires if the bucket has one, and only then.
+ * 5. A key has the TTL of its write, else that of its bucket.
  */
-import { isRingraftError } from '../../../src/base/index.js';
+import { isRingraftError, messageOf, type RingraftError } from '../../../src/base/index.js';
 import type { WriteOptions } from '../../../src/client/index.js';
+import { Violation } from '../checks.js';
+import { wallStartMs } from '../life.js';
 import { coldKey, hotKey, isDeletable, memberKeys, pairKeys } from './keys.js';
 import type { Program } from './program.js';
-import { Call, mayHaveExpired } from './reads.js';
+import { Call, type Moment, mayHaveExpired } from './reads.js';
 import type { Run } from './run.js';
-import { type BucketTruth, describe, shown } from './truth.js';
+import { type BucketTruth, describe, shown, type Version } from './truth.js';
 
-/** Values that are written together, and how often each must be applied: undefined, once or never. */
-type Write = { readonly call: Call; readonly values: ReadonlyMap<string, string>; times: 0 | 1 | undefined };
+/** It outlasts the run, unless a wrong clock is believed. */
+const longTtlMs = 1_800_000;
+
+/** Values that are written together, and how often each must be applied; without `times`, once or never. */
+type Write = {
+  readonly call: Call;
+  readonly values: ReadonlyMap<string, string>;
+  /** The revision that the first key must have had. */
+  readonly ifRevision?: number | undefined;
+  times?: 0 | 1;
+};
 
 /** Any client may send it again. */
 type Request = { readonly call: Call; readonly send: (program: Program) => Promise<unknown>; response?: string };
 
 const timesApplied = (truth: BucketTruth, key: string, value: string): number =>
-  truth.versionsOf(key).filter((version) => version.value === value).length;
+  truth.versionsOf(key).filter((version) => version.value === value && !version.isRestored).length;
+
+/** The client has the outcome of these. */
+const isRefusal = (error: unknown): boolean =>
+  isRingraftError(error) && ['BUCKET_FULL', 'NOT_UNIQUE', 'CONFLICT'].includes(error.code);
+
+function wrongRefusal({ code }: RingraftError, { settings }: BucketTruth): string | undefined {
+  const hadQuota = settings.some(({ maxBytes }) => maxBytes !== undefined);
+  const hadUnique = settings.some(({ indexes = [] }) => indexes.some(({ unique }) => unique !== undefined));
+  return (code === 'BUCKET_FULL' && !hadQuota) || (code === 'NOT_UNIQUE' && !hadUnique)
+    ? `${code} without a cause`
+    : undefined;
+}
+
+function wrongCondition({ site, truth }: Moment, { values, ifRevision }: Write): string | undefined {
+  const [key = '', value] = [...values][0] ?? [];
+  const version = truth.versionsOf(key).find((one) => one.value === value);
+  if (ifRevision === undefined || version === undefined) return undefined;
+  const before = truth.before(key, version.revision);
+  const isAbsent = before.value === undefined || mayHaveExpired(site, before);
+  if (before.revision === ifRevision || (ifRevision === 0 && isAbsent)) return undefined;
+  return `${key} was to have revision ${ifRevision}, and had ${describe(before)}`;
+}
+
+/** The TTL runs from the stamp of the log entry, which is between the request and the response. */
+function wrongExpiry(
+  { site, truth, fromMs }: Moment,
+  { expiresAtMs }: Version,
+  ttlMs: number | undefined,
+): string | undefined {
+  const ttls = ttlMs === undefined ? truth.settings.map((bucket) => bucket.ttlMs) : [ttlMs];
+  const explains = (ttl: number): boolean => {
+    if (ttl === 0 || expiresAtMs === 0) return ttl === expiresAtMs;
+    const stampMs = expiresAtMs - ttl - wallStartMs;
+    return site.hasClockJumped || (stampMs >= fromMs - 1 && stampMs <= site.world.nowMs);
+  };
+  return ttls.some(explains) ? undefined : `it expires at ${expiresAtMs}, with a TTL of ${ttls}`;
+}
 
 /** Shared by all clients of a run. */
 export class WriteLoad {
@@ -37,56 +85,49 @@ export class WriteLoad {
     if (run.has('unique')) kinds.push(this.putMember, this.putMember);
     if (run.has('transaction')) kinds.push(this.transact);
     if (run.has('request-id')) kinds.push(this.request, this.repeat);
+    const call = new Call(program.site, bucket, program.name);
     try {
-      await program.pick(kinds).call(this, program, new Call(program.site, bucket, program.name));
+      await program.pick(kinds).call(this, program, call);
       run.counts.ok++;
     } catch (error) {
       if (!isRingraftError(error)) throw error;
       if (error.code === 'BUCKET_FULL') run.effects.note('quota', bucket);
       if (error.code === 'NOT_UNIQUE') run.effects.note('unique', bucket);
-      const isRefusal = ['BUCKET_FULL', 'NOT_UNIQUE', 'CONFLICT'].includes(error.code);
-      run.counts[isRefusal ? 'refused' : error.happened === 'no' ? 'failed' : 'unknown']++;
+      run.counts[isRefusal(error) ? 'refused' : error.happened === 'no' ? 'failed' : 'unknown']++;
       program.site.trace(program.name, 'a write failed', { bucket, code: error.code, message: error.message });
       throw error;
     }
   }
 
   /** `send` resolves with whether the values were written. */
-  private async track(call: Call, values: Write['values'], send: () => Promise<boolean>): Promise<void> {
-    const write: Write = { call, values, times: undefined };
+  private async track(write: Write, send: () => Promise<boolean>): Promise<void> {
     this.writes.push(write);
     try {
       write.times = (await send()) ? 1 : 0;
     } catch (error) {
-      if (isRingraftError(error) && error.happened === 'no') write.times = 0;
+      if (!isRingraftError(error)) throw error;
+      if (error.happened === 'no') write.times = 0;
+      write.call.judge('write', ({ truth }) => wrongRefusal(error, truth));
       throw error;
     }
   }
 
   put(program: Program, call: Call, key: string, value: string, options: WriteOptions = {}): Promise<void> {
-    return this.track(call, new Map([[key, value]]), async () => {
+    return this.track({ call, values: new Map([[key, value]]), ifRevision: options.ifRevision }, async () => {
       const { revision } = await program.keys.put(call.bucket, key, value, options);
-      call.judge('write', ({ site, truth }) => {
+      call.judge('write', (moment) => {
+        const { truth } = moment;
         const version = truth.versionsOf(key).find((one) => one.value === value);
         if (version?.revision !== revision)
           return `${key} got ${shown(value)} at ${revision}, but had ${truth.versionsOf(key).map(describe)}`;
-        const before = truth.before(key, revision);
-        const isAbsent = before.value === undefined || mayHaveExpired(site, before);
-        if (
-          options.ifRevision !== undefined &&
-          before.revision !== options.ifRevision &&
-          !(options.ifRevision === 0 && isAbsent)
-        )
-          return `${key} was to have revision ${options.ifRevision}, and had ${describe(before)}`;
-        const mayExpire = options.ttlMs === undefined ? truth.settings.map(({ ttlMs }) => ttlMs > 0) : [true];
-        return mayExpire.includes(version.expiresAtMs > 0) ? undefined : `${key} expires at ${version.expiresAtMs}`;
+        return wrongExpiry(moment, version, options.ttlMs);
       });
       return true;
     });
   }
 
   private putHot(program: Program, call: Call): Promise<void> {
-    const options = program.between(0, 5) === 0 ? { ttlMs: program.between(20, 1500) } : {};
+    const options = program.between(0, 2) === 0 ? { ttlMs: program.pick([program.between(20, 1500), longTtlMs]) } : {};
     return this.put(program, call, hotKey(program), this.run.newValue(), options);
   }
 
@@ -128,7 +169,7 @@ export class WriteLoad {
       if: revision === undefined ? [] : [{ key: left, revision }],
       do: [...values].map(([key, value]) => ({ op: 'put', key, value }) as const),
     };
-    await this.track(call, values, async () => {
+    await this.track({ call, values, ifRevision: revision }, async () => {
       const requestId = `transaction ${shown(values.get(left))}`;
       const { succeeded } = await program.keys.transact(call.bucket, request, { requestId });
       if (succeeded) this.run.effects.note('transaction', call.bucket);
@@ -142,7 +183,7 @@ export class WriteLoad {
     const key = program.pick([`hot-${program.between(1, 3)}`, program.pick(memberKeys)]);
     const value = this.run.newValue({ email: `${program.between(1, 9)}@x` });
     const kind = program.between(0, 2);
-    if (kind === 0) this.writes.push({ call, values: new Map([[key, value]]), times: undefined });
+    if (kind === 0) this.writes.push({ call, values: new Map([[key, value]]) });
     if (kind === 1) site.deletedKeys.add(key);
     const send: Request['send'] = ({ keys }) => {
       if (kind === 0) return keys.put(bucket, key, value, options);
@@ -167,7 +208,13 @@ export class WriteLoad {
 
   private async send(program: Program, request: Request): Promise<void> {
     const { call } = request;
-    const response = JSON.stringify(await request.send(program));
+    const earlier = request.response;
+    const outcome = await request.send(program).catch((error: unknown) => {
+      if (earlier === undefined || !isRefusal(error) || !this.isRemembered(call, 0)) throw error;
+      call.judge('request id', () => `a repeat got ${messageOf(error)} after ${earlier}`);
+      throw error;
+    });
+    const response = JSON.stringify(outcome);
     const first = request.response;
     request.response ??= response;
     if (first === undefined || !this.isRemembered(call, 0)) return;
@@ -175,15 +222,29 @@ export class WriteLoad {
     this.run.effects.note('request-id', call.bucket);
   }
 
-  /** Once nothing is under way. */
+  /** Once nothing is under way. A bucket or timeline that is gone may have lost a write, but never had it too often. */
   judgeAtRest(): void {
-    for (const { call, values, times } of this.writes) {
-      call.judge(values.size > 1 ? 'transaction' : 'write', ({ truth }) => {
-        const applied = [...values].map(([key, value]) => timesApplied(truth, key, value));
-        const wanted = times ?? Math.min(1, applied[0] ?? 0);
-        if (applied.every((count) => count === wanted)) return undefined;
+    for (const write of this.writes) {
+      const { call, values, times } = write;
+      const appliedIn = (truth: BucketTruth): readonly number[] =>
+        [...values].map(([key, value]) => timesApplied(truth, key, value));
+      const words = (applied: readonly number[]): string => {
         const outcome = ['refused', 'acknowledged'][times ?? 2] ?? 'without a response';
         return `${[...values].map(([key, value]) => `${key} = ${shown(value)}`)} was ${outcome}, and applied ${applied} times`;
+      };
+      const check = values.size > 1 ? 'transaction' : 'write';
+      for (const { buckets } of call.site.timelines) {
+        const tooOften = [...buckets.values()]
+          .map(appliedIn)
+          .find((applied) => applied.some((count) => count > (times ?? 1)));
+        if (tooOften !== undefined)
+          throw new Violation(check, `in ${call.site.name}/${call.bucket}: ${words(tooOften)}`);
+      }
+      call.judge(check, (moment) => {
+        const applied = appliedIn(moment.truth);
+        return applied.every((count) => count === (times ?? applied[0]))
+          ? wrongCondition(moment, write)
+          : words(applied);
       });
     }
   }

@@ -373,7 +373,7 @@ async function serve(setting: Setting, opened: Opened, stopping: AbortSignal): P
     own: host.changes,
     map: host.homes,
     copies: host.watchedCopies,
-    otherSites: new OtherSites({ clock, client }),
+    otherSites: new OtherSites({ clock: host.clusterClock, client }),
     client,
   });
   host.onBuckets = () => watches.onMap();

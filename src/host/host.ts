@@ -149,7 +149,7 @@ export class Host {
   mirrors: NodeMirrors | undefined;
 
   private constructor(
-    private readonly parts: HostParts,
+    private readonly parts: HostParts & { readonly clock: ClusterTime },
     private readonly options: HostOptions,
   ) {
     const { clock, logger, bus, wal, store, maps, directoryLevel = fixedDirectoryLevel } = parts;
@@ -208,6 +208,7 @@ export class Host {
     const turns = new TurnLoop({
       ...{ clock, logger, groups, wal, store, snapshots },
       links: peers,
+      beforeVote: (node) => this.leaderless?.poll.beforeVote(node),
       subscribers: {
         proposers: [writes],
         readAsker: reads,

@@ -83,6 +83,7 @@ function misfitOf(
 export class Leaderless {
   private readonly peers: Peers;
   private readonly places: Places;
+  readonly poll: ClockPoll;
   readonly copies: Copies;
   readonly comparing: Comparing;
   readonly watched: WatchedCopies;
@@ -178,6 +179,7 @@ export class Leaderless {
     peers.onBack = () => exchange.tellSoon();
     this.places = places;
     this.peers = peers;
+    this.poll = poll;
     this.copies = copies;
     this.reads = reads;
     this.writes = writes;

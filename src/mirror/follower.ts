@@ -122,11 +122,11 @@ const noteEveryMs = 60_000;
 
 const noPlace: Partial<Progress> = {};
 
-/** A node that hears no leader gives the token back in an empty page, without having judged its history. */
-async function firstPage(source: MirrorSource): Promise<MirroredPage> {
+/** Reads until the leader of every shard has accepted the token, or one has not. Changes alone may come from a node that lags in other shards. */
+async function verdictPage(source: MirrorSource): Promise<MirroredPage> {
   for (;;) {
     const page = await source.next();
-    if (page.isReset || page.isCaughtUp || page.changes.length > 0) return page;
+    if (page.isReset || page.isCaughtUp) return page;
   }
 }
 
@@ -181,7 +181,7 @@ export class Follower {
       const page = await source.next();
       // A request without a token says nothing about the history. The anchor is tried after it, so that no other source can come between.
       const anchor = this.anchor;
-      if (isFirst && anchor !== undefined) await this.checkHistory(await this.reading(anchor, signal, firstPage));
+      if (isFirst && anchor !== undefined) await this.checkHistory(await this.reading(anchor, signal, verdictPage));
       await this.checkHistory(page);
       if (isFirst || page.isReset) await this.beginCopy(page);
       await this.take(page);

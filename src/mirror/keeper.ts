@@ -42,13 +42,13 @@ import { decodeOtherSite, type OtherSite, settledWord } from './other-sites.js';
 import { type Remote, RemoteBucket } from './remote-bucket.js';
 import { RuleKeeper } from './rules.js';
 import { Said } from './said.js';
-import { SiteFollower } from './site-follower.js';
+import { SiteFollower, type SitePage } from './site-follower.js';
 import { SiteForgetting } from './site-forgetting.js';
 import { SourceMonitor } from './source-monitor.js';
 
 export type MirrorKeeperParts = {
   readonly clock: Clock;
-  /** Turns the source's expiry times into TTLs. A wrong local clock would delete keys from the mirror. */
+  /** For expiry times, and for times that other nodes read. A wrong local clock would delete keys from the mirror, or hide its lag. */
   readonly clusterClock: Clock;
   readonly random: Random;
   readonly logger: Logger;
@@ -181,7 +181,7 @@ export class MirrorKeeper {
   private async follow(bucket: MirroredBucket, settled: Settled, signal: AbortSignal): Promise<void> {
     const { clock, logger } = this.parts;
     logger.info({ bucket: bucket.name, from: bucket.mirror.from }, 'follows a bucket of another cluster');
-    const said = new Said(this.parts, bucket);
+    const said = new Said({ ...this.parts, clock: this.parts.clusterClock }, bucket);
     this.statuses.add(said);
     while (!signal.aborted) {
       try {
@@ -212,7 +212,7 @@ export class MirrorKeeper {
   }
 
   private async followOnce(bucket: MirroredBucket, said: Said, settled: Settled, ended: AbortSignal): Promise<void> {
-    const { clock, client, map } = this.parts;
+    const { clusterClock: clock, client, map } = this.parts;
     said.resume((await askStatus(client, bucket))?.wholeMs ?? 0);
     // Before the connection is made: the divergence is what the operator must see, also while the source is away.
     if (bucket.merging === undefined && (await hasDiverged(this.targetOf(bucket)))) throw new Diverged();
@@ -250,7 +250,7 @@ export class MirrorKeeper {
     { remote, said, signal }: Connection,
     settled: Settled,
   ): Promise<void> {
-    const { clock, client, logger } = this.parts;
+    const { clock, clusterClock, client, logger } = this.parts;
     const { name, mirror, merging } = bucket;
     const place = placeKeyOf(bucket);
     const follower = new SiteFollower({
@@ -264,11 +264,15 @@ export class MirrorKeeper {
           outcome.ok ? [] : [{ key: keys[at] as TakenKey, error: outcome.error }],
         );
       },
-      open: (since) =>
-        remote.readForSite(mirror.bucket, since, () => {
+      open: (since) => {
+        const reader = remote.readForSite(mirror.bucket, since, () => {
           const token = settled();
-          return token && settledWord(token, clock.wallMs());
-        }),
+          return token && settledWord(token, clusterClock.wallMs());
+        });
+        // The reader dates its pages by the local clock.
+        const dated = (page: SitePage) => ({ ...page, askedMs: page.askedMs + clusterClock.wallMs() - clock.wallMs() });
+        return { next: () => reader.next().then(dated), close: () => reader.close() };
+      },
       rest: () => pauseUnlessAborted(clock, restMs / 10, signal),
       onPage: ({ wholeMs, isCopying, changes }) => said.note({ wholeMs, isCopying, changes }),
       onTooLarge: (key) =>
@@ -281,11 +285,11 @@ export class MirrorKeeper {
   }
 
   private async followLeaders(bucket: MirroredBucket, { remote, monitor, said, signal }: Connection): Promise<void> {
-    const { clock, random, client, logger, tokens, map } = this.parts;
+    const { clusterClock: clock, random, client, logger, tokens, map } = this.parts;
     const { from, bucket: source } = bucket.mirror;
     const onSilence = (silentMs: number): void =>
       void said.fail(`${from} has not answered for ${formatDuration(silentMs)}`);
-    const watched = { bucket: source, prefix: emptyBytes, isExact: false };
+    const watched = { bucket: source, prefix: emptyBytes, isExact: false, isStrict: true };
     const rules = new RuleKeeper({ client, logger, bucket });
     const follower: Follower = new Follower({
       random,

@@ -9,6 +9,7 @@ import {
   type ResetReason,
   requestHeaders,
   resetReasonOf,
+  strictLineage,
   unfitForSubject,
 } from '../wire/index.js';
 import { bytesIn, decodeAnswer, errorIn, errorOf, parseObject, senseless } from './answers.js';
@@ -22,6 +23,8 @@ export type Watched = {
   readonly prefix: Buffer;
   /** The prefix is one whole key. */
   readonly isExact: boolean;
+  /** No change is wanted until every shard has proven the history of the token. */
+  readonly isStrict?: boolean;
 };
 
 export type WatchedChange = {
@@ -84,7 +87,8 @@ export class WatchQuestion {
   message(timeoutMs: number, beat: string, node: string | undefined): Outgoing {
     const { form, asked } = this;
     const subject = node === undefined ? this.subject : this.subjectAtNode;
-    const named = { [lineageHeader]: 'true', ...(node === undefined ? {} : { [nodeHeader]: node }) };
+    const lineage = asked.isStrict === true ? strictLineage : 'true';
+    const named = { [lineageHeader]: lineage, ...(node === undefined ? {} : { [nodeHeader]: node }) };
     const { prefix, isExact, since, isFresh, bucket, isForSite, settled } = asked;
     const behind = form.isInSubject ? behindBucket(asked) : undefined;
     if (form.isInSubject && behind === undefined && !form.tryOther(false)) {

@@ -2,7 +2,7 @@
 import { emptyBytes } from '../base/index.js';
 import type { BusMessage } from '../transport/index.js';
 import { type EventSink, hasIdentity, type Pages, type WatchAnswer, type WatchEvent } from '../watch/index.js';
-import { encodePublicAnswer, lineageHeader, maxTokenInHeader } from '../wire/index.js';
+import { encodePublicAnswer, lineageHeader, maxTokenInHeader, strictLineage } from '../wire/index.js';
 import { type Answer, bytesField, type Form, headersOf, shownList } from './answer.js';
 import { surroundingBytes } from './answer-room.js';
 import { descriptionWork } from './description.js';
@@ -29,9 +29,11 @@ function lineageOf(fields: Fields, headers: BusMessage['headers']): boolean | un
   const field = fields.boolean('lineage');
   const header = headers?.[lineageHeader];
   if (header === undefined) return field;
-  if (header !== 'true' && header !== 'false') throw badRequest(`header ${lineageHeader} is neither true nor false`);
+  if (header !== 'true' && header !== 'false' && header !== strictLineage) {
+    throw badRequest(`header ${lineageHeader} is not true, false or ${strictLineage}`);
+  }
   if (field === (header === 'false')) throw badRequest(`lineage and header ${lineageHeader} contradict each other`);
-  return header === 'true';
+  return header !== 'false';
 }
 
 export function prepareWatch(
@@ -57,6 +59,7 @@ export function prepareWatch(
   const settled = fields.string('settled');
   const beat = beatOf(fields);
   const askedLineage = lineageOf(fields, headers);
+  const isStrict = headers?.[lineageHeader] === strictLineage;
   // A mirror of release 0.2 parses its tokens and would fail on the new form. It always sends a beat.
   const hasLineage = askedLineage ?? (beat === undefined || hasIdentity(since ?? ''));
   const maxTokenLength = askedLineage === true ? maxTokenInHeader : maxUnaskedTokenInHeader;
@@ -71,6 +74,7 @@ export function prepareWatch(
       since,
       timeoutMs,
       isFresh,
+      isStrict,
       hasBeat: beat !== undefined,
       isForSite,
       settled,

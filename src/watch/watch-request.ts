@@ -58,8 +58,8 @@ export class WatchRequest {
 
   private async findAnswer(): Promise<WatchAnswer | undefined> {
     const { unsure, question, proof, isNew } = this.standing;
-    if ((isNew || unsure.length > 0) && !proof.isComplete && !(await this.prove(true)))
-      throw this.noLeader(proof.unproven);
+    const needsProof = isNew || unsure.length > 0 || question.isStrict === true;
+    if (needsProof && !proof.isComplete && !(await this.prove(true))) throw this.noLeader(proof.unproven);
     if (unsure.length > 0 && !(await this.standing.reachNow(unsure))) throw this.noLeader(unsure);
     if (this.standing.isNew && !(await this.catchingUp.begin())) throw this.noLeader();
     const { patience } = this.standing;

@@ -171,10 +171,11 @@ export class Watches {
     const parts = this.partsOf(bucket);
     const { clock } = this.parts;
     const endsMs = clock.nowMs() + timeoutMs;
-    const { since, isFresh, hasBeat } = question;
+    const { since, isFresh, isStrict, hasBeat } = question;
     const audience = new Audience(selection, pages, [{ endsMs, asker: asker as Asker }]);
+    const asked = { since, isFresh, isStrict, foreign, hasBeat };
     const serve = (): Promise<void> =>
-      this.serve(parts, audience, { since, timeoutMs: Math.max(0, endsMs - clock.nowMs()), isFresh, foreign, hasBeat });
+      this.serve(parts, audience, { ...asked, timeoutMs: Math.max(0, endsMs - clock.nowMs()) });
     // Who has no token reads everything there is.
     if (since === undefined) this.pace.begin(serve);
     else void serve();
@@ -184,16 +185,11 @@ export class Watches {
   private async serve(
     parts: WatchRequestParts,
     audience: Audience,
-    {
-      since,
-      timeoutMs,
-      isFresh,
-      foreign,
-      hasBeat,
-    }: Pick<AnsweredQuestion, 'since' | 'timeoutMs' | 'isFresh' | 'foreign' | 'hasBeat'>,
+    asked: Pick<AnsweredQuestion, 'since' | 'timeoutMs' | 'isFresh' | 'isStrict' | 'foreign' | 'hasBeat'>,
     woken?: Woken,
   ): Promise<void> {
     const { watch, clock } = parts;
+    const { since, timeoutMs, isFresh, isStrict, foreign, hasBeat } = asked;
     const { selection, pages, waiters } = audience;
     const events = pages.begin();
     const beganMs = clock.nowMs();
@@ -206,6 +202,7 @@ export class Watches {
         since,
         timeoutMs,
         isFresh,
+        isStrict,
         hasBeat,
         events,
         woken,
@@ -223,7 +220,7 @@ export class Watches {
       const leftMs = timeoutMs - (clock.nowMs() - beganMs);
       // Nothing was told yet, and the shards are others now, or have another history.
       if (woken === undefined && leftMs > 0 && isPassing(error) && this.isOutdated(watch)) {
-        await this.serve(this.partsOf(watch.bucket), audience, { since, timeoutMs: leftMs, isFresh, foreign, hasBeat });
+        await this.serve(this.partsOf(watch.bucket), audience, { ...asked, timeoutMs: leftMs });
       } else for (const { asker } of waiters) asker.fail(error);
     } finally {
       watch.users--;

@@ -16,6 +16,9 @@ export function resetReasonOf(word: unknown): ResetReason | undefined {
 /** Means the same as the field `lineage`, in every form of request. Release 0.2 ignores it, whereas it refuses an unknown field or `Kv-` header. */
 export const lineageHeader = 'Ringraft-Lineage';
 
+/** A value of that header. Like `true`, and the node responds only once every shard has judged the token. */
+export const strictLineage = 'strict';
+
 /** Of a token in a header. All headers have 8192 bytes at most, and the others of a request need some. */
 export const maxTokenInHeader = 7592;
 

@@ -116,6 +116,55 @@ test(
   }),
 );
 
+/** A follower restarts cut off, with a wrong clock. The other follower is down, and the cut ends with the node's own campaign. */
+async function leadAfterRestart(s: Scenario, byMs: number): Promise<SimNode> {
+  const [node, down] = s.followers() as [SimNode, SimNode];
+  await s.run(500);
+  down.crash(false);
+  node.crash(false);
+  jump(node, byMs);
+  const endCut = s.traffic.lose(({ from, to }) => from === node.id || to === node.id);
+  node.start();
+  await s.run(3000);
+  s.traffic.onRaft = ({ from, message }) => {
+    if (from === node.id && message.type === 'VoteRequest') endCut();
+  };
+  await s.until(() => s.leaderOf(s.shard) === node, 10_000, 'the restarted node leads');
+  return down;
+}
+
+test(
+  'a node that starts with its clock ahead goes by the clock of its voter from the moment it leads',
+  scenario({}, async (t, s) => {
+    const rightMs = s.leader().host?.clusterClock.wallMs() ?? 0;
+    await leadAfterRestart(s, hourMs);
+    const leader = s.leader();
+    t.true((leader.host?.clusterClock.wallMs() ?? Number.NaN) - rightMs < 60_000);
+    jump(leader, -hourMs);
+  }),
+);
+
+test(
+  'a leader that starts with its clock behind, and reaches one peer, ends no time to live early',
+  scenario({ level: newestFeatureLevel }, async (t, s) => {
+    const down = await leadAfterRestart(s, -hourMs);
+    const leader = s.leader();
+    const { raw } = s.client;
+    await s.wait(raw.put(scenarioBucket, 'put', 'v', { ttlMs: 60_000 }));
+    await s.wait(raw.transact(scenarioBucket, { do: [{ op: 'put', key: 'transacted', value: 'v', ttlMs: 60_000 }] }));
+    down.start();
+    await s.run(3000);
+    const found = async () => {
+      const values = await s.wait(Promise.all(['put', 'transacted'].map((key) => raw.get(scenarioBucket, key))));
+      return values.map((value) => value !== undefined);
+    };
+    t.deepEqual(await found(), [true, true]);
+    await s.run(60_000);
+    t.deepEqual(await found(), [false, false]);
+    jump(leader, hourMs);
+  }),
+);
+
 /** Takes the lock for five seconds, unless somebody has it. */
 const lockOn =
   (s: Scenario) =>

@@ -71,6 +71,8 @@ function faultOfStep(step: TransactionStep, { sequence, maxOldValueBytes }: Oper
 }
 
 export type StepJudgeParts = {
+  /** See `ClusterTime`. */
+  readonly clock: { readonly disputedMs: number };
   readonly options: { readonly limits: HostLimits };
   readonly maps: LocalMap;
   readonly store: Pick<Store, 'isDropped'>;
@@ -126,9 +128,18 @@ export class StepJudge {
       isChanged = true;
       this.tellMore(one, bucket, isToldTime);
     }
+    if (this.prolong(step)) isChanged = true;
     // Nearly never.
     if (isChanged) operation.value = encodeStep(step);
     return undefined;
+  }
+
+  /** While clocks are in dispute a TTL counts from the latest of them. True: the step was changed. */
+  private prolong({ thenDo, elseDo }: TransactionStep): boolean {
+    const { disputedMs } = this.parts.clock;
+    if (disputedMs === 0) return false;
+    for (const one of [...thenDo, ...elseDo]) if (one.ttlMs > 0) (one as Own<TransactionOperation>).ttlMs += disputedMs;
+    return true;
   }
 
   /** Whether it also writes down how far a mirror is: then it is of whoever follows. */

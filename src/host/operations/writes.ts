@@ -38,7 +38,8 @@ import { errorResult, messageOfOutcome, okResult, reusedIdWords } from './result
 import { proposedAsWell } from './twin-writes.js';
 
 export type WritesParts = {
-  readonly clock: Clock;
+  /** For `disputedMs` see `ClusterTime`. */
+  readonly clock: Clock & { readonly disputedMs?: number };
   readonly options: Pick<HostOptions, 'limits'>;
   readonly store: Pick<Store, 'foresee' | 'transactionsIn' | 'leasesOf' | 'droppedBuckets'>;
   readonly groups: Groups;
@@ -74,6 +75,9 @@ export class Writes implements Proposer, AppliedFollower, RoleFollower {
     }
     if (operation.ttlMs === 0 && givesTime(operation.kind))
       operation.ttlMs = this.leaseRules.defaultTtlMs(operation, bucket);
+    // A lease counts by the monotonic clock.
+    if (operation.ttlMs > 0 && operation.kind !== OperationKind.GrantLease)
+      operation.ttlMs += this.parts.clock.disputedMs ?? 0;
     const why = bucket && this.leaseRules.whyWaits(group.shardId, operation, bucket);
     if (why !== undefined) {
       answers.answer(pending, errorResult(operation.requestId, 'BUSY', why));

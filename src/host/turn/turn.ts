@@ -64,6 +64,8 @@ export type TurnParts = {
   readonly links: LinkPort;
   readonly snapshots: SnapshotPort;
   readonly subscribers: TurnSubscribers;
+  /** Called before a request for the node's vote is queued. */
+  readonly beforeVote: (node: NodeId) => void;
 };
 
 export class TurnLoop {
@@ -169,7 +171,9 @@ export class TurnLoop {
         continue;
       }
       const node = group.nodes.get(message.to);
-      if (node !== undefined) this.parts.links.send(node, group.shardId, message);
+      if (node === undefined) continue;
+      if (message.type === 'VoteRequest') this.parts.beforeVote(node);
+      this.parts.links.send(node, group.shardId, message);
     }
   }
 

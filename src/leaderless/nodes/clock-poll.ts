@@ -97,6 +97,14 @@ export class ClockPoll {
     if (!this.parts.time.isExpected(node, wallMs)) this.poll([node]);
   }
 
+  /**
+   * Called before a request for the node's vote leaves. The node responds in order, so its clock is read before its vote makes a leader. A request
+   * that is under way does not count: it may have been lost.
+   */
+  beforeVote(node: NodeId): void {
+    if (!this.parts.time.isConfirmed) this.read(node);
+  }
+
   private pollAll(): void {
     const { time, places } = this.parts;
     const { others } = places;

@@ -67,6 +67,13 @@ export class ClusterTime implements Clock {
     return agree(wallMs, latestMs) ? wallMs : Math.round(latestMs);
   }
 
+  /** What a leader adds to a TTL, since its log entries are stamped with `wallMs`. See `ttlStartMs`. */
+  get disputedMs(): number {
+    if (this.isConfirmed) return 0;
+    const [wallMs, startMs] = [this.wallMs(), this.ttlStartMs()];
+    return agree(wallMs, startMs) ? 0 : startMs - wallMs;
+  }
+
   /** Whether the time rests on clocks that agreed, or there is no other clock. */
   get isConfirmed(): boolean {
     return this.medianMs !== undefined || !this.hasPeers;

@@ -62,7 +62,7 @@ function pageOf(history: string, keys: readonly string[], since: string | undefi
   };
 }
 
-/** `undecided`: how often the source first gives a token back unjudged, as a node does that hears no leader. */
+/** `undecided`: how often the source first responds without having judged the token for every shard, as a node does that lacks a leader. */
 async function follow(
   target: Target,
   history: string,
@@ -79,7 +79,8 @@ async function follow(
       let since = begin;
       const next = async () => {
         if (since !== undefined && unjudged++ < undecided) {
-          return { changes: [], since, isCaughtUp: false, isReset: false, asOfMs: undefined };
+          const changes = unjudged === 1 ? [] : pageOf(history, keys, undefined).changes;
+          return { changes, since, isCaughtUp: false, isReset: false, asOfMs: undefined };
         }
         const page = pageOf(history, keys, since);
         since = page.since;

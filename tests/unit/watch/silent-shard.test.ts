@@ -3,6 +3,7 @@
  * how far its leader is. Method: the watches of a node, which leads two shards in memory and then one.
  */
 import test from '#ava';
+import { decodePlace, encodePlace, type Place } from '../../../src/watch/token.js';
 import { readTimeoutMs, Shards } from './two-shards.js';
 
 test('a value that cannot be read at the moment holds up nothing of other shards, and is told later', async (t) => {
@@ -74,5 +75,21 @@ test('who asks for what is committed hears of changes though no leader can say w
   t.deepEqual(second.told, ['1 short 1']);
   t.false(second.isCaughtUp);
   t.true(second.tookMs >= 1000 && second.tookMs <= 1600, `${second.tookMs} ms`);
+  shards.watches.stop();
+});
+
+test('a strict watcher gets no change of one shard while another may still refute its token', async (t) => {
+  const shards = new Shards();
+  const place = decodePlace((await shards.watch(undefined)).since) as Place;
+  const identity = { cluster: 'c'.repeat(16), bucket: 'b'.repeat(16) };
+  // The second shard has lost five writes.
+  const since = encodePlace({ ...place, identity, since: [0, 5], numbers: [0, 7] });
+  shards.silent.add(2);
+  shards.put(1, 1);
+  await shards.clock.advance(10);
+  t.deepEqual((await shards.watch(since)).told, ['1 short 1']);
+  await t.throwsAsync(shards.watch(since, { isStrict: true, timeoutMs: 2000 }), { code: 'NO_LEADER' });
+  shards.silent.clear();
+  t.like(await shards.watch(since, { isStrict: true }), { isReset: true, resetReason: 'diverged' });
   shards.watches.stop();
 });

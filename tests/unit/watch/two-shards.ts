@@ -1,6 +1,7 @@
 /** The watches of one node over two shards in memory, whose changes and failures a test controls. */
 import { type BucketId, newestFeatureLevel, nodeId, RingraftError, type ShardId } from '../../../src/base/index.js';
 import { type EventSink, type Pages, type WatchAnswer, type WatchEvent, Watches } from '../../../src/watch/index.js';
+import type { WatchQuestion } from '../../../src/watch/standing.js';
 import {
   type ChangesAnswer,
   type ChangesRequest,
@@ -118,7 +119,10 @@ export class Shards {
   }
 
   /** The answer, and how long it took. */
-  async watch(since: string | undefined, more: { readonly isFresh?: boolean; readonly timeoutMs?: number } = {}) {
+  async watch(
+    since: string | undefined,
+    more: Partial<Pick<WatchQuestion, 'isFresh' | 'timeoutMs' | 'isStrict'>> = {},
+  ) {
     const startMs = this.clock.nowMs();
     const selection = { prefix: Buffer.alloc(0), isExact: false };
     const question = { bucket, selection, since, timeoutMs: 30_000, isFresh: false, pages, ...more };

@@ -194,9 +194,8 @@ export class Replicas {
       const shard = maps.shard(shardId);
       if (shard === undefined || isPlacedOn(shard, this.options.nodeId)) continue;
       this.repair.drop(shardId);
-      // What is left of it would be in the way of its halves.
-      if (maps.halvesOf(shardId).length === 0 || this.repair.isWaiting(shardId) || !store.places.isOpen(shardId))
-        continue;
+      // Its old state would take space, and be in the way of its halves.
+      if (this.repair.isWaiting(shardId) || !store.places.isOpen(shardId)) continue;
       this.removing.add(shardId);
       this.removeData(shard).catch((error: unknown) => groups.fail(error));
     }

@@ -56,7 +56,7 @@ export async function startServices(site: Site, node: SimNode): Promise<void> {
   const watches = new Watches({
     ...{ bus, clock, cluster, nodeId, client, recentBytes: site.recentBytes },
     ...{ own: host.changes, map: host.homes, copies: host.watchedCopies },
-    otherSites: new OtherSites({ clock, client }),
+    otherSites: new OtherSites({ clock: host.clusterClock, client }),
   });
   host.onBuckets = () => watches.onMap();
   const named = { prefix: subjectPrefix, cluster, version: 'simulated', nodeId };

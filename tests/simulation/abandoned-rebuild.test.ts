@@ -1,0 +1,32 @@
+/** Goal: a node keeps no data of a shard that has moved away. Method: a scripted scenario in which the shard moves while the node waits to rebuild it. */
+import test from '#ava';
+import type { MapShard } from '../../src/wire/index.js';
+import { clusterScenario } from './cluster-scenario.js';
+
+test(
+  'a replica that waits to be rebuilt leaves no data when its shard moves away',
+  clusterScenario({ founders: 4, shards: 1, management: { downAfterMs: 600_000 }, seeds: [1] }, async (t, s) => {
+    await s.begin();
+    await s.fill();
+    await s.run(500);
+    const { id: shard, replicas } = s.map.shards[0] as MapShard;
+    const homes: readonly string[] = replicas.map(({ nodeId }) => nodeId);
+    const from = homes.at(-1) as string;
+    const to = s.map.nodes.find(({ id }) => !homes.includes(id))?.id as string;
+    s.cluster.network.watch = (passage) => passage.from !== from || !passage.message.payload.includes('replaceReplica');
+    s.cluster.wasShardMoved = true;
+    // The node misses that the shard has left, and finds it on its way back.
+    s.isolate([from]);
+    await s.ask({ op: 'move', shard, from, to });
+    await s.until(() => s.movingShards().length === 0, 20_000, 'the shard has left');
+    await s.ask({ op: 'move', shard, from: to, to: from });
+    await s.run(500);
+    s.mend();
+    await s.until(() => s.logged('from before it was moved away') > 0, 20_000, 'the node gives its old replica up');
+    await s.ask({ op: 'cancelMove', shard });
+    await s.rest('the shard has moved');
+    await s.run(1000);
+    t.notThrows(() => s.cluster.compareStates());
+    await s.expectFilled(t);
+  }),
+);

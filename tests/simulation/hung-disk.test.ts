@@ -85,3 +85,21 @@ test(
     t.pass();
   }),
 );
+
+test(
+  'the TTL of a write that waits for the disk does not begin before its request',
+  scenario({ limits: { diskStallMs: 5000 } }, async (t, s) => {
+    const { raw, life } = s.client;
+    const key = s.keyOf(s.shard);
+    await s.wait(raw.put('default', key, 'first'));
+    s.hang(s.leader(), 1000);
+    const earlier = [raw.put('default', key, 'under write')];
+    await s.run(20);
+    earlier.push(raw.put('default', key, 'waiting'));
+    await s.run(600);
+    const sentMs = life.clock.wallMs();
+    await s.wait(Promise.all([...earlier, raw.put('default', key, 'brief', { ttlMs: 10_000 })]));
+    const { expiresAtMs = 0 } = (await s.wait(raw.get('default', key))) ?? {};
+    t.true(expiresAtMs >= sentMs + 10_000, `it ends ${sentMs + 10_000 - expiresAtMs} ms early`);
+  }),
+);

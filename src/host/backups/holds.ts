@@ -77,7 +77,7 @@ export class Holds {
         nodeId as NodeId | undefined,
       );
       if (barrier !== undefined) done.push(barrier);
-      this.goOn(group);
+      this.parts.groups.mark(group);
     }
     this.release(cut);
     this.counters.shardsCut += done.length;
@@ -104,13 +104,7 @@ export class Holds {
     for (const group of this.parts.groups) {
       if (group.hold?.cut !== cut) continue;
       group.hold = undefined;
-      this.goOn(group);
+      this.parts.groups.mark(group);
     }
-  }
-
-  /** What has waited is of now. */
-  private goOn(group: Group): void {
-    group.builder.restamp(this.parts.clock.wallMs());
-    this.parts.groups.mark(group);
   }
 }

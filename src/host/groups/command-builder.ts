@@ -139,10 +139,11 @@ export class CommandBuilder {
     current.bytes += bytes;
   }
 
-  /** What has gathered had to wait: to the state machine it is of now, and has as long to live as it was given. */
+  /** Commands may have waited for the disk or for a backup's hold. Their TTLs count from now, so that none begins before its request. */
   restamp(nowMs: number): void {
     for (const { batch } of this.building) {
       const lateMs = nowMs - batch.timeStampMs;
+      if (lateMs === 0) continue;
       batch.timeStampMs = nowMs;
       for (const command of batch.commands) if (command.expiresAtMs > 0) command.expiresAtMs += lateMs;
     }

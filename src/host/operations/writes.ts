@@ -142,6 +142,7 @@ export class Writes implements Proposer, AppliedFollower, RoleFollower {
 
   private proposeGathered(group: Group): void {
     const { featureLevel } = this.parts.maps;
+    group.builder.restamp(this.parts.clock.wallMs());
     for (const { data, batch, operations } of group.builder.take(featureLevel)) {
       const proposed = group.spans.propose(group.raft, data, featureLevel);
       if (typeof proposed !== 'string') {

@@ -44,18 +44,22 @@ export async function keysOver(
   revision: number,
   nowMs: number,
 ): Promise<readonly Removal[]> {
-  const hints = await expiredKeys(engine, nowMs, undefined, maxRemovals);
-  const keys = hints.filter((hint) => hint.bucketId === bucketId && isOfShard(mapKey(storedKeyOf(hint)), shard));
-  const found = await new Promise<readonly (StoredValue | undefined)[]>((resolve, reject) =>
-    reader.fetch(keys.map(storedKeyOf), (error, values) => (error === undefined ? resolve(values) : reject(error))),
-  );
-  return keys
-    .flatMap(({ key }, at) => {
+  const over: Removal[] = [];
+  let looked = 0;
+  for await (const pairs of pages(engine, { ...expiryRange(nowMs, undefined), keysOnly: true })) {
+    const hints = pairs.map(([hint]) => decodeExpiryKey(hint));
+    const keys = hints.filter((hint) => hint.bucketId === bucketId && isOfShard(mapKey(storedKeyOf(hint)), shard));
+    const found = await new Promise<readonly (StoredValue | undefined)[]>((resolve, reject) =>
+      reader.fetch(keys.map(storedKeyOf), (error, values) => (error === undefined ? resolve(values) : reject(error))),
+    );
+    for (const [at, { key }] of keys.entries()) {
       const value = found[at];
-      if (value === undefined || value.revision <= revision || isLive(value, nowMs)) return [];
+      if (value === undefined || value.revision <= revision || isLive(value, nowMs)) continue;
       // In a bucket with history, a deleted key leaves a record that looks expired. Its removal is reported with its true kind.
-      if (isRemoved(value)) return [];
-      return [{ revision: value.revision, kind: KeyChange.Expire, bucketId, key }];
-    })
-    .sort((one, other) => one.revision - other.revision);
+      if (!isRemoved(value)) over.push({ revision: value.revision, kind: KeyChange.Expire, bucketId, key });
+    }
+    looked += pairs.length;
+    if (looked >= maxRemovals) break;
+  }
+  return over.sort((one, other) => one.revision - other.revision);
 }

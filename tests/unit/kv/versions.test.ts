@@ -275,3 +275,23 @@ test('a watcher that catches up is not told that a deleted key has expired', asy
   t.is(fixture.expiryHints, 1);
   t.deepEqual(await fixture.store.overSince(theShard, bucketId(bucket), 0, 9000), []);
 });
+
+test('the expired keys that a watcher catches up with are read a page at a time', async (t) => {
+  const fixture = await StoreFixture.start();
+  const commands = Array.from({ length: 300 }, (_, at) => ({ key: `k${at}`, value: 'v', expiresAtMs: 2500 }));
+  await fixture.apply({ featureLevel, timeMs: 2000, commands });
+  await fixture.sync();
+  const { engine } = fixture;
+  const { iterate } = engine;
+  let largestPage = 0;
+  engine.iterate = (range) => {
+    const iterator = iterate(range);
+    const next: typeof iterator.next = (count, callback) => {
+      largestPage = Math.max(largestPage, count);
+      iterator.next(count, callback);
+    };
+    return { ...iterator, next };
+  };
+  const over = await fixture.store.overSince(theShard, bucketId(bucket), 100, 9000);
+  t.deepEqual([over.length, over[0]?.revision, largestPage], [200, 101, 128]);
+});

@@ -8,6 +8,7 @@
  *
  * `recorder.ts` checks that no key goes while its lease is alive, and `at-rest.ts` that none outlives its lease.
  */
+import { setMaxListeners } from 'node:events';
 import { pause } from '../../../src/base/index.js';
 import { type Held, KeptLease, type LockParts, lock } from '../../../src/locks/index.js';
 import { lockPartsOf } from '../../../src/store/locks.js';
@@ -47,7 +48,10 @@ export class LeaseLoad {
   private readonly fencing = new Map<Timeline, Map<string, number>>();
   private sessions = 0;
 
-  constructor(private readonly run: Run) {}
+  constructor(private readonly run: Run) {
+    // Waiters that die never remove their listeners.
+    setMaxListeners(0, this.ending.signal);
+  }
 
   end(): void {
     this.ending.abort();

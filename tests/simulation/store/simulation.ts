@@ -161,7 +161,11 @@ class StoreSimulation {
     const atRest = new AtRest(run, sites);
     this.trace('fault', 'all faults end');
     for (const site of sites) site.endFaults();
-    await atRest.until(() => (operator.isIdle ? undefined : 'the operator finishes'));
+    await atRest.until(() => {
+      // Some were being stopped when the faults ended.
+      for (const node of sites.flatMap(({ cluster }) => cluster.nodes)) node.start();
+      return operator.isIdle ? undefined : 'the operator finishes';
+    });
     await world.runUntil(world.nowMs + 1000);
     run.isLoaded = false;
     // A rollback may have brought back the time between the removal of a bucket and its creation.

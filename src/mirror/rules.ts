@@ -87,8 +87,15 @@ export async function adoptRules(
   return refusals;
 }
 
-const isEqual = (one: BucketRules | undefined, other: BucketRules | undefined): boolean =>
-  JSON.stringify(one) === JSON.stringify(other);
+const isEqual = <Rules>(one: Rules, other: Rules): boolean => JSON.stringify(one) === JSON.stringify(other);
+
+/** Recorded rules may have been adopted, in whole or in part, by a follower that ended before it recorded that. */
+function mayHaveAdopted({ source, adopted }: NotedRules): BucketRules | undefined {
+  if (source === undefined || adopted === undefined) return source ?? adopted;
+  const others = adopted.indexes.filter((old) => !source.indexes.some((rule) => isEqual(rule, old)));
+  const indexes = [...source.indexes, ...others].sort((one, other) => Number(other.isUnique) - Number(one.isUnique));
+  return { ...adopted, ...source, indexes };
+}
 
 export type RuleKeeperParts = {
   readonly client: RingraftClient;
@@ -109,10 +116,8 @@ export class RuleKeeper {
     const { client, bucket } = this.parts;
     this.noted ??= await askRules(client, bucket);
     const adoption = this.adoption;
-    const next = {
-      source,
-      adopted: adoption === undefined || adoption.isRunning ? this.noted.adopted : adoption.rules,
-    };
+    const earlier = isEqual(source, this.noted.source) ? this.noted.adopted : mayHaveAdopted(this.noted);
+    const next = { source, adopted: adoption === undefined || adoption.isRunning ? earlier : adoption.rules };
     if (!isEqual(next.source, this.noted.source) || !isEqual(next.adopted, this.noted.adopted)) {
       await client.put(mirrorsBucket, rulesKeyOf(bucket), JSON.stringify(next));
       this.noted = next;

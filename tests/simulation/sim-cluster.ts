@@ -22,6 +22,7 @@ import {
   type MapChange,
   type MapNode,
   type MapShard,
+  mirrorWithLeaders,
 } from '../../src/wire/index.js';
 import { usualSettings, usualTimings } from '../support/maps.js';
 import { Checks, Violation } from './checks.js';
@@ -222,8 +223,8 @@ export class SimCluster {
     if (moving !== undefined) return `shard ${moving.id} is being moved off ${moving.leaving}`;
     const splitting = map.shards.find(({ isSplitting }) => isSplitting);
     if (splitting !== undefined) return `shard ${splitting.id} is being split off`;
-    if (map.shards.length < (map.settings.minShards ?? 0) && supports(levelOf(map), 'splits'))
-      return 'there are too few shards';
+    const maySplit = supports(levelOf(map), 'splits') && mirrorWithLeaders(map) === undefined;
+    if (maySplit && map.shards.length < (map.settings.minShards ?? 0)) return 'there are too few shards';
     const draining = map.nodes.find(({ condition }) => condition === 'draining');
     if (draining !== undefined) return `${draining.id} is being drained`;
     if (levelOf(map) < newestFeatureLevel && !map.settings.level && map.nodes.every(({ id }) => !this.node(id).isOld)) {

@@ -459,14 +459,16 @@ export class Store {
     this.indexes.adopt(fresh);
   }
 
-  /** Whether anything of a shard is here, whoever removed its replica. */
-  async hasStateOf(shardId: ShardId): Promise<boolean> {
-    const [position] = await readAllSoundly(this.engine, [systemKey(shardId, SystemKind.Position)]);
-    return position !== undefined;
+  /** Whether a shard has a state here, with or without a replica. `orRemains`: or what an interrupted removal or installation left of one. */
+  async hasStateOf(shardId: ShardId, orRemains = false): Promise<boolean> {
+    const keys = [SystemKind.Position, SystemKind.Installing].map((kind) => systemKey(shardId, kind));
+    const [position, mark] = await readAllSoundly(this.engine, keys);
+    return position !== undefined || (orRemains && mark !== undefined);
   }
 
   /** Removes what is left of a shard whose replica is gone; it is not open afterwards. Safe to repeat. */
   async removeShard(shardId: ShardId): Promise<void> {
+    await this.replacer.markRemoval(shardId);
     await this.clearShard(shardId);
     this.shards.delete(shardId);
     this.pipeline.forget(shardId);

@@ -4,7 +4,7 @@
  * Invariant: nothing that was read of the shard before the end is in memory afterwards, and whichever buckets came with its new state are
  * known.
  */
-import { BackgroundWork, type Clock } from '../../base/index.js';
+import { BackgroundWork, type Clock, emptyBytes, type ShardId } from '../../base/index.js';
 import type { Engine } from '../../engine/index.js';
 import type { SnapshotMetadata } from '../../raft/index.js';
 import type { KnownIndexes } from '../indexes/known-indexes.js';
@@ -38,6 +38,16 @@ export class StateReplacer {
   /** See `resumeInstall`. */
   resume(shard: ShardState): Promise<boolean> {
     return this.replacing(shard, resumeInstall);
+  }
+
+  /**
+   * Marks a shard that is going to be cleared for good, as an installation of no snapshot. Its position goes first, so after a crash only this
+   * mark shows that something is left.
+   */
+  markRemoval(shardId: ShardId): Promise<void> {
+    const batch = this.parts.engine.batch();
+    batch.put(systemKey(shardId, SystemKind.Installing), emptyBytes);
+    return writeBatch(batch, false);
   }
 
   /** Nothing of the shard is left, durably; an installation that a crash interrupted is given up, too. */

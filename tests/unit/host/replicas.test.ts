@@ -76,6 +76,7 @@ class Fixture {
         configuration: { voters: [], outgoing: [], learners: [], learnersNext: [] },
       }),
       createShard: () => {},
+      places: { isOpen: () => false },
       clearShard: async () => void this.doings.push('cleared'),
       hasStateOf: async () => false,
       removeShard: async (id: number) => {

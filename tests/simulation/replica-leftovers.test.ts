@@ -1,5 +1,6 @@
-/** Goal: a node keeps no data of a shard that has moved away. Method: a scripted scenario in which the shard moves while the node waits to rebuild it. */
+/** Goal: a node keeps no data of a shard that has moved away. Method: scripted scenarios in which the removal is passed over or interrupted. */
 import test from '#ava';
+import { SystemKind, systemKey } from '../../src/kv/records/keys.js';
 import type { MapShard } from '../../src/wire/index.js';
 import { clusterScenario } from './cluster-scenario.js';
 
@@ -24,6 +25,33 @@ test(
     s.mend();
     await s.until(() => s.logged('from before it was moved away') > 0, 20_000, 'the node gives its old replica up');
     await s.ask({ op: 'cancelMove', shard });
+    await s.rest('the shard has moved');
+    await s.run(1000);
+    t.notThrows(() => s.cluster.compareStates());
+    await s.expectFilled(t);
+  }),
+);
+
+test(
+  'a node that dies while it removes a replica finishes that at its next start',
+  clusterScenario({ founders: 4, shards: 1, management: { downAfterMs: 600_000 }, seeds: [1] }, async (t, s) => {
+    await s.begin();
+    await s.fill();
+    await s.run(500);
+    const { id: shard, replicas } = s.map.shards[0] as MapShard;
+    const homes: readonly string[] = replicas.map(({ nodeId }) => nodeId);
+    const node = s.node(homes.at(-1) as string);
+    const to = s.map.nodes.find(({ id }) => !homes.includes(id))?.id as string;
+    const position = systemKey(shard, SystemKind.Position);
+    s.cluster.wasShardMoved = true;
+    s.order({ op: 'move', shard, from: node.id, to });
+    // The position goes before the data.
+    await s.world.runUntil(
+      s.world.nowMs + 20_000,
+      () => !node.machine.engine.dump().some(([key]) => key.equals(position)),
+    );
+    node.crash(false);
+    node.start();
     await s.rest('the shard has moved');
     await s.run(1000);
     t.notThrows(() => s.cluster.compareStates());

@@ -19,7 +19,7 @@ const testedElsewhere = [
 
 function rowsOfManual(): Record<string, string> {
   const page = readFileSync(join(packageRoot(), 'docs/guarantees.md'), 'utf8');
-  const [section = ''] = /## Features that are refused together[^]*?\n## /.exec(page) ?? [];
+  const [section = ''] = /## Features that are refused together.*?\n## /s.exec(page) ?? [];
   const rows = [...section.matchAll(/^\| (.+?) \| (.+?) \| `(\w+)` \|/gm)];
   const pairs = rows.map(([, one, other, code]) => [`${one} + ${other}`, code as string] as const);
   return Object.fromEntries(pairs.filter(([pair]) => !testedElsewhere.includes(pair)));

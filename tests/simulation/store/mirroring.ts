@@ -179,7 +179,8 @@ export class Mirroring {
       if (version?.value !== undefined && !isLeased(key) && !mayHaveExpired(this.site, version))
         found.set(key, version.value);
     }
-    return wrongListing(moment, found, (key) => !isLeased(key));
+    // A wrong clock at either site may have expired a key.
+    return wrongListing({ ...moment, site: this.site }, found, (key) => !isLeased(key));
   }
 }
 

@@ -69,7 +69,9 @@ export class Operator {
         site.trace('admin', `end of ${kind}`);
       } catch (error) {
         site.trace('admin', `${kind} failed`, { error: messageOf(error) });
-        if (isRingraftError(error, 'CORRUPT')) throw error;
+        // A backup fails where the replica that it copies is damaged.
+        const mayBeDamaged = kind === 'backup' && site.injections.some(({ injected }) => injected.has('damaged-value'));
+        if (isRingraftError(error, 'CORRUPT') && !mayBeDamaged) throw error;
         expected(error);
       }
     });

@@ -262,8 +262,11 @@ export class Manager {
     if (this.planned.length > 0) this.parts.logger.info({ shards: this.planned.length }, 'planned to move replicas');
   }
 
-  /** An administrator moved a shard, or stopped a move: the plan must not undo it. */
+  /** An administrator moved a shard, or stopped a move: the plan must not undo it. A shard that waits for another number of replicas is planned again. */
   forgetPlanOf(shardId: ShardId): void {
+    const { map } = this;
+    if (allShards(map).some(({ id, replicas }) => id === shardId && replicas.length !== map.replication))
+      this.isPlanPartial = true;
     this.planned = this.planned.filter((planned) => planned.shardId !== shardId);
   }
 

@@ -1,0 +1,23 @@
+/** Goal: every shard gets the number of replicas that was ordered. Method: a scripted scenario with a second order meanwhile. */
+import test from '#ava';
+import { allShards } from '../../src/host/index.js';
+import { homesOf, isMoving } from '../../src/meta/planning.js';
+import type { MapShard } from '../../src/wire/index.js';
+import { clusterScenario } from './cluster-scenario.js';
+
+test(
+  'a shard that is moved by order while it waits for more replicas still gets them',
+  clusterScenario({ founders: 3, shards: 3, replication: 1, management: { maxMoves: 1 }, seeds: [1] }, async (t, s) => {
+    await s.begin();
+    await s.ask({ op: 'settings', set: { replication: 3 } });
+    await s.until(() => s.movingShards().length > 0, 5000, 'the first shard gets its replicas');
+    const waiting = s.map.shards.findLast((shard) => !isMoving(shard)) as MapShard;
+    const [from = ''] = homesOf(waiting);
+    await s.ask({ op: 'move', shard: waiting.id, from, to: from === 'n1' ? 'n2' : 'n1' });
+    await s.run(15_000);
+    t.deepEqual(
+      allShards(s.map).map(({ replicas }) => replicas.length),
+      [3, 3, 3, 3],
+    );
+  }),
+);

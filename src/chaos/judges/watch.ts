@@ -137,8 +137,9 @@ class Known {
     const isDue = (write: Operation): boolean => isPut(write) && mayHaveHappened(write) && this.mayRemove(write, endMs);
     if (this.expiry === undefined) return before.some(isDue) ? undefined : 'where nothing had a time to live';
     // The value that expired is that of the last acknowledged write before the event, or of a write with an unknown outcome.
+    // Until its removal takes a revision, an expired value is reported under the revision of its put.
     const earlier = before.filter(
-      (write) => isAcknowledged(write) && mayHaveHappened(write) && revisionOf(write) < revision,
+      (write) => isAcknowledged(write) && mayHaveHappened(write) && revisionOf(write) <= revision,
     );
     const last = earlier.toSorted((a, b) => revisionOf(a) - revisionOf(b)).slice(-1);
     const unknown = before.filter((write) => write.outcome.kind === 'unknown');

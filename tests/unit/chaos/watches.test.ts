@@ -176,6 +176,10 @@ test('in a bucket with a TTL a key may be gone once its time has run out, and no
   const finds = (atMs: number) => [scan(atMs, 'begin'), scan(atMs, 'put', 'k', 2, value('2'))];
   t.is([expires(8000), misses(8000), finds(8000)].map((heard) => judged(heard)).join(''), '');
   t.regex(judged(expires(6000)), /no time to live had run out/);
+  // A watcher that catches up hears of an expired value that is still stored under the revision of its put.
+  const catchesUp = (atMs: number) => [w(0, 'begin'), w(atMs, 'expire', 'k', 1)];
+  t.notRegex(judged(catchesUp(6000)), /no time to live had run out/);
+  t.regex(judged(catchesUp(2000)), /no time to live had run out/);
   t.regex(judged(misses(6000)), /has nothing there/);
   t.regex(judged(finds(9000)), /after its time to live/);
   t.is(judged(expires(6000), [{ fromMs: 4000, toMs: 5000 }]), '');

@@ -15,7 +15,8 @@ async function handOver(t: Test, held: Held, waiter: Programs): Promise<Held> {
   const next = bucket.lock('report', lockOptions).finally(() => {
     isAcquired = true;
   });
-  await until('the waiter is queued', async () => isAcquired || (await bucket.count({ prefix: '{report}/' })) === 2);
+  const places = () => bucket.count({ prefix: '{report}/lock/' });
+  await until('the waiter is queued', async () => isAcquired || (await places()) === 2);
   // A third client gives up behind both. That leaves the waiter time to take the lock, if it wrongly would.
   await t.rejects(bucket.lock('report', { ...lockOptions, wait: '500ms' }), { code: 'TIMEOUT' });
   t.notOk(isAcquired, `the ${waiter.build.name} client waits`);

@@ -3,7 +3,7 @@
  * simulated nodes, one of which is alone.
  */
 import test from '#ava';
-import { decodeMergeFacts, OperationKind } from '../../src/wire/index.js';
+import { decodeMergeFacts, encodeMergeRequest, OperationKind, plainMergeRequest } from '../../src/wire/index.js';
 import { LeaderlessBench } from './leaderless-bench.js';
 import type { SimNode } from './sim-node.js';
 
@@ -20,4 +20,25 @@ test('a removal of what is not here says that others were not asked', async (t) 
   await bench.run(2000);
   await bench.ask(one, [{ kind: OperationKind.Add, key: Buffer.from('tags'), value: Buffer.from('red') }]);
   t.like(await remove(), { copies: 1, isQuorumMissed: true });
+});
+
+test('a removal whose read missed its quorum says so, although the partition heals before it is copied', async (t) => {
+  const member = { key: Buffer.from('tags'), value: Buffer.from('red') };
+  // The read goes to a replica that has just fallen silent. The other one is away then, and returns while the read waits.
+  for (let phaseMs = 0; phaseMs < 1000; phaseMs += 50) {
+    const bench = await LeaderlessBench.begin({ merge: 'set' });
+    const [silent, returning, alone] = bench.nodes as [SimNode, SimNode, SimNode];
+    const directions = ({ id }: SimNode) => [[id, alone.id] as const, [alone.id, id] as const];
+    for (const [from, to] of directions(returning)) bench.network.cut(from, to, 100);
+    await bench.ask(alone, [{ kind: OperationKind.Add, ...member, key: Buffer.from('other') }]);
+    await bench.run(2000 + phaseMs);
+    for (const [from, to] of directions(silent)) bench.network.cut(from, to, 60_000);
+    const [added] = await bench.ask(silent, [{ kind: OperationKind.Add, ...member }]);
+    const context = added && decodeMergeFacts(added.merged)?.context;
+    const merging = encodeMergeRequest({ ...plainMergeRequest, context });
+    for (const [from, to] of directions(returning)) bench.network.mend(from, to);
+    const [removed] = await bench.ask(alone, [{ kind: OperationKind.Remove, ...member, merging }]);
+    const facts = removed && decodeMergeFacts(removed.merged);
+    t.true(removed?.found === true || facts?.isQuorumMissed === true, `at ${phaseMs} ms`);
+  }
 });

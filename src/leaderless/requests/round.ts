@@ -10,6 +10,8 @@ export type Waiting = {
   /** Of the answer. */
   readonly context: Buffer;
   readonly wanted: number;
+  /** It may have missed what its context names, because the read before it missed its quorum. */
+  readonly isPartial: boolean;
   isAnswered: boolean;
 };
 
@@ -65,13 +67,13 @@ export class Round {
     }
   }
 
-  private ok({ asked, written, context, wanted }: Waiting, copies: number): OperationResult {
+  private ok({ asked, written, context, wanted, isPartial }: Waiting, copies: number): OperationResult {
     const { requestId, kind } = asked.operation;
     const result = okAnswer(requestId, {
       context,
       values: [],
       copies,
-      isQuorumMissed: this.real < wanted,
+      isQuorumMissed: isPartial || this.real < wanted,
       isOverlapping: false,
     });
     result.found = kind === OperationKind.Put || written.wasThere;

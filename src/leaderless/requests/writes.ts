@@ -48,7 +48,8 @@ export type WritesParts = {
 
 /** The replicas that answered the read before a strict removal, and how many must have. */
 type QuorumRead = { readonly views: readonly CopyView[]; readonly needed: number };
-type Begin = (copy: HeldCopy, read?: QuorumRead) => void;
+/** `isShortRead`: too few replicas answered the read before a write with a context. */
+type Begin = (copy: HeldCopy, read?: QuorumRead, isShortRead?: boolean) => void;
 
 /** Writes that do nothing to a value that their node has not seen. */
 const actsOnExisting: ReadonlySet<OperationKind> = new Set([
@@ -113,7 +114,9 @@ export class Writes {
       // Meanwhile the copy may have gone, and another one begun.
       copies.with(shardId, (copy) =>
         copy.do([asked.key], () =>
-          begin(copy, needsQuorum ? { views, needed: Math.min(readQuorum, overlapping) } : undefined),
+          needsQuorum
+            ? begin(copy, { views, needed: Math.min(readQuorum, overlapping) })
+            : begin(copy, undefined, views.length < readQuorum),
         ),
       ),
     );
@@ -189,19 +192,29 @@ export class Writes {
    */
   private beginning(asked: Asked, context: ToldContext | undefined): Begin {
     const { places, clock } = this.parts;
-    if (places.isReplica(this.shardOf(asked))) return (copy, read) => this.writeNow(copy, asked, context, read);
+    const write: Begin = (copy, read, isShortRead = false) => {
+      const isPartial = isShortRead && context !== undefined && !copy.copy.knows(asked.key, context);
+      this.writeNow(copy, asked, context, isPartial, read);
+    };
+    if (places.isReplica(this.shardOf(asked))) return write;
     let isOver = false;
     const timer = clock.after(maxWaitMs, () => {
       isOver = true;
       asked.answer(refusal(asked.operation.requestId, 'BUSY', 'this node has no copy of the key yet', false));
     });
-    return (copy, read) => {
+    return (copy, read, isShortRead) => {
       timer.cancel();
-      if (!isOver) this.writeNow(copy, asked, context, read);
+      if (!isOver) write(copy, read, isShortRead);
     };
   }
 
-  private writeNow(copy: HeldCopy, asked: Asked, context: ToldContext | undefined, read?: QuorumRead): void {
+  private writeNow(
+    copy: HeldCopy,
+    asked: Asked,
+    context: ToldContext | undefined,
+    isPartial: boolean,
+    read?: QuorumRead,
+  ): void {
     const { time, times } = this.parts;
     const { operation, key, bucket, request } = asked;
     if (read !== undefined && read.views.length < read.needed) {
@@ -238,6 +251,7 @@ export class Writes {
       written,
       context: encodeContextAfter(context, written, key),
       wanted: this.wantedBy(asked),
+      isPartial,
       isAnswered: false,
     };
     const known = this.gathered.get(copy);

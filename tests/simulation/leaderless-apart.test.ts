@@ -3,7 +3,16 @@
  * simulated nodes, one of which is alone.
  */
 import test from '#ava';
-import { decodeMergeFacts, encodeMergeRequest, OperationKind, plainMergeRequest } from '../../src/wire/index.js';
+import {
+  codeOf,
+  decodeMergeFacts,
+  encodeMergeRequest,
+  type MergeKind,
+  OperationKind,
+  type OperationResult,
+  okCode,
+  plainMergeRequest,
+} from '../../src/wire/index.js';
 import { LeaderlessBench } from './leaderless-bench.js';
 import type { SimNode } from './sim-node.js';
 
@@ -40,5 +49,48 @@ test('a removal whose read missed its quorum says so, although the partition hea
     const [removed] = await bench.ask(alone, [{ kind: OperationKind.Remove, ...member, merging }]);
     const facts = removed && decodeMergeFacts(removed.merged);
     t.true(removed?.found === true || facts?.isQuorumMissed === true, `at ${phaseMs} ms`);
+  }
+});
+
+/** Writes on one side of a partition, then sends a strict write with that context to a node that can read no quorum. */
+async function strictWriteApart(merge: MergeKind, first: OperationKind, second: OperationKind) {
+  const bench = await LeaderlessBench.begin({ merge });
+  const [writer, , alone] = bench.nodes as [SimNode, SimNode, SimNode];
+  const key = Buffer.from('k');
+  const operation = (kind: OperationKind) => ({
+    kind,
+    key,
+    value: Buffer.from(kind === OperationKind.Delete ? '' : '1'),
+  });
+  bench.cutOff(alone);
+  await bench.ask(writer, [operation(first)]);
+  const [read] = await bench.ask(writer, [{ kind: OperationKind.Get, key }]);
+  const context = read && decodeMergeFacts(read.merged)?.context;
+  const merging = encodeMergeRequest({ ...plainMergeRequest, context, isStrict: true, quorum: 1 });
+  const [result] = (await bench.ask(alone, [{ ...operation(second), merging }])) as [OperationResult];
+  for (const from of bench.nodes) for (const to of bench.nodes) bench.network.mend(from.id, to.id);
+  await bench.run(5000);
+  const quorum = decodeMergeFacts(result.merged)?.isQuorumMissed === true ? 'missed' : 'met';
+  const outcome = result.code === okCode ? quorum : codeOf(result.code);
+  return { outcome, maybeHappened: result.maybeHappened, left: await bench.get(writer, 'k') };
+}
+
+test('a strict removal that cannot read what its context names is refused', async (t) => {
+  t.deepEqual(await strictWriteApart('set', OperationKind.Add, OperationKind.Remove), {
+    outcome: 'NO_QUORUM',
+    maybeHappened: false,
+    left: '["1"]',
+  });
+});
+
+test('a strict write that takes effect without that read meets its quorum', async (t) => {
+  const { Put, Delete, Increment, Add } = OperationKind;
+  for (const [merge, first, second, left] of [
+    ['siblings', Put, Delete, undefined],
+    ['newest', Put, Delete, undefined],
+    ['counter', Increment, Delete, undefined],
+    ['set', Add, Add, '["1"]'],
+  ] as const) {
+    t.like(await strictWriteApart(merge, first, second), { outcome: 'met', left }, merge);
   }
 });

@@ -14,7 +14,7 @@
  */
 import { assert } from '../../base/index.js';
 import { type MergeKind, OperationKind } from '../../wire/index.js';
-import { type Change, type Changed, changed } from '../values/changes.js';
+import { type Change, type Changed, changed, seenWith } from '../values/changes.js';
 import { beyond, type Context, covers, joined, noContext, withEvent } from '../values/context.js';
 import { countOf, isCountMark, isRenewable } from '../values/counts.js';
 import type { Entry } from '../values/entry.js';
@@ -105,8 +105,20 @@ export class Copy {
   }
 
   /** Whether all that an answer told is here. Where it is not, a write with that context may miss what it is to replace. */
-  knows(key: ObjectKey, { events }: ToldContext): boolean {
-    const { context } = this.objects.find(key);
+  knows(key: ObjectKey, told: ToldContext): boolean {
+    return this.hasAll(this.objects.find(key).context, told);
+  }
+
+  /** Whether a removal or a touch acts on all that its context names, also on what has yet to arrive here. */
+  reaches(key: ObjectKey, merge: MergeKind, kind: OperationKind, told: ToldContext): boolean {
+    if (kind === OperationKind.Touch) return this.knows(key, told);
+    // These deletions leave a tombstone that is made of the context alone.
+    if (merge === 'newest' || merge === 'counter') return true;
+    const known = this.sharingOf(key) === 'always' ? noContext : this.clock.baseNow;
+    return this.hasAll(seenWith(this.objects.find(key), known, merge, told), told);
+  }
+
+  private hasAll(context: Context, { events }: ToldContext): boolean {
     for (const [actor, first, last] of events.stretches()) {
       if (!covers(context, actor, last) && !this.clock.hasAll(actor, first, last)) return false;
     }

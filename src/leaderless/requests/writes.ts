@@ -6,6 +6,7 @@
  * 1. A write is one event here, whatever becomes of its copies, and is answered once.
  * 2. Only copies on disk count; that of a guest not as one of a replica.
  * 3. A strict removal without a context first reads enough replicas to see every write that met its quorum.
+ * 4. A strict write never answers `quorum: missed`. A strict removal that a short read could leave without effect is refused.
  */
 import { type Clock, isRingraftError, levelFor, lowest, type NodeId } from '../../base/index.js';
 import { OperationKind, type OperationResult } from '../../wire/index.js';
@@ -46,10 +47,9 @@ export type WritesParts = {
   readonly reads: Pick<Reads, 'look'>;
 };
 
-/** The replicas that answered the read before a strict removal, and how many must have. */
+/** The replicas that answered the read before a write, and how many make its quorum. */
 type QuorumRead = { readonly views: readonly CopyView[]; readonly needed: number };
-/** `isShortRead`: too few replicas answered the read before a write with a context. */
-type Begin = (copy: HeldCopy, read?: QuorumRead, isShortRead?: boolean) => void;
+type Begin = (copy: HeldCopy, read?: QuorumRead) => void;
 
 /** Writes that do nothing to a value that their node has not seen. */
 const actsOnExisting: ReadonlySet<OperationKind> = new Set([
@@ -110,15 +110,10 @@ export class Writes {
     const { readQuorum, writeQuorum } = asked.bucket.merging;
     const needsQuorum = this.readsQuorumFirst(asked, context);
     const overlapping = Math.max(1, places.replicasOf(shardId).length - writeQuorum + 1);
+    const needed = needsQuorum ? Math.min(readQuorum, overlapping) : readQuorum;
     reads.look(asked.key, needsQuorum ? overlapping : readQuorum, (views) =>
       // Meanwhile the copy may have gone, and another one begun.
-      copies.with(shardId, (copy) =>
-        copy.do([asked.key], () =>
-          needsQuorum
-            ? begin(copy, { views, needed: Math.min(readQuorum, overlapping) })
-            : begin(copy, undefined, views.length < readQuorum),
-        ),
-      ),
+      copies.with(shardId, (copy) => copy.do([asked.key], () => begin(copy, { views, needed }))),
     );
   }
 
@@ -192,32 +187,32 @@ export class Writes {
    */
   private beginning(asked: Asked, context: ToldContext | undefined): Begin {
     const { places, clock } = this.parts;
-    const write: Begin = (copy, read, isShortRead = false) => {
-      const isPartial = isShortRead && context !== undefined && !copy.copy.knows(asked.key, context);
-      this.writeNow(copy, asked, context, isPartial, read);
-    };
-    if (places.isReplica(this.shardOf(asked))) return write;
+    if (places.isReplica(this.shardOf(asked))) return (copy, read) => this.writeNow(copy, asked, context, read);
     let isOver = false;
     const timer = clock.after(maxWaitMs, () => {
       isOver = true;
       asked.answer(refusal(asked.operation.requestId, 'BUSY', 'this node has no copy of the key yet', false));
     });
-    return (copy, read, isShortRead) => {
+    return (copy, read) => {
       timer.cancel();
-      if (!isOver) write(copy, read, isShortRead);
+      if (!isOver) this.writeNow(copy, asked, context, read);
     };
   }
 
-  private writeNow(
-    copy: HeldCopy,
-    asked: Asked,
-    context: ToldContext | undefined,
-    isPartial: boolean,
-    read?: QuorumRead,
-  ): void {
+  /** Whether the write may miss what it is to replace, after a read that too few replicas answered. */
+  private mayMiss({ copy }: HeldCopy, asked: Asked, context: ToldContext | undefined): boolean {
+    const { isStrict, key, bucket, operation } = asked;
+    if (context === undefined) return this.readsQuorumFirst(asked, context);
+    if (!isStrict) return !copy.knows(key, context);
+    // A refusal is only for a write that would be without effect.
+    return actsOnExisting.has(operation.kind) && !copy.reaches(key, bucket.merging.kind, operation.kind, context);
+  }
+
+  private writeNow(copy: HeldCopy, asked: Asked, context: ToldContext | undefined, read?: QuorumRead): void {
     const { time, times } = this.parts;
     const { operation, key, bucket, request } = asked;
-    if (read !== undefined && read.views.length < read.needed) {
+    const isPartial = read !== undefined && read.views.length < read.needed && this.mayMiss(copy, asked, context);
+    if (isPartial && asked.isStrict) {
       const message = `${read.views.length} of the ${read.needed} replicas that have to be read first answered; nothing was written`;
       asked.answer(refusal(operation.requestId, 'NO_QUORUM', message, false));
       return;
@@ -245,7 +240,8 @@ export class Writes {
     }
     this.counters.leaderlessWrites++;
     if (written.events.length > 0) copy.noteLeaving(key, written.object, written.events);
-    else if (read !== undefined) this.repeatRemoval(copy, asked, written.object, read);
+    else if (read !== undefined && this.readsQuorumFirst(asked, context))
+      this.repeatRemoval(copy, asked, written.object, read);
     const waiting = {
       asked,
       written,

@@ -141,7 +141,7 @@ function replacing(work: Work, isMeant: IsMeant, added: readonly Entry[]): Chang
   if (own.entries.length === 0 && context === undefined && added.length === 1) {
     return { object: { entries: added, context: own.context }, wasThere: false, total: 0 };
   }
-  let seen = seenWith(work);
+  let seen = seenWith(own, known, work.merge, context);
   let wasThere = false;
   const entries: Entry[] = [];
   for (const entry of own.entries) {
@@ -193,10 +193,10 @@ const wholeKinds: ReadonlySet<MergeKind> = new Set(['siblings', 'newest', 'flag'
  * The context of the object, with what the writer had seen and this node has not: that may come yet, and was replaced. Where a write is about a
  * part of the key alone, the context may speak of other parts: what is not here stays.
  */
-function seenWith({ own, known, change, merge }: Work): Context {
+export function seenWith(own: MergeObject, known: Context, merge: MergeKind, told: ToldContext | undefined): Context {
   let seen = own.context;
-  if (change.context === undefined || !wholeKinds.has(merge)) return seen;
-  for (const [actor, first, last] of change.context.events.stretches()) {
+  if (told === undefined || !wholeKinds.has(merge)) return seen;
+  for (const [actor, first, last] of told.events.stretches()) {
     const before = Math.max(known.get(actor) ?? 0, seen.get(actor) ?? 0);
     // Else the writer had not seen what lies between.
     if (first <= before + 1 && last > before) seen = withEvent(seen, actor, last);

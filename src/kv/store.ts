@@ -441,10 +441,7 @@ export class Store {
     return new Promise((resolve) => this.pipeline.whenWritten(shard, resolve));
   }
 
-  /**
-   * Removes everything of a shard, durably, and opens it as a new one; whoever applied to it must have stopped. Safe to
-   * repeat after a crash.
-   */
+  /** Removes everything of a shard, durably, and opens it as a new one. Nothing may apply to it any more. Safe to repeat after a crash. */
   async clearShard(shardId: ShardId): Promise<void> {
     const old = this.shards.get(shardId);
     if (old !== undefined) {
@@ -459,11 +456,14 @@ export class Store {
     this.indexes.adopt(fresh);
   }
 
-  /** Whether a shard has a state here, with or without a replica. `orRemains`: or what an interrupted removal or installation left of one. */
-  async hasStateOf(shardId: ShardId, orRemains = false): Promise<boolean> {
-    const keys = [SystemKind.Position, SystemKind.Installing].map((kind) => systemKey(shardId, kind));
-    const [position, mark] = await readAllSoundly(this.engine, keys);
-    return position !== undefined || (orRemains && mark !== undefined);
+  /** Whether a shard has a state here, with or without a replica. */
+  async hasStateOf(shardId: ShardId): Promise<boolean> {
+    return (await readAllSoundly(this.engine, [systemKey(shardId, SystemKind.Position)]))[0] !== undefined;
+  }
+
+  /** Whether a removal of the shard, or an installation, has begun and not ended. */
+  async isInterrupted(shardId: ShardId): Promise<boolean> {
+    return (await readAllSoundly(this.engine, [systemKey(shardId, SystemKind.Installing)]))[0] !== undefined;
   }
 
   /** Removes what is left of a shard whose replica is gone; it is not open afterwards. Safe to repeat. */

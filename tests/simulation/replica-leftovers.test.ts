@@ -1,8 +1,12 @@
 /** Goal: a node keeps no data of a shard that has moved away. Method: scripted scenarios in which the removal is passed over or interrupted. */
 import test from '#ava';
-import { SystemKind, systemKey } from '../../src/kv/records/keys.js';
+import { leaderlessTag } from '../../src/kv/leaderless-part.js';
+import { dataKey, SystemKind, systemKey } from '../../src/kv/records/keys.js';
+import { ringHash } from '../../src/ring/index.js';
 import type { MapShard } from '../../src/wire/index.js';
 import { clusterScenario } from './cluster-scenario.js';
+import { benchBucket, LeaderlessBench } from './leaderless-bench.js';
+import type { SimNode } from './sim-node.js';
 
 test(
   'a replica that waits to be rebuilt leaves no data when its shard moves away',
@@ -58,3 +62,24 @@ test(
     await s.expectFilled(t);
   }),
 );
+
+test('a guest that dies while it removes its leaderless copy finishes that at its next start', async (t) => {
+  const bench = await LeaderlessBench.begin({ nodes: 4 });
+  const shard = bench.map.shards.find((each) => bench.isOn(each, 'k')) as MapShard;
+  const guest = bench.nodes.find(({ id }) => shard.replicas.every(({ nodeId }) => nodeId !== id)) as SimNode;
+  const has = (start: Buffer): boolean =>
+    guest.machine.engine.dump().some(([key]) => key[0] === leaderlessTag && key.indexOf(start, 1) === 1);
+  const position = systemKey(shard.id, SystemKind.Position);
+  const data = dataKey(benchBucket, ringHash(Buffer.from('k')), Buffer.from('k'));
+  bench.cutOff(guest);
+  await bench.put(guest, 'k', 'v');
+  await bench.until(() => has(position), 10_000);
+  for (const from of bench.nodes) for (const to of bench.nodes) bench.network.mend(from.id, to.id);
+  await bench.until(() => !has(position), 20_000);
+  guest.crash(false);
+  t.true(has(data), 'the position goes before the data');
+  guest.start();
+  await bench.run(5000);
+  t.deepEqual([has(data), has(systemKey(shard.id, SystemKind.Installing))], [false, false]);
+  t.is(await bench.get(guest, 'k'), 'v');
+});

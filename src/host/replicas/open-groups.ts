@@ -90,7 +90,7 @@ export async function openGroups(
     }
     if (!isPlaced && recovered === undefined) {
       // A replica was moved away, and the node ended before it had removed everything.
-      if (await store.hasStateOf(shardId, true)) await store.removeShard(shardId);
+      if ((await store.hasStateOf(shardId)) || (await store.isInterrupted(shardId))) await store.removeShard(shardId);
       continue;
     }
     const position = await store.openShard(shardId);

@@ -80,6 +80,8 @@ export class Copies implements Iterable<HeldCopy> {
     this.shards = map.shards.length;
     this.firstEpoch = await store.copyRecords.firstEpoch(map.epoch);
     for (const { id } of map.shards) {
+      // A copy is removed only once the replicas have all of it, and installs no snapshots.
+      if (await store.isInterrupted(id)) await store.removeShard(id);
       const isHere = journal.has(id) || (await store.hasStateOf(id));
       if (isHere || this.isLacking(id)) this.held.set(id, await this.openCopy(id));
     }

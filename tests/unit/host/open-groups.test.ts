@@ -64,6 +64,7 @@ async function open(disk: MemoryDisk, appliedIndex: number, appliedTerm = 1, fou
     openShard: async () => position,
     createShard: () => {},
     hasStateOf: async () => false,
+    isInterrupted: async () => false,
   } as unknown as Store;
   const reached: FirstStart = startedBefore ? 'done' : 'none';
   const notebook = { firstStart: async () => reached, noteFirstStart: async () => {} };

@@ -79,6 +79,7 @@ class Fixture {
       places: { isOpen: () => false },
       clearShard: async () => void this.doings.push('cleared'),
       hasStateOf: async () => false,
+      isInterrupted: async () => false,
       removeShard: async (id: number) => {
         const recovered = (await openLog(MemoryDisk.of(this.disk.image()))).recovered.has(shardId(id));
         this.doings.push(`data of ${id} removed, ${recovered ? 'its replica in the log' : 'its replica gone'}`);

@@ -196,6 +196,8 @@ export class Replicas {
       this.repair.drop(shardId);
       // Its old state would take space, and be in the way of its halves.
       if (this.repair.isWaiting(shardId) || !store.places.isOpen(shardId)) continue;
+      // A replica that was found damaged at the start is still in the log, and would keep its segments.
+      this.parts.wal.appendTombstone(shardId);
       this.removing.add(shardId);
       this.removeData(shard).catch((error: unknown) => groups.fail(error));
     }

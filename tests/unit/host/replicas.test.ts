@@ -40,7 +40,13 @@ const here = mapWith(aMapShard(arc, [n1, n2, n3]), 1);
 const leavingHere = mapWith(aMapShard(arc, [n4, n2, n3], { leaving: [n1] }), 2);
 const elsewhere = mapWith(aMapShard(arc, [n4, n2, n3]), 3);
 
-type Setting = { readonly node?: NodeId; readonly map?: ClusterMap; readonly disk?: MemoryDisk };
+type Setting = {
+  readonly node?: NodeId;
+  readonly map?: ClusterMap;
+  readonly disk?: MemoryDisk;
+  /** The state of the earlier life does not read. */
+  readonly isDamaged?: boolean;
+};
 
 class Fixture {
   readonly clock = new VirtualClock();
@@ -69,14 +75,16 @@ class Fixture {
   }
 
   private store(): Store {
-    const nothing = { shardId: shard1, appliedIndex: 0, appliedTerm: 0, needsSnapshot: false };
+    const { isDamaged = false } = this.setting;
+    const nothing = { shardId: shard1, appliedIndex: 0, appliedTerm: 0, needsSnapshot: isDamaged };
     return {
       openShard: async () => ({
         ...nothing,
         configuration: { voters: [], outgoing: [], learners: [], learnersNext: [] },
       }),
       createShard: () => {},
-      places: { isOpen: () => false },
+      places: { isOpen: () => isDamaged },
+      damage: { reasonOf: () => undefined },
       clearShard: async () => void this.doings.push('cleared'),
       hasStateOf: async () => false,
       isInterrupted: async () => false,
@@ -274,6 +282,16 @@ test('the tombstone of a removed replica is in the log before its data go, so th
   const again = await Fixture.start({ disk: fixture.disk, map: elsewhere });
   t.is(again.group, undefined);
   t.deepEqual(again.waiting, []);
+});
+
+test('a damaged replica whose shard has moved away leaves the log, whose segments it would keep for ever', async (t) => {
+  const { disk } = await Fixture.start();
+  disk.crash();
+  const fixture = await Fixture.start({ disk, map: here, isDamaged: true });
+  t.deepEqual(fixture.waiting, [1]);
+  fixture.replicas.confirm(elsewhere);
+  await fixture.pass(10);
+  t.deepEqual(fixture.doings, ['data of 1 removed, its replica gone']);
 });
 
 test('a replica that leads, or installs a snapshot, is removed once it does not, without another map', async (t) => {

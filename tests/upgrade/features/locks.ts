@@ -8,13 +8,22 @@ export const lockBucket = 'locks';
 /** No lock ends by itself during a test. */
 export const lockOptions = { ttl: '1h' };
 
+/** After a failure, the timers of a lock that is still held would keep the process alive, and a waiter would reject unhandled. */
+function releasedAtEnd(t: Test, acquiring: Promise<Held>): Promise<Held> {
+  const settled = acquiring.catch(() => undefined);
+  // Not awaited: a waiter ends only when its store is closed, and the cluster may be down.
+  t.teardown(() => void settled.then((held) => held?.release()).catch(() => {}));
+  return acquiring;
+}
+
 /** The waiter queues behind the holder, and gets the lock only once the holder releases it. */
 async function handOver(t: Test, held: Held, waiter: Programs): Promise<Held> {
   const bucket = waiter.store.bucket(lockBucket);
   let isAcquired = false;
-  const next = bucket.lock('report', lockOptions).finally(() => {
+  const acquiring = bucket.lock('report', lockOptions).finally(() => {
     isAcquired = true;
   });
+  const next = releasedAtEnd(t, acquiring);
   const places = () => bucket.count({ prefix: '{report}/lock/' });
   await until('the waiter is queued', async () => isAcquired || (await places()) === 2);
   // A third client gives up behind both. That leaves the waiter time to take the lock, if it wrongly would.
@@ -27,11 +36,11 @@ async function handOver(t: Test, held: Held, waiter: Programs): Promise<Held> {
   return acquired;
 }
 
-export const locks: Feature = async (_t, { released }) => {
+export const locks: Feature = async (t, { released }) => {
   await createBucket(released, lockBucket);
   const bucket = released.store.bucket(lockBucket);
-  const held = await bucket.lock('report', lockOptions);
-  const elected = await bucket.elect('primary', '10.0.0.7', lockOptions);
+  const held = await releasedAtEnd(t, bucket.lock('report', lockOptions));
+  const elected = await releasedAtEnd(t, bucket.elect('primary', '10.0.0.7', lockOptions));
 
   return async (t, present) => {
     const heldByPresent = await handOver(t, held, present);

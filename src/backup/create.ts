@@ -18,7 +18,7 @@ import { encodeJson, idsIn, type Manifest, manifestOf, readManifest, unfinishedI
 import { letGo, type MomentParts, takeMoment } from './moment.js';
 import { removeBackup, Unfinished } from './unfinished.js';
 
-/** Of moments whose copies were lost. */
+/** Of moments whose copies were lost or damaged. */
 const maxBeginnings = 3;
 /** From looking for a name to having written it. */
 const othersMs = 200;
@@ -55,11 +55,17 @@ export async function createBackup(parts: CreateParts): Promise<Manifest> {
       return await finish(parts, unfinished, isGoneOnWith);
     } catch (error) {
       await unfinished.leave();
-      if (!(error instanceof LostCopy || error instanceof LostBase) || beginnings >= maxBeginnings) throw error;
+      if (beginnings >= maxBeginnings || !(await isWorthBeginningAnew(parts, error))) throw error;
       await removeBackup(parts.store, unfinished.id);
       unfinished = undefined;
     }
   }
+}
+
+/** A replica that was found damaged makes no more copies, so the next moment is copied from another one. */
+async function isWorthBeginningAnew({ client }: CreateParts, error: unknown): Promise<boolean> {
+  if (error instanceof LostCopy || error instanceof LostBase) return true;
+  return isRingraftError(error, 'CORRUPT') && (await client.map()).map.replication > 1;
 }
 
 /** One whose copies the nodes still have. Others are worth nothing any more, and go. */

@@ -3,7 +3,12 @@
  * shard before it goes. Method: stories in the simulated world (`cluster-scenario.ts`).
  */
 import test from '#ava';
-import { systemShardId } from '../../src/base/index.js';
+import { gzip } from '../../src/backup/gzip.js';
+import { createBackup } from '../../src/backup/index.js';
+import { type BucketId, systemShardId } from '../../src/base/index.js';
+import { dataKey } from '../../src/kv/records/keys.js';
+import { ringHash } from '../../src/ring/index.js';
+import { MemoryStorage } from '../../src/storage/index.js';
 import { clusterScenario } from './cluster-scenario.js';
 import type { SimNode } from './sim-node.js';
 
@@ -50,3 +55,31 @@ for (const isFoundAgain of [true, false]) {
     }),
   );
 }
+
+test(
+  'a backup that finds its replica damaged copies another one',
+  clusterScenario({ founders: 3, shards: 1, seeds: [1] }, async (t, s) => {
+    await s.begin();
+    await s.fill(10);
+    await s.run(1000);
+    // The backup copies the first follower, and is the first to read its disk.
+    const follower = s.node(s.map.shards[0]?.replicas[1]?.nodeId as string);
+    follower.life?.run(() => follower.store?.syncMarker(() => {}));
+    await s.run(500);
+    const key = Buffer.from('data-3');
+    t.true(follower.machine.engine.flipBit(dataKey(1 as BucketId, ringHash(key), key), 100));
+    // zlib's threads do not run on the virtual clock, and the test reads only the manifest.
+    const { begin } = gzip;
+    gzip.begin = () => ({ write: async () => {}, end: async () => Buffer.alloc(1) });
+    t.teardown(() => void Object.assign(gzip, { begin }));
+    const { raw: client, life } = s.client;
+    const store = new MemoryStorage(Number.POSITIVE_INFINITY);
+    const parts = { client, clock: life.clock, random: s.world.fork(), signal: new AbortController().signal };
+    const { files } = await s.wait(createBackup({ ...parts, store, cluster: s.map.cluster, onProgress: () => {} }));
+    t.deepEqual(
+      files.map(({ records }) => records),
+      [10],
+    );
+    await s.until(() => s.logged('began a new replica') > 0, 30_000, 'another replica takes its place');
+  }),
+);

@@ -227,7 +227,10 @@ async function serve(setting: Setting, opened: Opened, stopping: AbortSignal): P
   const { engine, wal, isDamaged, lostState, renewState, onFailure } = opened;
   const version = packageVersion();
   const { cluster } = config;
+  let isClosed = false;
   const onFatal = (error: unknown): void => {
+    // Background work that outlives the files fails for that reason alone, and is done again at the next start.
+    if (isClosed) return;
     // Of a node that stops on a full disk: what the engine could not take is in the log.
     if (engine.isLetGo && isWantOfRoom(error)) return;
     // Nothing may be answered after this: no clean-up, no farewell to NATS.
@@ -274,6 +277,7 @@ async function serve(setting: Setting, opened: Opened, stopping: AbortSignal): P
       if (!isWantOfRoom(error)) throw error;
       logger.warn({}, 'the disk is full: what the state lacks is in the log');
     } finally {
+      isClosed = true;
       // What it could not write is in the log.
       await wal.close();
       await engine.close();

@@ -11,6 +11,7 @@
  * 4. Batches written one after another become visible in that order.
  * 5. An iterator sees the state at its creation (creation is synchronous), whatever is written later.
  * 6. Callbacks run on a later turn, never before the call returns.
+ * 7. An engine on disk fails a batch or an iterator that outlives `close`: the callback gets an error, and nothing is written.
  */
 import type { Deletions } from './deletions.js';
 import type { StoredKey } from './table-file.js';

@@ -40,6 +40,8 @@ class BatchMemory {
   private readonly spares: RocksChainedBatch[] = [];
   /** Whether a write has failed. */
   hasFailed = false;
+  /** The binding checks nothing: a write or a seek after the database was closed is a segmentation fault. */
+  isClosed = false;
 
   constructor(private readonly db: RocksBinding) {}
 
@@ -97,6 +99,10 @@ class RocksBatch implements EngineBatch {
   write(_sync: boolean, callback: (error: Error | undefined) => void): void {
     const batch = this.open;
     this.batch = undefined;
+    if (this.memory.isClosed) {
+      setImmediate(callback, notOpen());
+      return;
+    }
     batch._write({ sync: true }, (error) => {
       this.memory.giveBack(batch, this.bytes);
       this.deletions.add(this.deleted);
@@ -110,9 +116,14 @@ class RocksRangeIterator implements EngineIterator {
   constructor(
     private readonly iterator: RocksIterator,
     private readonly keysOnly: boolean,
+    private readonly database: { readonly isClosed: boolean },
   ) {}
 
   next(count: number, callback: EngineCallback<readonly EnginePair[]>): void {
+    if (this.database.isClosed) {
+      setImmediate(callback, notOpen(), []);
+      return;
+    }
     const pairs: EnginePair[] = [];
     const step = (): void => {
       this.iterator.next((error, key, value) => {
@@ -142,11 +153,13 @@ class RocksRangeIterator implements EngineIterator {
   }
 
   seek(key: Buffer): void {
-    this.iterator.seek(key);
+    if (!this.database.isClosed) this.iterator.seek(key);
   }
 
   close(callback: () => void = () => {}): void {
-    this.iterator.end(() => callback());
+    // Closing the database has ended the iterator, and the binding would never call back.
+    if (this.database.isClosed) setImmediate(callback);
+    else this.iterator.end(() => callback());
   }
 }
 
@@ -193,6 +206,7 @@ class RocksEngine implements Engine {
     if (this.batches?.hasFailed === true) await this.untilRecovered();
     const { level } = this;
     this.level = undefined;
+    if (this.batches !== undefined) this.batches.isClosed = true;
     this.batches = undefined;
     if (level === undefined) return;
     await new Promise<void>((resolve, reject) => level.close((error) => (error ? reject(error) : resolve())));
@@ -227,6 +241,7 @@ class RocksEngine implements Engine {
   }
 
   iterate({ gte, lt, reverse = false, keysOnly = false, readAheadBytes }: EngineRange): EngineIterator {
+    if (this.batches === undefined) throw notOpen();
     const options = {
       gte,
       lt,
@@ -236,7 +251,7 @@ class RocksEngine implements Engine {
       valueAsBuffer: true,
       ...(readAheadBytes === undefined ? {} : { highWaterMark: readAheadBytes }),
     };
-    return new RocksRangeIterator(this.db.iterator(options), keysOnly);
+    return new RocksRangeIterator(this.db.iterator(options), keysOnly, this.batches);
   }
 
   tables(): readonly EngineTable[] {

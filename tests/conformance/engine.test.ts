@@ -273,6 +273,24 @@ for (const type of engineTypes) {
       await second.close();
     }));
 
+  test(`${type}: a batch and an iterator that outlive the engine fail, and the process lives`, (t) =>
+    inDirectory('engine', async (directory) => {
+      const engine = openEngine(type, directory);
+      await engine.open();
+      await writeChanges(engine, [['a', '1']]);
+      const batch = engine.batch();
+      batch.put(Buffer.from('b'), Buffer.from('2'));
+      const iterator = engine.iterate(everything);
+      await engine.close();
+      t.true((await new Promise((resolve) => batch.write(true, resolve))) instanceof Error);
+      iterator.seek(Buffer.from('a'));
+      await t.throwsAsync(nextPairs(iterator, 1));
+      await new Promise<void>((resolve) => iterator.close(resolve));
+      await engine.open();
+      t.deepEqual(await drain(engine.iterate(everything)), [['a', '1']]);
+      await engine.close();
+    }));
+
   test(`${type}: a second opening of a directory in use is refused as LOCKED`, (t) =>
     inDirectory('engine', async (directory) => {
       const first = openEngine(type, directory);

@@ -179,7 +179,7 @@ export class Mirroring {
       if (version?.value !== undefined && !isLeased(key) && !mayHaveExpired(this.site, version))
         found.set(key, version.value);
     }
-    // A wrong clock at either site may have expired a key.
+    // The mirror's site counts the clock jumps of both sites, and either may have expired a key.
     return wrongListing({ ...moment, site: this.site }, found, (key) => !isLeased(key));
   }
 }

@@ -69,7 +69,7 @@ export class Operator {
         site.trace('admin', `end of ${kind}`);
       } catch (error) {
         site.trace('admin', `${kind} failed`, { error: messageOf(error) });
-        // A backup fails where the replica that it copies is damaged.
+        // A backup gives up where a damaged replica is the only one, or after three beginnings.
         const mayBeDamaged = kind === 'backup' && site.injections.some(({ injected }) => injected.has('damaged-value'));
         if (isRingraftError(error, 'CORRUPT') && !mayBeDamaged) throw error;
         expected(error);

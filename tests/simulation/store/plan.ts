@@ -1,20 +1,13 @@
 /** Draws the faults and the operator's actions of a run. They are data, so that a failing run can be repeated with fewer of them. */
 import { drawClusterFaults } from '../cluster-faults.js';
-import { type ActionKind, drawFaults, type Fault, type FaultKind, splitKinds } from '../faults.js';
+import { type ActionKind, clusterKinds, drawFaults, type Fault, type FaultKind, splitKinds } from '../faults.js';
 import type { Feature } from './features.js';
 import type { Run } from './run.js';
 import { machines } from './site.js';
 
-const moveKinds: readonly FaultKind[] = [
-  'join',
-  'drain',
-  'recommission',
-  'decommission',
-  'move',
-  'cancel-move',
-  'set-moves',
-  'die',
-];
+const moveKinds: readonly FaultKind[] = clusterKinds.filter(
+  (kind) => !['restart', 'lose-disk', 'update'].includes(kind),
+);
 
 /** Actions that each feature brings, in their order. */
 const stories: Partial<Readonly<Record<Feature, readonly ActionKind[]>>> = {

@@ -34,6 +34,7 @@ type Holder = {
   readonly era: Era | undefined;
   /** When its key was last seen in a bucket that clients can reach. */
   presentMs: number;
+  hasLostBucket?: true;
 };
 
 export const lockPartsFor = ({ keys, watcher, clock, random }: Program, bucket: string): LockParts => ({
@@ -114,6 +115,19 @@ export class LeaseLoad {
     if (held.fencing <= last)
       throw new Violation('fencing', `${program.name} got ${held.fencing} in ${bucket} after ${last}`);
     this.fencing.set(era.timeline, numbers.set(bucket, held.fencing));
+  }
+
+  /** A holder hears at once that its bucket is gone, so some are paused at that moment: only then can a rival come too early. */
+  pauseHoldersOfLostBuckets(): void {
+    const { world } = this.run;
+    for (const holder of this.holders) {
+      if (holder.hasLostBucket || holder.call.site.eras.isCurrent(holder.era)) continue;
+      holder.hasLostBucket = true;
+      if (world.chance(0.3)) continue;
+      const { life } = holder.program;
+      life.pause();
+      world.at(world.between(leaseTtlMs / 2, leaseTtlMs), () => life.resume());
+    }
   }
 
   /** Call every `lookEveryMs`. */

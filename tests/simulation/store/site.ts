@@ -62,6 +62,7 @@ export class Site {
   /** World time since which the feature level is the newest. */
   upgradedMs = Number.POSITIVE_INFINITY;
   onChange: (bucket: BucketTruth, key: string, version: Version) => void = () => {};
+  onMapChange: () => void = () => {};
   private orders!: ClusterOrders;
   private faults: readonly Fault[] = [];
   private faultsBeginMs = 0;
@@ -165,6 +166,7 @@ export class Site {
     const { cluster, effects, world } = this;
     const { map } = cluster;
     this.eras.onMap(map, this.timeline);
+    this.onMapChange();
     if (levelOf(map) === newestFeatureLevel) this.upgradedMs = Math.min(this.upgradedMs, world.nowMs);
     // The workloads of the second cluster run only in the mirror.
     if (this.source !== undefined) return;

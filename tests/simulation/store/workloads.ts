@@ -45,6 +45,7 @@ export class Workloads {
 
   start(): void {
     for (const site of this.sites) {
+      site.onMapChange = () => this.leases.pauseHoldersOfLostBuckets();
       this.launch(site, 'direct', true, (program) => this.survive(program));
       this.launch(site, 'app', false, (program) => this.survive(program));
       this.launchMortal(site);

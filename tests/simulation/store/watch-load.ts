@@ -44,13 +44,20 @@ export class WatchLoad {
     this.isStopped = true;
   }
 
+  /** Its history was lost while it may have had a token of the last release, which names none. */
+  private get isUnprotected(): boolean {
+    const { wasUpgraded, upgradedMs, timelines } = this.program.site;
+    return wasUpgraded && this.heard.atMs < upgradedMs + 4000 && this.heard.timelines < timelines.length;
+  }
+
   private async attend(): Promise<void> {
     const { program, bucket, prefix, run } = this;
     const { site, clock } = program;
     if (run.isLoaded && program.between(0, 2) === 0) await pause(clock, program.pick([300, 3000, 9000]));
-    // Tokens of the last release name no history.
-    if (this.heard.atMs < site.upgradedMs + 4000 && site.wasUpgraded && this.heard.timelines < site.timelines.length)
+    if (this.isUnprotected) {
       this.forget();
+      this.heard = { timelines: site.timelines.length, atMs: site.world.nowMs };
+    }
     const reader = program.watcher.read(
       { bucket, prefix: Buffer.from(prefix), isExact: prefix === 'hot-1' },
       this.since,
@@ -63,7 +70,11 @@ export class WatchLoad {
     let timer = clock.after(program.between(0, 500), confirm);
     const untilMs = clock.nowMs() + program.between(500, 6000);
     try {
-      while (!this.isStopped && clock.nowMs() < untilMs) this.hear(await reader.next(), calls);
+      while (!this.isStopped && clock.nowMs() < untilMs) {
+        const page = await reader.next();
+        if (this.isUnprotected) return;
+        this.hear(page, calls);
+      }
     } catch (error) {
       expected(error);
     } finally {

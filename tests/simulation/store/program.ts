@@ -21,6 +21,7 @@ export class Program {
     readonly life: Life,
     readonly random: Random,
     readonly keys: KeyClient,
+    readonly isDirect: boolean,
     bus: ReturnType<Site['network']['connect']>,
   ) {
     const { clock } = life;
@@ -38,7 +39,7 @@ export class Program {
       const keys = isDirect
         ? await connectClient(bus, { cluster: clusterName, ...options }).catch(expected)
         : connectRequests(bus, { prefix: subjectPrefix, ...options });
-      if (keys !== undefined) return new Program(site, life, world.fork(), keys, bus);
+      if (keys !== undefined) return new Program(site, life, world.fork(), keys, isDirect, bus);
       await pause(life.clock, 100);
     }
   }

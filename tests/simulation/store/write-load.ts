@@ -27,6 +27,8 @@ type Write = {
   /** The revision that the first key must have had. */
   readonly ifRevision?: number | undefined;
   times?: 0 | 1;
+  /** A refusal says nothing of these buckets: they lost their name during the call, and the request went on to their successor. */
+  lost?: readonly BucketTruth[];
 };
 
 /** Any client may send it again. */
@@ -100,7 +102,9 @@ export class WriteLoad {
   }
 
   /** `send` resolves with whether the values were written. */
-  private async track(write: Write, send: () => Promise<boolean>): Promise<void> {
+  private async track({ isDirect }: Program, write: Write, send: () => Promise<boolean>): Promise<void> {
+    const { site, bucket } = write.call;
+    const reachable = site.eras.reachable(bucket);
     this.writes.push(write);
     try {
       write.times = (await send()) ? 1 : 0;
@@ -109,11 +113,14 @@ export class WriteLoad {
       if (error.happened === 'no') write.times = 0;
       write.call.judge('write', ({ truth }) => wrongRefusal(error, truth));
       throw error;
+    } finally {
+      // An application names a bucket by its name alone, also when it repeats a request.
+      if (!isDirect) write.lost = reachable.filter((era) => !site.eras.isCurrent(era)).map(({ truth }) => truth);
     }
   }
 
   put(program: Program, call: Call, key: string, value: string, options: WriteOptions = {}): Promise<void> {
-    return this.track({ call, values: new Map([[key, value]]), ifRevision: options.ifRevision }, async () => {
+    return this.track(program, { call, values: new Map([[key, value]]), ifRevision: options.ifRevision }, async () => {
       const { revision } = await program.keys.put(call.bucket, key, value, options);
       call.judge('write', (moment) => {
         const { truth } = moment;
@@ -169,7 +176,7 @@ export class WriteLoad {
       if: revision === undefined ? [] : [{ key: left, revision }],
       do: [...values].map(([key, value]) => ({ op: 'put', key, value }) as const),
     };
-    await this.track({ call, values, ifRevision: revision }, async () => {
+    await this.track(program, { call, values, ifRevision: revision }, async () => {
       const requestId = `transaction ${shown(values.get(left))}`;
       const { succeeded } = await program.keys.transact(call.bucket, request, { requestId });
       if (succeeded) this.run.effects.note('transaction', call.bucket);
@@ -225,20 +232,22 @@ export class WriteLoad {
   /** Once nothing is under way. A bucket or timeline that is gone may have lost a write, but never had it too often. */
   judgeAtRest(): void {
     for (const write of this.writes) {
-      const { call, values, times } = write;
+      const { call, values, times, lost = [] } = write;
       const appliedIn = (truth: BucketTruth): readonly number[] =>
         [...values].map(([key, value]) => timesApplied(truth, key, value));
       const words = (applied: readonly number[]): string => {
         const outcome = ['refused', 'acknowledged'][times ?? 2] ?? 'without a response';
         return `${[...values].map(([key, value]) => `${key} = ${shown(value)}`)} was ${outcome}, and applied ${applied} times`;
       };
+      // Timelines share the settings of their common past.
+      const isLost = ({ settings }: BucketTruth): boolean => lost.some((one) => one.settings[0] === settings[0]);
       const check = values.size > 1 ? 'transaction' : 'write';
       for (const { buckets } of call.site.timelines) {
-        const tooOften = [...buckets.values()]
-          .map(appliedIn)
-          .find((applied) => applied.some((count) => count > (times ?? 1)));
+        const tooOften = [...buckets.values()].find((truth) =>
+          appliedIn(truth).some((count) => count > (isLost(truth) ? 1 : (times ?? 1))),
+        );
         if (tooOften !== undefined)
-          throw new Violation(check, `in ${call.site.name}/${call.bucket}: ${words(tooOften)}`);
+          throw new Violation(check, `in ${call.site.name}/${call.bucket}: ${words(appliedIn(tooOften))}`);
       }
       call.judge(check, (moment) => {
         const applied = appliedIn(moment.truth);

@@ -16,6 +16,7 @@ import { HandOverTries } from './hand-over-tries.js';
 import type { Confirmation, LockedWrite, PendingOperation, PendingProposal, WaitingReads } from './pending.js';
 import type { SpanOpener } from './span-opener.js';
 import { StandIns } from './stand-ins.js';
+import { TransferTurns } from './transfer-turns.js';
 
 export class Group {
   readonly builder: CommandBuilder;
@@ -46,6 +47,7 @@ export class Group {
   /** Who leads as far as the host has noticed. */
   noticedLeader: ReplicaId = noReplica;
   readonly handOverTries = new HandOverTries();
+  readonly transferTurns = new TransferTurns();
   /** What is wrong with the state here (`state-damage.ts`); undefined: nothing is known to be. */
   damage: string | undefined;
   /**

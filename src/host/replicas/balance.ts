@@ -52,15 +52,17 @@ export function giveUpLeading(
   const ledBy = (node: NodeId): number => led.get(node) ?? 0;
   for (const { leaderNode } of all) if (leaderNode !== undefined) led.set(leaderNode, ledBy(leaderNode) + 1);
   return all.filter((group) => {
-    const { raft, nodes, handOverTries } = group;
+    const { raft, nodes, handOverTries, transferTurns } = group;
     if (!raft.isLeader || !handOverTries.mayTry(raft.currentTerm, nowMs)) return false;
     const heirs = raft.configuration.voters.flatMap((replica) => {
       const node = nodes.get(replica);
       const isFit = replica !== group.replicaId && node !== undefined && !isUnfit(node) && mayTakeOver(group, replica);
       return isFit ? [{ replica, node }] : [];
     });
-    const [heir] = heirs.sort((a, b) => ledBy(a.node) - ledBy(b.node));
-    if (heir === undefined || raft.transferLeadership(heir.replica, nowMs) !== 'started') return false;
+    const candidates = heirs.sort((a, b) => ledBy(a.node) - ledBy(b.node)).map(({ replica }) => replica);
+    const target = transferTurns.start(raft, candidates, nowMs);
+    const heir = heirs.find(({ replica }) => replica === target);
+    if (heir === undefined) return false;
     handOverTries.note(raft.currentTerm, nowMs);
     led.set(heir.node, ledBy(heir.node) + 1);
     return true;
@@ -86,13 +88,9 @@ export function handOverAll(
     };
     const candidates = raft.status.progress
       .filter((peer) => peer.recentlyActive && peer.replicaId !== group.replicaId)
-      .sort((a, b) => unfitness(a.replicaId) - unfitness(b.replicaId) || b.matchIndex - a.matchIndex);
-    for (const { replicaId } of candidates) {
-      if (raft.transferLeadership(replicaId, nowMs) === 'started') {
-        started++;
-        break;
-      }
-    }
+      .sort((a, b) => unfitness(a.replicaId) - unfitness(b.replicaId) || b.matchIndex - a.matchIndex)
+      .map(({ replicaId }) => replicaId);
+    if (group.transferTurns.start(raft, candidates, nowMs) !== undefined) started++;
   }
   return started;
 }

@@ -124,7 +124,7 @@ class Step {
 
   /** A learner that has caught up begins to vote, in the place of another replica where there is one too many. */
   promote(): MembershipStep {
-    const { raft, replicaId, shardId } = this.group;
+    const { raft, replicaId, shardId, transferTurns } = this.group;
     if (this.voters.length === 1 && this.goal.size > 2) return this.promoteTwo();
     for (const learner of this.learners) {
       const node = this.homeOf(learner);
@@ -135,9 +135,10 @@ class Step {
       const others = surplus.filter((id) => id !== replicaId);
       // The dead first: each one of them among the voters takes from what the group can bear.
       const old = sameHome ?? others.find((id) => !raft.isResponsive(id)) ?? others[0];
-      // The leader itself has to go: another one sees to that, where there is one; else the learner, as soon as it votes.
+      // The leader itself has to go: another voter sees to that, unless all decline; else the learner, as soon as it votes.
       const isLeaderLeft = old === undefined && surplus.length > 0;
-      if (isLeaderLeft && this.voters.some((id) => id !== replicaId && this.isWanted(id))) return this.handOver();
+      const mayLead = (id: ReplicaId): boolean => this.isWanted(id) && !transferTurns.hasDeclined(raft, id);
+      if (isLeaderLeft && this.voters.some((id) => id !== replicaId && mayLead(id))) return this.handOver();
       const voters =
         old === undefined ? [...this.voters, learner] : this.voters.map((id) => (id === old ? learner : id));
       const from = old === undefined ? undefined : this.homeOf(old);
@@ -200,15 +201,14 @@ class Step {
     return typeof this.group.raft.proposeConfiguration(target) === 'string' ? undefined : 'changed';
   }
 
-  /** To the voter furthest along among those that stay. */
+  /** To the voters that stay, in turn, the one furthest along first. */
   private handOver(): MembershipStep {
-    const { raft, replicaId } = this.group;
+    const { raft, replicaId, transferTurns } = this.group;
     const matchOf = (id: ReplicaId): number => raft.progressOf(id)?.matchIndex ?? 0;
     const candidates = this.voters
       .filter((id) => id !== replicaId && this.isWanted(id) && raft.isResponsive(id))
       .sort((a, b) => matchOf(b) - matchOf(a));
-    for (const id of candidates) if (raft.transferLeadership(id, this.nowMs) === 'started') return 'changed';
-    return undefined;
+    return transferTurns.start(raft, candidates, this.nowMs) === undefined ? undefined : 'changed';
   }
 }
 

@@ -6,12 +6,14 @@ import test from '#ava';
 import {
   isRingraftError,
   type NodeId,
+  noReplica,
   type ReplicaId,
   replicaId,
   shardId,
   silentLogger,
 } from '../../../src/base/index.js';
 import type { Group } from '../../../src/host/groups/group.js';
+import { TransferTurns } from '../../../src/host/groups/transfer-turns.js';
 import { type MembershipStep, reportOf, stepTowards, takeInLearner } from '../../../src/host/replicas/membership.js';
 import type { Configuration } from '../../../src/raft/index.js';
 import type { MapShard } from '../../../src/wire/index.js';
@@ -61,6 +63,7 @@ function groupWith(setting: Setting): { readonly group: Group; readonly doings: 
     configuration: { voters, outgoing, learners, learnersNext: [], epoch: setting.epoch ?? 9 },
     lastIndex,
     currentTerm: 5,
+    status: { transferringTo: noReplica },
     progressOf: (id: ReplicaId) => ({
       state: setting.state ?? 'replicate',
       matchIndex: match?.get(id) ?? lastIndex,
@@ -74,11 +77,15 @@ function groupWith(setting: Setting): { readonly group: Group; readonly doings: 
     },
     transferLeadership(to: ReplicaId) {
       doings.handedTo.push(to);
+      raft.status.transferringTo = to;
       return 'started';
     },
   };
   const nodes = setting.nodes ?? homes;
-  return { group: { shardId: shardId(7), replicaId: own, nodes, raft } as never, doings };
+  return {
+    group: { shardId: shardId(7), replicaId: own, nodes, raft, transferTurns: new TransferTurns() } as never,
+    doings,
+  };
 }
 
 const shardOn = (replicas: readonly NodeId[], leaving: readonly NodeId[] = []): MapShard =>
@@ -115,6 +122,17 @@ test('a leader that has to go itself hands over first, to the one furthest along
   t.deepEqual(step({ ...going, match }), { step: 'changed', proposed: [], handedTo: [three] });
   t.deepEqual(step({ ...going, match, silent: [three] }).handedTo, [two]);
   t.deepEqual(step({ ...going, silent: [two, three] }), nothing, 'nobody is there to lead');
+});
+
+test('a leader that has to go asks the voters in turn, and promotes the learner once all have declined', (t) => {
+  const { group, doings } = groupWith({ own: one, learners: [fresh] });
+  const timeOut = () => Object.assign(group.raft.status, { transferringTo: noReplica });
+  for (let round = 0; round < 3; round++) {
+    timeOut();
+    stepTowards(group, wanted, 0, silentLogger);
+    if (round < 2) stepTowards(group, wanted, 0, silentLogger);
+  }
+  t.deepEqual(doings, { handedTo: [two, three], proposed: [{ voters: [one, two, three, fresh], learners: [] }] });
 });
 
 test('while a configuration is joint or not committed, and on a follower, nothing is done', (t) => {

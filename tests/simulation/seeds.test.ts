@@ -21,7 +21,11 @@ const samples: readonly (readonly [flags: readonly string[], seeds: number, cove
   [['--indexed'], 1, { 'checks of indexes': some(({ indexChecks }) => indexChecks) }],
   [['--cluster'], 2, { 'changes of the map': some(({ mapChanges }) => mapChanges) }],
   [['--splits'], 1, { splits: some(({ splits }) => splits) }],
-  [['--store', '--off', 'bulk,mirror'], 1, { 'features that met': some(({ pairs = [] }) => pairs.length) }],
+  [
+    ['--store', '--on', 'lock', '--off', 'bulk,mirror'],
+    2,
+    { 'features that met': some(({ pairs = [] }) => pairs.length) },
+  ],
   [['--value-files'], 1, { 'reclaimed value files': some(({ valueFiles }) => valueFiles) }],
 ];
 

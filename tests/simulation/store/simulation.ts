@@ -2,6 +2,8 @@
  * One run of the whole store from one seed. The seed draws which features are on, the settings of the buckets, what the operator does and what
  * fails. All workloads use the same buckets, and their clients live through everything (docs/testing.md).
  */
+import crypto from 'node:crypto';
+import { syncBuiltinESMExports } from 'node:module';
 import { crc32, gunzipSync, gzipSync } from 'node:zlib';
 import { gzip } from '../../../src/backup/gzip.js';
 import { messageOf, newestFeatureLevel } from '../../../src/base/index.js';
@@ -40,14 +42,28 @@ const gzipAtOnce: typeof gzip = {
   decompress: async (bytes) => gunzipSync(bytes),
 };
 
+/** An application's client names its transactions by UUIDs, which end up in the log. */
+function countedUuids(): typeof crypto.randomUUID {
+  let count = 0;
+  return () => `00000000-0000-4000-8000-${String(++count).padStart(12, '0')}`;
+}
+
+function useUuids(randomUUID: typeof crypto.randomUUID): void {
+  Object.assign(crypto, { randomUUID });
+  syncBuiltinESMExports();
+}
+
 export async function runStoreSeed(seed: number, options: RunOptions = {}): Promise<RunResult> {
   await initHash();
   const real = { ...gzip };
+  const { randomUUID } = crypto;
   Object.assign(gzip, gzipAtOnce);
+  useUuids(countedUuids());
   try {
     return await new StoreSimulation(seed, options).result();
   } finally {
     Object.assign(gzip, real);
+    useUuids(randomUUID);
   }
 }
 

@@ -90,7 +90,10 @@ export function handOverAll(
       .filter((peer) => peer.recentlyActive && peer.replicaId !== group.replicaId)
       .sort((a, b) => unfitness(a.replicaId) - unfitness(b.replicaId) || b.matchIndex - a.matchIndex)
       .map(({ replicaId }) => replicaId);
-    if (group.transferTurns.start(raft, candidates, nowMs) !== undefined) started++;
+    const ready = candidates.filter((id) => unfitness(id) === 0 && mayTakeOver(group, id));
+    // Turns are taken among equals only: an earlier time-out is no reason to prefer a follower that is unfit or behind.
+    const asked = ready.length > 0 ? ready : candidates.slice(0, 1);
+    if (group.transferTurns.start(raft, asked, nowMs) !== undefined) started++;
   }
   return started;
 }

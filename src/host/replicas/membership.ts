@@ -124,7 +124,7 @@ class Step {
 
   /** A learner that has caught up begins to vote, in the place of another replica where there is one too many. */
   promote(): MembershipStep {
-    const { raft, replicaId, shardId, transferTurns } = this.group;
+    const { raft, replicaId, shardId } = this.group;
     if (this.voters.length === 1 && this.goal.size > 2) return this.promoteTwo();
     for (const learner of this.learners) {
       const node = this.homeOf(learner);
@@ -137,8 +137,7 @@ class Step {
       const old = sameHome ?? others.find((id) => !raft.isResponsive(id)) ?? others[0];
       // The leader itself has to go: another voter sees to that, unless all decline; else the learner, as soon as it votes.
       const isLeaderLeft = old === undefined && surplus.length > 0;
-      const mayLead = (id: ReplicaId): boolean => this.isWanted(id) && !transferTurns.hasDeclined(raft, id);
-      if (isLeaderLeft && this.voters.some((id) => id !== replicaId && mayLead(id))) return this.handOver();
+      if (isLeaderLeft && this.hasHeir()) return this.handOver();
       const voters =
         old === undefined ? [...this.voters, learner] : this.voters.map((id) => (id === old ? learner : id));
       const from = old === undefined ? undefined : this.homeOf(old);
@@ -149,6 +148,14 @@ class Step {
       );
     }
     return undefined;
+  }
+
+  /** Whether a voter that stays may yet take over. After one has declined, the leader waits for no silent one. */
+  private hasHeir(): boolean {
+    const { raft, replicaId, transferTurns } = this.group;
+    const staying = this.voters.filter((id) => id !== replicaId && this.isWanted(id));
+    const willing = staying.filter((id) => !transferTurns.hasDeclined(raft, id));
+    return willing.some((id) => willing.length === staying.length || raft.isResponsive(id));
   }
 
   /** Learners that are not wanted any more: their move was given up. */

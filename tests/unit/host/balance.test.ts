@@ -2,7 +2,8 @@ import test from '#ava';
 import { type ReplicaId, replicaId } from '../../../src/base/index.js';
 import type { Group } from '../../../src/host/groups/group.js';
 import { HandOverTries } from '../../../src/host/groups/hand-over-tries.js';
-import { balanceLeaders } from '../../../src/host/replicas/balance.js';
+import { TransferTurns } from '../../../src/host/groups/transfer-turns.js';
+import { balanceLeaders, handOverAll } from '../../../src/host/replicas/balance.js';
 
 const silent = { debug: () => {}, info: () => {}, warn: () => {}, error: () => {} };
 
@@ -51,4 +52,45 @@ test('in another term the preferred replica is asked at once', (t) => {
   leader.group.raft.currentTerm = 9;
   leader.run(20_100);
   t.is(leader.asked.at(-1), 20_000);
+});
+
+/** A leader of two followers that are up to date. Each `stop` is one try of a node that stops, and gives the follower that is being asked. */
+function stoppingLeader() {
+  const dead = new Set<number>();
+  const progress = [2, 3].map((id) => ({ replicaId: id, recentlyActive: true, matchIndex: 100, state: 'replicate' }));
+  const status = { transferringTo: 0, progress };
+  const raft = {
+    ...{ isLeader: true, lastIndex: 100, currentTerm: 7, status },
+    progressOf: (id: number) => progress[id - 2],
+    isResponsive: (id: number) => !dead.has(id),
+    transferLeadership(to: number) {
+      status.transferringTo = to;
+      return 'started';
+    },
+  };
+  const nodes = new Map([2, 3].map((id) => [id, `n${id}`]));
+  const group = { replicaId: 1, raft, nodes, transferTurns: new TransferTurns() } as unknown as Group;
+  const stop = (unfit?: string): number => {
+    handOverAll([group], 0, (node) => node === unfit);
+    return status.transferringTo;
+  };
+  return { stop, dead, timeOut: () => Object.assign(status, { transferringTo: 0 }) };
+}
+
+test('a node that stops asks the next follower after a time-out, unless that one is unfit', (t) => {
+  for (const [unfit, next] of [
+    [undefined, 3],
+    ['n3', 2],
+  ] as const) {
+    const { stop, timeOut } = stoppingLeader();
+    t.deepEqual([stop(unfit), stop(unfit)], [2, 2]);
+    timeOut();
+    t.is(stop(unfit), next);
+  }
+});
+
+test('a node that stops does not wait for a follower that has died', (t) => {
+  const { stop, dead } = stoppingLeader();
+  dead.add(stop());
+  t.is(stop(), 3);
 });

@@ -135,6 +135,14 @@ test('a leader that has to go asks the voters in turn, and promotes the learner 
   t.deepEqual(doings, { handedTo: [two, three], proposed: [{ voters: [one, two, three, fresh], learners: [] }] });
 });
 
+test('a leader that has to go promotes the learner when one voter declines and the other is silent', (t) => {
+  const { group, doings } = groupWith({ own: one, learners: [fresh], silent: [three] });
+  stepTowards(group, wanted, 0, silentLogger);
+  Object.assign(group.raft.status, { transferringTo: noReplica });
+  stepTowards(group, wanted, 0, silentLogger);
+  t.deepEqual(doings, { handedTo: [two], proposed: [{ voters: [one, two, three, fresh], learners: [] }] });
+});
+
 test('while a configuration is joint or not committed, and on a follower, nothing is done', (t) => {
   t.deepEqual(step({ learners: [fresh], isLeader: false }), nothing);
   t.deepEqual(step({ own: two, learners: [fresh], isCommitted: false }), nothing);

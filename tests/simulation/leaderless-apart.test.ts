@@ -39,7 +39,7 @@ test('a removal whose read missed its quorum says so, although the partition hea
     const [silent, returning, alone] = bench.nodes as [SimNode, SimNode, SimNode];
     const directions = ({ id }: SimNode) => [[id, alone.id] as const, [alone.id, id] as const];
     for (const [from, to] of directions(returning)) bench.network.cut(from, to, 100);
-    await bench.ask(alone, [{ kind: OperationKind.Add, ...member, key: Buffer.from('other') }]);
+    await bench.ask(alone, [{ kind: OperationKind.Add, ...member, key: Buffer.from('{k}other') }]);
     await bench.run(2000 + phaseMs);
     for (const [from, to] of directions(silent)) bench.network.cut(from, to, 60_000);
     const [added] = await bench.ask(silent, [{ kind: OperationKind.Add, ...member }]);
@@ -53,7 +53,7 @@ test('a removal whose read missed its quorum says so, although the partition hea
 });
 
 /** Writes on one side of a partition, then sends a strict write with that context to a node that can read no quorum. */
-async function strictWriteApart(merge: MergeKind, first: OperationKind, second: OperationKind) {
+async function strictWriteApart(merge: MergeKind, first: OperationKind, second: OperationKind, hasValue = false) {
   const bench = await LeaderlessBench.begin({ merge });
   const [writer, , alone] = bench.nodes as [SimNode, SimNode, SimNode];
   const key = Buffer.from('k');
@@ -62,8 +62,10 @@ async function strictWriteApart(merge: MergeKind, first: OperationKind, second: 
     key,
     value: Buffer.from(kind === OperationKind.Delete ? '' : '1'),
   });
+  if (hasValue) await bench.ask(writer, [operation(first)]);
+  await bench.run(500);
   bench.cutOff(alone);
-  await bench.ask(writer, [operation(first)]);
+  await bench.ask(writer, [{ ...operation(first), ...(hasValue && { key: Buffer.from('{k}other') }) }]);
   const [read] = await bench.ask(writer, [{ kind: OperationKind.Get, key }]);
   const context = read && decodeMergeFacts(read.merged)?.context;
   const merging = encodeMergeRequest({ ...plainMergeRequest, context, isStrict: true, quorum: 1 });
@@ -93,4 +95,9 @@ test('a strict write that takes effect without that read meets its quorum', asyn
   ] as const) {
     t.like(await strictWriteApart(merge, first, second), { outcome: 'met', left }, merge);
   }
+});
+
+test('a strict removal that finds its member meets its quorum, although its node has missed a write of another key', async (t) => {
+  const removal = await strictWriteApart('set', OperationKind.Add, OperationKind.Remove, true);
+  t.like(removal, { outcome: 'met', left: undefined });
 });

@@ -56,6 +56,7 @@ export async function createBackup(parts: CreateParts): Promise<Manifest> {
     } catch (error) {
       await unfinished.leave();
       if (beginnings >= maxBeginnings || !(await isWorthBeginningAnew(parts, error))) throw error;
+      letGo(parts.client, unfinished.cut);
       await removeBackup(parts.store, unfinished.id);
       unfinished = undefined;
     }
@@ -65,7 +66,11 @@ export async function createBackup(parts: CreateParts): Promise<Manifest> {
 /** A replica that was found damaged makes no more copies, so the next moment is copied from another one. */
 async function isWorthBeginningAnew({ client }: CreateParts, error: unknown): Promise<boolean> {
   if (error instanceof LostCopy || error instanceof LostBase) return true;
-  return isRingraftError(error, 'CORRUPT') && (await client.map()).map.replication > 1;
+  if (!isRingraftError(error, 'CORRUPT')) return false;
+  return client.map().then(
+    ({ map }) => map.replication > 1,
+    () => false,
+  );
 }
 
 /** One whose copies the nodes still have. Others are worth nothing any more, and go. */

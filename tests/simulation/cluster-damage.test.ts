@@ -75,7 +75,21 @@ test(
     const { raw: client, life } = s.client;
     const store = new MemoryStorage(Number.POSITIVE_INFINITY);
     const parts = { client, clock: life.clock, random: s.world.fork(), signal: new AbortController().signal };
-    const { files } = await s.wait(createBackup({ ...parts, store, cluster: s.map.cluster, onProgress: () => {} }));
+    const cuts = { taken: [] as string[], released: new Set<string>() };
+    const ask = client.askForBackup.bind(client);
+    client.askForBackup = (node, request, ...rest) => {
+      if (request.op === 'letGo') cuts.released.add(request.cut);
+      return ask(node, request, ...rest);
+    };
+    const onCut = ({ name }: { name: string }): void => void cuts.taken.push(name);
+    const options = { store, cluster: s.map.cluster, onProgress: () => {}, onCut };
+    const { files } = await s.wait(createBackup({ ...parts, ...options }));
+    t.true(cuts.taken.length > 1);
+    t.deepEqual(
+      cuts.taken.filter((name) => !cuts.released.has(name)),
+      [],
+      'no node keeps an abandoned copy',
+    );
     t.deepEqual(
       files.map(({ records }) => records),
       [10],

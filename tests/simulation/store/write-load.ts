@@ -27,8 +27,10 @@ type Write = {
   /** The revision that the first key must have had. */
   readonly ifRevision?: number | undefined;
   times?: 0 | 1;
-  /** A refusal says nothing of these buckets: they lost their name during the call, and the request went on to their successor. */
+  /** A refusal says nothing of these buckets: the request may have reached them, and then gone on to their successor. */
   lost?: readonly BucketTruth[];
+  /** The bucket that had the name at the response. */
+  successor?: BucketTruth | undefined;
 };
 
 /** Any client may send it again. */
@@ -116,6 +118,7 @@ export class WriteLoad {
     } finally {
       // An application names a bucket by its name alone, also when it repeats a request.
       if (!isDirect) write.lost = reachable.filter((era) => !site.eras.isCurrent(era)).map(({ truth }) => truth);
+      write.successor = site.eras.of(bucket)?.truth;
     }
   }
 
@@ -232,7 +235,7 @@ export class WriteLoad {
   /** Once nothing is under way. A bucket or timeline that is gone may have lost a write, but never had it too often. */
   judgeAtRest(): void {
     for (const write of this.writes) {
-      const { call, values, times, lost = [] } = write;
+      const { call, values, times, lost = [], successor } = write;
       const appliedIn = (truth: BucketTruth): readonly number[] =>
         [...values].map(([key, value]) => timesApplied(truth, key, value));
       const words = (applied: readonly number[]): string => {
@@ -240,7 +243,8 @@ export class WriteLoad {
         return `${[...values].map(([key, value]) => `${key} = ${shown(value)}`)} was ${outcome}, and applied ${applied} times`;
       };
       // Timelines share the settings of their common past.
-      const isLost = ({ settings }: BucketTruth): boolean => lost.some((one) => one.settings[0] === settings[0]);
+      const isLost = (truth: BucketTruth): boolean =>
+        truth !== successor && lost.some(({ settings }) => settings[0] === truth.settings[0]);
       const check = values.size > 1 ? 'transaction' : 'write';
       for (const { buckets } of call.site.timelines) {
         const tooOften = [...buckets.values()].find((truth) =>

@@ -86,8 +86,9 @@ export function handOverAll(
       const node = group.nodes.get(replica);
       return node !== undefined && isUnfit(node) ? 1 : 0;
     };
+    const voters = raft.configuration.voters.filter((id) => id !== group.replicaId);
     const candidates = raft.status.progress
-      .filter((peer) => peer.recentlyActive && peer.replicaId !== group.replicaId)
+      .filter((peer) => peer.recentlyActive && voters.includes(peer.replicaId))
       .sort((a, b) => unfitness(a.replicaId) - unfitness(b.replicaId) || b.matchIndex - a.matchIndex)
       .map(({ replicaId }) => replicaId);
     const ready = candidates.filter((id) => unfitness(id) === 0 && mayTakeOver(group, id));

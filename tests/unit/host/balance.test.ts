@@ -55,15 +55,16 @@ test('in another term the preferred replica is asked at once', (t) => {
 });
 
 /** A leader of two followers that are up to date. Each `stop` is one try of a node that stops, and gives the follower that is being asked. */
-function stoppingLeader() {
+function stoppingLeader(voters = [1, 2, 3]) {
   const dead = new Set<number>();
   const progress = [2, 3].map((id) => ({ replicaId: id, recentlyActive: true, matchIndex: 100, state: 'replicate' }));
   const status = { transferringTo: 0, progress };
   const raft = {
-    ...{ isLeader: true, lastIndex: 100, currentTerm: 7, status },
+    ...{ isLeader: true, lastIndex: 100, currentTerm: 7, status, configuration: { voters } },
     progressOf: (id: number) => progress[id - 2],
     isResponsive: (id: number) => !dead.has(id),
     transferLeadership(to: number) {
+      if (!voters.includes(to)) return 'notVoter';
       status.transferringTo = to;
       return 'started';
     },
@@ -93,4 +94,8 @@ test('a node that stops does not wait for a follower that has died', (t) => {
   const { stop, dead } = stoppingLeader();
   dead.add(stop());
   t.is(stop(), 3);
+});
+
+test('a node that stops asks an unfit voter rather than a learner', (t) => {
+  t.is(stoppingLeader([1, 3]).stop('n3'), 3);
 });

@@ -60,12 +60,12 @@ async function strictWriteApart(merge: MergeKind, first: OperationKind, second: 
   const operation = (kind: OperationKind) => ({
     kind,
     key,
-    value: Buffer.from(kind === OperationKind.Delete ? '' : '1'),
+    value: Buffer.from(kind === OperationKind.Delete || kind === OperationKind.Touch ? '' : '1'),
   });
   if (hasValue) await bench.ask(writer, [operation(first)]);
   await bench.run(500);
   bench.cutOff(alone);
-  await bench.ask(writer, [{ ...operation(first), ...(hasValue && { key: Buffer.from('{k}other') }) }]);
+  await bench.ask(writer, [operation(first)]);
   const [read] = await bench.ask(writer, [{ kind: OperationKind.Get, key }]);
   const context = read && decodeMergeFacts(read.merged)?.context;
   const merging = encodeMergeRequest({ ...plainMergeRequest, context, isStrict: true, quorum: 1 });
@@ -97,7 +97,13 @@ test('a strict write that takes effect without that read meets its quorum', asyn
   }
 });
 
-test('a strict removal that finds its member meets its quorum, although its node has missed a write of another key', async (t) => {
-  const removal = await strictWriteApart('set', OperationKind.Add, OperationKind.Remove, true);
-  t.like(removal, { outcome: 'met', left: undefined });
+test('a strict removal or touch is refused although its node has an older value', async (t) => {
+  const { Add, Remove, Delete, Put, Touch } = OperationKind;
+  for (const [merge, first, second] of [
+    ['set', Add, Remove],
+    ['set', Add, Delete],
+    ['newest', Put, Touch],
+  ] as const) {
+    t.like(await strictWriteApart(merge, first, second, true), { outcome: 'NO_QUORUM' }, `${merge} ${second}`);
+  }
 });

@@ -14,7 +14,7 @@
  */
 import { assert } from '../../base/index.js';
 import { type MergeKind, OperationKind } from '../../wire/index.js';
-import { type Change, type Changed, changed, findsItsEntry, seenWith, type Target } from '../values/changes.js';
+import { type Change, type Changed, changed, seenWith } from '../values/changes.js';
 import { beyond, type Context, covers, joined, noContext, withEvent } from '../values/context.js';
 import { countOf, isCountMark, isRenewable } from '../values/counts.js';
 import type { Entry } from '../values/entry.js';
@@ -109,13 +109,9 @@ export class Copy {
     return this.hasAll(this.objects.find(key).context, told);
   }
 
-  /**
-   * Whether a removal or a touch takes effect: it finds its value here, or acts on what has yet to arrive. A context also names events of
-   * other keys, so a node that lacks some of them may still have the value.
-   */
-  reaches(key: ObjectKey, merge: MergeKind, target: Target, told: ToldContext): boolean {
-    if (findsItsEntry(this.objects.find(key), target, told)) return true;
-    if (target.kind === OperationKind.Touch) return this.knows(key, told);
+  /** Whether a removal or a touch acts on all that its context names, also on what has yet to arrive here. */
+  reaches(key: ObjectKey, merge: MergeKind, kind: OperationKind, told: ToldContext): boolean {
+    if (kind === OperationKind.Touch) return this.knows(key, told);
     // These deletions leave a tombstone that is made of the context alone.
     if (merge === 'newest' || merge === 'counter') return true;
     const known = this.sharingOf(key) === 'always' ? noContext : this.clock.baseNow;

@@ -201,12 +201,11 @@ export class Writes {
 
   /** Whether the write may miss what it is to replace, after a read that too few replicas answered. */
   private mayMiss({ copy }: HeldCopy, asked: Asked, context: ToldContext | undefined): boolean {
-    const { isStrict, key, bucket, operation, request } = asked;
+    const { isStrict, key, bucket, operation } = asked;
     if (context === undefined) return this.readsQuorumFirst(asked, context);
     if (!isStrict) return !copy.knows(key, context);
     // A refusal is only for a write that would be without effect.
-    const target = { kind: operation.kind, field: request.field.toString('latin1'), value: operation.value };
-    return actsOnExisting.has(operation.kind) && !copy.reaches(key, bucket.merging.kind, target, context);
+    return actsOnExisting.has(operation.kind) && !copy.reaches(key, bucket.merging.kind, operation.kind, context);
   }
 
   private writeNow(copy: HeldCopy, asked: Asked, context: ToldContext | undefined, read?: QuorumRead): void {

@@ -63,9 +63,7 @@ type Work = {
   readonly nowMs: number;
 };
 
-/** What a write is about. */
-export type Target = Pick<Change, 'kind' | 'field' | 'value'>;
-type IsMeant = (entry: Entry, change: Target) => boolean;
+type IsMeant = (entry: Entry, change: Change) => boolean;
 
 /** Hot: one literal, so that all entries have one shape. */
 const entryOf = ({ change, event }: Work, kind: EntryKind, more: Partial<Entry>): Entry => ({
@@ -134,12 +132,6 @@ const isOfField: IsMeant = ({ isDeleted, field }, change) => !isDeleted && field
 const isOn: IsMeant = ({ kind, field }, change) => kind === On && field === change.field;
 const isMember: IsMeant = ({ kind, field, member }, change) =>
   kind === Member && field === change.field && member === change.value.toString('latin1');
-
-/** Whether a removal or a touch finds an entry that it is about and that its context names. */
-export function findsItsEntry({ entries }: MergeObject, target: Target, { events }: ToldContext): boolean {
-  const isMeant = target.kind === OperationKind.Remove ? isMember : target.field === '' ? isLive : isOfField;
-  return entries.some((entry) => isMeant(entry, target) && events.has(entry.actor, entry.number));
-}
 
 /** Replaces those of the entries in question that the writer had seen by these. */
 function replacing(work: Work, isMeant: IsMeant, added: readonly Entry[]): Changed {

@@ -73,7 +73,10 @@ export class Cluster {
   async statuses(): Promise<KvStatus[]> {
     const map = await this.map();
     const buckets = map.buckets.filter(({ isRemoved, merging }) => !isRemoved && merging === undefined);
-    return Promise.all(buckets.map((bucket) => this.statusIn(map, bucket)));
+    const statuses: KvStatus[] = [];
+    // One at a time: a node admits only a few counts at once, and answers BUSY to the rest.
+    for (const bucket of buckets) statuses.push(await this.statusIn(map, bucket));
+    return statuses;
   }
 
   async statusOf(name: string): Promise<KvStatus> {

@@ -68,6 +68,13 @@ t.test('a bucket is made with what was asked for, opened where it is there, list
   await t.rejects((await kvm.open('five')).get('a'), { code: 10059 });
 });
 
+t.test('more buckets are listed than the nodes admit counts at once', async (t) => {
+  const many = await Promise.all(Array.from({ length: 16 }, (_, at) => kvm.create(`many-${at}`)));
+  const listed = await kvm.list().next();
+  t.equal(listed.filter(({ bucket }) => bucket.startsWith('many-')).length, many.length);
+  await Promise.all(many.map((kv) => kv.destroy()));
+});
+
 t.test('what cannot be is refused in a sentence, and nothing is written', async (t) => {
   const nowhere = await kvm.open('nowhere');
   await t.rejects(nowhere.put('a', 'b'), { code: 10059, message: 'stream not found' });

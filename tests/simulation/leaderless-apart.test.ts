@@ -107,3 +107,18 @@ test('a strict removal or touch is refused although its node has an older value'
     t.like(await strictWriteApart(merge, first, second, true), { outcome: 'NO_QUORUM' }, `${merge} ${second}`);
   }
 });
+
+test('a strict removal reads what its context names from other replicas, also with a read quorum of one', async (t) => {
+  const bench = await LeaderlessBench.begin({ merge: 'set', readQuorum: 1 });
+  const [writer, , behind] = bench.nodes as [SimNode, SimNode, SimNode];
+  const [key, value] = [Buffer.from('k'), Buffer.from('m')];
+  bench.cutOff(behind);
+  await bench.ask(writer, [{ kind: OperationKind.Add, key, value }]);
+  const [read] = await bench.ask(writer, [{ kind: OperationKind.Get, key }]);
+  for (const from of bench.nodes) for (const to of bench.nodes) bench.network.mend(from.id, to.id);
+  const context = read && decodeMergeFacts(read.merged)?.context;
+  const merging = encodeMergeRequest({ ...plainMergeRequest, context, isStrict: true });
+  const [removed] = await bench.ask(behind, [{ kind: OperationKind.Remove, key, value, merging }]);
+  await bench.run(5000);
+  t.deepEqual([removed?.code, await bench.get(writer, 'k')], [okCode, undefined]);
+});

@@ -27,6 +27,7 @@ export type BenchOptions = {
   readonly nodes?: number;
   readonly merge?: MergeKind;
   readonly cacheBytes?: number;
+  readonly readQuorum?: number;
   /** Another site writes the bucket as well. */
   readonly isShared?: boolean;
 };
@@ -45,6 +46,7 @@ export class LeaderlessBench {
     merge = 'siblings',
     cacheBytes = 1_000_000,
     isShared = false,
+    readQuorum,
   }: BenchOptions) {
     const world = new World(seed);
     this.world = world;
@@ -58,7 +60,7 @@ export class LeaderlessBench {
         nodes: ids.map((id) => ({ id, zone: 'z', weight: 1 })),
         buckets: [
           { name: 'default', id: 1 },
-          { name: 'bench', id: benchBucket, mode: 'leaderless', merge },
+          { name: 'bench', id: benchBucket, mode: 'leaderless', merge, ...(readQuorum && { readQuorum }) },
         ],
         management: usualSettings,
         raft: usualTimings,

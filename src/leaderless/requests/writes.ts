@@ -111,7 +111,9 @@ export class Writes {
     const needsQuorum = this.readsQuorumFirst(asked, context);
     const overlapping = Math.max(1, places.replicasOf(shardId).length - writeQuorum + 1);
     const needed = needsQuorum ? Math.min(readQuorum, overlapping) : readQuorum;
-    reads.look(asked.key, needsQuorum ? overlapping : readQuorum, (views) =>
+    // A strict removal must see every write that met its quorum, however small the read quorum is.
+    const isRemoval = asked.isStrict && actsOnExisting.has(asked.operation.kind);
+    reads.look(asked.key, isRemoval ? Math.max(needed, overlapping) : needed, (views) =>
       // Meanwhile the copy may have gone, and another one begun.
       copies.with(shardId, (copy) => copy.do([asked.key], () => begin(copy, { views, needed }))),
     );

@@ -8,18 +8,30 @@ import { clusterScenario } from './cluster-scenario.js';
 import { benchBucket, LeaderlessBench } from './leaderless-bench.js';
 import type { SimNode } from './sim-node.js';
 
-test(
-  'a replica that waits to be rebuilt leaves no data when its shard moves away',
+type Move = { readonly shard: MapShard['id']; readonly from: string; readonly to: string };
+type Scenario = Parameters<Parameters<typeof clusterScenario>[1]>[1];
+
+/** Fills a cluster of one shard, lets the story move a replica to the free node, and checks that no data are left or lost. */
+const movedAway = (story: (s: Scenario, move: Move) => Promise<void>) =>
   clusterScenario({ founders: 4, shards: 1, management: { downAfterMs: 600_000 }, seeds: [1] }, async (t, s) => {
     await s.begin();
     await s.fill();
     await s.run(500);
     const { id: shard, replicas } = s.map.shards[0] as MapShard;
     const homes: readonly string[] = replicas.map(({ nodeId }) => nodeId);
-    const from = homes.at(-1) as string;
     const to = s.map.nodes.find(({ id }) => !homes.includes(id))?.id as string;
-    s.cluster.network.watch = (passage) => passage.from !== from || !passage.message.payload.includes('replaceReplica');
     s.cluster.wasShardMoved = true;
+    await story(s, { shard, from: homes.at(-1) as string, to });
+    await s.rest('the shard has moved');
+    await s.run(1000);
+    t.notThrows(() => s.cluster.compareStates());
+    await s.expectFilled(t);
+  });
+
+test(
+  'a replica that waits to be rebuilt leaves no data when its shard moves away',
+  movedAway(async (s, { shard, from, to }) => {
+    s.cluster.network.watch = (passage) => passage.from !== from || !passage.message.payload.includes('replaceReplica');
     // The node misses that the shard has left, and finds it on its way back.
     s.isolate([from]);
     await s.ask({ op: 'move', shard, from, to });
@@ -29,26 +41,15 @@ test(
     s.mend();
     await s.until(() => s.logged('from before it was moved away') > 0, 20_000, 'the node gives its old replica up');
     await s.ask({ op: 'cancelMove', shard });
-    await s.rest('the shard has moved');
-    await s.run(1000);
-    t.notThrows(() => s.cluster.compareStates());
-    await s.expectFilled(t);
   }),
 );
 
 test(
   'a node that dies while it removes a replica finishes that at its next start',
-  clusterScenario({ founders: 4, shards: 1, management: { downAfterMs: 600_000 }, seeds: [1] }, async (t, s) => {
-    await s.begin();
-    await s.fill();
-    await s.run(500);
-    const { id: shard, replicas } = s.map.shards[0] as MapShard;
-    const homes: readonly string[] = replicas.map(({ nodeId }) => nodeId);
-    const node = s.node(homes.at(-1) as string);
-    const to = s.map.nodes.find(({ id }) => !homes.includes(id))?.id as string;
-    const position = systemKey(shard, SystemKind.Position);
-    s.cluster.wasShardMoved = true;
-    s.order({ op: 'move', shard, from: node.id, to });
+  movedAway(async (s, move) => {
+    const node = s.node(move.from);
+    const position = systemKey(move.shard, SystemKind.Position);
+    s.order({ op: 'move', ...move });
     // The position goes before the data.
     await s.world.runUntil(
       s.world.nowMs + 20_000,
@@ -56,10 +57,6 @@ test(
     );
     node.crash(false);
     node.start();
-    await s.rest('the shard has moved');
-    await s.run(1000);
-    t.notThrows(() => s.cluster.compareStates());
-    await s.expectFilled(t);
   }),
 );
 

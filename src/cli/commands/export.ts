@@ -18,12 +18,18 @@ import { type Arguments, type Command, flag, optionalText } from '../frame/comma
 import type { Context } from '../frame/context.js';
 import { mergeKindOf } from '../parts/merge-kind.js';
 import { prefixOf, withPrefix } from '../parts/prefix.js';
+import { exportAdvice, withAdvice } from '../parts/without-majority.js';
 
 const piped = ({ io }: Context): Output => ({
   write: (text) => write(io.out, text),
   finish: async () => {},
   abandon: async () => {},
 });
+
+const replicaAdvice = 'an export at level one needs one running replica of every shard';
+/** A follower applies only the entries that it knows to be committed. */
+const levelOneWarning =
+  'read at level one: the newest acknowledged writes may be missing, and a transaction may be there in part\n';
 
 /** Bytes gathered before they are written. */
 const writeBytes = 64 * 1024;
@@ -57,7 +63,9 @@ async function runExport(context: Context, args: Arguments): Promise<number> {
   const prefix = prefixOf(context, args);
   const client = await context.connect();
   const { timeoutMs, stallTimeoutMs } = context;
-  const scan = { timeoutMs, stallTimeoutMs, withExpiry: true, ...prefix };
+  const isLevelOne = context.args.consistency === 'one';
+  const level = isLevelOne ? ({ consistency: 'one' } as const) : {};
+  const scan = { timeoutMs, stallTimeoutMs, withExpiry: true, ...prefix, ...level };
   const format = (optionalText(args, 'format') as ExportFormat | undefined) ?? namedFormat(path) ?? 'ndjson';
   let formulas = 0;
   const options = {
@@ -91,9 +99,10 @@ async function runExport(context: Context, args: Arguments): Promise<number> {
   } catch (error) {
     await output.abandon();
     if (path !== undefined && path !== '-') context.io.err.write(`nothing was exported: ${path} is as it was\n`);
-    throw error;
+    throw withAdvice(error, isLevelOne ? replicaAdvice : exportAdvice);
   }
   context.io.err.write(`exported ${counted(count, 'key')}\n`);
+  if (isLevelOne) context.io.err.write(levelOneWarning);
   if (leased > 0) context.io.err.write(`left out ${counted(leased, 'key')} on a lease; a backup keeps leases\n`);
   if (args.format === undefined && path !== undefined && hasForeignEnding(path)) {
     context.io.err.write(`${path} holds NDJSON, whatever its name says; --format takes ${exportFormats.join(', ')}\n`);
@@ -117,6 +126,7 @@ export const exportCommand: Command = {
       .option('bare', { type: 'boolean', describe: 'In CSV and TSV, do not encode text that a spreadsheet would run' })
       .example('$0 export -b cities cities.csv', 'import reads it back')
       .example('$0 export -b cities iceland.csv IS/', 'the keys that begin with IS/')
+      .example('$0 export --consistency one saved.ndjson', 'without a majority: what the remaining replicas have')
       .example('$0 export - | gzip > backup.ndjson.gz', 'or to a file of that name at once'),
   run: runExport,
 };

@@ -5,6 +5,7 @@ import { exitCodes, json, startGauge, write } from '../../../terminal/index.js';
 import { counted, formatBytes, formatSize, parseByteRate } from '../../../text/index.js';
 import { type Command, flag, optionalText, text } from '../../frame/command.js';
 import { backupFields, storageIn, withDirectory } from '../../parts/backup-options.js';
+import { exportAdvice, withAdvice } from '../../parts/without-majority.js';
 
 /** What is done by then needs no progress. */
 const shortMs = 2000;
@@ -58,7 +59,7 @@ export const create: Command = {
       return exitCodes.ok;
     } catch (error) {
       gauge.stop();
-      if (!signal.aborted) throw error;
+      if (!signal.aborted) throw withAdvice(error, exportAdvice);
       io.err.write('not finished: the same command goes on with it within 5 minutes\n');
       return exitCodes.interrupted;
     }

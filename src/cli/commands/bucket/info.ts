@@ -1,4 +1,5 @@
 /** kvctl bucket info: the settings of one bucket, how far its indexes are built, and whether its replicas hold the same. */
+import { RingraftError } from '../../../base/index.js';
 import {
   askComparisons,
   type BucketReplicas,
@@ -9,13 +10,13 @@ import {
   type UsedOfBucket,
   usedOfBucket,
 } from '../../../health/index.js';
-import { askBucket, askMap } from '../../../management/index.js';
 import { exitCodes } from '../../../terminal/index.js';
-import type { MapBucket } from '../../../wire/index.js';
+import { type ClusterMap, liveBucket, type MapBucket } from '../../../wire/index.js';
 import { type Command, text } from '../../frame/command.js';
 import type { Context } from '../../frame/context.js';
 import { nameArgument } from '../../parts/bucket-settings.js';
 import { show } from '../../parts/buckets.js';
+import { readableMap } from '../../parts/without-majority.js';
 
 type Found = {
   readonly replicas: BucketReplicas;
@@ -23,10 +24,9 @@ type Found = {
   readonly used: UsedOfBucket | undefined;
 };
 
-async function lookAt(context: Context, bucket: MapBucket): Promise<Found> {
+async function lookAt(context: Context, map: ClusterMap, bucket: MapBucket): Promise<Found> {
   const { timeoutMs } = context;
   const client = await context.connect();
-  const map = await askMap(client, timeoutMs);
   const isBounded = bucket.maxBytes !== undefined;
   const [{ led, leaderless }, nodes] = await Promise.all([
     askComparisons(client, map, timeoutMs),
@@ -51,9 +51,14 @@ export const info: Command = {
   builder: (parser) => nameArgument(parser).example('$0 bucket info sessions', 'its id, time to live, limits'),
   async run(context, args) {
     const client = await context.connect();
-    const { bucket, epoch } = await askBucket(client, context.cluster, text(args, 'name'), context.timeoutMs);
-    const { replicas, indexes, used } = await lookAt(context, bucket);
-    await show(context, bucket, epoch, replicas, indexes, used);
+    const name = text(args, 'name');
+    const map = await readableMap(context, client);
+    const bucket = liveBucket(map.buckets, name);
+    if (bucket === undefined) {
+      throw new RingraftError('NOT_FOUND', `cluster ${context.cluster} has no bucket ${JSON.stringify(name)}`);
+    }
+    const { replicas, indexes, used } = await lookAt(context, map, bucket);
+    await show(context, bucket, map.epoch, replicas, indexes, used);
     return exitCodes.ok;
   },
 };

@@ -1,0 +1,40 @@
+/** What read-only commands do and say when shards have no majority. */
+import { isRingraftError, RingraftError } from '../../base/index.js';
+import type { RingraftClient } from '../../client/index.js';
+import { askMap } from '../../management/index.js';
+import { type ClusterMap, withWholeBuckets } from '../../wire/index.js';
+import type { Context } from '../frame/context.js';
+
+/** The errors with which a read ends when no leader, or no replica, responds. */
+export const isUnanswered = (error: unknown): error is RingraftError =>
+  isRingraftError(error, 'NO_LEADER') || isRingraftError(error, 'TIMEOUT');
+
+/** The same error with advice after its message, if it may come from a lost majority. */
+export function withAdvice(error: unknown, advice: string): unknown {
+  if (!isUnanswered(error)) return error;
+  const { code, message, happened, fields } = error;
+  return new RingraftError(code, `${message}; ${advice}`, { happened, fields, cause: error });
+}
+
+export const exportAdvice =
+  'if a majority is lost, `kvctl export --consistency one` saves what the remaining replicas have of a bucket';
+
+/** The manager's map. Without a manager, or at level one, a node's copy, with a warning on standard error. */
+export async function readableMap(context: Context, client: RingraftClient): Promise<ClusterMap> {
+  const { args, io, timeoutMs, cluster } = context;
+  if (args.consistency !== 'one') {
+    try {
+      return withWholeBuckets(await askMap(client, timeoutMs));
+    } catch (error) {
+      if (!isUnanswered(error)) throw error;
+    }
+  }
+  const { map } = await client.map(timeoutMs);
+  // A map of epoch 0 comes from the node's configuration and lacks the buckets that were created since.
+  if (map.epoch === 0) {
+    throw new RingraftError('NO_LEADER', `the node that responded has no map from a manager of cluster ${cluster} yet`);
+  }
+  const reason = args.consistency === 'one' ? '' : 'no manager responds, so this is ';
+  io.err.write(`kvctl: possibly stale: ${reason}a node's copy of the cluster map\n`);
+  return withWholeBuckets(map);
+}

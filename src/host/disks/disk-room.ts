@@ -29,7 +29,8 @@ export type DiskRoomParts = {
 };
 
 const mebibyte = 1024 * 1024;
-const maxBallastBytes = 16 * mebibyte;
+/** More than `maxEngineBytes`: releasing the file must let the engine apply deletes on a disk with no other free space. */
+const maxBallastBytes = 32 * mebibyte;
 /** What a write of the engine can take: a full table in memory becomes a file, and a log is begun. Less on a small file system. */
 const maxEngineBytes = 24 * mebibyte;
 /** Faster than a disk is filled, as a rule: how soon to look again follows from what is left. */
@@ -113,7 +114,7 @@ export class DiskRoom {
     const bytes = Math.min(maxBallastBytes, Math.floor(this.reserveBytes / 2));
     const { heldBytes } = ballast;
     try {
-      if (heldBytes > 0 && this.freeBytes < bytes) {
+      if (heldBytes > 0 && this.freeBytes < Math.min(bytes, maxEngineBytes)) {
         await ballast.giveBack();
         this.freeBytes += heldBytes;
         logger.warn(

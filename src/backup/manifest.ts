@@ -8,6 +8,8 @@ import type { KeptSettings } from './settings.js';
 /** Of what builds on other backups. One that has everything itself is of the first, as it always was. */
 export const formatVersion = 2;
 export const fullFormatVersion = 1;
+/** Of a backup that is not of one moment, so that older releases refuse it. */
+export const levelOneFormatVersion = 3;
 
 /**
  * `keys` of buckets with leaders, `leases` with the keys that hang on them, `merging`: keys of leaderless buckets. `gone`: keys of which
@@ -55,6 +57,10 @@ export type Manifest = {
   readonly fullBecause?: string;
   /** They did not answer while leaderless buckets were read: what they alone had is not here. Absent: all did. */
   readonly silentNodes?: readonly string[];
+  /** It was read at level one and is not of one moment. */
+  readonly consistency?: 'one';
+  /** Keys on a lease that a backup at level one does not have. */
+  readonly leasedLeftOut?: number;
   readonly files: readonly BackupFile[];
 };
 
@@ -93,7 +99,7 @@ export function manifestIn(bytes: Buffer, name: string): Manifest {
   if (manifest.format !== 'ringraft-backup' || !Array.isArray(manifest.files) || !Array.isArray(manifest.buckets)) {
     throw new RingraftError('CORRUPT', `${name} is not that of a backup`);
   }
-  if ((manifest.version ?? 0) > formatVersion) {
+  if ((manifest.version ?? 0) > (manifest.consistency === 'one' ? levelOneFormatVersion : formatVersion)) {
     const message = `backup ${idOf(name)} has format ${manifest.version}, this kvctl reads ${formatVersion}: take a newer one`;
     throw new RingraftError('CONFIG', message);
   }

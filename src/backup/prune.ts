@@ -48,12 +48,14 @@ export function chooseOld(
   const kept = new Set(
     clusters.flatMap((name) => [
       ...keptOf(
-        whole.filter(({ cluster }) => cluster === name),
+        whole.filter(({ cluster, consistency }) => cluster === name && consistency === undefined),
         keeping,
       ),
     ]),
   );
   for (const id of needed) kept.add(id);
+  // A backup at level one replaces no other, and may be the last copy of its keys.
+  for (const { id, consistency } of whole) if (consistency === 'one') kept.add(id);
   const chosen = new Set(kept);
   const last = known.at(-1);
   for (const { id, bases = [] } of whole) if (kept.has(id)) for (const base of bases) kept.add(base);

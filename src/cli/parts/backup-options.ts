@@ -59,6 +59,7 @@ export const backupFields = (manifest: Manifest): object => ({
   files: manifest.files.length,
   bytes: bytesIn(manifest),
   isFull: manifest.bases === undefined,
+  ...(manifest.consistency === undefined ? {} : { consistency: manifest.consistency }),
   ...(manifest.bases === undefined ? {} : { base: manifest.bases[0] }),
   ...(manifest.fullBecause === undefined ? {} : { fullBecause: manifest.fullBecause }),
 });

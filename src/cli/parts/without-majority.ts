@@ -16,6 +16,9 @@ export function withAdvice(error: unknown, advice: string): unknown {
   return new RingraftError(code, `${message}; ${advice}`, { happened, fields, cause: error });
 }
 
+export const backupAdvice =
+  'if a majority is lost, `kvctl backup create --consistency one NEW-DIRECTORY` saves what the remaining replicas have';
+
 export const exportAdvice =
   'if a majority is lost, `kvctl export --consistency one` saves what the remaining replicas have of a bucket';
 

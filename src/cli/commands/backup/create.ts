@@ -5,7 +5,8 @@ import { exitCodes, json, startGauge, write } from '../../../terminal/index.js';
 import { counted, formatBytes, formatSize, parseByteRate } from '../../../text/index.js';
 import { type Command, flag, optionalText, text } from '../../frame/command.js';
 import { backupFields, storageIn, withDirectory } from '../../parts/backup-options.js';
-import { exportAdvice, withAdvice } from '../../parts/without-majority.js';
+import { createAtLevelOne } from '../../parts/level-one-backup.js';
+import { backupAdvice, withAdvice } from '../../parts/without-majority.js';
 
 /** What is done by then needs no progress. */
 const shortMs = 2000;
@@ -28,10 +29,13 @@ export const create: Command = {
       .option('rate', { type: 'string', requiresArg: true, describe: 'Fetch at most so much a second, such as 5MB' })
       .example('$0 backup create /backups', 'what has changed since the last one there, or everything')
       .example('$0 backup create /backups -o json', 'for scripts: its id, and how much it is'),
+  // A variable that is set for reads must not weaken a backup.
+  typedOnly: ['consistency'],
   async run(context, args) {
     const { io, clock, signal, cluster } = context;
     const maxBytesPerSecond = rateIn(optionalText(args, 'rate'));
     context.warnOfBucketOption();
+    if (context.args.consistency === 'one') return createAtLevelOne(context, args, maxBytesPerSecond);
     const client = await context.connect();
     const gauge = startGauge(io, 'backup', 'shards');
     const shownFromMs = clock.nowMs() + shortMs;
@@ -59,7 +63,7 @@ export const create: Command = {
       return exitCodes.ok;
     } catch (error) {
       gauge.stop();
-      if (!signal.aborted) throw withAdvice(error, exportAdvice);
+      if (!signal.aborted) throw withAdvice(error, backupAdvice);
       io.err.write('not finished: the same command goes on with it within 5 minutes\n');
       return exitCodes.interrupted;
     }

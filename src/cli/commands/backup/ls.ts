@@ -4,6 +4,7 @@ import { colorsFor, exitCodes, json, table, write } from '../../../terminal/inde
 import { formatBytes, formatCount, formatTime } from '../../../text/index.js';
 import type { Command } from '../../frame/command.js';
 import { backupFields, storageIn, withDirectory } from '../../parts/backup-options.js';
+import { warnOfLevelOne } from '../../parts/level-one-backup.js';
 
 const columns = [
   { name: 'ID' },
@@ -40,6 +41,7 @@ export const ls: Command = {
       points.set(point.backup, on);
       on.push(point);
     }
+    for (const { manifest } of known) warnOfLevelOne(io, manifest);
     const gaps = gapsIn(names);
     if (output === 'json') {
       const backups = known.map(({ id, manifest }) =>

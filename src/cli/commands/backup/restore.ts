@@ -8,6 +8,7 @@ import { type Arguments, type Command, flag, optionalText } from '../../frame/co
 import type { Context } from '../../frame/context.js';
 import { fileProgress, storageIn, withId } from '../../parts/backup-options.js';
 import { settingsLine } from '../../parts/cluster-settings.js';
+import { warnOfLevelOne } from '../../parts/level-one-backup.js';
 
 const leftOutWords = (count: number | undefined): string =>
   count === undefined ? '' : `; left out ${counted(count, 'key')} on a lease`;
@@ -81,6 +82,7 @@ export const restore: Command = {
     if (id !== undefined && at !== undefined) throw new RingraftError('BAD_REQUEST', 'give --id or --at');
     const chain = await findChain(store, id, at === undefined ? undefined : parseLatestTime(at, '--at'));
     const { manifest } = chain.newest;
+    warnOfLevelOne(io, manifest);
     const client = await context.connect();
     if (manifest.cluster !== context.cluster) io.err.write(`backup ${manifest.id} is of cluster ${manifest.cluster}\n`);
     const progress = fileProgress({ io }, 'restoring', chain);

@@ -5,6 +5,7 @@ import { exitCodes, json, write } from '../../../terminal/index.js';
 import { counted } from '../../../text/index.js';
 import { type Command, optionalText } from '../../frame/command.js';
 import { fileProgress, storageIn, withId } from '../../parts/backup-options.js';
+import { warnOfLevelOne } from '../../parts/level-one-backup.js';
 
 export const verify: Command = {
   command: 'verify <directory>',
@@ -16,6 +17,7 @@ export const verify: Command = {
   async run({ io, args: { output } }, args) {
     const store = storageIn({ io }, args);
     const chain = await findChain(store, optionalText(args, 'id'));
+    warnOfLevelOne(io, chain.newest.manifest);
     const progress = fileProgress({ io }, 'verifying', chain);
     const wrong: (WrongFile & { readonly id: string })[] = [];
     let files = 0;

@@ -1,4 +1,4 @@
-import { type Clock, systemClock } from '../base/index.js';
+import { type Clock, RingraftError, systemClock } from '../base/index.js';
 import { DirectoryStorage } from './directory-storage.js';
 import { isS3Url, S3Storage, s3PlaceIn } from './s3-storage.js';
 import { SealedStorage } from './sealed-storage.js';
@@ -16,8 +16,14 @@ export type StorageOptions = {
   readonly clock?: Clock;
 };
 
+/** A URL, or a mistyped one such as `s3:/bucket`. A single letter is a Windows drive. */
+const urlLike = /^(?:[a-z][a-z0-9+.-]+:\/\/|(?:s3|gs|az|file):\/)/i;
+
 /** `place`: a directory, or `s3://BUCKET/FOLDER`. */
 export function openStorage(place: string, { env, sealKey, clock = systemClock }: StorageOptions): Storage {
+  if (!isS3Url(place) && urlLike.test(place)) {
+    throw new RingraftError('CONFIG', `${place} is not supported: give a directory or s3://BUCKET/FOLDER`);
+  }
   const files = isS3Url(place) ? new S3Storage(s3PlaceIn(place, env), clock) : new DirectoryStorage(place);
   return sealKey === undefined ? files : new SealedStorage(files, sealKey);
 }

@@ -15,7 +15,7 @@ export type S3RequestsParts = {
   readonly credentials: S3Credentials;
 };
 
-export type S3Answer = { readonly status: number; readonly body: Buffer };
+export type S3Answer = { readonly status: number; readonly headers: Headers; readonly body: Buffer };
 
 const maxTries = 8;
 const firstRestMs = 200;
@@ -23,19 +23,26 @@ const maxRestMs = 10_000;
 /** Of one try: 64 MiB at 1.8 Mbit/s. */
 const maxTryMs = 300_000;
 
-const isPassing = (status: number): boolean => status === 429 || status >= 500;
+const isPassing = ({ status, body }: S3Answer): boolean =>
+  status === 429 || status >= 500 || (status === 400 && elementIn(body.toString(), 'Code') === 'RequestTimeout');
 
 /** What a server says of a refusal stands in `<Code>` and `<Message>`. */
 export const elementIn = (xml: string, name: string): string | undefined =>
   new RegExp(`<${name}>([^<]*)</${name}>`).exec(xml)?.[1];
 
 /** Of an answer that is none of those that the caller knows. */
-export function refusalIn({ status, body }: S3Answer, what: string): RingraftError {
+export function refusalIn({ status, headers, body }: S3Answer, what: string): RingraftError {
   const xml = body.toString();
   const [code, message] = ['Code', 'Message'].map((name) => elementIn(xml, name));
   const said = [code, message].filter((one) => one !== undefined).join(': ') || `status ${status}`;
+  const region = elementIn(xml, 'Region') ?? headers.get('x-amz-bucket-region');
+  const isMisdirected = status === 301 || status === 307 || code === 'AuthorizationHeaderMalformed';
+  const hint = region && isMisdirected ? ` (the bucket is in ${region}: set AWS_REGION=${region})` : '';
   const isDenied = status === 401 || status === 403;
-  return new RingraftError(isDenied ? 'DENIED' : status === 404 ? 'NOT_FOUND' : 'UNREACHABLE', `${what}: ${said}`);
+  return new RingraftError(
+    isDenied ? 'DENIED' : status === 404 ? 'NOT_FOUND' : 'UNREACHABLE',
+    `${what}: ${said}${hint}`,
+  );
 }
 
 export class S3Requests {
@@ -48,7 +55,7 @@ export class S3Requests {
       const isLast = tries === maxTries;
       try {
         const answer = await this.askOnce(method, url, body);
-        if (isLast || !isPassing(answer.status)) return answer;
+        if (isLast || !isPassing(answer)) return answer;
       } catch (error) {
         if (isLast)
           throw new RingraftError('UNREACHABLE', `${new URL(url).origin}: ${reasonOf(error)}`, { cause: error });
@@ -83,7 +90,7 @@ export class S3Requests {
       redirect: 'manual',
       ...(body !== undefined && { body: new Uint8Array(body.buffer, body.byteOffset, body.length) }),
     });
-    return { status: answer.status, body: Buffer.from(await answer.arrayBuffer()) };
+    return { status: answer.status, headers: answer.headers, body: Buffer.from(await answer.arrayBuffer()) };
   }
 }
 

@@ -57,6 +57,9 @@ const unescapedXml = (text: string): string =>
     return String.fromCodePoint(decimal === undefined ? Number.parseInt(hex, 16) : Number(decimal));
   });
 
+const notS3 = (what: string): RingraftError =>
+  new RingraftError('UNREACHABLE', `${what}: the response is not an S3 response; check AWS_ENDPOINT_URL`);
+
 export class S3Storage implements Storage {
   readonly shown: string;
   private readonly root: string;
@@ -80,6 +83,9 @@ export class S3Storage implements Storage {
   async put(name: string, bytes: Buffer): Promise<void> {
     const answer = await this.requests.ask('PUT', this.urlOf(name), bytes);
     if (answer.status !== 200) throw refusalIn(answer, `${this.shown}${name} was not written`);
+    // S3 acknowledges an upload with an ETag and no body. After any other response, the object has to be there.
+    if (answer.headers.has('etag') && answer.body.length === 0) return;
+    if (!(await this.get(name))?.equals(bytes)) throw notS3(`${this.shown}${name} was not written`);
   }
 
   async get(name: string): Promise<Buffer | undefined> {
@@ -108,6 +114,7 @@ export class S3Storage implements Storage {
       );
       if (answer.status !== 200) throw refusalIn(answer, `${this.shown} was not listed`);
       const xml = answer.body.toString();
+      if (!/<\/ListBucketResult>|<ListBucketResult[^>]*\/>/.test(xml)) throw notS3(`${this.shown} was not listed`);
       // Some servers do not know this way of writing names, and do not say that they have used it.
       const isUrl = elementIn(xml, 'EncodingType') === 'url';
       for (const [, key = ''] of xml.matchAll(/<Key>([^<]*)<\/Key>/g)) {

@@ -16,6 +16,7 @@ import type { ComparedDiskSpeed, NodeStatus, ReplicaDifference } from '../../wir
 import { type Command, flag } from '../frame/command.js';
 import type { Context } from '../frame/context.js';
 import { engineLine } from '../parts/engine-line.js';
+import { expiryWarnings } from '../parts/expiring-credentials.js';
 import { findingText, warningLines } from '../parts/findings.js';
 import { differenceText } from '../parts/replica-differences.js';
 
@@ -211,7 +212,10 @@ export const status: Command = {
     const { out, env } = context.io;
     const found = await look(context);
     const isJson = context.args.output === 'json';
-    await write(out, isJson ? json(found) : drawn(found, flag(args, 'shards'), colorsFor(out, env)));
+    const colors = colorsFor(out, env);
+    const expiring = expiryWarnings(context.targetConfig?.nats, context.clock.wallMs());
+    if (isJson) await write(out, json(expiring.length === 0 ? found : { ...found, expiryWarnings: expiring }));
+    else await write(out, drawn(found, flag(args, 'shards'), colors) + warningLines(expiring, colors));
     return found.healthy ? exitCodes.ok : exitCodes.error;
   },
 };

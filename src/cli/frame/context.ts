@@ -205,6 +205,11 @@ export class Context {
     return new RingraftError('CONFIG', `which cluster? Start one with \`kvctl up\`, or name one ${another}`);
   }
 
+  /** The configuration that kvctl connects with, if there is one. */
+  get targetConfig(): Target['config'] {
+    return this.target().config;
+  }
+
   get cluster(): string {
     return this.target().cluster;
   }

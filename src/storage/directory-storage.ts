@@ -1,10 +1,10 @@
 /** Files in a directory. A file gets its name once all of it is on the disk. */
 import { randomUUID } from 'node:crypto';
 import type { Dirent } from 'node:fs';
-import { mkdir, open, readdir, readFile, rename, rm, rmdir } from 'node:fs/promises';
+import { mkdir, open, readdir, readFile, rename, rm, rmdir, stat } from 'node:fs/promises';
 import { dirname, join } from 'node:path';
 import { isMissing, messageOf, RingraftError, syncDirectory } from '../base/index.js';
-import { assertName, isName, type Storage } from './storage.js';
+import { assertName, isName, type Sizes, type Storage } from './storage.js';
 
 const unfinished = '.part';
 
@@ -103,6 +103,19 @@ export class DirectoryStorage implements Storage {
     } catch (error) {
       throw this.failure(`${this.shown} was not listed`, error);
     }
+  }
+
+  async sizes(prefix: string): Promise<Sizes> {
+    const sizes = new Map<string, number>();
+    for (const name of await this.list(prefix)) {
+      try {
+        sizes.set(name, (await stat(this.pathOf(name))).size);
+      } catch (error) {
+        // Another process may have deleted the file since it was listed.
+        if (!isMissing(error)) throw this.failure(`${this.shown} was not listed`, error);
+      }
+    }
+    return sizes;
   }
 
   /** With its last file a directory goes, and what was never finished in it. */

@@ -7,7 +7,7 @@ import type { Storage } from './storage.js';
 export { MemoryStorage } from './memory-storage.js';
 export { isS3Url } from './s3-storage.js';
 export { isSealed, sealKeyIn } from './sealed-storage.js';
-export { maxFileBytes, type Storage } from './storage.js';
+export { maxFileBytes, type Sizes, type Storage } from './storage.js';
 
 export type StorageOptions = {
   readonly env: NodeJS.ProcessEnv;

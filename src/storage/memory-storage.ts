@@ -1,6 +1,6 @@
 /** Files that are gathered before they go anywhere. */
 import { RingraftError } from '../base/index.js';
-import type { Storage } from './storage.js';
+import type { Sizes, Storage } from './storage.js';
 
 export class MemoryStorage implements Storage {
   readonly shown = 'memory';
@@ -22,6 +22,10 @@ export class MemoryStorage implements Storage {
 
   async list(prefix: string): Promise<readonly string[]> {
     return [...this.files.keys()].filter((name) => name.startsWith(prefix)).sort();
+  }
+
+  async sizes(prefix: string): Promise<Sizes> {
+    return new Map((await this.list(prefix)).map((name) => [name, this.files.get(name)?.length]));
   }
 
   async delete(name: string): Promise<void> {

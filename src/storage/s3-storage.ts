@@ -1,7 +1,7 @@
 /** Files as objects in a bucket of a server that speaks S3, under a prefix. */
 import { type Clock, RingraftError } from '../base/index.js';
 import { elementIn, refusalIn, type S3Credentials, S3Requests } from './s3-requests.js';
-import { assertName, isName, type Storage } from './storage.js';
+import { assertName, isName, type Sizes, type Storage } from './storage.js';
 
 export type S3Place = {
   readonly bucket: string;
@@ -103,7 +103,11 @@ export class S3Storage implements Storage {
   }
 
   async list(prefix: string): Promise<readonly string[]> {
-    const names: string[] = [];
+    return [...(await this.sizes(prefix)).keys()];
+  }
+
+  async sizes(prefix: string): Promise<Sizes> {
+    const sizes = new Map<string, number | undefined>();
     let token: string | undefined;
     do {
       const query = { 'list-type': '2', 'encoding-type': 'url', prefix: this.place.prefix + prefix };
@@ -117,13 +121,15 @@ export class S3Storage implements Storage {
       if (!/<\/ListBucketResult>|<ListBucketResult[^>]*\/>/.test(xml)) throw notS3(`${this.shown} was not listed`);
       // Some servers do not know this way of writing names, and do not say that they have used it.
       const isUrl = elementIn(xml, 'EncodingType') === 'url';
-      for (const [, key = ''] of xml.matchAll(/<Key>([^<]*)<\/Key>/g)) {
+      for (const [object] of xml.matchAll(/<Contents>.*?<\/Contents>/gs)) {
+        const [key = '', size] = ['Key', 'Size'].map((name) => elementIn(object, name));
         const whole = isUrl ? decodeURIComponent(key.replace(/\+/g, '%20')) : unescapedXml(key);
-        names.push(whole.slice(this.place.prefix.length));
+        sizes.set(whole.slice(this.place.prefix.length), size === undefined ? undefined : Number(size));
       }
       const next = elementIn(xml, 'IsTruncated') === 'true' ? elementIn(xml, 'NextContinuationToken') : undefined;
       token = next === undefined ? undefined : unescapedXml(next);
     } while (token !== undefined);
-    return names.filter(isName).sort();
+    const names = [...sizes.keys()].filter(isName).sort();
+    return new Map(names.map((name) => [name, sizes.get(name)]));
   }
 }

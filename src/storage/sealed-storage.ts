@@ -6,7 +6,7 @@
  */
 import { createCipheriv, createDecipheriv, hkdfSync, randomBytes } from 'node:crypto';
 import { RingraftError } from '../base/index.js';
-import type { Storage } from './storage.js';
+import type { Sizes, Storage } from './storage.js';
 
 const magic = Buffer.from('KVS1');
 const saltBytes = 32;
@@ -69,6 +69,11 @@ export class SealedStorage implements Storage {
 
   list(prefix: string): Promise<readonly string[]> {
     return this.files.list(prefix);
+  }
+
+  async sizes(prefix: string): Promise<Sizes> {
+    const opened = (bytes: number | undefined) => bytes && Math.max(0, bytes - headBytes - tagBytes);
+    return new Map([...(await this.files.sizes(prefix))].map(([name, bytes]) => [name, opened(bytes)]));
   }
 
   delete(name: string): Promise<void> {

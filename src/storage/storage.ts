@@ -8,6 +8,9 @@ import { assert } from '../base/index.js';
 /** Whoever writes more cuts it into several: every place takes a file of this size in one request. */
 export const maxFileBytes = 64 * 1024 * 1024;
 
+/** The length in bytes of each file, in the order of the names. undefined: the server did not report it. */
+export type Sizes = ReadonlyMap<string, number | undefined>;
+
 export type Storage = {
   /** For people. */
   readonly shown: string;
@@ -17,6 +20,8 @@ export type Storage = {
   get(name: string): Promise<Buffer | undefined>;
   /** Names that begin so, in order. What lies deeper, or is called otherwise than `isName` allows, is somebody else's. */
   list(prefix: string): Promise<readonly string[]>;
+  /** The files of `list`, each with the length that `get` would return. No file is read. */
+  sizes(prefix: string): Promise<Sizes>;
   /** One that is not there is no error. */
   delete(name: string): Promise<void>;
 };

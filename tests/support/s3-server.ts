@@ -110,7 +110,8 @@ export class S3Server {
     const shown = left.slice(0, 2);
     const next = left.length > shown.length ? `<NextContinuationToken>${shown.at(-1)}</NextContinuationToken>` : '';
     const contents = shown.map(
-      (key) => `<Contents><Key>${encodeURIComponent(key).replace(/%20/g, '+')}</Key></Contents>`,
+      (key) =>
+        `<Contents><Key>${encodeURIComponent(key).replace(/%20/g, '+')}</Key><Size>${this.objects.get(`backups/${key}`)?.length}</Size></Contents>`,
     );
     return `<ListBucketResult><EncodingType>url</EncodingType><IsTruncated>${next !== ''}</IsTruncated>${next}${contents.join('')}</ListBucketResult>`;
   }

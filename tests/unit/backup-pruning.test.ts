@@ -68,6 +68,7 @@ test('a removal that is broken off leaves nothing that counts as a backup, and i
   let left = 2;
   const broken = {
     ...{ shown: files.shown, get: files.get.bind(files), list: files.list.bind(files), put: files.put.bind(files) },
+    sizes: files.sizes.bind(files),
     async delete(name: string) {
       if (left-- === 0) throw new Error('broken off');
       await files.delete(name);

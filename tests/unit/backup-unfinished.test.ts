@@ -29,6 +29,7 @@ async function begun() {
     put: async (name, bytes) => void files.set(name, bytes),
     get: async (name) => files.get(name),
     list: async () => [...files.keys()],
+    sizes: async () => new Map([...files].map(([name, bytes]) => [name, bytes.length])),
     delete: async (name) => void files.delete(name),
   };
   const cut = { name: 'c', takenAtMs: 0, copies: [] };

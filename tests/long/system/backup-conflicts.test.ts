@@ -83,6 +83,7 @@ t.test('a backup that was broken off is gone on with, and is none before', async
     put: async (name, bytes) => void files.set(name, bytes),
     get: async (name) => files.get(name),
     list: async (prefix) => [...files.keys()].filter((name) => name.startsWith(prefix)).sort(),
+    sizes: async () => new Map([...files].map(([name, bytes]) => [name, bytes.length])),
     delete: async (name) => void files.delete(name),
   };
   const take = (ending: AbortController, onProgress: (progress: BackupProgress) => void) =>

@@ -32,6 +32,10 @@ for (const place of ['directory', 'S3']) {
       t.deepEqual(await files.get('a/s-1.kvb'), Buffer.alloc(0));
       t.deepEqual(await files.list(''), names);
       t.deepEqual(await files.list('a/'), names.slice(0, 3));
+      t.deepEqual(
+        [...(await files.sizes('a/'))],
+        names.slice(0, 3).map((name, n) => [name, n === 1 ? 0 : bytes.length]),
+      );
       await files.delete('a/s-1.kvb');
       await files.delete('a/s-1.kvb');
       t.is(await files.get('a/s-1.kvb'), undefined);

@@ -2,8 +2,16 @@ export { Archive, type ArchivedPoint } from './archive.js';
 export { type Chain, openChain } from './chain.js';
 export { type BackupProgress, createBackup } from './create.js';
 export { type Gap, gapsIn } from './gaps.js';
-export { createLevelOneBackup } from './level-one.js';
-export { bytesIn, findBackup, type KnownBackup, keysIn, listBackups, type Manifest } from './manifest.js';
+export { createLevelOneBackup, hasOrdinaryBackups } from './level-one.js';
+export {
+  bytesIn,
+  findBackup,
+  type KnownBackup,
+  keysIn,
+  listBackups,
+  type Manifest,
+  type MissingRange,
+} from './manifest.js';
 export { findChain, findMoment } from './moments.js';
 export { type Point, pointsIn } from './points.js';
 export { type Keeping, pruneBackups } from './prune.js';

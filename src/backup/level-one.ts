@@ -4,9 +4,10 @@
  * Invariants:
  * 1. The manifest is marked, and has a format version that older releases refuse.
  * 2. The manifest has no `cut`, so no other backup builds on it.
- * 3. A shard without a running replica fails the backup.
+ * 3. The manifest names every range that was not read.
  */
 import { RingraftError } from '../base/index.js';
+import type { ScanItem } from '../client/index.js';
 import { type ShownBucket, shownBucket } from '../management/index.js';
 import type { ClusterMap } from '../wire/index.js';
 import { type CreateParts, newId } from './create.js';
@@ -18,12 +19,25 @@ import {
   levelOneFormatVersion,
   listBackups,
   type Manifest,
+  type MissingRange,
   manifestOf,
 } from './manifest.js';
 import { keptSettings } from './settings.js';
 import { removeBackup } from './unfinished.js';
 
+/** The replicas that still run. */
+export type SurvivingReplicas = {
+  readonly map: ClusterMap;
+  /** The nodes that respond. */
+  readonly nodes: readonly string[];
+  /** Grows with `check` and `scan`, unless they throw for a range without a replica. */
+  readonly missing: readonly MissingRange[];
+  check(buckets: readonly ShownBucket[]): void;
+  scan(bucket: ShownBucket): AsyncIterable<ScanItem>;
+};
+
 export type LevelOneParts = Pick<CreateParts, 'client' | 'clock' | 'signal' | 'store' | 'cluster'> & {
+  readonly survivors: SurvivingReplicas;
   /** Called with the size of each piece, and may delay the next one. */
   readonly pace?: ((bytes: number) => Promise<unknown>) | undefined;
 };
@@ -32,12 +46,11 @@ type Piece = { readonly lines: Buffer; readonly records: number };
 type Findings = { revision: number; leasedLeftOut: number; readonly silentNodes: Set<string> };
 
 const pieceLength = 256 * 1024;
-const stallTimeoutMs = 30_000;
 
-async function* ledPieces({ client }: LevelOneParts, bucket: ShownBucket, found: Findings): AsyncGenerator<Piece> {
+async function* ledPieces({ survivors }: LevelOneParts, bucket: ShownBucket, found: Findings): AsyncGenerator<Piece> {
   let text = '';
   let records = 0;
-  for await (const item of client.scan(bucket.name, { consistency: 'one', withExpiry: true, stallTimeoutMs })) {
+  for await (const item of survivors.scan(bucket)) {
     const { key, value, revision, expiresAtMs, lease } = item;
     found.revision = Math.max(found.revision, revision);
     // A scan does not give the TTL of a lease, and the key must not become permanent.
@@ -56,13 +69,8 @@ async function* ledPieces({ client }: LevelOneParts, bucket: ShownBucket, found:
   yield { lines: Buffer.from(text), records };
 }
 
-async function* leaderlessPieces(
-  parts: LevelOneParts,
-  bucket: ShownBucket,
-  found: Findings,
-  nodes: readonly string[],
-): AsyncGenerator<Piece> {
-  const stream = leaderlessStream(parts, nodes, bucket, (silent) => {
+async function* leaderlessPieces(parts: LevelOneParts, bucket: ShownBucket, found: Findings): AsyncGenerator<Piece> {
+  const stream = leaderlessStream(parts, parts.survivors.nodes, bucket, (silent) => {
     for (const node of silent) found.silentNodes.add(node);
   });
   let after: string | undefined;
@@ -77,14 +85,13 @@ async function copyBuckets(
   parts: LevelOneParts,
   { id, buckets }: Pick<Manifest, 'id' | 'buckets'>,
   found: Findings,
-  nodes: readonly string[],
 ): Promise<readonly BackupFile[]> {
   const files: (BackupFile | undefined)[] = [];
   let count = 0;
   for (const bucket of buckets) {
     const holds = bucket.mode === 'leaderless' ? 'merging' : 'keys';
     const writer = new FileWriter(parts.store, id, holds, () => `${holds}-${++count}.ndjson.gz`);
-    const pieces = holds === 'keys' ? ledPieces(parts, bucket, found) : leaderlessPieces(parts, bucket, found, nodes);
+    const pieces = holds === 'keys' ? ledPieces(parts, bucket, found) : leaderlessPieces(parts, bucket, found);
     for await (const { lines, records } of pieces) {
       if (parts.signal.aborted) throw new RingraftError('CLOSED', 'interrupted');
       files.push(await writer.add(lines, records));
@@ -95,27 +102,36 @@ async function copyBuckets(
   return files.flatMap((file) => file ?? []);
 }
 
-/** `nodes`: the nodes that respond. */
-export async function createLevelOneBackup(
-  parts: LevelOneParts,
-  map: ClusterMap,
-  nodes: readonly string[],
-): Promise<Manifest> {
-  const { store, clock, cluster } = parts;
-  // As the newest backup there, it would be restored by default, and older releases could not list the directory.
-  if ((await listBackups(store)).some(({ manifest }) => manifest?.consistency !== 'one')) {
-    throw new RingraftError('CONFLICT', 'a backup at level one does not go beside other backups: give a new directory');
-  }
+/** Shards that were read at different moments may both have a unique value. A restore reports that of an index in this state, and goes on. */
+function withUncheckedIndexes(bucket: ShownBucket): ShownBucket {
+  const indexes = bucket.indexes?.map((index) => (index.unique ? { ...index, unique: false } : index));
+  return indexes === undefined ? bucket : { ...bucket, indexes };
+}
+
+/** Beside them a backup at level one would be restored by default, and older releases could not list the directory. */
+export async function hasOrdinaryBackups(store: LevelOneParts['store']): Promise<boolean> {
+  const names = await store.list('');
+  const known = await listBackups(store, names);
+  return known.some(({ id, manifest }) => names.includes(manifestOf(id)) && manifest?.consistency !== 'one');
+}
+
+export async function createLevelOneBackup(parts: LevelOneParts): Promise<Manifest> {
+  const { store, clock, cluster, survivors } = parts;
+  const { map } = survivors;
+  const buckets = map.buckets
+    .filter(({ isRemoved }) => !isRemoved)
+    .map((one) => withUncheckedIndexes(shownBucket(one)));
+  survivors.check(buckets);
   const takenAtMs = clock.wallMs();
   const id = await newId(parts, takenAtMs);
-  const buckets = map.buckets.filter(({ isRemoved }) => !isRemoved).map(shownBucket);
   const found: Findings = { revision: 0, leasedLeftOut: 0, silentNodes: new Set() };
   try {
-    const files = await copyBuckets(parts, { id, buckets }, found, nodes);
+    const files = await copyBuckets(parts, { id, buckets }, found);
     const manifest: Manifest = {
       ...{ format: 'ringraft-backup', version: levelOneFormatVersion, consistency: 'one' },
       ...{ id, cluster, takenAtMs, shards: map.shards.length, revision: found.revision + 1 },
       ...{ buckets, settings: keptSettings(map.settings), files },
+      ...(survivors.missing.length > 0 && { missing: survivors.missing }),
       ...(found.leasedLeftOut > 0 && { leasedLeftOut: found.leasedLeftOut }),
       ...(found.silentNodes.size > 0 && { silentNodes: [...found.silentNodes].sort() }),
     };

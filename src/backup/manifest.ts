@@ -33,6 +33,17 @@ export type Whole = {
   readonly buckets: readonly number[];
 };
 
+/** A range of the ring of which no replica could be read. */
+export type MissingRange = {
+  readonly shard: number;
+  readonly arcStart: number;
+  readonly arcEnd: number;
+  /** Where its replicas were. */
+  readonly nodes: readonly string[];
+  /** Only leaderless buckets lack all of it: they keep the range that the shard had before it was split. */
+  readonly isLeaderless?: boolean;
+};
+
 export type Manifest = {
   readonly format: 'ringraft-backup';
   readonly version: number;
@@ -61,6 +72,8 @@ export type Manifest = {
   readonly consistency?: 'one';
   /** Keys on a lease that a backup at level one does not have. */
   readonly leasedLeftOut?: number;
+  /** What a backup at level one lacks, in the order of the ring. Absent: every range was read. */
+  readonly missing?: readonly MissingRange[];
   readonly files: readonly BackupFile[];
 };
 

@@ -110,7 +110,7 @@ const withCompletion = (parser: Argv, { argv, commands }: Line, ask: (names: Wan
   );
 
 const exitCodesText =
-  'Every option can be given as KVCTL_<OPTION>. Exit codes: 0 ok, 1 error, 2 usage, 3 not found,\n4 conflict, 5 no leader or quorum, 6 time-out (outcome unknown), 7 not permitted.';
+  'Every option can be given as KVCTL_<OPTION>. Exit codes: 0 ok, 1 error, 2 usage, 3 not found,\n4 conflict, 5 no leader or quorum, 6 time-out (outcome unknown), 7 not permitted, 8 saved in part.';
 
 /** Runs one command line; resolves with the exit code. Never throws for what a user can do wrong. */
 export async function run(given: readonly string[], streams: Io, dependencies: Dependencies): Promise<number> {

@@ -1,18 +1,18 @@
 /** Scans of a bucket in key order, over all shards that may have something of it. */
-import { type Clock, checkedOptions, type Random } from '../base/index.js';
+import { type Clock, checkedOptions, isNodeId, type NodeId, type Random, RingraftError } from '../base/index.js';
 import { ringHash } from '../ring/index.js';
 import { ConsistencyLevel, type IndexQuery, type MapBucket, type ScanPair } from '../wire/index.js';
 import { type BucketNames, isGone } from './bucket-names.js';
 import type { Inbox } from './inbox.js';
 import { notOrdered } from './merging.js';
-import { scanOptions } from './options-taken.js';
+import { replicaScanOptions, scanOptions } from './options-taken.js';
 import { addExpiries } from './page-expiries.js';
 import type { Presence } from './presence.js';
 import type { RoutingTable } from './routing-table.js';
 import { mergedScan, toScanItem } from './scan.js';
 import { oneOfSamePlace, type ScanBounds, scanBounds, scanLimit } from './scan-bounds.js';
 import { ScanProgress } from './scan-progress.js';
-import type { RingraftClient, ScanItem, ScanOptions } from './types.js';
+import type { RingRange, RingraftClient, ScanItem, ScanOptions } from './types.js';
 
 const pageItems = 5000;
 const pageBytes = 256 * 1024;
@@ -31,6 +31,9 @@ export type BucketScansParts = {
   readonly onMapDoubted: () => void;
   readonly batch: RingraftClient['batch'];
 };
+
+/** The replicas of one node that begin within these ranges. */
+type Replicas = { readonly nodeId: NodeId; readonly ranges: readonly RingRange[] };
 
 const lacksLevel = ({ merging }: MapBucket, { consistency }: ScanOptions): boolean =>
   merging !== undefined && consistency != null && consistency !== 'one';
@@ -63,6 +66,17 @@ export class BucketScans {
     }
   }
 
+  async *scanReplicas(...[bucket, nodeId, ranges, options = {}]: Parameters<RingraftClient['scanReplicas']>) {
+    checkedOptions(options, replicaScanOptions);
+    if (!isNodeId(nodeId)) throw new RingraftError('BAD_REQUEST', `not a node id: ${JSON.stringify(nodeId)}`);
+    this.parts.checkOpen();
+    const bounds = scanBounds(options);
+    const found = await this.parts.buckets.find(bucket);
+    if (bounds === undefined) return;
+    const atLevelOne = { ...options, consistency: 'one' } as const;
+    yield* this.read(found, bounds, scanLimit(options), atLevelOne, toScanItem, undefined, { nodeId, ranges });
+  }
+
   async count(bucket: string, options: Omit<ScanOptions, 'keysOnly'>): Promise<number> {
     const asked = checkedOptions(options, scanOptions);
     let keys = 0;
@@ -78,6 +92,7 @@ export class BucketScans {
     options: ScanOptions,
     show: (pair: ScanPair) => T,
     query?: IndexQuery,
+    replicas?: Replicas,
   ): AsyncGenerator<T> {
     const { cluster, inbox, routes, presence, clock, random, onMapDoubted, batch } = this.parts;
     const { id: bucketId, name, defaultLevel, mode, merging } = bucket;
@@ -94,13 +109,17 @@ export class BucketScans {
     const isMerging = merging !== undefined;
     const allRoutes = isMerging ? routes.mergingShards : routes.shards;
     const routeAt = (position: number) => (isMerging ? routes.mergingRouteAt(position) : routes.routeAt(position));
+    const shards = (place === undefined ? allRoutes : [routeAt(ringHash(place))]).filter(
+      ({ arcStart }) => replicas?.ranges.some((range) => arcStart >= range.arcStart && arcStart < range.arcEnd) ?? true,
+    );
     if (isOne) presence.avoidOverdue(clock.nowMs());
     return mergedScan(
       {
         cluster,
         bucketId,
         isMerging,
-        shards: place === undefined ? allRoutes : [routeAt(ringHash(place))],
+        shards,
+        node: replicas && routes.link(replicas.nodeId),
         query,
         keysOnly: options.keysOnly ?? false,
         reverse: options.reverse ?? false,

@@ -94,6 +94,7 @@ export class Client extends AdministeredClient implements RingraftClient {
   private readonly buckets: BucketNames;
   private readonly batches: Batches;
   private readonly scans: BucketScans;
+  readonly scanReplicas: RingraftClient['scanReplicas'] = (...asked) => this.scans.scanReplicas(...asked);
   readonly find: RingraftClient['find'];
   readonly findCount: RingraftClient['findCount'];
   readonly findRank: RingraftClient['findRank'];

@@ -31,5 +31,5 @@ export {
   waitingSweepIntervalMs,
 } from './retry-policy.js';
 export { toScanItem } from './scan.js';
-export { boundsAfter, type ScanBounds, scanBounds, scanLimit } from './scan-bounds.js';
+export { boundsAfter, oneOfSamePlace, type ScanBounds, scanBounds, scanLimit } from './scan-bounds.js';
 export type { TraceSource } from './trace-source.js';

@@ -162,6 +162,8 @@ export function optionsOf(description: OperationDescription): TakenOptions {
 }
 
 export const scanOptions = knownOptions(scanKinds);
+const notOfReplicas: OptionKind = refused('means nothing to a scan of given replicas, which is at level one');
+export const replicaScanOptions = knownOptions({ ...scanKinds, consistency: notOfReplicas, available: notOfReplicas });
 /** Keys that are read together are always read linearizably. */
 export const togetherOptions = knownOptions({
   ...timed,

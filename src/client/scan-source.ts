@@ -40,6 +40,8 @@ export type ScanContext = {
   readonly isMerging: boolean;
   /** All that may have something of the interval. */
   readonly shards: readonly ShardRoute[];
+  /** The only node to ask; undefined: any that has the shards. */
+  readonly node: NodeLink | undefined;
   /** undefined: keys are asked for, in their order. */
   readonly query: IndexQuery | undefined;
   readonly keysOnly: boolean;
@@ -92,7 +94,7 @@ function groupByLeaders(
   if (seeksReachable(context)) context.presence.avoidOverdue(context.clock.nowMs());
   const groups = new Map<NodeLink, ShardRoute[]>();
   for (const route of routes) {
-    const link = context.routes.choose(route, avoid, context.clock.nowMs());
+    const link = context.node ?? context.routes.choose(route, avoid, context.clock.nowMs());
     if (link === undefined) throw new RingraftError('NO_LEADER', `shard ${route.id} has no replicas`);
     const group = groups.get(link);
     if (group === undefined) groups.set(link, [route]);

@@ -23,7 +23,8 @@ export async function* mergedScan<T>(
   };
   const { routes: table, shards, clock, level } = context;
   // Where one shard has it all, its leader need not be asked by somebody else how far the answer has to be.
-  if (shards.length < table.shards.length && level !== ConsistencyLevel.One) add({ routes: shards, bounds });
+  const isForLeader = shards.length < table.shards.length && level !== ConsistencyLevel.One;
+  if (isForLeader || context.node !== undefined) add({ routes: shards, bounds });
   else for (const { link, routes } of table.cover(shards, clock.nowMs())) add({ routes, bounds, replica: link });
   let isReady = false;
   let filled = 0;

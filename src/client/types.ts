@@ -191,6 +191,9 @@ export type Settled<T> = { readonly ok: true; readonly result: T } | { readonly 
 
 export type ScanOptions = ExactOptionsOf<typeof scanning>;
 
+/** The positions `[arcStart, arcEnd)` of the ring. */
+export type RingRange = { readonly arcStart: number; readonly arcEnd: number };
+
 export type ScanItem = {
   readonly key: Buffer;
   readonly value: Buffer;
@@ -249,6 +252,13 @@ export type RingraftClient = Pick<KeyMethods, keyof KeyMethods> & {
   count(bucket: string, options?: Omit<ScanOptions, 'keysOnly'>): Promise<number>;
   /** Ordered by key bytes over all shards. */
   scan(bucket: string, options?: ScanOptions): AsyncIterable<ScanItem>;
+  /** A scan at level one of the shards in `ranges`, from this node alone. NO_LEADER or TIMEOUT if it does not serve one of them. */
+  scanReplicas(
+    bucket: string,
+    nodeId: string,
+    ranges: readonly RingRange[],
+    options?: Omit<ScanOptions, 'consistency' | 'available'>,
+  ): AsyncIterable<ScanItem>;
   /**
    * What an index finds, in its order: `{age: {gte: 18}}`. Each page is read at its own moment. NOT_FOUND: the bucket has no such index; BUSY:
    * it is being built.

@@ -242,6 +242,10 @@ export class FakeClient extends KeyMethods implements RingraftClient {
     }
   }
 
+  scanReplicas: RingraftClient['scanReplicas'] = () => {
+    throw new RangeError('a fake has no replicas');
+  };
+
   async bucketNamed(name: string): Promise<MapBucket> {
     const bucket = this.clusterMap?.map.buckets.find((one) => one.name === name);
     if (bucket === undefined) throw new RingraftError('NOT_FOUND', `no bucket ${name}`);

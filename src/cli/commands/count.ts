@@ -5,8 +5,9 @@ import { prefixOf, withPrefix } from '../parts/prefix.js';
 import { warnOfPattern } from '../parts/prefix-habits.js';
 import { availableOption, scanLevel } from '../parts/scan-level.js';
 import { boundsOf, withBounds } from '../parts/scan-range.js';
+import { advisedRead } from '../parts/without-majority.js';
 
-export const count: Command = {
+export const count: Command = advisedRead({
   command: 'count [PREFIX]',
   describe: 'Count keys: all of a bucket, or those that begin with a prefix',
   builder: (parser) =>
@@ -24,4 +25,4 @@ export const count: Command = {
     await write(context.io.out, context.args.output === 'json' ? json({ count: keys }) : `${keys}\n`);
     return exitCodes.ok;
   },
-};
+});

@@ -3,8 +3,9 @@ import { exitCodes, json, write } from '../../terminal/index.js';
 import { type Command, text } from '../frame/command.js';
 import { factFields, keyFields, readOptions, warnIfStale, withReadOptions } from '../parts/key-options.js';
 import { typedMerging } from '../parts/merging-options.js';
+import { advisedRead } from '../parts/without-majority.js';
 
-export const exists: Command = {
+export const exists: Command = advisedRead({
   command: 'exists <key>',
   describe: 'Say whether there is such a key',
   builder: (parser) =>
@@ -23,4 +24,4 @@ export const exists: Command = {
     await write(context.io.out, isJson ? json({ ...keyFields(key), found: isThere, ...facts }) : `${isThere}\n`);
     return isThere ? exitCodes.ok : exitCodes.notFound;
   },
-};
+});

@@ -1,6 +1,6 @@
 /** kvctl export: all keys of a bucket, as a file that import reads back. */
 import { RingraftError } from '../../base/index.js';
-import type { ScanItem } from '../../client/index.js';
+import type { ScanItem, ScanOptions } from '../../client/index.js';
 import { exitCodes, write } from '../../terminal/index.js';
 import { counted } from '../../text/index.js';
 import {
@@ -18,6 +18,15 @@ import { type Arguments, type Command, flag, optionalText } from '../frame/comma
 import type { Context } from '../frame/context.js';
 import { mergeKindOf } from '../parts/merge-kind.js';
 import { prefixOf, withPrefix } from '../parts/prefix.js';
+import {
+  endSalvage,
+  findSurvivors,
+  isSalvage,
+  lackWords,
+  levelOneWords,
+  partialOption,
+  typedSalvage,
+} from '../parts/salvage.js';
 import { exportAdvice, withAdvice } from '../parts/without-majority.js';
 
 const piped = ({ io }: Context): Output => ({
@@ -25,11 +34,6 @@ const piped = ({ io }: Context): Output => ({
   finish: async () => {},
   abandon: async () => {},
 });
-
-const replicaAdvice = 'an export at level one needs one running replica of every shard';
-/** A follower applies only the entries that it knows to be committed. */
-const levelOneWarning =
-  'read at level one: the newest acknowledged writes may be missing, and a transaction may be there in part\n';
 
 /** Bytes gathered before they are written. */
 const writeBytes = 64 * 1024;
@@ -58,14 +62,48 @@ async function writeRecords(
   return count;
 }
 
+/** The keys to export, and what ends the export: it reports what they may lack, and returns the exit code. */
+type Source = { readonly items: AsyncIterable<ScanItem>; readonly end: () => number };
+
+const levelOneWarning = `read at level one: ${levelOneWords}\n`;
+
+async function survivingKeys(context: Context, args: Arguments, prefix: ScanOptions): Promise<Source> {
+  const survivors = await findSurvivors(context, args);
+  const bucket = await (await context.connect()).bucketNamed(context.args.bucket);
+  survivors.check([bucket], prefix);
+  const end = (): number => {
+    const { missing } = survivors;
+    context.io.err.write(levelOneWarning);
+    if (missing.length > 0) context.io.err.write(`kvctl: the export is incomplete: ${lackWords(missing)}\n`);
+    return endSalvage(context, survivors);
+  };
+  return { items: survivors.scan(bucket, prefix), end };
+}
+
+async function currentKeys(context: Context, prefix: ScanOptions): Promise<Source> {
+  const { timeoutMs, stallTimeoutMs } = context;
+  const client = await context.connect();
+  // In a bucket of mode `available` the level falls when a shard has no leader.
+  const levels = new Set<string>();
+  const scan = {
+    timeoutMs,
+    stallTimeoutMs,
+    withExpiry: true,
+    ...prefix,
+    onLevel: (level: string) => levels.add(level),
+  };
+  const end = (): number => {
+    if (levels.size > 1) context.io.err.write(levelOneWarning);
+    return exitCodes.ok;
+  };
+  return { items: client.scan(context.args.bucket, scan), end };
+}
+
 async function runExport(context: Context, args: Arguments): Promise<number> {
   const path = optionalText(args, 'file');
   const prefix = prefixOf(context, args);
+  const isLevelOne = isSalvage(context, args);
   const client = await context.connect();
-  const { timeoutMs, stallTimeoutMs } = context;
-  const isLevelOne = context.args.consistency === 'one';
-  const level = isLevelOne ? ({ consistency: 'one' } as const) : {};
-  const scan = { timeoutMs, stallTimeoutMs, withExpiry: true, ...prefix, ...level };
   const format = (optionalText(args, 'format') as ExportFormat | undefined) ?? namedFormat(path) ?? 'ndjson';
   let formulas = 0;
   const options = {
@@ -88,21 +126,17 @@ async function runExport(context: Context, args: Arguments): Promise<number> {
     }
   }
   let count: number;
+  let source: Source;
   try {
-    count = await writeRecords(
-      withoutLeased(client.scan(context.args.bucket, scan)),
-      output,
-      options,
-      context.io.signal,
-    );
+    source = await (isLevelOne ? survivingKeys(context, args, prefix) : currentKeys(context, prefix));
+    count = await writeRecords(withoutLeased(source.items), output, options, context.io.signal);
     await output.finish();
   } catch (error) {
     await output.abandon();
     if (path !== undefined && path !== '-') context.io.err.write(`nothing was exported: ${path} is as it was\n`);
-    throw withAdvice(error, isLevelOne ? replicaAdvice : exportAdvice);
+    throw isLevelOne ? error : withAdvice(error, exportAdvice);
   }
   context.io.err.write(`exported ${counted(count, 'key')}\n`);
-  if (isLevelOne) context.io.err.write(levelOneWarning);
   if (leased > 0) context.io.err.write(`left out ${counted(leased, 'key')} on a lease; a backup keeps leases\n`);
   if (args.format === undefined && path !== undefined && hasForeignEnding(path)) {
     context.io.err.write(`${path} holds NDJSON, whatever its name says; --format takes ${exportFormats.join(', ')}\n`);
@@ -111,7 +145,7 @@ async function runExport(context: Context, args: Arguments): Promise<number> {
     const cells = `${counted(formulas, 'cell')} that a spreadsheet would run as a formula`;
     context.io.err.write(`encoded ${cells}; an import decodes them, and --bare writes them as they are\n`);
   }
-  return exitCodes.ok;
+  return source.end();
 }
 
 export const exportCommand: Command = {
@@ -124,9 +158,11 @@ export const exportCommand: Command = {
       .option('format', { choices: exportFormats, describe: 'The format, where the name does not tell' })
       .option('revisions', { type: 'boolean', describe: 'Write the revision of each key as well' })
       .option('bare', { type: 'boolean', describe: 'In CSV and TSV, do not encode text that a spreadsheet would run' })
+      .option('partial', partialOption)
       .example('$0 export -b cities cities.csv', 'import reads it back')
       .example('$0 export -b cities iceland.csv IS/', 'the keys that begin with IS/')
       .example('$0 export --consistency one saved.ndjson', 'without a majority: what the remaining replicas have')
       .example('$0 export - | gzip > backup.ndjson.gz', 'or to a file of that name at once'),
+  typedOnly: typedSalvage,
   run: runExport,
 };

@@ -10,6 +10,7 @@ import { parserRules } from '../frame/yargs.js';
 import { prefixOption } from '../parts/prefix.js';
 import { availableOption, scanLevel } from '../parts/scan-level.js';
 import { itemPrinter } from '../parts/scan-output.js';
+import { advisedRead } from '../parts/without-majority.js';
 
 /** Several conditions are of one index: it has one order. */
 function whereOf(args: Arguments): { readonly where: Where; readonly asked: Asked } {
@@ -41,7 +42,7 @@ function optionsOf(context: Context, args: Arguments): FindOptions {
   };
 }
 
-export const find: Command = {
+export const find: Command = advisedRead({
   command: 'find <conditions..>',
   describe: 'List keys and values by what an index has of them',
   builder: (parser) =>
@@ -87,7 +88,7 @@ export const find: Command = {
     if (count === 0 && context.args.output !== 'json') err.write(`nothing found${hintFor(asked)}\n`);
     return signal.aborted ? exitCodes.interrupted : exitCodes.ok;
   },
-};
+});
 
 /** Values may have the text of a number, which is another value. */
 function hintFor({ index, conditions: { eq } }: Asked): string {

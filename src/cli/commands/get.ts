@@ -11,8 +11,9 @@ import {
 } from '../parts/key-options.js';
 import { typedMerging } from '../parts/merging-options.js';
 import { writeSiblings, writeValue } from '../parts/value-output.js';
+import { advisedRead } from '../parts/without-majority.js';
 
-export const get: Command = {
+export const get: Command = advisedRead({
   command: 'get <key>',
   describe: 'Print the value of a key',
   builder: (parser) =>
@@ -35,4 +36,4 @@ export const get: Command = {
     else await writeSiblings(context, key, found, siblings);
     return exitCodes.ok;
   },
-};
+});

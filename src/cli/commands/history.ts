@@ -16,6 +16,7 @@ import {
 } from '../parts/key-options.js';
 import { typedMerging } from '../parts/merging-options.js';
 import { shownValue } from '../parts/shown.js';
+import { advisedRead } from '../parts/without-majority.js';
 
 const columns = [{ name: 'REVISION', right: true }, { name: 'WRITTEN' }, { name: 'OP' }, { name: 'VALUE' }];
 
@@ -34,7 +35,7 @@ const itemOf = ({ value, ...version }: KeptVersion): object => ({
 const lineOf = (context: Context, { revision, op, value }: KeptVersion): string =>
   `${revision}\t${op}${op === 'put' ? `\t${context.valueText(value)}` : ''}\n`;
 
-export const history: Command = {
+export const history: Command = advisedRead({
   command: 'history <key>',
   describe: 'List the versions of a value that are kept, the newest last',
   builder: (parser) =>
@@ -59,4 +60,4 @@ export const history: Command = {
     else await write(out, table(columns, versions.map(rowOf), colorsFor(out, env)));
     return exitCodes.ok;
   },
-};
+});

@@ -1,8 +1,9 @@
 /** kvctl scan: keys and values in their order. */
 import { type Command, flag } from '../frame/command.js';
 import { list, withListing } from '../parts/listing.js';
+import { advisedRead } from '../parts/without-majority.js';
 
-export const scan: Command = {
+export const scan: Command = advisedRead({
   command: ['scan [PREFIX]', 'ls'],
   describe: 'List keys and values, in the order of the keys',
   builder: (parser) =>
@@ -13,4 +14,4 @@ export const scan: Command = {
       .example('$0 scan -b cities IS/ -o raw', 'key, tab, value'),
   run: (context, args) =>
     list(context, args, { keysOnly: flag(args, 'keysOnly'), output: context.args.output ?? 'table' }),
-};
+});

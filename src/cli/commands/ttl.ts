@@ -11,8 +11,9 @@ import {
   withReadOptions,
 } from '../parts/key-options.js';
 import { typedMerging } from '../parts/merging-options.js';
+import { advisedRead } from '../parts/without-majority.js';
 
-export const ttl: Command = {
+export const ttl: Command = advisedRead({
   command: 'ttl <key>',
   describe: 'Print how long a key has to live',
   builder: (parser) =>
@@ -34,4 +35,4 @@ export const ttl: Command = {
     else await write(out, ttlMs < 0 ? 'for ever\n' : `${formatAge(ttlMs)}\n`);
     return exitCodes.ok;
   },
-};
+});

@@ -60,6 +60,7 @@ export const backupFields = (manifest: Manifest): object => ({
   bytes: bytesIn(manifest),
   isFull: manifest.bases === undefined,
   ...(manifest.consistency === undefined ? {} : { consistency: manifest.consistency }),
+  ...(manifest.missing === undefined ? {} : { missing: manifest.missing }),
   ...(manifest.bases === undefined ? {} : { base: manifest.bases[0] }),
   ...(manifest.fullBecause === undefined ? {} : { fullBecause: manifest.fullBecause }),
 });

@@ -3,7 +3,7 @@
  *
  * Invariants:
  * 1. Every shard in a page was vouched for by its leader's ReadIndex in that page's request, or, at level `one`, has a whole
- *    replica here; a shard that was not is named in `notLed` and none of its keys is in the page.
+ *    replica here, perhaps that of a shard that has yet to split; a shard that was not is named in `notLed` and none of its keys is in the page.
  * 2. No replica's state was replaced, not even in part, while the page was read.
  * 3. A shard is what it is in the client's map: one that was split since is answered for with all its halves, or not at all.
  */
@@ -138,6 +138,7 @@ export class ScanServer {
   private scanShards(request: ScanRequest, shardCount: number, answer: (page: ScanPage) => void): void {
     const { maps, groups, readIndexes } = this.parts;
     const asked = this.queries.asked(request);
+    const mayBeUnsplit = request.level === ConsistencyLevel.One && asked === undefined;
     const confirmed: Confirmed = new Map();
     const notLed = new Set<number>();
     const countHere = maps.current.shards.length;
@@ -146,13 +147,15 @@ export class ScanServer {
     const wholes = (request.shards as ShardId[]).map((shard) => ({ shard, parts: partsOf(shard) }));
     const read = (): void => {
       for (const { shard, parts } of wholes) if (notLed.has(shard)) for (const part of parts) confirmed.delete(part);
-      const isAsAsked = (): boolean => maps.current.shards.length === countHere && isUnchanged(confirmed);
+      const isHeld = (): boolean => [...confirmed].every(([id, { group }]) => this.holderOf(id as ShardId) === group);
+      const isAsAsked = (): boolean =>
+        maps.current.shards.length === countHere && isUnchanged(confirmed) && (!mayBeUnsplit || isHeld());
       this.readPage(request, asked, { confirmed, notLed: [...notLed], isAsAsked }, answer);
     };
     let waiting = wholes.reduce((sum, { parts }) => sum + parts.length, 0);
     for (const { shard, parts } of wholes) {
       for (const part of parts) {
-        const group = groups.get(part);
+        const group = mayBeUnsplit ? this.holderOf(part) : groups.get(part);
         const settle = (isConfirmed: boolean): void => {
           if (isConfirmed && group !== undefined) confirmed.set(part, { group, installations: group.installations });
           else notLed.add(shard);
@@ -166,6 +169,17 @@ export class ScanServer {
     }
   }
 
+  /** The shard's replica, or the replica that still has its keys: without a majority a split is never applied. */
+  private holderOf(shardId: ShardId): Group | undefined {
+    const { maps, groups, store } = this.parts;
+    const own = groups.get(shardId);
+    const shard = maps.shard(shardId);
+    if (own !== undefined || shard?.split === undefined) return own;
+    const whole = this.holderOf(shard.split.from);
+    if (whole === undefined || whole.raft.appliedIndex === 0) return undefined;
+    return (store.places.arcOf(whole.shardId)?.end ?? 0) >= shard.arcEnd ? whole : undefined;
+  }
+
   private scanLeaderless(request: ScanRequest, bucket: LeaderlessBucket, answer: (page: ScanPage) => void): void {
     const leaderless = this.parts.leaderless();
     if (leaderless === undefined) {
@@ -177,9 +191,9 @@ export class ScanServer {
     );
   }
 
-  private leasesIn(groups: readonly Group[], { bucketId }: ScanRequest): Pick<ScanQuery, 'holding'> {
+  private leasesIn(confirmed: Confirmed, { bucketId }: ScanRequest): Pick<ScanQuery, 'holding'> {
     const { store, maps } = this.parts;
-    const tables = new Map(groups.map(({ shardId }) => [shardId, store.leasesOf(shardId)]));
+    const tables = new Map([...confirmed].map(([shardId, { group }]) => [shardId, store.leasesOf(group.shardId)]));
     if (![...tables.values()].some(({ size }) => size > 0)) return {};
     return { holding: (key) => tables.get(maps.shardAt(ringHash(key)))?.holding(bucketId, key) };
   }
@@ -212,7 +226,7 @@ export class ScanServer {
       limit: Math.min(request.limit || maxPageKeys, maxPageKeys),
       maxBytes: request.maxBytes > 0 ? Math.min(request.maxBytes, maxBytes) : maxBytes,
       accept: isAsked,
-      share: confirmed.size / groups.size,
+      share: Math.min(1, confirmed.size / groups.size),
       nowMs: request.withOver ? neverMs : clock.wallMs(),
     };
     const readFrom = [...confirmed.values()].map(({ group }) => group);
@@ -227,7 +241,7 @@ export class ScanServer {
     if (!isWhole()) answer({ ...empty, notLed: request.shards });
     else if (asked === undefined) {
       const lt = request.lt.length === 0 ? undefined : request.lt;
-      store.scan(request.bucketId, { ...page, gte: request.gte, lt, ...this.leasesIn(readFrom, request) }, give);
+      store.scan(request.bucketId, { ...page, gte: request.gte, lt, ...this.leasesIn(confirmed, request) }, give);
     } else {
       const shardIds = readFrom.map(({ shardId }) => shardId);
       store.find(shardIds, { ...page, ...this.queries.detailsOf(request, asked) }, give);

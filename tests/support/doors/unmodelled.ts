@@ -52,6 +52,7 @@ export const optionsOutsideModel = {
   'client.restoreMany': '',
   'client.takeOverMany': '',
   'client.askForBackup': '',
+  'client.scanReplicas': 'prefix gte lt reverse keysOnly limit onLevel timeoutMs stallTimeoutMs withExpiry withOver',
   'new Kvm': 'prefix cluster',
   'kvm.open': kvBucket,
   'kvm.create': kvBucket,
@@ -118,6 +119,8 @@ async function callsOf({
     'client.restoreMany': (options) => client.restoreMany('default', [], options),
     'client.takeOverMany': (options) => client.takeOverMany('default', [], options),
     'client.askForBackup': (options) => client.askForBackup('n1', {} as never, options),
+    'client.scanReplicas': (options) =>
+      client.scanReplicas('default', 'n1', [], options)[Symbol.asyncIterator]().next(),
     'new Kvm': (options) => new Kvm(nats as never, options),
     'kvm.open': (options) => kvm.open('default', options),
     'kvm.create': (options) => kvm.create('default', options),

@@ -5,6 +5,7 @@
 import test from '#ava';
 import { isRingraftError, type NodeId } from '../../../src/base/index.js';
 import type { ScanItem, ScanOptions } from '../../../src/client/index.js';
+import { ringHash } from '../../../src/ring/index.js';
 import { type Fixture, rejection, startFixture } from '../../support/client-fixture.js';
 import { fc } from '../../support/fast-check.js';
 
@@ -304,4 +305,22 @@ test('items say when they expire, also where nodes do not tell it with the page'
   t.is(told[1], undefined);
   cluster.scansTellExpiry = false;
   t.deepEqual(await expiries({ withExpiry: true }), told);
+});
+
+test('a scan of given replicas has the keys of those shards, and asks no other node', async (t) => {
+  const { clock, bus, client } = await filled(200);
+  const { map, leaders } = await clock.until(client.map());
+  const ranges = map.shards.filter((_, at) => leaders[at] === 'n2').slice(1);
+  t.not(ranges.length, 0);
+  const asked = new Set<string>();
+  bus.subscribe('client', '_kv.test.scan.*', ({ subject }) => void asked.add(subject));
+  const items = await clock.until(collect(client.scanReplicas('default', 'n2', ranges)));
+  const isWanted = (position: number) =>
+    ranges.some(({ arcStart, arcEnd }) => position >= arcStart && position < arcEnd);
+  t.deepEqual(
+    items.map(({ key }) => key.toString()),
+    names(0, 200).filter((name) => isWanted(ringHash(Buffer.from(name)))),
+  );
+  t.true(isRingraftError(await rejection(clock, collect(client.scanReplicas('default', 'gone', ranges)))));
+  t.deepEqual([...asked], ['_kv.test.scan.n2', '_kv.test.scan.gone']);
 });

@@ -5,7 +5,8 @@ import { exitCodes, json, startGauge, write } from '../../../terminal/index.js';
 import { counted, formatBytes, formatSize, parseByteRate } from '../../../text/index.js';
 import { type Command, flag, optionalText, text } from '../../frame/command.js';
 import { backupFields, storageIn, withDirectory } from '../../parts/backup-options.js';
-import { createAtLevelOne } from '../../parts/level-one-backup.js';
+import { createAtLevelOne, placeBeside } from '../../parts/level-one-backup.js';
+import { isSalvage, partialOption, typedSalvage } from '../../parts/salvage.js';
 import { backupAdvice, withAdvice } from '../../parts/without-majority.js';
 
 /** What is done by then needs no progress. */
@@ -27,15 +28,15 @@ export const create: Command = {
     withDirectory(parser)
       .option('full', { type: 'boolean', describe: 'Copy everything, whatever is there already' })
       .option('rate', { type: 'string', requiresArg: true, describe: 'Fetch at most so much a second, such as 5MB' })
+      .option('partial', partialOption)
       .example('$0 backup create /backups', 'what has changed since the last one there, or everything')
       .example('$0 backup create /backups -o json', 'for scripts: its id, and how much it is'),
-  // A variable that is set for reads must not weaken a backup.
-  typedOnly: ['consistency'],
+  typedOnly: typedSalvage,
   async run(context, args) {
     const { io, clock, signal, cluster } = context;
     const maxBytesPerSecond = rateIn(optionalText(args, 'rate'));
     context.warnOfBucketOption();
-    if (context.args.consistency === 'one') return createAtLevelOne(context, args, maxBytesPerSecond);
+    if (isSalvage(context, args)) return createAtLevelOne(context, args, maxBytesPerSecond);
     const client = await context.connect();
     const gauge = startGauge(io, 'backup', 'shards');
     const shownFromMs = clock.nowMs() + shortMs;
@@ -63,7 +64,7 @@ export const create: Command = {
       return exitCodes.ok;
     } catch (error) {
       gauge.stop();
-      if (!signal.aborted) throw withAdvice(error, backupAdvice);
+      if (!signal.aborted) throw withAdvice(error, backupAdvice(placeBeside(text(args, 'directory'))));
       io.err.write('not finished: the same command goes on with it within 5 minutes\n');
       return exitCodes.interrupted;
     }

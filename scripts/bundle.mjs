@@ -1,6 +1,6 @@
 #!/usr/bin/env node
 // Bundles what is installed from what was compiled: dist/bin has kvctl, kvd, the fault server and what they share, dist/lib the library,
-// dist/console the pages of the web console.
+// dist/console the pages of the web console, dist/s3 the AWS SDK.
 // Each is a few files instead of some 300, most of them of libraries; finding and linking so many takes half of the time that kvctl
 // needs for a command, and a third of a second of every start of a node. The code is not minified, so that a stack trace has our names,
 // and comes without source maps, which take memory and time in every node.
@@ -34,6 +34,17 @@ const rocksdb = {
   },
 };
 
+/**
+ * The AWS SDK lies in dist/s3, and only a command that uses S3 loads it. It is no dependency of the package, since its own dependencies
+ * would then float to versions that need a newer Node than `engines` names. Its importers are loaded on demand, so they lie in `parts`.
+ */
+const s3Sdk = {
+  name: 's3-sdk',
+  setup({ onResolve }) {
+    onResolve({ filter: /^\.\/s3-sdk\.js$/ }, () => ({ path: '../../s3/sdk.js', external: true }));
+  },
+};
+
 function copyRocksdb() {
   const source = join(root, 'node_modules', 'rocksdb');
   const target = join(root, 'dist', 'rocksdb');
@@ -49,7 +60,7 @@ function copyRocksdb() {
 }
 
 /** Packages that are `external` stay so, and are dependencies of what is installed. Beside the code lie the licences of the others. */
-async function bundle(name, entryPoints, external) {
+async function bundle(name, entryPoints, external, options = {}) {
   const target = join(root, 'dist', name);
   rmSync(target, { recursive: true, force: true });
   const { metafile } = await build({
@@ -63,13 +74,14 @@ async function bundle(name, entryPoints, external) {
     format: 'esm',
     target: 'node20',
     external,
-    plugins: [declarations, rocksdb],
+    plugins: [s3Sdk, declarations, rocksdb],
     logLevel: 'error',
     metafile: true,
     // Libraries that are not modules of this kind yet ask for Node's own in their way.
     banner: {
       js: "import { createRequire as requireIn } from 'node:module'; const require = requireIn(import.meta.url);",
     },
+    ...options,
   });
   writeFileSync(join(target, 'LICENSES.txt'), licencesOf(root, metafile));
   return target;
@@ -107,5 +119,8 @@ const programs = await bundle(
 );
 for (const name of ['kvctl', 'kvd']) chmodSync(join(programs, `${name}.js`), 0o755);
 await bundle('lib', { index: 'dist/src/index.js', kv: 'dist/src/kvm/index.js' }, ['nats']);
+// Of the SDK's ES modules, unlike its CommonJS files, the unused operations can be left out. Only its code for browsers
+// imports bowser.
+await bundle('s3', { sdk: 'dist/src/storage/s3-sdk.js' }, ['bowser'], { mainFields: ['module', 'main'] });
 copyRocksdb();
 await bundlePages();

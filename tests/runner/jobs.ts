@@ -1,15 +1,19 @@
 /** Finds test files, and runs them in processes: a tap file alone, ava files in suites. */
 import { spawn } from 'node:child_process';
 import { existsSync, readdirSync, readFileSync, statSync } from 'node:fs';
-import { constants, getPriority, setPriority } from 'node:os';
+import { constants, getPriority, setPriority, tmpdir } from 'node:os';
 import { join, relative, resolve } from 'node:path';
 import { packageRoot } from '../../src/base/index.js';
+import { withoutAws } from '../support/aws-environment.js';
 import { testSeed } from '../support/seed.js';
 import { avaOutcome, type Ended, type Outcome, tapOutcome } from './outcome.js';
 
 export type Job = () => Promise<Outcome>;
 
 const root = packageRoot();
+
+/** Does not exist, so the AWS SDK finds no profile in it. */
+const awsHome = join(tmpdir(), `ringraft-no-aws-${process.pid}`);
 
 /** Fixed, so that the same files share a process on every machine. */
 const maxSuites = 4;
@@ -35,7 +39,7 @@ function run(args: readonly string[], env: NodeJS.ProcessEnv = {}, niceness = 0)
   const child = spawn(process.execPath, args, {
     cwd: root,
     // All files get the same seed, also when it was drawn.
-    env: { ...process.env, TEST_SEED: String(testSeed), ...env },
+    env: { ...withoutAws(process.env, awsHome), TEST_SEED: String(testSeed), ...env },
     stdio: ['ignore', 'pipe', 'pipe'],
   });
   if (child.pid !== undefined)

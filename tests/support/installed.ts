@@ -4,6 +4,7 @@ import { cpSync, readdirSync, readFileSync, statSync, writeFileSync } from 'node
 import { join } from 'node:path';
 import type { Test } from 'tap';
 import { packageRoot } from '../../src/base/index.js';
+import { S3Server, s3Env } from './s3-server.js';
 
 const root = packageRoot();
 
@@ -80,6 +81,28 @@ export async function checkLibrary(t: Test, directory: string, name: string, ser
   t.equal(stdout.trim(), '2 CONFLICT\n2', `a program that imports ${name}: ${stderr}`);
 }
 
+/** The installed kvctl finds the AWS SDK. */
+async function checkS3(t: Test, directory: string): Promise<void> {
+  const server = await S3Server.start();
+  try {
+    const variables = Object.entries({ ...s3Env, AWS_ENDPOINT_URL_S3: server.url }).map((pair) => pair.join('='));
+    const kvctl = join(directory, 'node_modules', '.bin', 'kvctl');
+    const { code, stderr } = await runCommand(
+      directory,
+      'env',
+      ...variables,
+      kvctl,
+      'backup',
+      'create',
+      's3://backups',
+    );
+    t.equal(code, 0, stderr);
+    t.match([...server.objects.keys()].join(), 'manifest.json');
+  } finally {
+    await server.stop();
+  }
+}
+
 /** From an empty directory to a cluster that serves, with the installed kvctl; `work` gets its URL. */
 export async function checkPrograms(
   t: Test,
@@ -95,6 +118,7 @@ export async function checkPrograms(
     t.equal(started.code, 0, started.stderr);
     t.equal((await kvctl('put', 'greeting', 'hello')).code, 0);
     t.equal((await kvctl('get', 'greeting')).stdout, 'hello');
+    await checkS3(t, directory);
     await work(started.stdout.trim());
   } finally {
     t.equal((await kvctl('down')).code, 0);
@@ -106,7 +130,7 @@ export function checkContents(t: Test, directory: string): void {
   const files = filesIn(join(directory, 'node_modules', 'ringraft'));
   const unwanted = files.filter((path) => /^tests\/|\.test\.|\.map$|cities|(?<!\.d)\.ts$/.test(path));
   t.same(unwanted, [], 'no tests, sources or data sets');
-  const licences = ['LICENSE', 'dist/bin/LICENSES.txt', 'dist/console/LICENSES.txt'];
+  const licences = ['LICENSE', 'dist/bin/LICENSES.txt', 'dist/console/LICENSES.txt', 'dist/s3/LICENSES.txt'];
   t.same(
     licences.filter((path) => !files.includes(path)),
     [],

@@ -1,4 +1,7 @@
-/** A server that speaks as much S3 as backups need, strictly: it takes no request whose signature or checksum is wrong. */
+/**
+ * A server that speaks as much S3 as backups need, strictly: it takes no request whose signature or checksum is wrong. Like a bucket with
+ * Object Lock it needs Content-MD5, and like an old server it refuses what newer SDKs send by default.
+ */
 import { createHash, createHmac } from 'node:crypto';
 import { createServer, type IncomingMessage, type ServerResponse } from 'node:http';
 import type { AddressInfo } from 'node:net';
@@ -7,13 +10,15 @@ export const s3Env = {
   AWS_ACCESS_KEY_ID: 'reader',
   AWS_SECRET_ACCESS_KEY: 'secret of the reader',
   AWS_REGION: 'eu-test-1',
+  AWS_EC2_METADATA_DISABLED: 'true',
 };
 
 const sha256 = (bytes: Buffer | string): string => createHash('sha256').update(bytes).digest('hex');
+const md5 = (bytes: Buffer): string => createHash('md5').update(bytes).digest('base64');
 const hmac = (key: Buffer | string, text: string): Buffer => createHmac('sha256', key).update(text).digest();
 
 /** As AWS describes its Signature Version 4. */
-function signatureOf(request: IncomingMessage, signedHeaders: string): string {
+function signatureOf(request: IncomingMessage, signedHeaders: string, region: string): string {
   const { pathname, searchParams } = new URL(request.url ?? '/', 'http://host');
   const encode = (text: string): string =>
     encodeURIComponent(text).replace(/[!'()*]/g, (one) => `%${one.charCodeAt(0).toString(16).toUpperCase()}`);
@@ -23,10 +28,20 @@ function signatureOf(request: IncomingMessage, signedHeaders: string): string {
   const content = String(request.headers['x-amz-content-sha256']);
   const asked = [request.method, path, query.join('&'), headers.join(''), signedHeaders, content].join('\n');
   const time = String(request.headers['x-amz-date']);
-  const scope = [time.slice(0, 8), s3Env.AWS_REGION, 's3', 'aws4_request'];
+  const scope = [time.slice(0, 8), region, 's3', 'aws4_request'];
   const key = scope.reduce<Buffer | string>((made, one) => hmac(made, one), `AWS4${s3Env.AWS_SECRET_ACCESS_KEY}`);
   return hmac(key as Buffer, ['AWS4-HMAC-SHA256', time, scope.join('/'), sha256(asked)].join('\n')).toString('hex');
 }
+
+export const errorDocument = (code: string, more = ''): string =>
+  `<Error><Code>${code}</Code><Message>as the server says</Message>${more}</Error>`;
+
+/** True: it has taken the request, which the server then leaves alone. */
+export type Interceptor = (request: IncomingMessage, response: ServerResponse, body: Buffer) => boolean;
+
+const isTooNew = ({ headers, url = '' }: IncomingMessage): boolean =>
+  /[?&]x-id=/.test(url) ||
+  Object.keys(headers).some((name) => /^(x-amz-(sdk-)?checksum-.*|x-amz-trailer|content-encoding|expect)$/.test(name));
 
 export class S3Server {
   /** By `bucket/key`. */
@@ -36,6 +51,8 @@ export class S3Server {
   /** So many of the next connections end without an answer. */
   cuts = 0;
   requests = 0;
+  region = s3Env.AWS_REGION;
+  intercept: Interceptor = () => false;
   private readonly server = createServer((request, response) => void this.take(request, response));
 
   static async start(): Promise<S3Server> {
@@ -58,15 +75,15 @@ export class S3Server {
     for await (const chunk of request) chunks.push(chunk as Buffer);
     const body = Buffer.concat(chunks);
     this.requests++;
+    if (this.intercept(request, response, body)) return;
     if (this.cuts > 0) {
       this.cuts--;
       request.socket.destroy();
       return;
     }
     const answer = (status: number, content: Buffer | string = ''): void =>
-      void response.writeHead(status).end(content);
-    const refuse = (status: number, code: string): void =>
-      answer(status, `<Error><Code>${code}</Code><Message>as the server says</Message></Error>`);
+      void response.writeHead(status, status === 200 ? { etag: `"${sha256(body)}"` } : {}).end(content);
+    const refuse = (status: number, code: string): void => answer(status, errorDocument(code));
     if (this.refusals > 0) {
       this.refusals--;
       refuse(503, 'SlowDown');
@@ -74,8 +91,10 @@ export class S3Server {
     }
     const [, signed = '', signature] =
       /SignedHeaders=([^,]+), *Signature=(\w+)/.exec(request.headers.authorization ?? '') ?? [];
-    if (signature !== signatureOf(request, signed)) refuse(403, 'SignatureDoesNotMatch');
+    if (signature !== signatureOf(request, signed, this.region)) refuse(403, 'SignatureDoesNotMatch');
     else if (sha256(body) !== request.headers['x-amz-content-sha256']) refuse(400, 'XAmzContentSHA256Mismatch');
+    else if (isTooNew(request)) refuse(400, 'InvalidArgument');
+    else if (request.method === 'PUT' && request.headers['content-md5'] !== md5(body)) refuse(400, 'InvalidRequest');
     else this.serve(request, body, answer, refuse);
   }
 
@@ -105,10 +124,13 @@ export class S3Server {
   /** Two keys a page. */
   private page(query: URLSearchParams): string {
     const keys = [...this.objects.keys()].map((name) => name.slice('backups/'.length)).sort();
-    const after = query.get('continuation-token') ?? '';
+    const after = Buffer.from(query.get('continuation-token') ?? '', 'base64').toString();
     const left = keys.filter((key) => key.startsWith(query.get('prefix') ?? '') && key > after);
     const shown = left.slice(0, 2);
-    const next = left.length > shown.length ? `<NextContinuationToken>${shown.at(-1)}</NextContinuationToken>` : '';
+    const next =
+      left.length > shown.length
+        ? `<NextContinuationToken>${Buffer.from(shown.at(-1) ?? '').toString('base64')}</NextContinuationToken>`
+        : '';
     const contents = shown.map(
       (key) =>
         `<Contents><Key>${encodeURIComponent(key).replace(/%20/g, '+')}</Key><Size>${this.objects.get(`backups/${key}`)?.length}</Size></Contents>`,

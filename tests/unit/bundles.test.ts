@@ -8,6 +8,7 @@ import test from '#ava';
 import { packageRoot } from '../../src/base/index.js';
 
 const directory = join(packageRoot(), 'dist', 'bin');
+const s3Directory = join(packageRoot(), 'dist', 's3');
 /** They find files beside theirs: a native build, the code of a thread. */
 const packages = ['classic-level', 'pino', 'pino-pretty', 'snappy'];
 const { version } = JSON.parse(readFileSync(join(packageRoot(), 'package.json'), 'utf8')) as { version: string };
@@ -54,13 +55,30 @@ test('what every command of kvctl loads is a few files, as is kvd', (t) => {
   }
 });
 
+test('one file imports the AWS SDK, and only on demand', (t) => {
+  const own = [...loadedBy('kvctl.js', true).files].filter((path) => path.startsWith(directory));
+  const importersOf = (name: string) => own.filter((path) => importsOf(path).eager.some((one) => one.includes(name)));
+  t.deepEqual(
+    importersOf('/s3/').map((path) => /s3-objects/.test(path)),
+    [true],
+  );
+  t.deepEqual(importersOf('s3-objects'), []);
+  t.deepEqual(
+    own.filter((path) => /node_modules\/@(aws-sdk|smithy)/.test(readFileSync(path, 'utf8'))),
+    [],
+  );
+});
+
 test('no file is left of an earlier bundle', (t) => {
   const programs = ['kvctl.js', 'kvd.js', 'fault-server.js'];
   const wanted = new Set([
     ...programs.flatMap((name) => [...loadedBy(name, true).files]),
     join(directory, 'LICENSES.txt'),
+    join(s3Directory, 'LICENSES.txt'),
   ]);
-  const there = readdirSync(directory, { recursive: true, withFileTypes: true }).filter((entry) => entry.isFile());
+  const there = [directory, s3Directory]
+    .flatMap((path) => readdirSync(path, { recursive: true, withFileTypes: true }))
+    .filter((entry) => entry.isFile());
   t.deepEqual(
     there.map((entry) => relative(directory, join(entry.parentPath, entry.name))).sort(),
     [...wanted].map((path) => relative(directory, path)).sort(),

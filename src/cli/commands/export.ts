@@ -16,6 +16,7 @@ import {
 } from '../../transfer/index.js';
 import { type Arguments, type Command, flag, optionalText } from '../frame/command.js';
 import type { Context } from '../frame/context.js';
+import { refuseUrls } from '../parts/local-file.js';
 import { mergeKindOf } from '../parts/merge-kind.js';
 import { prefixOf, withPrefix } from '../parts/prefix.js';
 import {
@@ -100,6 +101,7 @@ async function currentKeys(context: Context, prefix: ScanOptions): Promise<Sourc
 }
 
 async function runExport(context: Context, args: Arguments): Promise<number> {
+  refuseUrls(args, ['file']);
   const path = optionalText(args, 'file');
   const prefix = prefixOf(context, args);
   const isLevelOne = isSalvage(context, args);

@@ -39,6 +39,7 @@ import { isKeptUnique, type MapBucket } from '../../wire/index.js';
 import { type Arguments, type Command, flag, optionalText, texts } from '../frame/command.js';
 import type { Context } from '../frame/context.js';
 import { keyFields, valueFields } from '../parts/key-options.js';
+import { refuseUrls } from '../parts/local-file.js';
 import { bucketOf } from '../parts/merge-kind.js';
 
 async function openInput(context: Context, path: string | undefined): Promise<{ input: Readable; total?: number }> {
@@ -141,6 +142,7 @@ async function runImport(context: Context, args: Arguments): Promise<number> {
 }
 
 async function importSource(context: Context, args: Arguments, told: Told): Promise<number> {
+  refuseUrls(args, ['file', 'skipErrors', 'redisLeftOut']);
   const options = importOptions(context, args, told);
   const outputs = [options.redisLeftOut, optionalText(args, 'skipErrors')].map((path) => path && resolve(path));
   if (outputs[0] !== undefined && outputs[0] === outputs[1] && !outputs[0].startsWith('/dev/')) {

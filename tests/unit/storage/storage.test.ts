@@ -100,7 +100,6 @@ test('a server that has no time, or breaks off, is asked again; what it refuses 
     message: /NoSuchBucket/,
   });
   t.is(server.requests, before + 1, 'asked once');
-  t.throws(() => openStorage('s3://backups', { env: {} }), { code: 'CONFIG', message: /AWS_ACCESS_KEY_ID/ });
   t.throws(() => openStorage('s3://', { env }), { code: 'CONFIG', message: /BUCKET/ });
 });
 

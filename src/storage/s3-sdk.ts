@@ -1,0 +1,24 @@
+/**
+ * What the storage uses of the AWS SDK. The only file that imports it.
+ *
+ * scripts/bundle.mjs bundles this file by itself into `dist/s3`, so it imports nothing of Ringraft.
+ */
+export {
+  type $Command,
+  DeleteObjectCommand,
+  GetObjectCommand,
+  ListObjectsV2Command,
+  type ListObjectsV2CommandOutput,
+  PutObjectCommand,
+  S3Client,
+  type S3ClientConfig,
+  type S3ClientResolvedConfig,
+  type ServiceInputTypes,
+  type ServiceOutputTypes,
+} from '@aws-sdk/client-s3';
+export { defaultProvider } from '@aws-sdk/credential-provider-node';
+export { loadConfig, NODE_REGION_CONFIG_FILE_OPTIONS } from '@smithy/core/config';
+export { HttpRequest, HttpResponse } from '@smithy/core/protocols';
+
+// Below Node 22 the SDK warns that its later versions will need a newer Node. Users cannot act on that: the version is bundled.
+process.env.AWS_SDK_JS_NODE_VERSION_SUPPORT_WARNING_DISABLED ??= 'true';

@@ -9,12 +9,13 @@ import type { BucketOrder, BucketWish, MapShard } from '../../src/wire/index.js'
 import { middleOf } from '../../src/wire/index.js';
 import { clusterScenario } from './cluster-scenario.js';
 
-/** `robustness/mirrors.test.ts` has the first three, and the tests of `ringraft/kv` the last. */
+/** `robustness/mirrors.test.ts` has the first three, the tests of `ringraft/kv` the fourth, and `robustness/salvage.test.ts` the last. */
 const testedElsewhere = [
   'leaderless bucket + third site',
   'mirror + itself, or a cycle',
   'mirror with leaders + leaderless source',
   'leaderless bucket + `ringraft/kv`',
+  'backup at level one + directory with ordinary backups',
 ];
 
 function rowsOfManual(): Record<string, string> {

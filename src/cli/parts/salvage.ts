@@ -27,10 +27,10 @@ export function isSalvage(context: Context, args: Arguments): boolean {
 }
 
 export async function findSurvivors(context: Context, args: Arguments): Promise<Survivors> {
-  const { io, clock, timeoutMs, stallTimeoutMs } = context;
+  const { io, clock, signal, timeoutMs, stallTimeoutMs } = context;
   const client = await context.connect();
   const warn = (line: string): void => void io.err.write(`kvctl: ${line}\n`);
-  const parts = { client, clock, timeoutMs, stallTimeoutMs, warn, isPartial: flag(args, 'partial') };
+  const parts = { client, clock, signal, timeoutMs, stallTimeoutMs, warn, isPartial: flag(args, 'partial') };
   return Survivors.find(parts, await nodesMap(context, client));
 }
 

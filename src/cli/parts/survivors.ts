@@ -24,6 +24,7 @@ import { arcRange } from './arcs.js';
 export type SurvivorsParts = {
   readonly client: RingraftClient;
   readonly clock: Clock;
+  readonly signal: AbortSignal;
   readonly timeoutMs: number;
   readonly stallTimeoutMs: number;
   readonly isPartial: boolean;
@@ -74,10 +75,11 @@ export class Survivors {
   ) {}
 
   static async find(parts: SurvivorsParts, map: ClusterMap): Promise<Survivors> {
-    const { client, clock, timeoutMs, stallTimeoutMs } = parts;
+    const { client, clock, signal, timeoutMs, stallTimeoutMs } = parts;
     const deadlineMs = clock.nowMs() + stallTimeoutMs;
     const ids = map.nodes.map(({ id }) => id);
     for (;;) {
+      if (signal.aborted) throw new RingraftError('CLOSED', 'interrupted');
       const nodes = await survey(client, ids, timeoutMs);
       const isSettled = !nodes.some(({ status }) => status?.shards.some(isReplaying));
       if (isSettled || clock.nowMs() >= deadlineMs) return new Survivors(parts, map, nodes);

@@ -34,6 +34,9 @@ type Page = { readonly objects: ReadonlyMap<string, MergeObject>; readonly seen:
 const nameOf = (key: Buffer): string => key.toString('latin1');
 
 export class GatheredCopies {
+  /** The nodes that did not respond for the last page. */
+  private silent: readonly NodeId[] = [];
+
   constructor(private readonly parts: GatheredCopiesParts) {
     parts.peers.answer(Question.Gathered, (_, question, answer) => {
       const bucketId = question.count() as BucketId;
@@ -44,9 +47,15 @@ export class GatheredCopies {
 
   /** The keys behind `after`; that empty: the first. */
   async gather(bucketId: BucketId, after: Buffer): Promise<Gathered> {
-    const { others } = this.parts.places;
+    const { places, peers } = this.parts;
+    const { others } = places;
+    // A backup waits for a lost node once, and not for each page.
+    const isStillSilent = (node: NodeId): boolean =>
+      after.length > 0 && this.silent.includes(node) && peers.isAway(node);
     const own = this.here(bucketId, after);
-    const answers = await Promise.all(others.map((node) => this.ask(node, bucketId, after)));
+    const answers = await Promise.all(
+      others.map(async (node) => (isStillSilent(node) ? undefined : this.ask(node, bucketId, after))),
+    );
     const found = [await own, ...answers.flatMap((answer) => answer ?? [])];
     const [last] = found.flatMap((page) => page.last ?? []).sort(Buffer.compare);
     const pages = found.map(
@@ -62,8 +71,9 @@ export class GatheredCopies {
       .filter((name) => end === undefined || name <= end)
       .sort((one, other) => (one < other ? -1 : 1));
     const silent = others.filter((_, at) => answers[at] === undefined);
+    this.silent = silent;
     // What clocks say is not about buckets that were always shared.
-    const isSaidByClocks = this.parts.places.shared.get(bucketId) !== 'always';
+    const isSaidByClocks = places.shared.get(bucketId) !== 'always';
     return { keys: told.map((name) => this.mergedKey(name, pages, isSaidByClocks)), last, silent };
   }
 

@@ -31,7 +31,7 @@ import { Workloads } from './workloads.js';
 const releasedLevel = 14;
 
 /** zlib's threads do not run on the virtual clock. */
-const gzipAtOnce: typeof gzip = {
+export const gzipAtOnce: typeof gzip = {
   begin() {
     const pieces: Buffer[] = [];
     return {

@@ -1,0 +1,136 @@
+/** Goal: what survivors hold can be saved, also when they lag, are in the midst of a split, or the lost nodes are silent. */
+import test from '#ava';
+import { gzip } from '../../src/backup/gzip.js';
+import { createLevelOneBackup, openChain, restoreBackup } from '../../src/backup/index.js';
+import { Survivors } from '../../src/cli/parts/survivors.js';
+import { createUniqueIndex, orderBucket } from '../../src/management/index.js';
+import { ringHash } from '../../src/ring/index.js';
+import { MemoryStorage } from '../../src/storage/index.js';
+import { type MapShard, middleOf } from '../../src/wire/index.js';
+import { type ClusterScenario, clusterScenario } from './cluster-scenario.js';
+import { gzipAtOnce } from './store/simulation.js';
+
+const realGzip = { ...gzip };
+const fiveNodes = { founders: 5, shards: 6, seeds: [1], management: { downAfterMs: 600_000 } };
+const homesOf = ({ replicas }: MapShard): string[] => replicas.map(({ nodeId }) => nodeId);
+
+const partsOf = ({ client: { raw, life } }: ClusterScenario) => ({
+  ...{ client: raw, clock: life.clock, signal: new AbortController().signal },
+  ...{ timeoutMs: 5000, stallTimeoutMs: 5000 },
+});
+
+async function survivorsOf(s: ClusterScenario): Promise<Survivors> {
+  const { map } = await s.wait(s.client.raw.map());
+  return s.wait(Survivors.find({ ...partsOf(s), isPartial: false, warn: () => {} }, map));
+}
+
+async function countKeys(survivors: Survivors): Promise<number> {
+  let count = 0;
+  for await (const _ of survivors.scan({ name: 'default', mode: 'consistent' })) count++;
+  return count;
+}
+
+async function withGzipAtOnce<T>(s: ClusterScenario, work: () => Promise<T>): Promise<T> {
+  Object.assign(gzip, gzipAtOnce);
+  return s.wait(work()).finally(() => Object.assign(gzip, realGzip));
+}
+
+const backUp = (s: ClusterScenario, survivors: Survivors, store: MemoryStorage) =>
+  withGzipAtOnce(s, () => createLevelOneBackup({ ...partsOf(s), cluster: 'sim', store, survivors }));
+
+function crash(s: ClusterScenario, nodes: readonly string[]): void {
+  for (const node of nodes) s.node(node).crash(false);
+}
+
+test(
+  'of two survivors of five replicas, the one that has missed no writes is read',
+  clusterScenario({ ...fiveNodes, replication: 5 }, async (t, s) => {
+    await s.begin();
+    await s.fill(10);
+    crash(s, ['n1']);
+    await s.fill(40);
+    await s.run(1000);
+    crash(s, ['n3', 'n4', 'n5']);
+    // A leader would bring n1 up to date before it steps down.
+    await s.run(5000);
+    s.node('n1').start();
+    await s.run(2000);
+    t.is(await s.wait(countKeys(await survivorsOf(s))), 40);
+  }),
+);
+
+test(
+  'both halves are read of a shard that lost its majority before it applied a split',
+  clusterScenario(fiveNodes, async (t, s) => {
+    await s.begin();
+    await s.fill(60);
+    await s.run(1000);
+    const outsideSystem = (shard: MapShard) => homesOf(shard).find((node) => !homesOf(s.map.system).includes(node));
+    const shard = s.map.shards.find(outsideSystem) as MapShard;
+    const first = outsideSystem(shard) as string;
+    crash(s, [first, homesOf(shard).find((node) => node !== first) as string]);
+    await s.ask({ op: 'split', shard: shard.id, at: middleOf(shard) });
+    await s.run(3000);
+    const survivors = await survivorsOf(s);
+    t.true(survivors.map.shards.some(({ isSplitting }) => isSplitting));
+    t.is(await s.wait(countKeys(survivors)), 60);
+  }),
+);
+
+test(
+  'a backup of a leaderless bucket waits once for silent nodes, and not for each page',
+  clusterScenario({ ...fiveNodes, founders: 3, shards: 2 }, async (t, s) => {
+    await s.begin();
+    const { raw: client } = s.client;
+    await s.wait(orderBucket(client, { op: 'createBucket', name: 'carts', mode: 'leaderless' }, 5000));
+    const pairs = Array.from({ length: 40 }, (_, at) => [`cart-${at}`, 'x'.repeat(10_000)] as const);
+    await s.wait(client.putMany('carts', pairs));
+    await s.run(2000);
+    s.isolate(['n2', 'n3']);
+    const survivors = await survivorsOf(s);
+    const beganMs = s.world.nowMs;
+    const { files, silentNodes } = await backUp(s, survivors, new MemoryStorage(Number.POSITIVE_INFINITY));
+    t.like(files, [{ holds: 'merging', records: 40 }]);
+    t.deepEqual(silentNodes, ['n2', 'n3']);
+    t.true(s.world.nowMs - beganMs < 3000, `${s.world.nowMs - beganMs} ms`);
+  }),
+);
+
+test(
+  'a backup that has a unique value twice, from shards of different age, is restored and says so',
+  clusterScenario(fiveNodes, async (t, s) => {
+    await s.begin();
+    const { raw: client } = s.client;
+    await s.wait(createUniqueIndex(client, { name: 'default', index: 'email', on: '$.email' }, partsOf(s)));
+    const old = s.map.shards[0] as MapShard;
+    const [stale = '', ...lost] = homesOf(old);
+    const current = s.map.shards.find((shard) => homesOf(shard).some((node) => !homesOf(old).includes(node)));
+    const keyIn = ({ arcStart, arcEnd }: MapShard): string =>
+      Array.from({ length: 200 }, (_, at) => `user-${at}`).find((key) => {
+        const position = ringHash(Buffer.from(key));
+        return position >= arcStart && position < arcEnd;
+      }) as string;
+    const value = '{"email":"anna@example.org"}';
+    await s.wait(client.put('default', keyIn(old), value));
+    await s.run(5000);
+    crash(s, [stale]);
+    await s.wait(client.delete('default', keyIn(old)));
+    await s.wait(client.put('default', keyIn(current as MapShard), value));
+    await s.run(5000);
+    crash(s, lost);
+    await s.run(5000);
+    s.node(stale).start();
+    await s.run(2000);
+    const store = new MemoryStorage(Number.POSITIVE_INFINITY);
+    const manifest = await backUp(s, await survivorsOf(s), store);
+
+    for (const node of lost) s.node(node).start();
+    await s.rest('the lost nodes are back');
+    const parts = { ...partsOf(s), random: s.world.fork(), onFile: () => {} };
+    const options = { bucket: 'default', as: 'saved', prefix: undefined, replaces: false };
+    const restored = await withGzipAtOnce(s, async () =>
+      restoreBackup(parts, await openChain(store, manifest), options),
+    );
+    t.deepEqual(restored, [{ bucket: 'saved', keys: 2, indexesWithDuplicates: ['email'] }]);
+  }),
+);

@@ -77,7 +77,8 @@ test('every error code ends in its exit code', async (t) => {
     client.failure = new RingraftError(code, 'the reason');
     const ran = await kvctl(['get', 'k'], { client });
     t.is(ran.code, exit, code);
-    t.is(ran.err, `kvctl: ${code}: the reason\n`);
+    const advice = ['NO_LEADER', 'NO_QUORUM', 'TIMEOUT'].includes(code) ? '; if a majority is lost, .*' : '';
+    t.regex(ran.err, new RegExp(`^kvctl: ${code}: the reason${advice}\n$`));
     t.is(client.closed, 1, 'the client is closed');
   }
 });

@@ -5,18 +5,22 @@
  * 1. A point says what changed since the one before it, or since its backup, of all shards at one moment. Whatever a node or this program
  *    misses is in the next one: nothing is left out, but for moments in between.
  * 2. While a new backup is made, points go on to stand on the old one.
+ * 3. Once a file below the last point is found missing or short, no point is taken until a new backup is there.
  */
 import { append, isRingraftError, pauseUnlessAborted, RingraftError } from '../base/index.js';
 import { MemoryStorage, type Storage } from '../storage/index.js';
+import { ArchiveCheck } from './archive-check.js';
+import { Catalog } from './catalog.js';
 import { openPoint } from './chain.js';
-import { whyFull } from './choose-base.js';
+import { canBuildOn, findSoundBase } from './choose-base.js';
 import { copyContents } from './contents.js';
 import { type CreateParts, createBackup } from './create.js';
 import { type Cut, mapWithFeature } from './cut.js';
 import { foldPoints } from './fold-points.js';
-import { idsIn, type Manifest, readManifest } from './manifest.js';
+import { type Manifest } from './manifest.js';
 import { type Base, letGo, takeMoment } from './moment.js';
 import { movePoints, type TakenPoint } from './moved-points.js';
+import { refusePlaintext } from './plaintext.js';
 import { encodePoint, type Point, pointName, pointsIn, readPoint, timeInName } from './points.js';
 import { Unfinished } from './unfinished.js';
 
@@ -75,8 +79,11 @@ export class Archive {
   /** Of the new backup; undefined: it is made of points. */
   private newCut: Cut | undefined;
   private failure: unknown;
+  private readonly check: ArchiveCheck;
 
-  constructor(private readonly parts: ArchiveParts) {}
+  constructor(private readonly parts: ArchiveParts) {
+    this.check = new ArchiveCheck(parts.store);
+  }
 
   /** Until the signal. Rejects with what no other try would change. */
   async run(): Promise<void> {
@@ -116,6 +123,7 @@ export class Archive {
     const { clock, renewMs = usualRenewMs } = this.parts;
     this.standing ??= await this.find();
     if (this.standing === undefined) return this.renew();
+    if (!this.needsRenewal) await this.checkFiles(this.standing);
     const isOld = clock.wallMs() - this.standing.backup.takenAtMs >= renewMs;
     if (isOld || this.needsRenewal) this.renewBeside();
     try {
@@ -127,19 +135,30 @@ export class Archive {
     }
   }
 
-  /** Where an earlier run has ended. */
+  private async checkFiles(standing: Standing): Promise<void> {
+    const fault = await this.check.faultBelow(standing.backup, standing.last.takenAtMs);
+    // A backup that was finished meanwhile has its own check.
+    if (fault === undefined || this.standing !== standing) return;
+    this.needsRenewal = true;
+    this.reportDamage(fault, standing.last.takenAtMs);
+  }
+
+  private reportDamage(fault: string, sinceMs: number | undefined): void {
+    this.parts.onTrouble(new RingraftError('CORRUPT', `${fault}; the archive goes on with a new backup`), sinceMs);
+  }
+
+  /** Where an earlier run has ended. undefined: the archive begins with a backup. */
   private async find(): Promise<Standing | undefined> {
     const { store, cluster } = this.parts;
-    const names = await store.list('');
-    for (const id of [...idsIn(names)].reverse()) {
-      const backup = await readManifest(store, id);
-      if (backup?.cluster !== cluster || backup.cut === undefined) continue;
-      const point = pointsIn(names)
-        .filter((one) => one.backup === id)
-        .at(-1);
-      const last = point === undefined ? backup : await soundOrNone(() => manifestOfPoint(store, point));
-      return last === undefined ? undefined : { backup, last };
-    }
+    await refusePlaintext(this.parts);
+    const catalog = await Catalog.open(store);
+    const { base: backup } = await findSoundBase(catalog, cluster);
+    if (backup === undefined) return undefined;
+    const point = pointsIn(catalog.names).findLast((one) => one.backup === backup.id);
+    if (point === undefined) return { backup, last: backup };
+    const fault = await this.check.faultBelow(backup, point.takenAtMs);
+    if (fault === undefined) return { backup, last: await manifestOfPoint(store, point) };
+    this.reportDamage(fault, undefined);
     return undefined;
   }
 
@@ -163,9 +182,7 @@ export class Archive {
     this.taken = [];
     this.newCut = undefined;
     const backup =
-      mayFold && (await whyFull(store, standing.backup)) === undefined
-        ? await this.fold(standing)
-        : await this.copyAnew();
+      mayFold && (await canBuildOn(store, standing.backup)) ? await this.fold(standing) : await this.copyAnew();
     const last = (await movePoints(store, backup, this.newCut, this.taken ?? [])) ?? backup;
     if (this.standing !== undefined) append(this.over, [this.standing.last, this.standing.backup].flatMap(cutsOf));
     this.standing = { backup, last };
@@ -229,6 +246,7 @@ export class Archive {
     const bytes = await encodePoint(memory, manifest);
     const name = pointName({ backup: backup.id, takenAtMs, afterMs: last.takenAtMs });
     await store.put(name, bytes);
+    this.check.noteWritten(name, bytes.length);
     this.over = this.over.filter((one) => !over.includes(one));
     if (last.id !== backup.id) append(this.over, cutsOf(last));
     if (this.standing?.backup === backup) {

@@ -1,8 +1,9 @@
 /** A backup, or a point in time, with all that it builds on. */
 import { RingraftError } from '../base/index.js';
 import type { Storage } from '../storage/index.js';
-import { fileOf, type Manifest, readManifest, readManifests } from './manifest.js';
-import { type Point, readPoint } from './points.js';
+import { inOrder } from './in-order.js';
+import { fileOf, type Manifest, readManifest } from './manifest.js';
+import { type Point, pointsBefore, readPoint } from './points.js';
 
 export type Layer = {
   readonly manifest: Manifest;
@@ -12,6 +13,8 @@ export type Layer = {
 
 export type Chain = {
   readonly newest: Layer;
+  /** The id of the newest backup: `newest` itself, or the one that the points stand on. */
+  readonly backup: string;
   readonly length: number;
   /** Bytes of the files of all backups; points in time are small. */
   readonly bytes: number;
@@ -21,7 +24,7 @@ export type Chain = {
 
 const readAhead = 6;
 
-const layerOf = (store: Storage, manifest: Manifest): Layer => ({
+export const layerOf = (store: Storage, manifest: Manifest): Layer => ({
   manifest,
   read: (name) => store.get(fileOf(manifest.id, name)),
 });
@@ -41,6 +44,7 @@ async function* inTurn(fetches: readonly (() => Promise<Layer>)[]): AsyncGenerat
 
 const chainOf = (newest: Layer, older: readonly (() => Promise<Layer>)[], manifests: readonly Manifest[]): Chain => ({
   newest,
+  backup: (manifests[0] as Manifest).id,
   length: 1 + older.length,
   bytes: manifests.reduce((sum, { files }) => files.reduce((bytes, file) => bytes + file.bytes, sum), 0),
   layers: () => inTurn([async () => newest, ...older]),
@@ -48,9 +52,10 @@ const chainOf = (newest: Layer, older: readonly (() => Promise<Layer>)[], manife
 
 /** Those that a backup builds on. Throws CORRUPT where one of them is not there. */
 async function olderThan(store: Storage, { id, bases = [] }: Manifest): Promise<readonly Manifest[]> {
-  return (await readManifests(store, bases)).map((base) => {
-    if (base.manifest !== undefined) return base.manifest;
-    throw new RingraftError('CORRUPT', `backup ${id} builds on ${base.id}, which is not there`);
+  return inOrder(bases, async (base) => {
+    const manifest = await readManifest(store, base);
+    if (manifest !== undefined) return manifest;
+    throw new RingraftError('CORRUPT', `backup ${id} builds on ${base}, which is not there`);
   });
 }
 
@@ -64,19 +69,7 @@ export async function openChain(store: Storage, manifest: Manifest): Promise<Cha
 export async function openPoint(store: Storage, point: Point, points: readonly Point[]): Promise<Chain | undefined> {
   const backup = await readManifest(store, point.backup);
   if (backup === undefined) return undefined;
-  const byTime = new Map(points.map((one) => [one.takenAtMs, one]));
-  const older: Point[] = [];
-  for (let { afterMs } = point; afterMs !== backup.takenAtMs; ) {
-    const before = byTime.get(afterMs);
-    if (before === undefined || before.afterMs >= afterMs) {
-      throw new RingraftError(
-        'CORRUPT',
-        `${point.name} builds on ${new Date(afterMs).toISOString()}, which is not there`,
-      );
-    }
-    older.push(before);
-    afterMs = before.afterMs;
-  }
+  const older = pointsBefore(point, points, backup);
   const manifests = [backup, ...(await olderThan(store, backup))];
   const layers = [
     ...older.map((one) => () => readPoint(store, one)),

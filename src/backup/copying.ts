@@ -50,6 +50,13 @@ export class LostCopy extends RingraftError {
   }
 }
 
+/** The node cannot read its copy. Its replica makes no more copies, so the next moment is copied from another one. */
+export class DamagedCopy extends RingraftError {
+  constructor(cause: RingraftError) {
+    super('CORRUPT', cause.message, { fields: cause.fields, cause });
+  }
+}
+
 export class Copying {
   private files: number;
   private hasFailed = false;
@@ -169,6 +176,7 @@ async function askOn(
       return pieceIn(answer.piece, answer.lines);
     } catch (error) {
       if (isRingraftError(error, 'NOT_FOUND')) throw new LostCopy(nodeId, error);
+      if (isRingraftError(error, 'CORRUPT')) throw new DamagedCopy(error);
       const isPassing = isRingraftError(error, 'TIMEOUT') || isRingraftError(error, 'UNREACHABLE');
       if (!isPassing || signal.aborted) throw error;
       if (clock.nowMs() >= untilMs) throw new LostCopy(nodeId, error);

@@ -6,16 +6,18 @@
  * 2. The manifest is written last: without it nobody takes the files for a backup.
  * 3. Only what a shard itself says it knows is left to the base: it remembers the very moment of that one, and everything that has changed
  *    since (`FixedCopy`). Of the others, and of buckets that the base did not have, all is copied, and the manifest says so.
+ * 4. The manifest is written only if every file of the backup, and of all that it builds on, is there with its size.
  */
 import { isRingraftError, pause, RingraftError, TokenBucket } from '../base/index.js';
 import type { RingraftClient } from '../client/index.js';
-import type { Storage } from '../storage/index.js';
+import { Catalog } from './catalog.js';
 import { chooseBase, noBase } from './choose-base.js';
 import { type ContentsParts, copyContents } from './contents.js';
-import { LostCopy } from './copying.js';
+import { DamagedCopy, LostCopy } from './copying.js';
 import type { Cut } from './cut.js';
-import { encodeJson, idsIn, type Manifest, manifestOf, readManifest, unfinishedIn } from './manifest.js';
+import { encodeJson, idsIn, type Manifest, manifestOf, unfinishedIn } from './manifest.js';
 import { letGo, type MomentParts, takeMoment } from './moment.js';
+import { type PlaintextParts, refusePlaintext } from './plaintext.js';
 import { removeBackup, Unfinished } from './unfinished.js';
 
 /** Of moments whose copies were lost or damaged. */
@@ -30,18 +32,19 @@ export type BackupProgress = {
   readonly isGoneOnWith: boolean;
 };
 
-export type CreateParts = MomentParts & {
-  readonly store: Storage;
-  readonly onProgress: (progress: BackupProgress) => void;
-  /** It builds on no other one. */
-  readonly isFull?: boolean;
-  /** Of lines, before they are packed. */
-  readonly maxBytesPerSecond?: number | undefined;
-  /** Told of the moment that it is going to be of. */
-  readonly onCut?: (cut: Cut) => void;
-};
+export type CreateParts = MomentParts &
+  PlaintextParts & {
+    readonly onProgress: (progress: BackupProgress) => void;
+    /** It builds on no other one. */
+    readonly isFull?: boolean;
+    /** Of lines, before they are packed. */
+    readonly maxBytesPerSecond?: number | undefined;
+    /** Told of the moment that it is going to be of. */
+    readonly onCut?: (cut: Cut) => void;
+  };
 
 export async function createBackup(parts: CreateParts): Promise<Manifest> {
+  await refusePlaintext(parts);
   let isGoneOnWith = true;
   let unfinished = await findUnfinished(parts);
   for (let beginnings = 1; ; beginnings++) {
@@ -63,10 +66,9 @@ export async function createBackup(parts: CreateParts): Promise<Manifest> {
   }
 }
 
-/** A replica that was found damaged makes no more copies, so the next moment is copied from another one. */
 async function isWorthBeginningAnew({ client }: CreateParts, error: unknown): Promise<boolean> {
-  if (error instanceof LostCopy || error instanceof LostBase) return true;
-  if (!isRingraftError(error, 'CORRUPT')) return false;
+  if (error instanceof LostCopy || error instanceof LostFile) return true;
+  if (!(error instanceof DamagedCopy)) return false;
   return client.map().then(
     ({ map }) => map.replication > 1,
     () => false,
@@ -124,10 +126,10 @@ export async function newId(
   }
 }
 
-/** Somebody has removed it meanwhile. */
-class LostBase extends RingraftError {
-  constructor(id: string) {
-    super('CONFLICT', `backup ${id} has gone, on which this one was to build`);
+/** A file of the backup, or of one that it builds on, was removed or damaged while the backup was taken. */
+class LostFile extends RingraftError {
+  constructor(id: string, reason: string) {
+    super('CONFLICT', `backup ${id} was not finished, because it could not be restored: ${reason}`);
   }
 }
 
@@ -168,8 +170,8 @@ async function finish(parts: CreateParts, unfinished: Unfinished, isGoneOnWith: 
   const silentNodes = await copyContents(contents, unfinished);
   letGo(client, unfinished.cut);
   const manifest = { ...unfinished.manifest, ...(silentNodes.length === 0 ? {} : { silentNodes }) };
-  const [base] = manifest.bases ?? [];
-  if (base !== undefined && (await readManifest(store, base)) === undefined) throw new LostBase(base);
+  const fault = await (await Catalog.open(store)).faultInChain(manifest, 'sizes');
+  if (fault !== undefined) throw new LostFile(manifest.id, fault);
   await store.put(manifestOf(manifest.id), encodeJson(manifest));
   await unfinished.forget();
   return manifest;

@@ -10,20 +10,21 @@ import { RingraftError } from '../base/index.js';
 import type { ScanItem } from '../client/index.js';
 import { type ShownBucket, shownBucket } from '../management/index.js';
 import type { ClusterMap } from '../wire/index.js';
+import { Catalog, isUnderAnotherKey } from './catalog.js';
 import { type CreateParts, newId } from './create.js';
 import { FileWriter } from './file-writer.js';
+import { inOrder } from './in-order.js';
 import { leaderlessStream } from './leaderless-keys.js';
 import {
   type BackupFile,
   encodeJson,
   levelOneFormatVersion,
-  listBackups,
   type Manifest,
   type MissingRange,
   manifestOf,
 } from './manifest.js';
 import { keptSettings } from './settings.js';
-import { removeBackup } from './unfinished.js';
+import { markUnderWay, removeBackup } from './unfinished.js';
 
 /** The replicas that still run. */
 export type SurvivingReplicas = {
@@ -110,9 +111,14 @@ function withUncheckedIndexes(bucket: ShownBucket): ShownBucket {
 
 /** Beside them a backup at level one would be restored by default, and older releases could not list the directory. */
 export async function hasOrdinaryBackups(store: LevelOneParts['store']): Promise<boolean> {
-  const names = await store.list('');
-  const known = await listBackups(store, names);
-  return known.some(({ id, manifest }) => names.includes(manifestOf(id)) && manifest?.consistency !== 'one');
+  const catalog = await Catalog.open(store);
+  const known = await inOrder(catalog.ids, (id) => catalog.entry(id));
+  // A finished backup under another key may be an ordinary one.
+  return known.some((one) =>
+    one.manifest === undefined
+      ? isUnderAnotherKey(one) && catalog.sizes.has(manifestOf(one.id))
+      : one.manifest.consistency !== 'one',
+  );
 }
 
 export async function createLevelOneBackup(parts: LevelOneParts): Promise<Manifest> {
@@ -125,6 +131,7 @@ export async function createLevelOneBackup(parts: LevelOneParts): Promise<Manife
   const takenAtMs = clock.wallMs();
   const id = await newId(parts, takenAtMs);
   const found: Findings = { revision: 0, leasedLeftOut: 0, silentNodes: new Set() };
+  const mark = await markUnderWay(store, id, clock);
   try {
     const files = await copyBuckets(parts, { id, buckets }, found);
     const manifest: Manifest = {
@@ -136,8 +143,11 @@ export async function createLevelOneBackup(parts: LevelOneParts): Promise<Manife
       ...(found.silentNodes.size > 0 && { silentNodes: [...found.silentNodes].sort() }),
     };
     await store.put(manifestOf(id), encodeJson(manifest));
+    // A mark that stays beside a manifest does no harm.
+    await mark.stop().catch(() => {});
     return manifest;
   } catch (error) {
+    await mark.stop().catch(() => {});
     // The first error is the one to report.
     await removeBackup(store, id).catch(() => {});
     throw error;

@@ -1,8 +1,7 @@
 /** What says that a backup is whole, and what it holds (docs/data-format.md, "Backups"). Written last. */
 import { RingraftError } from '../base/index.js';
 import type { ShownBucket } from '../management/index.js';
-import { isSealed, type Storage } from '../storage/index.js';
-import { inOrder } from './in-order.js';
+import { isName, isSealed, type Storage } from '../storage/index.js';
 import type { KeptSettings } from './settings.js';
 
 /** Of what builds on other backups. One that has everything itself is of the first, as it always was. */
@@ -97,44 +96,68 @@ export const encodeJson = (value: object): Buffer => Buffer.from(`${JSON.stringi
 /** undefined: there is none. Throws CORRUPT for one that does not read. */
 export async function readManifest(files: Storage, id: string): Promise<Manifest | undefined> {
   const bytes = await files.get(manifestOf(id));
-  return bytes === undefined ? undefined : manifestIn(bytes, manifestOf(id));
+  const manifest = bytes && manifestIn(bytes, manifestOf(id));
+  if (manifest === undefined || manifest.id === id) return manifest;
+  throw new RingraftError(
+    'CORRUPT',
+    `${manifestOf(id)} is that of backup ${manifest.id}: the directory must have that name`,
+  );
 }
+
+const holdings: readonly unknown[] = ['keys', 'leases', 'merging', 'gone'] satisfies Holds[];
+
+const isDirectoryName = (id: unknown): boolean => typeof id === 'string' && isName(manifestOf(id));
+
+const isFileEntry = (file: Partial<BackupFile> | null): boolean =>
+  isDirectoryName(file?.name) &&
+  holdings.includes(file?.holds) &&
+  Number.isInteger(file?.bytes) &&
+  typeof file?.sha256 === 'string' &&
+  Array.isArray(file.buckets);
+
+/** Valid JSON may still lack what readers rely on. An incremental backup without `bases` would pass for a full one. */
+const isComplete = ({ id, version, takenAtMs, buckets, files, bases }: Partial<Manifest>): boolean =>
+  typeof id === 'string' &&
+  Number.isFinite(takenAtMs) &&
+  Array.isArray(buckets) &&
+  buckets.every((bucket) => typeof bucket?.name === 'string') &&
+  Array.isArray(files) &&
+  files.every(isFileEntry) &&
+  (bases === undefined ? version !== formatVersion : Array.isArray(bases) && bases.every(isDirectoryName));
 
 /** `name`: where it stands. Throws CORRUPT, and CONFIG for one of a later version. */
 export function manifestIn(bytes: Buffer, name: string): Manifest {
-  let manifest: Partial<Manifest>;
+  let manifest: Partial<Manifest> | null;
   try {
-    manifest = JSON.parse(bytes.toString()) as Partial<Manifest>;
+    manifest = JSON.parse(bytes.toString()) as Partial<Manifest> | null;
   } catch (cause) {
     if (isSealed(bytes)) throw new RingraftError('CONFIG', `backup ${idOf(name)} is encrypted: give --key-file`);
     throw new RingraftError('CORRUPT', `${name} does not read`, { cause });
   }
-  if (manifest.format !== 'ringraft-backup' || !Array.isArray(manifest.files) || !Array.isArray(manifest.buckets)) {
+  if (manifest?.format !== 'ringraft-backup') {
     throw new RingraftError('CORRUPT', `${name} is not that of a backup`);
   }
   if ((manifest.version ?? 0) > (manifest.consistency === 'one' ? levelOneFormatVersion : formatVersion)) {
     const message = `backup ${idOf(name)} has format ${manifest.version}, this kvctl reads ${formatVersion}: take a newer one`;
     throw new RingraftError('CONFIG', message);
   }
+  if (!isComplete(manifest)) throw new RingraftError('CORRUPT', `${name} lacks fields of a manifest`);
   return manifest as Manifest;
 }
 
 const idOf = (name: string): string => name.slice(0, name.lastIndexOf('/'));
 
-export type KnownBackup = {
-  readonly id: string;
-  readonly manifest: Manifest | undefined;
-  /** Of one that is not finished: what it is going to build on. */
-  readonly bases?: readonly string[];
-};
+/** Whether a directory has a name that kvctl gives to backups. */
+export const isId = (name: string): boolean => /^\d{4}-\d\d-\d\dT\d\d-\d\d-\d\dZ(?:-\d+)?$/.test(name);
 
-/** Names begin with the time: in order. Those that are not finished included. */
-export function idsIn(names: readonly string[]): readonly string[] {
-  const ids = names
-    .filter((name) => name.endsWith(`/${manifestName}`) || name.endsWith(`/${unfinishedName}`))
-    .map(idOf);
-  return [...new Set(ids)].sort();
-}
+const dataFile = /\/(?:(?:keys|leases|merging|gone)-\d+\.ndjson\.gz|point-[^/]+)$/;
+
+const isOfBackup = (name: string): boolean =>
+  name.endsWith(`/${manifestName}`) || name.endsWith(`/${unfinishedName}`) || (dataFile.test(name) && isId(idOf(name)));
+
+/** Names begin with the time: in order. Those that are not finished, or have lost their manifest, are included. */
+export const idsIn = (names: readonly string[]): readonly string[] =>
+  [...new Set(names.filter(isOfBackup).map(idOf))].sort();
 
 /** Those without a manifest. */
 export function unfinishedIn(names: readonly string[]): readonly string[] {
@@ -142,30 +165,13 @@ export function unfinishedIn(names: readonly string[]): readonly string[] {
   return idsIn(names).filter((id) => !there.has(manifestOf(id)));
 }
 
-/** In their order. */
-export const readManifests = (files: Storage, ids: readonly string[]): Promise<readonly KnownBackup[]> =>
-  inOrder(ids, async (id) => {
-    const manifest = await readManifest(files, id);
-    return manifest === undefined ? { id, manifest, bases: await basesOfUnfinished(files, id) } : { id, manifest };
-  });
-
-async function basesOfUnfinished(files: Storage, id: string): Promise<readonly string[]> {
-  const bytes = await files.get(unfinishedOf(id));
-  try {
-    return (JSON.parse(bytes?.toString() ?? '{}') as { manifest?: Partial<Manifest> }).manifest?.bases ?? [];
-  } catch {
-    return [];
-  }
-}
-
-/** The oldest first. Without a manifest: it is not finished. `names`: of all files, where somebody has listed them. */
-export const listBackups = async (files: Storage, names?: readonly string[]): Promise<readonly KnownBackup[]> =>
-  readManifests(files, idsIn(names ?? (await files.list(''))));
-
 /** Throws NOT_FOUND. */
 export async function findBackup(files: Storage, id: string): Promise<Manifest> {
   const isThere = idsIn(await files.list('')).includes(id);
   const found = isThere ? await readManifest(files, id) : undefined;
   if (found !== undefined) return found;
-  throw new RingraftError('NOT_FOUND', isThere ? `backup ${id} is not finished` : `there is no ${id} backup`);
+  throw new RingraftError(
+    'NOT_FOUND',
+    isThere ? `backup ${id} is not finished: it has no manifest` : `there is no ${id} backup`,
+  );
 }

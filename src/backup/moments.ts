@@ -1,8 +1,8 @@
 /** Finds what was taken last before a time, by names: places like S3 are slow to ask for many files. */
-import { RingraftError } from '../base/index.js';
+import { isRingraftError, RingraftError } from '../base/index.js';
 import type { Storage } from '../storage/index.js';
 import { type Chain, openChain, openPoint } from './chain.js';
-import { findBackup, idsIn, readManifest } from './manifest.js';
+import { findBackup, idsIn, isId, type Manifest, readManifest } from './manifest.js';
 import { pointsIn } from './points.js';
 
 const secondMs = 999;
@@ -13,8 +13,23 @@ export function timeOfId(id: string): number {
   return day === undefined ? Number.POSITIVE_INFINITY : Date.parse(`${day}${hour}:${minute}:${second}`);
 }
 
-/** The newest backup or point in time that was taken by then. Throws NOT_FOUND. */
-export async function findMoment(store: Storage, atMs = Number.POSITIVE_INFINITY): Promise<Chain> {
+export type FoundChain = Chain & {
+  /** Newer backups without a manifest, the newest first. The caller has to name them. */
+  readonly passedOver: readonly string[];
+};
+
+/** Another program's directory may have a `manifest.json` too. */
+const manifestUnlessForeign = (store: Storage, id: string): Promise<Manifest | undefined> =>
+  readManifest(store, id).catch((error: unknown) => {
+    if (isId(id) || !isRingraftError(error, 'CORRUPT')) throw error;
+    return undefined;
+  });
+
+/**
+ * The newest backup or point in time that was taken by then. Throws NOT_FOUND. Where that one is damaged or has another key, it throws too,
+ * and takes no older one.
+ */
+export async function findMoment(store: Storage, atMs = Number.POSITIVE_INFINITY): Promise<FoundChain> {
   const names = await store.list('');
   const points = pointsIn(names);
   const found = [
@@ -26,25 +41,23 @@ export async function findMoment(store: Storage, atMs = Number.POSITIVE_INFINITY
   const exact = new Map([...points].reverse().map(({ backup, afterMs }) => [backup, afterMs]));
   const timeOf = ({ id, atMs: time, point }: (typeof found)[number]): number =>
     point === undefined ? (exact.get(id) ?? time + secondMs) : time;
+  const passedOver = new Set<string>();
   for (const { id, point } of found.reverse().sort((one, other) => timeOf(other) - timeOf(one))) {
-    if (point !== undefined) {
-      const chain = await openPoint(
-        store,
-        point,
-        points.filter(({ backup }) => backup === id),
-      );
-      if (chain !== undefined) return chain;
-      continue;
-    }
-    const manifest = await readManifest(store, id);
-    if (manifest !== undefined && manifest.takenAtMs <= atMs) return openChain(store, manifest);
+    const manifest = passedOver.has(id) ? undefined : await manifestUnlessForeign(store, id);
+    if (manifest === undefined && isId(id)) passedOver.add(id);
+    if (manifest === undefined || (point === undefined && manifest.takenAtMs > atMs)) continue;
+    const on = points.filter(({ backup }) => backup === id);
+    const chain = await (point === undefined ? openChain(store, manifest) : openPoint(store, point, on));
+    if (chain !== undefined) return { ...chain, passedOver: [...passedOver] };
+    passedOver.add(id);
   }
-  throw new RingraftError(
-    'NOT_FOUND',
-    `there is no backup${atMs < Number.POSITIVE_INFINITY ? ' of then, or before' : ''}`,
-  );
+  const when = atMs < Number.POSITIVE_INFINITY ? ' of then, or before' : '';
+  const unfinished = passedOver.size === 0 ? '' : `; not finished: ${[...passedOver].join(', ')}`;
+  throw new RingraftError('NOT_FOUND', `there is no backup${when}${unfinished}`);
 }
 
 /** The backup of this name, or what was taken last by a time. */
-export const findChain = async (store: Storage, id: string | undefined, atMs?: number): Promise<Chain> =>
-  id === undefined ? findMoment(store, atMs) : openChain(store, await findBackup(store, id));
+export async function findChain(store: Storage, id: string | undefined, atMs?: number): Promise<FoundChain> {
+  if (id === undefined) return findMoment(store, atMs);
+  return { ...(await openChain(store, await findBackup(store, id))), passedOver: [] };
+}

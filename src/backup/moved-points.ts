@@ -14,8 +14,11 @@ import { pointName } from './points.js';
 
 export type TakenPoint = { readonly name: string; readonly manifest: Manifest; readonly copies: Cut['copies'] };
 
+/** Terms count too: after a forced recovery a shard's log may be shorter than it was, in a higher term. */
 const isAfter = (copies: Cut['copies'], cut: Cut): boolean =>
-  cut.copies.every(({ shardId, index }) => copies.some((copy) => copy.shardId === shardId && copy.index > index));
+  cut.copies.every(({ shardId, term, index }) =>
+    copies.some((copy) => copy.shardId === shardId && copy.term >= term && copy.index > index),
+  );
 
 /**
  * Gives the last point that stands on the backup now; undefined: there is none. `cut`: of the backup; undefined: all points are later. `taken`

@@ -8,7 +8,7 @@
 import { promisify } from 'node:util';
 import { gunzip, gzip } from 'node:zlib';
 import { RingraftError } from '../base/index.js';
-import type { Storage } from '../storage/index.js';
+import type { Sizes, Storage } from '../storage/index.js';
 import type { Layer } from './chain.js';
 import { fileOf, type Manifest, manifestIn } from './manifest.js';
 
@@ -42,6 +42,31 @@ export const pointsIn = (names: readonly string[]): readonly Point[] =>
       return { name, backup, takenAtMs, afterMs: takenAtMs - Number(sinceMs) };
     })
     .sort((one, other) => one.takenAtMs - other.takenAtMs);
+
+/** The points that `point` builds on, the newest first. `points`: all on its backup. Throws CORRUPT where one is missing. */
+export function pointsBefore(point: Point, points: readonly Point[], backup: Manifest): readonly Point[] {
+  const byTime = new Map(points.map((one) => [one.takenAtMs, one]));
+  const older: Point[] = [];
+  for (let { afterMs } = point; afterMs !== backup.takenAtMs; ) {
+    const before = byTime.get(afterMs);
+    if (before === undefined || before.afterMs >= afterMs) {
+      const time = new Date(afterMs).toISOString();
+      throw new RingraftError('CORRUPT', `${point.name} builds on ${time}, which is not there`);
+    }
+    older.push(before);
+    afterMs = before.afterMs;
+  }
+  return older;
+}
+
+/** Those of a backup's points that lead back to it without a missing or empty one. No file is read. */
+export function reachablePoints(points: readonly Point[], backup: Manifest, sizes: Sizes): readonly Point[] {
+  const reached = new Set([backup.takenAtMs]);
+  for (const { name, afterMs, takenAtMs } of points) {
+    if (reached.has(afterMs) && sizes.get(name) !== 0) reached.add(takenAtMs);
+  }
+  return points.filter(({ takenAtMs }) => reached.has(takenAtMs));
+}
 
 export async function encodePoint(store: Storage, manifest: Manifest): Promise<Buffer> {
   const files = await Promise.all(manifest.files.map(({ name }) => store.get(fileOf(manifest.id, name))));

@@ -3,6 +3,7 @@ import { RingraftError } from '../base/index.js';
 import type { Chain, Layer } from './chain.js';
 import { sha256Of } from './file-writer.js';
 import { gzip } from './gzip.js';
+import { inOrder } from './in-order.js';
 import { LatestLines } from './latest-lines.js';
 import type { BackupFile, Holds, Manifest } from './manifest.js';
 import { keyIn, type Line, linesIn } from './records.js';
@@ -12,16 +13,40 @@ export const filesWith = ({ files }: Manifest, holds: Holds, buckets: ReadonlySe
   files.filter((file) => file.holds === holds && file.buckets.some((id) => buckets.has(id)));
 
 /** Throws CORRUPT where the file is not the one that was written. */
-export async function readLines({ manifest: { id }, read }: Layer, file: BackupFile): Promise<Iterable<Line>> {
+async function readFile({ manifest: { id }, read }: Layer, file: BackupFile): Promise<Buffer> {
   const bytes = await read(file.name);
   if (bytes === undefined) throw new RingraftError('CORRUPT', `backup ${id} lacks its file ${file.name}`);
   if (sha256Of(bytes) !== file.sha256) {
     throw new RingraftError('CORRUPT', `${file.name} of backup ${id} is not as it was written`);
   }
-  return linesIn((await gzip.decompress(bytes)).toString(), file.name);
+  return bytes;
+}
+
+export async function readLines(layer: Layer, file: BackupFile): Promise<Iterable<Line>> {
+  return linesIn((await gzip.decompress(await readFile(layer, file))).toString(), file.name);
 }
 
 type OnFile = (file: BackupFile) => void;
+
+/** Reads every file that a restore of the buckets needs, and no other. Throws CORRUPT for a missing or changed one. */
+export async function checkFiles(chain: Chain, buckets: ReadonlySet<number>, onFile: OnFile): Promise<void> {
+  let lacksMerging = true;
+  for await (const layer of chain.layers()) {
+    const needed: Holds[] = ['keys', 'gone'];
+    if (layer === chain.newest) needed.push('leases');
+    if (lacksMerging && layer.manifest.isLedAlone !== true) {
+      needed.push('merging');
+      lacksMerging = false;
+    }
+    await inOrder(
+      needed.flatMap((holds) => filesWith(layer.manifest, holds, buckets)),
+      async (file) => {
+        await readFile(layer, file);
+        onFile(file);
+      },
+    );
+  }
+}
 
 /** Those of the keys of one bucket that hold, a file at a time. */
 export async function* keyLines(chain: Chain, bucketId: number, onFile: OnFile): AsyncGenerator<readonly Line[]> {

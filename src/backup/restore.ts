@@ -4,14 +4,15 @@
  * Invariants:
  * 1. A bucket that is restored as a whole gets its name once all of it is there. Until then nothing that users see has changed.
  * 2. No two restores fill the same bucket. A later one removes what an earlier one has of it, and that one fails.
+ * 3. Every file that the restore needs is compared with its checksum before the cluster is changed.
  */
 import { isRingraftError, messageOf, type Random, RingraftError, randomId } from '../base/index.js';
 import type { RingraftClient } from '../client/index.js';
 import { askBuckets, createUniqueIndex, orderBucket, type ShownBucket } from '../management/index.js';
 import { type BucketWish, boundsOfBucket, liveBucket, type MapBucket, mirrorsBucket } from '../wire/index.js';
 import type { Chain } from './chain.js';
-import { interimName, isInterim } from './manifest.js';
-import { countLeased, keyLines, mergingLines } from './reading.js';
+import { type BackupFile, interimName, isInterim } from './manifest.js';
+import { checkFiles, countLeased, keyLines, mergingLines } from './reading.js';
 import { putRecords } from './restored-records.js';
 import { RestoringKeys, type RestoringParts } from './restoring-keys.js';
 
@@ -55,15 +56,61 @@ const leftOutOf = (leasedLeftOut: number) => leasedLeftOut > 0 && { leasedLeftOu
 
 const duplicatesOf = (names: readonly string[] = []) => names.length > 0 && { indexesWithDuplicates: names };
 
+export type PlanParts = Pick<RestoringParts, 'client' | 'signal'> & {
+  /** Called for each file that was found as it was written. */
+  readonly onChecked?: (file: BackupFile) => void;
+};
+
+export type RestoreParts = RestoringParts &
+  PlanParts & {
+    readonly random: Random;
+    /** Called after the checks, before the first change. */
+    readonly onBegin?: () => void;
+  };
+
+export type PlannedBucket = {
+  /** The name that it gets. */
+  readonly bucket: string;
+  /** `write`: keys are written into the bucket that is there. */
+  readonly action: 'create' | 'replace' | 'write';
+};
+
+function chosenIn({ newest: { manifest } }: Chain, { bucket }: RestoreOptions): readonly ShownBucket[] {
+  const chosen = manifest.buckets.filter(({ name }) => (bucket === undefined ? isOfUsers(name) : name === bucket));
+  if (chosen.length === 0) throw new RingraftError('NOT_FOUND', `backup ${manifest.id} has no bucket ${bucket}`);
+  return chosen;
+}
+
+/** Makes the checks that precede a restore, and changes nothing. */
+export async function planRestore(
+  { client, signal, onChecked }: PlanParts,
+  chain: Chain,
+  options: RestoreOptions,
+): Promise<readonly PlannedBucket[]> {
+  const chosen = chosenIn(chain, options);
+  const targets = chosen.map(({ name }) => ({ name: options.as ?? name }));
+  const isPartial = options.prefix !== undefined;
+  if (isPartial) for (const { name } of targets) await client.bucketNamed(name);
+  const known = isPartial ? [] : await checkNames(client, targets, options.replaces);
+  await checkFiles(chain, new Set(chosen.map(({ id }) => id)), (file) => {
+    if (signal.aborted) throw new RingraftError('CLOSED', 'interrupted');
+    onChecked?.(file);
+  });
+  return targets.map(({ name }) => {
+    if (isPartial) return { bucket: name, action: 'write' };
+    return { bucket: name, action: liveBucket(known, name) === undefined ? 'create' : 'replace' };
+  });
+}
+
 export async function restoreBackup(
-  parts: RestoringParts & { readonly random: Random },
+  parts: RestoreParts,
   chain: Chain,
   options: RestoreOptions,
 ): Promise<readonly Restored[]> {
-  const { bucket, as, prefix } = options;
-  const { manifest } = chain.newest;
-  const chosen = manifest.buckets.filter(({ name }) => (bucket === undefined ? isOfUsers(name) : name === bucket));
-  if (chosen.length === 0) throw new RingraftError('NOT_FOUND', `backup ${manifest.id} has no bucket ${bucket}`);
+  const { as, prefix } = options;
+  await planRestore(parts, chain, options);
+  parts.onBegin?.();
+  const chosen = chosenIn(chain, options);
   const run = randomId(parts.random).toString('hex');
   const wanted = chosen.map(
     (one): Wanted => ({ bucket: one, name: as ?? one.name, interim: interimName(one.id, run) }),
@@ -133,7 +180,7 @@ async function restoreKeys(parts: RestoringParts, chain: Chain, wanted: Wanted, 
 /** What is in use is not replaced unless somebody says so. */
 async function checkNames(
   client: RingraftClient,
-  wanted: readonly Wanted[],
+  wanted: readonly Pick<Wanted, 'name'>[],
   replaces: boolean,
 ): Promise<readonly MapBucket[]> {
   const { buckets } = await askBuckets(client, managerMs);

@@ -1,5 +1,5 @@
 /** How far a backup has come, kept beside its files: so it can be gone on with for as long as the nodes have the copies. */
-import { type Clock, pause, RingraftError, type Timer } from '../base/index.js';
+import { type Clock, isRingraftError, pause, RingraftError, type Timer } from '../base/index.js';
 import type { Storage } from '../storage/index.js';
 import type { Cut } from './cut.js';
 import { type BackupFile, encodeJson, fileOf, type Manifest, manifestOf, unfinishedOf } from './manifest.js';
@@ -24,6 +24,24 @@ const lookEveryMs = 500;
 
 export type Places = ReadonlyMap<StreamName, string | null>;
 
+/** undefined: there is no mark, or it is damaged or has another key. */
+async function stateOf(store: Storage, id: string): Promise<Partial<State> | undefined> {
+  try {
+    const bytes = await store.get(unfinishedOf(id));
+    return bytes && ((JSON.parse(bytes.toString()) as Partial<State> | null) ?? undefined);
+  } catch (error) {
+    if (error instanceof SyntaxError || isRingraftError(error, 'CORRUPT')) return undefined;
+    throw error;
+  }
+}
+
+/** What the mark of a backup without a manifest says. A removal leaves an empty object. */
+export async function readMark(store: Storage, id: string): Promise<{ isRemoval: boolean; bases: readonly string[] }> {
+  const state = await stateOf(store, id);
+  const bases = state?.manifest?.bases;
+  return { isRemoval: JSON.stringify(state) === '{}', bases: Array.isArray(bases) ? bases : [] };
+}
+
 export class Unfinished {
   private saving: Promise<void> = Promise.resolve();
   private timer: Timer | undefined;
@@ -42,14 +60,9 @@ export class Unfinished {
 
   /** undefined: there is none of this name, or it does not read. */
   static async find(store: Storage, id: string): Promise<Unfinished | undefined> {
-    const bytes = await store.get(unfinishedOf(id));
-    if (bytes === undefined) return undefined;
-    try {
-      const state = JSON.parse(bytes.toString()) as Partial<State>;
-      return state.cut === undefined ? undefined : new Unfinished(store, state as State);
-    } catch {
-      return undefined;
-    }
+    const state = await stateOf(store, id);
+    const isWhole = state?.manifest?.id === id && Array.isArray(state.cut?.copies) && Array.isArray(state.files);
+    return isWhole && state.places !== undefined ? new Unfinished(store, state as State) : undefined;
   }
 
   /** Says every few seconds that somebody is at it, until `leave`. */
@@ -145,14 +158,7 @@ export async function markUnderWay(store: Storage, id: string, clock: Clock): Pr
   };
 }
 
-async function beatOf(store: Storage, id: string): Promise<number | undefined> {
-  const bytes = await store.get(unfinishedOf(id));
-  try {
-    return (JSON.parse(bytes?.toString() ?? '{}') as Partial<State>).beat;
-  } catch {
-    return undefined;
-  }
-}
+const beatOf = async (store: Storage, id: string): Promise<number | undefined> => (await stateOf(store, id))?.beat;
 
 /** Whether somebody is at it, or has finished it just now. */
 export async function isUnderWay(store: Storage, id: string, clock: Clock): Promise<boolean> {
@@ -168,6 +174,9 @@ export async function isUnderWay(store: Storage, id: string, clock: Clock): Prom
 export async function removeBackup(store: Storage, id: string): Promise<void> {
   const [mark, manifest] = [unfinishedOf(id), manifestOf(id)];
   const others = (await store.list(fileOf(id, ''))).filter((name) => name !== mark && name !== manifest);
-  await store.put(mark, encodeJson({}));
+  await store.put(mark, encodeJson({})).catch((error: unknown) => {
+    // Removing backups is the way out of a full disk. Files without a mark are listed and removed too.
+    if (!isRingraftError(error, 'DISK_FULL')) throw error;
+  });
   for (const name of [manifest, ...others, mark]) await store.delete(name);
 }

@@ -96,6 +96,7 @@ export class DirectoryStorage implements Storage {
         if (isWhole(entry)) names.push(name);
         // Not `lost+found`, which only root may read.
         if (!entry.isDirectory() || !isName(name)) continue;
+        if (!`${name}/`.startsWith(prefix) && !prefix.startsWith(`${name}/`)) continue;
         for (const below of await entriesIn(join(this.root, name)))
           if (isWhole(below)) names.push(`${name}/${below.name}`);
       }

@@ -8,8 +8,8 @@ import { isRepositoryLike, isUrlLike } from './url-like.js';
 
 export { MemoryStorage } from './memory-storage.js';
 export { isS3Url } from './s3-place.js';
-export { isSealed, sealKeyIn } from './sealed-storage.js';
-export { maxFileBytes, type Sizes, type Storage } from './storage.js';
+export { isSealed, NotSealed, sealKeyIn, WrongKey } from './sealed-storage.js';
+export { isName, maxFileBytes, type Sizes, type Storage } from './storage.js';
 export { isUrlLike } from './url-like.js';
 
 export type StorageOptions = {

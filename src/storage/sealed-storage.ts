@@ -29,8 +29,31 @@ export function sealKeyIn(content: Buffer, shown: string): Buffer {
 
 export const isSealed = (file: Buffer): boolean => file.subarray(0, magic.length).equals(magic);
 
+/** The file does not begin like an encrypted one. */
+export class NotSealed extends RingraftError {
+  readonly #file: Buffer;
+
+  constructor(shown: string, file: Buffer) {
+    super('CORRUPT', `${shown} is not encrypted`);
+    this.#file = file;
+  }
+
+  /** An accessor, so that a printed error shows no data. */
+  get file(): Buffer {
+    return this.#file;
+  }
+}
+
+/** Decryption cannot tell another key from a changed byte. */
+export class WrongKey extends RingraftError {
+  constructor(shown: string, cause: unknown) {
+    super('CORRUPT', `${shown} was encrypted with another key, or is damaged`, { cause });
+  }
+}
+
 export class SealedStorage implements Storage {
   readonly shown: string;
+  readonly isEncrypted = true;
 
   constructor(
     private readonly files: Storage,
@@ -53,17 +76,15 @@ export class SealedStorage implements Storage {
   async get(name: string): Promise<Buffer | undefined> {
     const file = await this.files.get(name);
     if (file === undefined) return undefined;
-    if (file.length < headBytes + tagBytes || !isSealed(file)) {
-      throw new RingraftError('CORRUPT', `${this.shown}${name} is not encrypted`);
-    }
+    const shown = `${this.shown}${name}`;
+    if (file.length >= magic.length && !isSealed(file)) throw new NotSealed(shown, file);
+    if (file.length < headBytes + tagBytes) throw new RingraftError('CORRUPT', `${shown} is cut short`);
     const opening = createDecipheriv(cipher, this.keyFor(file.subarray(magic.length, headBytes)), nonce);
     opening.setAAD(Buffer.from(name)).setAuthTag(file.subarray(-tagBytes));
     try {
       return Buffer.concat([opening.update(file.subarray(headBytes, -tagBytes)), opening.final()]);
     } catch (error) {
-      throw new RingraftError('CORRUPT', `${this.shown}${name} was encrypted with another key, or is damaged`, {
-        cause: error,
-      });
+      throw new WrongKey(shown, error);
     }
   }
 

@@ -14,6 +14,8 @@ export type Sizes = ReadonlyMap<string, number | undefined>;
 export type Storage = {
   /** For people. */
   readonly shown: string;
+  /** `put` encrypts, and `get` decrypts. */
+  readonly isEncrypted?: boolean;
   /** Replaces what has the name. */
   put(name: string, bytes: Buffer): Promise<void>;
   /** undefined: there is none. */

@@ -16,6 +16,7 @@ const backupAt = (time: string) => {
     format: 'ringraft-backup',
     version: 1,
     id,
+    cluster: 'test',
     takenAtMs: Date.parse(`${time}Z`),
     buckets: [],
     files: [],
@@ -49,8 +50,9 @@ test('backups of one cluster do not count for another one', (t) => {
 });
 
 test('what is not finished goes, but for the last, which may be under way', (t) => {
-  const broken = { id: idOf('2026-12-20T09:00:00'), manifest: undefined };
-  const now = { id: idOf('2026-12-23T10:00:00'), manifest: undefined };
+  const fault = { kind: 'unfinished', reason: '' } as const;
+  const broken = { id: idOf('2026-12-20T09:00:00'), manifest: undefined, fault };
+  const now = { id: idOf('2026-12-23T10:00:00'), manifest: undefined, fault };
   const known = [broken, backupAt('2026-12-23T09:00:00'), now];
   t.deepEqual(chooseOld(known, { ...none, newest: 5 }).old, [broken.id]);
 });

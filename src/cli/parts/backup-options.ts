@@ -4,7 +4,7 @@ import { bytesIn, type Chain, keysIn, type Manifest } from '../../backup/index.j
 import { isRingraftError, messageOf, RingraftError } from '../../base/index.js';
 import { openStorage, type Storage, sealKeyIn } from '../../storage/index.js';
 import { type Progress, startProgress } from '../../terminal/index.js';
-import { type Arguments, optionalText, text } from '../frame/command.js';
+import { type Arguments, flag, optionalText, text } from '../frame/command.js';
 import type { Context } from '../frame/context.js';
 import type { Argv } from '../frame/yargs.js';
 
@@ -27,6 +27,17 @@ export const withId = (parser: Argv): Argv =>
     requiresArg: true,
     describe: 'Which backup, as ls shows it [default: the newest]',
   });
+
+export const plaintextOption = {
+  type: 'boolean',
+  describe: 'Write without a key, although the directory holds encrypted backups',
+} as const;
+
+export function allowsPlaintext(args: Arguments): boolean {
+  if (!flag(args, 'plaintext')) return false;
+  if (optionalText(args, 'keyFile') === undefined) return true;
+  throw new RingraftError('BAD_REQUEST', 'give --plaintext or --key-file');
+}
 
 function keyIn(path: string | undefined): Buffer | undefined {
   if (path === undefined) return undefined;

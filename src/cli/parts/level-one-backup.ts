@@ -1,12 +1,19 @@
 /** `kvctl backup create --consistency one`, and what the other commands say of such a backup. */
 import { resolve } from 'node:path';
-import { bytesIn, createLevelOneBackup, hasOrdinaryBackups, keysIn, type Manifest } from '../../backup/index.js';
+import {
+  bytesIn,
+  createLevelOneBackup,
+  hasOrdinaryBackups,
+  keysIn,
+  type Manifest,
+  refusePlaintext,
+} from '../../backup/index.js';
 import { RingraftError, TokenBucket } from '../../base/index.js';
 import { type Io, json, write } from '../../terminal/index.js';
 import { counted, formatBytes } from '../../text/index.js';
 import { type Arguments, text } from '../frame/command.js';
 import type { Context } from '../frame/context.js';
-import { backupFields, storageIn } from './backup-options.js';
+import { allowsPlaintext, backupFields, storageIn } from './backup-options.js';
 import { endSalvage, findSurvivors, lackWords, levelOneWords } from './salvage.js';
 
 export function warnOfLevelOne(io: Io, manifest: Manifest | undefined): void {
@@ -31,6 +38,7 @@ export async function createAtLevelOne(context: Context, args: Arguments, rate: 
   const { io, clock, signal, cluster } = context;
   const directory = text(args, 'directory');
   const store = storageIn({ io }, args);
+  await refusePlaintext({ store, allowsPlaintext: allowsPlaintext(args) });
   if (await hasOrdinaryBackups(store)) {
     const why = `${directory} holds ordinary backups, and a restore would prefer this one, which is not of one moment`;
     const command = `kvctl backup create --consistency one ${placeBeside(directory)}`;

@@ -4,7 +4,7 @@ import { RingraftError, systemRandom } from '../../../base/index.js';
 import { exitCodes, jsonLine, write } from '../../../terminal/index.js';
 import { counted, formatAge, formatBytes, formatTime, parseDuration } from '../../../text/index.js';
 import { type Command, text } from '../../frame/command.js';
-import { storageIn, withDirectory } from '../../parts/backup-options.js';
+import { allowsPlaintext, plaintextOption, storageIn, withDirectory } from '../../parts/backup-options.js';
 
 const leastMs = 1000;
 /** For people: of more points one line. */
@@ -43,8 +43,10 @@ export const archive: Command = {
         default: '10s',
         describe: 'How far apart the points in time are',
       })
+      .option('plaintext', plaintextOption)
       .example('$0 backup archive /backups', 'then: kvctl backup restore /backups --at 2026-12-18T10:15:00Z')
       .example('$0 backup archive /backups -o json', 'a line for each point, with how late it was stored'),
+  typedOnly: ['plaintext'],
   async run(context, args) {
     const { io, clock, signal, cluster } = context;
     const everyMs = parseDuration(text(args, 'every'));
@@ -58,13 +60,13 @@ export const archive: Command = {
       void (words === undefined || write(io.out, words).catch(() => {}));
     const archiving = new Archive({
       ...{ client, clock, signal, cluster, everyMs, random: systemRandom, store: storageIn({ io }, args) },
+      allowsPlaintext: allowsPlaintext(args),
       onPoint: (point) => said(isJson ? jsonLine({ point }) : sum.add(point, clock.nowMs())),
-      onBackup: ({ id, takenAtMs, bases }) =>
-        said(
-          isJson
-            ? jsonLine({ backup: { id, takenAtMs, isFull: bases === undefined } })
-            : `${id}: a new backup to stand on\n`,
-        ),
+      onBackup({ id, takenAtMs, bases, fullBecause }) {
+        const backup = { id, takenAtMs, isFull: bases === undefined, fullBecause };
+        said(isJson ? jsonLine({ backup }) : `${id}: a new backup to stand on\n`);
+        if (fullBecause !== undefined) io.err.write(`kvctl: ${id} is a full backup: ${fullBecause}\n`);
+      },
       onTrouble(error, sinceMs) {
         const lag = sinceMs === undefined ? '' : `, nothing for ${formatAge(clock.wallMs() - sinceMs)}`;
         io.err.write(`kvctl: not archived${lag}: ${error.code}: ${error.message}\n`);

@@ -4,7 +4,13 @@ import { RingraftError, systemRandom } from '../../../base/index.js';
 import { exitCodes, json, startGauge, write } from '../../../terminal/index.js';
 import { counted, formatBytes, formatSize, parseByteRate } from '../../../text/index.js';
 import { type Command, flag, optionalText, text } from '../../frame/command.js';
-import { backupFields, storageIn, withDirectory } from '../../parts/backup-options.js';
+import {
+  allowsPlaintext,
+  backupFields,
+  plaintextOption,
+  storageIn,
+  withDirectory,
+} from '../../parts/backup-options.js';
 import { createAtLevelOne, placeBeside } from '../../parts/level-one-backup.js';
 import { isSalvage, partialOption, typedSalvage } from '../../parts/salvage.js';
 import { backupAdvice, withAdvice } from '../../parts/without-majority.js';
@@ -27,11 +33,12 @@ export const create: Command = {
   builder: (parser) =>
     withDirectory(parser)
       .option('full', { type: 'boolean', describe: 'Copy everything, whatever is there already' })
+      .option('plaintext', plaintextOption)
       .option('rate', { type: 'string', requiresArg: true, describe: 'Fetch at most so much a second, such as 5MB' })
       .option('partial', partialOption)
       .example('$0 backup create /backups', 'what has changed since the last one there, or everything')
       .example('$0 backup create /backups -o json', 'for scripts: its id, and how much it is'),
-  typedOnly: typedSalvage,
+  typedOnly: [...typedSalvage, 'plaintext'],
   async run(context, args) {
     const { io, clock, signal, cluster } = context;
     const maxBytesPerSecond = rateIn(optionalText(args, 'rate'));
@@ -44,6 +51,7 @@ export const create: Command = {
       const manifest = await createBackup({
         ...{ client, clock, signal, cluster, random: systemRandom, store: storageIn({ io }, args) },
         isFull: flag(args, 'full'),
+        allowsPlaintext: allowsPlaintext(args),
         maxBytesPerSecond,
         onProgress: ({ shards, shardsDone, records, isGoneOnWith }) => {
           if (clock.nowMs() < shownFromMs) return;

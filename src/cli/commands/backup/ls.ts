@@ -1,8 +1,19 @@
-/** kvctl backup ls: the backups in a directory, those that are not finished included. */
-import { bytesIn, gapsIn, keysIn, listBackups, type Point, pointsIn } from '../../../backup/index.js';
-import { colorsFor, exitCodes, json, table, write } from '../../../terminal/index.js';
-import { formatBytes, formatCount, formatTime } from '../../../text/index.js';
+/** kvctl backup ls: the backups in a directory, those that cannot be restored included. */
+import {
+  bytesIn,
+  Catalog,
+  gapsIn,
+  type KnownBackup,
+  keysIn,
+  type Point,
+  pointsIn,
+  reachablePoints,
+} from '../../../backup/index.js';
+import type { Sizes } from '../../../storage/index.js';
+import { colorsFor, exitCodes, json, type Row, table, write } from '../../../terminal/index.js';
+import { counted, formatBytes, formatCount, formatTime } from '../../../text/index.js';
 import type { Command } from '../../frame/command.js';
+import { faultLabels } from '../../parts/backup-faults.js';
 import { backupFields, storageIn, withDirectory } from '../../parts/backup-options.js';
 import { warnOfLevelOne } from '../../parts/level-one-backup.js';
 
@@ -21,8 +32,46 @@ const columns = [
 /** The newest ones, for people. */
 const shownGaps = 10;
 
-const pointFields = (points: readonly Point[] = []): object =>
-  points.length === 0 ? {} : { points: points.length, lastPointMs: points.at(-1)?.takenAtMs };
+type Shown = KnownBackup & {
+  /** Those that lead back to the backup. */
+  readonly points: readonly Point[];
+  /** Points that are empty, or follow one that is empty or missing. */
+  readonly brokenPoints: number;
+};
+
+function withPoints(known: readonly KnownBackup[], all: readonly Point[], sizes: Sizes): readonly Shown[] {
+  return known.map((one) => {
+    const on = all.filter(({ backup }) => backup === one.id);
+    if (one.manifest === undefined) return { ...one, points: [], brokenPoints: 0 };
+    const points = reachablePoints(on, one.manifest, sizes);
+    return { ...one, points, brokenPoints: on.length - points.length };
+  });
+}
+
+const fieldsOf = ({ id, manifest, fault, points, brokenPoints }: Shown): object => ({
+  ...(manifest === undefined ? { id } : backupFields(manifest)),
+  isFinished: manifest !== undefined,
+  state: fault?.kind ?? 'ok',
+  ...(fault && { problem: fault.reason }),
+  ...(points.length > 0 && { points: points.length, lastPointMs: points.at(-1)?.takenAtMs }),
+  ...(brokenPoints > 0 && { brokenPoints }),
+});
+
+function problemOf({ manifest, fault, brokenPoints }: Shown): string {
+  if (fault !== undefined) return manifest === undefined ? fault.reason : `${faultLabels[fault.kind]}: ${fault.reason}`;
+  return brokenPoints === 0 ? '' : `damaged: ${counted(brokenPoints, 'later point')} cannot be restored`;
+}
+
+function rowOf({ id, manifest, fault, points }: Shown): Row {
+  if (manifest === undefined) return [id, faultLabels[fault?.kind ?? 'unfinished'], '', '', '', '', '', '', ''];
+  const { takenAtMs, cluster, buckets, bases = [] } = manifest;
+  const last = points.at(-1);
+  return [
+    ...[id, formatTime(takenAtMs), cluster, buckets.length, bases[0] ?? ''],
+    ...[formatCount(keysIn(manifest)), formatBytes(bytesIn(manifest))],
+    ...(last === undefined ? ['', ''] : [formatCount(points.length), formatTime(last.takenAtMs)]),
+  ];
+}
 
 export const ls: Command = {
   command: ['ls <directory>', 'list <directory>'],
@@ -32,47 +81,19 @@ export const ls: Command = {
       .example('$0 backup ls /backups', 'one that builds on another has only what had changed')
       .example('$0 backup ls /backups -o json', 'with the names of all buckets'),
   async run({ io, args: { output } }, args) {
-    const store = storageIn({ io }, args);
-    const names = await store.list('');
-    const known = await listBackups(store, names);
-    const points = new Map<string, Point[]>();
-    for (const point of pointsIn(names)) {
-      const on = points.get(point.backup) ?? [];
-      points.set(point.backup, on);
-      on.push(point);
-    }
+    const catalog = await Catalog.open(storageIn({ io }, args));
+    const { names, sizes } = catalog;
+    const known = withPoints(await catalog.all(), pointsIn(names), sizes);
     for (const { manifest } of known) warnOfLevelOne(io, manifest);
     const gaps = gapsIn(names);
     if (output === 'json') {
-      const backups = known.map(({ id, manifest }) =>
-        manifest === undefined
-          ? { id, isFinished: false }
-          : { ...backupFields(manifest), isFinished: true, ...pointFields(points.get(id)) },
-      );
-      await write(io.out, json({ backups, gaps }));
+      await write(io.out, json({ backups: known.map(fieldsOf), gaps }));
       return exitCodes.ok;
     }
-    const pointsOf = (id: string): readonly string[] => {
-      const on = points.get(id) ?? [];
-      const last = on.at(-1);
-      return last === undefined ? ['', ''] : [formatCount(on.length), formatTime(last.takenAtMs)];
-    };
-    const rows = known.map(({ id, manifest }) => {
-      if (manifest === undefined) return [id, 'not finished', '', '', '', '', '', '', ''];
-      const { takenAtMs, cluster, buckets, bases = [] } = manifest;
-      const size = formatBytes(bytesIn(manifest));
-      return [
-        id,
-        formatTime(takenAtMs),
-        cluster,
-        buckets.length,
-        bases[0] ?? '',
-        formatCount(keysIn(manifest)),
-        size,
-        ...pointsOf(id),
-      ];
-    });
-    await write(io.out, table(columns, rows, colorsFor(io.out, io.env)));
+    const hasProblems = known.some((one) => problemOf(one) !== '');
+    const rows = known.map((one) => (hasProblems ? [...rowOf(one), problemOf(one)] : rowOf(one)));
+    const shown = hasProblems ? [...columns, { name: 'PROBLEM' }] : columns;
+    await write(io.out, table(shown, rows, colorsFor(io.out, io.env)));
     for (const { fromMs, toMs } of gaps.slice(-shownGaps)) {
       io.err.write(`kvctl: no point in time between ${formatTime(fromMs)} and ${formatTime(toMs)}\n`);
     }

@@ -4,6 +4,7 @@ import { RingraftError } from '../../../base/index.js';
 import { exitCodes, json, write } from '../../../terminal/index.js';
 import { counted, parseCount, parseDuration } from '../../../text/index.js';
 import { type Arguments, type Command, flag, optionalText } from '../../frame/command.js';
+import { faultLabels } from '../../parts/backup-faults.js';
 import { storageIn, withDirectory } from '../../parts/backup-options.js';
 
 const options = {
@@ -47,11 +48,11 @@ export const prune: Command = {
     const given = optionalText(args, 'points');
     const pointsMs = given === undefined ? undefined : parseDuration(given);
     const options = { isReal, clock, pointsMs };
-    const { backups: removed, points } = await pruneBackups(
-      storageIn({ io }, args),
-      keepingIn(args, pointsMs),
-      options,
-    );
+    const {
+      backups: removed,
+      points,
+      faulty,
+    } = await pruneBackups(storageIn({ io }, args), keepingIn(args, pointsMs), options);
     const what = [...removed, ...(points === 0 ? [] : [counted(points, 'point')])];
     const verb = isReal ? ['is gone', 'are gone'] : ['would go', 'would go'];
     const lines =
@@ -62,6 +63,10 @@ export const prune: Command = {
       io.out,
       output === 'json' ? json({ removed: isReal ? removed : [], old: removed, points }) : [lines].flat().join(''),
     );
+    for (const { id, fault } of faulty) {
+      if (fault !== undefined)
+        io.err.write(`kvctl: ${id} stays, and does not count (${faultLabels[fault.kind]}): ${fault.reason}\n`);
+    }
     return exitCodes.ok;
   },
 };

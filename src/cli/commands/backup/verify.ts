@@ -4,6 +4,7 @@ import { append } from '../../../base/index.js';
 import { exitCodes, json, write } from '../../../terminal/index.js';
 import { counted } from '../../../text/index.js';
 import { type Command, optionalText } from '../../frame/command.js';
+import { warnOfPassedOver } from '../../parts/backup-faults.js';
 import { fileProgress, storageIn, withId } from '../../parts/backup-options.js';
 import { warnOfLevelOne } from '../../parts/level-one-backup.js';
 
@@ -17,6 +18,7 @@ export const verify: Command = {
   async run({ io, args: { output } }, args) {
     const store = storageIn({ io }, args);
     const chain = await findChain(store, optionalText(args, 'id'));
+    warnOfPassedOver(io, chain);
     warnOfLevelOne(io, chain.newest.manifest);
     const progress = fileProgress({ io }, 'verifying', chain);
     const wrong: (WrongFile & { readonly id: string })[] = [];

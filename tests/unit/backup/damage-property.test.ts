@@ -29,7 +29,10 @@ type Step = typeof anyStep extends fc.Arbitrary<infer Value> ? Value : never;
 type Taken = { readonly manifest: Manifest; readonly key: number };
 
 const idOf = (name: string): string => name.slice(0, name.indexOf('/'));
-const filesOf = ({ id, files }: Manifest): readonly string[] => [manifestOf(id), ...files.map(({ name }) => fileOf(id, name))];
+const filesOf = ({ id, files }: Manifest): readonly string[] => [
+  manifestOf(id),
+  ...files.map(({ name }) => fileOf(id, name)),
+];
 
 /** Only errors about the files may end a command. */
 function refusal(error: unknown): undefined {
@@ -81,7 +84,10 @@ class Run {
   private async create(isFull: boolean): Promise<void> {
     const names = await this.files.list('');
     const last = this.taken.get(idOf(names.at(-1) ?? ''));
-    const isLastDamaged = last?.key === this.key && names.includes(manifestOf(last.manifest.id)) && (await this.damagedFilesOf(last.manifest)).length > 0;
+    const isLastDamaged =
+      last?.key === this.key &&
+      names.includes(manifestOf(last.manifest.id)) &&
+      (await this.damagedFilesOf(last.manifest)).length > 0;
     const isResumable = names.some((name) => name.endsWith('unfinished.json'));
     const manifest = await this.cluster.create(this.store, { isFull, allowsPlaintext: true });
     await this.note(manifest);
@@ -107,7 +113,11 @@ class Run {
       assert(after.includes(one), `prune keeps ${one.manifest.id} restorable`);
     }
     const isAllVisible = this.sameLength.size === 0;
-    if (isAllVisible) assert(ours.slice(-newest).every((one) => after.includes(one)), 'damaged backups do not count');
+    if (isAllVisible)
+      assert(
+        ours.slice(-newest).every((one) => after.includes(one)),
+        'damaged backups do not count',
+      );
     if (after.length < before.length) this.seen.add('pruned');
     if (pruned?.faulty.some(({ fault }) => fault?.reason.endsWith('is changed'))) this.seen.add('prune read through');
   }
@@ -152,7 +162,10 @@ class Run {
 
   async checkListing(): Promise<void> {
     const listed = await listBackups(this.store);
-    assert.deepEqual(listed.map(({ id }) => id), [...new Set((await this.files.list('')).map(idOf))].sort());
+    assert.deepEqual(
+      listed.map(({ id }) => id),
+      [...new Set((await this.files.list('')).map(idOf))].sort(),
+    );
     for (const { id, fault } of listed) {
       const { manifest, key } = this.taken.get(id) ?? {};
       const wrong = manifest === undefined ? [id] : await this.damagedFilesOf(manifest);
@@ -168,7 +181,10 @@ class Run {
     const pairs = chain && (await restoredFrom(chain).catch(refusal));
     const newest = (await this.restorable()).at(-1);
     const names = await this.files.list('');
-    if (newest?.key === this.key && names.every((name) => idOf(name) <= newest.manifest.id && !name.includes('/point-'))) {
+    if (
+      newest?.key === this.key &&
+      names.every((name) => idOf(name) <= newest.manifest.id && !name.includes('/point-'))
+    ) {
       assert.equal(pairs && chain?.backup, newest.manifest.id, 'damage of older backups does not stop a restore');
     }
     if (chain === undefined || pairs === undefined) return;
@@ -183,14 +199,18 @@ class Run {
 
 test('random damage never breaks the rules of create, prune, ls and restore', async (t) => {
   const seen = new Set<string>();
-  const property = fc.asyncProperty(fc.nat(1), fc.array(anyStep, { minLength: 8, maxLength: 16 }), async (key, steps) => {
-    const run = new Run(key, seen);
-    for (const step of steps) {
-      await run.take(step);
-      await run.checkListing();
-      await run.checkLatest();
-    }
-  });
+  const property = fc.asyncProperty(
+    fc.nat(1),
+    fc.array(anyStep, { minLength: 8, maxLength: 16 }),
+    async (key, steps) => {
+      const run = new Run(key, seen);
+      for (const step of steps) {
+        await run.take(step);
+        await run.checkListing();
+        await run.checkLatest();
+      }
+    },
+  );
   await fc.assert(property, { numRuns: Number(process.env.BACKUP_RUNS ?? 40) });
   t.log([...seen].sort().join(', '));
   for (const expected of ['ok', 'damaged', 'full after damage', 'pruned']) t.true(seen.has(expected), expected);

@@ -33,7 +33,10 @@ test('any damage in any link makes the next backup a full one that names the bac
         const { cluster, files, store, at } = await backupsOf('Fii', (number + link) % 2);
         await files.damage(nameOf(at(link)), damage);
         const { bases, fullBecause = '' } = await cluster.create(store);
-        t.true(bases === undefined && fullBecause.includes(at(link).id), `${damage} ${nameOf(at(link))}: ${fullBecause}`);
+        t.true(
+          bases === undefined && fullBecause.includes(at(link).id),
+          `${damage} ${nameOf(at(link))}: ${fullBecause}`,
+        );
       }
     }
   }
@@ -69,7 +72,8 @@ test('an interrupted backup that has lost a file is not finished with the hole',
   const { cluster, files, store } = await backupsOf('');
   for (const name of keys) cluster.write(name, 'value');
   const put = files.put.bind(files);
-  files.put = (name, bytes) => (name.endsWith('manifest.json') ? Promise.reject(new Error('killed')) : put(name, bytes));
+  files.put = (name, bytes) =>
+    name.endsWith('manifest.json') ? Promise.reject(new Error('killed')) : put(name, bytes);
   await t.throwsAsync(cluster.create(store), { message: 'killed' });
   files.put = put;
   await files.damage((await files.list(''))[0] as string, 'shorten');
@@ -120,7 +124,10 @@ test('prune removes old damage and interrupted removals, also on a full disk, an
   t.deepEqual(await statesIn(store), ['damaged', 'damaged', 'no-manifest', 'ok', 'half-removed']);
   t.deepEqual((await findMoment(store)).passedOver, [at(3).id]);
   files.put = () => Promise.reject(new RingraftError('DISK_FULL', 'no space'));
-  t.deepEqual((await prune()).backups, [0, 1, 3].map((index) => at(index).id));
+  t.deepEqual(
+    (await prune()).backups,
+    [0, 1, 3].map((index) => at(index).id),
+  );
   t.deepEqual(await files.list(''), ['0-site/manifest.json', ...(await files.list(at(2).id))]);
 });
 
@@ -169,7 +176,11 @@ test('a running archive leaves a chain with a missing or short file, and says wh
         if (count === 2) await files.damage(names[target as 'base'], damage);
       });
       const what = `${damage} ${target}`;
-      t.deepEqual([troubles.length, backups.map(({ bases }) => bases === undefined)], [1, [!target.endsWith('point')]], what);
+      t.deepEqual(
+        [troubles.length, backups.map(({ bases }) => bases === undefined)],
+        [1, [!target.endsWith('point')]],
+        what,
+      );
       t.deepEqual(await restoredFrom(await findMoment(store)), cluster.pairs, what);
     }
   }
@@ -199,7 +210,10 @@ test('a shard that has forgotten the base is taken whole, and its lost keys do n
       ? await cluster.archive(store, 3, (count) => count === 1 && recover())
       : { backups: [await cluster.create(store)] };
     t.true(lost.length > 0);
-    t.deepEqual(backups.map(({ whole }) => whole?.arcs), [[[0, 2 ** 31]]]);
+    t.deepEqual(
+      backups.map(({ whole }) => whole?.arcs),
+      [[[0, 2 ** 31]]],
+    );
     t.deepEqual(await restoredFrom(await findMoment(store)), cluster.pairs);
   }
 });

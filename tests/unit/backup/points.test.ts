@@ -125,7 +125,11 @@ test('points that were taken while a backup was made stand on it from then on, b
   );
   t.is(await movePoints(store, backup, { ...cut, copies: copiesAt(100) }, taken), undefined);
   const recovered = copiesAt(5).map((copy) => ({ ...copy, term: 1000 }));
-  t.is(await movePoints(store, backup, { ...cut, copies: recovered }, taken), undefined, 'a shorter log in a later term');
+  t.is(
+    await movePoints(store, backup, { ...cut, copies: recovered }, taken),
+    undefined,
+    'a shorter log in a later term',
+  );
   for (const { name } of taken) await store.delete(name);
   t.is(await at(40), '40 of 5');
 });

@@ -31,7 +31,8 @@ const liveIn = (writes: Writes): readonly string[] =>
 export async function restoredFrom(chain: Chain): Promise<readonly string[]> {
   await checkFiles(chain, new Set([1]), () => {});
   const pairs: string[] = [];
-  for await (const lines of keyLines(chain, 1, () => {})) for (const { key, value } of lines) pairs.push(`${key}=${value}`);
+  for await (const lines of keyLines(chain, 1, () => {}))
+    for (const { key, value } of lines) pairs.push(`${key}=${value}`);
   return pairs.sort();
 }
 
@@ -141,7 +142,11 @@ export class ScriptedCluster {
     const cut = this.cuts.get(request.cut);
     const base = this.cuts.get(request.base ?? '');
     const facts = { index: [...this.cuts.keys()].indexOf(request.cut), revision: cut?.revision, timeMs: 0 };
-    const copies = held.map((shard) => ({ ...shard, ...facts, ...(base?.knownTo.has(shard.shardId) && { since: base.revision }) }));
+    const copies = held.map((shard) => ({
+      ...shard,
+      ...facts,
+      ...(base?.knownTo.has(shard.shardId) && { since: base.revision }),
+    }));
     return { copies: cut === undefined ? [] : copies };
   }
 

@@ -59,6 +59,7 @@ export const allowed = {
   store: ['base', 'client', 'config', 'indexes', 'locks', 'management', 'requests', 'transport'],
   transfer: ['base', 'client', 'ring', 'terminal', 'text'],
   management: ['base', 'client', 'indexes', 'wire'],
+  recovery: ['base', 'client', 'management', 'wire'],
   scaling: ['base', 'management', 'text', 'wire'],
   backup: ['base', 'client', 'management', 'ring', 'storage', 'transfer', 'wire'],
   health: ['base', 'client', 'wire'],
@@ -85,7 +86,7 @@ export const allowed = {
       'metrics',
       'mirror',
     ],
-    ...['operations', 'ring', 'security', 'storage', 'terminal', 'text', 'transfer', 'wire'],
+    ...['operations', 'recovery', 'ring', 'security', 'storage', 'terminal', 'text', 'transfer', 'wire'],
   ],
   chaos: [
     ...['base', 'checker', 'client', 'connection', 'faults', 'localhost', 'ring', 'store', 'terminal', 'text', 'wire'],

@@ -17,7 +17,7 @@ import {
 } from './base/index.js';
 import { connectClient } from './client/index.js';
 import type { ClusterConfig } from './config/index.js';
-import { type ChangesRequest, connectForChanges } from './connection/index.js';
+import { connectForChanges, remoteOf } from './connection/index.js';
 import {
   buildLogger,
   type ClaimedDirectory,
@@ -199,7 +199,7 @@ async function start(setting: Setting, stopping: AbortSignal, beginAnew: () => v
     if (isEngineDamage(error)) noteDamage(place, messageOf(error), logger);
   };
   try {
-    const running = await serve(setting, { ...opened, engine, renewState, onFailure }, stopping);
+    const running = await serve(setting, { ...opened, engine, renewState, onFailure, beginAnew }, stopping);
     return {
       async stop() {
         letGo();
@@ -218,6 +218,7 @@ async function start(setting: Setting, stopping: AbortSignal, beginAnew: () => v
 type Opened = OpenedFiles & {
   readonly engine: WaitingEngine;
   readonly renewState: (reason: string) => void;
+  readonly beginAnew: () => void;
   /** The process is going to end for it. */
   readonly onFailure: (error: unknown) => void;
 };
@@ -324,6 +325,7 @@ async function serve(setting: Setting, opened: Opened, stopping: AbortSignal): P
       directoryLevel,
       onFatal,
       lostState,
+      restart: opened.beginAnew,
       ...(isDamaged ? {} : { renewState }),
       diskUsage: () => spaceOf(directory),
       room,
@@ -432,15 +434,6 @@ async function serve(setting: Setting, opened: Opened, stopping: AbortSignal): P
       await tracer?.send();
     },
   };
-}
-
-const remoteTimeoutMs = 5000;
-
-/** Another cluster: by its name in the configuration, or by its servers. */
-function remoteOf({ remotes }: ClusterConfig, from: string): ChangesRequest {
-  const nats = remotes[from];
-  const servers = nats?.servers ?? from.split(',');
-  return { config: nats && { nats }, servers, cluster: undefined, timeoutMs: remoteTimeoutMs };
 }
 
 async function run(): Promise<void> {

@@ -75,6 +75,8 @@ export const featureLevels = {
   tombstoneEviction: 15,
   /** A public request can name the node that executes it, and other nodes relay it there. */
   namedRequests: 15,
+  /** A cluster that has lost a majority can be recovered by force, and its map has a generation. */
+  forcedRecovery: 15,
 } as const;
 
 export type Feature = keyof typeof featureLevels;

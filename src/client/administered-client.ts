@@ -11,6 +11,8 @@ import type {
   NodeComparisons,
   NodeStatus,
   NodeTraffic,
+  RecoveryAnswer,
+  RecoveryRequest,
 } from '../wire/index.js';
 import type { Administration } from './administration.js';
 import { ManyMethods } from './many-methods.js';
@@ -67,6 +69,10 @@ export abstract class AdministeredClient extends ManyMethods {
   async manage(request: ManagerRequest, timeoutMs = this.timeoutMs): Promise<ManagerAnswer> {
     checkArgument('a request to the manager', request, optionKinds.object);
     return this.openAdministration().manage(request, checkedTimeoutMs(timeoutMs));
+  }
+
+  async askForRecovery(nodeId: string, request: RecoveryRequest, timeoutMs = this.timeoutMs): Promise<RecoveryAnswer> {
+    return this.openAdministration().recovery(nodeId, request, checkedTimeoutMs(timeoutMs));
   }
 
   async askForBackup(nodeId: string, request: BackupRequest, timeoutMs = this.timeoutMs): Promise<BackupAnswer> {

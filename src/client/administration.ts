@@ -26,6 +26,8 @@ import {
   type NodeComparisons,
   type NodeStatus,
   type NodeTraffic,
+  type RecoveryAnswer,
+  type RecoveryRequest,
   type ShardStatus,
 } from '../wire/index.js';
 import { type Inbox, isNoResponders } from './inbox.js';
@@ -109,6 +111,10 @@ export class Administration {
   async backup(nodeId: string, request: BackupRequest, timeoutMs: number): Promise<BackupAnswer> {
     const message = await this.send(asNodeId(nodeId), request, timeoutMs);
     return decodeCopyPiece(message.payload) ?? parseAnswer<BackupAnswer>(message);
+  }
+
+  async recovery(nodeId: string, request: RecoveryRequest, timeoutMs: number): Promise<RecoveryAnswer> {
+    return parseAnswer<RecoveryAnswer>(await this.send(asNodeId(nodeId), request, timeoutMs));
   }
 
   private async ask(nodeId: NodeId, request: AdminRequest, timeoutMs: number): Promise<AdminAnswer> {

@@ -8,6 +8,7 @@ import {
   decodeMergeFacts,
   decodeVersions,
   heldLeaseWords,
+  locksHeldWords,
   type MergeFacts,
   type OperationResult,
 } from '../wire/index.js';
@@ -192,7 +193,7 @@ export function refusalOf(result: OperationResult): Refusal | undefined {
     case 'CLOSED':
       return 'noLeader';
     case 'BUSY':
-      return result.message.startsWith(heldLeaseWords) ? undefined : 'busy';
+      return result.message.startsWith(heldLeaseWords) || result.message === locksHeldWords ? undefined : 'busy';
     case 'NO_QUORUM':
     case 'TIMEOUT':
       return 'noQuorum';

@@ -3,7 +3,7 @@
  * leadership before it answers.
  */
 import { isRingraftError } from '../base/index.js';
-import { type ClusterMap, managerSubject } from '../wire/index.js';
+import { type ClusterMap, isSuperseded, managerSubject } from '../wire/index.js';
 import type { Inbox } from './inbox.js';
 import { parseAnswer } from './map-source.js';
 import type { RoutingTable } from './routing-table.js';
@@ -28,7 +28,8 @@ export class RollbackCheck {
       const response = await this.inbox.request(managerSubject(doubted.cluster), request, timeoutMs);
       const { map } = parseAnswer<{ readonly map?: ClusterMap }>(response);
       // A map that came meanwhile may be newer than the manager's response.
-      if (map !== undefined && this.routes.map === doubted && map.epoch < doubted.epoch) this.routes.replace(map);
+      if (map === undefined || this.routes.map !== doubted) return;
+      if (map.epoch < doubted.epoch && !isSuperseded(map, doubted)) this.routes.replace(map);
     } catch (error) {
       if (!isRingraftError(error)) throw error;
     } finally {

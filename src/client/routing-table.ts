@@ -15,6 +15,7 @@ import {
   compareHistories,
   encodeBranches,
   historyOf,
+  isSuperseded,
   type MapBucket,
   nodeSubject,
 } from '../wire/index.js';
@@ -81,6 +82,8 @@ export class RoutingTable {
 
   update(answer: ClusterMapAnswer, nowMs: number): void {
     const { map } = answer;
+    // Nodes that a forced recovery has removed may run on where they cannot hear of it.
+    if (isSuperseded(map, this.clusterMap)) return;
     const relation = compareHistories(historyOf(map), historyOf(this.clusterMap));
     if (map.epoch < this.clusterMap.epoch && relation !== 'forked') {
       this.onOlderMap();

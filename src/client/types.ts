@@ -17,6 +17,8 @@ import {
   type NodeComparisons,
   type NodeStatus,
   type NodeTraffic,
+  type RecoveryAnswer,
+  type RecoveryRequest,
   type RestoredKey,
   type TakenKey,
 } from '../wire/index.js';
@@ -308,6 +310,8 @@ export type RingraftClient = Pick<KeyMethods, keyof KeyMethods> & {
   mapEpoch(nodeId: string, timeoutMs?: number): Promise<number>;
   /** What whoever takes a backup asks of a node. BAD_REQUEST of an older one. */
   askForBackup(nodeId: string, request: BackupRequest, timeoutMs?: number): Promise<BackupAnswer>;
+  /** One step of a forced recovery; `kvctl cluster recover` takes them in their order. */
+  askForRecovery(nodeId: string, request: RecoveryRequest, timeoutMs?: number): Promise<RecoveryAnswer>;
   /** Keys as a backup has them, with their revisions and versions. Who watches the bucket is told nothing. */
   restoreMany(bucket: string, keys: readonly RestoredKey[], timeoutMs?: number): Promise<Settled<PutResult>[]>;
   /** Of a leaderless bucket: what another site has of these keys. */

@@ -11,3 +11,4 @@ export {
   readChanges,
   readJetStream,
 } from './connect.js';
+export { remoteOf } from './remotes.js';

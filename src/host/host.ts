@@ -18,7 +18,7 @@ import type {
   ShardComparisons,
   ShardReport,
 } from '../wire/index.js';
-import { AdminServer, type NodeMirrors } from './administration/admin-server.js';
+import { AdminServer, type NodeMirrors, type NodeRecovery } from './administration/admin-server.js';
 import { MapServer } from './administration/map-server.js';
 import { nodeStatus, type Program, thisProgram } from './administration/status.js';
 import { SystemShard } from './administration/system-shard.js';
@@ -63,7 +63,7 @@ import { TurnLoop } from './turn/turn.js';
 import { BucketDrops } from './upkeep/bucket-drops.js';
 import { ExpirySweeper } from './upkeep/expiry-sweeper.js';
 import { LogTrimmer } from './upkeep/log-trimmer.js';
-import { SplitNews } from './upkeep/split-news.js';
+import { LostSplitNews, SplitNews } from './upkeep/split-news.js';
 import { UniqueRules } from './upkeep/unique-rules.js';
 
 export type HostParts = {
@@ -147,6 +147,7 @@ export class Host {
   onBuckets: () => void = () => {};
   /** Absent until the node serves. */
   mirrors: NodeMirrors | undefined;
+  recovery: NodeRecovery | undefined;
 
   private constructor(
     private readonly parts: HostParts & { readonly clock: ClusterTime },
@@ -224,7 +225,7 @@ export class Host {
     // What is wrong here is known before others are looked at, and both before replicas and leaders are moved.
     const duties = [
       ...[trimmer, disks, damage, peers, readIndexes, changes, leases, bucketDrops, comparisons, placement],
-      ...[settling, writes, uniqueRules, splitNews, bounds],
+      ...[settling, writes, uniqueRules, splitNews, new LostSplitNews(shared), bounds],
     ];
     const ticker = new Ticker({ clock, groups, peers, duties });
     const wasSplit = (shardId: ShardId): boolean => maps.halvesOf(shardId).length > 0;
@@ -240,6 +241,7 @@ export class Host {
       ...shared,
       ...{ replicas, system, leases, backups, comparisons, compareLeaderless, onOutvoted, slowDisks, status, traffic },
       mirrors: () => this.mirrors,
+      recovery: () => this.recovery,
     });
     const mapServer = new MapServer(shared);
 
@@ -317,6 +319,16 @@ export class Host {
   /** Something was done to the group from outside: it is part of the next turn. */
   wake(group: Group): void {
     this.groups.mark(group);
+  }
+
+  /** For a forced recovery: no replica sends, votes or serves again in this life. */
+  freeze(): void {
+    this.groups.end();
+  }
+
+  /** Whether the state of a replica is between two positions, or two arcs. */
+  get isReplacingState(): boolean {
+    return this.held.halves.isBusy || [...this.groups].some(({ installing }) => installing);
   }
 
   /** Takes a newer cluster map over; an older one changes nothing. Throws CONFIG when it is not of this cluster. */

@@ -3,6 +3,7 @@ export { maxRemovals, type Removal } from './changes/removals.js';
 export type { AppliedEntry } from './commands/apply.js';
 export { copyEventsKey, copyKey, type DirectKey, type DirectShard } from './commands/direct-shard.js';
 export { numberIn } from './commands/increment.js';
+export { prepare as prepareEntry } from './commands/prepared-entry.js';
 export { splitOrderOf } from './commands/split.js';
 export type { Digests, KnownDigests, ShardDigest } from './digests/digests.js';
 export { HashTree } from './digests/hash-tree.js';

@@ -67,7 +67,7 @@ export class Store {
   readonly splitter: Splitter;
   private entryCount = 0;
   private readonly writer: KeyWriter;
-  private readonly replacer: StateReplacer;
+  readonly replacer: StateReplacer;
   private readonly cleaner: ShardCleaner;
   readonly digests: Digests;
   readonly copyRecords: CopyRecords;

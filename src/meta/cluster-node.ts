@@ -16,11 +16,13 @@ import {
 } from '../wire/index.js';
 import { type Beginning, decideBeginning } from './founding.js';
 import { checkConfiguration } from './founding-map.js';
+import { GenerationCheck, type GenerationParts, mayBeRecovered } from './generations.js';
 import { joinCluster, type Standing } from './joining.js';
 import { LoadReporter } from './load-reporter.js';
 import { ManagerServer } from './manager-server.js';
 import { decodeSavedMap, encodeSavedMap, MapFollower } from './map-follower.js';
 import type { NodeSight, NodeWatch } from './node-watch.js';
+import { RecoveryAgent } from './recovery-agent.js';
 import { FailureDetector, type FailureDetectorOptions } from './swim/index.js';
 
 export type DiskUsage = { readonly freeBytes: number | null; readonly usedBytes: number | null };
@@ -29,6 +31,8 @@ export type ClusterNodeParts = Omit<HostParts, 'maps' | 'saveMap'> & {
   readonly directoryLevel: DirectoryLevel;
   /** Asked now and then; null where it cannot be told. */
   readonly diskUsage: () => Promise<DiskUsage>;
+  /** Ends this life of the node and begins the next one, for a forced recovery. */
+  readonly restart: () => void;
 };
 
 /** With what a node begins that has nothing yet. */
@@ -65,26 +69,47 @@ export async function beginningOf(
   const { cluster, nodeId, origin } = options;
   const reached = await notebook.firstStart();
   const bytes = await notebook.savedMap();
-  const saved = bytes === undefined ? undefined : decodeSavedMap(bytes);
+  const saved = bytes === undefined ? undefined : await ofLatestGeneration(parts, nodeId, decodeSavedMap(bytes));
   if (saved !== undefined) await admitLevel(saved, directoryLevel, options);
-  if (origin.type === 'join') {
-    if (saved?.nodes.some(({ id }) => id === nodeId)) return { map: saved, mayFound: false };
-    // One that is in the map no more left for good, and is told to come again.
-    const map = await joinCluster({ ...asking, cluster, node: joinerOf(options, origin) });
+  const join = async (standing: Standing): Promise<Beginning> => {
+    const map = await joinCluster({ ...asking, cluster, node: joinerOf(options, standing) });
     await admitLevel(map, directoryLevel, options);
     await notebook.saveMap(encodeSavedMap(map));
     return { map, mayFound: false };
-  }
+  };
+  // One that is in the map no more left for good, and is told to come again.
+  if (origin.type === 'join')
+    return saved?.nodes.some(({ id }) => id === nodeId) ? { map: saved, mayFound: false } : join(origin);
   if (saved !== undefined) {
     checkConfiguration(origin.map, saved);
     return { map: saved, mayFound: saved.epoch === 0 && reached !== 'done' };
   }
   const beginning = await decideBeginning({ ...asking, nodeId, reached, founding: origin.map });
   checkConfiguration(origin.map, beginning.map);
+  const { recovery, nodes } = beginning.map;
+  if (recovery?.lost.includes(nodeId) === true && nodes.every(({ id }) => id !== nodeId)) {
+    if (parts.hasData === true) new GenerationCheck(parts).admit(nodeId, origin.map, beginning.map);
+    // A founding node that was lost comes back empty, with the configuration that it had.
+    return join(origin.map.nodes.find(({ id }) => id === nodeId) as Standing);
+  }
   await admitLevel(beginning.map, directoryLevel, options);
   // What was decided is decided: a configuration that is changed afterwards is noticed.
   await notebook.saveMap(encodeSavedMap(beginning.map));
   return beginning;
+}
+
+/** The map to start with. Throws CONFIG if a forced recovery has gone on without this node. */
+async function ofLatestGeneration(
+  parts: GenerationParts & { readonly notebook: NodeNotebook },
+  nodeId: NodeId,
+  saved: ClusterMap,
+): Promise<ClusterMap> {
+  const check = new GenerationCheck(parts);
+  const later = mayBeRecovered(saved) ? await check.findLater(saved) : undefined;
+  if (later === undefined) return saved;
+  check.admit(nodeId, saved, later);
+  await parts.notebook.saveMap(encodeSavedMap(later));
+  return later;
 }
 
 /**
@@ -131,6 +156,7 @@ export class ClusterNode {
     private readonly options: ClusterNodeOptions,
     readonly host: Host,
     readonly detector: FailureDetector,
+    private readonly recovery: RecoveryAgent,
   ) {
     const { bus, clock, logger, directoryLevel, onFatal } = parts;
     const { cluster, nodeId, highestLevel = newestFeatureLevel } = options;
@@ -178,7 +204,8 @@ export class ClusterNode {
       { bus, clock, random, logger },
       { ...gossip, cluster, nodeId, life: incarnation },
     );
-    const node = new ClusterNode(parts, options, host, detector);
+    const recovery = new RecoveryAgent({ ...parts, host, nodeId, incarnation, saveMap });
+    const node = new ClusterNode(parts, options, host, detector, recovery);
     node.run();
     return node;
   }
@@ -189,6 +216,8 @@ export class ClusterNode {
     host.onMap = (map) => this.onMap(map);
     detector.onMapEpoch((epoch, from) => follower.heardOf(epoch, from));
     detector.start(host.maps.current.nodes.map(({ id }) => id));
+    host.recovery = this.recovery;
+    this.recovery.start();
     follower.start();
     manager.start();
     host.askForFullDisks((node) => detector.member(node)?.facts?.diskRoom === 'full');
@@ -282,6 +311,7 @@ export class ClusterNode {
   /** Clean end: says goodbye, hands leaderships over, answers what it can. */
   async stop(): Promise<void> {
     this.stopped = true;
+    this.recovery.stop();
     this.detector.leave();
     this.factsTimer?.cancel();
     const measuring = this.loadReporter.stop();

@@ -90,6 +90,7 @@ const bucketSettings = {
 const operations: OperationChecks & Readonly<Record<ManagerRequest['op'], unknown>> = {
   report: { node, shards: required('a list of reports', listOf(isReport)) },
   view: {},
+  releaseLocks: {},
   load: {
     node,
     periodMs: required('milliseconds above 0', isPositive),

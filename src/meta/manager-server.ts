@@ -113,7 +113,14 @@ export class ManagerServer {
     const { clock, logger, host, watch, bus, cluster, highestLevel, onFatal } = this.parts;
     const onChange = (change: MapChange, map: ClusterMap): void => this.announce(change, map);
     try {
-      const keeping = { clock, random: this.parts.random, system: host.system, term, onChange };
+      const keeping = {
+        clock,
+        random: this.parts.random,
+        system: host.system,
+        term,
+        onChange,
+        ownMap: () => host.maps.current,
+      };
       const manager = await Manager.begin({ clock, logger, watch, onFatal }, keeping, () => this.mayFound(term));
       if (this.stopped || this.term !== term) {
         manager.stop();
@@ -280,6 +287,8 @@ export class ManagerServer {
         this.checkUnused(manager.map, request.node.id);
         await change((map) => orders.join(map, request, this.parts.directoryLevel.current));
         return { map: manager.map };
+      case 'releaseLocks':
+        return change(orders.releaseLocks);
       case 'drain':
         return change((map) => orders.drain(map, request.node));
       case 'recommission':

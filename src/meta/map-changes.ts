@@ -26,6 +26,7 @@ export function applyChange(map: ClusterMap, change: MapChange): ClusterMap {
     ...map,
     ...(change.level === undefined ? {} : { level: change.level }),
     ...(lineage === undefined ? {} : { lineage }),
+    ...(change.recovery === undefined ? {} : { recovery: change.recovery }),
     ...(change.branchMark === undefined
       ? {}
       : { branches: withBranch(map.branches, [change.epoch, change.branchMark]) }),

@@ -7,10 +7,17 @@
  */
 import { type Clock, type Random, RingraftError, supports } from '../base/index.js';
 import type { SystemShard } from '../host/index.js';
-import { type ClusterMap, levelOf, type MapChange } from '../wire/index.js';
+import { type ClusterMap, generationOf, levelOf, type MapChange, type MapRecovery } from '../wire/index.js';
 import { drawIdentities } from './identities.js';
 import { applyChange, checkMap } from './map-changes.js';
-import { foundingRecords, historyOfRecords, keptChanges, mapOfRecords, recordsOfChange } from './map-records.js';
+import {
+  foundingRecords,
+  historyOfRecords,
+  keptChanges,
+  mapOfRecords,
+  recordsOfChange,
+  recoveryRecords,
+} from './map-records.js';
 
 /** Shards that one entry of the log takes the records of. */
 export const shardsPerChange = 256;
@@ -22,6 +29,8 @@ export type MapKeeperParts = {
   readonly random: Random;
   readonly system: SystemShard;
   readonly term: number;
+  /** The node's own copy of the map. */
+  readonly ownMap?: () => ClusterMap;
   /** A change is certain; `map` is the map after it. */
   readonly onChange: (change: MapChange, map: ClusterMap) => void;
 };
@@ -46,9 +55,12 @@ export class MapKeeper {
     const { system, term, clock } = parts;
     const records = await system.read(term);
     const known = mapOfRecords(records);
+    const own = parts.ownMap?.();
+    if (own !== undefined && generationOf(own) > generationOf(known ?? {}))
+      return MapKeeper.recover(parts, own, records);
     if (known !== undefined) {
       checkMap(known);
-      return new MapKeeper(parts, known, [...historyOfRecords(records)]);
+      return new MapKeeper(parts, known, historyOfRecords(records).slice(-keptChanges));
     }
     const founding = await mayFound();
     if (founding === undefined) throw new RingraftError('NOT_FOUND', 'the system shard holds no cluster map');
@@ -61,6 +73,22 @@ export class MapKeeper {
     for (const portion of portions) await system.write(portion, term);
     parts.onChange(change, map);
     return new MapKeeper(parts, map, [change]);
+  }
+
+  /** A forced recovery gave its map to the nodes, and left the system shard as it was. The record that has the generation is written last. */
+  private static async recover(
+    parts: MapKeeperParts,
+    map: ClusterMap,
+    records: ReadonlyMap<string, string>,
+  ): Promise<MapKeeper> {
+    const { generation, atMs, fromEpoch, survivors } = map.recovery as MapRecovery;
+    const summary = `generation ${generation}: recovered by force on ${survivors.join(', ')}`;
+    const change: MapChange = { epoch: map.epoch, atMs, kind: 'recovered', summary };
+    for (const portion of recoveryRecords(map, change, shardsPerChange, records))
+      await parts.system.write(portion, parts.term);
+    parts.onChange(change, map);
+    const history = historyOfRecords(records).filter(({ epoch }) => epoch <= fromEpoch);
+    return new MapKeeper(parts, map, [...history.slice(1 - keptChanges), change]);
   }
 
   get current(): ClusterMap {

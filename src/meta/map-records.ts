@@ -48,6 +48,25 @@ export function foundingRecords(
   return portions;
 }
 
+/** The same for the map of a forced recovery. The last changes before it stay, so that the history stays bounded although the epoch leaps. */
+export function recoveryRecords(
+  map: ClusterMap,
+  change: MapChange,
+  perEntry: number,
+  records: ReadonlyMap<string, string>,
+): readonly SystemRecord[][] {
+  const before = historyOfRecords(records).filter(({ epoch }) => epoch <= (map.recovery?.fromEpoch ?? 0));
+  const kept = new Set(before.slice(-keptChanges).map(({ epoch }) => numbered(historyPrefix, epoch)));
+  const isOfMap = (key: string): boolean =>
+    [nodePrefix, shardPrefix, historyPrefix].some((prefix) => key.startsWith(prefix));
+  return foundingRecords(
+    map,
+    change,
+    perEntry,
+    [...records.keys()].filter((key) => isOfMap(key) && !kept.has(key)),
+  );
+}
+
 /** What a change writes, `map` being the map after it. */
 export function recordsOfChange(map: ClusterMap, change: MapChange): readonly SystemRecord[] {
   const forgotten = change.epoch - keptChanges;

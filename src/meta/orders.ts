@@ -38,6 +38,8 @@ export function nodeOf(map: ClusterMap, id: string): MapNode {
 
 export function shardOf(map: ClusterMap, id: number): MapShard {
   const shard = allShards(map).find((known) => known.id === id);
+  if (shard?.isLost === true)
+    throw bad(`shard ${id} has no replica since the recovery: \`kvctl cluster recover --empty\` gives it an empty one`);
   if (shard !== undefined) return shard;
   throw new RingraftError('WRONG_SHARD', `cluster ${map.cluster} has no shard ${id}`);
 }
@@ -113,6 +115,16 @@ export function join(
     kind: 'nodeJoined',
     summary: `${node.id} joined, zone ${node.zone}, weight ${node.weight}${wordsOf(whereabouts)}`,
     nodes: [joined],
+  };
+}
+
+/** undefined: no lock is held back. */
+export function releaseLocks({ recovery }: ClusterMap): ChangeDraft | undefined {
+  if (recovery === undefined || recovery.locksHeldUntilMs === 0) return undefined;
+  return {
+    kind: 'settingsChanged',
+    summary: 'locks are granted again',
+    recovery: { ...recovery, locksHeldUntilMs: 0 },
   };
 }
 

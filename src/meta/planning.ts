@@ -42,7 +42,7 @@ export function plannedShards(map: ClusterMap): readonly PlannedShard[] {
   const upIds = new Set(up.map(({ id }) => id));
   const byShard = new Map(map.shards.map((shard) => [shard.id, shard]));
   const conditionOf = new Map(map.nodes.map(({ id, condition }) => [id, condition]));
-  const isFixed = (shard: MapShard): boolean => isMoving(shard) && !isStranded(shard, upIds);
+  const isFixed = (shard: MapShard): boolean => shard.isLost === true || (isMoving(shard) && !isStranded(shard, upIds));
   const pinned = new Set(map.shards.filter(isFixed).map(({ id }) => id));
   const { target } = planPlacement(map.shards.map(placed), up, map.replication, { pinned });
   const planned: (PlannedShard & { readonly urgency: number })[] = [];
@@ -112,7 +112,11 @@ export function redirected(shard: MapShard, homes: readonly NodeId[]): MapShard 
 }
 
 /** The map's entry of a shard whose replicas are where they should be. */
-export const inPlace = ({ adding: _, ...shard }: MapShard): MapShard => ({ ...shard, leaving: [] });
+export function inPlace({ adding: _, ...shard }: MapShard): MapShard {
+  if (shard.forced?.isEmpty !== true) return { ...shard, leaving: [] };
+  const { isEmpty: _isEmpty, ...forced } = shard.forced;
+  return { ...shard, leaving: [], forced };
+}
 
 /** Replicas that are on their way, all shards together. */
 export const movesUnderWay = (map: ClusterMap): number =>

@@ -100,7 +100,10 @@ function takeCuts(map: ClusterMap, wanted: readonly Omit<Cut, 'at'>[], maxShards
   const splitting = splittingShards(map);
   const room = Math.min(maxSplitsAtOnce - splitting.size / 2, maxShards - map.shards.length);
   return wanted
-    .filter(({ shard }) => !isMoving(shard) && !splitting.has(shard.id) && widthOf(shard) >= 2 * minWidth)
+    .filter(
+      ({ shard }) =>
+        !isMoving(shard) && shard.isLost !== true && !splitting.has(shard.id) && widthOf(shard) >= 2 * minWidth,
+    )
     .slice(0, Math.max(0, room))
     .map((cut) => ({ ...cut, at: middleOf(cut.shard) }));
 }

@@ -8,6 +8,7 @@ import type { ClusterMap } from './cluster-map.js';
 import type { DigestAnswer, NodeComparisons, ReplicaDifference } from './comparisons.js';
 import type { ComparedDiskSpeed } from './disk-speed.js';
 import type { FollowedMirror, InspectedSource } from './mirror-sources.js';
+import type { RecoveryAnswer, RecoveryRequest } from './recovery.js';
 import type { NodeTraffic } from './traffic.js';
 
 /** What a leader knows of one other member. */
@@ -191,6 +192,7 @@ export type AdminRequest =
   /** The description of a bucket in another cluster, which a mirror is to follow. An older node knows no such operation. */
   | { readonly op: 'inspectSource'; readonly from: string; readonly bucket: string }
   | BackupRequest
+  | RecoveryRequest
   /** Prometheus text. */
   | { readonly op: 'metrics' }
   /** Busy keys, slow operations. An older node knows no such operation. */
@@ -238,4 +240,5 @@ export type AdminAnswer =
   | NodeComparisons
   | NodeLevel
   | BackupAnswer
+  | RecoveryAnswer
   | { readonly error: ErrorBody };

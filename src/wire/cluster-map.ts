@@ -5,6 +5,7 @@
 import { firstFeatureLevel, type IdRange, type NodeId, type ShardId } from '../base/index.js';
 import type { MapBucket } from './buckets.js';
 import type { MapLineage } from './lineage.js';
+import type { ForcedReplica, MapRecovery } from './recovery.js';
 
 /**
  * `up`: gets replicas. `draining`: its replicas are being moved away. `drained`: holds none, and gets none. `down`: it
@@ -43,6 +44,10 @@ export type MapShard = {
   readonly split?: { readonly from: ShardId; readonly epoch: number };
   /** It has had no leader yet: the log of the other half may not have the split. */
   readonly isSplitting?: true;
+  /** A forced recovery went on with this replica alone. From feature level 15 on. */
+  readonly forced?: ForcedReplica;
+  /** A forced recovery found no replica of it. Its keys are unavailable, and it is neither moved nor split. */
+  readonly isLost?: true;
 };
 
 /** Replicas of the shard that are on their way, or are to be dropped. */
@@ -110,6 +115,8 @@ export type ClusterMap = {
   readonly lineage?: MapLineage;
   /** From feature level 15 on: the last ones, oldest first. */
   readonly branches?: readonly MapBranch[];
+  /** Absent: the cluster was never recovered by force. */
+  readonly recovery?: MapRecovery;
   readonly settings: ClusterSettings;
 };
 
@@ -122,6 +129,7 @@ export type ClusterMapAnswer = { readonly map: ClusterMap; readonly leaders: rea
 /** Why the map changed. */
 export type ChangeKind =
   | 'founded'
+  | 'recovered'
   | 'nodeJoined'
   | 'nodeChanged'
   | 'nodeRemoved'
@@ -160,6 +168,7 @@ export type MapChange = {
   readonly identities?: Omit<MapLineage, 'removed'>;
   /** The change begins a branch with this mark. From feature level 15 on. */
   readonly branchMark?: number;
+  readonly recovery?: MapRecovery;
   /** Of the order that made the change. Stored and announced from feature level 15 on. */
   readonly orderId?: string;
 };

@@ -27,6 +27,7 @@ export * from './named-requests.js';
 export * from './operation-codec.js';
 export * from './operations.js';
 export * from './public-api.js';
+export * from './recovery.js';
 export * from './request-checks.js';
 export * from './request-weights.js';
 export * from './result-codec.js';

@@ -121,6 +121,8 @@ export type ManagerRequest =
   /** From nodes only, from feature level 13 on. */
   | ({ readonly op: 'load'; readonly node: string } & LoadReport)
   | { readonly op: 'view' }
+  /** Ends the time after a forced recovery in which no lock is granted. */
+  | { readonly op: 'releaseLocks' }
   | { readonly op: 'map' }
   /** Newest first; `before`: only changes of lesser epochs. */
   | { readonly op: 'history'; readonly limit: number; readonly before?: number }

@@ -32,6 +32,7 @@ export const CommandKind = {
   Barrier: 103,
   Restore: 104,
   Split: 110,
+  Recover: 111,
 } as const;
 export type CommandKind = (typeof CommandKind)[keyof typeof CommandKind];
 

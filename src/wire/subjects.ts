@@ -37,3 +37,7 @@ export const isAnnouncement = (subject: unknown, root: string): boolean =>
   typeof subject === 'string' && subject.startsWith(`${root}.`);
 /** Every change of the cluster map, as it is made. */
 export const mapChangeSubject = (cluster: string): string => `_kv.${cluster}.mapchange`;
+/** A starting node asks here for a later generation than its own. Only the nodes of a recovered cluster listen. */
+export const generationSubject = (cluster: string): string => `_kv.${cluster}.generation.ask`;
+/** The nodes of a recovered cluster announce their generation here. */
+export const generationAnnouncementSubject = (cluster: string): string => `_kv.${cluster}.generation.now`;

@@ -13,6 +13,7 @@ import type { ShardId } from '../../src/base/index.js';
 import type { Group, Host } from '../../src/host/index.js';
 import { splitOrderOf } from '../../src/kv/index.js';
 import { type Configuration, decodeConfiguration, type Entry, EntryType } from '../../src/raft/index.js';
+import { type ForcedReplica, generationOf } from '../../src/wire/index.js';
 import { imageOf } from './image.js';
 
 export class Violation extends Error {
@@ -44,6 +45,8 @@ export class Checks {
   private readonly committed = new Map<ShardId, Committed[]>();
   private readonly known = new Map<string, Known>();
   private readonly leaders = new Map<string, number>();
+  private readonly splitIndexes = new Map<ShardId, number>();
+  private readonly forcedTerms = new Map<ShardId, number>();
   elections = 0;
 
   /** Told once of every entry that is committed, in the order of the log of its shard. */
@@ -56,7 +59,7 @@ export class Checks {
 
   /** The result puts back what is known now, for a cluster whose disks are rolled back. */
   image(): () => void {
-    return imageOf([this.committed, this.known, this.leaders, this.memberships]);
+    return imageOf([this.committed, this.known, this.leaders, this.memberships, this.splitIndexes, this.forcedTerms]);
   }
 
   /** How much of the shard is known to be committed. */
@@ -64,7 +67,40 @@ export class Checks {
     return this.committed.get(shardId)?.length ?? 0;
   }
 
+  committedTerm(shardId: ShardId, index: number): number | undefined {
+    return this.committed.get(shardId)?.[index - 1]?.term;
+  }
+
+  /** Of the committed entry that created the shard; Infinity: there is none. */
+  splitIndexOf(shardId: ShardId): number {
+    return this.splitIndexes.get(shardId) ?? Number.POSITIVE_INFINITY;
+  }
+
+  /** A forced recovery keeps what is committed up to `index`. undefined: a split is going to create the shard again. */
+  force(shardId: ShardId, index: number | undefined, forced: ForcedReplica | undefined): void {
+    this.known.clear();
+    const kept = index === undefined ? undefined : this.committed.get(shardId)?.slice(0, index);
+    if (forced?.isEmpty === true) this.committed.set(shardId, [{ term: 1, crc: 0, committedInTerm: 0 }]);
+    else if (kept === undefined) this.committed.delete(shardId);
+    else this.committed.set(shardId, kept);
+    if (index === undefined) this.splitIndexes.delete(shardId);
+    this.memberships.delete(shardId);
+    this.forcedTerms.delete(shardId);
+    if (forced === undefined) return;
+    const { replicaId, nodeId, term } = forced;
+    this.forcedTerms.set(shardId, term);
+    const others = { outgoing: [], learners: [], learnersNext: [] };
+    this.memberships.set(shardId, { ...others, voters: [replicaId], nodes: { [replicaId]: nodeId } });
+  }
+
+  /** The chosen replica commits older entries too, whose configurations are over. */
+  private isBeforeRecovery(shardId: ShardId, { term }: Entry): boolean {
+    return term < (this.forcedTerms.get(shardId) ?? 0);
+  }
+
   observe(node: string, host: Host): void {
+    // Survivors enter a generation one by one.
+    if (generationOf(host.maps.current) < this.generation) return;
     for (const group of host.replicas()) this.observeGroup(node, group);
   }
 
@@ -188,7 +224,8 @@ export class Checks {
       const news = { term: entry.term, crc, committedInTerm: Number.POSITIVE_INFINITY };
       committed.push(news);
       this.note(crc);
-      if (entry.type === EntryType.Configuration) this.onConfiguration(shardId, decodeConfiguration(entry.data));
+      if (entry.type === EntryType.Configuration && !this.isBeforeRecovery(shardId, entry))
+        this.onConfiguration(shardId, decodeConfiguration(entry.data));
       this.noteSplit(shardId, entry);
       this.onCommitted(shardId, entry);
       return news;
@@ -211,10 +248,12 @@ export class Checks {
       order.into,
       (this.committed.get(shardId) ?? []).map((one) => ({ ...one, committedInTerm: 0 })),
     );
+    this.splitIndexes.set(order.into, entry.index);
     this.memberships.set(order.into, { ...(this.memberships.get(shardId) as Configuration), learners: [] });
     this.splits++;
   }
 
+  generation = 0;
   maySplit = false;
   splits = 0;
 

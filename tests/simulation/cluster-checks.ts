@@ -16,11 +16,18 @@ import { type NodeId, type ReplicaId, type ShardId, systemShardId } from '../../
 import { allShards, type Host } from '../../src/host/index.js';
 import { isCopyGroup } from '../../src/leaderless/index.js';
 import { applyChange, checkMap } from '../../src/meta/map-changes.js';
-import { historyOfRecords, mapOfRecords } from '../../src/meta/map-records.js';
+import { foundingRecords, historyOfRecords, mapOfRecords } from '../../src/meta/map-records.js';
 import { isMoving, movesUnderWay } from '../../src/meta/planning.js';
 import { type Configuration, type Entry, EntryType } from '../../src/raft/index.js';
 import type { Wal } from '../../src/wal/index.js';
-import { type ClusterMap, CommandKind, decodeCommandBatch, levelOf, type MapChange } from '../../src/wire/index.js';
+import {
+  type ClusterMap,
+  CommandKind,
+  decodeCommandBatch,
+  generationOf,
+  levelOf,
+  type MapChange,
+} from '../../src/wire/index.js';
 import { type Checks, Violation } from './checks.js';
 import { imageOf } from './image.js';
 
@@ -31,8 +38,10 @@ const nameOf = (shardId: ShardId, id: ReplicaId): string => `${shardId}:${id}`;
 
 export class ClusterChecks {
   private readonly records = new Map<string, string>();
-  /** By epoch; what is at 0 is what nobody keeps. */
-  private readonly maps: (ClusterMap | undefined)[] = [undefined];
+  /** In the order in which they were made. */
+  private readonly maps: ClusterMap[] = [];
+  /** The map of a forced recovery, until the system shard has it. */
+  private recovered: ClusterMap | undefined;
   readonly changes: MapChange[] = [];
   private readonly seen = new WeakMap<Host, ClusterMap>();
   /** Replicas that stand in the log of a node, durably, by shard and id. */
@@ -61,6 +70,26 @@ export class ClusterChecks {
     return imageOf([this.records, this.maps, this.changes, this.homes, this.removed]);
   }
 
+  /** The records of the system shard are whatever its chosen replica had, until the manager has written this map over them. */
+  enterGeneration(map: ClusterMap): void {
+    this.checks.generation = generationOf(map);
+    this.recovered = map;
+    this.maps.push(map);
+    this.onChange({ epoch: map.epoch, atMs: 0, kind: 'recovered', summary: `generation ${generationOf(map)}` }, map);
+  }
+
+  private onRecoveryWritten(recovered: ClusterMap): void {
+    if (generationOf(JSON.parse(this.records.get('cluster') as string)) < generationOf(recovered)) return;
+    this.recovered = undefined;
+    this.records.clear();
+    for (const { key, value } of foundingRecords(
+      recovered,
+      { epoch: recovered.epoch, atMs: 0, kind: 'recovered', summary: '' },
+      256,
+    ).flat())
+      this.records.set(key, value as string);
+  }
+
   private onCommitted(shardId: ShardId, entry: Entry): void {
     if (shardId !== systemShardId || entry.type !== EntryType.Normal) return;
     let isWhole = false;
@@ -70,7 +99,9 @@ export class ClusterChecks {
       else this.records.set(name, value.toString());
       if (name === 'cluster') isWhole = true;
     }
-    if (isWhole) this.onMapWritten();
+    if (!isWhole) return;
+    if (this.recovered === undefined) this.onMapWritten();
+    else this.onRecoveryWritten(this.recovered);
   }
 
   private onMapWritten(): void {
@@ -78,8 +109,8 @@ export class ClusterChecks {
     const change = historyOfRecords(this.records).at(-1);
     const before = this.map;
     if (map === undefined || change === undefined) throw new Violation('map history', 'a map without a record of it');
-    if (map.epoch !== this.maps.length || change.epoch !== map.epoch) {
-      const text = `epoch ${map.epoch} (${change.kind}) follows ${this.maps.length - 1}`;
+    if (map.epoch !== (before?.epoch ?? 0) + 1 || change.epoch !== map.epoch) {
+      const text = `epoch ${map.epoch} (${change.kind}) follows ${before?.epoch ?? 0}`;
       throw new Violation('map history', text);
     }
     if ((change.kind === 'founded') !== (before === undefined)) {
@@ -115,7 +146,8 @@ export class ClusterChecks {
       // It keeps its number until its turn comes.
       const had = allShards(before).find(({ id }) => id === shard.id)?.replicas.length;
       const isWaiting =
-        map.settings.replication !== undefined && shard.replicas.length === (had ?? shard.replicas.length);
+        (map.settings.replication !== undefined || map.recovery !== undefined) &&
+        shard.replicas.length === (had ?? shard.replicas.length);
       if (shard.replicas.length !== map.replication && !isWaiting) {
         throw new Violation('map', `shard ${shard.id} is to have ${shard.replicas.length} replicas`);
       }
@@ -141,7 +173,8 @@ export class ClusterChecks {
     if (map.epoch < (last?.epoch ?? 0)) {
       throw new Violation('map history', `${node}: epoch ${last?.epoch} fell to ${map.epoch}`);
     }
-    if (map.epoch > 0 && !isDeepStrictEqual(map, this.maps[map.epoch])) {
+    const isIt = (known: ClusterMap): boolean => known.epoch === map.epoch && isDeepStrictEqual(map, known);
+    if (map.epoch > 0 && !this.maps.some(isIt)) {
       throw new Violation('map history', `${node} has a map of epoch ${map.epoch} that never was`);
     }
   }

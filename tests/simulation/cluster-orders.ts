@@ -73,7 +73,7 @@ export class ClusterOrders {
     const { id: node } = first;
     switch (fault.kind) {
       case 'join': {
-        const spare = cluster.spares.find((one) => one.isRetired && one.starts === 0);
+        const spare = cluster.spares.find((one) => one.isRetired && one.starts === 0 && !cluster.dead.has(one));
         if (spare === undefined) return undefined;
         spare.isRetired = false;
         spare.start();

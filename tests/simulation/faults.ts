@@ -60,6 +60,7 @@ export const actionKinds = [
   'new-cluster',
   'take-images',
   'roll-back',
+  'recover',
   'mirror',
   'promote',
   'resync',

@@ -64,10 +64,13 @@ export class SimCluster {
   readonly founding: ClusterMap;
   /** Nodes that died for good. */
   readonly dead = new Set<SimNode>();
+  /** Of these, those that no fault brings back. */
+  readonly burned = new Set<SimNode>();
   /** Somebody gave orders about single shards, which the manager does not undo. */
   wasShardMoved = false;
   private isDestroyed = false;
   onChange: (change: MapChange, map: ClusterMap) => void = () => {};
+  onMapSaved: (map: ClusterMap) => void = () => {};
   onElection: (node: string, shardId: ShardId, term: number) => void = () => {};
 
   constructor(
@@ -109,6 +112,7 @@ export class SimCluster {
           : ({ type: 'join', zone: 'z', weight: 1 } as const),
       watchLog: (id: NodeId, wal: Parameters<ClusterChecks['watchLog']>[1]) => this.truth.watchLog(id, wal),
       onWiped: (id: NodeId) => this.truth.onWiped(id),
+      onMapSaved: (saved: ClusterMap) => this.onMapSaved(saved),
       gossip: options.gossip ?? {},
     };
     const { network, checks } = this;
@@ -193,6 +197,7 @@ export class SimCluster {
   /** It never comes back, unless somebody starts its machine after all. */
   kill(node: SimNode, power: boolean): void {
     this.dead.add(node);
+    node.mayBeLost = true;
     node.isRetired = true;
     node.crash(power);
   }
@@ -204,7 +209,7 @@ export class SimCluster {
   }
 
   revive(node: SimNode): void {
-    if (this.isDestroyed) return;
+    if (this.isDestroyed || this.burned.has(node)) return;
     this.dead.delete(node);
     node.isRetired = false;
     node.start();

@@ -18,12 +18,13 @@ import {
   type ClusterNodeOptions,
   type ClusterNodeParts,
   type DiskUsage,
+  decodeSavedMap,
   type FailureDetectorOptions,
   type Origin,
 } from '../../src/meta/index.js';
 import { loadCompression, SeparatingEngine, type ValueLimits } from '../../src/value-files/index.js';
 import { openWal, type Wal } from '../../src/wal/index.js';
-import type { ClusterMap } from '../../src/wire/index.js';
+import { type ClusterMap, generationOf } from '../../src/wire/index.js';
 import type { Checks } from './checks.js';
 import type { IndexJudge } from './index-judge.js';
 import { type ClockFault, Life } from './life.js';
@@ -71,6 +72,8 @@ export type ManagedParts = {
   readonly watchLog: (node: NodeId, wal: Wal) => Wal;
   /** The machine is empty from now on. */
   readonly onWiped: (node: NodeId) => void;
+  /** A node has saved this map durably. */
+  readonly onMapSaved: (map: ClusterMap) => void;
 };
 
 /** What a node tells of its program, which must not differ from run to run. */
@@ -105,9 +108,13 @@ export class SimNode {
   private isStopping = false;
   /** Why it does not start, once it said so. */
   refusal: string | undefined;
+  /** The last one that it has saved. */
+  lastMap: ClusterMap | undefined;
   starts = 0;
   /** Nobody starts it: it does not take part yet, or no more. */
   isRetired = false;
+  /** It was taken for dead, and its disk is of that time. */
+  mayBeLost = false;
   /** Of the version that is installed: the greatest feature level that its next life speaks. */
   highestLevel = newestFeatureLevel;
 
@@ -158,7 +165,7 @@ export class SimNode {
   private refused(life: Life, error: unknown): void {
     if (life.isDead) return;
     this.trace('refused to start', { error: messageOf(error) });
-    if (this.wasTooOld(error)) return;
+    if (this.wasTooOld(error) || this.wasLost(error)) return;
     if (isInjected(error)) {
       // Whoever runs the node tries again.
       this.refusal = messageOf(error);
@@ -175,6 +182,15 @@ export class SimNode {
     this.install(false);
     this.crash(false);
     this.parts.world.at(300, () => this.start());
+    return true;
+  }
+
+  /** A forced recovery has gone on without it. */
+  private wasLost(error: unknown): boolean {
+    if (!this.mayBeLost || !isRingraftError(error, 'CONFIG') || !error.message.includes('was recovered without'))
+      return false;
+    this.isRetired = true;
+    this.crash(false);
     return true;
   }
 
@@ -213,7 +229,8 @@ export class SimNode {
     this.parts.onStore?.(store, this);
     const apply = store.apply.bind(store);
     store.apply = (shardId, entries, done) => {
-      for (const entry of entries) checks.onApply(this.id, shardId, entry);
+      const isSuperseded = this.host !== undefined && generationOf(this.host.maps.current) < checks.generation;
+      for (const entry of isSuperseded ? [] : entries) checks.onApply(this.id, shardId, entry);
       if (indexes === undefined) apply(shardId, entries, done);
       // One after the other: after each of them index and data are to agree.
       else
@@ -224,6 +241,12 @@ export class SimNode {
           });
     };
     const notebook = new NodeNotebook(engine, clock);
+    const saveMap = notebook.saveMap.bind(notebook);
+    notebook.saveMap = async (bytes) => {
+      await saveMap(bytes);
+      this.lastMap = decodeSavedMap(bytes);
+      this.parts.managed?.onMapSaved(this.lastMap);
+    };
     const { directoryLevel } = this.machine;
     const parts = {
       clock,
@@ -311,16 +334,19 @@ export class SimNode {
   /** As `main.ts` does it; undefined: this is no node of a cluster that manages itself. */
   private async startCluster(
     life: Life,
-    parts: Omit<ClusterNodeParts, 'diskUsage'>,
+    parts: Omit<ClusterNodeParts, 'diskUsage' | 'restart'>,
     options: Omit<ClusterNodeOptions, 'origin'>,
   ): Promise<ClusterNode | undefined> {
     const { managed } = this.parts;
     if (managed === undefined) return undefined;
     const all = { ...options, origin: managed.originOf(this.id), gossip: managed.gossip };
     const beginning = await beginningOf(parts, all);
+    // A save may be durable although the life that began it never heard so.
+    managed.onMapSaved(beginning.map);
     if (life.isDead) return undefined;
     const diskUsage = (): Promise<DiskUsage> => Promise.resolve({ freeBytes: null, usedBytes: null });
-    return ClusterNode.start({ ...parts, diskUsage }, all, beginning);
+    const restart = (): void => void this.restart().catch((error: unknown) => this.parts.world.fail(error));
+    return ClusterNode.start({ ...parts, diskUsage, restart }, all, beginning);
   }
 
   /** As a service manager stops it: what can be handed over is, and everything reaches the disk. */
@@ -341,10 +367,17 @@ export class SimNode {
     if (this.life === life) this.crash(false);
   }
 
+  private async restart(): Promise<void> {
+    await this.stop();
+    this.start();
+  }
+
   /** The node, which is down, comes to an empty machine. */
   wipe(): void {
     this.trace('its disk was lost');
     this.machine.wipe();
+    this.mayBeLost = false;
+    this.lastMap = undefined;
     this.parts.managed?.onWiped(this.id);
   }
 

@@ -70,6 +70,10 @@ export class FakeClient extends KeyMethods implements RingraftClient {
     throw new RangeError('kvctl asks for nothing else');
   }
 
+  askForRecovery(): never {
+    throw new Error('the fake client recovers no cluster');
+  }
+
   askForBackup(): never {
     throw new RangeError('a fake has no copies');
   }

@@ -3,6 +3,7 @@ import type { Group } from '../frame/command.js';
 import { advice } from './cluster/advice.js';
 import { growShards } from './cluster/grow-shards.js';
 import { history } from './cluster/history.js';
+import { recover } from './cluster/recover.js';
 import { rollingRestart } from './cluster/rolling-restart.js';
 import { set } from './cluster/set.js';
 import { settings } from './cluster/settings.js';
@@ -11,5 +12,5 @@ import { status } from './cluster/status.js';
 export const cluster: Group = {
   name: 'cluster',
   describe: 'Look at and steer the cluster as a whole',
-  commands: [status, advice, history, settings, set, growShards, rollingRestart],
+  commands: [status, advice, history, settings, set, growShards, rollingRestart, recover],
 };

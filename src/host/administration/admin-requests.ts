@@ -29,6 +29,8 @@ const isHeldShard: Check = (value) =>
   (value.nodeId === undefined || isText(value.nodeId));
 const isDecided: Check = (value) => Array.isArray(value) && isText(value[0]) && isCount(value[1]);
 
+const recoverySteps: readonly unknown[] = ['map', 'replicas', 'freeze', 'commit'];
+
 const operations: OperationChecks & Readonly<Record<AdminRequest['op'], unknown>> = {
   status: { shardId: optional('the number of a shard', isShardId) },
   metrics: {},
@@ -82,6 +84,14 @@ const operations: OperationChecks & Readonly<Record<AdminRequest['op'], unknown>
     after: optional('where the last answer ended', isText),
   },
   letGo: { cut },
+  recovery: {
+    step: required('map, replicas, freeze or commit', (step) => recoverySteps.includes(step)),
+    from: optional('the number of a shard', isCount),
+    attempt: optional('the name of an attempt', isText),
+    generation: optional('a generation', isCount),
+    incarnation: optional('the number of a life', isCount),
+    map: optional('a cluster map', isObject),
+  },
   map: {},
   founding: {},
   featureLevel: { prepare: optional('a feature level', isPositive) },

@@ -29,6 +29,8 @@ import {
   type NodeLevel,
   type NodeStatus,
   type NodeTraffic,
+  type RecoveryAnswer,
+  type RecoveryRequest,
   slowDiskWords,
 } from '../../wire/index.js';
 import type { BackupServer } from '../backups/backup-server.js';
@@ -68,7 +70,11 @@ export type AdminServerParts = {
   readonly status: (only?: ShardId) => NodeStatus;
   readonly traffic: () => NodeTraffic;
   readonly mirrors: () => NodeMirrors | undefined;
+  readonly recovery: () => NodeRecovery | undefined;
 };
+
+/** The part of the node that takes part in a forced recovery. */
+export type NodeRecovery = { answer(request: RecoveryRequest): Promise<RecoveryAnswer> };
 
 /** The part of the node that follows the sources of mirrors. */
 export type NodeMirrors = {
@@ -161,6 +167,11 @@ export class AdminServer {
         return this.parts.leases.list(request.bucket as BucketId);
       case 'inspectSource':
         return this.parts.mirrors()?.inspect(request) ?? { source: null, problem: 'the node is still starting' };
+      case 'recovery':
+        return (
+          this.parts.recovery()?.answer(request) ??
+          Promise.reject(new RingraftError('BUSY', 'the node is still starting'))
+        );
       case 'hostReplica':
         this.parts.replicas.accept(request);
         return { done: true };

@@ -8,7 +8,7 @@
  *    of a new term, or is lost.
  */
 import { type Clock, pause, RingraftError, systemBucketId, systemShardId } from '../../base/index.js';
-import { isUnreadable, type Store } from '../../kv/index.js';
+import { isUnreadable, prepareEntry, type Store } from '../../kv/index.js';
 import { EntryType } from '../../raft/index.js';
 import { CommandKind, encodeCommandBatch, ownCommand, type ScanPair } from '../../wire/index.js';
 import type { Group } from '../groups/group.js';
@@ -111,6 +111,20 @@ export class SystemShard {
     const records = new Map<string, string>();
     await this.scan(records);
     if (this.leaderTerm !== term) throw notLeader('no');
+    return records;
+  }
+
+  /** For a forced recovery: the records as they would be if this replica's whole log were committed. Empty without a replica. */
+  async readOwnLog(): Promise<ReadonlyMap<string, string>> {
+    const records = new Map<string, string>();
+    const raft = this.group?.raft;
+    if (raft === undefined || raft.isRestoring) return records;
+    const unapplied = raft.unapplied.flatMap((entry) => prepareEntry(entry).commands);
+    await this.scan(records);
+    for (const { kind, key, value } of unapplied) {
+      if (kind === CommandKind.Put) records.set(key.toString(), value.toString());
+      if (kind === CommandKind.Delete) records.delete(key.toString());
+    }
     return records;
   }
 

@@ -11,12 +11,14 @@
 import { type BucketId, type Clock, supports, systemShardId } from '../../base/index.js';
 import type { AppliedEntry, Lease, LeaseTable, Store } from '../../kv/index.js';
 import {
+  areLocksHeld,
   type Command,
   CommandKind,
   ConditionKind,
   encodeLeaseFacts,
   type ListedLease,
   type ListedLeases,
+  locksHeldWords,
   type Operation,
   OperationKind,
   ownCommand,
@@ -28,7 +30,7 @@ import type { PendingOperation } from '../groups/pending.js';
 import { keptVersions } from '../map/kept-versions.js';
 import type { LocalMap } from '../map/local-map.js';
 import type { Answers } from '../operations/answers.js';
-import { isSingleUse } from '../operations/lock-keys.js';
+import { isSingleUse, lineOf } from '../operations/lock-keys.js';
 import { elsewhereResult, errorResult, okResult } from '../operations/results.js';
 import type { AppliedFollower, RoleFollower } from '../turn/subscribers.js';
 import { migrationOf } from './lease-migration.js';
@@ -184,7 +186,7 @@ export class LeaseKeeper implements AppliedFollower, RoleFollower {
 
   /** Of an operation whose read index is applied. */
   serve(group: Group, pending: PendingOperation): void {
-    const { answers, store } = this.parts;
+    const { answers, store, maps, clock } = this.parts;
     const { requestId, kind, bucketId, key, condition, expectedRevision } = pending.operation;
     if (!this.leads(group)) {
       answers.answer(pending, answers.notLeader(requestId, group.leaderNode, false));
@@ -206,6 +208,9 @@ export class LeaseKeeper implements AppliedFollower, RoleFollower {
       answers.answer(pending, isShown ? okResult(requestId, 0, false) : over);
     } else if (kind === OperationKind.ShowLease) {
       this.show(led, pending, lease);
+    } else if (areLocksHeld(maps.current, clock.wallMs()) && lineOf(key) !== undefined) {
+      // A waiter of before the recovery renews its lease before it takes the lock.
+      answers.answer(pending, errorResult(requestId, 'BUSY', locksHeldWords));
     } else if (led.ending.has(lease.revision)) {
       answers.answer(pending, errorResult(requestId, 'BUSY', 'the lease is about to end'));
     } else {

@@ -20,6 +20,7 @@ import {
   foundingShards,
   gatesBucket,
   gatesBucketId,
+  generationOf,
   isAmong,
   type MapBucket,
   type MapShard,
@@ -143,7 +144,8 @@ export class LocalMap {
 
   /** Whether the map was newer. Throws CONFIG when it is one of another cluster, or places keys otherwise. */
   adopt(map: ClusterMap): boolean {
-    if (map.epoch <= this.map.epoch) return false;
+    // A node enters another generation only by a restart.
+    if (map.epoch <= this.map.epoch || generationOf(map) !== generationOf(this.map)) return false;
     const places = placesOf(map);
     const isSame =
       map.cluster === this.map.cluster &&

@@ -1,7 +1,16 @@
 /** What a leader decides about a put that attaches its key to a lease, before it proposes it. */
 import type { ShardId } from '../../base/index.js';
 import type { Lease, Store } from '../../kv/index.js';
-import { ConditionKind, decodeLease, heldLeaseWords, type MapBucket, type Operation } from '../../wire/index.js';
+import {
+  areLocksHeld,
+  type ClusterMap,
+  ConditionKind,
+  decodeLease,
+  heldLeaseWords,
+  type MapBucket,
+  type Operation,
+  OperationKind,
+} from '../../wire/index.js';
 import { lineOf } from './lock-keys.js';
 
 export class LeaseRules {
@@ -10,6 +19,16 @@ export class LeaseRules {
   /** The TTL of a write that names none. A leased key ends with its lease, and never by the TTL of its bucket. */
   defaultTtlMs({ lease }: Operation, bucket: MapBucket | undefined): number {
     return lease === undefined ? (bucket?.ttlMs ?? 0) : 0;
+  }
+
+  /**
+   * Whether the write would acquire a lock while a client may still hold it by a lease that a forced recovery has lost. That is a place in a line,
+   * or a leased key that is written only if absent.
+   */
+  isHeldBack({ kind, key, lease, condition }: Operation, map: ClusterMap, wallMs: number): boolean {
+    if (!areLocksHeld(map, wallMs) || kind === OperationKind.Restore) return false;
+    if (lease === undefined) return kind === OperationKind.GrantLease && lineOf(key) !== undefined;
+    return condition === ConditionKind.Absent || lineOf(key) !== undefined;
   }
 
   /**

@@ -15,6 +15,7 @@ import { type Clock, emptyBytes, momentOf } from '../../base/index.js';
 import { type AppliedEntry, lockedOutcome, type Outcome, reusedIdOutcome, type Store } from '../../kv/index.js';
 import type { Entry } from '../../raft/index.js';
 import {
+  locksHeldWords,
   type MapBucket,
   type OperationBatch,
   OperationKind,
@@ -79,8 +80,9 @@ export class Writes implements Proposer, AppliedFollower, RoleFollower {
     if (operation.ttlMs > 0 && operation.kind !== OperationKind.GrantLease)
       operation.ttlMs += this.parts.clock.disputedMs ?? 0;
     const why = bucket && this.leaseRules.whyWaits(group.shardId, operation, bucket);
-    if (why !== undefined) {
-      answers.answer(pending, errorResult(operation.requestId, 'BUSY', why));
+    const isHeld = this.leaseRules.isHeldBack(operation, this.parts.maps.current, wallMs);
+    if (why !== undefined || isHeld) {
+      answers.answer(pending, errorResult(operation.requestId, 'BUSY', why ?? locksHeldWords));
       return;
     }
     this.gather(group, pending, batch, bucket, wallMs);

@@ -18,6 +18,7 @@ import type { Groups } from '../groups/groups.js';
 import type { HostOptions } from '../groups/options.js';
 import { isPlacedOn } from '../map/local-map.js';
 import type { Claims } from './claims.js';
+import { isChosen } from './forced-replicas.js';
 import {
   commit,
   type DamagedReplica,
@@ -51,6 +52,8 @@ export class Halves implements SplitFollower {
   private readonly changing = new Set<ShardId>();
   /** By the new half: the old one, as it was after the split. */
   private readonly cuts = new Map<ShardId, { readonly group: Group; readonly position: ShardPosition }>();
+  /** The shards whose states are being cut. */
+  private readonly cutting = new Set<ShardId>();
   private isStopped = false;
   splitsApplied = 0;
 
@@ -63,6 +66,11 @@ export class Halves implements SplitFollower {
   /** What an earlier life left. */
   addDormant(group: RecoveredGroup): void {
     this.dormant.set(group.shardId, group);
+  }
+
+  /** Whether a split is between its start and the replica of its new half. */
+  get isBusy(): boolean {
+    return this.cutting.size + this.changing.size > 0;
   }
 
   isChanging(shardId: ShardId): boolean {
@@ -81,6 +89,7 @@ export class Halves implements SplitFollower {
     while (goesOn() && maps.shard(into) === undefined) await pause(clock, mapLookMs);
     if (group === undefined || !goesOn()) return false;
     await this.sow(group, voters, [maps.shard(into) as MapShard]);
+    if (goesOn()) this.cutting.add(shardId);
     return goesOn();
   }
 
@@ -113,11 +122,11 @@ export class Halves implements SplitFollower {
     await commit(this.parts.wal);
   }
 
-  /** Learners have no part in halves. */
+  /** Learners have no part in halves, unless a forced recovery has chosen them. */
   private appendGroups({ replicaId }: Group, voters: Configuration['voters'], halves: readonly MapShard[]): void {
     const { wal, claims, options } = this.parts;
-    if (!voters.includes(replicaId)) return;
     for (const half of halves) {
+      if (!voters.includes(replicaId) && !isChosen(half, options.nodeId, replicaId)) continue;
       if (!isPlacedOn(half, options.nodeId) || this.dormant.has(half.id) || !claims.isCovered(half.id)) continue;
       const group = emptyGroup(half.id, replicaId);
       wal.appendGroup(half.id, replicaId, group.snapshot);
@@ -136,6 +145,7 @@ export class Halves implements SplitFollower {
   }
 
   onEnded(shardId: ShardId, { into }: SplitOrder): void {
+    this.cutting.delete(shardId);
     if (!this.changing.has(into)) return;
     const { wal, logger } = this.parts;
     const cut = this.cuts.get(into);

@@ -23,7 +23,7 @@ import {
   type ShardId,
 } from '../../base/index.js';
 import { isUnreadable, type NodeNotebook, type ShardPosition, type Store } from '../../kv/index.js';
-import { type Configuration, type Entry, type HardState, Raft, type SnapshotMetadata } from '../../raft/index.js';
+import { type Configuration, type HardState, Raft } from '../../raft/index.js';
 import type { RecoveredGroup, Wal } from '../../wal/index.js';
 import type { ClusterMap, MapShard } from '../../wire/index.js';
 import { Group } from '../groups/group.js';
@@ -31,6 +31,7 @@ import type { HostOptions } from '../groups/options.js';
 import { SpanOpener } from '../groups/span-opener.js';
 import { allShards, type LocalMap } from '../map/local-map.js';
 import type { Claims } from './claims.js';
+import { afterRecovery, type ReplicaLog, withEmptyReplicas } from './forced-replicas.js';
 
 export type OpenGroupsParts = {
   readonly clock: Clock;
@@ -53,17 +54,11 @@ export type DamagedReplica = {
   readonly reason: string | undefined;
 };
 
-type Restored = {
-  readonly hardState: HardState;
-  readonly snapshot: SnapshotMetadata;
-  readonly entries: readonly Entry[];
-};
-
 const noMembers: Configuration = { voters: [], outgoing: [], learners: [], learnersNext: [] };
 const newHardState: HardState = { currentTerm: 0, votedFor: noReplica, commitIndex: 0 };
 
 /** What was found of a shard: a replica to go on with, or the need for another one. */
-type Found = Restored | { readonly damage: string | undefined };
+type Found = ReplicaLog | { readonly damage: string | undefined };
 
 type OpenedGroups = {
   readonly opened: readonly Group[];
@@ -77,13 +72,14 @@ export async function openGroups(
 ): Promise<OpenedGroups> {
   const { wal, store, notebook, claims } = parts;
   const mayFound = await beginFirstStart(parts, options);
+  const logs = await withEmptyReplicas(parts, options.nodeId);
   const opened: Group[] = [];
   const damaged: DamagedReplica[] = [];
   const dormant: RecoveredGroup[] = [];
   for (const shard of await inOrderOfOpening(parts)) {
     const { id: shardId } = shard;
     const isPlaced = shard.replicas.some(({ nodeId }) => nodeId === options.nodeId);
-    const recovered = wal.recovered.get(shardId);
+    const recovered = logs.get(shardId);
     if (claims.isCovered(shardId)) {
       if (recovered !== undefined) dormant.push(recovered);
       continue;
@@ -128,7 +124,11 @@ export function resumeGroup(
   mayFound = false,
 ): Group | DamagedReplica {
   const { wal, store, maps } = parts;
-  const found = restore(parts, shard, recovered, position, mayFound);
+  const log = restore(parts, shard, recovered, position, mayFound);
+  const found =
+    'damage' in log || recovered === undefined
+      ? log
+      : afterRecovery(parts, options.nodeId, shard, recovered.replicaId, log);
   if ('damage' in found)
     return { shardId: shard.id, replicaId: recovered?.replicaId ?? noReplica, reason: found.damage };
   const replicaId = recovered?.replicaId ?? foundingReplicaId(maps.current, options.nodeId);
@@ -193,7 +193,7 @@ function buildGroup(
   options: HostOptions,
   shard: MapShard,
   replicaId: ReplicaId,
-  restored: Restored,
+  restored: ReplicaLog,
   appliedIndex: number,
 ): Group {
   const preferred = shard.replicas[0]?.nodeId ?? options.nodeId;
@@ -257,7 +257,7 @@ function restore(
 const foundingReplicaId = (map: ClusterMap, node: NodeId): ReplicaId =>
   replicaId(map.nodes.findIndex(({ id }) => id === node) + 1);
 
-function firstState(map: ClusterMap, shard: MapShard): Restored {
+function firstState(map: ClusterMap, shard: MapShard): ReplicaLog {
   const members = shard.replicas.map(({ nodeId }) => [foundingReplicaId(map, nodeId), nodeId] as const);
   const configuration: Configuration = {
     ...noMembers,

@@ -300,7 +300,8 @@ export class Replicas {
   private beginMissing(): void {
     const { maps } = this.parts;
     const missing = new Set<ShardId>();
-    for (const { id, replicas } of this.isConfirmed ? allShards(maps.current) : []) {
+    for (const { id, replicas, isLost } of this.isConfirmed ? allShards(maps.current) : []) {
+      if (isLost === true) continue;
       if (this.parts.groups.get(id) !== undefined || this.removing.has(id) || this.repair.isWaiting(id)) continue;
       if (replicas.every(({ nodeId }) => nodeId !== this.options.nodeId) || this.halves.isExpected(id)) continue;
       missing.add(id);

@@ -8,12 +8,16 @@ import { MapNews, type MapNewsParts } from './map-news.js';
 
 /** Operations on the upper half wait meanwhile. */
 const splitEveryMs = 20;
+const lostSplitEveryMs = 1000;
 
 export type SplitNewsParts = MapNewsParts & { readonly store: Pick<Store, 'places'> };
 
 export class SplitNews extends MapNews {
-  constructor(private readonly parts: SplitNewsParts) {
-    super(parts, splitEveryMs);
+  constructor(
+    protected readonly parts: SplitNewsParts,
+    everyMs = splitEveryMs,
+  ) {
+    super(parts, everyMs);
   }
 
   protected get mayHaveNews(): boolean {
@@ -22,11 +26,25 @@ export class SplitNews extends MapNews {
 
   protected newsFor({ shardId, raft }: Group): Command[] {
     const { maps, store } = this.parts;
-    const [half] = maps.halvesOf(shardId);
+    const end = store.places.positionOf(shardId).keptArc?.end ?? Number.POSITIVE_INFINITY;
+    // After a forced recovery the log may lack several splits. The first of them cut off the end of the arc.
+    const half = maps.halvesOf(shardId).findLast(({ split, arcStart }) => split?.from === shardId && arcStart < end);
     // Both halves begin with the voters of this moment.
-    if (half?.isSplitting !== true || isJoint(raft.configuration)) return [];
-    if (store.places.positionOf(shardId).keptArc?.end === half.arcStart) return [];
+    if (half === undefined || isJoint(raft.configuration)) return [];
+    if (half.isSplitting !== true && half.forced === undefined) return [];
     const value = encodeSplitOrder({ at: half.arcStart, into: half.id });
     return [ownCommand(CommandKind.Split, systemBucketId, emptyBytes, { value })];
+  }
+}
+
+/** The replica that a forced recovery chose may lack a split whose half has survived, and so is not splitting in the map. */
+export class LostSplitNews extends SplitNews {
+  constructor(parts: SplitNewsParts) {
+    super(parts, lostSplitEveryMs);
+  }
+
+  protected override get mayHaveNews(): boolean {
+    const { maps } = this.parts;
+    return maps.current.recovery !== undefined && maps.hasSplits && !maps.isSplitting;
   }
 }

@@ -16,6 +16,7 @@ import { migrateLeased } from './migrate-leased.js';
 import { purge } from './purge.js';
 import { put } from './put.js';
 import { reclaim } from './reclaim.js';
+import { recover } from './recover.js';
 import { refuse } from './refuse.js';
 import { restore } from './restore.js';
 import { setUniqueFields } from './set-unique-fields.js';
@@ -43,6 +44,7 @@ const effects: Readonly<Partial<Record<CommandKind, Effect>>> = {
   [CommandKind.Barrier]: barrier,
   [CommandKind.Restore]: restore,
   [CommandKind.Split]: split,
+  [CommandKind.Recover]: recover,
 };
 
 export function effectOf(kind: CommandKind): Effect {

@@ -27,6 +27,11 @@ export class ShardPlaces {
     return this.openShard(shardId).position;
   }
 
+  /** The log time of the last write that the shard has applied. */
+  timeOf(shardId: ShardId): number {
+    return this.openShard(shardId).timeMs;
+  }
+
   failoverLogOf(shardId: ShardId): FailoverLog {
     return this.openShard(shardId).failoverLog;
   }

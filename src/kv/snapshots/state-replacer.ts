@@ -4,13 +4,14 @@
  * Invariant: nothing that was read of the shard before the end is in memory afterwards, and whichever buckets came with its new state are
  * known.
  */
-import { BackgroundWork, type Clock, emptyBytes, type ShardId } from '../../base/index.js';
+import { BackgroundWork, type Clock, emptyBytes, firstFeatureLevel, type ShardId } from '../../base/index.js';
 import type { Engine } from '../../engine/index.js';
 import type { SnapshotMetadata } from '../../raft/index.js';
 import type { KnownIndexes } from '../indexes/known-indexes.js';
 import { SystemKind, systemKey } from '../records/keys.js';
 import { writeBatch } from '../records/ranges.js';
 import type { HeldBuckets } from '../shards/held-buckets.js';
+import { encodeKeptArc, encodePosition } from '../shards/shard-records.js';
 import { isOfShard, type ShardState } from '../shards/shard-state.js';
 import type { Reader } from '../values/reader.js';
 import type { SnapshotFiles } from './snapshot-files.js';
@@ -55,6 +56,27 @@ export class StateReplacer {
     await this.replacing(shard, clearShard);
     const batch = this.parts.engine.batch();
     batch.delete(systemKey(shard.shardId, SystemKind.Installing));
+    await writeBatch(batch, true);
+  }
+
+  /** Durably gives a shard that is not open a state without keys, as if `snapshot` were installed. `isCut`: a split has given it its arc. */
+  async beginEmpty(shard: Place, { index, term, configuration }: SnapshotMetadata, isCut: boolean): Promise<void> {
+    await this.clear(shard);
+    const position = {
+      appliedIndex: index,
+      appliedTerm: term,
+      configuration,
+      revision: 0,
+      timeMs: 0,
+      sessionTimeMs: 0,
+    };
+    const batch = this.parts.engine.batch();
+    batch.put(
+      systemKey(shard.shardId, SystemKind.Position),
+      encodePosition({ ...position, featureLevel: firstFeatureLevel }),
+    );
+    if (isCut)
+      batch.put(systemKey(shard.shardId, SystemKind.Arc), encodeKeptArc({ ...shard.arc, keepsOutcomesUntilMs: 0 }));
     await writeBatch(batch, true);
   }
 

@@ -43,6 +43,9 @@ const bugs: Readonly<Record<keyof typeof storeMutants, readonly [on: readonly Fe
       ['watch', 'mirror'],
     ],
     'map-of-another-history': [['new-cluster'], ['write', 'read', 'scan', 'replicas']],
+    'revision-reused-after-recovery': [['recovery'], ['revision']],
+    'old-majority-serves': [['recovery'], ['generation']],
+    'older-survivor-chosen': [['recovery'], ['state-machine safety', 'leader completeness']],
     'holder-ignores-its-key': [['lock'], ['lock']],
   };
 

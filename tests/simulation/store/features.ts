@@ -33,6 +33,7 @@ const clusterFeatures = [
   'upgrade',
   'new-cluster',
   'rollback',
+  'recovery',
 ] as const;
 
 export const features = [...bucketFeatures, ...clusterFeatures] as const;

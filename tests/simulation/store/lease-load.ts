@@ -100,6 +100,9 @@ export class LeaseLoad {
     const { call, held, program, era } = holder;
     const { site, bucket } = call;
     site.trace(program.name, 'holds the lock', { bucket, key: holder.key, fencing: held.fencing });
+    // A response of before the recovery may arrive late, but not later than the lease lasts.
+    if (this.run.world.nowMs > site.locksHeldSinceMs + leaseTtlMs || call.fromMs > site.locksHeldSinceMs)
+      throw new Violation('lock', `${program.name} got the lock in ${bucket} before the operator released the locks`);
     const rivals = this.holders.filter((other) => other.call.site === site && other.call.bucket === bucket);
     const rival = rivals.find((other) => this.isSure(other) && !this.mayOverlap(holder, other));
     if (rival !== undefined)

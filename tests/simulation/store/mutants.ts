@@ -4,6 +4,7 @@ import { clientMutants } from '../client-mutants.js';
 import { leaseMeetingMutants } from '../lease-mutants.js';
 import { lineageMutants } from '../lineage-mutants.js';
 import { mirrorMutants } from '../mirror-mutants.js';
+import { recoveryMutants } from '../recovery-mutants.js';
 
 /** A holder renews its lease, and never looks at its key. */
 function holderIgnoresItsKey(): void {
@@ -15,6 +16,7 @@ export const storeMutants = {
   ...leaseMeetingMutants,
   ...mirrorMutants,
   ...clientMutants,
+  ...recoveryMutants,
   'token-of-another-history': lineageMutants['token-of-another-history'],
   'holder-ignores-its-key': holderIgnoresItsKey,
 } as const;

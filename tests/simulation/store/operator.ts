@@ -7,6 +7,7 @@ import { MemoryStorage } from '../../../src/storage/index.js';
 import { type BucketWish, evictionPolicies } from '../../../src/wire/index.js';
 import type { ActionKind } from '../faults.js';
 import type { Life } from '../life.js';
+import { Disaster } from './disaster.js';
 import type { Mirroring } from './mirroring.js';
 import { clusterName } from './node-services.js';
 import { expected } from './program.js';
@@ -106,6 +107,10 @@ export class Operator {
         if (this.rollBack?.() !== true) return false;
         this.run.effects.noteForAll('rollback');
         return true;
+      case 'recover':
+        // Clients never go back to an earlier generation.
+        this.rollBack = undefined;
+        return new Disaster(this.run, site).strike();
       case 'break-lock':
         return this.breakLock(bucket);
       default:

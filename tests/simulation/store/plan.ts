@@ -21,6 +21,7 @@ const stories: Partial<Readonly<Record<Feature, readonly ActionKind[]>>> = {
   'restore-keys': ['backup', 'restore-keys'],
   'new-cluster': ['backup', 'new-cluster', 'resync'],
   rollback: ['take-images', 'roll-back', 'resync'],
+  recovery: ['recover', 'resync'],
 };
 
 function drawActions(run: Run, untilMs: number): readonly Fault[] {
@@ -38,7 +39,7 @@ function drawActions(run: Run, untilMs: number): readonly Fault[] {
   const actions = [...run.features].flatMap((feature) => {
     const story = stories[feature] ?? [];
     const times = story
-      .map(() => world.between(feature === 'rollback' || feature === 'new-cluster' ? fromMs : 0, untilMs))
+      .map(() => world.between(['rollback', 'new-cluster', 'recovery'].includes(feature) ? fromMs : 0, untilMs))
       .sort((a, b) => a - b);
     return story.map((kind, at) => action(kind, times[at] as number));
   });

@@ -3,13 +3,15 @@
  *
  * 1. A key on a live lease is removed only by the operator, and has no TTL.
  * 2. Any other key expires only when its TTL is over, and is deleted only by a client, by eviction or by a mirror.
+ * 3. After a forced recovery no key gets a revision that it had in the lost history.
  */
 import { type BucketId, systemBucketId } from '../../../src/base/index.js';
 import type { KeyWriter } from '../../../src/kv/commands/key-writer.js';
 import type { Store } from '../../../src/kv/index.js';
 import type { ShardState } from '../../../src/kv/shards/shard-state.js';
-import { KeyChange } from '../../../src/wire/index.js';
+import { generationOf, KeyChange } from '../../../src/wire/index.js';
 import { Violation } from '../checks.js';
+import type { SimNode } from '../sim-node.js';
 import type { Site } from './site.js';
 import { describe, type Version } from './truth.js';
 
@@ -40,20 +42,44 @@ function judgeRemoval(site: Site, shard: ShardState, of: Named, kind: KeyChange,
   }
 }
 
-export function recordChanges(site: Site, store: Store): void {
+function judgeRevision(site: Site, shard: ShardState, { bucketId, key }: Named, version: Version): void {
+  const { forced } = site.cluster.shardOf(shard.shardId);
+  // The chosen replica first applies what it had, under the revisions that follow from its log.
+  if (forced === undefined || shard.appliedTerm < forced.term || version.isRestored) return;
+  for (const { buckets } of site.lostTimelines) {
+    const lost = buckets.get(bucketId)?.newest(key.toString('latin1'));
+    if (lost !== undefined && lost.revision >= version.revision && !lost.isRestored)
+      throw new Violation(
+        'revision',
+        `${key} gets ${describe(version)}, and had ${describe(lost)} before the recovery`,
+      );
+  }
+}
+
+export function recordChanges(site: Site, store: Store, node: SimNode): void {
+  /** A survivor applies what it had begun to until it restarts. */
+  const isOfEndedGeneration = (): boolean =>
+    node.host !== undefined && generationOf(node.host.maps.current) < generationOf(site.cluster.map);
   const writer = Reflect.get(store, 'writer') as KeyWriter;
   const { put, restore, noteGone } = writer;
-  const { timeline, world } = site;
+  const { world } = site;
   /** The state machine must not see the judges' exceptions. */
-  const record = ({ bucketId, key }: Named, change: Omit<Version, 'appliedMs'>, judge = (): void => {}): void => {
-    if (bucketId === systemBucketId) return;
-    const version = { ...change, appliedMs: world.nowMs };
+  const record = (
+    shard: ShardState,
+    { bucketId, key }: Named,
+    change: Omit<Version, 'appliedMs' | 'index'>,
+    judge = (): void => {},
+  ): void => {
+    if (bucketId === systemBucketId || isOfEndedGeneration()) return;
+    const { timeline } = site;
+    const version = { ...change, appliedMs: world.nowMs, index: shard.appliedIndex + 1 };
     try {
       const bucket = timeline.bucket(bucketId);
       if (!bucket.record(key.toString('latin1'), version)) return;
       if (version.value !== undefined) timeline.values.add(version.value);
       site.trace(site.name, 'applied', { bucketId, key: key.toString(), version: describe(version) });
       judge();
+      judgeRevision(site, shard, { bucketId, key }, version);
       site.onChange(bucket, key.toString(), version);
     } catch (error) {
       world.fail(error);
@@ -62,18 +88,18 @@ export function recordChanges(site: Site, store: Store): void {
   writer.put = (shard, of, expiresAtMs, value, ...rest) => {
     const text = value.toString();
     const revision = put.call(writer, shard, of, expiresAtMs, value, ...rest);
-    record(of, { revision, value: text, expiresAtMs, isRestored: false });
+    record(shard, of, { revision, value: text, expiresAtMs, isRestored: false });
     return revision;
   };
   writer.restore = (shard, of, newest, endMs, ...rest) => {
     const value = newest.kind === KeyChange.Put ? newest.value.toString() : undefined;
-    record(of, { revision: newest.revision, value, expiresAtMs: endMs, isRestored: true });
+    record(shard, of, { revision: newest.revision, value, expiresAtMs: endMs, isRestored: true });
     return restore.call(writer, shard, of, newest, endMs, ...rest);
   };
   writer.noteGone = (shard, of, kind, ...rest) => {
     const revision = noteGone.call(writer, shard, of, kind, ...rest);
     const removal = { revision, value: undefined, expiresAtMs: 0, isRestored: false };
-    record(of, removal, () => judgeRemoval(site, shard, of, kind, revision));
+    record(shard, of, removal, () => judgeRemoval(site, shard, of, kind, revision));
     return revision;
   };
 }

@@ -8,6 +8,7 @@ import type { Fault } from '../faults.js';
 import { Injection } from '../injection.js';
 import { Life, wallStartMs } from '../life.js';
 import { Network } from '../network.js';
+import type { KeptIndex } from '../recovery-truth.js';
 import { SimCluster } from '../sim-cluster.js';
 import type { NodeParts, NodeSettings } from '../sim-node.js';
 import type { World } from '../world.js';
@@ -48,6 +49,10 @@ export class Site {
   readonly eras = new Eras();
   /** The newest last. */
   readonly timelines = [new Timeline()];
+  /** Those that forced recoveries of the present cluster have ended. */
+  lostTimelines: Timeline[] = [];
+  /** World time; Infinity: locks may be granted. */
+  locksHeldSinceMs = Number.POSITIVE_INFINITY;
   /** Keys that some client has tried to delete. */
   readonly deletedKeys = new Set<string>();
   /** Names of the clients, for partitions. */
@@ -125,7 +130,7 @@ export class Site {
         ...{ settings, network: this.network, letter: this.source === undefined ? 'n' : 'm' },
         management: { downAfterMs: world.pick([3000, 6000]), maxMoves: world.pick([1, 4]) },
         gossip: { periodMs: 500, pingTimeoutMs: 100 },
-        onStore: (store) => recordChanges(this, store),
+        onStore: (store, node) => recordChanges(this, store, node),
         onServing: (node) => void startServices(this, node).catch((error: unknown) => world.fail(error)),
       },
       trace,
@@ -222,11 +227,36 @@ export class Site {
     this.injection.heal();
     this.timelines.push(new Timeline());
     this.losses = 0;
+    this.lostTimelines = [];
     this.found(undefined);
     this.eras.onMap({ ...this.cluster.map, buckets: [] }, this.timeline);
     const passedMs = this.world.nowMs - this.faultsBeginMs;
     const later = this.faults.filter(({ atMs }) => atMs > passedMs);
     this.injection.plan(later.map((fault) => ({ ...fault, atMs: fault.atMs - passedMs })));
+  }
+
+  get hasFaults(): boolean {
+    return this.faults.length > 0;
+  }
+
+  /** False: a disk is damaged or empty at the moment. No further one is from now on, since a survivor may hold the only replica. */
+  beginDisaster(): boolean {
+    const { cluster } = this;
+    const knowsLevel = cluster.members.every(({ lastMap }) => lastMap?.lineage !== undefined);
+    const isSound = this.orders.isSpare && cluster.nodes.every(({ machine }) => !machine.engine.isDamaged);
+    if (!knowsLevel || !isSound || cluster.members.length < 3) return false;
+    this.losses = Number.POSITIVE_INFINITY;
+    return true;
+  }
+
+  /** The first survivor has entered the next generation. `enter` tells the cluster's own judges. */
+  onRecovery(enter: () => KeptIndex): void {
+    const lost = this.timeline;
+    const kept = lost.fork();
+    this.timelines.push(kept);
+    kept.cut(enter());
+    this.lostTimelines.push(lost);
+    this.locksHeldSinceMs = Math.min(this.locksHeldSinceMs, this.world.nowMs);
   }
 
   /** The result rolls all disks back, unless the cluster was replaced meanwhile. undefined: a disk is damaged or empty at the moment. */

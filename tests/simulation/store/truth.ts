@@ -1,6 +1,6 @@
 /**
  * Every change that the state machines of a cluster applied, as the oracle for what clients are told. The first replica to apply a change
- * records it, and the others must agree. A rollback or a new cluster begins another timeline.
+ * records it, and the others must agree. A rollback, a forced recovery or a new cluster begins another timeline.
  */
 import type { BucketId } from '../../../src/base/index.js';
 import type { MapBucket } from '../../../src/wire/index.js';
@@ -14,9 +14,18 @@ export type Version = {
   /** World time. The change was committed before, so a read that begins later must show it. */
   readonly appliedMs: number;
   readonly isRestored: boolean;
+  /** Of the log entry that made it. */
+  readonly index: number;
 };
 
-const neverWritten: Version = { revision: 0, value: undefined, expiresAtMs: 0, appliedMs: 0, isRestored: false };
+const neverWritten: Version = {
+  revision: 0,
+  value: undefined,
+  expiresAtMs: 0,
+  appliedMs: 0,
+  isRestored: false,
+  index: 0,
+};
 
 /** Workloads give a `{tag}` to leased keys and to no others. */
 export const isLeased = (key: string): boolean => key.startsWith('{');
@@ -74,6 +83,19 @@ export class Timeline {
     const bucket = this.buckets.get(id) ?? new BucketTruth();
     this.buckets.set(id, bucket);
     return bucket;
+  }
+
+  /** A forced recovery has kept the entries up to an index in each shard. */
+  cut(keptIndex: (key: Buffer) => number): void {
+    this.values.clear();
+    for (const { keys } of this.buckets.values()) {
+      for (const [key, versions] of keys) {
+        const last = keptIndex(Buffer.from(key, 'latin1'));
+        const kept = versions.filter(({ index }) => index <= last);
+        keys.set(key, kept);
+        for (const { value } of kept) if (value !== undefined) this.values.add(value);
+      }
+    }
   }
 
   /** A timeline with the same past. */

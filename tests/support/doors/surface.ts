@@ -57,7 +57,7 @@ function classes({ direct, admin }: Opened['doors']): Comparison[] {
       'client',
       'Client',
       client,
-      `${ofNodes} comparisons leases inspectSource traffic mapEpoch scanReplicas askForBackup restoreMany takeOverMany bucketNamed hasSingleServer homeDoor close`,
+      `${ofNodes} comparisons leases inspectSource traffic mapEpoch scanReplicas askForBackup askForRecovery restoreMany takeOverMany bucketNamed hasSingleServer homeDoor close`,
     ],
     ['kvm', 'Kvm', [], 'open create list'],
     ['kvm', 'Bucket', [], 'create update put get delete purge keys history watch status destroy'],

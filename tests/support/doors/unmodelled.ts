@@ -52,6 +52,7 @@ export const optionsOutsideModel = {
   'client.restoreMany': '',
   'client.takeOverMany': '',
   'client.askForBackup': '',
+  'client.askForRecovery': '',
   'client.scanReplicas': 'prefix gte lt reverse keysOnly limit onLevel timeoutMs stallTimeoutMs withExpiry withOver',
   'new Kvm': 'prefix cluster',
   'kvm.open': kvBucket,
@@ -118,6 +119,7 @@ async function callsOf({
     'client.mapEpoch': (options) => client.mapEpoch('n1', options),
     'client.restoreMany': (options) => client.restoreMany('default', [], options),
     'client.takeOverMany': (options) => client.takeOverMany('default', [], options),
+    'client.askForRecovery': (options) => client.askForRecovery('n1', {} as never, options),
     'client.askForBackup': (options) => client.askForBackup('n1', {} as never, options),
     'client.scanReplicas': (options) =>
       client.scanReplicas('default', 'n1', [], options)[Symbol.asyncIterator]().next(),

@@ -1,0 +1,180 @@
+/**
+ * A node's part in a forced recovery: it reports its replicas, freezes, and enters the next generation by saving its map and restarting.
+ *
+ * Invariants:
+ * 1. A frozen node sends, votes and acknowledges nothing until it restarts. So the plan is made from logs that stand still.
+ * 2. The node takes a plan only from the attempt that froze it last, in this life. Every attempt freezes every survivor, so of two attempts the
+ *    later one either sees the other's generation or keeps it from being committed here.
+ * 3. The recovery has happened once one survivor has saved the map. The others get it from that one (`generations.ts`).
+ */
+import { assertNever, type Clock, type Logger, type NodeId, RingraftError, type Timer } from '../base/index.js';
+import type { Host } from '../host/index.js';
+import type { Store } from '../kv/index.js';
+import type { Bus } from '../transport/index.js';
+import {
+  type ClusterMap,
+  generationOf,
+  type RecoveryAnswer,
+  type RecoveryRequest,
+  type SurveyedReplica,
+  withWholeBuckets,
+} from '../wire/index.js';
+import { GenerationCheck, GenerationWatch } from './generations.js';
+import { checkMap } from './map-changes.js';
+import { mapOfRecords } from './map-records.js';
+import { surveyReplica } from './replica-survey.js';
+
+/** After the last request of a recovery that was interrupted. */
+export const maxFrozenMs = 15_000;
+
+export type RecoveryAgentParts = {
+  readonly bus: Bus;
+  readonly clock: Clock;
+  readonly logger: Logger;
+  readonly store: Store;
+  readonly host: Host;
+  readonly nodeId: NodeId;
+  readonly incarnation: number;
+  readonly saveMap: (map: ClusterMap) => Promise<void>;
+  /** Ends this life of the node and begins the next one. */
+  readonly restart: () => void;
+  readonly onFatal: (error: unknown) => void;
+};
+
+export class RecoveryAgent {
+  private readonly watch: GenerationWatch;
+  /** The attempts that have frozen the node, the latest last. */
+  private readonly attempts: string[] = [];
+  private thaw: Timer | undefined;
+  private entering: Promise<void> | undefined;
+  private isRestarting = false;
+
+  constructor(private readonly parts: RecoveryAgentParts) {
+    const onLater = (map: ClusterMap): void => void this.enter(map).catch(parts.onFatal);
+    this.watch = new GenerationWatch({ ...parts, map: () => this.map, onLater });
+  }
+
+  private get map(): ClusterMap {
+    return this.parts.host.maps.current;
+  }
+
+  start(): void {
+    this.watch.start();
+  }
+
+  stop(): void {
+    this.isRestarting = true;
+    this.watch.stop();
+    this.thaw?.cancel();
+  }
+
+  async answer(request: RecoveryRequest): Promise<RecoveryAnswer> {
+    const { host, incarnation, nodeId } = this.parts;
+    if (this.isRestarting || this.entering !== undefined) throw new RingraftError('BUSY', `${nodeId} is restarting`);
+    if (this.attempts.length === 0 && host.isReplacingState)
+      throw new RingraftError('BUSY', `${nodeId} is installing a snapshot or splitting a shard`);
+    switch (request.step) {
+      case 'map':
+        return { newestMap: await this.newestMap(), incarnation };
+      case 'replicas':
+        if (request.attempt !== undefined) this.checkFrozen(request.attempt, incarnation);
+        return { ...this.replicasFrom(request.from), incarnation };
+      case 'freeze':
+        this.freeze(request.attempt, request.generation);
+        return { done: true };
+      case 'commit':
+        this.checkFrozen(request.attempt, request.incarnation);
+        await this.enter(this.checked(request.map));
+        return { done: true };
+      default:
+        return assertNever(request, 'step of a recovery');
+    }
+  }
+
+  /** The node's own copy is committed, so it wins against an entry of the same epoch. */
+  private async newestMap(): Promise<ClusterMap> {
+    const own = this.map;
+    try {
+      const logged = mapOfRecords(await this.parts.host.system.readOwnLog());
+      if (logged === undefined || logged.epoch <= own.epoch || generationOf(logged) !== generationOf(own)) return own;
+      checkMap(logged);
+      return logged;
+    } catch (error) {
+      this.parts.logger.warn({ error: String(error) }, 'the replica of the system shard has no readable map');
+      return own;
+    }
+  }
+
+  private replicasFrom(from: number): { readonly replicas: readonly SurveyedReplica[]; readonly more: boolean } {
+    const { host, store, bus } = this.parts;
+    const groups = [...host.replicas()].filter(({ shardId }) => shardId >= from).sort((a, b) => a.shardId - b.shardId);
+    const replicas: SurveyedReplica[] = [];
+    const maxBytes = bus.maxPayloadBytes / 2;
+    let bytes = 0;
+    for (const group of groups) {
+      const whole = surveyReplica(store, group);
+      const replica =
+        JSON.stringify(whole).length > maxBytes ? { ...whole, prepared: whole.prepared.slice(0, 1) } : whole;
+      bytes += JSON.stringify(replica).length;
+      if (bytes > maxBytes && replicas.length > 0) break;
+      replicas.push(replica);
+    }
+    return { replicas, more: replicas.length < groups.length };
+  }
+
+  private freeze(attempt: string | undefined, generation: number): void {
+    const { host, logger, nodeId, incarnation } = this.parts;
+    if (attempt === undefined) throw new RingraftError('BAD_REQUEST', 'a freeze names its attempt');
+    if (generation !== generationOf(this.map))
+      throw new RingraftError('CONFLICT', `${nodeId} has generation ${generationOf(this.map)}, not ${generation}`);
+    if (this.attempts.length === 0) logger.warn({}, 'frozen for a forced recovery');
+    host.freeze();
+    if (!this.attempts.includes(attempt)) this.attempts.push(attempt);
+    this.checkFrozen(attempt, incarnation);
+  }
+
+  private checkFrozen(attempt: string, incarnation: number): void {
+    const { clock, logger, nodeId } = this.parts;
+    if (this.attempts.length === 0 || this.attempts.at(-1) !== attempt || incarnation !== this.parts.incarnation)
+      throw new RingraftError('CONFLICT', `${nodeId} has restarted, or another recovery has begun`);
+    this.thaw?.cancel();
+    this.thaw = clock.after(maxFrozenMs, () => {
+      logger.warn({}, 'the forced recovery did not go on: restarting as before');
+      this.restart();
+    });
+  }
+
+  private checked(map: ClusterMap): ClusterMap {
+    try {
+      const whole = withWholeBuckets(map);
+      checkMap(whole);
+      new GenerationCheck(this.parts).admit(this.parts.nodeId, this.map, whole);
+      return whole;
+    } catch (cause) {
+      throw new RingraftError('BAD_REQUEST', 'the map does not follow from the one of this node', { cause });
+    }
+  }
+
+  private enter(map: ClusterMap): Promise<void> {
+    const { host, logger, nodeId, saveMap, onFatal } = this.parts;
+    const enter = async (): Promise<void> => {
+      host.freeze();
+      this.thaw?.cancel();
+      new GenerationCheck(this.parts).admit(nodeId, this.map, map);
+      // A save of the old map that is under way must not come last.
+      await host.saveMap();
+      await saveMap(map);
+      logger.warn({ generation: generationOf(map) }, 'the cluster was recovered by force: restarting');
+      // After the response has left.
+      this.thaw = this.parts.clock.after(1, () => this.restart());
+    };
+    this.entering ??= enter().catch(onFatal);
+    return this.entering;
+  }
+
+  private restart(): void {
+    if (this.isRestarting) return;
+    this.isRestarting = true;
+    this.parts.restart();
+  }
+}

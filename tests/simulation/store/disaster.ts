@@ -1,0 +1,168 @@
+/**
+ * Machines are lost for good, and the operator recovers the cluster by force: under the faults of the run, interrupted and again.
+ *
+ * 1. Every committed entry that a survivor had stays committed (`recovery-truth.ts`).
+ * 2. No revision of the lost history is given again (`recorder.ts`).
+ * 3. No lock is granted before the operator says so (`lease-load.ts`).
+ * 4. Lost nodes that come back with their disks never serve.
+ */
+import { type NodeId, pause, RingraftError } from '../../../src/base/index.js';
+import type { Host } from '../../../src/host/index.js';
+import { order } from '../../../src/management/index.js';
+import { Recovery } from '../../../src/recovery/index.js';
+import { type ClusterMap, generationOf } from '../../../src/wire/index.js';
+import { Violation } from '../checks.js';
+import { enterGeneration } from '../recovery-truth.js';
+import type { SimNode } from '../sim-node.js';
+import { leaseTtlMs } from './lease-load.js';
+import { expected } from './program.js';
+import type { Run } from './run.js';
+import { orderTimeoutMs, type Site } from './site.js';
+
+const maxAttempts = 40;
+
+export class Disaster {
+  constructor(
+    private readonly run: Run,
+    private readonly site: Site,
+  ) {}
+
+  private sleep(ms: number): Promise<void> {
+    return new Promise((resolve) => this.run.world.at(ms, resolve));
+  }
+
+  private async until(isSo: () => boolean): Promise<void> {
+    while (!isSo()) await this.sleep(50);
+  }
+
+  /** Returns false if the cluster is in no state for it. */
+  async strike(): Promise<boolean> {
+    const { site, run } = this;
+    const { cluster, world } = site;
+    if (!site.beginDisaster()) return false;
+    const members = cluster.members
+      .map((node) => ({ node, place: world.fraction() }))
+      .sort((a, b) => a.place - b.place);
+    const count = Math.min(members.length - 1, world.between(2, 3));
+    // Some lag first, so that the survivors differ and lack what was acknowledged.
+    for (const { node } of members.slice(count)) {
+      if (world.chance(0.5)) continue;
+      for (const { node: other } of members.slice(0, count))
+        site.network.cut(other.id, node.id, Number.POSITIVE_INFINITY);
+      await this.sleep(world.between(20, 600));
+    }
+    for (const { node } of members.slice(0, count)) cluster.kill(node, true);
+    // A node that is joining may be in a map that is lost.
+    for (const node of cluster.nodes.filter((one) => members.every(({ node }) => node !== one)))
+      cluster.kill(node, true);
+    site.network.mendAll();
+    const lost = cluster.nodes.filter((node) => cluster.dead.has(node));
+    site.trace('admin', 'machines are lost', { lost: lost.map(({ id }) => id) });
+    for (const node of lost) cluster.burned.add(node);
+    const wasForced = await this.recover(lost.map(({ id }) => id));
+    if (!wasForced) {
+      for (const node of lost) this.revive(node);
+      return false;
+    }
+    run.effects.noteForAll('recovery');
+    if (world.chance(0.5)) await this.returnWithDisks(lost.filter(({ starts }) => starts > 0));
+    for (const node of lost) {
+      node.wipe();
+      node.install(false);
+      this.revive(node);
+    }
+    await this.sleep(leaseTtlMs);
+    site.locksHeldSinceMs = Number.POSITIVE_INFINITY;
+    await this.repeat(() => site.asAdministrator((client) => order(client, { op: 'releaseLocks' }, orderTimeoutMs)));
+    return true;
+  }
+
+  private revive(node: SimNode): void {
+    const { cluster } = this.site;
+    cluster.burned.delete(node);
+    cluster.revive(node);
+  }
+
+  private async repeat<T>(work: (attempt: number) => Promise<T>): Promise<T> {
+    for (let attempt = 0; ; attempt++) {
+      try {
+        return await work(attempt);
+      } catch (error) {
+        this.site.trace('admin', 'a step of the recovery failed', { error: String(error) });
+        if (attempt === maxAttempts) throw new Violation('recovery', `${error}${this.site.cluster.describe()}`);
+        expected(error);
+        await this.sleep(300);
+      }
+    }
+  }
+
+  /** Returns false if every shard has kept a majority. */
+  private async recover(dead: readonly NodeId[]): Promise<boolean> {
+    const { site } = this;
+    const { cluster, world } = site;
+    const first = generationOf(cluster.map);
+    const frozen = new Map<NodeId, Host>();
+    const onSaved = (map: ClusterMap): void => {
+      if (generationOf(map) > generationOf(cluster.map)) site.onRecovery(() => enterGeneration(cluster, frozen, map));
+    };
+    cluster.onMapSaved = onSaved;
+    let mayEmpty = world.chance(0.5);
+    await this.repeat((attempt) =>
+      site.asAdministrator(async (client, { clock }) => {
+        const control = new AbortController();
+        if (attempt < 2 && world.chance(0.4)) clock.after(world.between(0, 30), () => control.abort());
+        const { map } = await client.map();
+        const known = [...map.nodes.map(({ id }) => id), ...(map.recovery?.lost ?? [])];
+        const survivors = cluster.nodes.filter(({ id }) => !dead.includes(id));
+        const inSomeMap = (id: NodeId): boolean => survivors.some(({ host }) => host?.maps.hasNode(id));
+        const lost = dead.filter(
+          (id) =>
+            known.includes(id) ||
+            inSomeMap(id) ||
+            (attempt % 2 === 1 && cluster.map.nodes.some((one) => one.id === id)),
+        );
+        const options = { client, clock, signal: control.signal, timeoutMs: orderTimeoutMs, random: world.fork() };
+        const recovery = new Recovery({ ...options, lost, mayEmpty });
+        const plan = await recovery.plan();
+        if (!plan.isNeeded && generationOf(cluster.map) === first) return;
+        if (plan.isNeeded) {
+          await recovery.carryOut(plan, (final) => {
+            site.trace('admin', 'plan', { shards: final.shards.map(({ shard, outcome }) => `${shard.id} ${outcome}`) });
+            for (const { id, host } of survivors) if (host !== undefined) frozen.set(id, host);
+            if (world.chance(0.3)) this.crashSoon(world.pick(survivors));
+          });
+        }
+        const serving = await recovery.untilServing(generationOf(cluster.map), 10_000);
+        if (serving?.shards.every(({ isLost }) => isLost !== true) === true) return;
+        mayEmpty = true;
+        await pause(clock, world.between(0, 1000));
+        throw new RingraftError('NO_LEADER', 'some ranges are still unavailable');
+      }),
+    );
+    return generationOf(cluster.map) > first;
+  }
+
+  private crashSoon(node: SimNode): void {
+    const { world } = this.site;
+    world.at(world.between(0, 8), () => {
+      node.crash(true);
+      world.at(world.between(0, 500), () => node.start());
+    });
+  }
+
+  /** After the faults: nodes that cannot reach a survivor cannot know. */
+  private async returnWithDisks(lost: readonly SimNode[]): Promise<void> {
+    const { site } = this;
+    const { cluster } = site;
+    await this.until(() => !site.hasFaults && cluster.members.every(({ isServing }) => isServing));
+    await this.sleep(1000);
+    const returning = lost.filter(({ lastMap }) => lastMap?.lineage !== undefined);
+    for (const node of returning) this.revive(node);
+    const isExcluded = (node: SimNode): boolean => {
+      if (node.isServing) throw new Violation('generation', `${node.id} serves after the recovery went on without it`);
+      return node.isRetired;
+    };
+    await this.until(() => returning.filter(isExcluded).length === returning.length);
+    for (const node of returning) cluster.kill(node, true);
+  }
+}

@@ -68,7 +68,7 @@ import { MirrorKeeper, OtherSites } from './mirror/index.js';
 import { nameOfKind } from './operations/index.js';
 import { initHash } from './ring/index.js';
 import { startService, streamNamesSubject, warnOfStreams } from './service/index.js';
-import { connectNats, lanes } from './transport/index.js';
+import { CredentialWatch, connectNats, lanes } from './transport/index.js';
 import { nodeDisk, openWal } from './wal/index.js';
 import { greatestRevision, hasSeen, joinedTokens, type SiteEvents, Watches, withoutLineage } from './watch/index.js';
 import { announcementRoot, isAnnouncement } from './wire/index.js';
@@ -269,7 +269,9 @@ async function serve(setting: Setting, opened: Opened, stopping: AbortSignal): P
     if (isAnnouncement(error.fields.subject, announcementRoot(config.subjectPrefix))) return;
     logger.error({ lane, code: error.code }, error.message);
   });
+  const credentials = bus && new CredentialWatch({ clock, logger, bus }, config);
   const close = async (): Promise<void> => {
+    credentials?.stop();
     await bus?.close();
     try {
       await objects.close();
@@ -284,7 +286,7 @@ async function serve(setting: Setting, opened: Opened, stopping: AbortSignal): P
       await engine.close();
     }
   };
-  if (bus === undefined) return { stop: close };
+  if (bus === undefined || credentials === undefined) return { stop: close };
   if (bus.maxPayloadBytes < minPayloadBytes) {
     const what = `NATS takes messages of ${bus.maxPayloadBytes} bytes (its max_payload), a node needs ${minPayloadBytes}`;
     throw new RingraftError('CONFIG', what);
@@ -369,6 +371,7 @@ async function serve(setting: Setting, opened: Opened, stopping: AbortSignal): P
     };
   }
   const { host } = node;
+  host.statusSources.push(credentials);
   setting.view.status = () => host.status;
   host.transactionDoor = client.homeDoor;
   const watches = new Watches({
@@ -383,9 +386,8 @@ async function serve(setting: Setting, opened: Opened, stopping: AbortSignal): P
     client,
   });
   host.onBuckets = () => watches.onMap();
-  const prefix = config.subjectPrefix;
   const service = startService(bus, client, {
-    prefix,
+    prefix: config.subjectPrefix,
     cluster,
     version,
     nodeId,

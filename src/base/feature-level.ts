@@ -77,6 +77,8 @@ export const featureLevels = {
   namedRequests: 15,
   /** A cluster that has lost a majority can be recovered by force, and its map has a generation. */
   forcedRecovery: 15,
+  /** The system shard records the last good backup. */
+  lastBackup: 15,
 } as const;
 
 export type Feature = keyof typeof featureLevels;

@@ -1,5 +1,5 @@
 /** How a program reaches a cluster: from its servers, its name and what a configuration says of both to a client. */
-import { type NodeId, type RingraftError, systemClock, systemRandom } from '../base/index.js';
+import { type Clock, type NodeId, type RingraftError, systemClock, systemRandom } from '../base/index.js';
 import { connectClient, type RingraftClient } from '../client/index.js';
 import type { ClusterConfig } from '../config/index.js';
 import {
@@ -12,7 +12,14 @@ import {
   Watcher,
 } from '../requests/index.js';
 import { initHash } from '../ring/index.js';
-import { connectNats, type JetStreamEntry, type NatsOptions, readJetStreamBucket } from '../transport/index.js';
+import {
+  CredentialCheck,
+  connectNats,
+  type JetStreamEntry,
+  type NatsOptions,
+  readJetStreamBucket,
+  tlsServersOf,
+} from '../transport/index.js';
 
 export type ConnectRequest = {
   /** How to log in, and other settings of NATS; undefined: the usual ones. */
@@ -30,6 +37,12 @@ const natsOptions = ({ config, servers, timeoutMs }: Omit<ConnectRequest, 'clust
   name: 'kvctl',
   connectTimeoutMs: timeoutMs,
 });
+
+/** When the certificates and the login that this connection depends on expire. */
+export function checkCredentials({ config, servers }: Pick<ConnectRequest, 'config' | 'servers'>, clock: Clock) {
+  const login = { ...config?.nats, servers };
+  return new CredentialCheck(login, clock).run(tlsServersOf(login));
+}
 
 /** Every key of a key-value bucket of JetStream. */
 export const readJetStream = (

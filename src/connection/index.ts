@@ -5,6 +5,7 @@ export {
   type ChangesConnection,
   type ChangesRequest,
   type ConnectRequest,
+  checkCredentials,
   connect,
   connectForChanges,
   type ReadingOptions,

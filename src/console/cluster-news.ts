@@ -3,9 +3,12 @@
 import { type NodeId, type ShardId, systemShardId } from '../base/index.js';
 import type { SurveyedNode } from '../health/index.js';
 import {
+  type BackupFinding,
   type ClusterFinding,
+  judgeBackup,
   judgeCluster,
   judgeNodes,
+  lastBackupOf,
   leadersTold,
   type NodeFinding,
   shardsWithoutLeader,
@@ -38,7 +41,7 @@ export type Seen = ClusterMapAnswer & {
 };
 
 /** What is wrong, in words. */
-export type Words = (finding: ClusterFinding | NodeFinding) => string;
+export type Words = (finding: BackupFinding | ClusterFinding | NodeFinding) => string;
 
 const ringSize = 2 ** 32;
 
@@ -100,7 +103,8 @@ const moveNews = ({ shardId, from, to, phase, progress }: MoveView): MoveNews =>
 });
 
 function findingsOf({ nodes, view }: Seen, unled: readonly ShardId[], words: Words): readonly Finding[] {
-  const found = [...(view === undefined ? [] : judgeCluster(view, unled)), ...judgeNodes(nodes, view)];
+  const backup = judgeBackup(lastBackupOf(nodes.map(({ status }) => status)));
+  const found = [...(view === undefined ? [] : judgeCluster(view, unled)), ...judgeNodes(nodes, view), ...backup];
   const told = found.map((one): Finding => ({ severity: one.severity, text: words(one) }));
   if (view === undefined) {
     const silent = nodes.filter(({ state }) => state !== 'up').map(({ id }) => id);
@@ -118,7 +122,8 @@ function sentenceOf({ nodes, shards }: ClusterMap, findings: readonly Finding[],
   if (first !== undefined) return `Not well: ${first.text}${others.length === 0 ? '' : `, and ${others.length} more`}.`;
   const size = `${counted(nodes.length, 'node')}, ${counted(shards.length, 'shard')}, each with a leader`;
   const moves = moving === 0 ? '' : ` ${counted(moving, 'replica')} to be moved.`;
-  const warnings = findings.length === 0 ? '' : ` ${counted(findings.length, 'thing')} to look at.`;
+  const { length } = findings.filter(({ severity }) => severity === 'warning');
+  const warnings = length === 0 ? '' : ` ${counted(length, 'thing')} to look at.`;
   return `All is well: ${size}.${moves}${warnings}`;
 }
 

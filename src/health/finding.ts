@@ -1,10 +1,18 @@
 /** What is wrong in a cluster, as data: what, where, how bad. The words are made by whoever shows it. */
 import type { NodeId, ReplicaId, ShardId } from '../base/index.js';
-import type { ComparedDiskSpeed, Liveness, NodeCondition, ReplicaDifference } from '../wire/index.js';
+import type {
+  ComparedDiskSpeed,
+  Expiry,
+  LastBackup,
+  Liveness,
+  NodeCondition,
+  ReplicaDifference,
+  UnreadableCredential,
+} from '../wire/index.js';
 
 /**
  * `problem`: something is not served, or would not be after one more failure. `warning`: it may become a problem. `notice`: it is under
- * way and ends by itself.
+ * way and ends by itself, or is for information.
  */
 export type Severity = 'problem' | 'warning' | 'notice';
 
@@ -39,7 +47,18 @@ export type CopiesFinding =
   /** The same: leaderless data that the node keeps for others, and cannot give back. */
   | Found<'guestsWaiting', 'warning', OfNode & { copies: number; forMs: number }>;
 
+/** The nodes and programs that depend on a certificate or login. */
+type OfUsers = { users: readonly string[] };
+
+export type CredentialFinding =
+  | Found<'credentialExpires', 'warning', OfUsers & Expiry>
+  | Found<'credentialUnreadable', 'warning', OfUsers & UnreadableCredential>;
+
+/** A warning if the backup is old. `backup` null: none is recorded. */
+export type BackupFinding = Found<'lastBackup', 'warning' | 'notice', { backup: LastBackup | null }>;
+
 export type NodeFinding =
+  | CredentialFinding
   | CopiesFinding
   | DiskFinding
   | LinkFinding

@@ -9,10 +9,13 @@ export {
   type ToldComparisons,
 } from './comparisons.js';
 export { judgeCopies, type WaitingCopies, waitingCopiesOf } from './copies.js';
+export { type CredentialUser, judgeCredentials } from './credentials.js';
 export { judgeRoom, judgeSpeed } from './disks.js';
 export type {
+  BackupFinding,
   ClusterFinding,
   CopiesFinding,
+  CredentialFinding,
   DiskFinding,
   Heard,
   LinkFinding,
@@ -22,6 +25,7 @@ export type {
   ShardFinding,
 } from './finding.js';
 export { type IndexProgress, indexProgress } from './indexes.js';
+export { judgeBackup, lastBackupOf } from './last-backup.js';
 export { leadersTold, mapWithLeaders } from './leaders.js';
 export { heardOf } from './links.js';
 export { judgeClock, judgeNodes } from './nodes.js';

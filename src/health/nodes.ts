@@ -2,6 +2,7 @@
 import type { NodeId } from '../base/index.js';
 import type { ClusterView } from '../wire/index.js';
 import { judgeCopies, waitingCopiesOf } from './copies.js';
+import { judgeCredentials } from './credentials.js';
 import { judgeRoom, judgeSpeed } from './disks.js';
 import type { NodeFinding } from './finding.js';
 import { judgeLinks } from './links.js';
@@ -25,5 +26,6 @@ export const judgeNodes = (nodes: readonly SurveyedNode[], view: ClusterView | u
   ...nodes.flatMap(({ id, status }) => judgeSpeed(id, status?.diskSpeed)),
   ...nodes.flatMap(({ id, status }) => judgeCopies(id, status && waitingCopiesOf(status))),
   ...nodes.flatMap(({ id, status }) => judgeClock(id, status?.counters.clockErrorMs)),
+  ...judgeCredentials(nodes.map(({ id, status }) => ({ id, credentials: status?.credentials }))),
   ...nodes.flatMap((node) => disagreements(node, view)),
 ];

@@ -148,6 +148,8 @@ export class Host {
   /** Absent until the node serves. */
   mirrors: NodeMirrors | undefined;
   recovery: NodeRecovery | undefined;
+  /** Parts outside the host that add fields to its status. */
+  readonly statusSources: { readonly status: Partial<NodeStatus> }[] = [];
 
   private constructor(
     private readonly parts: HostParts & { readonly clock: ClusterTime },
@@ -431,6 +433,7 @@ export class Host {
       { ...facts, indexes: this.parts.store.indexes.progress, buckets: this.bounds.uses },
       only,
     );
+    for (const source of this.statusSources) Object.assign(status, source.status);
     const mirrors = this.mirrors?.status ?? [];
     return mirrors.length === 0 ? status : { ...status, mirrors };
   }

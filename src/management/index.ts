@@ -1,3 +1,4 @@
+export { BackupReporter } from './backup-reporter.js';
 export { askBucket, askBuckets, orderBucket, type ShownBucket, shownBucket } from './buckets.js';
 export { askHistory, askMap, askView, isPassing, movesLeft, nodeIn, order, viewIfManaged } from './questions.js';
 export {

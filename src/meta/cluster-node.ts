@@ -214,6 +214,7 @@ export class ClusterNode {
     const { host, detector, follower, manager } = this;
     host.onReports = (reports) => this.report(reports);
     host.onMap = (map) => this.onMap(map);
+    host.statusSources.push(manager.backups);
     detector.onMapEpoch((epoch, from) => follower.heardOf(epoch, from));
     detector.start(host.maps.current.nodes.map(({ id }) => id));
     host.recovery = this.recovery;

@@ -1,5 +1,6 @@
 /** Requests to the manager. Whether nodes, shards and settings exist is for the orders to say. */
 import {
+  backupKinds,
   bucketLevels,
   bucketModes,
   type Check,
@@ -12,6 +13,7 @@ import {
   isText,
   listOf,
   type ManagerRequest,
+  maxBackupLocationLength,
   maxBucketValueBytes,
   maxKeptVersions,
   maxTtlMs,
@@ -136,6 +138,14 @@ const operations: OperationChecks & Readonly<Record<ManagerRequest['op'], unknow
   },
   setUnique: { name: bucketName, index: indexName, unique: oneOf(['checking', 'kept', 'none']) },
   dropIndex: { name: bucketName, index: indexName },
+  recordBackup: {
+    kind: required(`one of ${backupKinds.join(', ')}`, (value) => backupKinds.some((kind) => kind === value)),
+    location: required(
+      `a text of at most ${maxBackupLocationLength} characters`,
+      (value) => typeof value === 'string' && value.length <= maxBackupLocationLength,
+    ),
+    ageMs: required('milliseconds', isCount),
+  },
 };
 
 const maxOrderIdLength = 64;

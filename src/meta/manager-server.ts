@@ -33,6 +33,7 @@ import {
   mapChangeSubject,
   slowDiskWords,
 } from '../wire/index.js';
+import { BackupRecord } from './backup-record.js';
 import * as bucketOrders from './bucket-orders.js';
 import { FeatureLevels } from './feature-levels.js';
 import { allHaveBegun } from './founding.js';
@@ -67,6 +68,7 @@ export type ManagerServerParts = {
 };
 
 export class ManagerServer {
+  readonly backups: BackupRecord;
   private manager: Manager | undefined;
   private levels: FeatureLevels | undefined;
   /** The term in which the manager runs, or is being begun; 0: it is not. */
@@ -75,11 +77,14 @@ export class ManagerServer {
   private timer: Timer | undefined;
   private stopped = false;
 
-  constructor(private readonly parts: ManagerServerParts) {}
+  constructor(private readonly parts: ManagerServerParts) {
+    this.backups = new BackupRecord(parts);
+  }
 
   start(): void {
     const look = (): void => {
       this.look();
+      void this.backups.follow();
       if (!this.stopped) this.timer = this.parts.clock.after(lookEveryMs, look);
     };
     look();
@@ -273,6 +278,10 @@ export class ManagerServer {
         return { done: true, epoch: manager.map.epoch };
       case 'load':
         manager.loads.take(request.node as NodeId, request);
+        return { done: true, epoch: manager.map.epoch };
+      case 'recordBackup':
+        await this.untilSupported(manager, 'lastBackup');
+        await this.backups.record(request, this.term);
         return { done: true, epoch: manager.map.epoch };
       case 'view':
         return { view: this.view(manager) };

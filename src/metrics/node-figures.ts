@@ -26,6 +26,31 @@ export function nodeFigures(status: NodeStatus, sink: FigureSink): void {
   noteLatencies(status, sink);
   noteShards(status.shards, sink);
   noteMirrors(status, sink);
+  noteCredentials(status, sink);
+  noteBackup(status, sink);
+}
+
+function noteCredentials({ credentials }: NodeStatus, { gauge }: FigureSink): void {
+  for (const { kind, source, subject, expiresAtMs } of credentials?.expiries ?? []) {
+    const [name, labels] =
+      kind === 'login' ? ['login', { source, subject }] : ['certificate', { kind, source, subject }];
+    gauge(
+      `${name}_expiry_timestamp_seconds`,
+      `When a ${name} for NATS expires, since 1970`,
+      expiresAtMs / 1000,
+      labels,
+    );
+  }
+  for (const { source } of credentials?.unreadable ?? []) {
+    gauge('credential_unreadable', '1 while a file that the node needs for NATS cannot be read', 1, { source });
+  }
+}
+
+function noteBackup({ lastBackup }: NodeStatus, { gauge }: FigureSink): void {
+  if (lastBackup === undefined) return;
+  const help = 'The moment that the last good backup restores, since 1970; 0: none is recorded';
+  gauge('last_backup_timestamp_seconds', help, (lastBackup?.takenAtMs ?? 0) / 1000);
+  if (lastBackup !== null) gauge('last_backup_age_seconds', 'Age of the last good backup', lastBackup.ageMs / 1000);
 }
 
 function noteMirrors({ mirrors = [] }: NodeStatus, { gauge }: FigureSink): void {

@@ -48,6 +48,15 @@ export type PublishOptions = {
   readonly status?: MessageStatus;
 };
 
+export type TlsServer = {
+  readonly host: string;
+  readonly port: number;
+  /** The address for messages, without a login. */
+  readonly shown: string;
+  /** The name that its certificate must have. */
+  readonly certificateName: string;
+};
+
 export type Bus = {
   /** Largest payload of one message, bytes, as the server says; headers count too. Another server may take less. */
   readonly maxPayloadBytes: number;
@@ -57,6 +66,8 @@ export type Bus = {
   readonly streamDomain?: string | undefined;
   /** The server belongs to no cluster of servers: whoever cannot reach it reaches nobody. */
   readonly hasSingleServer?: boolean;
+  /** The servers that the bus may connect to, once a connection has used TLS. */
+  readonly tlsServers?: readonly TlsServer[];
   subscribe(
     lane: Lane,
     subject: string,

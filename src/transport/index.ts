@@ -1,4 +1,6 @@
 export * from './bus.js';
+export { CredentialCheck, tlsServersOf } from './credential-check.js';
+export { CredentialWatch } from './credential-watch.js';
 export { type JetStreamEntry, readJetStreamBucket } from './jetstream-bucket.js';
 export * from './large-answers.js';
 export { connectNats } from './nats-bus.js';

@@ -8,7 +8,7 @@
  */
 import { asBuffer, lowest, RingraftError } from '../base/index.js';
 import { isInternalSubject } from '../wire/index.js';
-import type { Bus, BusMessage, BusSubscription, Lane, PublishOptions } from './bus.js';
+import type { Bus, BusMessage, BusSubscription, Lane, PublishOptions, TlsServer } from './bus.js';
 import { publishPieces } from './large-sends.js';
 import { createInbox, isTooLong, publishOptions, readHeaders, streamDomainOf } from './nats-client.js';
 import { NatsLane } from './nats-lane.js';
@@ -69,6 +69,11 @@ class NatsBus implements Bus {
       // One that has lost all others still names its cluster; one of an earlier release may name none, and still tell of others.
       return info !== undefined && info.cluster === undefined && (info.connect_urls ?? []).length === 0;
     });
+  }
+
+  get tlsServers(): readonly TlsServer[] {
+    const servers = [...this.lanes.values()].flatMap(({ tlsServers }) => tlsServers);
+    return [...new Map(servers.map((server) => [server.shown, server])).values()];
   }
 
   private lane(name: Lane): NatsLane {

@@ -6,6 +6,7 @@
  */
 import { readFileSync } from 'node:fs';
 import { createConnection, isIP, type Socket } from 'node:net';
+import { TLSSocket } from 'node:tls';
 import {
   type ConnectionOptions,
   connect,
@@ -19,8 +20,10 @@ import {
   nkeyAuthenticator,
 } from 'nats';
 import { NodeTransport } from 'nats/lib/src/node_transport.js';
-import { messageOf, RingraftError } from '../base/index.js';
+import { messageOf, RingraftError, systemClock } from '../base/index.js';
+import { expiryWords } from '../wire/index.js';
 import { type BusHeaders, type BusMessage, type Lane, maxHeaderBytes, type PublishOptions } from './bus.js';
+import { CredentialCheck } from './credential-check.js';
 import { sendLargeAsItIs } from './large-sends.js';
 import type { NatsOptions } from './nats-options.js';
 import type { PooledServer } from './server-pool.js';
@@ -213,6 +216,19 @@ function refusalOf(error: unknown, handshake: Handshake): Refusal {
 const isAboutTls = (error: unknown): boolean =>
   error instanceof NatsError ? error.code === 'TLS' : error instanceof Error && !('syscall' in error);
 
+/** Node.js does not say which certificate of a chain has expired, and a server does not say why it refuses a certificate or a JWT. */
+async function withExpired(
+  refusal: Refusal,
+  server: PooledServer,
+  options: NatsOptions,
+  signal: AbortSignal,
+): Promise<Refusal> {
+  const isChainExpired = (refusal.cause as { readonly code?: unknown } | undefined)?.code === 'CERT_HAS_EXPIRED';
+  const { expiries } = await new CredentialCheck(options, systemClock).run(isChainExpired ? [server] : [], signal);
+  const expired = expiries.filter(({ leftMs }) => leftMs < 0).map(expiryWords);
+  return expired.length === 0 ? refusal : { ...refusal, what: `${refusal.what.trimEnd()} (${expired.join('; ')})` };
+}
+
 /** Throws CONFIG where a file of the options cannot be read; everything else is told. */
 export async function dialNats(
   server: PooledServer,
@@ -241,7 +257,9 @@ export async function dialNats(
     return connection;
   } catch (error) {
     handshake.abandon();
-    return refusalOf(error, handshake);
+    const refusal = refusalOf(error, handshake);
+    const wasAnswered = handshake.hasReachedSomebody || handshake.wasGreeted || isAboutTls(error);
+    return wasAnswered ? await withExpired(refusal, server, options, signal) : refusal;
   } finally {
     signal.removeEventListener('abort', abandon);
   }
@@ -254,6 +272,9 @@ type Inner = { readonly protocol: { readonly lastError?: Error; readonly transpo
 export const hangUp = (connection: NatsConnection): void => {
   (connection as unknown as Inner).protocol.transport?.socket?.destroy();
 };
+
+export const isEncrypted = (connection: NatsConnection): boolean =>
+  (connection as unknown as Inner).protocol.transport?.socket instanceof TLSSocket;
 
 /** What the library says of a server lacks it. */
 export const streamDomainOf = ({ info }: NatsConnection): string | undefined =>

@@ -13,12 +13,13 @@
  */
 import { setTimeout as sleep } from 'node:timers/promises';
 import { isRingraftError, RingraftError } from '../base/index.js';
-import type { BusSubscription, Lane } from './bus.js';
+import type { BusSubscription, Lane, TlsServer } from './bus.js';
 import {
   type Attempt,
   dialNats,
   hangUp,
   isConnection,
+  isEncrypted,
   isLoginRefusal,
   lastErrorOf,
   type Msg,
@@ -100,6 +101,7 @@ export class NatsLane {
   private readonly listeners = new Set<Listener>();
   /** Why servers refused the lane, in their own words, since it was connected last. */
   private readonly lastWords = new Map<PooledServer, Refusal>();
+  private usesTls = false;
   private isDialling = false;
   private isListeningAgain = false;
 
@@ -122,6 +124,10 @@ export class NatsLane {
       if (error.code === 'DENIED' || performance.now() >= deadlineMs) throw error;
       await this.pause(retryMs);
     }
+  }
+
+  get tlsServers(): readonly TlsServer[] {
+    return this.usesTls ? this.pool.all : [];
   }
 
   private get attemptMs(): number {
@@ -157,6 +163,7 @@ export class NatsLane {
   private take(connection: NatsConnection, server: PooledServer): void {
     const former = this.connection;
     this.connection = connection;
+    this.usesTls = isEncrypted(connection);
     this.lastWords.clear();
     this.heed(connection, server);
     for (const listener of this.listeners) this.listen(listener, connection);
@@ -276,7 +283,7 @@ export class NatsLane {
       });
       if (refusals === undefined || this.isClosed) break;
       const error = isRingraftError(refusals) ? refusals : joined(refusals);
-      const isRefused = /refused|cannot/.test(error.message);
+      const isRefused = /refused|cannot|expired/.test(error.message);
       if (isRefused && error.message !== told && this.connection === undefined) {
         told = error.message;
         this.report(error.code, error.message);

@@ -37,6 +37,10 @@ export class ServerPool {
     this.servers = shuffled(servers, random);
   }
 
+  get all(): readonly PooledServer[] {
+    return this.servers;
+  }
+
   get size(): number {
     return this.servers.length;
   }

@@ -7,6 +7,8 @@ import type { bucketLevels } from './buckets.js';
 import type { ClusterMap } from './cluster-map.js';
 import type { DigestAnswer, NodeComparisons, ReplicaDifference } from './comparisons.js';
 import type { ComparedDiskSpeed } from './disk-speed.js';
+import type { Credentials } from './expiries.js';
+import type { LastBackup } from './last-backup.js';
 import type { FollowedMirror, InspectedSource } from './mirror-sources.js';
 import type { RecoveryAnswer, RecoveryRequest } from './recovery.js';
 import type { NodeTraffic } from './traffic.js';
@@ -126,6 +128,10 @@ export type NodeStatus = {
   }[];
   /** The mirrors whose sources the node follows. Absent: there are none, or the node is an older one. */
   readonly mirrors?: readonly FollowedMirror[];
+  /** Absent: the node needs no certificate and no login that expires, or is an older one. */
+  readonly credentials?: Credentials;
+  /** null: none is recorded. Absent: the node has no replica of the system shard, or the feature level is below 15. */
+  readonly lastBackup?: LastBackup | null;
   /** Of each bucket that has a bound. Absent: none has. */
   readonly buckets?: readonly BucketUse[];
   /** Absent: an older node, which does not tell. */

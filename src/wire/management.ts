@@ -7,6 +7,7 @@ import type { NodeId, ShardId } from '../base/index.js';
 import type { ErrorBody } from './admin.js';
 import type { BucketWish, MapBucket } from './buckets.js';
 import type { ClusterMap, ClusterSettings, MapChange, NodeCondition } from './cluster-map.js';
+import type { FinishedBackup } from './last-backup.js';
 import type { LoadReport, LoadView } from './loads.js';
 
 /** What the failure detector of the answering node says. `unknown`: never heard of. */
@@ -120,6 +121,8 @@ export type ManagerRequest =
   | { readonly op: 'report'; readonly node: string; readonly shards: readonly ShardReport[] }
   /** From nodes only, from feature level 13 on. */
   | ({ readonly op: 'load'; readonly node: string } & LoadReport)
+  /** From feature level 15 on. It does not change the map. */
+  | ({ readonly op: 'recordBackup' } & FinishedBackup)
   | { readonly op: 'view' }
   /** Ends the time after a forced recovery in which no lock is granted. */
   | { readonly op: 'releaseLocks' }

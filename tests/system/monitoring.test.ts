@@ -2,6 +2,9 @@
  * Goal: the exporter and the web console show a real cluster as it is, and the console changes it.
  * Method: `kvctl exporter` and `kvctl ui` are asked over HTTP, before and after a node is killed. No Prometheus or browser is needed.
  */
+import { mkdtempSync, rmSync } from 'node:fs';
+import { tmpdir } from 'node:os';
+import { join } from 'node:path';
 import t from 'tap';
 import type { Look } from '../../src/console/messages/cluster.js';
 import type { KeyChanges, KeyPage } from '../../src/console/messages/keys.js';
@@ -86,6 +89,26 @@ t.test('the console writes, lists and watches keys', async (t) => {
     return told.changes.length > 0;
   });
   t.match(changes, [{ row: { name: 'new/key', preview: 'live' } }]);
+});
+
+t.test('a finished backup shows in status, the metrics and the console, and leaves the map as it is', async (t) => {
+  const directory = mkdtempSync(join(tmpdir(), 'ringraft-last-backup-'));
+  t.teardown(() => rmSync(directory, { recursive: true }));
+  const isNone = async () => /^last good backup: none recorded$/m.test(await cluster.output('status'));
+  await until('the feature level has risen', isNone);
+  await cluster.output('backup', 'create', join(directory, 'one'), '--consistency', 'one');
+  t.ok(await isNone(), 'a backup that is not of one moment does not count');
+  const history = await cluster.output('cluster', 'history', '-o', 'json');
+  await cluster.output('backup', 'create', join(directory, 'whole'));
+  t.match(await cluster.output('status'), /^last good backup: .* ago, in ".*whole\/"$/m);
+  t.equal(await cluster.output('cluster', 'history', '-o', 'json'), history);
+  const { lastBackup } = JSON.parse(await cluster.output('status', '-o', 'json'));
+  await until('every replica of the system shard reports it', async () => {
+    const times = valuesOf(await scrape(), 'ringraft_last_backup_timestamp_seconds');
+    return times.filter((seconds) => seconds === lastBackup.takenAtMs / 1000).length === 3;
+  });
+  const isShown = (look: Look) => look.cluster?.findings.some(({ text }) => /backup: .* ago/.test(text)) === true;
+  await t.resolves(untilEvent('looks', 'look', isShown));
 });
 
 t.test('both show a node that died, and end at Ctrl-C', async (t) => {

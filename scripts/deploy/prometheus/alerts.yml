@@ -70,3 +70,38 @@ groups:
         labels: { severity: warning }
         annotations:
           summary: '{{ $labels.node }} loses its connection to NATS again and again'
+      - alert: RingraftCertificateExpires
+        expr: min by (cluster, kind, source, subject) (ringraft_certificate_expiry_timestamp_seconds) - time() <= 30 * 86400
+        labels: { severity: warning }
+        annotations:
+          summary: 'The {{ $labels.kind }} certificate {{ $labels.subject }} of {{ $labels.source }} has {{ $value | humanizeDuration }} left'
+      - alert: RingraftLoginExpires
+        expr: min by (cluster, source, subject) (ringraft_login_expiry_timestamp_seconds) - time() <= 30 * 86400
+        labels: { severity: warning }
+        annotations:
+          summary: 'The login {{ $labels.subject }} in {{ $labels.source }} has {{ $value | humanizeDuration }} left'
+      - alert: RingraftExpiryImminent
+        expr: >-
+          min by (cluster) (ringraft_certificate_expiry_timestamp_seconds) - time() <= 3 * 86400
+          or min by (cluster) (ringraft_login_expiry_timestamp_seconds) - time() <= 3 * 86400
+        labels: { severity: critical }
+        annotations:
+          summary: 'A certificate or login of {{ $labels.cluster }} expires within 3 days or has expired'
+      - alert: RingraftCredentialUnreadable
+        expr: ringraft_credential_unreadable == 1
+        for: 5m
+        labels: { severity: warning }
+        annotations:
+          summary: '{{ $labels.node }} cannot read {{ $labels.source }}, which its next connection to NATS needs'
+      - alert: RingraftBackupOld
+        expr: time() - (max by (cluster) (ringraft_last_backup_timestamp_seconds) > 0) > 26 * 3600
+        for: 5m
+        labels: { severity: warning }
+        annotations:
+          summary: 'The last good backup of {{ $labels.cluster }} is {{ $value | humanizeDuration }} old'
+      - alert: RingraftNoBackup
+        expr: max by (cluster) (ringraft_last_backup_timestamp_seconds) == 0
+        for: 26h
+        labels: { severity: info }
+        annotations:
+          summary: 'No backup of {{ $labels.cluster }} is recorded'

@@ -1,10 +1,15 @@
 /** kvctl status: what runs, who leads, who lags. */
 import { highest, isRingraftError, type NodeId } from '../../base/index.js';
+import { checkCredentials } from '../../connection/index.js';
 import {
+  type CredentialFinding,
+  judgeBackup,
   judgeClock,
   judgeCopies,
+  judgeCredentials,
   judgeRoom,
   judgeSpeed,
+  lastBackupOf,
   mapWithLeaders,
   type WaitingCopies,
   waitingCopiesOf,
@@ -12,11 +17,10 @@ import {
 import { readState, serverText } from '../../localhost/index.js';
 import { type Colors, colorsFor, exitCodes, json, table, write } from '../../terminal/index.js';
 import { formatBytes } from '../../text/index.js';
-import type { ComparedDiskSpeed, NodeStatus, ReplicaDifference } from '../../wire/index.js';
+import type { ComparedDiskSpeed, LastBackup, NodeStatus, ReplicaDifference } from '../../wire/index.js';
 import { type Command, flag } from '../frame/command.js';
 import type { Context } from '../frame/context.js';
 import { engineLine } from '../parts/engine-line.js';
-import { expiryWarnings } from '../parts/expiring-credentials.js';
 import { findingText, warningLines } from '../parts/findings.js';
 import { differenceText } from '../parts/replica-differences.js';
 
@@ -45,6 +49,10 @@ type NodeRow = {
   readonly differing: readonly Differing[];
   /** The mirrors whose sources it follows. Absent: there are none. */
   readonly mirrors?: NodeStatus['mirrors'];
+  /** Every certificate and login that it depends on, however far from its end. */
+  readonly credentials?: NodeStatus['credentials'];
+  /** As its replica of the system shard has it. */
+  readonly lastBackup?: NodeStatus['lastBackup'];
 };
 
 type Differing = Pick<ReplicaDifference, 'sides' | 'isDecided'> & { readonly shardId: number };
@@ -77,6 +85,8 @@ async function nodeRow(context: Context, id: NodeId, pid: number | null): Promis
       ...(status.counters.clockErrorMs ? { clockErrorMs: status.counters.clockErrorMs } : {}),
       differing: leading.flatMap(({ shardId, difference }) => (difference ? [{ shardId, ...difference }] : [])),
       ...(status.mirrors && { mirrors: status.mirrors }),
+      ...(status.credentials && { credentials: status.credentials }),
+      ...(status.lastBackup === undefined ? {} : { lastBackup: status.lastBackup }),
     };
   } catch (error) {
     if (!isRingraftError(error, 'UNREACHABLE') && !isRingraftError(error, 'TIMEOUT')) throw error;
@@ -103,6 +113,10 @@ type Found = {
   readonly healthy: boolean;
   /** How many shards nobody leads. */
   readonly leaderless: number;
+  /** null: none is recorded. Absent: no node that responds knows. */
+  readonly lastBackup?: LastBackup | null;
+  /** Of the nodes and of kvctl. They do not count for `healthy`. */
+  readonly expiryWarnings: readonly (CredentialFinding & { readonly message: string })[];
   readonly nodes: readonly NodeRow[];
   readonly shards: readonly {
     readonly id: number;
@@ -121,13 +135,20 @@ async function look(context: Context): Promise<Found> {
   const client = await context.connect();
   const { map, leaders } = await mapWithLeaders(client, context.timeoutMs);
   const pids = new Map(local?.nodes.map(({ id, pid }) => [id, pid]));
-  const nodes = await Promise.all(map.nodes.map(({ id }) => nodeRow(context, id, pids.get(id) ?? null)));
+  const [credentials, nodes] = await Promise.all([
+    checkCredentials(context.login, context.clock),
+    Promise.all(map.nodes.map(({ id }) => nodeRow(context, id, pids.get(id) ?? null))),
+  ]);
+  const expiring = judgeCredentials([...nodes, { id: 'kvctl', credentials }]);
+  const lastBackup = lastBackupOf(nodes);
   const leaderless = leaders.filter((leader) => leader === null).length;
   return {
     cluster: map.cluster,
     natsUrl: local === undefined ? null : serverText(local),
     healthy: leaderless === 0 && nodes.every(isWell),
     leaderless,
+    ...(lastBackup === undefined ? {} : { lastBackup }),
+    expiryWarnings: expiring.map((finding) => ({ ...finding, message: findingText(finding) })),
     nodes,
     shards: map.shards.map(({ id, replicas }, at) => ({
       id,
@@ -185,7 +206,14 @@ const mirrorLines = (nodes: readonly NodeRow[], colors: Colors): string =>
     })
     .join('');
 
-function drawn({ cluster, leaderless, nodes, shards }: Found, withShards: boolean, colors: Colors): string {
+function backupLine(lastBackup: Found['lastBackup'], colors: Colors): string {
+  const [finding] = judgeBackup(lastBackup);
+  if (finding === undefined) return '';
+  return finding.severity === 'warning' ? warningLines([findingText(finding)], colors) : `${findingText(finding)}\n`;
+}
+
+function drawn(found: Found, withShards: boolean, colors: Colors): string {
+  const { cluster, leaderless, nodes, shards, lastBackup, expiryWarnings } = found;
   const led = `${shards.length - leaderless} of ${shards.length} shards have a leader`;
   const findings = nodes.flatMap(({ id, diskSpeed, disk, waitingCopies, clockErrorMs }) => [
     ...judgeRoom(id, disk ?? undefined, false),
@@ -198,9 +226,10 @@ function drawn({ cluster, leaderless, nodes, shards }: Found, withShards: boolea
     drawNodes(nodes, colors),
     engineLine(nodes),
     withShards ? drawShards(shards, colors) : '',
+    backupLine(lastBackup, colors),
     differingLines(nodes, colors),
     mirrorLines(nodes, colors),
-    warningLines(findings.map(findingText), colors),
+    warningLines([...findings, ...expiryWarnings].map(findingText), colors),
   ].join('');
 }
 
@@ -212,10 +241,7 @@ export const status: Command = {
     const { out, env } = context.io;
     const found = await look(context);
     const isJson = context.args.output === 'json';
-    const colors = colorsFor(out, env);
-    const expiring = expiryWarnings(context.targetConfig?.nats, context.clock.wallMs());
-    if (isJson) await write(out, json(expiring.length === 0 ? found : { ...found, expiryWarnings: expiring }));
-    else await write(out, drawn(found, flag(args, 'shards'), colors) + warningLines(expiring, colors));
+    await write(out, isJson ? json(found) : drawn(found, flag(args, 'shards'), colorsFor(out, env)));
     return found.healthy ? exitCodes.ok : exitCodes.error;
   },
 };

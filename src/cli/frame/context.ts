@@ -205,9 +205,9 @@ export class Context {
     return new RingraftError('CONFIG', `which cluster? Start one with \`kvctl up\`, or name one ${another}`);
   }
 
-  /** The configuration that kvctl connects with, if there is one. */
-  get targetConfig(): Target['config'] {
-    return this.target().config;
+  /** The servers that kvctl connects to, and its configuration for them, if it has one. */
+  get login(): Pick<Target, 'config' | 'servers'> {
+    return this.target();
   }
 
   get cluster(): string {

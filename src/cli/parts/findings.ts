@@ -1,11 +1,11 @@
 /** What is wrong with a cluster and its nodes, in words. */
 import { assertNever } from '../../base/index.js';
-import type { ClusterFinding, Heard, NodeFinding } from '../../health/index.js';
+import type { BackupFinding, ClusterFinding, Heard, NodeFinding } from '../../health/index.js';
 import type { Colors } from '../../terminal/index.js';
 import { counted, formatAge, formatBytes, shortList } from '../../text/index.js';
-import { slowDiskWords } from '../../wire/index.js';
+import { expiryWords, type LastBackup, slowDiskWords } from '../../wire/index.js';
 
-type Finding = ClusterFinding | NodeFinding;
+type Finding = BackupFinding | ClusterFinding | NodeFinding;
 type Unwell = Extract<ClusterFinding, { readonly type: 'nodeUnwell' }>;
 type HeardBySome = Extract<NodeFinding, { readonly type: 'heardBySome' }>;
 
@@ -30,6 +30,12 @@ function heardBySomeText({ node, hearing, deaf }: HeardBySome): string {
 }
 
 const leftText = (freeBytes: number | null): string => (freeBytes === null ? 'little' : formatBytes(freeBytes));
+
+function backupText(backup: LastBackup | null): string {
+  if (backup === null) return 'last good backup: none recorded';
+  const { kind, ageMs, location } = backup;
+  return `last good backup: ${formatAge(ageMs)} ago, ${kind === 'archive' ? 'a point of the archive ' : ''}in ${JSON.stringify(location)}`;
+}
 
 export function findingText(finding: Finding): string {
   switch (finding.type) {
@@ -63,6 +69,14 @@ export function findingText(finding: Finding): string {
       return `${finding.node} keeps leaderless data of ${counted(finding.copies, 'shard')} for other nodes, and could give none back for ${formatAge(finding.forMs)}: are they away?`;
     case 'clockWrong':
       return `the clock of ${finding.node} is ${formatAge(Math.abs(finding.errorMs))} ${finding.errorMs > 0 ? 'ahead of' : 'behind'} the cluster's: check its time synchronization`;
+    case 'credentialExpires': {
+      const when = finding.leftMs < 0 ? 'so new connections fail' : `in ${formatAge(finding.leftMs)}`;
+      return `${expiryWords(finding)}, ${when} (used by ${shortList(finding.users)})`;
+    }
+    case 'credentialUnreadable':
+      return `cannot read the expiry date in ${finding.source}: ${finding.reason} (used by ${shortList(finding.users)})`;
+    case 'lastBackup':
+      return backupText(finding.backup);
     case 'aliveButSilent':
       return `${finding.node} is alive to the manager, but does not answer here`;
     case 'deadButAnswering':

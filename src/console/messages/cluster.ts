@@ -1,7 +1,7 @@
 /** What the console tells its pages of a cluster, as JSON. */
 import type { BucketNews } from './keys.js';
 
-export type Finding = { readonly severity: 'problem' | 'warning'; readonly text: string };
+export type Finding = { readonly severity: 'problem' | 'warning' | 'notice'; readonly text: string };
 
 export type NodeNews = {
   readonly id: string;

@@ -9,9 +9,9 @@ import { Traffic } from './traffic.js';
 
 function Health({ cluster, failure }: { readonly cluster: ClusterNews; readonly failure: string | undefined }) {
   const isWell = cluster.isWell && failure === undefined;
-  const [only] = cluster.findings;
+  const [only, other] = cluster.findings.filter(({ severity }) => severity !== 'notice');
   // One that is alone stands in the sentence.
-  const listed = cluster.findings.length === 1 && only?.severity === 'problem' ? [] : cluster.findings;
+  const listed = cluster.findings.filter((one) => !(one === only && other === undefined && one.severity === 'problem'));
   return (
     <section class={`health ${isWell ? 'well' : 'unwell'}`}>
       <h1>{failure === undefined ? cluster.sentence : 'The cluster cannot be seen at the moment.'}</h1>

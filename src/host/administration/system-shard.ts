@@ -45,6 +45,12 @@ export class SystemShard {
     return raft?.isLeader === true ? raft.currentTerm : 0;
   }
 
+  /** Of this node's replica. undefined: it has none, or one without a state. */
+  get appliedIndex(): number | undefined {
+    const raft = this.group?.raft;
+    return raft === undefined || raft.isRestoring || raft.appliedIndex === 0 ? undefined : raft.appliedIndex;
+  }
+
   /** Whether this node's replica has ever taken a record: proof that the cluster was founded. */
   get hasRecords(): boolean {
     const raft = this.group?.raft;
@@ -128,11 +134,18 @@ export class SystemShard {
     return records;
   }
 
-  private async scan(records: Map<string, string>): Promise<void> {
-    for (let gte = nothing; ; ) {
+  /** One record as this node's replica has it, leader or not. Rejects with NOT_LEADER if the state is damaged. */
+  async readLocal(key: string): Promise<string | undefined> {
+    const records = new Map<string, string>();
+    await this.scan(records, Buffer.from(key), Buffer.from(`${key}\0`));
+    return records.get(key);
+  }
+
+  private async scan(records: Map<string, string>, from: Buffer = nothing, lt?: Buffer): Promise<void> {
+    for (let gte = from; ; ) {
       const page = await new Promise<{ pairs: readonly ScanPair[]; more: boolean; resumeAfter: Buffer }>(
         (resolve, reject) => {
-          const query = { gte, lt: undefined, reverse: false, keysOnly: false, limit: 10_000, maxBytes: pageBytes };
+          const query = { gte, lt, reverse: false, keysOnly: false, limit: 10_000, maxBytes: pageBytes };
           const nowMs = this.parts.clock.wallMs();
           this.parts.store.scan(systemBucketId, { ...query, accept: () => true, share: 1, nowMs }, (error, found) => {
             if (error === undefined) resolve(found);

@@ -31,6 +31,8 @@ const deployed = join(packageRoot(), 'scripts', 'deploy');
 const rules = readFileSync(join(deployed, 'prometheus', 'alerts.yml'), 'utf8');
 const { cluster: clusterName } = JSON.parse(readFileSync(join(packageRoot(), 'cluster.config.json'), 'utf8'));
 const alertNames = Array.from(rules.matchAll(/alert: (\w+)/g), ([, name]) => name as string);
+/** These need days to pass. timed-alerts.test.ts tries them on Prometheus's simulated clock. */
+const timedAlerts = alertNames.filter((name) => /Expir|Credential|Backup/.test(name));
 
 t.test('figures, alerts and dashboard on a cluster that comes to harm', { skip }, async (t) => {
   const directory = mkdtempSync(join(tmpdir(), 'ringraft-monitoring-'));
@@ -57,6 +59,8 @@ t.test('figures, alerts and dashboard on a cluster that comes to harm', { skip }
   await works('up', '--topology', 'clustered', '--nodes', '3', '--shards', '4');
   await works('bucket', 'create', 'likes', '--mode', 'leaderless');
   for (const node of ['n1', 'n2']) await works('put', `{odd}${node}`, 'a value that a disk will change');
+
+  await works('backup', 'create', 'backups');
 
   const exporter = await startKvctlServer([
     '--state-dir',
@@ -168,7 +172,7 @@ t.test('figures, alerts and dashboard on a cluster that comes to harm', { skip }
   await exporter.stop();
   await untilFired('RingraftSilent');
 
-  const untried = disk === undefined ? ['RingraftDiskFull', 'RingraftDiskNearlyFull'] : [];
+  const untried = [...timedAlerts, ...(disk === undefined ? ['RingraftDiskFull', 'RingraftDiskNearlyFull'] : [])];
   t.same(
     alertNames.filter((name) => !fired.has(name) && !untried.includes(name)),
     [],

@@ -53,6 +53,15 @@ export class FakeSystem {
     if (term !== this.leaderTerm) throw notLeader();
   }
 
+  /** Rises with each write. */
+  get appliedIndex(): number {
+    return this.writes.length;
+  }
+
+  async readLocal(key: string): Promise<string | undefined> {
+    return this.records.get(key);
+  }
+
   async read(term: number): Promise<ReadonlyMap<string, string>> {
     if (term !== this.leaderTerm) throw notLeader();
     return new Map([...this.records].sort());

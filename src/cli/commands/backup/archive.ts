@@ -5,6 +5,7 @@ import { exitCodes, jsonLine, write } from '../../../terminal/index.js';
 import { counted, formatAge, formatBytes, formatTime, parseDuration } from '../../../text/index.js';
 import { type Command, text } from '../../frame/command.js';
 import { allowsPlaintext, plaintextOption, storageIn, withDirectory } from '../../parts/backup-options.js';
+import { backupReporter } from '../../parts/backup-reporter.js';
 
 const leastMs = 1000;
 /** For people: of more points one line. */
@@ -58,11 +59,17 @@ export const archive: Command = {
     const sum = new Sum();
     const said = (words: string | undefined): void =>
       void (words === undefined || write(io.out, words).catch(() => {}));
+    const store = storageIn({ io }, args);
+    const reporter = backupReporter(context, client, store.shown);
     const archiving = new Archive({
-      ...{ client, clock, signal, cluster, everyMs, random: systemRandom, store: storageIn({ io }, args) },
+      ...{ client, clock, signal, cluster, everyMs, random: systemRandom, store },
       allowsPlaintext: allowsPlaintext(args),
-      onPoint: (point) => said(isJson ? jsonLine({ point }) : sum.add(point, clock.nowMs())),
+      onPoint(point) {
+        reporter.onPoint(point.takenAtMs);
+        said(isJson ? jsonLine({ point }) : sum.add(point, clock.nowMs()));
+      },
       onBackup({ id, takenAtMs, bases, fullBecause }) {
+        reporter.onBackup(takenAtMs);
         const backup = { id, takenAtMs, isFull: bases === undefined, fullBecause };
         said(isJson ? jsonLine({ backup }) : `${id}: a new backup to stand on\n`);
         if (fullBecause !== undefined) io.err.write(`kvctl: ${id} is a full backup: ${fullBecause}\n`);
@@ -72,7 +79,7 @@ export const archive: Command = {
         io.err.write(`kvctl: not archived${lag}: ${error.code}: ${error.message}\n`);
       },
     });
-    await archiving.run();
+    await archiving.run().finally(() => reporter.finish());
     return exitCodes.interrupted;
   },
 };

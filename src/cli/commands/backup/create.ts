@@ -11,6 +11,7 @@ import {
   storageIn,
   withDirectory,
 } from '../../parts/backup-options.js';
+import { backupReporter } from '../../parts/backup-reporter.js';
 import { createAtLevelOne, placeBeside } from '../../parts/level-one-backup.js';
 import { isSalvage, partialOption, typedSalvage } from '../../parts/salvage.js';
 import { backupAdvice, withAdvice } from '../../parts/without-majority.js';
@@ -48,8 +49,9 @@ export const create: Command = {
     const gauge = startGauge(io, 'backup', 'shards');
     const shownFromMs = clock.nowMs() + shortMs;
     try {
+      const store = storageIn({ io }, args);
       const manifest = await createBackup({
-        ...{ client, clock, signal, cluster, random: systemRandom, store: storageIn({ io }, args) },
+        ...{ client, clock, signal, cluster, random: systemRandom, store },
         isFull: flag(args, 'full'),
         allowsPlaintext: allowsPlaintext(args),
         maxBytesPerSecond,
@@ -60,6 +62,9 @@ export const create: Command = {
         },
       });
       gauge.stop();
+      const reporter = backupReporter(context, client, store.shown);
+      reporter.onBackup(manifest.takenAtMs);
+      await reporter.finish();
       const { id, bases: [base] = [], fullBecause } = manifest;
       const what = `${counted(keysIn(manifest), 'key')}${base === undefined ? '' : ` changed since ${base}`}`;
       const line = `${id}: ${what}, ${formatBytes(bytesIn(manifest))} in ${text(args, 'directory')}\n`;

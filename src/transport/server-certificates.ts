@@ -1,0 +1,65 @@
+/**
+ * Fetches the certificates that a NATS server presents now. An open connection cannot tell: it outlives a reload of the server.
+ *
+ * Invariant: nothing is sent after the TLS handshake, so the chain need not be trusted, and an expired one can be read.
+ */
+import { X509Certificate } from 'node:crypto';
+import { once } from 'node:events';
+import { readFile } from 'node:fs/promises';
+import { createConnection, isIP, type Socket } from 'node:net';
+import { connect, type DetailedPeerCertificate } from 'node:tls';
+import type { TlsServer } from './bus.js';
+import { type CredentialFiles, maxChainLength } from './credential-files.js';
+
+const maxGreetingLength = 1024 * 1024;
+
+/** A NATS server sends its INFO line in plain text, before the handshake. */
+function greetingOf(socket: Socket): Promise<string> {
+  return new Promise((resolve, reject) => {
+    let greeting = '';
+    const hear = (bytes: Buffer): void => {
+      greeting += bytes.toString('latin1');
+      if (!greeting.includes('\n') && greeting.length < maxGreetingLength) return;
+      socket.off('data', hear);
+      resolve(greeting);
+    };
+    socket.on('data', hear).once('close', () => reject(new Error('the server sent no greeting')));
+  });
+}
+
+/** A self-signed certificate is its own `issuerCertificate`. */
+function chainOf(leaf: DetailedPeerCertificate): readonly X509Certificate[] {
+  const chain: DetailedPeerCertificate[] = [];
+  let next: DetailedPeerCertificate | undefined = leaf;
+  for (; next?.raw !== undefined && !chain.includes(next); next = next.issuerCertificate) chain.push(next);
+  return chain.slice(0, maxChainLength).map(({ raw }) => new X509Certificate(raw));
+}
+
+/** The server's own certificate first. Empty: it offers no TLS. undefined: the handshake failed, or the signal ended it. */
+export async function fetchServerChain(
+  { host, port, certificateName }: TlsServer,
+  { tls: { certFile, keyFile } = {} }: CredentialFiles,
+  signal: AbortSignal,
+): Promise<readonly X509Certificate[] | undefined> {
+  if (signal.aborted) return undefined;
+  const socket = createConnection({ host, port }).on('error', () => {});
+  const abandon = (): void => void socket.destroy();
+  signal.addEventListener('abort', abandon);
+  try {
+    if (!/"tls_(?:required|available)":\s*true/.test(await greetingOf(socket))) return [];
+    // A server that verifies clients logs an error for each handshake without a certificate.
+    const identity = certFile && keyFile ? { cert: await readFile(certFile), key: await readFile(keyFile) } : {};
+    const name = isIP(certificateName) === 0 ? { servername: certificateName } : {};
+    const secure = connect({ socket, ...identity, ...name, rejectUnauthorized: false }).on('error', () => {});
+    await once(secure, 'secureConnect', { signal });
+    const chain = chainOf(secure.getPeerCertificate(true));
+    // The server gets the end of the handshake, and closes first.
+    await once(secure.resume().end(), 'close', { signal }).catch(() => {});
+    return chain;
+  } catch {
+    return undefined;
+  } finally {
+    signal.removeEventListener('abort', abandon);
+    socket.destroy();
+  }
+}

@@ -1,0 +1,15 @@
+/** The newest moment from which a backup can restore every bucket, as the system shard records it. */
+
+/** `archive`: a point in time of `kvctl backup archive`. */
+export const backupKinds = ['backup', 'archive'] as const;
+export const maxBackupLocationLength = 500;
+
+export type FinishedBackup = {
+  readonly kind: (typeof backupKinds)[number];
+  /** A URL, or a directory of the machine that took the backup. */
+  readonly location: string;
+  /** Since the moment that it restores. An age does not depend on the sender's clock being right. */
+  readonly ageMs: number;
+};
+
+export type LastBackup = FinishedBackup & { readonly takenAtMs: number };

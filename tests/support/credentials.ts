@@ -1,0 +1,67 @@
+/** Certificates and NATS logins that expire when a test wants them to. */
+import { createAccount, createOperator, createUser, type KeyPair } from 'nkeys.js';
+import {
+  authorityYears,
+  type Certified,
+  certifyServer,
+  createAuthority,
+  serverYears,
+} from '../../src/security/certificates.js';
+
+export const dayMs = 86_400_000;
+
+/** A whole second, as certificates and JWTs have. Never 29 February, which most years lack. */
+export function inDays(days: number): number {
+  const date = new Date(Math.floor(Date.now() / 1000) * 1000 + days * dayMs);
+  const isLeapDay = date.getUTCMonth() === 1 && date.getUTCDate() === 29;
+  return date.getTime() + (isLeapDay ? Math.sign(days) * dayMs : 0);
+}
+
+const yearsBefore = (endMs: number, years: number): number =>
+  new Date(endMs).setUTCFullYear(new Date(endMs).getUTCFullYear() - years);
+
+export const authorityUntil = (name: string, endMs: number): Promise<Certified> =>
+  createAuthority(name, yearsBefore(endMs, authorityYears));
+
+/** For 127.0.0.1, as a server or a client. */
+export const certificateUntil = (authority: Certified, endMs: number): Promise<Certified> =>
+  certifyServer(authority, ['127.0.0.1'], yearsBefore(endMs, serverYears));
+
+const base64 = (value: object): string => Buffer.from(JSON.stringify(value)).toString('base64url');
+
+function signed(issuer: KeyPair, subject: KeyPair, claims: object): string {
+  const body = { iat: 1, iss: issuer.getPublicKey(), sub: subject.getPublicKey(), ...claims };
+  const text = `${base64({ typ: 'JWT', alg: 'ed25519-nkey' })}.${base64(body)}`;
+  return `${text}.${Buffer.from(issuer.sign(Buffer.from(text))).toString('base64url')}`;
+}
+
+const unlimited = { subs: -1, data: -1, payload: -1 };
+
+/** One operator with one account. */
+export class JwtOperator {
+  private readonly operator = createOperator();
+  private readonly account = createAccount();
+
+  get serverConfig(): string {
+    const { operator, account } = this;
+    const accountJwt = signed(operator, account, {
+      nats: { type: 'account', version: 2, limits: { ...unlimited, conn: -1 } },
+    });
+    return `
+      operator: "${signed(operator, operator, { nats: { type: 'operator', version: 2 } })}"
+      resolver: MEMORY
+      resolver_preload: { ${account.getPublicKey()}: "${accountJwt}" }`;
+  }
+
+  /** The text of a `.creds` file. `endMs` 0: it never expires. */
+  credentials(name: string, endMs: number): string {
+    const user = createUser();
+    const jwt = signed(this.account, user, {
+      name,
+      exp: endMs / 1000,
+      nats: { type: 'user', version: 2, ...unlimited },
+    });
+    const block = (title: string, text: string) => `-----BEGIN ${title}-----\n${text}\n------END ${title}------\n\n`;
+    return block('NATS USER JWT', jwt) + block('USER NKEY SEED', Buffer.from(user.getSeed()).toString());
+  }
+}

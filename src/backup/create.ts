@@ -170,7 +170,9 @@ async function finish(parts: CreateParts, unfinished: Unfinished, isGoneOnWith: 
   const silentNodes = await copyContents(contents, unfinished);
   letGo(client, unfinished.cut);
   const manifest = { ...unfinished.manifest, ...(silentNodes.length === 0 ? {} : { silentNodes }) };
-  const fault = await (await Catalog.open(store)).faultInChain(manifest, 'sizes');
+  // The files that an interrupted run wrote have not been checked since.
+  const depth = isGoneOnWith ? 'contents-if-small' : 'sizes';
+  const fault = await (await Catalog.open(store)).faultInChain(manifest, depth);
   if (fault !== undefined) throw new LostFile(manifest.id, fault);
   await store.put(manifestOf(manifest.id), encodeJson(manifest));
   await unfinished.forget();

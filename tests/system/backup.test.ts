@@ -2,7 +2,7 @@
  * Goal: what a backup has comes back as it was, in a cluster of another shape, and is of one moment though transactions go on. Method: real nodes
  * under kvctl, money that moves between accounts in all shards while the backup is taken, and a second cluster.
  */
-import { appendFileSync } from 'node:fs';
+import { appendFileSync, truncateSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import t from 'tap';
 import { findMoment } from '../../src/backup/index.js';
@@ -114,6 +114,12 @@ t.test('one bucket, or some keys of it, come back in a cluster that runs', async
   await kvctl(cluster, 'del', 'key-7', 'key-8');
   const refused = await cluster.kvctl(['backup', 'restore', directory, 'default']);
   t.equal(refused.code, 4, refused.stderr);
+  const dryRun = ['backup', 'restore', directory, 'default', '--dry-run'];
+  t.equal((await cluster.kvctl(dryRun)).code, 4, 'a dry run is refused as the restore is');
+  const dry = await cluster.kvctl([...dryRun, '--replace', '-o', 'json']);
+  t.match(dry.stderr, /^would restore backup \S+Z, as it was at \S+Z\n$/);
+  t.same(JSON.parse(dry.stdout.toString()).buckets, [{ bucket: 'default', action: 'replace' }]);
+  t.equal((await cluster.kvctl(['get', 'key-7'])).code, 3, 'and changes nothing');
   await kvctl(cluster, 'backup', 'restore', directory, 'default', '--as', 'then');
   t.equal(await scannedText(cluster, 'then'), before);
   await kvctl(cluster, 'backup', 'restore', directory, 'default', '--prefix', 'key-7');
@@ -133,4 +139,36 @@ t.test('a changed file is found', async (t) => {
   t.equal(code, 1);
   t.match(stdout.toString(), `${name} is changed`);
   t.match((await cluster.kvctl(['backup', 'restore', directory, 'bank', '--as', 'other'])).stderr, /CORRUPT/);
+});
+
+t.test('a damaged backup is named, is not built on, and gives way to no older one unasked', async (t) => {
+  const take = async () => JSON.parse(await kvctl(cluster, 'backup', 'create', directory, '-o', 'json'));
+  const sound = await take();
+  t.match(sound, { isFull: true, fullBecause: /bytes instead of/ });
+  await kvctl(cluster, 'put', 'key-1', 'backed up');
+  const { id } = await take();
+  truncateSync(join(directory, sound.id, 'manifest.json'), 100);
+  t.match(await kvctl(cluster, 'backup', 'ls', directory), new RegExp(`${id} .* damaged: the manifest of ${sound.id}`));
+  const whole = await take();
+  await kvctl(cluster, 'put', 'key-1', 'newest');
+  const newest = await take();
+  const { files } = (await findMoment(openStorage(directory, { env: {} }))).newest.manifest;
+  for (const { name } of files) writeFileSync(join(directory, newest.id, name), 'x');
+  await kvctl(cluster, 'put', 'key-2', 'live');
+  const { code, stderr } = await cluster.kvctl(['backup', 'restore', directory, 'default', '--prefix', 'key-']);
+  t.equal(code, 1);
+  t.match(stderr, new RegExp(`^restoring backup ${newest.id}.*Nothing was restored.* --id ${whole.id}`, 's'));
+  t.equal(await kvctl(cluster, 'get', 'key-2'), 'live');
+});
+
+t.test('no kind of backup puts plain text beside an encrypted one unasked', async (t) => {
+  const [secret, keyFile] = ['secret', 'backup.key'].map((name) => join(cluster.directory, name)) as [string, string];
+  writeFileSync(keyFile, 'k'.repeat(32));
+  await kvctl(cluster, 'backup', 'create', secret, '--key-file', keyFile);
+  for (const args of [['create', '--full'], ['create', '--consistency', 'one'], ['archive']]) {
+    t.match(await cluster.kvctl(['backup', ...args, secret]), { code: 2, stderr: /--plaintext/ }, args.join(' '));
+  }
+  await kvctl(cluster, 'backup', 'create', secret, '--plaintext');
+  const { backups } = JSON.parse(await kvctl(cluster, 'backup', 'ls', secret, '--key-file', keyFile, '-o', 'json'));
+  t.match(backups, [{ state: 'ok' }, { state: 'plaintext' }]);
 });

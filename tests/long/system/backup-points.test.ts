@@ -8,7 +8,7 @@ import { join } from 'node:path';
 import { createInterface } from 'node:readline';
 import t from 'tap';
 import { Archive, type ArchivedPoint, listBackups, pointsIn } from '../../../src/backup/index.js';
-import { manifestOf } from '../../../src/backup/manifest.js';
+import { fileOf, type Manifest } from '../../../src/backup/manifest.js';
 import { type RingraftError, systemClock, systemRandom } from '../../../src/base/index.js';
 import { openStorage } from '../../../src/storage/index.js';
 import { kvctlPath, type TestCluster } from '../../support/cluster.js';
@@ -124,11 +124,13 @@ t.test('points go on while everything is copied anew, and stand on that then', a
   const storage = openStorage(directory, { env: {} });
   const known = await listBackups(storage);
   const archive = startArchive();
-  // What the last one builds on is lost.
-  await storage.delete(manifestOf(known[0]?.id as string));
+  await nextPoint();
+  // A change that keeps the size is found when the archive renews its backup, while points go on.
+  const { id, files } = known[0]?.manifest as Manifest;
+  for (const { name, bytes } of files) await storage.put(fileOf(id, name), Buffer.alloc(bytes));
   const stages: { readonly atMs: number; readonly held: string }[] = [];
   const newest = async () =>
-    (await listBackups(storage)).filter(({ manifest }) => manifest?.bases === undefined).at(-1);
+    (await listBackups(storage)).slice(known.length).findLast(({ manifest }) => manifest?.bases === undefined);
   for (let more = 3, stage = 0; more > 0; stage++) {
     await client.putMany('default', [
       ['key-1', `${stage}`],

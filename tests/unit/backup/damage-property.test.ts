@@ -16,7 +16,7 @@ import { restoredFrom, ScriptedCluster } from './scripted-cluster.js';
 const some = fc.nat(1000);
 const of = <Type extends string>(type: Type) => fc.constant(type);
 const anyStep = fc.oneof(
-  { weight: 6, arbitrary: fc.record({ type: of('create'), isFull: fc.boolean() }) },
+  { weight: 6, arbitrary: fc.record({ type: of('create'), isFull: fc.boolean(), meetsPrune: fc.boolean() }) },
   { weight: 5, arbitrary: fc.record({ type: of('damage'), file: some, damage: fc.constantFrom(...damages) }) },
   { weight: 3, arbitrary: fc.record({ type: of('prune'), newest: fc.integer({ min: 1, max: 2 }) }) },
   { weight: 2, arbitrary: fc.record({ type: of('archive') }) },
@@ -81,7 +81,7 @@ class Run {
     if (manifest.whole?.arcs.length === 1) this.seen.add('one shard whole');
   }
 
-  private async create(isFull: boolean): Promise<void> {
+  private async create({ isFull, meetsPrune }: Step & { type: 'create' }): Promise<void> {
     const names = await this.files.list('');
     const last = this.taken.get(idOf(names.at(-1) ?? ''));
     const isLastDamaged =
@@ -89,6 +89,11 @@ class Run {
       names.includes(manifestOf(last.manifest.id)) &&
       (await this.damagedFilesOf(last.manifest)).length > 0;
     const isResumable = names.some((name) => name.endsWith('unfinished.json'));
+    let pruning: Promise<void> | undefined;
+    this.cluster.onRead = () => {
+      pruning ??= meetsPrune ? this.prune(1) : Promise.resolve();
+      return pruning;
+    };
     const manifest = await this.cluster.create(this.store, { isFull, allowsPlaintext: true });
     await this.note(manifest);
     if (isFull || isResumable || !isLastDamaged || manifest.bases !== undefined) return;
@@ -142,7 +147,7 @@ class Run {
   async take(step: Step): Promise<void> {
     this.cluster.skip(2 * 3_600_000);
     this.write();
-    if (step.type === 'create') await this.create(step.isFull);
+    if (step.type === 'create') await this.create(step);
     else if (step.type === 'archive') await this.archive();
     else if (step.type === 'prune') await this.prune(step.newest);
     else if (step.type === 'interrupt') await this.interrupt();
@@ -211,7 +216,7 @@ test('random damage never breaks the rules of create, prune, ls and restore', as
       }
     },
   );
-  await fc.assert(property, { numRuns: Number(process.env.BACKUP_RUNS ?? 40) });
+  await fc.assert(property, { numRuns: 40, includeErrorInReport: true });
   t.log([...seen].sort().join(', '));
   for (const expected of ['ok', 'damaged', 'full after damage', 'pruned']) t.true(seen.has(expected), expected);
 });

@@ -68,17 +68,19 @@ test('a base that loses a file while the backup is taken makes it begin again as
   t.deepEqual(await statesIn(store), ['damaged', 'damaged', 'ok']);
 });
 
-test('an interrupted backup that has lost a file is not finished with the hole', async (t) => {
-  const { cluster, files, store } = await backupsOf('');
-  for (const name of keys) cluster.write(name, 'value');
-  const put = files.put.bind(files);
-  files.put = (name, bytes) =>
-    name.endsWith('manifest.json') ? Promise.reject(new Error('killed')) : put(name, bytes);
-  await t.throwsAsync(cluster.create(store), { message: 'killed' });
-  files.put = put;
-  await files.damage((await files.list(''))[0] as string, 'shorten');
-  await cluster.create(store);
-  t.deepEqual(await restoredFrom(await findMoment(store)), cluster.pairs);
+test('an interrupted backup with a damaged file is not finished with it', async (t) => {
+  for (const damage of ['shorten', 'flip'] as const) {
+    const { cluster, files, store } = await backupsOf('');
+    for (const name of keys) cluster.write(name, 'value');
+    const put = files.put.bind(files);
+    files.put = (name, bytes) =>
+      name.endsWith('manifest.json') ? Promise.reject(new Error('killed')) : put(name, bytes);
+    await t.throwsAsync(cluster.create(store), { message: 'killed' });
+    files.put = put;
+    await files.damage((await files.list(''))[0] as string, damage);
+    await cluster.create(store);
+    t.deepEqual(await restoredFrom(await findMoment(store)), cluster.pairs);
+  }
 });
 
 test('a backup begins again for a damaged replica, and for no other CORRUPT', async (t) => {

@@ -79,6 +79,8 @@ export const featureLevels = {
   forcedRecovery: 15,
   /** The system shard records the last good backup. */
   lastBackup: 15,
+  /** Envelopes carry log marks, which show that a node runs on an older copy of its disk. */
+  logMarks: 15,
 } as const;
 
 export type Feature = keyof typeof featureLevels;

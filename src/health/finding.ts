@@ -64,6 +64,8 @@ export type NodeFinding =
   | LinkFinding
   /** Its wall clock is so far ahead of the cluster's time, or behind if negative. */
   | Found<'clockWrong', 'warning', OfNode & { errorMs: number }>
+  /** It started from an older copy of its disk. `rebuilding`: its replicas that do not vote again yet. */
+  | Found<'olderDisk', 'warning', OfNode & { rebuilding: number }>
   /** The manager and we see it differently. */
   | Found<'aliveButSilent', 'warning', OfNode>
   | Found<'deadButAnswering', 'warning', OfNode>;

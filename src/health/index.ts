@@ -28,7 +28,7 @@ export { type IndexProgress, indexProgress } from './indexes.js';
 export { judgeBackup, lastBackupOf } from './last-backup.js';
 export { leadersTold, mapWithLeaders } from './leaders.js';
 export { heardOf } from './links.js';
-export { judgeClock, judgeNodes } from './nodes.js';
+export { judgeClock, judgeNodes, judgeRollback, rebuildingOf } from './nodes.js';
 export { missingOf, type Needed, type NotBack, type ReplicaLack, reasonToKeep, type Situation } from './restart.js';
 export { judgeShard, memberOf, type SeenReplica } from './shard.js';
 export { leaderAmong, type NodeState, replicaOf, type SurveyedNode, survey } from './survey.js';

@@ -53,6 +53,7 @@ import { type DirectoryLevel, fixedDirectoryLevel } from './replicas/directory-l
 import { partFromGroups } from './replicas/parting.js';
 import { Placement } from './replicas/placement.js';
 import { Replicas } from './replicas/replicas.js';
+import { RollbackWatch } from './replicas/rollback-watch.js';
 import { StateDamage } from './replicas/state-damage.js';
 import { SnapshotMover } from './snapshots/snapshot-mover.js';
 import { Settling, type TransactionDoor } from './transactions/settling.js';
@@ -88,6 +89,8 @@ export type HostParts = {
   readonly lostState?: (shardId: ShardId) => string | undefined;
   /** Told once why the node is to start again over a new engine: see `StateDamageParts`. */
   readonly renewState?: (reason: string) => void;
+  /** Stops the node in good order and starts it again. */
+  readonly restart?: () => void;
   /** Absent: the map never changes. */
   readonly directoryLevel?: DirectoryLevel;
   /** Told of operations whose callers are in a trace. Absent: nobody gathers traces. */
@@ -128,6 +131,7 @@ export class Host {
   private readonly answers: Answers;
   private readonly outbox: ResultOutbox;
   private readonly held: Replicas;
+  private readonly rollback: RollbackWatch;
   private readonly saver: MapSaver;
   private readonly bounds: BucketBounds;
   private leaderless: Leaderless | undefined;
@@ -189,7 +193,9 @@ export class Host {
     const saver = new MapSaver(maps, parts.saveMap);
     const keepMap = (): Promise<void> => saver.save();
     const followers = { removalFollowers: [writes, reads, leases], cutFollowers: [leases] };
-    const replicas = new Replicas({ ...shared, ...followers, keepMap }, options);
+    const isHeard = (node: NodeId): boolean => clock.nowMs() - peers.lastHeardMs(node) < options.raft.electionTimeoutMs;
+    const replicas = new Replicas({ ...shared, ...followers, keepMap, isHeard }, options);
+    const rollback = new RollbackWatch({ ...shared, peers, replicas, onRollback: () => this.leaderless?.onRollback() });
     const { claims, halves } = replicas;
     store.useArcs((shardId) => claims.arcOf(shardId));
     store.splitter.follower = halves;
@@ -231,7 +237,7 @@ export class Host {
     ];
     const ticker = new Ticker({ clock, groups, peers, duties });
     const wasSplit = (shardId: ShardId): boolean => maps.halvesOf(shardId).length > 0;
-    const inbox = new GroupInbox({ ...shared, peers, ticker, fitness: disks, wasSplit });
+    const inbox = new GroupInbox({ ...shared, peers, ticker, fitness: disks, wasSplit, rollback });
 
     const backups = new BackupServer({ ...shared, leaderless });
     const system = new SystemShard({ ...shared, reads });
@@ -262,11 +268,12 @@ export class Host {
     this.answers = answers;
     this.outbox = outbox;
     this.held = replicas;
+    this.rollback = rollback;
     this.saver = saver;
     this.bounds = bounds;
     // Time begins when everybody is there.
     this.living = [
-      ...[damage, inbox, operations, readIndexes, changes, scans, snapshots, comparisons, admin, replicas],
+      ...[damage, rollback, inbox, operations, readIndexes, changes, scans, snapshots, comparisons, admin, replicas],
       ...[trimmer, sweeper, bounds, mapServer, placement, ticker],
     ];
     // The links first: what is for a node without one is lost.
@@ -296,7 +303,7 @@ export class Host {
       },
     };
     this.counting = [
-      caches,
+      ...[caches, rollback],
       ...[turns, inbox, reads, writes, leases, answers, operations, scans, changes, readIndexes, peers, outbox],
       ...[trimmer, sweeper, snapshots, replicas, disks, damage, comparisons, announcer, settling, backups, bounds],
       ...(parts.memory === undefined ? [] : [parts.memory]),
@@ -311,6 +318,7 @@ export class Host {
     host.peers.onMap(host.maps.current);
     useBuckets(parts, host.maps.current);
     await host.held.open();
+    await host.rollback.open();
     const { objects: store } = parts;
     if (store !== undefined)
       host.leaderless = await Leaderless.start({ ...parts, store, maps: foundingView(parts.maps) }, options);

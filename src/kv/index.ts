@@ -11,7 +11,7 @@ export { KeyOrder, type SizedKey } from './eviction/key-order.js';
 export type { FieldIndex } from './indexes/field-keys.js';
 export { leaderlessPart, rangesOfPart } from './leaderless-part.js';
 export type { HangingKey, Lease, LeaseTable } from './leases/lease-table.js';
-export { type FirstStart, NodeNotebook } from './node-notebook.js';
+export { type FirstStart, firstLogMarkOf, logMarksPerLife, NodeNotebook } from './node-notebook.js';
 export type { Arc, ExpiredKey, ShardPlace } from './records/keys.js';
 export { isUnreadable } from './records/sound-reads.js';
 export { lockedOutcome, type Outcome, reusedIdOutcome } from './sessions/outcome.js';

@@ -1,6 +1,6 @@
 /**
  * What a node keeps of itself, in the engine that has its shards: how far its first start came, the cluster map, and the number of its
- * life. Each is one record, durable once it is noted.
+ * life with the base of its log marks. Each is one record, durable once it is noted.
  */
 import { type Clock, systemShardId } from '../base/index.js';
 import type { Engine } from '../engine/index.js';
@@ -14,6 +14,15 @@ export type FirstStart = 'none' | 'begun' | 'done';
 const incarnationEpochSeconds = 1_577_836_800;
 const foundingMark = 2;
 const startedMark = 1;
+const lifeBytes = 12;
+
+/** Far more than a node syncs in a second, which is the usual step between the numbers of two lives. */
+export const logMarksPerLife = 2 ** 20;
+/** A log mark above those of all earlier lives. */
+export const firstLogMarkOf = (incarnation: number): number => incarnation * logMarksPerLife;
+
+/** `logMarkBase` is absent where a release wrote the record. */
+type Life = { readonly incarnation: number; readonly logMarkBase?: number };
 
 export class NodeNotebook {
   constructor(
@@ -52,13 +61,39 @@ export class NodeNotebook {
    * of the wall clock where that is greater, so that a node whose directory was emptied does not begin at 1 again.
    */
   async nextIncarnation(): Promise<number> {
-    const last = await this.read(SystemKind.Incarnation);
+    const last = await this.life();
     const seconds = Math.floor(this.clock.wallMs() / 1000) - incarnationEpochSeconds;
-    const incarnation = Math.max((last?.readUInt32BE(0) ?? 0) + 1, Math.min(seconds, 0xf000_0000));
-    const value = Buffer.alloc(4);
-    value.writeUInt32BE(incarnation);
-    await this.write(SystemKind.Incarnation, value);
+    const incarnation = Math.max(last.incarnation + 1, Math.min(seconds, 0xf000_0000));
+    await this.noteLife({ ...last, incarnation });
     return incarnation;
+  }
+
+  /** There was a life of this number, which the disk has forgotten: the next one gets a greater number. */
+  async noteIncarnation(incarnation: number): Promise<void> {
+    await this.noteLife({ ...(await this.life()), incarnation });
+  }
+
+  /** What the node adds to the number of its log's last batch to get its log mark (src/host/replicas/rollback-watch.ts). */
+  async logMarkBase(): Promise<number> {
+    return (await this.life()).logMarkBase ?? 0;
+  }
+
+  async noteLogMarkBase(logMarkBase: number): Promise<void> {
+    await this.noteLife({ ...(await this.life()), logMarkBase });
+  }
+
+  private async life(): Promise<Life> {
+    const record = await this.read(SystemKind.Incarnation);
+    const incarnation = record?.readUInt32BE(0) ?? 0;
+    if (record === undefined || record.length < lifeBytes) return { incarnation };
+    return { incarnation, logMarkBase: Number(record.readBigUInt64BE(4)) };
+  }
+
+  private noteLife({ incarnation, logMarkBase = firstLogMarkOf(incarnation) }: Life): Promise<void> {
+    const record = Buffer.alloc(lifeBytes);
+    record.writeUInt32BE(incarnation);
+    record.writeBigUInt64BE(BigInt(logMarkBase), 4);
+    return this.write(SystemKind.Incarnation, record);
   }
 
   private async read(kind: SystemKind): Promise<Buffer | undefined> {

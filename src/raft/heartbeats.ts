@@ -163,8 +163,8 @@ export class Heartbeats {
   onRequest(message: HeartbeatRequest): void {
     this.replica.hearLeader(message.from);
     const { clock, freshness, id, log, outbox, quiet, standing } = this.replica;
-    // The leader sends no more than it knows this log to hold.
-    log.commitTo(message.commitIndex);
+    // The leader sends no more than it knows this log to hold. Only an entry of its term shows that this is still that log.
+    if (log.lastTerm === message.term) log.commitTo(message.commitIndex);
     const { round, answeredRound = 0, confirmedRound = 0, leaderCommitIndex = 0 } = message;
     if (leaderCommitIndex > 0) {
       const facts = { round, answeredRound, confirmedRound, leaderCommitIndex };

@@ -9,6 +9,7 @@
  * 3. Tell it what became durable (`persisted`, `snapshotPersisted`) and what was applied (`applied`).
  * 4. Move the bytes of snapshots beside it; step a SnapshotRequest only once they are staged.
  * 5. An assertion that fails means this replica's state cannot be trusted: stop the node.
+ * 6. After `step`, look at `contradiction`: a replica that has one takes no more messages.
  */
 import type { Random, ReplicaId } from '../base/index.js';
 import { receive } from './inbox.js';
@@ -19,6 +20,7 @@ import { statusOf } from './status.js';
 import type { TransferAnswer } from './transfer.js';
 import type {
   Configuration,
+  Contradiction,
   Entry,
   MembershipTarget,
   Message,
@@ -126,10 +128,20 @@ export class Raft {
     const { replica } = this;
     replica.advanceClock(nowMs);
     // A replica id is never used again: whatever is for another one is for the past (docs/pitfalls.md 23).
-    if (message.to !== replica.id) return;
+    if (message.to !== replica.id || !replica.audit.admits(message)) return;
     // The answer to a leader's last word before the quiet is the one message that does not end it.
     if (message.type !== 'HeartbeatResponse') replica.quiet.wake(leaderHeardMs);
     receive(replica, message);
+  }
+
+  /** The proof that a member's disk was rolled back, if a message has brought one. */
+  get contradiction(): Contradiction | undefined {
+    return this.replica.audit.contradiction;
+  }
+
+  /** Goes on after a contradiction, in a later term. */
+  leaveTerm(): void {
+    this.replica.audit.leaveTerm();
   }
 
   /** Appends a command to the leader's log. It is committed only when it comes back in `committedEntries`. */

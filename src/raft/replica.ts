@@ -4,6 +4,7 @@
  * Every part alone assigns its fields. The others read them and call its methods: `Readonly` has the compiler see to that.
  */
 import { assert, type Random, type ReplicaId } from '../base/index.js';
+import { Audit } from './audit.js';
 import { Election } from './election.js';
 import { ElectionTimer } from './election-timer.js';
 import { Followers } from './followers.js';
@@ -33,6 +34,7 @@ export class Replica {
   readonly election: Readonly<Election> = new Election(this);
 
   readonly replication: Readonly<Replication> = new Replication(this);
+  readonly audit: Readonly<Audit> = new Audit(this);
   readonly freshness: Readonly<Freshness> = new Freshness();
   readonly quiet: Readonly<Quiet>;
 

@@ -1,5 +1,5 @@
 /** Log replication and snapshots, from both sides (Raft §5.3, §7; thesis §10.2). */
-import { assert, type ReplicaId } from '../base/index.js';
+import { noReplica, type ReplicaId } from '../base/index.js';
 import type { RaftLog } from './log.js';
 import type { Progress } from './progress.js';
 import type { Replica } from './replica.js';
@@ -94,7 +94,11 @@ export class Replication {
       if (progress.refused(message.index, hint)) this.wantAppends();
       return;
     }
-    assert(message.index <= log.lastIndex, 'a follower acknowledges only what this leader has');
+    if (message.index > log.lastIndex) {
+      // The follower has committed entries that this leader lacks: voters from older disks have elected it.
+      this.replica.becomeFollower(standing.currentTerm + 1, noReplica);
+      return;
+    }
     const isNews = progress.accepted(message.index);
     const hasCaughtUp = progress.state === 'snapshot' && progress.matchIndex + 1 >= log.firstIndex;
     const isProbed = progress.state === 'probe' && message.index >= progress.matchIndex;

@@ -3,7 +3,7 @@
  *
  * Invariants, asserted as they may change:
  * 1. `currentTerm` never falls; `votedFor` is set at most once a term (Raft §5.2).
- * 2. One leader a term: a second one heard of in the same term stops the node (Figure 3, election safety).
+ * 2. One leader a term: `Audit` keeps out the messages of a second one (Figure 3, election safety).
  */
 import { assert, noReplica, type ReplicaId } from '../base/index.js';
 import type { HardState, Role } from './types.js';
@@ -14,7 +14,7 @@ export class Standing {
   role: Role = 'follower';
   leader: ReplicaId = noReplica;
   /** Whoever was seen to lead `currentTerm`, also after contact was lost. */
-  private leaderOfTerm: ReplicaId = noReplica;
+  leaderOfTerm: ReplicaId = noReplica;
   /** What the host was last given to write. */
   private handedTerm: number;
   private handedVote: ReplicaId;

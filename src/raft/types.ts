@@ -127,6 +127,17 @@ export type Message =
 
 export type MessageType = Message['type'];
 
+/**
+ * What a message has shown that cannot be while every member keeps its synced writes. `forgotten`: this replica has lost what it
+ * acknowledged. `leaderLacksCommitted` and `twoLeaders`: other members have lost entries or votes.
+ */
+export type Contradiction = {
+  readonly type: 'forgotten' | 'leaderLacksCommitted' | 'twoLeaders';
+  /** The term of the message. */
+  readonly term: number;
+  readonly detail: string;
+};
+
 export type Role = 'follower' | 'preCandidate' | 'candidate' | 'leader';
 
 /** Answers `readIndex(context)`: once `index` is applied, the read is linearizable (thesis §6.4). */

@@ -64,6 +64,7 @@ class SegmentedWal implements Wal {
   private idle: (() => void) | undefined;
   private totals = { bytesWritten: 0, records: 0, syncs: 0, writingMs: 0 };
   private readonly syncTimes = new LatencyCounts();
+  durableBatch: number;
   writingSinceMs: number | undefined;
   fullSinceMs: number | undefined;
 
@@ -76,6 +77,7 @@ class SegmentedWal implements Wal {
     this.recovered = found.groups;
     this.damage = found.damage;
     this.nextSequence = current.sequence + 1;
+    this.durableBatch = found.nextBatch - 1;
     this.gathering = new BatchWriter(found.nextBatch);
     this.segments = new Segments(disk, options, found.segments);
     this.segments.add(current);
@@ -195,6 +197,7 @@ class SegmentedWal implements Wal {
         return;
       }
       this.position += bytes;
+      this.durableBatch++;
       this.totals.syncs++;
       const nowMs = this.options.clock.nowMs();
       this.totals.writingMs += nowMs - beganMs;

@@ -48,6 +48,8 @@ export type Wal = {
   readonly recovered: ReadonlyMap<ShardId, RecoveredGroup>;
   /** Some of the log does not read: a group that is not in `recovered` may have been in it. Says what was found. */
   readonly damage: string | undefined;
+  /** The number of the last batch that is durable; 0: there is none. It goes on counting after a restart. */
+  readonly durableBatch: number;
   /** A new group, or a new incarnation of one: its log is empty after `snapshot`. */
   appendGroup(shardId: ShardId, replicaId: ReplicaId, snapshot: SnapshotMetadata): void;
   /**

@@ -22,13 +22,18 @@ export type DiskNews = {
 export const DiskState = { Untold: 0, Well: 1, Slow: 2 } as const;
 const noDiskNews: DiskNews = { diskWriteMs: 0, diskState: DiskState.Untold };
 
-export type Envelope = DiskNews & {
-  readonly fromNode: NodeId;
-  readonly fromIncarnation: number;
-  /** 0: the sender does not know it yet. */
-  readonly toIncarnation: number;
-  readonly items: readonly EnvelopeItem[];
-};
+/** They show that a disk was rolled back: see raft.proto. 0: not told. */
+export type LogMarks = { readonly logMark: number; readonly heardLogMark: number; readonly earlierLogMark: number };
+const noLogMarks: LogMarks = { logMark: 0, heardLogMark: 0, earlierLogMark: 0 };
+
+export type Envelope = DiskNews &
+  LogMarks & {
+    readonly fromNode: NodeId;
+    readonly fromIncarnation: number;
+    /** 0: the sender does not know it yet. */
+    readonly toIncarnation: number;
+    readonly items: readonly EnvelopeItem[];
+  };
 
 /** Field tags and numbers of one message, and of one entry in it; upper bounds. */
 const messageOverheadBytes = 96;
@@ -61,9 +66,11 @@ export function envelopePieces(
   toIncarnation: number,
   items: readonly EnvelopeItem[],
   { diskWriteMs, diskState }: DiskNews = noDiskNews,
+  { logMark, heardLogMark, earlierLogMark }: LogMarks = noLogMarks,
 ): readonly Buffer[] {
   let size = textFieldBytes(fromNode) + numberFieldBytes(fromIncarnation) + numberFieldBytes(toIncarnation);
   size += numberFieldBytes(diskWriteMs) + numberFieldBytes(diskState);
+  size += numberFieldBytes(logMark) + numberFieldBytes(heardLogMark) + numberFieldBytes(earlierLogMark);
   const fields = new RaftMessageFields();
   const sizes = items.map(({ shardId, message }) => {
     fields.take(shardId, message);
@@ -83,6 +90,9 @@ export function envelopePieces(
   }
   writer.numberField(40, diskWriteMs);
   writer.numberField(48, diskState);
+  writer.numberField(56, logMark);
+  writer.numberField(64, heardLogMark);
+  writer.numberField(72, earlierLogMark);
   writer.varint(checksumTag);
   const pieces = writer.writtenPieces;
   writer.fixed32(pieces.reduce((crc, piece) => crc32(piece, crc), 0));
@@ -110,6 +120,9 @@ export function decodeEnvelope(payload: Buffer): Envelope {
   let toIncarnation = 0;
   let diskWriteMs = 0;
   let diskState = 0;
+  let logMark = 0;
+  let heardLogMark = 0;
+  let earlierLogMark = 0;
   const items: EnvelopeItem[] = [];
   while (reader.hasMore) {
     const tag = reader.tag();
@@ -137,10 +150,29 @@ export function decodeEnvelope(payload: Buffer): Envelope {
       case 48:
         diskState = reader.uint32();
         break;
+      case 56:
+        logMark = reader.uint64();
+        break;
+      case 64:
+        heardLogMark = reader.uint64();
+        break;
+      case 72:
+        earlierLogMark = reader.uint64();
+        break;
       default:
         // The checksum was looked at before.
         reader.skip(tag, 0);
     }
   }
-  return { fromNode, fromIncarnation, toIncarnation, items, diskWriteMs, diskState };
+  return {
+    fromNode,
+    fromIncarnation,
+    toIncarnation,
+    items,
+    diskWriteMs,
+    diskState,
+    logMark,
+    heardLogMark,
+    earlierLogMark,
+  };
 }

@@ -48,6 +48,8 @@ export class ClusterChecks {
   private readonly homes = new Map<string, NodeId>();
   /** Those that stand there no more. */
   private readonly removed = new Set<string>();
+  /** Nodes that run on an older copy of their disk: their logs bring removed replicas back, and they give up voters. */
+  readonly olderDisks = new Set<NodeId>();
   private configurations = 0;
   /** The most replicas that were on their way at a time. */
   mostMoves = 0;
@@ -241,7 +243,7 @@ export class ClusterChecks {
     for (const [shardId, { replicaId, damage }] of wal.recovered) {
       // What is damaged does not speak again; the end of a replica may be what cannot be read.
       if (damage !== undefined || isCopyGroup(shardId)) continue;
-      if (this.removed.has(nameOf(shardId, replicaId))) {
+      if (this.removed.has(nameOf(shardId, replicaId)) && !this.olderDisks.has(node)) {
         throw new Violation('removed replica', `${node} brings ${replicaId} of shard ${shardId} back`);
       }
       held.set(shardId, replicaId);
@@ -269,7 +271,7 @@ export class ClusterChecks {
         return;
       }
       const other = this.homes.get(name);
-      if (other !== undefined || this.removed.has(name)) {
+      if ((other !== undefined || this.removed.has(name)) && !this.olderDisks.has(node)) {
         throw new Violation('replica id', `${node} begins ${replicaId} of shard ${shardId}, which was on ${other}`);
       }
       held.set(shardId, replicaId);
@@ -279,7 +281,7 @@ export class ClusterChecks {
     wal.appendTombstone = (shardId) => {
       const id = held.get(shardId);
       const isVoter = id !== undefined && this.votes(this.checks.membership(shardId), id);
-      if (isVoter && !this.hasSuccessorOn(node, shardId)) {
+      if (isVoter && !this.hasSuccessorOn(node, shardId) && !this.olderDisks.has(node)) {
         throw new Violation('removed replica', `${node} removes ${id} of shard ${shardId}, which votes`);
       }
       held.delete(shardId);

@@ -106,6 +106,16 @@ export class Machine {
     };
   }
 
+  /** The same for the log alone. */
+  logImage(): () => void {
+    const putFilesBack = imageOf([this.inodes]);
+    return () => {
+      putFilesBack();
+      this.lastWrite = undefined;
+      this.crash(true);
+    };
+  }
+
   /** As the node is told. */
   get space(): DiskSpace {
     const { isFull, leftBytes } = this.weather;

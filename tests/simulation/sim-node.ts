@@ -25,7 +25,7 @@ import {
 import { loadCompression, SeparatingEngine, type ValueLimits } from '../../src/value-files/index.js';
 import { openWal, type Wal } from '../../src/wal/index.js';
 import { type ClusterMap, generationOf } from '../../src/wire/index.js';
-import type { Checks } from './checks.js';
+import { type Checks, Violation } from './checks.js';
 import type { IndexJudge } from './index-judge.js';
 import { type ClockFault, Life } from './life.js';
 import { mutation } from './mutants.js';
@@ -115,6 +115,8 @@ export class SimNode {
   isRetired = false;
   /** It was taken for dead, and its disk is of that time. */
   mayBeLost = false;
+  /** Some disk of its cluster was rolled back alone. Otherwise a node that finds a proof of that has found a bug. */
+  expectsOlderDisks = false;
   /** Of the version that is installed: the greatest feature level that its next life speaks. */
   highestLevel = newestFeatureLevel;
 
@@ -420,7 +422,11 @@ export class SimNode {
   }
 
   private logger(): Logger {
-    const log = (fields: Readonly<Record<string, unknown>>, message: string): void => this.trace(message, fields);
+    const log = (fields: Readonly<Record<string, unknown>>, message: string): void => {
+      this.trace(message, fields);
+      if (this.expectsOlderDisks || !message.includes('older copy')) return;
+      this.parts.world.fail(new Violation('lost writes', `${this.id}: ${message} ${JSON.stringify(fields)}`));
+    };
     return { debug: log, info: log, warn: log, error: log };
   }
 }

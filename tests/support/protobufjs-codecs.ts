@@ -292,11 +292,15 @@ export const envelopeReference = {
       toIncarnation,
       diskWriteMs,
       diskState,
+      logMark,
+      heardLogMark,
+      earlierLogMark,
     } = messages.Envelope.decode(payload);
     const items = (all as WireMessage[]).flatMap((each) => {
       const message = fromWire(each);
       return message === undefined ? [] : [{ shardId: each.shard as ShardId, message }];
     });
-    return { fromNode: fromNode as NodeId, fromIncarnation, toIncarnation, items, diskWriteMs, diskState };
+    const marks = { logMark, heardLogMark, earlierLogMark };
+    return { fromNode: fromNode as NodeId, fromIncarnation, toIncarnation, items, diskWriteMs, diskState, ...marks };
   },
 };

@@ -249,4 +249,7 @@ export const envelope: fc.Arbitrary<wire.Envelope> = fc.record({
   items: list(envelopeItem),
   diskWriteMs: u32,
   diskState: u32,
+  logMark: number,
+  heardLogMark: number,
+  earlierLogMark: number,
 });

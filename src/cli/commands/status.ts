@@ -7,16 +7,18 @@ import {
   judgeClock,
   judgeCopies,
   judgeCredentials,
+  judgeRollback,
   judgeRoom,
   judgeSpeed,
   lastBackupOf,
   mapWithLeaders,
+  rebuildingOf,
   type WaitingCopies,
   waitingCopiesOf,
 } from '../../health/index.js';
 import { readState, serverText } from '../../localhost/index.js';
 import { type Colors, colorsFor, exitCodes, json, table, write } from '../../terminal/index.js';
-import { formatBytes } from '../../text/index.js';
+import { formatBytes, shortList } from '../../text/index.js';
 import type { ComparedDiskSpeed, LastBackup, NodeStatus, ReplicaDifference } from '../../wire/index.js';
 import { type Command, flag } from '../frame/command.js';
 import type { Context } from '../frame/context.js';
@@ -45,6 +47,8 @@ type NodeRow = {
   /** Its leaderless copies that wait. null: it does not run. */
   readonly waitingCopies: WaitingCopies | null;
   readonly clockErrorMs?: number;
+  /** How often it has found, since its start, that its disk is an older copy. Absent: never. */
+  readonly rollbacksFound?: number;
   /** Of the shards it leads, those whose replicas do not hold the same. */
   readonly differing: readonly Differing[];
   /** The mirrors whose sources it follows. Absent: there are none. */
@@ -80,9 +84,10 @@ async function nodeRow(context: Context, id: NodeId, pid: number | null): Promis
       damaged: status.shards
         .filter(({ role }) => role === 'damaged')
         .map(({ shardId, damage }) => ({ shardId, reason: damage })),
-      rebuilding: status.shards.filter(({ role }) => role === 'damaged' || role === 'learner').length,
+      rebuilding: rebuildingOf(status),
       waitingCopies: waitingCopiesOf(status),
       ...(status.counters.clockErrorMs ? { clockErrorMs: status.counters.clockErrorMs } : {}),
+      ...(status.counters.rollbacksFound ? { rollbacksFound: status.counters.rollbacksFound } : {}),
       differing: leading.flatMap(({ shardId, difference }) => (difference ? [{ shardId, ...difference }] : [])),
       ...(status.mirrors && { mirrors: status.mirrors }),
       ...(status.credentials && { credentials: status.credentials }),
@@ -195,6 +200,14 @@ const differingLines = (nodes: readonly NodeRow[], colors: Colors): string =>
     .map((line) => `${colors.red('problem:')} the replicas do not hold the same. ${line}\n`)
     .join('');
 
+const damageLines = (nodes: readonly NodeRow[]): readonly string[] =>
+  nodes.flatMap(({ id, damaged }) =>
+    [...new Set(damaged.map(({ reason }) => reason))].map((why) => {
+      const ids = damaged.filter(({ reason }) => reason === why).map(({ shardId }) => shardId);
+      return `${id} does not serve ${ids.length === 1 ? 'shard' : 'shards'} ${shortList(ids)}: ${why ?? 'damaged'}`;
+    }),
+  );
+
 /** A divergence waits for the operator. Other failures may pass by themselves. */
 const mirrorLines = (nodes: readonly NodeRow[], colors: Colors): string =>
   nodes
@@ -215,11 +228,12 @@ function backupLine(lastBackup: Found['lastBackup'], colors: Colors): string {
 function drawn(found: Found, withShards: boolean, colors: Colors): string {
   const { cluster, leaderless, nodes, shards, lastBackup, expiryWarnings } = found;
   const led = `${shards.length - leaderless} of ${shards.length} shards have a leader`;
-  const findings = nodes.flatMap(({ id, diskSpeed, disk, waitingCopies, clockErrorMs }) => [
+  const findings = nodes.flatMap(({ id, diskSpeed, disk, waitingCopies, clockErrorMs, rebuilding, rollbacksFound }) => [
     ...judgeRoom(id, disk ?? undefined, false),
     ...judgeSpeed(id, diskSpeed ?? undefined),
     ...judgeCopies(id, waitingCopies ?? undefined),
     ...judgeClock(id, clockErrorMs),
+    ...judgeRollback(id, rebuilding, rollbacksFound),
   ]);
   return [
     `cluster ${cluster}, ${led}\n`,
@@ -230,6 +244,7 @@ function drawn(found: Found, withShards: boolean, colors: Colors): string {
     differingLines(nodes, colors),
     mirrorLines(nodes, colors),
     warningLines([...findings, ...expiryWarnings].map(findingText), colors),
+    warningLines(damageLines(nodes), colors),
   ].join('');
 }
 

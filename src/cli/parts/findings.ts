@@ -29,6 +29,14 @@ function heardBySomeText({ node, hearing, deaf }: HeardBySome): string {
   return `${hearing.join(', ')} ${verb} ${node}, ${told}: a link that works one way only?`;
 }
 
+function olderDiskText({ node, rebuilding }: Extract<NodeFinding, { readonly type: 'olderDisk' }>): string {
+  const progress =
+    rebuilding === 0
+      ? 'no replica is left to rebuild, and its log names the shards'
+      : `${counted(rebuilding, 'replica')} still to be rebuilt from the other nodes, which takes a majority without it`;
+  return `${node} was started from an older copy of its disk: ${progress}`;
+}
+
 const leftText = (freeBytes: number | null): string => (freeBytes === null ? 'little' : formatBytes(freeBytes));
 
 function backupText(backup: LastBackup | null): string {
@@ -77,6 +85,8 @@ export function findingText(finding: Finding): string {
       return `cannot read the expiry date in ${finding.source}: ${finding.reason} (used by ${shortList(finding.users)})`;
     case 'lastBackup':
       return backupText(finding.backup);
+    case 'olderDisk':
+      return olderDiskText(finding);
     case 'aliveButSilent':
       return `${finding.node} is alive to the manager, but does not answer here`;
     case 'deadButAnswering':

@@ -8,7 +8,7 @@
  *    half still has them, and is begun under that id once.
  * 3. Before it takes part the log of the old half begins behind the split: nothing is ever applied again to keys that are the new one's.
  */
-import { type Clock, type Logger, pause, type ShardId } from '../../base/index.js';
+import { type Clock, type Logger, pause, type ReplicaId, type ShardId } from '../../base/index.js';
 import { type ShardPosition, type SplitFollower, type Store, splitOrderOf } from '../../kv/index.js';
 import { type Configuration, decodeConfiguration, EntryType } from '../../raft/index.js';
 import type { RecoveredGroup } from '../../wal/index.js';
@@ -71,6 +71,19 @@ export class Halves implements SplitFollower {
   /** Whether a split is between its start and the replica of its new half. */
   get isBusy(): boolean {
     return this.cutting.size + this.changing.size > 0;
+  }
+
+  get dormantIds(): readonly ReplicaId[] {
+    return [...this.dormant.values()].map(({ replicaId }) => replicaId);
+  }
+
+  /** These halves never take part under their ids. The caller commits the log. */
+  dropDormant(isLost: (id: ReplicaId) => boolean): void {
+    for (const { shardId, replicaId } of [...this.dormant.values()]) {
+      if (!isLost(replicaId)) continue;
+      this.parts.wal.appendTombstone(shardId);
+      this.dormant.delete(shardId);
+    }
   }
 
   isChanging(shardId: ShardId): boolean {
@@ -175,17 +188,18 @@ export class Halves implements SplitFollower {
   private async begin(shardId: ShardId): Promise<void> {
     const { store, wal, maps, groups, options, onBegun, onDamaged } = this.parts;
     const shard = maps.shard(shardId) as MapShard;
-    const recovered = this.dormant.get(shardId);
     if (!store.places.isOpen(shardId)) await store.openShard(shardId);
     if (this.isStopped || groups.hasEnded) return;
+    const recovered = this.dormant.get(shardId);
     const found = recovered && resumeGroup(this.parts, options, shard, recovered, store.places.positionOf(shardId));
     if (found === undefined) await store.removeShard(shardId);
     else await commit(wal);
     if (this.isStopped || groups.hasEnded) return;
-    this.dormant.delete(shardId);
+    const wasDropped = !this.dormant.delete(shardId);
     this.changing.delete(shardId);
     if (found === undefined) return;
-    if ('raft' in found) onBegun(found);
+    if (wasDropped) onDamaged({ shardId, replicaId: found.replicaId, reason: undefined });
+    else if ('raft' in found) onBegun(found);
     else onDamaged(found);
   }
 }

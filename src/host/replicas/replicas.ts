@@ -17,6 +17,7 @@ import {
   messageOf,
   type NodeId,
   noReplica,
+  pause,
   type Random,
   type ReplicaId,
   RingraftError,
@@ -62,9 +63,13 @@ export type ReplicasParts = {
   readonly cutFollowers?: readonly CutFollower[];
   /** Resolves once the map, or a newer one, is durable. */
   readonly keepMap: () => Promise<void>;
+  /** Whether the node's envelopes arrive. */
+  readonly isHeard?: (node: NodeId) => boolean;
   /** See `HostParts`. */
   readonly lostState?: (shardId: ShardId) => string | undefined;
 };
+
+const installLookMs = 20;
 
 export type Invitation = Extract<AdminRequest, { op: 'hostReplica' }>;
 
@@ -126,6 +131,11 @@ export class Replicas {
   /** What waits to be begun anew. */
   get waiting(): Iterable<DamagedReplica> {
     return this.repair.waiting;
+  }
+
+  /** The ids under which this node takes part, or is going to in the half of a split. */
+  get ids(): ReadonlySet<ReplicaId> {
+    return new Set([...[...this.parts.groups].map(({ replicaId }) => replicaId), ...this.halves.dormantIds]);
   }
 
   /** Whether a replica of this node is being replaced, begun or removed. */
@@ -212,8 +222,12 @@ export class Replicas {
 
   /** From here on nothing of the replica reaches log, state or network. The caller commits the log. */
   private release(group: Group): void {
-    const { groups, removalFollowers, wal } = this.parts;
     this.halves.leaveVoters(group);
+    this.end(group);
+  }
+
+  private end(group: Group): void {
+    const { groups, removalFollowers, wal } = this.parts;
     group.isRemoved = true;
     groups.remove(group);
     for (const follower of removalFollowers) follower.onRemoved(group);
@@ -254,6 +268,26 @@ export class Replicas {
     );
   }
 
+  /**
+   * Has replicas replaced that may have forgotten entries and votes. They leave no vote to their halves. Resolves once no start can bring
+   * them back.
+   */
+  async condemn(condemned: readonly Group[], isLostHalf: (id: ReplicaId) => boolean, reason: string): Promise<void> {
+    const { wal, clock, groups } = this.parts;
+    for (const group of condemned) {
+      this.end(group);
+      this.removing.add(group.shardId);
+    }
+    this.halves.dropDormant(isLostHalf);
+    await commit(wal);
+    // The new replica clears the state, which an installation must not write to afterwards.
+    while (condemned.some(({ installing }) => installing) && !groups.hasEnded) await pause(clock, installLookMs);
+    for (const { shardId, replicaId } of condemned) {
+      this.removing.delete(shardId);
+      this.repair.add({ shardId, replicaId, reason });
+    }
+  }
+
   /** A shard's leader wants a replica here. Throws BUSY when this node does not know why, or is not ready. */
   accept({ shardId, term, configurationIndex, members }: Invitation): void {
     const id = shardId as ShardId;
@@ -288,7 +322,10 @@ export class Replicas {
       if (!group.raft.isLeader) continue;
       const shard = this.parts.maps.shard(group.shardId);
       const step = shard === undefined ? undefined : stepTowards(group, shard, nowMs, this.parts.logger);
-      if (step === undefined) continue;
+      if (step === undefined) {
+        this.inviteMuteVoters(group);
+        continue;
+      }
       hasChanged = true;
       if (step === 'changed') this.parts.groups.mark(group);
       else this.invite(group, step.invite);
@@ -308,6 +345,19 @@ export class Replicas {
       if (this.missing.has(id)) this.repair.add({ shardId: id, replicaId: noReplica, reason: undefined });
     }
     this.missing = missing;
+  }
+
+  /** A node that is heard, and whose voter does not answer, may have that voter's predecessor on an older copy of its disk. */
+  private inviteMuteVoters(group: Group): void {
+    const { raft, nodes } = group;
+    const { voters, outgoing, learners } = raft.configuration;
+    if (outgoing.length > 0 || !raft.isConfigurationCommitted) return;
+    for (const id of voters) {
+      const node = nodes.get(id);
+      if (node === undefined || raft.progressOf(id)?.isActive !== false || !this.parts.isHeard?.(node)) continue;
+      const isReplaced = learners.some((other) => nodes.get(other) === node && raft.progressOf(other)?.isActive);
+      if (!isReplaced) this.invite(group, node);
+    }
   }
 
   private invite({ shardId, raft }: Group, node: NodeId): void {

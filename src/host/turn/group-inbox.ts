@@ -1,11 +1,11 @@
 /** What comes to the groups here from other nodes: messages of their replicas, and what is noticed of the nodes themselves. */
 import type { Clock, Logger, NodeId, ShardId } from '../../base/index.js';
-import type { Message } from '../../raft/index.js';
+import type { Contradiction, Message } from '../../raft/index.js';
 import type { Bus } from '../../transport/index.js';
 import type { Group } from '../groups/group.js';
 import type { Groups } from '../groups/groups.js';
 import type { MemoryRoom } from '../groups/memory-room.js';
-import type { Peers, PeersEvents } from './peers.js';
+import type { Peers, PeersEvents, PeersMemory } from './peers.js';
 import type { Ticker } from './ticker.js';
 
 /** What this node is able to do, as its disks are. */
@@ -18,6 +18,14 @@ export type Fitness = {
   refusesToLead(by: NodeId): boolean;
 };
 
+/** The part that looks for signs of an older disk, as the inbox sees it. */
+export type RollbackPort = PeersMemory & {
+  /** Whether the replica may process the message. */
+  admits(group: Group, message: Message, nowMs: number): boolean;
+  /** The replica's core has found this, and takes no messages. */
+  onContradiction(group: Group, contradiction: Contradiction): void;
+};
+
 export type GroupInboxParts = {
   readonly bus: Bus;
   readonly clock: Clock;
@@ -26,6 +34,7 @@ export type GroupInboxParts = {
   readonly peers: Peers;
   readonly ticker: Pick<Ticker, 'hasten'>;
   readonly fitness: Fitness;
+  readonly rollback: RollbackPort;
   /** Whether the first entries of the shard's log are about keys that the map gives to others. */
   readonly wasSplit: (shardId: ShardId) => boolean;
   readonly memory?: MemoryRoom | undefined;
@@ -37,8 +46,8 @@ export class GroupInbox implements PeersEvents {
   constructor(private readonly parts: GroupInboxParts) {}
 
   start(): void {
-    const { bus, peers } = this.parts;
-    peers.start(this);
+    const { bus, peers, rollback } = this.parts;
+    peers.start(this, rollback);
     bus.onConnectionChange((lane, connected) => this.onConnectionChange(lane, connected));
   }
 
@@ -47,14 +56,14 @@ export class GroupInbox implements PeersEvents {
   }
 
   onMessage(from: NodeId, shardId: ShardId, message: Message, nowMs: number): void {
-    const { groups, fitness, memory } = this.parts;
+    const { groups, fitness, memory, rollback } = this.parts;
     const group = groups.get(shardId);
     if (group === undefined || message.to !== group.replicaId || fitness.isStalled) return;
     const known = group.nodes.get(message.from);
     // A member this replica has not heard of yet lives where its message comes from.
     if (known === undefined) group.nodes.set(message.from, from);
     else if (known !== from) return;
-    if (groups.hasEnded) return;
+    if (groups.hasEnded || !rollback.admits(group, message, nowMs)) return;
     // Asked to lead, a replica that should not says nothing.
     if (message.type === 'TimeoutNow' && (group.damage !== undefined || fitness.refusesToLead(from))) return;
     if (message.type === 'AppendRequest' && message.entries.length > 0 && !fitness.takesEntries) return;
@@ -64,6 +73,7 @@ export class GroupInbox implements PeersEvents {
     // As `guard` does, without a closure for each message.
     try {
       raft.step(message, nowMs, raft.isQuiescent ? this.leaderHeardMs(group) : undefined);
+      if (raft.contradiction !== undefined) rollback.onContradiction(group, raft.contradiction);
       // Most answers to heartbeats, and the second follower's to an append, leave nothing for a turn to do.
       if (raft.hasReady()) groups.mark(group);
       // What leaves nothing to do may have woken it, or shown that the clock jumped back.

@@ -9,7 +9,15 @@
  * 3. Nothing is kept for a peer while the bus is disconnected: Raft sends anew what still matters.
  * 4. Whatever an envelope holds, it leaves: in parts, where the server takes no message of that length.
  */
-import { type Clock, isRingraftError, joined, type Logger, type NodeId, type ShardId } from '../../base/index.js';
+import {
+  type Clock,
+  isRingraftError,
+  joined,
+  type Logger,
+  type NodeId,
+  type ShardId,
+  supports,
+} from '../../base/index.js';
 import type { Message } from '../../raft/index.js';
 import type { Bus, BusMessage, BusSubscription } from '../../transport/index.js';
 import {
@@ -18,8 +26,11 @@ import {
   type DiskSpeed,
   DiskState,
   decodeEnvelope,
+  type Envelope,
   envelopeItemBytes,
   envelopePieces,
+  type LogMarks,
+  levelOf,
   type PeerStatus,
   raftPartSubject,
   raftSubject,
@@ -31,7 +42,7 @@ import { PartCollector, partsOf } from './envelope-parts.js';
 type Item = { readonly shardId: ShardId; readonly message: Message };
 
 /** Of one envelope, beside its items. */
-const envelopeOverheadBytes = 128;
+const envelopeOverheadBytes = 160;
 const tellDiskEveryMs = 500;
 
 type PeerLink = {
@@ -48,6 +59,21 @@ type PeerLink = {
   tellDiskDueMs: number;
   /** What it said of its own; undefined: nothing, as an older node. */
   disk: DiskSpeed | undefined;
+  /** What the next envelope tells it. */
+  readonly marks: { -readonly [Field in keyof LogMarks]: number };
+  /** It has addressed this life of the node. */
+  knowsThisLife: boolean;
+  /** It has told what it remembers of this node, or NATS has said that it is not there. */
+  hasTestified: boolean;
+};
+
+/** Compares what the other nodes remember of this one with what its disk has. */
+export type PeersMemory = {
+  readonly logMark: number;
+  /** Called for every envelope that is addressed to this life, before its messages. */
+  onMarks(from: NodeId, marks: LogMarks): void;
+  /** The peer drops all that this life sends, because it knows one with a greater number. */
+  onGreaterLife(from: NodeId, incarnation: number): void;
 };
 
 export type PeersOptions = Pick<HostOptions, 'cluster' | 'nodeId' | 'incarnation'> & {
@@ -66,6 +92,8 @@ export type PeersEvents = {
 export class Peers {
   private readonly links = new Map<NodeId, PeerLink>();
   private events: PeersEvents | undefined;
+  private memory: PeersMemory | undefined;
+  private tellsMarks = false;
   private readonly subscriptions: BusSubscription[] = [];
   private readonly inbox: string;
   /** By the subject they come on, which names the sender. */
@@ -88,7 +116,8 @@ export class Peers {
     this.keepaliveMs = options.raft.heartbeatIntervalMs;
   }
 
-  start(events: PeersEvents): void {
+  start(events: PeersEvents, memory?: PeersMemory): void {
+    this.memory = memory;
     this.events = events;
     const { cluster, nodeId } = this.options;
     this.subscriptions.push(
@@ -116,6 +145,9 @@ export class Peers {
       isSilent: false,
       tellDiskDueMs: Number.NEGATIVE_INFINITY,
       disk: undefined,
+      marks: { logMark: 0, heardLogMark: 0, earlierLogMark: 0 },
+      knowsThisLife: false,
+      hasTestified: false,
     });
   }
 
@@ -126,6 +158,7 @@ export class Peers {
 
   /** Nodes that left the cluster are not spoken to any more. */
   onMap(map: ClusterMap): void {
+    this.tellsMarks = supports(levelOf(map), 'logMarks');
     const nodes = new Set(map.nodes.map(({ id }) => id));
     for (const nodeId of this.links.keys()) if (!nodes.has(nodeId)) this.links.delete(nodeId);
     for (const nodeId of nodes) this.add(nodeId);
@@ -138,6 +171,11 @@ export class Peers {
       raftMessagesSent: this.messagesSent,
       raftMessagesDropped: this.messagesDropped,
     };
+  }
+
+  /** Whether every peer has told what it remembers of this node, or is known to be away. */
+  get haveAllTestified(): boolean {
+    return !this.tellsMarks || [...this.links.values()].every(({ hasTestified }) => hasTestified);
   }
 
   /** Monotonic time of the last word from the peer; -Infinity when there was none. */
@@ -231,7 +269,9 @@ export class Peers {
       news = this.diskNews;
       link.tellDiskDueMs = nowMs + tellDiskEveryMs;
     }
-    const pieces = envelopePieces(nodeId, incarnation, link.incarnation, items, news);
+    link.marks.logMark = this.memory?.logMark ?? 0;
+    const marks = this.tellsMarks ? link.marks : undefined;
+    const pieces = envelopePieces(nodeId, incarnation, link.incarnation, items, news, marks);
     const { bus } = this;
     const bytes = pieces.reduce((sum, { length }) => sum + length, 0);
     if (bytes > bus.maxPayloadBytes)
@@ -260,11 +300,14 @@ export class Peers {
   private receiveStatus(message: BusMessage): void {
     if (!message.noResponders) return;
     const peer = message.subject.slice(this.inbox.length + 1) as NodeId;
-    if (this.links.has(peer)) this.events?.onUnreachable(peer);
+    const link = this.links.get(peer);
+    if (link === undefined) return;
+    link.hasTestified = true;
+    this.events?.onUnreachable(peer);
   }
 
   private receive(message: BusMessage): void {
-    let envelope: ReturnType<typeof decodeEnvelope>;
+    let envelope: Envelope;
     try {
       envelope = decodeEnvelope(message.payload);
     } catch (error) {
@@ -275,10 +318,12 @@ export class Peers {
     this.envelopesReceived++;
     this.add(envelope.fromNode);
     const link = this.links.get(envelope.fromNode);
-    if (link === undefined || !this.isCurrent(link, envelope.fromIncarnation, envelope.toIncarnation)) {
+    if (link === undefined || !this.isCurrent(link, envelope)) {
       this.messagesDropped += envelope.items.length;
       return;
     }
+    link.hasTestified = true;
+    this.memory?.onMarks(link.nodeId, envelope);
     const { diskState, diskWriteMs } = envelope;
     if (diskState !== DiskState.Untold) {
       link.disk = { writeMs: diskWriteMs === 0 ? null : diskWriteMs, isSlow: diskState === DiskState.Slow };
@@ -294,14 +339,24 @@ export class Peers {
   }
 
   /** Lives are numbered upwards: what comes late from an earlier one must never be taken for a newer one. */
-  private isCurrent(link: PeerLink, fromIncarnation: number, toIncarnation: number): boolean {
+  private isCurrent(link: PeerLink, { fromIncarnation, toIncarnation, logMark }: Envelope): boolean {
+    const { marks } = link;
     if (fromIncarnation < link.incarnation) return false;
     if (fromIncarnation > link.incarnation) {
       const isAnotherLife = link.incarnation !== 0;
       link.incarnation = fromIncarnation;
       link.disk = undefined;
+      marks.earlierLogMark = Math.max(marks.earlierLogMark, marks.heardLogMark);
+      marks.heardLogMark = 0;
+      // Its elections wait for an envelope from here.
+      if (isAnotherLife && this.tellsMarks) link.lastSentMs = Number.NEGATIVE_INFINITY;
       if (isAnotherLife) this.events?.onSuspicion(link.nodeId);
     }
-    return toIncarnation === 0 || toIncarnation === this.options.incarnation;
+    if (logMark > marks.heardLogMark) marks.heardLogMark = logMark;
+    const { incarnation } = this.options;
+    if (toIncarnation === incarnation) link.knowsThisLife = true;
+    // A peer that knew this life has met a second process under this name, which is not to be outbid.
+    else if (toIncarnation > incarnation && !link.knowsThisLife) this.memory?.onGreaterLife(link.nodeId, toIncarnation);
+    return toIncarnation === 0 || toIncarnation === incarnation;
   }
 }

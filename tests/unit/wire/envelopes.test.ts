@@ -15,7 +15,8 @@ test('every message comes back as it was, with its neighbours', (t) => {
   fc.assert(
     fc.property(fc.array(envelopeItem, { maxLength: 5 }), incarnation, incarnation, (items, from, to) => {
       const back = decodeEnvelope(encodeEnvelope(node, from, to, items));
-      const sent = { fromNode: node, fromIncarnation: from, toIncarnation: to, items, diskWriteMs: 0, diskState: 0 };
+      const untold = { diskWriteMs: 0, diskState: 0, logMark: 0, heardLogMark: 0, earlierLogMark: 0 };
+      const sent = { fromNode: node, fromIncarnation: from, toIncarnation: to, items, ...untold };
       // Ava's own comparison takes long over large values.
       if (isDeepStrictEqual(back, sent)) t.pass();
       else t.deepEqual(back, sent);

@@ -73,8 +73,8 @@ const cases: Readonly<Record<string, Case>> = {
   Envelope: {
     messages: envelope,
     ours: {
-      encode: ({ fromNode, fromIncarnation, toIncarnation, items, ...disk }: wire.Envelope) =>
-        wire.encodeEnvelope(fromNode, fromIncarnation, toIncarnation, items, disk),
+      encode: ({ fromNode, fromIncarnation, toIncarnation, items, ...news }: wire.Envelope) =>
+        wire.encodeEnvelope(fromNode, fromIncarnation, toIncarnation, items, news, news),
       decode: wire.decodeEnvelope,
     },
     reference: envelopeReference,

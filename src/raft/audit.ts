@@ -1,0 +1,77 @@
+/**
+ * Finds messages that contradict what this replica has stored. Raft assumes that no member forgets a synced write, so none of them
+ * arrives unless a disk was rolled back, here or on another member.
+ *
+ * Invariant: a message that shows a contradiction changes nothing, and the replica takes no message while the contradiction stands.
+ */
+import { noReplica } from '../base/index.js';
+import type { Replica } from './replica.js';
+import type { AppendRequest, Contradiction, HeartbeatRequest, Message } from './types.js';
+
+export class Audit {
+  contradiction: Contradiction | undefined;
+  /** The leader of `acknowledgedTerm` has this replica's acknowledgement of the log up to this index. */
+  private acknowledgedIndex = 0;
+  private acknowledgedTerm = 0;
+
+  constructor(private readonly replica: Replica) {}
+
+  /** Whether the message may be processed. Hot. */
+  admits(message: Message): boolean {
+    if (this.contradiction !== undefined) return false;
+    if (message.term < this.replica.standing.currentTerm) return true;
+    if (message.type === 'HeartbeatRequest') this.checkHeartbeat(message);
+    else if (message.type === 'AppendRequest') this.checkAppend(message);
+    else if (message.type === 'SnapshotRequest') this.checkLeader(message);
+    return this.contradiction === undefined;
+  }
+
+  /** Goes on in a term after that of the contradiction. The next leader knows nothing of earlier acknowledgements. */
+  leaveTerm(): void {
+    const term = Math.max(this.contradiction?.term ?? 0, this.replica.standing.currentTerm);
+    this.contradiction = undefined;
+    this.replica.becomeFollower(term + 1, noReplica);
+  }
+
+  private checkLeader({ from, term }: Message): void {
+    const { currentTerm, leaderOfTerm } = this.replica.standing;
+    if (term !== currentTerm || leaderOfTerm === noReplica || leaderOfTerm === from) return;
+    this.note('twoLeaders', term, `two leaders in term ${term}: ${leaderOfTerm} and ${from}`);
+  }
+
+  /** A heartbeat's commit index is at most what this replica has acknowledged in that term, and both were durable before it did. */
+  private checkHeartbeat(message: HeartbeatRequest): void {
+    const { log, standing } = this.replica;
+    const { commitIndex, term } = message;
+    this.checkLeader(message);
+    if (commitIndex > log.lastIndex) {
+      this.note('forgotten', term, `it acknowledged entry ${commitIndex}, and its log ends at ${log.lastIndex}`);
+    } else if (commitIndex > 0 && term > standing.currentTerm) {
+      this.note('forgotten', term, `it acknowledged entries in term ${term}, and its term is ${standing.currentTerm}`);
+    }
+    this.acknowledgedIndex = commitIndex;
+    this.acknowledgedTerm = term;
+  }
+
+  private checkAppend(message: AppendRequest): void {
+    const { log } = this.replica;
+    const { prevIndex, prevTerm, entries, term } = message;
+    this.checkLeader(message);
+    const isAcknowledged = term === this.acknowledgedTerm && prevIndex <= this.acknowledgedIndex;
+    if (prevIndex > log.committed) {
+      if (!isAcknowledged || log.term(prevIndex) === prevTerm) return;
+      this.note('forgotten', term, `it acknowledged entry ${prevIndex}, and its log has another entry there`);
+      return;
+    }
+    // A leader has every committed entry (Raft §5.4). Of a compacted entry it is known only that its term is not later.
+    const index = Math.min(prevIndex + entries.length, log.committed);
+    const leadersTerm = index === prevIndex ? prevTerm : (entries[index - prevIndex - 1]?.term as number);
+    const ownTerm = log.term(index);
+    if (ownTerm === undefined ? leadersTerm <= log.snapshotMetadata.term : leadersTerm === ownTerm) return;
+    this.note('leaderLacksCommitted', term, `the leader of term ${term} lacks entry ${index}, which is committed here`);
+  }
+
+  private note(type: Contradiction['type'], term: number, detail: string): void {
+    this.contradiction ??= { type, term, detail };
+  }
+}

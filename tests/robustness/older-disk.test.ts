@@ -1,0 +1,43 @@
+/**
+ * Goal: a real node that starts from an older copy of its data directory is rebuilt, says so, and loses no acknowledged write.
+ * Method: the copy is put back while the node is down. Afterwards another node is killed, so that every read needs what was rebuilt.
+ */
+import { cpSync, rmSync } from 'node:fs';
+import t from 'tap';
+import { hangGuardMs } from '../support/hang-guard.js';
+import { missingKeys } from '../support/missing-keys.js';
+import { readyCluster } from '../support/ready-cluster.js';
+import { areRebuilt, load, replicaIds, shards, untilStatus, type Written } from '../support/repair-fixture.js';
+
+t.setTimeout(hangGuardMs);
+
+t.test('a node from an older copy of its data directory is rebuilt, and says so', async (t) => {
+  const cluster = await readyCluster(t, { shards });
+  const client = await cluster.client();
+  const written: Written = new Map();
+  const data = cluster.dataDirectoryOf('n3');
+  await load(client, written, 'before/', 100);
+  await cluster.signal('n3', 'SIGTERM');
+  cpSync(data, `${data}.image`, { recursive: true });
+  cluster.startNode('n3');
+  const old = replicaIds(await untilStatus(cluster, client, 'n3', areRebuilt(new Set())));
+  await load(client, written, 'after/', 100);
+  await cluster.signal('n3', 'SIGKILL');
+  rmSync(data, { recursive: true });
+  cpSync(`${data}.image`, data, { recursive: true });
+
+  cluster.startNode('n3');
+  const rebuilt = await untilStatus(cluster, client, 'n3', areRebuilt(old));
+  t.match(cluster.logOf('n3'), 'this node runs on an older copy of its disk: its replicas are rebuilt');
+  t.notMatch(cluster.logOf('n3'), 'stopping: fatal');
+  t.match(await client.metrics('n3'), /^ringraft_rollbacks_found_total\{.*\} 1$/m);
+  const { stdout } = await cluster.kvctl(['status']);
+  t.match(String(stdout), 'warning: n3 was started from an older copy of its disk: no replica is left to rebuild');
+
+  await cluster.signal('n3', 'SIGKILL');
+  cluster.startNode('n3');
+  const again = await untilStatus(cluster, client, 'n3', areRebuilt(old));
+  t.same([replicaIds(again), again.counters.rollbacksFound], [replicaIds(rebuilt), 0], 'the next start finds nothing');
+  await cluster.signal('n1', 'SIGKILL');
+  t.same(await missingKeys(client, written), [], 'n2 and the rebuilt n3 have every acknowledged write');
+});

@@ -1,0 +1,116 @@
+/**
+ * Stories in which single nodes start from older copies of their disks. The judges are those of `cluster-scenario.ts`: every leader has all
+ * committed entries, every key reads as its last acknowledged write, and the replicas end up equal.
+ */
+import type { ShardId } from '../../src/base/index.js';
+import type { ManagerRequest, MapShard } from '../../src/wire/index.js';
+import { Violation } from './checks.js';
+import type { ClusterScenario } from './cluster-scenario.js';
+import type { SimNode } from './sim-node.js';
+
+export type DiskPart = 'disk' | 'log' | 'engine';
+
+/** Copies a part of the node's disk, whether or not the node runs. The result kills the node and puts the copy back. */
+export function copyOf(s: ClusterScenario, node: SimNode, part: DiskPart = 'disk'): () => void {
+  const { machine } = node;
+  const putBack = part === 'log' ? machine.logImage() : machine.image();
+  return () => {
+    s.trace('fault', `the ${part} of ${node.id} is rolled back`);
+    node.crash(true);
+    const keepLog = part === 'engine' ? machine.logImage() : undefined;
+    putBack();
+    keepLog?.();
+    s.cluster.truth.olderDisks.add(node.id);
+    for (const each of s.cluster.nodes) each.expectsOlderDisks = true;
+  };
+}
+
+export const rollbacksFound = ({ host }: SimNode): number => host?.status.counters.rollbacksFound ?? 0;
+
+/** Each replica of the node as `shard:id`. */
+export const replicasOf = ({ host }: SimNode): readonly string[] =>
+  [...(host?.replicas() ?? [])].map(({ shardId, replicaId }) => `${shardId}:${replicaId}`);
+
+/** Starts the node, and waits until it has said so once and none of these replicas is left. */
+export async function startAndRebuild(s: ClusterScenario, node: SimNode, old: readonly string[]): Promise<void> {
+  node.start();
+  await s.until(() => rollbacksFound(node) > 0, 10_000, `${node.id} finds that its disk is older`);
+  await s.rest(`${node.id} is rebuilt`);
+  const left = replicasOf(node).filter((replica) => old.includes(replica));
+  if (left.length > 0) throw new Violation('older disk', `${node.id} goes on with ${left}`);
+  if (rollbacksFound(node) !== 1) throw new Violation('older disk', `found ${rollbacksFound(node)} times`);
+}
+
+export async function restart(s: ClusterScenario, node: SimNode): Promise<void> {
+  node.crash(false);
+  node.start();
+  await s.rest(`${node.id} is back`);
+}
+
+/** As `kvctl shard rebuild` does it, which gives up a voter. */
+export function rebuild(s: ClusterScenario, node: SimNode, shardId: ShardId): void {
+  s.cluster.truth.olderDisks.add(node.id);
+  node.life?.run(() => node.host?.rebuildReplica(shardId, 'asked for'));
+}
+
+export const halve = ({ id, arcStart, arcEnd }: MapShard): ManagerRequest => ({
+  op: 'split',
+  shard: id,
+  at: Math.floor((arcStart + arcEnd) / 2),
+});
+
+/** The leader and one follower have some writes. Then the leader is down, and that follower has lost them. Needs three nodes. */
+export async function rollbackBesideLaggingReplica(s: ClusterScenario): Promise<void> {
+  const { id: shardId } = s.map.shards[0] as MapShard;
+  const leader = s.cluster.leaderOf(shardId) as SimNode;
+  const [lagging, node] = s.cluster.founders.filter((each) => each !== leader) as [SimNode, SimNode];
+  const putBack = copyOf(s, node);
+  s.cluster.network.cut(leader.id, lagging.id, Number.POSITIVE_INFINITY);
+  await s.fill(8);
+  await s.run(300);
+  leader.crash(false);
+  putBack();
+  s.mend();
+  node.start();
+  await s.run(4000);
+  if (s.cluster.leaderOf(shardId) !== undefined) throw new Violation('older disk', 'a lagging replica leads');
+  leader.start();
+  await s.rest(`${node.id} is rebuilt`);
+}
+
+/** Draws the node, the part of its disk, the moments, and what the cluster does in between, while clients work. Needs four nodes. */
+export async function drawnRollback(s: ClusterScenario): Promise<void> {
+  const { world, cluster } = s;
+  s.startWorkload();
+  const node = world.pick(cluster.founders);
+  const others = cluster.founders.filter((other) => other !== node);
+  const changes: readonly (() => void)[] = [
+    () => s.order(halve(world.pick(s.map.shards))),
+    () => {
+      const { id, replicas } = world.pick(s.map.shards);
+      const to = cluster.founders.find((each) => replicas.every(({ nodeId }) => nodeId !== each.id)) ?? node;
+      cluster.wasShardMoved = true;
+      s.order({ op: 'move', shard: id, from: world.pick(replicas).nodeId, to: to.id });
+    },
+    () => {
+      const restarted = world.pick([node, others[0] as SimNode]);
+      restarted.crash(world.chance(0.5));
+      world.at(world.between(0, 400), () => restarted.start());
+    },
+  ];
+  const live = async (): Promise<void> => {
+    world.pick(changes)();
+    await s.run(world.between(0, 1200));
+  };
+  await live();
+  const putBack = copyOf(s, node, world.pick(['disk', 'disk', 'log', 'engine'] as const));
+  await live();
+  await live();
+  putBack();
+  await s.run(world.pick([0, 50, 2500]));
+  node.start();
+  await s.run(world.pick([5, 30, 200, 1500]));
+  if (world.chance(0.5)) node.crash(world.chance(0.5));
+  node.start();
+  await s.run(1000);
+}

@@ -4,6 +4,7 @@ import { mkdirSync, mkdtempSync, rmSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import t from 'tap';
+import { maxFileBytes, openStorage } from '../../../src/storage/index.js';
 import { hangGuardMs } from '../../support/hang-guard.js';
 import { freePort } from '../../support/nats-server.js';
 import { checkS3Backups } from '../../support/s3-backup-checks.js';
@@ -52,4 +53,23 @@ t.test('full, incremental and point-in-time backups go to rclone and come back',
   const server = await startRclone();
   t.teardown(() => server.stop());
   await checkS3Backups(t, server.url);
+});
+
+t.test('rclone takes folders of any name, and a file of the maximum size', { skip }, async (t) => {
+  const server = await startRclone();
+  t.teardown(() => server.stop());
+  const env = { ...s3Env, AWS_ENDPOINT_URL: server.url };
+  const bytes = Buffer.from('content');
+  for (const folder of ['a b', 'a+b', '100%', '%20', 'a#b?c=d&e', 'día/備份', '.a/b..c.', 'x/./y/../z']) {
+    const files = openStorage(`s3://backups/${folder}`, { env });
+    await files.put('a/1', bytes);
+    t.same([...(await files.sizes(''))], [['a/1', bytes.length]], folder);
+    t.same(await files.get('a/1'), bytes);
+    await files.delete('a/1');
+    t.equal(await files.get('a/1'), undefined);
+  }
+  const files = openStorage('s3://backups', { env });
+  const large = Buffer.alloc(maxFileBytes, 'large');
+  await files.put('large', large);
+  t.ok((await files.get('large'))?.equals(large));
 });

@@ -1,5 +1,6 @@
 /** The operations on objects by their keys. Each succeeds only on a response that S3 would give. Importing this file loads the SDK. */
 import { createHash } from 'node:crypto';
+import { unescape as percentDecoded } from 'node:querystring';
 import { type Clock, systemRandom } from '../base/index.js';
 import { S3Connection } from './s3-connection.js';
 import type { S3Place } from './s3-place.js';
@@ -22,9 +23,14 @@ function checksumOf(bytes: Buffer): { ContentMD5: string } | { ChecksumSHA256: s
   }
 }
 
-/** Some servers ignore the request to encode keys, and then do not claim to have done so. */
-const keyIn = ({ EncodingType }: ListObjectsV2CommandOutput, key: string): string =>
-  EncodingType === 'url' ? (new URLSearchParams(`key=${key.replaceAll('&', '%26')}`).get('key') ?? key) : key;
+/**
+ * Servers differ in whether they encode the keys of a listing when asked, whether they say so, and whether `+` is a space. The right
+ * reading begins with the prefix. undefined: none does.
+ */
+function keyIn({ EncodingType }: ListObjectsV2CommandOutput, listed: string, prefix: string): string | undefined {
+  const decoded = [percentDecoded(listed.replaceAll('+', ' ')), percentDecoded(listed)];
+  return (EncodingType === 'url' ? [...decoded, listed] : [listed, ...decoded]).find((key) => key.startsWith(prefix));
+}
 
 export class S3Objects {
   private constructor(
@@ -82,7 +88,10 @@ export class S3Objects {
       const { response, output } = await this.requests.send(about, () => new ListObjectsV2Command(input));
       if (output === undefined || !isListing(response)) throw s3Error(about, notS3);
       const page = output as ListObjectsV2CommandOutput;
-      for (const { Key = '', Size } of page.Contents ?? []) sizes.set(keyIn(page, Key), Size);
+      for (const { Key = '', Size } of page.Contents ?? []) {
+        const key = keyIn(page, Key, prefix);
+        if (key !== undefined) sizes.set(key, Size);
+      }
       if (page.IsTruncated !== true) return sizes;
       token = page.NextContinuationToken;
       if (!token || tokens.has(token))

@@ -78,6 +78,8 @@ export const isNoSuchKey = ({ status, code }: S3Refusal): boolean =>
 export function errorCodeOf(refusal: S3Refusal): ErrorCode {
   const { status, code } = refusal;
   if (status === 401 || status === 403 || isOfStaleCredentials(refusal)) return 'DENIED';
-  if (isMisdirected(refusal) || configCodes.has(code ?? '')) return 'CONFIG';
+  // A proxy may redirect to a maintenance page for a while.
+  const isTemporary = [302, 303, 307].includes(status) && refusal.region === undefined;
+  if ((isMisdirected(refusal) && !isTemporary) || configCodes.has(code ?? '')) return 'CONFIG';
   return status === 404 && code !== undefined ? 'NOT_FOUND' : 'UNREACHABLE';
 }

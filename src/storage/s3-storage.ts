@@ -44,7 +44,7 @@ export class S3Storage implements Storage {
   async sizes(prefix: string): Promise<Sizes> {
     const folder = this.place.prefix;
     const sizes = await (await this.objects()).sizes(folder + prefix);
-    const names = [...sizes.keys()].filter((key) => key.startsWith(folder)).map((key) => key.slice(folder.length));
+    const names = [...sizes.keys()].map((key) => key.slice(folder.length));
     return new Map(
       names
         .filter(isName)

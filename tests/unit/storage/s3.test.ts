@@ -166,6 +166,17 @@ test('a listing is whole or an error, and its dates do not matter', async (t) =>
   }
 });
 
+test('a listing is read however the server encodes its keys', async (t) => {
+  const { open, replace } = await setUp(t);
+  for (const claim of ['', '<EncodingType>url</EncodingType>']) {
+    for (const folder of ['+a%2B%2520%26', '%20a+%2520&amp;', ' a+%20&amp;']) {
+      const objects = [`${folder}/1`, 'other/2'].map((key) => `<Contents><Key>${key}</Key></Contents>`);
+      replace(respond(200, `<ListBucketResult>${claim}${objects.join('')}</ListBucketResult>`));
+      t.deepEqual(await open('s3://backups/ a+%20&').list(''), ['1'], claim + folder);
+    }
+  }
+});
+
 test('requests follow the bucket to its region, and stay there', async (t) => {
   const { server, open, replace } = await setUp(t, { AWS_REGION: 'us-west-2' });
   const region = `<Region>${server.region}</Region>`;
@@ -180,6 +191,8 @@ test('requests follow the bucket to its region, and stay there', async (t) => {
   await t.throwsAsync(open().get('a'), { code: 'CONFIG', message: /AWS_REGION=eu-test-1/ });
   replace(refuse(301, 'PermanentRedirect'));
   await t.throwsAsync(open().get('a'), { code: 'CONFIG', message: /PermanentRedirect/ });
+  replace(respond(302, page, { location: '/maintenance' }));
+  await t.throwsAsync(open().get('a'), { code: 'UNREACHABLE', message: /status 302/ });
 });
 
 test('a server other than AWS may have any region', async (t) => {

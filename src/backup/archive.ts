@@ -22,7 +22,7 @@ import { type Base, letGo, takeMoment } from './moment.js';
 import { movePoints, type TakenPoint } from './moved-points.js';
 import { refusePlaintext } from './plaintext.js';
 import { encodePoint, type Point, pointName, pointsIn, readPoint, timeInName } from './points.js';
-import { Unfinished } from './unfinished.js';
+import { ignoreDenied, Unfinished } from './unfinished.js';
 
 /** Whoever restores reads all points that stand on a backup. */
 const usualRenewMs = 3_600_000;
@@ -255,7 +255,7 @@ export class Archive {
     } else {
       // A new backup was finished meanwhile. The next point stands on that, and has what this one had.
       append(this.over, cutsOf(manifest));
-      await store.delete(name);
+      await store.delete(name).catch(ignoreDenied);
       return;
     }
     const records = manifest.files.reduce((sum, file) => sum + file.records, 0);

@@ -18,7 +18,7 @@ import type { Cut } from './cut.js';
 import { encodeJson, idsIn, type Manifest, manifestOf, unfinishedIn } from './manifest.js';
 import { letGo, type MomentParts, takeMoment } from './moment.js';
 import { type PlaintextParts, refusePlaintext } from './plaintext.js';
-import { removeBackup, Unfinished } from './unfinished.js';
+import { ignoreDenied, removeBackup, Unfinished } from './unfinished.js';
 
 /** Of moments whose copies were lost or damaged. */
 const maxBeginnings = 3;
@@ -60,7 +60,7 @@ export async function createBackup(parts: CreateParts): Promise<Manifest> {
       await unfinished.leave();
       if (beginnings >= maxBeginnings || !(await isWorthBeginningAnew(parts, error))) throw error;
       letGo(parts.client, unfinished.cut);
-      await removeBackup(parts.store, unfinished.id);
+      await removeBackup(parts.store, unfinished.id).catch(ignoreDenied);
       unfinished = undefined;
     }
   }
@@ -90,7 +90,7 @@ async function findUnfinished({
     if (!(await unfinished.isLeft(clock))) continue;
     const isWanted = !isFull || unfinished.manifest.bases === undefined;
     if (isWanted && (await hasCopies(client, unfinished.cut))) return (await Unfinished.find(store, id)) ?? unfinished;
-    await removeBackup(store, id);
+    await removeBackup(store, id).catch(ignoreDenied);
   }
   return undefined;
 }

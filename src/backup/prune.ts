@@ -14,7 +14,8 @@ import { Catalog, isUnderAnotherKey, type KnownBackup } from './catalog.js';
 import { isId, readManifest } from './manifest.js';
 import { timeOfId } from './moments.js';
 import { pointsIn } from './points.js';
-import { isUnderWay, removeBackup } from './unfinished.js';
+import { type Removed, removeOld } from './removal.js';
+import { isUnderWay } from './unfinished.js';
 
 /** The newest ones, and the newest of each of the last days, weeks and months that have any. */
 export type Keeping = {
@@ -98,11 +99,10 @@ export function chooseOld(
   return { chosen, old: known.map(({ id }) => id).filter((id) => !kept.has(id)) };
 }
 
-export type Pruned = {
-  /** Ids of backups. */
-  readonly backups: readonly string[];
-  /** How many points in time, beside those that stood on these. */
-  readonly points: number;
+/** In a dry run, `backups` and `points` are those that would go. */
+export type Pruned = Removed & {
+  /** Ids of the backups that were to go, including those that the storage kept. */
+  readonly old: readonly string[];
   /** Backups that stay, and that this command could not restore. */
   readonly faulty: readonly KnownBackup[];
 };
@@ -178,13 +178,12 @@ export async function pruneBackups(
   const known = first.old.length + first.oldPoints.length === 0 ? listed : await readThrough(catalog, listed);
   for (const id of await idsInUse(store, known, clock)) needed.add(id);
   const { old, oldPoints } = planFor(known);
-  if (isReal) {
-    // The newest first: what is left can be restored, wherever this is broken off.
-    for (const { name } of oldPoints.toReversed()) await store.delete(name);
-    for (const id of old.toReversed()) await removeBackup(store, id);
-  }
+  const chosen = known.filter(({ id }) => old.includes(id));
+  const removed = isReal
+    ? await removeOld(store, chosen, oldPoints)
+    : { backups: old, points: oldPoints.length, refusals: [] };
   const faulty = known.filter(
     ({ id, fault }) => fault !== undefined && fault.kind !== 'unfinished' && !old.includes(id),
   );
-  return { backups: old, points: oldPoints.length, faulty };
+  return { ...removed, old, faulty };
 }

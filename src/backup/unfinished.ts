@@ -42,6 +42,11 @@ export async function readMark(store: Storage, id: string): Promise<{ isRemoval:
   return { isRemoval: JSON.stringify(state) === '{}', bases: Array.isArray(bases) ? bases : [] };
 }
 
+/** For deletes that only tidy up: a storage that refuses deletes still takes backups. What is left is harmless, and `prune` finds it. */
+export function ignoreDenied(error: unknown): void {
+  if (!isRingraftError(error, 'DENIED')) throw error;
+}
+
 export class Unfinished {
   private saving: Promise<void> = Promise.resolve();
   private timer: Timer | undefined;
@@ -133,7 +138,7 @@ export class Unfinished {
   async forget(): Promise<void> {
     this.timer?.cancel();
     await this.saving;
-    await this.store.delete(unfinishedOf(this.id));
+    await this.store.delete(unfinishedOf(this.id)).catch(ignoreDenied);
   }
 }
 
@@ -153,7 +158,7 @@ export async function markUnderWay(store: Storage, id: string, clock: Clock): Pr
     async stop() {
       timer?.cancel();
       await saving.catch(() => {});
-      await store.delete(unfinishedOf(id));
+      await store.delete(unfinishedOf(id)).catch(ignoreDenied);
     },
   };
 }

@@ -1,6 +1,6 @@
 /** kvctl backup prune: old backups go. */
 import { type Keeping, pruneBackups } from '../../../backup/index.js';
-import { RingraftError } from '../../../base/index.js';
+import { afterEffect, RingraftError } from '../../../base/index.js';
 import { exitCodes, json, write } from '../../../terminal/index.js';
 import { counted, parseCount, parseDuration } from '../../../text/index.js';
 import { type Arguments, type Command, flag, optionalText } from '../../frame/command.js';
@@ -50,23 +50,28 @@ export const prune: Command = {
     const options = { isReal, clock, pointsMs };
     const {
       backups: removed,
+      old,
       points,
+      refusals,
       faulty,
     } = await pruneBackups(storageIn({ io }, args), keepingIn(args, pointsMs), options);
     const what = [...removed, ...(points === 0 ? [] : [counted(points, 'point')])];
     const verb = isReal ? ['is gone', 'are gone'] : ['would go', 'would go'];
     const lines =
-      what.length === 0
+      what.length + refusals.length === 0
         ? 'none is old\n'
         : what.map((one, at) => `${one} ${verb[at < removed.length || points === 1 ? 0 : 1]}\n`);
     await write(
       io.out,
-      output === 'json' ? json({ removed: isReal ? removed : [], old: removed, points }) : [lines].flat().join(''),
+      output === 'json' ? json({ removed: isReal ? removed : [], old, points }) : [lines].flat().join(''),
     );
     for (const { id, fault } of faulty) {
       if (fault !== undefined)
         io.err.write(`kvctl: ${id} stays, and does not count (${faultLabels[fault.kind]}): ${fault.reason}\n`);
     }
-    return exitCodes.ok;
+    if (refusals.length === 0) return exitCodes.ok;
+    const summary = 'these stay with what they build on, since the storage refused to delete them:';
+    const error = new RingraftError('DENIED', [summary, ...refusals.map(({ message }) => message)].join('\n'));
+    throw what.length === 0 ? error : afterEffect(error);
   },
 };

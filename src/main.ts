@@ -22,7 +22,6 @@ import {
   buildLogger,
   type ClaimedDirectory,
   checkMaxLevel,
-  checkRoomToStart,
   claimDataDirectory,
   configFrom,
   type DaemonFlags,
@@ -40,7 +39,7 @@ import {
   type NodeView,
   nodePages,
   type OpenState,
-  openBallast,
+  openDiskRoom,
   openState,
   ParentLink,
   parseDaemonFlags,
@@ -50,16 +49,18 @@ import {
   Sibling,
   SpanExporter,
   StateDirectory,
+  segmentSpace,
   spaceOf,
   stopOnSignals,
   untilThere,
   whenDiskLetsUs,
+  withRoomToStart,
   withValueFiles,
   youngBufferCollector,
 } from './daemon/index.js';
 import { chooseEngine, isEngineDamage, isWantOfRoom, openEngine, type WaitingEngine } from './engine/index.js';
 import { type NodeSurroundings, takeFaultsFrom } from './faults/index.js';
-import { DiskRoom, logFacts } from './host/index.js';
+import { type DiskRoom, logFacts } from './host/index.js';
 import { startJetStream } from './jetstream/index.js';
 import { leaderlessPart, NodeNotebook, nodeSnapshotFiles, Store } from './kv/index.js';
 import { beginningOf, ClusterNode, foundingMap, type Origin } from './meta/index.js';
@@ -115,13 +116,7 @@ async function prepare(given: Given, stopping: AbortSignal): Promise<Setting | u
   const directoryLevel = await whenDiskLetsUs(claim, { clock: systemClock, logger, directory, stopping });
   if (directoryLevel === undefined) return undefined;
   checkMaxLevel(flags.maxLevel, directoryLevel.current);
-  const room = new DiskRoom({
-    clock: systemClock,
-    logger,
-    space: () => spaceOf(directory),
-    ballast: await openBallast(directory),
-    reserveBytes: config.disk.reserveBytes,
-  });
+  const room = await openDiskRoom(directory, { clock: systemClock, logger, reserveBytes: config.disk.reserveBytes });
   const surroundings = await surroundingsFor(flags, logger);
   const guard =
     memory.bound && new MemoryGuard({ clock: systemClock, logger, gauge: processMemory(logger) }, memory.bound);
@@ -150,17 +145,17 @@ async function openFiles(
 ): Promise<OpenedFiles | undefined> {
   const { config, directory, memory, room, logger, clock, disk } = setting;
   const { segmentBytes } = config.wal;
-  await checkRoomToStart(directory, segmentBytes, room);
+  const space = segmentSpace(directory, room);
   let opening: ReturnType<typeof openWal> | undefined;
   const openLog = (): ReturnType<typeof openWal> => {
-    opening ??= openWal(disk, { directory: join(directory, 'log'), segmentBytes, clock });
+    opening ??= openWal(disk, { directory: join(directory, 'log'), segmentBytes, clock, space });
     return opening;
   };
   let state: OpenState | undefined;
   try {
     const { type, lack } = await chooseEngine(config.engine.type, [place.path, place.lock]);
     if (lack !== undefined) logger.warn({ lack }, 'RocksDB does not load here: the state is kept in LevelDB');
-    state = await openState({
+    const parts = {
       clock,
       logger,
       place,
@@ -170,7 +165,8 @@ async function openFiles(
       logFacts: async () => logFacts(await openLog()),
       freeBytes: async () => (await spaceOf(directory)).freeBytes,
       stopping,
-    });
+    };
+    state = await withRoomToStart(directory, room, () => openState(parts));
     return state === undefined ? undefined : { ...state, wal: await openLog() };
   } catch (error) {
     await state?.engine.close();
@@ -181,13 +177,12 @@ async function openFiles(
 
 /** Opens what the node has on its disk, and serves it. */
 async function start(setting: Setting, stopping: AbortSignal, beginAnew: () => void): Promise<Running> {
-  const { config, directory, room, logger, clock } = setting;
+  const { directory, room, logger, clock } = setting;
   const place = new StateDirectory(directory);
   const opened = await whenDiskLetsUs(() => openFiles(setting, place, stopping), { ...setting, stopping });
   if (opened === undefined) return nothingRuns;
-  const { segmentBytes } = config.wal;
   const { isDamaged } = opened;
-  const engine = engineWithRoom(opened.engine, { clock, logger, room, directory, segmentBytes, isDamaged, beginAnew });
+  const engine = engineWithRoom(opened.engine, { clock, logger, room, directory, isDamaged, beginAnew });
   const letGo = (): void => engine.letGo();
   stopping.addEventListener('abort', letGo, { once: true });
   void room.start();
@@ -246,7 +241,7 @@ async function serve(setting: Setting, opened: Opened, stopping: AbortSignal): P
     ...memory.store,
     files,
     onFailure: onFatal,
-    freeBytes: async () => (await spaceOf(directory)).freeBytes,
+    freeBytes: async () => room.compactionBytes,
   });
   const objects = await Store.open(leaderlessPart(engine), {
     clock,
@@ -254,6 +249,7 @@ async function serve(setting: Setting, opened: Opened, stopping: AbortSignal): P
     files,
     onFailure: onFatal,
   });
+  room.backlogBytes = () => store.pendingWriteBytes + objects.pendingWriteBytes;
   if (setting.guard !== undefined) setting.guard.backlog = { wal, store };
   const notebook = new NodeNotebook(engine, clock);
   const waiting = { clock, logger, stopping };

@@ -1,8 +1,12 @@
-/** What a node asks of the file system that its data are on: how much is free, and the file that keeps a part of the reserve. */
+/** What a node asks of the file system that its data are on: how much is free, and the files that keep parts of the reserve. */
 import { randomFillSync } from 'node:crypto';
+import { constants } from 'node:fs';
 import { open, rm, stat, statfs } from 'node:fs/promises';
 import { join } from 'node:path';
-import type { Ballast, DiskSpace } from '../host/index.js';
+import type { Clock, Logger } from '../base/index.js';
+import { isWantOfRoom } from '../engine/index.js';
+import { type Ballast, DeleteReserve, DiskRoom, type DiskSpace, type ReserveFile } from '../host/index.js';
+import type { SegmentSpace } from '../wal/index.js';
 
 export type FileSystemSpace = DiskSpace & { readonly usedBytes: number };
 
@@ -13,38 +17,76 @@ export async function spaceOf(directory: string): Promise<FileSystemSpace> {
 
 const pieceBytes = 1024 * 1024;
 
-class BallastFile implements Ballast {
-  constructor(
+class FillerFile implements Ballast, ReserveFile {
+  private constructor(
     private readonly path: string,
     public heldBytes: number,
   ) {}
 
+  /** With what an earlier run has put there. */
+  static async at(path: string): Promise<FillerFile> {
+    const held = await stat(path).catch(() => undefined);
+    return new FillerFile(path, held?.size ?? 0);
+  }
+
+  async resize(bytes: number): Promise<void> {
+    await this.change(bytes).catch((error: unknown) => {
+      if (!isWantOfRoom(error)) throw error;
+    });
+  }
+
   async take(bytes: number): Promise<void> {
-    // Of zeros some file systems would make nothing.
-    const piece = randomFillSync(Buffer.alloc(pieceBytes));
-    const file = await open(this.path, 'w', 0o600);
-    try {
-      for (let at = 0; at < bytes; ) {
-        at += (await file.write(piece, 0, Math.min(piece.length, bytes - at), at)).bytesWritten;
-      }
-    } catch (error) {
-      await rm(this.path, { force: true });
+    await this.change(bytes).catch(async (error: unknown) => {
+      await this.giveBack();
       throw error;
-    } finally {
-      await file.close();
-    }
-    this.heldBytes = bytes;
+    });
   }
 
   async giveBack(): Promise<void> {
     await rm(this.path, { force: true });
     this.heldBytes = 0;
   }
+
+  /** Notices a file that was deleted or cut by hand. */
+  async refresh(): Promise<void> {
+    const { heldBytes } = this;
+    const size = (await stat(this.path).catch(() => undefined))?.size ?? 0;
+    if (heldBytes === this.heldBytes) this.heldBytes = Math.min(heldBytes, size);
+  }
+
+  private async change(bytes: number): Promise<void> {
+    const file = await open(this.path, constants.O_WRONLY | constants.O_CREAT, 0o600);
+    try {
+      const { size } = await file.stat();
+      if (bytes < size) await file.truncate(bytes);
+      this.heldBytes = Math.min(bytes, size);
+      // Of zeros some file systems would make nothing.
+      const piece = randomFillSync(Buffer.allocUnsafe(Math.min(pieceBytes, bytes - this.heldBytes)));
+      for (let at = this.heldBytes; at < bytes; this.heldBytes = at) {
+        at += (await file.write(piece, 0, Math.min(piece.length, bytes - at), at)).bytesWritten;
+      }
+    } finally {
+      await file.close();
+    }
+  }
 }
 
-/** `reserve` in the data directory, with what an earlier life has put there. */
-export async function openBallast(directory: string): Promise<Ballast> {
-  const path = join(directory, 'reserve');
-  const held = await stat(path).catch(() => undefined);
-  return new BallastFile(path, held?.size ?? 0);
+/** Watches the disk of a data directory, with the files `reserve` and `delete-reserve` in it. */
+export async function openDiskRoom(
+  directory: string,
+  parts: { readonly clock: Clock; readonly logger: Logger; readonly reserveBytes: number | undefined },
+): Promise<DiskRoom> {
+  const ballast = await FillerFile.at(join(directory, 'reserve'));
+  const file = await FillerFile.at(join(directory, 'delete-reserve'));
+  const deleteReserve = new DeleteReserve(file, async () => (await spaceOf(directory)).freeBytes);
+  const space = async (): Promise<DiskSpace> => {
+    await Promise.all([ballast.refresh(), file.refresh()]);
+    return spaceOf(directory);
+  };
+  return new DiskRoom({ ...parts, space, ballast, deleteReserve });
 }
+
+export const segmentSpace = (directory: string, room: DiskRoom): SegmentSpace => ({
+  hasSpare: async (bytes) => room.hasSpare(bytes, (await spaceOf(directory).catch(() => room)).freeBytes),
+  lend: (bytes, create) => room.lend(bytes, create),
+});

@@ -5,10 +5,11 @@
 import { readdir, stat } from 'node:fs/promises';
 import { join } from 'node:path';
 import { type Clock, type Logger, messageOf, pause, RingraftError } from '../base/index.js';
-import { isWantOfRoom } from '../engine/index.js';
+import { isWantOfRoom, type SpaceLender } from '../engine/index.js';
 import type { DiskRoom } from '../host/index.js';
 
 const lookEveryMs = 500;
+/** For a small segment of the log, and the first batches. */
 const spareBytes = 1024 * 1024;
 
 export type WaitingParts = {
@@ -38,23 +39,28 @@ export async function whenDiskLetsUs<T>(
   return undefined;
 }
 
-/** A segment of the log, and a file of what is in the engine's own log. */
-export async function bytesToStart(directory: string, segmentBytes: number): Promise<number> {
+/** To open or to recover, the engine writes its own logs to a table, and then removes them. */
+export async function engineLogBytes(directory: string): Promise<number> {
   const state = join(directory, 'state');
   const names = await readdir(state).catch((): string[] => []);
   const logs = names.filter((name) => name.endsWith('.log'));
-  const sizes = await Promise.all(logs.map((name) => stat(join(state, name)).then(({ size }) => size)));
-  return sizes.reduce((sum, size) => sum + size, segmentBytes + spareBytes);
+  // A running engine may remove one meanwhile.
+  const found = await Promise.all(logs.map((name) => stat(join(state, name)).catch(() => undefined)));
+  return found.reduce((sum, log) => sum + (log?.size ?? 0), 0);
 }
 
-/** Rejects with DISK_FULL unless there is room to start. */
-export async function checkRoomToStart(
-  directory: string,
-  segmentBytes: number,
-  room: Pick<DiskRoom, 'look' | 'freeBytes'>,
-): Promise<void> {
+export async function hasRoomToStart(directory: string, room: SpaceLender): Promise<boolean> {
+  return room.canLend((await engineLogBytes(directory)) + spareBytes);
+}
+
+/** Opens the state, with space from the delete reserve if need be. Rejects with DISK_FULL unless there is room to start. */
+export async function withRoomToStart<T>(directory: string, room: DiskRoom, open: () => Promise<T>): Promise<T> {
   await room.look();
-  const wantedBytes = await bytesToStart(directory, segmentBytes);
-  if (room.freeBytes >= wantedBytes) return;
-  throw new RingraftError('DISK_FULL', `${wantedBytes} bytes are needed to start, and ${room.freeBytes} are free`);
+  const logBytes = await engineLogBytes(directory);
+  if (room.canLend(logBytes + spareBytes)) return room.lend(logBytes, open, logBytes);
+  const freeBytes = room.freeBytes + room.deleteReserveBytes;
+  throw new RingraftError(
+    'DISK_FULL',
+    `more than ${logBytes + spareBytes} bytes are needed to start, and ${freeBytes} are free`,
+  );
 }

@@ -30,5 +30,7 @@ export async function withValueFiles(
       maySeparate: () => supports(directoryLevel.current, 'valueFiles'),
       hasRoomFor: (bytes) => room.hasRoomFor(bytes),
       isShortOfRoom: () => room.state !== 'roomy',
+      isFull: () => room.isFull,
+      lender: room,
     });
 }

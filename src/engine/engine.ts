@@ -86,6 +86,9 @@ export type ValuesApart = {
   /** Rough bytes of the values of a range. */
   liveBytesIn(gte: Buffer, lt: Buffer): number;
   hasFiles(): boolean;
+  largestFileBytes(): number;
+  /** Whether a write, also one of the reclaimer, found the disk full: the engine takes no more until it is reopened. */
+  hasRunOutOfSpace(): boolean;
   figures(): ValueFileFigures;
 };
 
@@ -94,6 +97,11 @@ export type Engine = {
   open(): Promise<void>;
   /** Lets everything in flight finish, then closes. */
   close(): Promise<void>;
+  /**
+   * After a write found the disk full: waits up to `maxMs` for the engine to finish what it retries in the background. False: it has not,
+   * and `close` might never return. Absent: the engine retries nothing.
+   */
+  readonly recover?: (maxMs: number) => Promise<boolean>;
   /** Values in the keys' order, undefined where there is none. */
   getMany(keys: readonly Buffer[], callback: EngineCallback<readonly (Buffer | undefined)[]>): void;
   batch(): EngineBatch;

@@ -9,4 +9,4 @@ export { openEngine } from './open.js';
 export { rocksdbDirectory } from './rocks-binding.js';
 export { decompress } from './snappy.js';
 export * from './table-checks.js';
-export { WaitingEngine } from './waiting-engine.js';
+export { type SpaceLender, WaitingEngine } from './waiting-engine.js';

@@ -28,7 +28,7 @@ const maxKeptBytes = 2 * 1024 * 1024;
 const maxSpares = 2;
 
 const recoveryPauseMs = 100;
-const maxRecoveryTries = 200;
+const maxRecoveryMs = 20_000;
 /** Nothing has it. */
 const noKey = Buffer.of(0);
 
@@ -212,18 +212,24 @@ class RocksEngine implements Engine {
     await new Promise<void>((resolve, reject) => level.close((error) => (error ? reject(error) : resolve())));
   }
 
-  /**
-   * After it found no room for a file RocksDB tries every 5 s whether there is as much again as its table in memory takes, and then goes
-   * on by itself (`ClearError` in sst_file_manager_impl.cc). To close it in the middle of that can take for ever.
-   */
+  /** Without the space for a table there is nothing to wait for. */
   private async untilRecovered(): Promise<void> {
-    for (let tries = 0; tries < maxRecoveryTries; tries++) {
-      const { bavail, bsize } = await statfs(this.path);
-      if (bavail * bsize < this.memory.writeBufferBytes) return;
-      if (await this.takesWrites()) return;
+    const { bavail, bsize } = await statfs(this.path);
+    if (bavail * bsize >= this.memory.writeBufferBytes) await this.recover(maxRecoveryMs);
+  }
+
+  /**
+   * After it found no space for a table, RocksDB retries every second and refuses writes meanwhile (`RecoverFromRetryableBGIOError` in
+   * error_handler.cc). Closing it between two tries never returns: that thread ends without clearing `recovery_in_prog_`.
+   */
+  readonly recover = async (maxMs: number): Promise<boolean> => {
+    for (let waitedMs = 0; this.batches !== undefined; waitedMs += recoveryPauseMs) {
+      if (await this.takesWrites()) return true;
+      if (waitedMs >= maxMs) break;
       await setTimeout(recoveryPauseMs);
     }
-  }
+    return false;
+  };
 
   private takesWrites(): Promise<boolean> {
     const batch = this.batch();

@@ -13,7 +13,50 @@ import type { Engine, EngineBatch, ValuesApart } from './engine.js';
 import { isWantOfRoom } from './engine-errors.js';
 
 type Callback = (error: Error | undefined) => void;
-type Waiting = { readonly write: (callback: Callback) => void; readonly callback: Callback };
+type Waiting = { readonly bytes: number; readonly write: (callback: Callback) => void; readonly callback: Callback };
+
+/** Provides disk space for one write at a time when little or nothing is free. */
+export type SpaceLender = {
+  /** As last measured. */
+  canLend(bytes: number): boolean;
+  /**
+   * Runs a write that adds about `bytes` to the disk, and removes `freedBytes` from it. Rejects with ENOSPC, without running it, when
+   * the space is not available.
+   */
+  lend<T>(bytes: number, write: () => Promise<T>, freedBytes?: number): Promise<T>;
+};
+
+/** Lengths and a type in the engine's log. */
+const mutationOverheadBytes = 8;
+
+/** Counts the bytes that it will take on the disk. */
+class SizedBatch implements EngineBatch {
+  private bytes = 0;
+
+  constructor(
+    private readonly batch: EngineBatch,
+    private readonly submit: (waiting: Waiting) => void,
+  ) {}
+
+  get size(): number {
+    return this.batch.size;
+  }
+
+  put(key: Buffer, value: Buffer): void {
+    // The key of a value in a value file is written there too.
+    this.bytes += 2 * key.length + value.length + mutationOverheadBytes;
+    this.batch.put(key, value);
+  }
+
+  delete(key: Buffer): void {
+    this.bytes += key.length + mutationOverheadBytes;
+    this.batch.delete(key);
+  }
+
+  write(sync: boolean, callback: Callback): void {
+    this.submit({ bytes: this.bytes, write: (done) => this.batch.write(sync, done), callback });
+  }
+}
 
 export class WaitingEngine implements Engine {
   readonly name: string;
@@ -30,44 +73,57 @@ export class WaitingEngine implements Engine {
     private readonly engine: Engine,
     private readonly clock: Pick<Clock, 'defer'>,
     private readonly hasRoom: () => boolean,
+    /** Asked while `hasRoom` is false. */
+    private readonly lender?: SpaceLender,
   ) {
     this.name = engine.name;
     if (engine.deletions !== undefined) this.deletions = engine.deletions;
     if (engine.apart !== undefined) this.apart = engine.apart;
   }
 
-  private get mayWrite(): boolean {
-    return !this.isWriting && !this.isBroken && this.hasRoom();
+  batch(): EngineBatch {
+    return new SizedBatch(this.engine.batch(), this.submit);
   }
 
-  batch(): EngineBatch {
-    const batch = this.engine.batch();
-    const write = batch.write.bind(batch);
-    batch.write = (sync, callback) => {
-      this.waiting.push({ write: (done) => write(sync, done), callback });
-      this.goOn();
-    };
-    return batch;
-  }
+  private readonly submit = (one: Waiting): void => {
+    this.waiting.push(one);
+    this.goOn();
+  };
 
   /** There may be room now. */
   goOn(): void {
-    if (this.mayWrite) {
-      const next = this.waiting.shift();
-      if (next !== undefined) this.begin(next);
-    } else if (this.isLetGo && !this.isWriting) this.giveUp();
+    const { lender } = this;
+    const next = this.waiting[0];
+    if (next === undefined || this.isWriting) return;
+    if (!this.isBroken && this.hasRoom()) {
+      this.isWriting = true;
+      next.write((error) => this.end(next, error));
+    } else if (!this.isBroken && lender?.canLend(next.bytes) === true) this.writeOnLoan(next, lender);
+    else if (this.isLetGo) this.giveUp();
   }
 
-  private begin(one: Waiting): void {
+  private writeOnLoan(one: Waiting, lender: SpaceLender): void {
     this.isWriting = true;
-    one.write((error) => {
-      this.isWriting = false;
-      if (error !== undefined && isWantOfRoom(error)) {
-        this.isBroken = true;
-        this.waiting.unshift(one);
-      } else one.callback(error);
-      this.goOn();
-    });
+    lender
+      .lend(one.bytes, () => new Promise<Error | undefined>(one.write))
+      .then(
+        (error) => this.end(one, error),
+        // The loan was refused and nothing was written: the batch waits for the next `goOn`.
+        () => {
+          this.isWriting = false;
+          if (this.isLetGo) this.giveUp();
+        },
+      );
+  }
+
+  private end(one: Waiting, error: Error | undefined): void {
+    this.isWriting = false;
+    if (error !== undefined && isWantOfRoom(error)) this.isBroken = true;
+    else {
+      this.waiting.shift();
+      one.callback(error);
+    }
+    this.goOn();
   }
 
   /** The node stops, or begins anew. */

@@ -1,4 +1,5 @@
 export type { SystemRecord, SystemShard } from './administration/system-shard.js';
+export * from './disks/delete-reserve.js';
 export * from './disks/disk-room.js';
 export type { Group } from './groups/group.js';
 export type { MemoryRoom } from './groups/memory-room.js';

@@ -53,6 +53,8 @@ export class Appender {
     try {
       await this.write(current.handle, [head, ...chunk.pieces], file.bytes);
     } catch (error) {
+      // A partial write would keep its space for as long as the file exists.
+      await current.handle.truncate(file.bytes).catch(() => {});
       await this.end();
       throw error;
     } finally {

@@ -47,6 +47,12 @@ export class FileTable {
     return bytes;
   }
 
+  get largestBytes(): number {
+    let largest = 0;
+    for (const { bytes } of this.files.values()) largest = Math.max(largest, bytes);
+    return largest;
+  }
+
   /** With those that only wait for their readers. */
   get bytesOnDisk(): number {
     let { bytes } = this;
@@ -110,11 +116,16 @@ export class FileTable {
     this.removals.add(removal);
   }
 
+  /** Resolves when the files whose removal has begun are gone. */
+  async untilRemoved(): Promise<void> {
+    await Promise.all(this.removals);
+  }
+
   /** Nobody reads any more. */
   async close(): Promise<void> {
     this.readers.clear();
     for (const file of this.leaving.keys()) this.remove(file);
-    await Promise.all(this.removals);
+    await this.untilRemoved();
   }
 
   /** About how much of what is live has keys from `gte` to before `lt`. */

@@ -6,7 +6,7 @@
  * 2. A pointer is replaced only in the turn of the line in which it was seen to be there still: no write of a user is undone.
  * 3. Bytes move as they are. Damage stays what it is, for the reader to find.
  */
-import { append, isMissing } from '../base/index.js';
+import { append, isMissing, RingraftError } from '../base/index.js';
 import type { Appender } from './appender.js';
 import { type BlockPool, Chunk } from './chunk.js';
 import type { FileTable, KnownFile } from './file-table.js';
@@ -19,6 +19,8 @@ import type { WriteLine } from './write-line.js';
 /** Has the whole head of most chunks. */
 const firstReadBytes = 16 * 1024;
 const maxValuesOfSlice = 512;
+/** A directory entry and a pointer. */
+const entryOverheadBytes = 32;
 
 export type MoverParts = ValueFileParts & {
   readonly table: FileTable;
@@ -59,11 +61,20 @@ export class Mover {
       }
     }
     await this.move(file, slice);
-    const batch = tree.batch();
-    batch.delete(recordKey(file.number));
-    // With it every batch before is durable, and so is the end of each value that was found dead.
-    await line.take(() => writeDurably(batch));
-    table.letGo(file);
+    const remove = async (): Promise<void> => {
+      const batch = tree.batch();
+      batch.delete(recordKey(file.number));
+      // With it every batch before is durable, and so is the end of each value that was found dead.
+      await line.take(() => writeDurably(batch));
+      table.letGo(file);
+      await table.untilRemoved();
+    };
+    await this.withSpace(0, remove, file.bytes);
+  }
+
+  private withSpace(bytes: number, write: () => Promise<void>, freedBytes = 0): Promise<void> {
+    const { lender, isShortOfRoom } = this.parts;
+    return lender !== undefined && isShortOfRoom() ? lender.lend(bytes, write, freedBytes) : write();
   }
 
   /** Gives back what it keeps between files. */
@@ -120,13 +131,21 @@ export class Mover {
   }
 
   private async move(file: KnownFile, slice: readonly Placed[]): Promise<void> {
-    const { tree, line, pool, lasting, hasRoomFor } = this.parts;
+    const { tree, hasRoomFor } = this.parts;
     const seen = await livePointers(tree, file.number, slice);
     const live = slice.filter((_, at) => seen[at] !== undefined);
     const [first, last] = [live[0], live.at(-1)];
     if (first === undefined || last === undefined) return;
     const bytes = await this.read(file, first.offset, last.offset + last.bytes - first.offset);
-    if (!hasRoomFor(bytes.length)) throw new Error('the disk has no room for what is live in it');
+    // A key is written to the file's directory and to the tree.
+    const neededBytes = live.reduce((sum, value) => sum + value.bytes + 2 * value.key.length + entryOverheadBytes, 0);
+    if (!hasRoomFor(neededBytes)) throw new RingraftError('DISK_FULL', 'the disk has no room for what is live in it');
+    await this.withSpace(neededBytes, () => this.copy(file, live, bytes, first.offset));
+  }
+
+  /** `bytes` are those of the file from `offset` on. */
+  private async copy(file: KnownFile, live: readonly Placed[], bytes: Buffer, offset: number): Promise<void> {
+    const { tree, line, pool, lasting } = this.parts;
     // Only a write of the tree that fails concerns those behind in the line.
     let failure: unknown;
     await line.take(async () => {
@@ -135,7 +154,7 @@ export class Mover {
         const chunk = new Chunk(pool);
         for (const [at, pointer] of (await livePointers(tree, file.number, live)).entries()) {
           if (pointer === undefined) continue;
-          const start = pointer.offset - first.offset;
+          const start = pointer.offset - offset;
           const stored = bytes.subarray(start, start + pointer.bytes);
           chunk.add((live[at] as Placed).key, stored, pointer.isCompressed, pointer.seal);
           this.movedBytes += stored.length;

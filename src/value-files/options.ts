@@ -1,6 +1,6 @@
 /** What an engine with value files is given. */
 import type { Clock, Logger } from '../base/index.js';
-import type { Engine, EngineRange } from '../engine/index.js';
+import type { Engine, EngineRange, SpaceLender } from '../engine/index.js';
 import type { Disk } from '../wal/index.js';
 import type { Compression } from './compression.js';
 
@@ -58,4 +58,8 @@ export type ValueFileParts = {
   readonly hasRoomFor: (bytes: number) => boolean;
   /** Whether the disk is full, or nearly. */
   readonly isShortOfRoom: () => boolean;
+  /** Whether writes of users are refused for lack of space. Absent: never. */
+  readonly isFull?: () => boolean;
+  /** Provides the space for the reclaimer's writes. Absent: they use what is free. */
+  readonly lender?: Pick<SpaceLender, 'lend'>;
 };

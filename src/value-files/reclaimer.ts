@@ -5,6 +5,7 @@
  * Invariants: 1. One thing is done at a time. 2. Nothing is done, and no timer runs, while nothing changes.
  */
 import { BackgroundWork, messageOf, type Timer } from '../base/index.js';
+import { isWantOfRoom } from '../engine/index.js';
 import { type FileTable, type KnownFile, keyStartBytes } from './file-table.js';
 import { decodeFileRecord, nameOfFile, recordKey, type Sample } from './format.js';
 import type { Mover, MoverParts } from './mover.js';
@@ -14,7 +15,9 @@ import { livePointers, lookUp } from './tree-reads.js';
 const maxSpaceRatio = 1.4;
 /** The same where the disk is nearly full. It costs: to free a byte up to ten are written. */
 const tightSpaceRatio = 1.1;
-/** From here on the work does not rest. */
+/** The same while writes are refused. Nothing else gets the node going again, so nearly any garbage is worth the work. */
+const fullSpaceRatio = 1.02;
+/** From here on the work does not rest, and writers of large values wait for it. */
 const urgentSpaceRatio = 1.43;
 /** Of all files: so much may be written before a survey. */
 const maxUnsurveyedShare = 0.1;
@@ -23,6 +26,10 @@ const surveyRestTimes = 20;
 /** Of a survey. Each look-up takes a thread of four, and readers and the log need theirs. */
 const filesAtOnce = 2;
 const restAfterFailureMs = 60_000;
+const restWithoutSpaceMs = 1000;
+
+/** A writer that waits until the files together have at most `maxBytes`. */
+type PacedWriter = { readonly maxBytes: number; readonly resume: () => void };
 
 export class Reclaimer {
   private readonly table: FileTable;
@@ -35,6 +42,7 @@ export class Reclaimer {
   private liveBytes = 0;
   private surveyDueAtBytes = 0;
   private surveyDueMs = Number.NEGATIVE_INFINITY;
+  private readonly paced: PacedWriter[] = [];
 
   constructor(
     private readonly parts: MoverParts,
@@ -60,6 +68,23 @@ export class Reclaimer {
     this.schedule();
   }
 
+  /**
+   * Backpressure, without which writers outrun the reclaimer. A writer that added `bytes` to the files resumes at once, unless they are
+   * over the bound. Then it waits until twice as much has been freed, so a mass deletion does not stall it until all garbage is gone.
+   */
+  pace(bytes: number, resume: () => void): void {
+    if (this.running === undefined || !this.isOver(urgentSpaceRatio)) resume();
+    else this.paced.push({ maxBytes: this.table.bytes - 2 * bytes, resume });
+  }
+
+  private resumeWriters(): void {
+    const isBehind = this.running !== undefined && this.isOver(urgentSpaceRatio);
+    for (const writer of this.paced.splice(0)) {
+      if (isBehind && this.table.bytes > writer.maxBytes) this.paced.push(writer);
+      else writer.resume();
+    }
+  }
+
   /** By users. */
   private get writtenBytes(): number {
     return this.table.appendedBytes - this.mover.movedBytes;
@@ -73,7 +98,7 @@ export class Reclaimer {
   private schedule(): void {
     const { clock } = this.parts;
     if (this.state !== 'started' || this.running !== undefined || !this.hasChanged) return;
-    if (this.table.files.size === 0) return;
+    if (this.table.files.size === 0 || this.parts.line.failure !== undefined) return;
     if (!this.isSurveyDue && !(this.isOver(maxSpaceRatio) && this.worstFile() !== undefined)) {
       this.timer ??= clock.after(this.surveyDueMs - clock.nowMs(), () => {
         this.timer = undefined;
@@ -85,24 +110,26 @@ export class Reclaimer {
     this.timer = undefined;
     this.running = this.work().finally(() => {
       this.running = undefined;
+      this.resumeWriters();
       this.schedule();
     });
   }
 
   private async work(): Promise<void> {
-    const { clock, logger } = this.parts;
+    const { clock, logger, line } = this.parts;
     const work = new BackgroundWork(clock);
     const rest = async (): Promise<void> => {
       if (!this.isOver(urgentSpaceRatio)) await work.rest();
       if (this.state === 'stopped') throw new Error('stopped');
     };
-    while (this.state === 'started') {
+    while (this.state === 'started' && line.failure === undefined) {
       if (this.isSurveyDue) await this.survey();
+      this.resumeWriters();
       const file = this.worstFile();
       if (file === undefined || this.state !== 'started') break;
       await this.mover.empty(file, rest).catch((error: unknown) => {
         if (this.state === 'stopped') return;
-        file.restsUntilMs = clock.nowMs() + restAfterFailureMs;
+        file.restsUntilMs = clock.nowMs() + (isWantOfRoom(error) ? restWithoutSpaceMs : restAfterFailureMs);
         const fields = { file: nameOfFile(file.number), error: messageOf(error) };
         logger.warn(fields, 'the space of a value file is not taken back for now');
       });
@@ -120,11 +147,17 @@ export class Reclaimer {
     return this.table.bytes > Math.max(ratio * this.liveBytes, isShortOfRoom() ? 0 : limits.slackBytes);
   }
 
+  private get allowedRatio(): number {
+    const { isFull, isShortOfRoom } = this.parts;
+    if (isFull?.() === true) return fullSpaceRatio;
+    return isShortOfRoom() ? tightSpaceRatio : maxSpaceRatio;
+  }
+
   /** undefined: none is worth the work. A file where nothing is live always is, unless it is still written. */
   private worstFile(): KnownFile | undefined {
-    const { clock, fresh, lasting, hasRoomFor, isShortOfRoom } = this.parts;
+    const { clock, fresh, lasting, hasRoomFor } = this.parts;
     const nowMs = clock.nowMs();
-    const ratio = isShortOfRoom() ? tightSpaceRatio : maxSpaceRatio;
+    const ratio = this.allowedRatio;
     const isOver = this.isOver(ratio);
     const liveShare = ({ liveBytes, bytes }: KnownFile): number => (bytes === 0 ? 0 : liveBytes / bytes);
     let worst: KnownFile | undefined;
@@ -133,11 +166,11 @@ export class Reclaimer {
         ? liveShare(file) * ratio < 1
         : file.liveBytes === 0 && !fresh.isWriting(file) && !lasting.isWriting(file);
       if (!isWorthIt || file.restsUntilMs > nowMs) continue;
-      if (worst === undefined || liveShare(file) < liveShare(worst)) worst = file;
+      // One that does not fit is looked at again later.
+      if (file.liveBytes > 0 && !hasRoomFor(file.liveBytes)) this.hasChanged = true;
+      else if (worst === undefined || liveShare(file) < liveShare(worst)) worst = file;
     }
-    if (worst === undefined || worst.liveBytes === 0 || hasRoomFor(worst.liveBytes)) return worst;
-    this.hasChanged = true;
-    return undefined;
+    return worst;
   }
 
   private async survey(): Promise<void> {

@@ -3,7 +3,7 @@
  * the tree holds where it is: compactions move 17 bytes of it. Those who use the engine see values as ever, and its whole contract holds.
  */
 import { messageOf } from '../base/index.js';
-import type { Deletions, Engine, EngineBatch, ValuesApart } from '../engine/index.js';
+import { type Deletions, type Engine, type EngineBatch, isWantOfRoom, type ValuesApart } from '../engine/index.js';
 import { Appender } from './appender.js';
 import { BlockPool } from './chunk.js';
 import { FileTable } from './file-table.js';
@@ -21,6 +21,7 @@ import { WriteLine } from './write-line.js';
 export class SeparatingEngine implements Engine {
   readonly name: string;
   readonly deletions?: Deletions;
+  readonly recover?: (maxMs: number) => Promise<boolean>;
   readonly apart: ValuesApart;
   private readonly parts: MoverParts;
   private readonly reads: ValueReads;
@@ -30,6 +31,7 @@ export class SeparatingEngine implements Engine {
     const { tree, disk, directory, clock, logger, limits } = given;
     this.name = tree.name;
     if (tree.deletions !== undefined) this.deletions = tree.deletions;
+    if (tree.recover !== undefined) this.recover = tree.recover;
     const files = new OpenFiles(disk, directory);
     const table = new FileTable(files, logger);
     const [fresh, lasting] = [new Appender(table, files, limits), new Appender(table, files, limits)];
@@ -44,6 +46,8 @@ export class SeparatingEngine implements Engine {
       startReclaiming: () => this.reclaimer.start(),
       liveBytesIn: (gte, lt) => table.liveBytesIn(gte, lt),
       hasFiles: () => table.files.size > 0,
+      largestFileBytes: () => table.largestBytes,
+      hasRunOutOfSpace: () => isWantOfRoom(this.parts.line.failure),
       figures: () => ({
         files: table.files.size,
         bytes: table.bytesOnDisk,
@@ -123,6 +127,7 @@ export class SeparatingEngine implements Engine {
   private readonly submit = (gathered: Gathered, sync: boolean, callback: (error: Error | undefined) => void): void => {
     const { line, fresh } = this.parts;
     const { inTree, chunk, mayMakeGarbage } = gathered;
+    const bytesApart = chunk?.values.reduce((sum, { bytes }) => sum + bytes, 0) ?? 0;
     line.join(
       (done) => {
         if (chunk === undefined) inTree.write(sync, done);
@@ -130,7 +135,8 @@ export class SeparatingEngine implements Engine {
       },
       (error) => {
         if (error === undefined && mayMakeGarbage) this.reclaimer.noteChange();
-        callback(error);
+        if (error === undefined && bytesApart > 0) this.reclaimer.pace(bytesApart, () => callback(undefined));
+        else callback(error);
       },
     );
   };

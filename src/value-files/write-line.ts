@@ -11,7 +11,7 @@ type Waiting = { readonly write: (done: Done) => void; readonly done: Done };
 export class WriteLine {
   private readonly waiting: Waiting[] = [];
   private isBusy = false;
-  private failure: Error | undefined;
+  failure: Error | undefined;
 
   constructor(private readonly clock: Pick<Clock, 'defer'>) {}
 

@@ -33,7 +33,7 @@ import {
   writeTombstone,
 } from './record.js';
 import { type Recovered, recover } from './recover.js';
-import { createSegment, type Segment, Segments } from './segments.js';
+import { newSegment, type Segment, Segments } from './segments.js';
 import type { RecoveredGroup, Wal, WalOptions, WalStatistics } from './types.js';
 
 type Callback = (error: Error | undefined) => void;
@@ -272,8 +272,7 @@ class SegmentedWal implements Wal {
     if (this.closed || this.poison !== undefined) return;
     this.preparing = true;
     const sequence = this.nextSequence;
-    const sizeBytes = Math.max(this.options.segmentBytes, segmentHeaderBytes + bytes);
-    this.segments.make(sequence, sizeBytes, this.gathering.number).then(
+    this.segments.make(sequence, segmentHeaderBytes + bytes, this.gathering.number).then(
       (segment) => {
         this.preparing = false;
         if (this.closed) {
@@ -329,7 +328,7 @@ class SegmentedWal implements Wal {
 /** Opens the log of a directory, or begins one. Appends go to a fresh segment. */
 export async function openWal(disk: Disk, options: WalOptions): Promise<Wal & { readonly notes: readonly string[] }> {
   const found = await recover(disk, options.directory);
-  const current = await createSegment(disk, options.directory, found.nextSequence, options.segmentBytes);
+  const current = await newSegment(disk, options, found.nextSequence, segmentHeaderBytes);
   const wal = new SegmentedWal(disk, options, found, current);
   return Object.assign(wal, { notes: found.notes });
 }

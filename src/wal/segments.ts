@@ -21,6 +21,8 @@ export type Segment = {
 
 /** Files that wait to be segments again. */
 const maxSpares = 4;
+/** Of a new segment while free space is low: enough for thousands of deletes. */
+const smallSegmentBytes = 512 * 1024;
 
 export class Segments {
   /** By number, ascending; the current one and the next are among them. */
@@ -69,9 +71,10 @@ export class Segments {
   }
 
   /** Batches from number `from` on are going to be in it. */
-  async make(sequence: number, sizeBytes: number, from: number): Promise<Segment> {
+  async make(sequence: number, minBytes: number, from: number): Promise<Segment> {
     const { disk } = this;
     const { directory, segmentBytes } = this.options;
+    const sizeBytes = Math.max(segmentBytes, minBytes);
     const spare = sizeBytes === segmentBytes ? this.spares.pop() : undefined;
     if (spare !== undefined) {
       try {
@@ -81,7 +84,7 @@ export class Segments {
         await disk.remove(spare);
       }
     }
-    return createSegment(disk, directory, sequence, sizeBytes);
+    return newSegment(disk, this.options, sequence, minBytes);
   }
 
   /** Lets those before `oldest` go. Not to be called while it is under way. */
@@ -111,12 +114,18 @@ export class Segments {
   }
 }
 
-export async function createSegment(
-  disk: Disk,
-  directory: string,
-  sequence: number,
-  sizeBytes: number,
-): Promise<Segment> {
+/** A new file of at least `minBytes`. It is smaller than usual while free space is low. */
+export function newSegment(disk: Disk, options: WalOptions, sequence: number, minBytes: number): Promise<Segment> {
+  const { directory, segmentBytes, space } = options;
+  const usualBytes = Math.max(segmentBytes, minBytes);
+  if (space === undefined) return createSegment(disk, directory, sequence, usualBytes);
+  return space.hasSpare(usualBytes).then((hasSpare) => {
+    const sizeBytes = hasSpare ? usualBytes : Math.max(minBytes, Math.min(segmentBytes, smallSegmentBytes));
+    return space.lend(sizeBytes, () => createSegment(disk, directory, sequence, sizeBytes));
+  });
+}
+
+async function createSegment(disk: Disk, directory: string, sequence: number, sizeBytes: number): Promise<Segment> {
   const path = segmentPath(directory, sequence);
   // What a failed attempt left behind.
   await disk.remove(path);

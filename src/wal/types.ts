@@ -22,6 +22,16 @@ export type WalOptions = {
   /** Size of one preallocated segment. */
   readonly segmentBytes: number;
   readonly clock: Clock;
+  /** Absent: new segments have their full size, and take what is free. */
+  readonly space?: SegmentSpace;
+};
+
+/** Where the disk space of new segments comes from. */
+export type SegmentSpace = {
+  /** Whether a segment of this size leaves enough free space for the engine. */
+  hasSpare(bytes: number): Promise<boolean>;
+  /** Runs `create` with this many bytes free, or rejects with ENOSPC. */
+  lend<T>(bytes: number, create: () => Promise<T>): Promise<T>;
 };
 
 export type WalStatistics = {

@@ -127,7 +127,10 @@ export class ValueDisk implements Disk {
         return into === undefined ? Buffer.from(bytes) : into.subarray(0, bytes.copy(into));
       },
       sizeBytes: async () => inode.bytes.length,
-      truncate: () => Promise.reject(new Error('value files are never cut')),
+      truncate: async (sizeBytes) => {
+        await this.soon();
+        inode.bytes = inode.bytes.subarray(0, sizeBytes);
+      },
       close: async () => {
         if (isOpen) this.openHandles--;
         isOpen = false;

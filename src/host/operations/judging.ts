@@ -188,18 +188,21 @@ export class Judge {
     );
   }
 
+  /** Whether a node with a full disk takes this write: it frees space, and the log can hold it. */
+  isTakenWhileFull({ kind, maxOldValueBytes }: Operation): boolean {
+    const isRemoval = kind === OperationKind.Delete || kind === OperationKind.Purge;
+    // One that tells the old value keeps it on disk, with its request.
+    return isRemoval && maxOldValueBytes === 0 && this.parts.wal.fullSinceMs === undefined;
+  }
+
   /** Why the leader does not take it. */
   obstacleTo(operation: Operation, group: Group): OperationResult | undefined {
     const { options, wal, answers } = this.parts;
-    const { requestId, kind } = operation;
+    const { requestId } = operation;
     if (group.isStuck) return answers.stuck(requestId, group);
     if (group.whileFull === 'taken' || !isWrite(operation)) return undefined;
-    const isLogFull = wal.fullSinceMs !== undefined;
-    // One that tells the old value keeps it on disk, with its request.
-    const isRemoval = kind === OperationKind.Delete || kind === OperationKind.Purge;
-    const makesRoom = isRemoval && operation.maxOldValueBytes === 0;
-    if (makesRoom && !isLogFull) return undefined;
+    if (this.isTakenWhileFull(operation)) return undefined;
     if (group.whileFull === 'elsewhere') return answers.notLeader(requestId, undefined, false);
-    return errorResult(requestId, 'DISK_FULL', fullDiskWords(options.nodeId, isLogFull));
+    return errorResult(requestId, 'DISK_FULL', fullDiskWords(options.nodeId, wal.fullSinceMs !== undefined));
   }
 }

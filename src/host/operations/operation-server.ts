@@ -118,14 +118,15 @@ export class OperationServer {
   /** Every node takes every one of them. */
   private acceptLeaderless(pending: PendingOperation, bucket: LeaderlessBucket, isLate: boolean): void {
     const { operation, replyTo } = pending;
-    const { groups, maps, answers, leaderless, room } = this.parts;
+    const { groups, maps, answers, judge, leaderless, room } = this.parts;
     if (isLate && !isRead(operation)) {
       answers.refuse(replyTo, tooLate(operation.requestId));
       return;
     }
     // Nobody asks a node that has left the cluster for what it alone has.
     const isGone = !isRead(operation) && !maps.hasNode(this.parts.options.nodeId);
-    const isElsewhere = groups.isParting || !maps.isFounded || isGone || (room?.isFull === true && !isRead(operation));
+    const lacksSpace = room?.isFull === true && !isRead(operation) && !judge.isTakenWhileFull(operation);
+    const isElsewhere = groups.isParting || !maps.isFounded || isGone || lacksSpace;
     const here = leaderless();
     if (here === undefined || isElsewhere) {
       answers.refuse(replyTo, answers.notLeader(operation.requestId, undefined, false));

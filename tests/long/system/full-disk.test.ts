@@ -4,8 +4,7 @@
  * both engines. Mounting it needs root.
  */
 import { randomBytes } from 'node:crypto';
-import { closeSync, mkdtempSync, openSync, rmSync } from 'node:fs';
-import { tmpdir } from 'node:os';
+import { closeSync, openSync, rmSync } from 'node:fs';
 import { join } from 'node:path';
 import { setTimeout as sleep } from 'node:timers/promises';
 import t from 'tap';
@@ -14,21 +13,13 @@ import type { RingraftClient } from '../../../src/client/index.js';
 import { SmallDisk } from '../../../src/faults/index.js';
 import { allNew, TestCluster } from '../../support/cluster.js';
 import { hangGuardMs } from '../../support/hang-guard.js';
+import { withoutSmallDisk as skip } from '../../support/small-disk.js';
 import { until } from '../../support/until.js';
 
 t.setTimeout(hangGuardMs);
 
 const mebibyte = 1024 * 1024;
 const bucket = 'default';
-const skip = canMount() ? false : 'a small file system cannot be mounted here: that needs Linux and root';
-
-function canMount(): boolean {
-  const path = mkdtempSync(join(tmpdir(), 'ringraft-disk-'));
-  const disk = SmallDisk.mount(path, mebibyte);
-  disk?.unmount();
-  rmSync(path, { recursive: true });
-  return disk !== undefined;
-}
 
 type Teardown = { teardown(end: () => Promise<void>): unknown; passing(): boolean; comment(text: string): unknown };
 type Started = { readonly cluster: TestCluster; readonly client: RingraftClient; readonly disk: SmallDisk };
@@ -150,6 +141,7 @@ for (const engine of ['rocksdb', 'classic-level']) {
     t.match(await codeOf(client.put(bucket, 'more', 'value')), 'DISK_FULL');
     await cluster.signal('n1', 'SIGKILL');
 
+    rmSync(join(disk.path, 'delete-reserve'));
     disk.keepFull();
     const saysSo = async (): Promise<boolean> => cluster.logOf('n1').includes('waiting for room on the disk');
     for (let start = 0; start < 4; start++) {

@@ -1,39 +1,96 @@
+/** Goal: a node keeps space for deletes that neither users nor other programs can take. Method: a disk that is only a few numbers. */
 import test from '#ava';
-import type { Clock, Logger } from '../../../src/base/index.js';
-import { DiskRoom } from '../../../src/host/disks/disk-room.js';
+import { type Clock, silentLogger, systemClock } from '../../../src/base/index.js';
+import { memoryEngine, WaitingEngine } from '../../../src/engine/index.js';
+import { DeleteReserve, DiskRoom } from '../../../src/host/index.js';
+import { getValues, writeChanges } from '../../support/engine-calls.js';
 
 const mebibyte = 1024 * 1024;
-const ignore = (): void => undefined;
+const sizeBytes = 500 * mebibyte;
+const withoutTimers = { after: () => ({ cancel: () => undefined }) } as unknown as Clock;
 
-for (const sizeMebibytes of [64, 500, 100_000]) {
-  test(`the engine can apply deletes after another program fills a disk of ${sizeMebibytes} MiB`, async (t) => {
-    const sizeBytes = sizeMebibytes * mebibyte;
-    let freeBytes = sizeBytes;
-    const ballast = {
+async function started(reserveBytes?: number) {
+  const disk = { freeBytes: sizeBytes };
+  const fileOnDisk = () => {
+    const file = {
       heldBytes: 0,
-      async take(bytes: number): Promise<void> {
-        freeBytes -= bytes;
-        ballast.heldBytes = bytes;
+      async resize(bytes: number): Promise<void> {
+        const grownBytes = Math.min(bytes - file.heldBytes, disk.freeBytes);
+        disk.freeBytes -= grownBytes;
+        file.heldBytes += grownBytes;
       },
-      async giveBack(): Promise<void> {
-        freeBytes += ballast.heldBytes;
-        ballast.heldBytes = 0;
-      },
+      take: (bytes: number) => file.resize(bytes),
+      giveBack: () => file.resize(0),
     };
-    const room = new DiskRoom({
-      clock: { after: () => ({ cancel: ignore }) } as unknown as Clock,
-      logger: { warn: ignore, error: ignore } as unknown as Logger,
-      space: async () => ({ freeBytes, sizeBytes }),
-      ballast,
-      reserveBytes: undefined,
-    });
-    await room.start();
-    for (const leftMebibytes of [0, 4, 20]) {
-      freeBytes = sizeBytes;
+    return file;
+  };
+  const room = new DiskRoom({
+    clock: withoutTimers,
+    logger: silentLogger,
+    space: async () => ({ ...disk, sizeBytes }),
+    ballast: fileOnDisk(),
+    deleteReserve: new DeleteReserve(fileOnDisk(), async () => disk.freeBytes),
+    reserveBytes,
+  });
+  room.valueFiles = () => ({ bytes: 100 * mebibyte, largestBytes: 4 * mebibyte });
+  await room.start();
+  /** Another program takes every byte, also those of the released ballast. */
+  const fill = async (): Promise<void> => {
+    for (let round = 0; round < 2; round++) {
+      disk.freeBytes = 0;
       await room.look();
-      freeBytes = leftMebibytes * mebibyte;
-      await room.look();
-      t.true(room.hasEngineRoom, `${leftMebibytes} MiB left`);
     }
+  };
+  return { disk, room, fill };
+}
+
+for (const reserveBytes of [undefined, mebibyte, 0]) {
+  test(`with reserveBytes ${reserveBytes} the engine writes after another program took every byte`, async (t) => {
+    const { room, fill } = await started(reserveBytes);
+    await fill();
+    t.is(room.deleteReserveBytes, 36 * mebibyte);
+    const engine = new WaitingEngine(memoryEngine(setImmediate), systemClock, () => room.hasEngineRoom, room);
+    await engine.open();
+    await writeChanges(engine, [['key', 'value']]);
+    t.deepEqual(await getValues(engine, ['key']), ['value']);
+    await fill();
+    t.true(room.isFull);
+    t.true(room.deleteReserveBytes > 36 * mebibyte - 100, 'the other program gets nothing that the write did not use');
   });
 }
+
+test('freed space refills the delete reserve before another program can take it', async (t) => {
+  const { disk, room, fill } = await started();
+  await fill();
+  await room.lend(2 * mebibyte, async () => {
+    t.true(disk.freeBytes >= 2 * mebibyte);
+    disk.freeBytes -= 2 * mebibyte;
+  });
+  t.deepEqual([disk.freeBytes, room.deleteReserveBytes], [0, 34 * mebibyte]);
+  const remove = async (): Promise<void> => {
+    disk.freeBytes += 5 * mebibyte;
+  };
+  await room.lend(0, remove, 5 * mebibyte);
+  t.deepEqual([disk.freeBytes, room.deleteReserveBytes], [3 * mebibyte, 36 * mebibyte]);
+});
+
+test('a write larger than the delete reserve does not run, and releases nothing', async (t) => {
+  const { room, fill } = await started();
+  await fill();
+  t.false(room.hasRoomFor(35 * mebibyte));
+  await t.throwsAsync(
+    room.lend(40 * mebibyte, async () => t.fail('it ran')),
+    { code: 'ENOSPC' },
+  );
+  t.is(room.deleteReserveBytes, 36 * mebibyte);
+});
+
+test('writes that the engine has yet to store count as used space', async (t) => {
+  const { disk, room } = await started();
+  disk.freeBytes = 40 * mebibyte;
+  await room.look();
+  t.false(room.isFull);
+  room.backlogBytes = () => 40 * mebibyte;
+  await room.look();
+  t.true(room.isFull);
+});

@@ -137,6 +137,57 @@ test('on a disk that is nearly full a fifth of garbage goes, and a file without 
     });
   }));
 
+test('on a full disk a twentieth of garbage goes, and every write of the reclaimer has its space lent', (t) =>
+  inDirectory('values', async (directory) => {
+    let [lentBytes, freedBytes] = [0, 0];
+    const lend = <T>(bytes: number, write: () => Promise<T>, freed = 0): Promise<T> => {
+      lentBytes += bytes;
+      freedBytes += freed;
+      return write();
+    };
+    const full = { limits: small, isShortOfRoom: () => true, isFull: () => true, lender: { lend } };
+    await opened(valueEngine(directory, full), async (engine) => {
+      const all = keys(1000).map((key): Change => [key, noise(2000)]);
+      for (let at = 0; at < all.length; at += 50) await writeChanges(engine, all.slice(at, at + 50));
+      const before = bytesIn(directory);
+      await writeChanges(
+        engine,
+        all.slice(0, 50).map(([key]): Change => [key, undefined]),
+      );
+      engine.apart.startReclaiming();
+      await until(() => freedBytes > 0 && bytesIn(directory) < before - 90_000);
+      t.true(lentBytes >= bytesIn(directory) - before + freedBytes, `${lentBytes} lent, ${freedBytes} freed`);
+      t.deepEqual(await drain(engine.iterate(ofKeys)), all.slice(50));
+    });
+  }));
+
+test('a writer that never pauses does not outrun the reclaimer', (t) =>
+  inDirectory('values', (directory) =>
+    opened(
+      valueEngine(directory, { limits: { ...small, minFileBytes: 50_000, sliceBytes: 10_000 } }),
+      async (engine) => {
+        engine.apart.startReclaiming();
+        const [all, value] = [keys(1000), noise(2000)];
+        for (let at = 0; at < all.length; at += 25)
+          await writeChanges(
+            engine,
+            all.slice(at, at + 25).map((key): Change => [key, value]),
+          );
+        let peakBytes = 0;
+        for (let round = 0; round < 60; round++) {
+          const changes = Array.from(
+            { length: 50 },
+            (): Change => [all[randomBytes(2).readUInt16BE() % all.length] as string, value],
+          );
+          await writeChanges(engine, changes);
+          peakBytes = Math.max(peakBytes, engine.apart.figures().bytes);
+        }
+        // The bound, and one batch of a twentieth.
+        t.true(peakBytes <= 1.55 * 2_025_000, `${peakBytes}`);
+      },
+    ),
+  ));
+
 test('an open iterator keeps the files that it may read, and no later ones', (t) =>
   inDirectory('values', (directory) =>
     opened(valueEngine(directory, { limits: small }), async (engine) => {

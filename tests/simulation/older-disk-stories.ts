@@ -5,8 +5,22 @@
 import type { ShardId } from '../../src/base/index.js';
 import type { ManagerRequest, MapShard } from '../../src/wire/index.js';
 import { Violation } from './checks.js';
-import type { ClusterScenario } from './cluster-scenario.js';
+import { type ClusterScenario, type ClusterScenarioOptions, clusterScenario } from './cluster-scenario.js';
 import type { SimNode } from './sim-node.js';
+
+/** One test, in a cluster that has some data and replaces no node of its own accord. */
+export const story = (options: ClusterScenarioOptions, body: Parameters<typeof clusterScenario>[1]) =>
+  clusterScenario({ shards: 2, seeds: [1], management: { downAfterMs: 600_000 }, ...options }, async (t, s) => {
+    await s.begin();
+    await s.put('early', 'before the copy');
+    await body(t, s);
+  });
+
+export const threeOf = (s: ClusterScenario) => s.cluster.founders as readonly [SimNode, SimNode, SimNode];
+export const shard1 = 1 as ShardId;
+/** How many keys a story writes after the copy. */
+export const keys = 8;
+export const damagedOf = ({ host }: SimNode) => host?.status.shards.filter(({ role }) => role === 'damaged') ?? [];
 
 export type DiskPart = 'disk' | 'log' | 'engine';
 
@@ -66,7 +80,7 @@ export async function rollbackBesideLaggingReplica(s: ClusterScenario): Promise<
   const [lagging, node] = s.cluster.founders.filter((each) => each !== leader) as [SimNode, SimNode];
   const putBack = copyOf(s, node);
   s.cluster.network.cut(leader.id, lagging.id, Number.POSITIVE_INFINITY);
-  await s.fill(8);
+  await s.fill(keys);
   await s.run(300);
   leader.crash(false);
   putBack();

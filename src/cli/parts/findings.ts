@@ -32,7 +32,7 @@ function heardBySomeText({ node, hearing, deaf }: HeardBySome): string {
 function olderDiskText({ node, rebuilding }: Extract<NodeFinding, { readonly type: 'olderDisk' }>): string {
   const progress =
     rebuilding === 0
-      ? 'no replica is left to rebuild, and its log names the shards'
+      ? 'no replica is left to rebuild. Its log says what became of each shard'
       : `${counted(rebuilding, 'replica')} still to be rebuilt from the other nodes, which takes a majority without it`;
   return `${node} was started from an older copy of its disk: ${progress}`;
 }

@@ -38,6 +38,8 @@ export class Group {
   /** Of snapshots, begun. */
   installations = 0;
   isRemoved = false;
+  /** It goes on from an older copy of the disk, because its shard had too few other replicas then (`rollback-watch.ts`). */
+  isOfOlderDisk = false;
   /** A backup is about to cut the shard in this term: nothing that changes data is proposed meanwhile (`backups/holds.ts`). */
   hold: { readonly cut: string; readonly term: number } | undefined;
   /** Writes of this group handed to the log and not yet durable. */

@@ -193,8 +193,8 @@ export class Replicas {
     for (const group of [...groups]) {
       const shard = maps.shard(group.shardId);
       if (shard === undefined || isPlacedOn(shard, this.options.nodeId) || group.installing) continue;
-      // By invariant 1 it leads nobody; it will notice, and the next step removes it.
-      if (group.raft.isLeader) continue;
+      // By invariant 1 it leads nobody; it will notice, and the next step removes it. A sole voter from an older disk would never notice.
+      if (group.raft.isLeader && !group.isOfOlderDisk) continue;
       logger.info({ shardId: shard.id, replicaId: group.replicaId }, 'its place is elsewhere: removing a replica');
       this.release(group);
       this.removing.add(shard.id);

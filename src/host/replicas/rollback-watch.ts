@@ -77,7 +77,7 @@ export class RollbackWatch implements RollbackPort {
 
   onMarks(from: NodeId, { heardLogMark, earlierLogMark }: LogMarks): void {
     const isOlderStart = earlierLogMark > this.base + this.startBatch;
-    if (!isOlderStart && heardLogMark <= this.logMark) return;
+    if ((!isOlderStart && heardLogMark <= this.logMark) || this.parts.groups.hasEnded) return;
     // A greater mark under this life's own number: the machine may have been resumed with its memory, so no replica is above suspicion.
     const ids = isOlderStart ? this.startIds : this.parts.replicas.ids;
     this.condemn(ids, `${from} has seen writes that its log no longer has`, Math.max(heardLogMark, earlierLogMark));
@@ -85,7 +85,7 @@ export class RollbackWatch implements RollbackPort {
 
   onGreaterLife(from: NodeId, incarnation: number): void {
     const { logger, notebook, groups, options, restart } = this.parts;
-    if (this.isRestarting || restart === undefined) return;
+    if (this.isRestarting || groups.hasEnded || restart === undefined) return;
     this.isRestarting = true;
     const fields = { from, known: incarnation, own: options.incarnation };
     logger.warn(
@@ -165,7 +165,10 @@ export class RollbackWatch implements RollbackPort {
       logger.error({ proof, shards }, `${olderDisk}: its replicas are rebuilt from the other nodes`);
       onRollback();
     }
-    for (const group of kept) this.kept.set(group, group.raft.configuration);
+    for (const group of kept) {
+      group.isOfOlderDisk = true;
+      this.kept.set(group, group.raft.configuration);
+    }
     if (kept.length > 0) {
       const shards = kept.map(({ shardId }) => shardId);
       logger.error(

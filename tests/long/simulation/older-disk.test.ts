@@ -1,0 +1,191 @@
+/**
+ * Goal: a node from an older copy of its disk is dealt with whatever the cluster did since, and whatever went back with the disk.
+ * Method: stories in the simulated world (`older-disk-stories.ts`).
+ */
+import test from '#ava';
+import type { ShardId } from '../../../src/base/index.js';
+import type { ClusterScenario } from '../../simulation/cluster-scenario.js';
+import {
+  copyOf,
+  damagedOf,
+  drawnRollback,
+  halve,
+  keys,
+  rebuild,
+  replicasOf,
+  restart,
+  rollbacksFound,
+  shard1,
+  startAndRebuild,
+  story,
+  threeOf,
+} from '../../simulation/older-disk-stories.js';
+import type { SimNode } from '../../simulation/sim-node.js';
+
+const ignoreLogs = ({ cluster }: ClusterScenario): void =>
+  void Object.assign(cluster.checks, { observe: () => {}, onApply: () => {} });
+
+test(
+  'an engine that is rolled back alone is brought up from the log, which has forgotten nothing',
+  story({}, async (t, s) => {
+    const [, , node] = threeOf(s);
+    const old = replicasOf(node);
+    const putBack = copyOf(s, node, 'engine');
+    await s.fill(keys);
+    putBack();
+    await restart(s, node);
+    t.deepEqual([rollbacksFound(node), replicasOf(node)], [0, old]);
+  }),
+);
+
+test('a replica with writes that the others lost unseen keeps them and takes no part, until the operator rebuilds it', async (t) => {
+  const over = new Error('the writes are lost, as the manual says');
+  const told = story({ shards: 1 }, async (_, s) => {
+    const [n1, ...two] = threeOf(s);
+    const copies = two.map((node) => copyOf(s, node));
+    await s.fill(keys);
+    await s.run(500);
+    n1.crash(false);
+    // The checks of the logs would end the story here.
+    ignoreLogs(s);
+    for (const putBack of copies) putBack();
+    for (const node of two) node.start();
+    await s.put('later', 'of the other history');
+    n1.start();
+    await s.until(() => damagedOf(n1).some(({ shardId }) => shardId === shard1), 5000, 'n1 finds the contradiction');
+    await s.run(3000);
+    t.regex(damagedOf(n1).at(-1)?.damage ?? '', /writes that the other replicas lost.*shard rebuild 1 --node n1/);
+    t.is(await s.get('data-0'), null);
+    rebuild(s, n1, shard1);
+    const isRebuilt = (): boolean => n1.host?.status.shards.at(-1)?.role === 'follower';
+    await s.until(isRebuilt, 10_000, 'the replica is rebuilt');
+    throw over;
+  });
+  await t.throwsAsync(told(t), { is: over });
+});
+
+test(
+  'a node whose clock went back with its disk takes a life number above those that the others know',
+  story({}, async (t, s) => {
+    const [, , node] = threeOf(s);
+    const old = replicasOf(node);
+    const putBack = copyOf(s, node);
+    await s.run(5000);
+    await restart(s, node);
+    await s.fill(keys);
+    const known = node.host?.status.incarnation as number;
+    putBack();
+    node.clockFault.wallOffsetMs = -60_000;
+    await startAndRebuild(s, node, old);
+    t.is(node.host?.status.incarnation, known + 1);
+  }),
+);
+
+test(
+  'replicas that were split, moved away and moved here since the copy end up where the map has them',
+  story({ founders: 4 }, async (t, s) => {
+    const { replicas } = s.cluster.shardOf(shard1);
+    const node = s.node(replicas[2]?.nodeId as string);
+    const spare = s.cluster.founders.find(({ id }) => replicas.every(({ nodeId }) => nodeId !== id)) as SimNode;
+    const copies = [node, spare].map((each) => [each, replicasOf(each), copyOf(s, each)] as const);
+    s.cluster.wasShardMoved = true;
+    await s.fill(keys);
+    await s.ask({ op: 'move', shard: shard1, from: node.id, to: spare.id });
+    await s.rest('the replica has moved');
+    await s.ask(halve(s.cluster.shardOf(2 as ShardId)));
+    await s.rest('the shard is split');
+    for (const [each, old, putBack] of copies) {
+      putBack();
+      await startAndRebuild(s, each, old);
+    }
+    await s.expectFilled(t, keys);
+  }),
+);
+
+test(
+  'after a stop of all nodes, a copy with the predecessors of the present replicas gets new ones',
+  story({}, async (t, s) => {
+    const nodes = threeOf(s);
+    const [, , node] = nodes;
+    const putBack = copyOf(s, node);
+    await s.fill(keys);
+    rebuild(s, node, shard1);
+    await s.rest('the replica is rebuilt');
+    for (const each of nodes) each.crash(false);
+    putBack();
+    await s.run(2000);
+    for (const each of nodes) each.start();
+    await s.rest('the node has caught up');
+    t.is(s.logged('a replica from before it was moved away'), 1);
+    await s.expectFilled(t, keys);
+  }),
+);
+
+test(
+  'the only replica of a shard goes on from the older copy, and the node says so',
+  story({ replication: 1, shards: 3 }, async (t, s) => {
+    const node = s.cluster.founders.find((each) => each !== s.cluster.manager) as SimNode;
+    const old = replicasOf(node);
+    const putBack = copyOf(s, node);
+    const forget = s.cluster.checks.image();
+    await restart(s, node);
+    await s.run(2000);
+    putBack();
+    forget();
+    await restart(s, node);
+    t.deepEqual([rollbacksFound(node), replicasOf(node)], [1, old]);
+    t.is(s.logged('they go on from the older copy'), 1);
+  }),
+);
+
+for (const change of ['moved', 'got two more replicas'] as const) {
+  test(
+    `the only replica of a shard that has ${change} since the copy is given up`,
+    story({ replication: 1, shards: 3 }, async (t, s) => {
+      const node = s.cluster.founders.find((each) => each !== s.cluster.manager) as SimNode;
+      const shardId = s.map.shards.find(({ replicas }) => replicas[0]?.nodeId === node.id)?.id as ShardId;
+      const old = replicasOf(node);
+      const putBack = copyOf(s, node);
+      await s.fill(keys);
+      if (change === 'moved') await s.ask({ op: 'move', shard: shardId, from: node.id, to: s.cluster.manager.id });
+      else await s.ask({ op: 'settings', set: { replication: 3 } });
+      s.cluster.wasShardMoved = true;
+      await s.rest('the change is done');
+      putBack();
+      // Until it hears of the change it leads alone, which the checks of the logs would not allow.
+      ignoreLogs(s);
+      await startAndRebuild(s, node, old);
+      await s.expectFilled(t, keys);
+    }),
+  );
+}
+
+test(
+  'leaderless copies get back what they lost, and bring no deleted key back',
+  story({}, async (t, s) => {
+    const [, , node] = threeOf(s);
+    const { raw } = s.client;
+    await s.ask({ op: 'createBucket', name: 'merging', mode: 'leaderless', merge: 'newest' });
+    await s.rest('the bucket is there');
+    await s.wait(raw.put('merging', 'deleted', 'old'));
+    await s.run(2000);
+    const old = replicasOf(node);
+    const putBack = copyOf(s, node);
+    await s.wait(raw.delete('merging', 'deleted'));
+    await s.wait(raw.put('merging', 'written', 'new'));
+    await s.run(3000);
+    putBack();
+    await startAndRebuild(s, node, old);
+    await s.until(() => node.host?.status.counters.leaderlessIncomplete === 0, 10_000, 'the copies are whole');
+    await s.run(2000);
+    for (const other of threeOf(s)) if (other !== node) other.crash(false);
+    const read = (key: string) => s.wait(raw.get('merging', key, { consistency: 'one' }));
+    t.is(String((await read('written'))?.value), 'new');
+    t.is(await read('deleted'), undefined);
+  }),
+);
+
+test(
+  'a disk is rolled back at a drawn moment among splits, moves and restarts, while clients work',
+  story({ founders: 4, seeds: [1, 2, 3, 4, 5, 6, 7, 8] }, (_, s) => drawnRollback(s)),
+);

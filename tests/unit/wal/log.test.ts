@@ -38,6 +38,25 @@ test('what was committed is there again: group, hard state, entries', async (t) 
   t.deepEqual(group?.entries, [entry(1, 1), entry(2, 3)]);
 });
 
+test('while free space is low the log goes on in small segments, and each has its space lent', async (t) => {
+  const disk = new SimpleDisk();
+  const lent: number[] = [];
+  const lend = <T>(bytes: number, create: () => Promise<T>): Promise<T> => {
+    lent.push(bytes);
+    return create();
+  };
+  const space = { hasSpare: async () => false, lend };
+  const wal = await openWal(disk, { directory: 'log', segmentBytes: 16_777_216, clock: systemClock, space });
+  wal.appendGroup(shard, replicaId(1), snapshotAt(0, 0));
+  const written = ['a', 'b', 'c'].map((letter) => letter.repeat(200_000));
+  for (const [at, text] of written.entries()) {
+    wal.appendEntries(shard, [entry(at + 1, 1, text)]);
+    await committed(wal);
+  }
+  t.deepEqual(lent, [524_288, 524_288]);
+  t.deepEqual(texts(await open(disk.afterCrash())), written);
+});
+
 test('an entry without data reads back (the checksum of nothing must not restart the checksum)', async (t) => {
   const disk = new SimpleDisk();
   const wal = await open(disk);

@@ -191,7 +191,9 @@ const shape = z.strictObject({
     .strictObject({
       reserveBytes: count
         .optional()
-        .describe('With less free on the disk writes are refused; left out: by the size of the file system, 0: never'),
+        .describe(
+          'With less free on the disk writes are refused; left out: by the size of the file system, 0: only the space kept for deletes',
+        ),
     })
     .prefault({}),
   management,

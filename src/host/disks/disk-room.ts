@@ -28,7 +28,7 @@ export type DiskRoomParts = {
   readonly ballast: Ballast;
   /** Absent: the engine waits while free space is low. */
   readonly deleteReserve?: DeleteReserve;
-  /** undefined: by the size of the file system. 0: none is kept. */
+  /** undefined: by the size of the file system. 0: only the delete reserve is kept. */
   readonly reserveBytes: number | undefined;
 };
 

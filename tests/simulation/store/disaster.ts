@@ -9,8 +9,9 @@
 import { type NodeId, pause, RingraftError } from '../../../src/base/index.js';
 import type { Host } from '../../../src/host/index.js';
 import { order } from '../../../src/management/index.js';
+import { homesOf } from '../../../src/meta/planning.js';
 import { Recovery } from '../../../src/recovery/index.js';
-import { type ClusterMap, generationOf } from '../../../src/wire/index.js';
+import { type ClusterMap, generationOf, middleOf } from '../../../src/wire/index.js';
 import { Violation } from '../checks.js';
 import { enterGeneration } from '../recovery-truth.js';
 import type { SimNode } from '../sim-node.js';
@@ -44,11 +45,14 @@ export class Disaster {
       .map((node) => ({ node, place: world.fraction() }))
       .sort((a, b) => a.place - b.place);
     const count = Math.min(members.length - 1, world.between(2, 3));
+    this.beginChanges();
+    await this.sleep(world.between(0, 60));
     // Some lag first, so that the survivors differ and lack what was acknowledged.
     for (const { node } of members.slice(count)) {
       if (world.chance(0.5)) continue;
       for (const { node: other } of members.slice(0, count))
         site.network.cut(other.id, node.id, Number.POSITIVE_INFINITY);
+      this.beginChanges();
       await this.sleep(world.between(20, 600));
     }
     for (const { node } of members.slice(0, count)) cluster.kill(node, true);
@@ -75,6 +79,19 @@ export class Disaster {
     site.locksHeldSinceMs = Number.POSITIVE_INFINITY;
     await this.repeat(() => site.asAdministrator((client) => order(client, { op: 'releaseLocks' }, orderTimeoutMs)));
     return true;
+  }
+
+  /** So that the loss meets splits and moves that are under way. */
+  private beginChanges(): void {
+    const { run, site } = this;
+    const { cluster, world } = site;
+    const shard = world.pick(cluster.map.shards);
+    const to = cluster.members.find(({ id }) => !homesOf(shard).includes(id))?.id;
+    if (run.has('split') && world.chance(0.5)) site.order({ op: 'split', shard: shard.id, at: middleOf(shard) });
+    else if (run.has('move') && to !== undefined) {
+      cluster.wasShardMoved = true;
+      site.order({ op: 'move', shard: shard.id, from: world.pick(homesOf(shard)), to });
+    }
   }
 
   private revive(node: SimNode): void {

@@ -195,7 +195,7 @@ export class Site {
     }
   }
 
-  private order(request: ManagerRequest): void {
+  order(request: ManagerRequest): void {
     this.asAdministrator((client) => client.manage(request, orderTimeoutMs)).catch(() => {});
   }
 

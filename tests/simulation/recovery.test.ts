@@ -1,0 +1,313 @@
+/** Forced recovery in chosen situations. The simulation of the whole store draws the rest (`store/disaster.ts`). */
+import type { ExecutionContext } from 'ava';
+import test from '#ava';
+import { isRingraftError, type NodeId, nodeId } from '../../src/base/index.js';
+import type { Host } from '../../src/host/index.js';
+import { maxFrozenMs } from '../../src/meta/recovery-agent.js';
+import { Recovery, type RecoveryPlan } from '../../src/recovery/index.js';
+import { ringHash } from '../../src/ring/index.js';
+import { generationOf, type MapShard, middleOf } from '../../src/wire/index.js';
+import { type ClusterScenario, clusterScenario } from './cluster-scenario.js';
+import { Life } from './life.js';
+import { enterGeneration } from './recovery-truth.js';
+
+const seeds = [1];
+const ids = (...names: string[]): NodeId[] => names.map(nodeId);
+
+function recoveryOf(
+  s: ClusterScenario,
+  lost: readonly NodeId[],
+  mayEmpty = false,
+  signal = new AbortController().signal,
+): Recovery {
+  const { clock } = new Life('operator', s.world, { rate: 1, wallOffsetMs: 0 });
+  return new Recovery({ client: s.client.raw, clock, signal, timeoutMs: 3000, random: s.world.fork(), lost, mayEmpty });
+}
+
+function lose(s: ClusterScenario, lost: readonly NodeId[]): void {
+  for (const id of lost) s.cluster.kill(s.node(id), true);
+  s.mend();
+}
+
+async function recover(
+  s: ClusterScenario,
+  lost: readonly NodeId[],
+  mayEmpty = false,
+  onFinal = (): void => {},
+): Promise<RecoveryPlan> {
+  const recovery = recoveryOf(s, lost, mayEmpty);
+  const plan = await s.wait(
+    recovery.carryOut(await s.wait(recovery.plan()), () => {
+      const hosts = new Map(s.cluster.nodes.flatMap(({ id, host }): [NodeId, Host][] => (host ? [[id, host]] : [])));
+      s.cluster.onMapSaved = (map) => {
+        if (generationOf(map) > generationOf(s.map)) enterGeneration(s.cluster, hosts, map);
+      };
+      onFinal();
+    }),
+  );
+  await s.wait(recovery.untilServing(generationOf(s.map), 20_000));
+  return plan;
+}
+
+function returnEmpty(s: ClusterScenario, lost: readonly NodeId[]): Promise<number> {
+  for (const id of lost) {
+    s.node(id).wipe();
+    s.cluster.revive(s.node(id));
+  }
+  s.cluster.wasShardMoved = true;
+  return s.rest('every shard has its replicas again');
+}
+
+/** Not through the scenario's client, whose history must be linearizable. */
+async function fill(s: ClusterScenario, prefix: string): Promise<ReadonlyMap<string, number>> {
+  const keys = Array.from({ length: 24 }, (_, at) => `${prefix}-${at}`);
+  const done = await s.wait(Promise.all(keys.map((key) => s.client.raw.put('default', key, key))));
+  return new Map(keys.map((key, at) => [key, done[at]?.revision as number]));
+}
+
+async function expectAll(t: ExecutionContext, s: ClusterScenario, keys: Iterable<string>): Promise<void> {
+  for (const key of keys) t.is((await s.wait(s.client.raw.get('default', key)))?.value.toString(), key);
+}
+
+const has = ({ arcStart, arcEnd }: MapShard, key: string): boolean =>
+  ringHash(Buffer.from(key)) >= arcStart && ringHash(Buffer.from(key)) < arcEnd;
+
+test(
+  'the last of three nodes serves what it had, under revisions above those that are lost',
+  clusterScenario({ shards: 2, seeds }, async (t, s) => {
+    await s.begin();
+    const kept = await fill(s, 'kept');
+    await s.rest('all replicas have the keys');
+    s.isolate(['n1']);
+    await s.wait(s.client.raw.manage({ op: 'createBucket', name: 'forgotten' }, 20_000));
+    const forgotten = await fill(s, 'forgotten');
+    const lostId = s.map.buckets.find(({ name }) => name === 'forgotten')?.id as number;
+    const lost = ids('n2', 'n3');
+    lose(s, lost);
+    const { shards } = await recover(s, lost);
+    t.deepEqual(
+      shards.map(({ outcome }) => outcome),
+      ['forced', 'forced', 'forced'],
+    );
+    await expectAll(t, s, kept.keys());
+    t.falsy(await s.wait(s.client.raw.get('default', 'forgotten-0')));
+    for (const [key, revision] of await fill(s, 'forgotten')) t.true(revision > (forgotten.get(key) as number));
+    await s.ask({ op: 'createBucket', name: 'later' });
+    t.true((s.map.buckets.find(({ name }) => name === 'later')?.id as number) > lostId);
+    t.false((await s.wait(recoveryOf(s, lost).plan())).isNeeded);
+
+    for (const id of lost) s.cluster.revive(s.node(id));
+    await s.until(() => lost.every((id) => s.node(id).isRetired), 5000, 'the lost nodes stop');
+    t.is(s.lines.filter((line) => /n[23] +refused to start.*recovered without/.test(line)).length, 2);
+    await returnEmpty(s, lost);
+    await expectAll(t, s, kept.keys());
+  }),
+);
+
+test(
+  'of five nodes three are lost: shards keep their majority, are forced, or wait for --empty',
+  clusterScenario({ founders: 5, shards: 10, seeds }, async (t, s) => {
+    await s.begin();
+    const keys = [...(await fill(s, 'key')).keys()];
+    await s.rest('all replicas have the keys');
+    const doomed = s.map.shards.find((shard) => keys.some((key) => has(shard, key))) as MapShard;
+    const lost = doomed.replicas.map((replica) => replica.nodeId);
+    lose(s, lost);
+    const { shards } = await recover(s, lost);
+    t.deepEqual([...new Set(shards.slice(1).map(({ outcome }) => outcome))].sort(), ['forced', 'lost', 'majority']);
+    const isGone = (key: string): boolean => shards.some(({ shard, outcome }) => outcome === 'lost' && has(shard, key));
+    await expectAll(
+      t,
+      s,
+      keys.filter((key) => !isGone(key)),
+    );
+    const gone = keys.find(isGone) as string;
+    await t.throwsAsync(s.wait(s.client.raw.get('default', gone, { timeoutMs: 500 })));
+    await recover(s, [], true);
+    t.falsy(await s.wait(s.client.raw.get('default', gone)));
+    await returnEmpty(s, lost);
+    await expectAll(
+      t,
+      s,
+      keys.filter((key) => !isGone(key)),
+    );
+    await expectAll(t, s, (await fill(s, 'key')).keys());
+  }),
+);
+
+test(
+  'a survivor that has the map of three splits and none of their entries splits again',
+  clusterScenario({ shards: 1, seeds }, async (t, s) => {
+    await s.begin();
+    const kept = await fill(s, 'kept');
+    await s.rest('all replicas have the keys');
+    const survivor = s.node('n3');
+    s.isolate([survivor.id]);
+    for (const id of [1, 1, 2]) {
+      await s.ask({ op: 'split', shard: id, at: middleOf(s.cluster.shardOf(id as MapShard['id'])) });
+      await s.until(() => s.map.shards.every(({ isSplitting }) => !isSplitting), 20_000, 'the split is done');
+    }
+    survivor.host?.adoptMap(s.map);
+    const lost = ids('n1', 'n2');
+    lose(s, lost);
+    await recover(s, lost);
+    t.is(s.map.shards.length, 4);
+    await expectAll(t, s, kept.keys());
+    await returnEmpty(s, lost);
+    await expectAll(t, s, kept.keys());
+  }),
+);
+
+test(
+  'a split in the log of a survivor that no surviving map has is taken back, and the writes behind it stay',
+  clusterScenario({ founders: 5, shards: 5, seeds }, async (t, s) => {
+    await s.begin();
+    const ofSystem = s.map.system.replicas.map((replica) => replica.nodeId);
+    const isApart = ({ nodeId }: MapShard['replicas'][number]): boolean => !ofSystem.includes(nodeId);
+    const shard = s.map.shards.find(({ replicas }) => replicas.slice(1).some(isApart)) as MapShard;
+    const survivor = s.node(shard.replicas.slice(1).find(isApart)?.nodeId as NodeId);
+    const before = await fill(s, 'before');
+    await s.rest('all replicas have the keys');
+    Object.assign(survivor.host as Host, { adoptMap: () => false, confirmMap: () => false });
+    await s.ask({ op: 'split', shard: shard.id, at: shard.arcEnd - 2 ** 16 });
+    await s.until(() => s.map.shards.every(({ isSplitting }) => !isSplitting), 20_000, 'the split is done');
+    const behind = await fill(s, 'behind');
+    await s.run(200);
+    const lost = s.cluster.nodes.filter((node) => node !== survivor).map(({ id }) => id);
+    lose(s, lost);
+    await recover(s, lost, true);
+    t.is(s.map.shards.length, 5);
+    await expectAll(
+      t,
+      s,
+      [...before.keys(), ...behind.keys()].filter((key) => has(shard, key)),
+    );
+    await returnEmpty(s, lost);
+  }),
+);
+
+test(
+  'a half that survives on one node is kept when the whole, which lagged on another, splits again',
+  clusterScenario({ spares: 1, shards: 1, management: { rebalance: false }, seeds }, async (t, s) => {
+    await s.begin();
+    s.node('n4').start();
+    await s.rest('n4 has joined', 20_000, () => s.map.nodes.length === 4);
+    const before = await fill(s, 'before');
+    await s.rest('all replicas have the keys');
+    s.node('n3').crash(false);
+    s.cluster.wasShardMoved = true;
+    await s.ask({ op: 'settings', set: { downAfterMs: 600_000 } });
+    await s.ask({ op: 'split', shard: 1, at: 2 ** 31 });
+    await s.until(() => s.map.shards.every(({ isSplitting }) => !isSplitting), 20_000, 'the split is done');
+    await s.ask({ op: 'move', shard: 2, from: 'n3', to: 'n4' });
+    await s.until(() => s.movingShards().length === 0, 20_000, 'the half has moved');
+    const half = s.map.shards[1] as MapShard;
+    const later = [...(await fill(s, 'later')).keys()].filter((key) => has(half, key));
+    await s.run(200);
+    const lost = ids('n1', 'n2');
+    lose(s, lost);
+    s.node('n3').start();
+    await recover(s, lost);
+    await expectAll(t, s, [...before.keys(), ...later]);
+    await returnEmpty(s, lost);
+    await expectAll(t, s, [...before.keys(), ...later]);
+  }),
+);
+
+test(
+  'of two survivors the one with the newer log is chosen',
+  clusterScenario({ founders: 5, replication: 5, shards: 1, seeds }, async (t, s) => {
+    await s.begin();
+    s.isolate(['n4']);
+    const keys = await fill(s, 'key');
+    await s.run(200);
+    const lost = ids('n1', 'n2', 'n3');
+    lose(s, lost);
+    const { shards } = await recover(s, lost);
+    t.like(shards[1], { outcome: 'forced', voters: ['n5'] });
+    await expectAll(t, s, keys.keys());
+    await returnEmpty(s, lost);
+  }),
+);
+
+test(
+  'no lock is granted or renewed after a recovery until the operator says so',
+  clusterScenario({ shards: 1, seeds }, async (t, s) => {
+    await s.begin();
+    const { raw } = s.client;
+    const [old, fresh] = ['{job}/lock/0123456789abcdef', '{job}/lock/fedcba9876543210'];
+    for (const name of [old, '{session}/lease']) await s.wait(raw.grant('default', name, 600_000));
+    await s.rest('all replicas have the leases');
+    const lost = ids('n2', 'n3');
+    lose(s, lost);
+    await recover(s, lost);
+    const isHeld = { message: /no lock is granted or renewed/ };
+    await t.throwsAsync(s.wait(raw.grant('default', fresh, 1000)), isHeld);
+    await t.throwsAsync(s.wait(raw.renew('default', old)), isHeld);
+    await t.throwsAsync(s.wait(raw.put('default', old, '{}', { lease: old })), isHeld);
+    await t.throwsAsync(
+      s.wait(raw.put('default', '{session}/owner', 'me', { lease: '{session}/lease', ifAbsent: true })),
+      isHeld,
+    );
+    await s.wait(raw.renew('default', '{session}/lease'));
+    await s.wait(raw.put('default', '{session}/address', 'here', { lease: '{session}/lease' }));
+    await s.ask({ op: 'releaseLocks' });
+    await s.wait(raw.grant('default', fresh, 1000));
+    await returnEmpty(s, lost);
+  }),
+);
+
+for (const afterMs of [0, 2, 4, 8, 32]) {
+  test(
+    `a recovery ${afterMs} ms into a split keeps every key`,
+    clusterScenario({ shards: 1, seeds }, async (t, s) => {
+      await s.begin();
+      const kept = await fill(s, 'kept');
+      await s.rest('all replicas have the keys');
+      s.order({ op: 'split', shard: 1, at: 2 ** 31 });
+      await s.run(afterMs);
+      const lost = ids('n1', 'n2', 'n3').filter((id) => id !== s.cluster.manager.id);
+      lose(s, lost);
+      await recover(s, lost);
+      await expectAll(t, s, kept.keys());
+      await returnEmpty(s, lost);
+    }),
+  );
+}
+
+test(
+  'a survivor that crashes before the commit gets the generation from the other one',
+  clusterScenario({ founders: 4, shards: 4, seeds }, async (t, s) => {
+    await s.begin();
+    const kept = await fill(s, 'kept');
+    await s.rest('all replicas have the keys');
+    const lost = ids('n1', 'n2');
+    lose(s, lost);
+    await recover(s, lost, false, () => {
+      s.node('n4').crash(true);
+      s.world.at(200, () => s.node('n4').start());
+    });
+    await expectAll(t, s, kept.keys());
+    await returnEmpty(s, lost);
+  }),
+);
+
+test(
+  'a recovery is refused while a named node answers or another one is silent, and an abandoned one thaws',
+  clusterScenario({ shards: 1, seeds }, async (t, s) => {
+    await s.begin();
+    await s.fill(4);
+    s.node('n3').crash(false);
+    await t.throwsAsync(s.wait(recoveryOf(s, ids('n2', 'n3')).plan()), { message: /^n2 answered/ });
+    s.node('n2').crash(false);
+    await t.throwsAsync(s.wait(recoveryOf(s, ids('n2')).plan()), { message: /^n3 does not answer/ });
+    await t.throwsAsync(s.wait(recoveryOf(s, ids('n2', 'n3', 'n9')).plan()), { message: /has no node n9/ });
+    const control = new AbortController();
+    const recovery = recoveryOf(s, ids('n2', 'n3'), false, control.signal);
+    const abandoned = recovery.carryOut(await s.wait(recovery.plan()), () => control.abort());
+    t.true(isRingraftError(await t.throwsAsync(s.wait(abandoned)), 'CLOSED'));
+    await s.run(maxFrozenMs + 100);
+    t.is(s.logged('restarting as before'), 1);
+    t.is(generationOf(s.map), 0);
+  }),
+);

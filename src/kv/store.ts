@@ -59,7 +59,7 @@ export class Store {
   readonly places = new ShardPlaces(this.shards);
   private readonly changes: ChangeRing;
   readonly damage = new DamagedShards();
-  private readonly buckets: HeldBuckets;
+  readonly buckets: HeldBuckets;
   private readonly values: ValueTable;
   private readonly pipeline: WritePipeline;
   private readonly reader: Reader;

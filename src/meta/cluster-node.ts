@@ -16,7 +16,7 @@ import {
 } from '../wire/index.js';
 import { type Beginning, decideBeginning } from './founding.js';
 import { checkConfiguration } from './founding-map.js';
-import { GenerationCheck, type GenerationParts, mayBeRecovered } from './generations.js';
+import { enterOrRefuse, exclusionOf, GenerationCheck, type GenerationParts, mayBeRecovered } from './generations.js';
 import { joinCluster, type Standing } from './joining.js';
 import { LoadReporter } from './load-reporter.js';
 import { ManagerServer } from './manager-server.js';
@@ -88,7 +88,7 @@ export async function beginningOf(
   checkConfiguration(origin.map, beginning.map);
   const { recovery, nodes } = beginning.map;
   if (recovery?.lost.includes(nodeId) === true && nodes.every(({ id }) => id !== nodeId)) {
-    if (parts.hasData === true) new GenerationCheck(parts).admit(nodeId, origin.map, beginning.map);
+    if (parts.hasData === true) throw exclusionOf(nodeId, beginning.map, recovery.generation);
     // A founding node that was lost comes back empty, with the configuration that it had.
     return join(origin.map.nodes.find(({ id }) => id === nodeId) as Standing);
   }
@@ -104,11 +104,10 @@ async function ofLatestGeneration(
   nodeId: NodeId,
   saved: ClusterMap,
 ): Promise<ClusterMap> {
-  const check = new GenerationCheck(parts);
-  const later = mayBeRecovered(saved) ? await check.findLater(saved) : undefined;
+  if (saved.supersededBy !== undefined) throw exclusionOf(nodeId, saved, saved.supersededBy);
+  const later = mayBeRecovered(saved) ? await new GenerationCheck(parts).findLater(saved) : undefined;
   if (later === undefined) return saved;
-  check.admit(nodeId, saved, later);
-  await parts.notebook.saveMap(encodeSavedMap(later));
+  await enterOrRefuse(nodeId, saved, later, (map) => parts.notebook.saveMap(encodeSavedMap(map)));
   return later;
 }
 

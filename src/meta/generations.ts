@@ -11,8 +11,11 @@ import {
   generationAnnouncementSubject,
   generationOf,
   generationSubject,
+  isLowerRank,
   isSuperseded,
   levelOf,
+  type RecoveryRank,
+  rankOf,
   withWholeBuckets,
 } from '../wire/index.js';
 import { checkMap } from './map-changes.js';
@@ -25,8 +28,36 @@ const minAnnounceEveryMs = 1000;
 /** Every node hears every announcement, so a larger cluster announces more rarely. */
 const announceEveryMsPerNode = 200;
 
-const encodeGeneration = (map: ClusterMap): Buffer => Buffer.from(String(generationOf(map)));
-const decodeGeneration = (payload: Buffer): number => Number(payload.toString('latin1'));
+const encodeGeneration = (map: ClusterMap): Buffer => Buffer.from(rankOf(map).join(' '));
+
+function decodeGeneration(payload: Buffer): RecoveryRank {
+  const [generation = 0, lostNodes = 0, atMs = 0] = payload.toString('latin1').split(' ', 3).map(Number);
+  return [generation, lostNodes, atMs];
+}
+
+/** Why the node does not start. */
+export function exclusionOf(nodeId: NodeId, { cluster }: ClusterMap, generation: number): RingraftError {
+  const message = `cluster ${cluster} was recovered without ${nodeId} (generation ${generation}): move its data directory away, and start it empty`;
+  return new RingraftError('CONFIG', message);
+}
+
+/** Whether the node may enter the later generation with its data. A split since the survey has left it with a shard that the later map lacks. */
+export function mayEnter(nodeId: NodeId, own: ClusterMap, { recovery }: ClusterMap): boolean {
+  if (recovery?.generation !== generationOf(own) + 1) return false;
+  return recovery.survivors.includes(nodeId) && own.shards.length <= recovery.shardCount;
+}
+
+/** Saves the map that the node starts with from now on. Throws CONFIG if the recovery went on without it, and remembers that. */
+export async function enterOrRefuse(
+  nodeId: NodeId,
+  own: ClusterMap,
+  later: ClusterMap,
+  saveMap: (map: ClusterMap) => Promise<void>,
+): Promise<void> {
+  if (mayEnter(nodeId, own, later)) return saveMap(later);
+  await saveMap({ ...own, supersededBy: generationOf(later) });
+  throw exclusionOf(nodeId, own, generationOf(later));
+}
 
 /** undefined: the response has no map that supersedes `own`. */
 function laterMapIn(payload: Buffer, own: ClusterMap): ClusterMap | undefined {
@@ -66,16 +97,6 @@ export class GenerationCheck {
     subscription.unsubscribe();
     return later;
   }
-
-  /** Throws CONFIG unless the node may enter the later generation with its data. */
-  admit(nodeId: NodeId, own: ClusterMap, later: ClusterMap): void {
-    const { generation = 0, survivors = [], fromEpoch = 0 } = later.recovery ?? {};
-    if (generation === generationOf(own) + 1 && survivors.includes(nodeId) && own.epoch <= fromEpoch) return;
-    const message =
-      `cluster ${own.cluster} was recovered without ${nodeId} (generation ${generation}; this node has ${generationOf(own)}): ` +
-      'move its data directory away, and start it empty';
-    throw new RingraftError('CONFIG', message);
-  }
 }
 
 /** A node that was down since before the level rose hears of a recovery from the announcements, a moment after its start. */
@@ -97,17 +118,17 @@ export class GenerationWatch {
   start(): void {
     const { bus, map } = this.parts;
     const { cluster } = map();
-    const generation = generationOf(map());
+    const rank = rankOf(map());
     this.subscriptions.push(
       bus.subscribe('client', generationAnnouncementSubject(cluster), ({ payload }) => {
-        if (decodeGeneration(payload) > generation) void this.ask();
+        if (isLowerRank(rank, decodeGeneration(payload))) void this.ask();
       }),
     );
-    if (generation === 0) return;
+    if (generationOf(map()) === 0) return;
     this.subscriptions.push(
       bus.subscribe('client', generationSubject(cluster), ({ payload, replyTo }) => {
         if (replyTo === undefined) return;
-        const isBehind = decodeGeneration(payload) < generation;
+        const isBehind = isLowerRank(decodeGeneration(payload), rank);
         bus.publish('client', replyTo, isBehind ? Buffer.from(JSON.stringify(map())) : emptyBytes);
       }),
     );

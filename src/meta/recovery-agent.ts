@@ -7,19 +7,29 @@
  *    later one either sees the other's generation or keeps it from being committed here.
  * 3. The recovery has happened once one survivor has saved the map. The others get it from that one (`generations.ts`).
  */
-import { assertNever, type Clock, type Logger, type NodeId, RingraftError, type Timer } from '../base/index.js';
+import {
+  assert,
+  assertNever,
+  type Clock,
+  type Logger,
+  type NodeId,
+  newestFeatureLevel,
+  RingraftError,
+  type Timer,
+} from '../base/index.js';
 import type { Host } from '../host/index.js';
 import type { Store } from '../kv/index.js';
 import type { Bus } from '../transport/index.js';
 import {
   type ClusterMap,
   generationOf,
+  levelOf,
   type RecoveryAnswer,
   type RecoveryRequest,
   type SurveyedReplica,
   withWholeBuckets,
 } from '../wire/index.js';
-import { GenerationCheck, GenerationWatch } from './generations.js';
+import { enterOrRefuse, GenerationWatch, mayEnter } from './generations.js';
 import { checkMap } from './map-changes.js';
 import { mapOfRecords } from './map-records.js';
 import { surveyReplica } from './replica-survey.js';
@@ -148,7 +158,8 @@ export class RecoveryAgent {
     try {
       const whole = withWholeBuckets(map);
       checkMap(whole);
-      new GenerationCheck(this.parts).admit(this.parts.nodeId, this.map, whole);
+      const isOwn = whole.cluster === this.map.cluster && levelOf(whole) <= newestFeatureLevel;
+      assert(isOwn && mayEnter(this.parts.nodeId, this.map, whole), 'the map is of the next generation');
       return whole;
     } catch (cause) {
       throw new RingraftError('BAD_REQUEST', 'the map does not follow from the one of this node', { cause });
@@ -160,10 +171,9 @@ export class RecoveryAgent {
     const enter = async (): Promise<void> => {
       host.freeze();
       this.thaw?.cancel();
-      new GenerationCheck(this.parts).admit(nodeId, this.map, map);
       // A save of the old map that is under way must not come last.
       await host.saveMap();
-      await saveMap(map);
+      await enterOrRefuse(nodeId, this.map, map, saveMap);
       logger.warn({ generation: generationOf(map) }, 'the cluster was recovered by force: restarting');
       // After the response has left.
       this.thaw = this.parts.clock.after(1, () => this.restart());

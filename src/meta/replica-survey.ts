@@ -1,9 +1,10 @@
 /** What a forced recovery has to know of one replica. Entries that are not applied count too, since the chosen replica commits its whole log. */
-import { type BucketId, IdRanges } from '../base/index.js';
+import { type BucketId, highest, IdRanges } from '../base/index.js';
 import type { Group } from '../host/index.js';
 import { prepareEntry, type Store, splitOrderOf } from '../kv/index.js';
 import {
   CommandKind,
+  gatesBucketId,
   type KeyName,
   keysOfStep,
   nameOf,
@@ -39,6 +40,10 @@ export function surveyReplica(store: Store, group: Group): SurveyedReplica {
   const entries = raft.isRestoring ? [] : raft.unapplied;
   const unapplied = entries.map(prepareEntry);
   const drops = unapplied.flatMap(({ commands }) => commands.filter(({ kind }) => kind === CommandKind.DropBucket));
+  const bucketIds = [
+    ...store.buckets.of(position),
+    ...unapplied.flatMap(({ commands }) => commands.map(({ bucketId }) => bucketId)),
+  ];
   const lastIndex = Math.max(raft.status.persistedIndex, position.appliedIndex);
   const prepared = preparedKeys(store, group, unapplied);
   return {
@@ -50,6 +55,10 @@ export function surveyReplica(store: Store, group: Group): SurveyedReplica {
     configuration: raft.configuration,
     isDamaged: group.damage !== undefined,
     splitsInto: entries.reduce((max, entry) => Math.max(max, splitOrderOf(entry)?.into ?? 0), 0),
+    lastBucketId: highest(
+      bucketIds.filter((id) => id !== gatesBucketId),
+      0,
+    ),
     droppedBuckets: position.droppedBuckets.and(IdRanges.of<BucketId>(drops.map(({ bucketId }) => bucketId))).ranges,
     prepared: prepared.slice(0, maxListedKeys),
     preparedCount: prepared.length,

@@ -68,7 +68,9 @@ export class NextMap {
         lost: [...new Set([...(old.recovery?.lost ?? []), ...plan.lost])],
         revision: this.firstRevision(),
         shardCount: old.shards.length,
-        locksHeldUntilMs: wallMs + lockHoldMs,
+        // The operator's clock may be behind.
+        locksHeldUntilMs:
+          this.replicas.reduce((max, { lastWriteMs }) => Math.max(max, lastWriteMs), wallMs) + lockHoldMs,
       },
     };
   }
@@ -88,7 +90,10 @@ export class NextMap {
     );
     const kept = buckets.filter(({ id }) => !dropped.has(id));
     const last = dropped.and(IdRanges.of(buckets.map(({ id }) => id))).ranges.at(-1)?.[1] ?? 0;
-    const skipped = last < maxBucketsEver ? [[last + 1, Math.min(maxBucketsEver, last + bucketIdLeap)] as const] : [];
+    const skipped =
+      last < maxBucketsEver
+        ? [[last + 1, Math.min(maxBucketsEver, Math.max(last, this.plan.unknownBucketId) + bucketIdLeap)] as const]
+        : [];
     const identities = Object.entries(lineage?.buckets ?? {}).filter(([id]) => !dropped.has(Number(id) as BucketId));
     return {
       buckets: kept,

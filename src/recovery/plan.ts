@@ -6,8 +6,14 @@
  * 2. Every position of the ring has one source. A chosen replica that has not applied a split still has the keys of the upper half. It splits
  *    again; its half is kept only if no replica of that half survives, and the half is forced otherwise.
  */
-import { type NodeId, type ShardId, systemShardId } from '../base/index.js';
-import type { ClusterMap, MapShard, PreparedKey, SurveyedReplica } from '../wire/index.js';
+import { type BucketId, type NodeId, type ShardId, systemShardId } from '../base/index.js';
+import {
+  type ClusterMap,
+  type MapShard,
+  type PreparedKey,
+  removedBucketsOf,
+  type SurveyedReplica,
+} from '../wire/index.js';
 import type { Survey } from './survey.js';
 
 export type Source = SurveyedReplica & { readonly nodeId: NodeId };
@@ -36,6 +42,8 @@ export type RecoveryPlan = {
   /** Keys of transactions that may end up applied in part. Up to 100 of each shard. */
   readonly prepared: readonly PreparedKey[];
   readonly preparedCount: number;
+  /** The greatest id of a bucket that survivors have keys of, and that no surviving map knows; 0: none. Such keys are dropped. */
+  readonly unknownBucketId: number;
   /** False: there is nothing that a recovery would change in a shard. */
   readonly isNeeded: boolean;
 };
@@ -69,8 +77,16 @@ export class Planner {
       ...{ survey, lost, shards },
       prepared: [...sources].flatMap(({ prepared }) => prepared),
       preparedCount: [...sources].reduce((sum, { preparedCount }) => sum + preparedCount, 0),
+      unknownBucketId: this.unknownBucketId(),
       isNeeded: shards.some(isChanged),
     };
+  }
+
+  private unknownBucketId(): number {
+    const { map } = this.survey;
+    const last = [...this.replicas.values()].flat().reduce((max, { lastBucketId }) => Math.max(max, lastBucketId), 0);
+    const isKnown = map.buckets.some(({ id }) => id === last) || removedBucketsOf(map).has(last as BucketId);
+    return isKnown ? 0 : last;
   }
 
   /** The newest first. */
@@ -112,7 +128,12 @@ function canElect(newestFirst: readonly Source[], all: readonly Source[]): boole
   const candidate = newestFirst.find(({ replicaId, configuration: { voters, outgoing } }) =>
     [...voters, ...outgoing].includes(replicaId),
   );
-  return candidate !== undefined && hasMajority(candidate, all) && hasMajority(newestFirst[0] as Source, all);
+  if (candidate === undefined) return false;
+  // A replica with a newer log refuses its vote.
+  const willing = all.filter(
+    ({ lastTerm, lastIndex }) => (lastTerm - candidate.lastTerm || lastIndex - candidate.lastIndex) <= 0,
+  );
+  return hasMajority(candidate, willing) && hasMajority(newestFirst[0] as Source, all);
 }
 
 /** A replica would wait for ever for the map that has the half. Forcing takes the entry out of the log. */

@@ -65,19 +65,16 @@ export class Recovery {
    */
   async carryOut(shown: RecoveryPlan, onFinal: (plan: RecoveryPlan) => void): Promise<RecoveryPlan> {
     const { options } = this;
-    const { clock, random, lost, mayEmpty } = options;
+    const { clock, random } = options;
     const attempt = randomId(random).toString('hex');
-    const generation = generationOf(shown.survey.map);
-    const frozen = shown.survey.survivors.map(({ nodeId }) => nodeId);
-    await Promise.all(
-      frozen.map((node) => askSurvivor(options, node, { op: 'recovery', step: 'freeze', attempt, generation })),
-    );
-    const { map, nodeIds } = await findSurvivors(options, lost);
-    const survivors = await Promise.all(nodeIds.map((node) => surveyNode(options, node, attempt)));
-    const plan = new Planner({ map, survivors }, mayEmpty).plan(lost);
+    const plan = await this.frozenPlan(shown, attempt).catch((cause: unknown) => {
+      if (!isRingraftError(cause)) throw cause;
+      const message = `${cause.message}. Nothing was recovered; nodes that were frozen restart within 15 s`;
+      throw new RingraftError(cause.code, message, { cause });
+    });
     const next = new NextMap(plan, random).build(clock.wallMs());
     onFinal(plan);
-    const commits = survivors.map(({ nodeId, incarnation }) =>
+    const commits = plan.survey.survivors.map(({ nodeId, incarnation }) =>
       askSurvivor(options, nodeId, { op: 'recovery', step: 'commit', attempt, incarnation, map: next }),
     );
     // One is enough. A repeated request is refused by a node that has restarted with the first one.
@@ -86,6 +83,16 @@ export class Recovery {
     });
     await Promise.allSettled(commits);
     return plan;
+  }
+
+  private async frozenPlan({ survey }: RecoveryPlan, attempt: string): Promise<RecoveryPlan> {
+    const { options } = this;
+    const { lost, mayEmpty } = options;
+    const freeze = { op: 'recovery', step: 'freeze', attempt, generation: generationOf(survey.map) } as const;
+    await Promise.all(survey.survivors.map(({ nodeId }) => askSurvivor(options, nodeId, freeze)));
+    const [{ map, nodeIds }] = await Promise.all([findSurvivors(options, lost), checkSilent(options, lost)]);
+    const survivors = await Promise.all(nodeIds.map((node) => surveyNode(options, node, attempt)));
+    return new Planner({ map, survivors }, mayEmpty).plan(lost);
   }
 
   /** Resolves with the map once the generation has a manager and each of its shards a leader; undefined: the signal was aborted. */

@@ -117,6 +117,8 @@ export type ClusterMap = {
   readonly branches?: readonly MapBranch[];
   /** Absent: the cluster was never recovered by force. */
   readonly recovery?: MapRecovery;
+  /** Only in a node's saved copy: a recovery to this generation went on without the node, which never starts with this data again. */
+  readonly supersededBy?: number;
   readonly settings: ClusterSettings;
 };
 

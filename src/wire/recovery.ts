@@ -39,9 +39,21 @@ export const areLocksHeld = ({ recovery }: Pick<ClusterMap, 'recovery'>, wallMs:
 export const locksHeldWords =
   'no lock is granted or renewed after a forced recovery, for 24 hours or until `kvctl cluster recover --release-locks`';
 
-/** Whether `map` is of a generation that a recovery of the same cluster has ended. */
+/**
+ * Orders recoveries. Two can have one generation: if the only node that got the first one is lost too, the others start from the same map again.
+ * The second one has then removed more nodes.
+ */
+export type RecoveryRank = readonly [generation: number, lostNodes: number, atMs: number];
+
+export const rankOf = ({ recovery }: Pick<ClusterMap, 'recovery'>): RecoveryRank =>
+  recovery === undefined ? [0, 0, 0] : [recovery.generation, recovery.lost.length, recovery.atMs];
+
+export const isLowerRank = (one: RecoveryRank, other: RecoveryRank): boolean =>
+  (one[0] - other[0] || one[1] - other[1] || one[2] - other[2]) < 0;
+
+/** Whether a later recovery of the same cluster has ended the history of `map`. */
 export const isSuperseded = (map: ClusterMap, by: ClusterMap): boolean =>
-  generationOf(map) < generationOf(by) && (map.lineage === undefined || map.lineage.cluster === by.lineage?.cluster);
+  isLowerRank(rankOf(map), rankOf(by)) && (map.lineage === undefined || map.lineage.cluster === by.lineage?.cluster);
 
 /** A key that a transaction over several shards has locked. */
 export type PreparedKey = {
@@ -68,6 +80,8 @@ export type SurveyedReplica = {
   readonly isDamaged: boolean;
   /** The greatest shard id that a split in its unapplied entries names; 0: none. */
   readonly splitsInto: number;
+  /** The greatest id of a bucket that its node has keys of, or that its unapplied entries write to. */
+  readonly lastBucketId: number;
   readonly droppedBuckets: readonly IdRange[];
   /** The first ones; `preparedCount` has the number of all. */
   readonly prepared: readonly PreparedKey[];

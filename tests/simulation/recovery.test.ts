@@ -99,6 +99,10 @@ test(
     for (const id of lost) s.cluster.revive(s.node(id));
     await s.until(() => lost.every((id) => s.node(id).isRetired), 5000, 'the lost nodes stop');
     t.is(s.lines.filter((line) => /n[23] +refused to start.*recovered without/.test(line)).length, 2);
+    s.isolate(lost);
+    for (const id of lost) s.cluster.revive(s.node(id));
+    await s.until(() => lost.every((id) => s.node(id).isRetired), 5000, 'they remember it where no survivor answers');
+    s.mend();
     await returnEmpty(s, lost);
     await expectAll(t, s, kept.keys());
   }),

@@ -6,7 +6,7 @@ import { counted } from '../../text/index.js';
 import { positionText } from '../../wire/index.js';
 
 export function planAsJson(
-  { survey, lost, shards, prepared, preparedCount }: RecoveryPlan,
+  { survey, lost, shards, prepared, preparedCount, unknownBucketId }: RecoveryPlan,
   keyText: (key: Buffer) => string,
 ) {
   const nameOf = (bucketId: number): string =>
@@ -28,6 +28,7 @@ export function planAsJson(
       key: keyText(Buffer.from(key, 'base64')),
     })),
     undecidedCount: preparedCount,
+    dropsUnknownBuckets: unknownBucketId > 0,
   };
 }
 
@@ -45,7 +46,7 @@ function outcomeWords(plan: ShardPlan, wallMs: number): string {
     lastWriteMs === 0
       ? 'which has no write; any write is lost'
       : `last write ${new Date(lastWriteMs).toISOString()} (${age} ago); later writes are lost`;
-  return `forced on ${nodeId}, ${state}${isDamaged ? '. This replica is damaged' : ''}`;
+  return `forced on ${nodeId}, ${state}${isDamaged ? '. This replica is DAMAGED: to go on with another one, stop its node and add it to --lost' : ''}`;
 }
 
 export function planAsText(plan: RecoveryPlan, wallMs: number, keyText: (key: Buffer) => string): string {
@@ -56,6 +57,8 @@ export function planAsText(plan: RecoveryPlan, wallMs: number, keyText: (key: Bu
     const range = id === systemShardId ? 'system' : `${positionText(arcStart)}-${positionText(arcEnd - 1)}`;
     lines.push(`shard ${id} (${range}): ${outcomeWords(one, wallMs)}`);
   }
+  if (plan.unknownBucketId > 0)
+    lines.push('survivors have keys of buckets whose creation is in no surviving map: these keys are dropped');
   if (undecidedCount > 0)
     lines.push(`${counted(undecidedCount, 'key')} of undecided transactions, which may end up applied in part:`);
   for (const { transaction, bucket, key } of undecided) lines.push(`  ${transaction} ${bucket} ${inOneLine(key)}`);

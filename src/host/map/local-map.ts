@@ -20,7 +20,6 @@ import {
   foundingShards,
   gatesBucket,
   gatesBucketId,
-  generationOf,
   isAmong,
   type MapBucket,
   type MapShard,
@@ -145,7 +144,7 @@ export class LocalMap {
   /** Whether the map was newer. Throws CONFIG when it is one of another cluster, or places keys otherwise. */
   adopt(map: ClusterMap): boolean {
     // A node enters another generation only by a restart.
-    if (map.epoch <= this.map.epoch || generationOf(map) !== generationOf(this.map)) return false;
+    if (map.epoch <= this.map.epoch || map.recovery?.atMs !== this.map.recovery?.atMs) return false;
     const places = placesOf(map);
     const isSame =
       map.cluster === this.map.cluster &&

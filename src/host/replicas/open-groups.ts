@@ -84,6 +84,7 @@ export async function openGroups(
       if (recovered !== undefined) dormant.push(recovered);
       continue;
     }
+    if (shard.isLost === true && recovered === undefined) continue;
     if (!isPlaced && recovered === undefined) {
       // A replica was moved away, and the node ended before it had removed everything.
       if ((await store.hasStateOf(shardId)) || (await store.isInterrupted(shardId))) await store.removeShard(shardId);

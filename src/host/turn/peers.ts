@@ -91,6 +91,8 @@ export type PeersEvents = {
 
 export class Peers {
   private readonly links = new Map<NodeId, PeerLink>();
+  /** Nodes that a forced recovery has removed get no link. They would learn the new terms, and elect a leader in a greater one. */
+  private lost: ReadonlySet<NodeId> = new Set();
   private events: PeersEvents | undefined;
   private memory: PeersMemory | undefined;
   private tellsMarks = false;
@@ -132,7 +134,7 @@ export class Peers {
   }
 
   add(nodeId: NodeId): void {
-    if (nodeId === this.options.nodeId || this.links.has(nodeId)) return;
+    if (nodeId === this.options.nodeId || this.links.has(nodeId) || this.lost.has(nodeId)) return;
     this.links.set(nodeId, {
       nodeId,
       subject: raftSubject(this.options.cluster, nodeId),
@@ -160,6 +162,7 @@ export class Peers {
   onMap(map: ClusterMap): void {
     this.tellsMarks = supports(levelOf(map), 'logMarks');
     const nodes = new Set(map.nodes.map(({ id }) => id));
+    this.lost = new Set(map.recovery?.lost.filter((nodeId) => !nodes.has(nodeId)));
     for (const nodeId of this.links.keys()) if (!nodes.has(nodeId)) this.links.delete(nodeId);
     for (const nodeId of nodes) this.add(nodeId);
   }

@@ -98,7 +98,8 @@ async function run(context: Context, args: Arguments): Promise<number> {
     io.err.write('the recovery is committed, and goes on by itself; the same command shows its result\n');
     return exitCodes.interrupted;
   }
-  await client.map();
+  // The client fetches the map again by itself if this fails.
+  await client.map().catch(() => {});
   const duplicates = await findDuplicates(client, map);
   const locksHeldUntilMs = map.recovery?.locksHeldUntilMs ?? 0;
   const json = { ...planAsJson(plan, keyText), recovered: true, generation, duplicates, locksHeldUntilMs };

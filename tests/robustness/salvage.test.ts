@@ -28,10 +28,12 @@ await cluster.output('bucket', 'create', 'users');
 await cluster.output('bucket', 'index', 'users', 'email', '$.email', '--unique');
 await cluster.output('bucket', 'create', 'carts', '--mode', 'leaderless');
 await cluster.output('backup', 'create', usual);
-for (const key of keys) {
-  await client.put('users', key, valueFor(key));
-  await client.put('carts', key, key, { writeQuorum: 3, strict: true });
-}
+await Promise.all(
+  keys.flatMap((key) => [
+    client.put('users', key, valueFor(key)),
+    client.put('carts', key, key, { writeQuorum: 3, strict: true }),
+  ]),
+);
 const untilApplied = () =>
   until('all replicas have applied all entries', async () => {
     const replicas = (await Promise.all(cluster.nodeIds.map((node) => client.nodeStatus(node)))).flatMap(

@@ -58,6 +58,8 @@ export type Manifest = {
   readonly settings?: KeptSettings;
   /** By this name the shards know the moment. Absent: no other backup can build on this one. */
   readonly cut?: string;
+  /** The generation of the cluster map. Absent: the cluster was never recovered by force. */
+  readonly generation?: number;
   /** Ids of the backups that it builds on, the newest first. Absent: it has everything itself. */
   readonly bases?: readonly string[];
   readonly whole?: Whole;

@@ -2,6 +2,7 @@
 import { highest } from '../base/index.js';
 import type { RingraftClient } from '../client/index.js';
 import { askBuckets, type ShownBucket, shownBucket } from '../management/index.js';
+import { generationOf } from '../wire/index.js';
 import { type Cut, type CutParts, takeCut } from './cut.js';
 import { formatVersion, fullFormatVersion, isInterim, type Manifest } from './manifest.js';
 import { keptSettings } from './settings.js';
@@ -10,7 +11,7 @@ const managerMs = 10_000;
 /** Of moments between which buckets came and went. */
 const maxTries = 3;
 
-export type Base = Pick<Manifest, 'id' | 'cut' | 'bases' | 'buckets'>;
+export type Base = Pick<Manifest, 'id' | 'cut' | 'generation' | 'bases' | 'buckets'>;
 
 export type ChosenBase = {
   /** undefined: there is none. */
@@ -28,7 +29,10 @@ export async function takeMoment(parts: MomentParts, chosen: ChosenBase): Promis
   const { client, cluster } = parts;
   for (let tries = 1; ; tries++) {
     const before = await askBuckets(client, managerMs);
-    const cut = await takeCut({ ...parts, base: chosen.base?.cut, over: chosen.over });
+    const { map } = await client.map();
+    const generation = map.recovery === undefined ? undefined : generationOf(map);
+    const usable = inGeneration(chosen, generation);
+    const cut = await takeCut({ ...parts, base: usable.base?.cut, over: usable.over });
     const after = await askBuckets(client, managerMs);
     // A bucket that came or went meanwhile may be in some shards and not in others.
     if (JSON.stringify(before.buckets) !== JSON.stringify(after.buckets) && tries < maxTries) {
@@ -37,19 +41,33 @@ export async function takeMoment(parts: MomentParts, chosen: ChosenBase): Promis
     }
     const { takenAtMs, copies } = cut;
     const buckets = before.buckets.map(shownBucket);
-    const { map } = await client.map();
     const manifest = {
       ...{ format: 'ringraft-backup' as const, version: fullFormatVersion },
       ...{ cluster, cut: cut.name },
+      ...(generation !== undefined && { generation }),
       takenAtMs,
       shards: copies.length,
       revision: highest(copies.map(({ revision }) => revision)) + 1,
       buckets,
       settings: keptSettings(map.settings),
-      ...builtOn(chosen, cut, buckets),
+      ...builtOn(usable, cut, buckets),
     };
     return { manifest, cut };
   }
+}
+
+/**
+ * No backup builds on one from before a forced recovery, even where a shard remembers its cut. That backup may have the writes of a
+ * transaction whose decision was lost, and the shard has no change to report for those keys.
+ */
+function inGeneration(chosen: ChosenBase, generation: number | undefined): ChosenBase {
+  const { base } = chosen;
+  if (base === undefined || base.generation === generation) return chosen;
+  return {
+    ...chosen,
+    base: undefined,
+    fullBecause: `${base.id} is of another generation of the cluster: a forced recovery lies in between`,
+  };
 }
 
 /** What the manifest says of the base. */

@@ -219,3 +219,18 @@ test('a shard that has forgotten the base is taken whole, and its lost keys do n
     t.deepEqual(await restoredFrom(await findMoment(store)), cluster.pairs);
   }
 });
+
+test('no backup or point builds on one from before a forced recovery', async (t) => {
+  const { cluster, store } = await backupsOf('F');
+  cluster.generation = 2;
+  const full = await cluster.create(store);
+  t.regex(full.fullBecause ?? '', /forced recovery/);
+  t.deepEqual((await cluster.create(store)).bases, [full.id]);
+  const { backups } = await cluster.archive(store, 4, (count) => {
+    if (count === 2) cluster.generation = 3;
+  });
+  t.deepEqual(
+    backups.map(({ bases, generation }) => [bases, generation]),
+    [[undefined, 3]],
+  );
+});

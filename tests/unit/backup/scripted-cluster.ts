@@ -42,6 +42,8 @@ export class ScriptedCluster {
   private readonly random = seededRandom(1);
   private revision = 0;
   private nowMs = Date.parse('2026-12-18T10:00:00Z');
+  /** Above 0: the map is that of a forced recovery. */
+  generation = 0;
   /** Runs before each piece of a copy is served. */
   onRead: () => Promise<void> = async () => {};
 
@@ -61,7 +63,9 @@ export class ScriptedCluster {
   };
 
   private readonly client = {
-    map: async () => ({ map: { ...map, replication: 3 } }),
+    map: async () => ({
+      map: { ...map, replication: 3, ...(this.generation > 0 && { recovery: { generation: this.generation } }) },
+    }),
     manage: async () => ({ map }),
     askForBackup: (_node: string, request: BackupRequest) => this.respond(request),
   } as unknown as RingraftClient;
@@ -83,7 +87,7 @@ export class ScriptedCluster {
     this.writes.set(key, { ...(value !== undefined && { value }), revision: ++this.revision });
   }
 
-  /** As a forced recovery: the keys are gone without a record, the shard forgets its cuts, and revisions leap. */
+  /** The keys are gone without a record, the shard forgets its cuts, and revisions leap. */
   recover(shard: number, lostKeys: readonly string[]): void {
     for (const key of lostKeys) if (shardOf(key) === shard) this.writes.delete(key);
     for (const { knownTo } of this.cuts.values()) knownTo.delete(shard);

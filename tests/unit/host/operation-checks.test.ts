@@ -57,6 +57,7 @@ async function outcomeOf(
     options: { cluster: 'test', nodeId: nodeId('n1'), limits },
     store: { pendingWriteBytes: 0, isDropped: () => false },
     maps: {
+      current: {},
       bucket: () => ({ id: 1, name: 'default', maxValueBytes: 0, merging }),
       shardAt: () => 1,
       hasNode: () => true,

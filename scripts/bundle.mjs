@@ -4,7 +4,8 @@
 // Each is a few files instead of some 300, most of them of libraries; finding and linking so many takes half of the time that kvctl
 // needs for a command, and a third of a second of every start of a node. The code is not minified, so that a stack trace has our names,
 // and comes without source maps, which take memory and time in every node.
-import { chmodSync, cpSync, rmSync, writeFileSync } from 'node:fs';
+import { chmodSync, cpSync, readFileSync, rmSync, writeFileSync } from 'node:fs';
+import { createRequire } from 'node:module';
 import { dirname, join } from 'node:path';
 import { fileURLToPath } from 'node:url';
 import { build } from 'esbuild';
@@ -45,6 +46,21 @@ const s3Sdk = {
   },
 };
 
+/** npm gives a dozen packages a copy each of the same tslib. A bundle gets one copy of each version. */
+const oneTslib = {
+  name: 'one-tslib',
+  setup({ onResolve }) {
+    const byVersion = new Map();
+    onResolve({ filter: /^tslib$/ }, ({ importer, kind }) => {
+      if (kind !== 'require-call') return undefined;
+      const path = createRequire(importer).resolve('tslib');
+      const { version } = JSON.parse(readFileSync(join(dirname(path), 'package.json'), 'utf8'));
+      if (!byVersion.has(version)) byVersion.set(version, path);
+      return { path: byVersion.get(version) };
+    });
+  },
+};
+
 function copyRocksdb() {
   const source = join(root, 'node_modules', 'rocksdb');
   const target = join(root, 'dist', 'rocksdb');
@@ -74,7 +90,7 @@ async function bundle(name, entryPoints, external, options = {}) {
     format: 'esm',
     target: 'node20',
     external,
-    plugins: [s3Sdk, declarations, rocksdb],
+    plugins: [s3Sdk, oneTslib, declarations, rocksdb],
     logLevel: 'error',
     metafile: true,
     // Libraries that are not modules of this kind yet ask for Node's own in their way.
@@ -120,7 +136,11 @@ const programs = await bundle(
 for (const name of ['kvctl', 'kvd']) chmodSync(join(programs, `${name}.js`), 0o755);
 await bundle('lib', { index: 'dist/src/index.js', kv: 'dist/src/kvm/index.js' }, ['nats']);
 // Of the SDK's ES modules, unlike its CommonJS files, the unused operations can be left out. Only its code for browsers
-// imports bowser.
-await bundle('s3', { sdk: 'dist/src/storage/s3-sdk.js' }, ['bowser'], { mainFields: ['module', 'main'] });
+// imports bowser. It has none of our names, so it is minified.
+await bundle('s3', { sdk: 'dist/src/storage/s3-sdk.js' }, ['bowser'], {
+  mainFields: ['module', 'main'],
+  splitting: false,
+  minify: true,
+});
 copyRocksdb();
 await bundlePages();

@@ -136,7 +136,7 @@ export class ManagerCall {
     if (!this.mayHaveHappened) {
       return new RingraftError(
         'NO_LEADER',
-        `cluster ${cluster} has no manager at the moment: nobody leads its system shard`,
+        `cluster ${cluster} has no manager at the moment: nobody leads its system shard; \`kvctl status\` shows which nodes are missing`,
       );
     }
     const message = `the manager of cluster ${cluster} did not answer within ${timeoutMs} ms`;

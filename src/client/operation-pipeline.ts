@@ -18,7 +18,15 @@ import { BatchSender } from './batch-sender.js';
 import { LiveList } from './live-list.js';
 import { type NodeLink, silentMs } from './node-link.js';
 import { NodePost } from './node-post.js';
-import { errorOfAge, errorOfDeadline, errorOfLostHistory, errorOfResult, happenedSoFar, refusalOf } from './outcome.js';
+import {
+  errorOfAge,
+  errorOfDeadline,
+  errorOfLostHistory,
+  errorOfLostRange,
+  errorOfResult,
+  happenedSoFar,
+  refusalOf,
+} from './outcome.js';
 import { OperationState, type PendingOperation, type Refusal } from './pending-operation.js';
 import type { Presence } from './presence.js';
 import {
@@ -350,16 +358,23 @@ export class OperationPipeline {
     });
   }
 
+  private deadlineError(pending: PendingOperation, isConnected: boolean): RingraftError {
+    const { routes } = this.parts;
+    const { id } = routes.routeAt(pending.ringPosition);
+    const isLost = pending.refusal === 'wrongShard' && !pending.isMerging && routes.isRangeLost(id);
+    return isLost ? errorOfLostRange(pending, id) : errorOfDeadline(pending, isConnected);
+  }
+
   private sweep(nowMs: number): void {
     const isConnected = this.parts.bus.isConnected('client');
     this.live.forEach((pending) => {
-      if (nowMs >= pending.deadlineMs) this.fail(pending, errorOfDeadline(pending, isConnected));
+      if (nowMs >= pending.deadlineMs) this.fail(pending, this.deadlineError(pending, isConnected));
       else if (nowMs >= pending.dueMs) this.onDue(pending, nowMs);
     });
     if (isConnected) this.probeSilentNodes(nowMs);
     if (nowMs >= this.nextExpiryMs) {
       this.nextExpiryMs = nowMs + waitingSweepIntervalMs;
-      this.waiting.expire(nowMs, (pending) => pending.sink.fail(pending, errorOfDeadline(pending, isConnected)));
+      this.waiting.expire(nowMs, (pending) => pending.sink.fail(pending, this.deadlineError(pending, isConnected)));
     }
     this.admitWaiting();
   }

@@ -1,5 +1,12 @@
 /** From what nodes answered, or did not, to results and errors as callers see them. */
-import { ConflictError, type ErrorCode, emptyBytes, type Happened, RingraftError } from '../base/index.js';
+import {
+  ConflictError,
+  type ErrorCode,
+  emptyBytes,
+  type Happened,
+  RingraftError,
+  type ShardId,
+} from '../base/index.js';
 import {
   ConsistencyLevel,
   changeWords,
@@ -277,6 +284,11 @@ export function errorOfLostHistory(happened: Happened): RingraftError {
   return happened === 'no'
     ? new RingraftError('NOT_FOUND', `${what}, and the bucket that the request began in is gone`, { happened })
     : new RingraftError('TIMEOUT', `${what} before the write was answered; it was not sent again`, { happened });
+}
+
+export function errorOfLostRange(pending: PendingOperation, shardId: ShardId): RingraftError {
+  const message = `no replica of shard ${shardId}, which has the key, survived the recovery: see \`kvctl status\``;
+  return new RingraftError('NO_LEADER', message, { happened: happenedSoFar(pending) });
 }
 
 /** The error of an operation whose time is out. */

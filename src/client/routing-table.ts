@@ -109,6 +109,13 @@ export class RoutingTable {
     return this.ofGeneration !== undefined && !this.ofGeneration.has(bucket);
   }
 
+  /** Whether a forced recovery found no replica of the shard. */
+  isRangeLost(shardId: ShardId): boolean {
+    return (
+      this.map.recovery !== undefined && this.map.shards.some(({ id, isLost }) => id === shardId && isLost === true)
+    );
+  }
+
   private install(map: ClusterMap): void {
     checkShards(map);
     const known = new Map(this.routes.map((route) => [route.id, route.leader]));

@@ -70,7 +70,17 @@ export type NodeFinding =
   | Found<'aliveButSilent', 'warning', OfNode>
   | Found<'deadButAnswering', 'warning', OfNode>;
 
+export type RecoveryFinding =
+  /** At least half of the replicas of these shards are on the nodes that do not answer. */
+  | Found<'majorityLost', 'problem', { shards: readonly ShardId[]; silent: readonly NodeId[] }>
+  /** A forced recovery found no replica of these shards. */
+  | Found<'rangesLost', 'problem', { shards: readonly ShardId[] }>
+  /** Forced shards get no further replicas until there are `replication` nodes. */
+  | Found<'tooFewNodes', 'problem', { nodes: number; replication: number }>
+  | Found<'locksHeld', 'warning', { untilMs: number }>;
+
 export type ClusterFinding =
+  | RecoveryFinding
   | DiskFinding
   /** By its condition in the map and by the manager's failure detector: one of them is not as it should be. */
   | Found<

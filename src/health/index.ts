@@ -21,6 +21,7 @@ export type {
   LinkFinding,
   Member,
   NodeFinding,
+  RecoveryFinding,
   Severity,
   ShardFinding,
 } from './finding.js';
@@ -29,6 +30,7 @@ export { judgeBackup, lastBackupOf } from './last-backup.js';
 export { leadersTold, mapWithLeaders } from './leaders.js';
 export { heardOf } from './links.js';
 export { judgeClock, judgeNodes, judgeRollback, rebuildingOf } from './nodes.js';
+export { judgeMajorities, judgeRecovery } from './recovery.js';
 export { missingOf, type Needed, type NotBack, type ReplicaLack, reasonToKeep, type Situation } from './restart.js';
 export { judgeShard, memberOf, type SeenReplica } from './shard.js';
 export { leaderAmong, type NodeState, replicaOf, type SurveyedNode, survey } from './survey.js';

@@ -67,7 +67,9 @@ async function lookAt(client: RingraftClient, { nodes }: LocalState): Promise<Fo
   const led = leaders.filter((leader) => leader !== null).length;
   marks.led = led;
   marks.epoch = map.epoch;
-  const isServing = led === leaders.length && map.epoch > 0 && !statuses.includes(undefined);
+  // A range that a forced recovery found no replica of has no leader until the operator empties it.
+  const lost = map.shards.filter(({ isLost }, at) => isLost === true && leaders[at] === null).length;
+  const isServing = led + lost === leaders.length && map.epoch > 0 && !statuses.includes(undefined);
   // Snapshots alone keep nobody from using the cluster.
   if (isServing) return { missing: [], marks, statuses: statuses.filter((status) => status !== undefined) };
   if (map.epoch === 0) missing.unshift('not every node has begun');

@@ -3,6 +3,7 @@ import { pause, RingraftError } from '../base/index.js';
 import type { RingraftClient } from '../client/index.js';
 import { missingOf, type Needed, type NotBack, reasonToKeep, type Situation, survey } from '../health/index.js';
 import { askView, type Waiter, waitUntil } from '../management/index.js';
+import { readMembership } from './membership.js';
 import { memberIds, startNode } from './nodes.js';
 import { logPathOf, logTail } from './places.js';
 import type { LocalPorts } from './processes.js';
@@ -27,7 +28,9 @@ export function requireLocalNode(stateDirectory: string, state: LocalState, id: 
   const members = memberIds(stateDirectory, state.configPath);
   const ids = [...new Set([...members, ...state.nodes.map((node) => node.id)])];
   if (!ids.includes(id)) {
-    throw new RingraftError('BAD_REQUEST', `there is no node ${id} here; there are ${ids.join(', ')}`);
+    const wasRemoved = readMembership(stateDirectory).removed.includes(id);
+    const advice = wasRemoved ? `. It was removed: \`kvctl node add ${id}\` adds it as a new node` : '';
+    throw new RingraftError('BAD_REQUEST', `there is no node ${id} here; there are ${ids.join(', ')}${advice}`);
   }
   return state.nodes.find((node) => node.id === id);
 }

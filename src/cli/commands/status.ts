@@ -7,11 +7,14 @@ import {
   judgeClock,
   judgeCopies,
   judgeCredentials,
+  judgeMajorities,
+  judgeRecovery,
   judgeRollback,
   judgeRoom,
   judgeSpeed,
   lastBackupOf,
   mapWithLeaders,
+  type RecoveryFinding,
   rebuildingOf,
   type WaitingCopies,
   waitingCopiesOf,
@@ -118,6 +121,8 @@ type Found = {
   readonly healthy: boolean;
   /** How many shards nobody leads. */
   readonly leaderless: number;
+  /** A lost majority, and what a forced recovery has left to do. Absent: nothing. */
+  readonly recovery?: readonly (RecoveryFinding & { readonly message: string })[];
   /** null: none is recorded. Absent: no node that responds knows. */
   readonly lastBackup?: LastBackup | null;
   /** Of the nodes and of kvctl. They do not count for `healthy`. */
@@ -147,11 +152,16 @@ async function look(context: Context): Promise<Found> {
   const expiring = judgeCredentials([...nodes, { id: 'kvctl', credentials }]);
   const lastBackup = lastBackupOf(nodes);
   const leaderless = leaders.filter((leader) => leader === null).length;
+  const silent = nodes.filter(({ running }) => !running).map(({ id }) => id);
+  const recovery = [...judgeMajorities(map, leaders, silent), ...judgeRecovery(map, context.clock.wallMs())];
   return {
     cluster: map.cluster,
     natsUrl: local === undefined ? null : serverText(local),
-    healthy: leaderless === 0 && nodes.every(isWell),
+    healthy: leaderless === 0 && nodes.every(isWell) && recovery.every(({ severity }) => severity !== 'problem'),
     leaderless,
+    ...(recovery.length > 0 && {
+      recovery: recovery.map((finding) => ({ ...finding, message: findingText(finding) })),
+    }),
     ...(lastBackup === undefined ? {} : { lastBackup }),
     expiryWarnings: expiring.map((finding) => ({ ...finding, message: findingText(finding) })),
     nodes,
@@ -219,6 +229,13 @@ const mirrorLines = (nodes: readonly NodeRow[], colors: Colors): string =>
     })
     .join('');
 
+const recoveryLines = ({ recovery = [] }: Found, colors: Colors): string =>
+  recovery
+    .map(({ severity, message }) =>
+      severity === 'problem' ? `${colors.red('problem:')} ${message}\n` : warningLines([message], colors),
+    )
+    .join('');
+
 function backupLine(lastBackup: Found['lastBackup'], colors: Colors): string {
   const [finding] = judgeBackup(lastBackup);
   if (finding === undefined) return '';
@@ -241,6 +258,7 @@ function drawn(found: Found, withShards: boolean, colors: Colors): string {
     engineLine(nodes),
     withShards ? drawShards(shards, colors) : '',
     backupLine(lastBackup, colors),
+    recoveryLines(found, colors),
     differingLines(nodes, colors),
     mirrorLines(nodes, colors),
     warningLines([...findings, ...expiryWarnings].map(findingText), colors),

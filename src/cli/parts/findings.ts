@@ -55,6 +55,17 @@ export function findingText(finding: Finding): string {
       const shards = counted(finding.count, 'shard');
       return `the replicas of ${shards} that ${finding.node} leads do not hold the same: \`kvctl status\` says which`;
     }
+    case 'majorityLost': {
+      const nodes = finding.silent.join(',');
+      const verb = finding.shards.length === 1 ? 'has' : 'have';
+      return `${counted(finding.shards.length, 'shard')} ${verb} no majority without ${finding.silent.join(', ')}. Start these nodes; if they are lost for good, see \`kvctl cluster recover --lost ${nodes}\``;
+    }
+    case 'rangesLost':
+      return `no replica of shard ${shortList(finding.shards)} survived, so these keys are unavailable: \`kvctl cluster recover --empty --yes\` lets them begin empty`;
+    case 'tooFewNodes':
+      return `data are not replicated again until there are ${finding.replication} nodes: start ${finding.replication - finding.nodes} more, empty`;
+    case 'locksHeld':
+      return `no lock is granted until ${new Date(finding.untilMs).toISOString()}, or until \`kvctl cluster recover --release-locks\``;
     case 'reported':
       return finding.text;
     case 'diskFull':

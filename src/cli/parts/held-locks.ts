@@ -3,6 +3,7 @@ import { systemRandom } from '../../base/index.js';
 import type { Held, HoldOptions, LockParts } from '../../locks/index.js';
 import { exitCodes } from '../../terminal/index.js';
 import { parseDuration } from '../../text/index.js';
+import { areLocksHeld, locksHeldWords } from '../../wire/index.js';
 import { type Arguments, optionalText } from '../frame/command.js';
 import type { Context } from '../frame/context.js';
 import type { Argv } from '../frame/yargs.js';
@@ -33,10 +34,15 @@ export function holdOptions(context: Context, args: Arguments): HoldOptions {
 }
 
 export async function lockParts(context: Context): Promise<LockParts> {
+  const client = await context.connect();
+  // Otherwise the command would wait for up to a day without a word.
+  const known = await client.map(context.timeoutMs).catch(() => undefined);
+  if (known !== undefined && areLocksHeld(known.map, context.clock.wallMs()))
+    context.io.err.write(`kvctl: ${locksHeldWords}\n`);
   return {
     clock: context.clock,
     random: systemRandom,
-    keys: await context.connect(),
+    keys: client,
     bucket: context.args.bucket,
     changes: (watched, signal) => context.changes(watched, undefined, signal),
   };

@@ -44,8 +44,8 @@ function outcomeWords(plan: ShardPlan, wallMs: number): string {
   const age = formatDuration(1000 * Math.round(Math.max(0, wallMs - lastWriteMs) / 1000));
   const state =
     lastWriteMs === 0
-      ? 'which has no write; any write is lost'
-      : `last write ${new Date(lastWriteMs).toISOString()} (${age} ago); later writes are lost`;
+      ? 'which has no write; any that it missed is lost'
+      : `last write ${new Date(lastWriteMs).toISOString()} (${age} ago); any later write is lost`;
   return `forced on ${nodeId}, ${state}${isDamaged ? '. This replica is DAMAGED: to go on with another one, stop its node and add it to --lost' : ''}`;
 }
 

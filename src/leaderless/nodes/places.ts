@@ -79,6 +79,12 @@ export class Places {
     return supports(this.maps.current.level ?? firstFeatureLevel, feature);
   }
 
+  /** The greatest quorum that a request may ask for. Replicas that a forced recovery has removed count as unreachable ones. */
+  maxQuorumOf(shardId: ShardId): number {
+    const { recovery, replication } = this.maps.current;
+    return Math.max(this.replicasOf(shardId).length, recovery === undefined ? 0 : replication);
+  }
+
   replicasOf(shardId: ShardId): readonly NodeId[] {
     this.refresh();
     let nodes = this.replicas.get(shardId);

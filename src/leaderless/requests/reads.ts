@@ -84,7 +84,7 @@ export class Reads {
       asked.answer(refusal(requestId, wrong.code, wrong.message, false));
       return;
     }
-    const replicas = this.parts.places.replicasOf(this.parts.places.shardOf(key)).length;
+    const replicas = this.parts.places.maxQuorumOf(this.parts.places.shardOf(key));
     const wanted = operation.level === ConsistencyLevel.One ? 1 : request.quorum || bucket.merging.readQuorum;
     if (wanted > replicas) {
       const message = `a key has ${replicas} replicas: ${wanted} cannot answer`;

@@ -162,10 +162,11 @@ export class Writes {
     const { operation, bucket, isStrict, key } = asked;
     const { time, places, peers } = this.parts;
     const { requestId } = operation;
-    const replicas = places.replicasOf(places.shardOf(key));
+    const shardId = places.shardOf(key);
+    const replicas = places.replicasOf(shardId);
     const wanted = this.wantedBy(asked);
-    if (wanted > replicas.length) {
-      const message = `a key has ${replicas.length} replicas: ${wanted} cannot have a write`;
+    if (wanted > places.maxQuorumOf(shardId)) {
+      const message = `a key has ${places.maxQuorumOf(shardId)} replicas: ${wanted} cannot have a write`;
       return refusal(requestId, 'BAD_REQUEST', message, false);
     }
     if (operation.kind === OperationKind.Increment && operation.ttlMs > 0 && !places.supports('counterExpiry')) {

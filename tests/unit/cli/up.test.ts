@@ -53,6 +53,23 @@ test('up gives up when nothing has changed for a minute, and leaves what runs al
   t.deepEqual(local.signals, []);
 });
 
+test('up does not wait for a leader of a range that a recovery has lost', async (t) => {
+  const local = aLocal(t);
+  const { client } = local;
+  const { map } = await client.map();
+  const shards = map.shards.map((shard) => ({ ...shard, isLost: true as const }));
+  client.map = async () => ({ map: { ...map, shards }, leaders: [null] });
+  const { statusOf } = client;
+  client.statusOf = (id, shardId) => {
+    const status = statusOf?.(id, shardId);
+    if (status === undefined) throw new Error('no status');
+    return { ...status, shards: [] };
+  };
+  local.kill('n2');
+  const { code, err } = await local.run(['up']);
+  t.is(code, 0, err);
+});
+
 test('up names the nodes that keep their state in LevelDB, and says nothing of those on RocksDB', async (t) => {
   const local = aLocal(t);
   const { statusOf } = local.client;

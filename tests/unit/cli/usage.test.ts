@@ -258,7 +258,7 @@ test('shell completion knows the commands below cluster, shard and node', async 
   const complete = async (...words: string[]): Promise<string[]> =>
     (await kvctl(['--get-yargs-completions', 'kvctl', ...words])).out.toString().split('\n');
   for (const [group, commands] of Object.entries({
-    cluster: ['status', 'advice', 'history', 'settings', 'set', 'grow-shards', 'rolling-restart'],
+    cluster: ['status', 'advice', 'history', 'settings', 'set', 'grow-shards', 'rolling-restart', 'recover'],
     shard: ['ls', 'info', 'check', 'moves', 'move', 'split', 'transfer-leader', 'rebuild'],
     node: ['ls', 'ready', 'drain', 'recommission', 'decommission', 'set', 'add', 'start', 'stop', 'restart'],
   })) {

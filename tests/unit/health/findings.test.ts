@@ -1,7 +1,13 @@
 /** Goal: what is wrong in a cluster is told as data: what, where, how bad. Method: pure functions. */
 import test from '#ava';
 import { nodeId, shardId } from '../../../src/base/index.js';
-import { judgeCluster, judgeNodes, judgeShard, shardsWithoutLeader } from '../../../src/health/index.js';
+import {
+  judgeCluster,
+  judgeMajorities,
+  judgeNodes,
+  judgeShard,
+  shardsWithoutLeader,
+} from '../../../src/health/index.js';
 import { readFacts } from '../../../src/meta/swim/message.js';
 import { aClusterMap, aMapShard } from '../../support/maps.js';
 import { aDetail, aFollower, aLeader, aNode, onNode } from '../../support/statuses.js';
@@ -92,4 +98,19 @@ test('a node that found its own clock wrong is named', (t) => {
     judgeNodes([{ id: n1, state: 'up', status: aNode('n1', [], { counters: { clockErrorMs } }) }], undefined);
   t.deepEqual(told(0), []);
   t.deepEqual(told(-5000), [{ type: 'clockWrong', severity: 'warning', node: n1, errorMs: -5000 }]);
+});
+
+test('a majority is lost where half of the replicas are silent and none leads', (t) => {
+  const n4 = nodeId('n4');
+  const homes = [
+    [n1, n2, n3],
+    [n1, n2, n4],
+    [n2, n3, n4],
+  ];
+  const shards = homes.map((nodes, at) => aMapShard({ id: shardId(at + 1), arcStart: at, arcEnd: at + 1 }, nodes));
+  const map = aClusterMap([n1, n2, n3, n4], shards);
+  t.deepEqual(judgeMajorities(map, [null, null, null], [n2]), []);
+  t.deepEqual(judgeMajorities(map, [null, null, n4], [n2, n3]), [
+    { type: 'majorityLost', severity: 'problem', shards: [shardId(0), shardId(1)], silent: [n2, n3] },
+  ]);
 });

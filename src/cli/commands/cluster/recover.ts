@@ -1,12 +1,14 @@
 /** kvctl cluster recover: go on with the surviving replicas after a majority is lost for good. */
 import { isNodeId, type NodeId, RingraftError, systemRandom } from '../../../base/index.js';
+import { judgeRecovery } from '../../../health/index.js';
 import { recordRemoved } from '../../../localhost/index.js';
 import { equalValuesWords, order } from '../../../management/index.js';
 import { type Duplicates, findDuplicates, Recovery, type RecoveryPlan } from '../../../recovery/index.js';
 import { exitCodes, inOneLine } from '../../../terminal/index.js';
-import { areLocksHeld, type ClusterMap, generationOf } from '../../../wire/index.js';
+import { type ClusterMap, generationOf } from '../../../wire/index.js';
 import { type Arguments, type Command, flag, texts } from '../../frame/command.js';
 import type { Context } from '../../frame/context.js';
+import { findingText } from '../../parts/findings.js';
 import { report } from '../../parts/node-options.js';
 import { planAsJson, planAsText } from '../../parts/recovery-plan.js';
 
@@ -42,26 +44,12 @@ function checkNeeded({ isNeeded, lost, survey }: RecoveryPlan, named: readonly N
 }
 
 function nextSteps(map: ClusterMap, duplicates: readonly Duplicates[], wallMs: number): readonly string[] {
-  const { shards, nodes, replication, recovery } = map;
   const lines = [`the cluster serves again, in generation ${generationOf(map)}`];
-  const lost = shards.filter(({ isLost }) => isLost === true).map(({ id }) => id);
-  if (lost.length > 0)
-    lines.push(
-      `still unavailable: shard ${lost.join(', ')}. \`kvctl cluster recover --empty --yes\` lets them begin empty`,
-    );
   for (const found of duplicates) {
     const what = 'problem' in found ? `not checked: ${found.problem}` : equalValuesWords(found);
     lines.push(`unique index ${found.index} of bucket ${found.bucket}: ${inOneLine(what)}`);
   }
-  if (nodes.length < replication)
-    lines.push(
-      `data are not replicated again until there are ${replication} nodes: start ${replication - nodes.length} more, empty`,
-    );
-  if (areLocksHeld(map, wallMs)) {
-    const until = new Date(recovery?.locksHeldUntilMs ?? 0).toISOString();
-    lines.push(`no lock is granted until ${until}, or until \`kvctl cluster recover --release-locks\``);
-  }
-  return lines;
+  return [...lines, ...judgeRecovery(map, wallMs).map(findingText)];
 }
 
 async function run(context: Context, args: Arguments): Promise<number> {
@@ -109,7 +97,7 @@ async function run(context: Context, args: Arguments): Promise<number> {
 
 export const recover: Command = {
   command: 'recover',
-  describe: 'Go on with the surviving replicas after a majority of nodes is lost for good',
+  describe: 'Go on with the survivors after a majority is lost',
   typedOnly: ['lost', 'yes', 'empty', 'release-locks'],
   builder: (parser) =>
     parser

@@ -1,6 +1,13 @@
 /** kvctl cluster status: what the manager sees and does. */
 import type { ShardId } from '../../../base/index.js';
-import { isNodeWell, judgeCluster, mapWithLeaders, shardsWithoutLeader } from '../../../health/index.js';
+import {
+  isNodeWell,
+  judgeCluster,
+  judgeRecovery,
+  mapWithLeaders,
+  type RecoveryFinding,
+  shardsWithoutLeader,
+} from '../../../health/index.js';
 import { spreadWarnings } from '../../../layout/index.js';
 import { askView } from '../../../management/index.js';
 import { type Colors, colorsFor, exitCodes, table } from '../../../terminal/index.js';
@@ -28,8 +35,9 @@ type Found = {
 function saidOf(
   view: ClusterView,
   leaderless: readonly ShardId[],
+  ofRecovery: readonly RecoveryFinding[],
 ): Pick<Found, 'leaderless' | 'problems' | 'warnings'> {
-  const findings = judgeCluster(view, leaderless);
+  const findings = [...judgeCluster(view, leaderless), ...ofRecovery];
   const said = (isProblem: boolean): readonly string[] =>
     findings.filter(({ severity }) => (severity === 'problem') === isProblem).map(findingText);
   return { problems: said(true), warnings: said(false), leaderless };
@@ -109,7 +117,7 @@ async function watched(context: Context): Promise<Watched<Found>> {
     async look(timeoutMs) {
       const view = await askView(client, timeoutMs);
       const { map, leaders } = await mapWithLeaders(client, timeoutMs);
-      const said = saidOf(view, shardsWithoutLeader(map, leaders));
+      const said = saidOf(view, shardsWithoutLeader(map, leaders), judgeRecovery(map, context.clock.wallMs()));
       return {
         cluster: map.cluster,
         view,

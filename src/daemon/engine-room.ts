@@ -21,11 +21,15 @@ export type EngineRoomParts = {
   readonly beginAnew: () => void;
 };
 
-/** Whether the engine can be closed. It may first need the space for a table that it failed to write. */
+/**
+ * Whether the engine can be closed. It may first need the space for a table that it failed to write. One that has this space and still
+ * refuses writes has stopped retrying, and only reopening helps.
+ */
 async function letRecover({ recover }: Engine, { room, directory }: EngineRoomParts): Promise<boolean> {
   if (recover === undefined || (await room.lend(0, () => recover(0)))) return true;
   const logBytes = await engineLogBytes(directory);
-  return room.lend(logBytes, () => recover(maxRecoveryMs), logBytes);
+  const hadSpace = !room.isFull && room.hasSpare(logBytes);
+  return (await room.lend(logBytes, () => recover(maxRecoveryMs), logBytes)) || hadSpace;
 }
 
 /** Writes with free space or with the delete reserve, and waits without both. `letGo` ends the waiting. */

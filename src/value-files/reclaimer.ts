@@ -38,8 +38,8 @@ export class Reclaimer {
   private running: Promise<void> | undefined;
   /** Since the last survey began. */
   private hasChanged = true;
-  /** As the last survey found it. What was written since may have replaced as much. */
-  private liveBytes = 0;
+  /** As the last survey found it. What was written since may have replaced as much. Before the first one nothing counts as garbage. */
+  private liveBytes = Number.POSITIVE_INFINITY;
   private surveyDueAtBytes = 0;
   private surveyDueMs = Number.NEGATIVE_INFINITY;
   private readonly paced: PacedWriter[] = [];

@@ -4,6 +4,7 @@ import { readdirSync, rmSync, statSync, truncateSync } from 'node:fs';
 import { join } from 'node:path';
 import { setTimeout as sleep } from 'node:timers/promises';
 import test from '#ava';
+import { type Engine, openEngine } from '../../../src/engine/index.js';
 import { readingAlone, type SeparatingEngine, usualValueLimits } from '../../../src/value-files/index.js';
 import { type Change, drain, everything, getValues, nextPairs, writeChanges } from '../../support/engine-calls.js';
 import { testSeed } from '../../support/seed.js';
@@ -187,6 +188,27 @@ test('a writer that never pauses does not outrun the reclaimer', (t) =>
       },
     ),
   ));
+
+test('after a start, writers of large values do not wait for the first survey', (t) =>
+  inDirectory('values', async (directory) => {
+    const all = keys(200).map((key): Change => [key, noise(2000)]);
+    await opened(valueEngine(directory, { limits: small }), (engine) => writeChanges(engine, all));
+    const tree = openEngine('classic-level', directory);
+    const getMany = tree.getMany.bind(tree);
+    const held: Parameters<Engine['getMany']>[] = [];
+    await opened(valueEngine(directory, { limits: small, tree }), async (engine) => {
+      tree.getMany = (...lookUp) => void held.push(lookUp);
+      engine.apart.startReclaiming();
+      const order: string[] = [];
+      const large = writeChanges(engine, [['d', noise(2000)]]).then(() => order.push('large'));
+      await writeChanges(engine, [['d0000', undefined]]).then(() => order.push('delete'));
+      t.true(held.length > 0, 'the survey is still running');
+      tree.getMany = getMany;
+      for (const lookUp of held) getMany(...lookUp);
+      await large;
+      t.deepEqual(order, ['large', 'delete']);
+    });
+  }));
 
 test('an open iterator keeps the files that it may read, and no later ones', (t) =>
   inDirectory('values', (directory) =>

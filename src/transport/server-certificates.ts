@@ -6,7 +6,7 @@
 import { X509Certificate } from 'node:crypto';
 import { once } from 'node:events';
 import { readFile } from 'node:fs/promises';
-import { createConnection, isIP, type Socket } from 'node:net';
+import { isIP, Socket } from 'node:net';
 import { connect, type DetailedPeerCertificate } from 'node:tls';
 import type { TlsServer } from './bus.js';
 import { type CredentialFiles, maxChainLength } from './credential-files.js';
@@ -42,10 +42,12 @@ export async function fetchServerChain(
   signal: AbortSignal,
 ): Promise<readonly X509Certificate[] | undefined> {
   if (signal.aborted) return undefined;
-  const socket = createConnection({ host, port }).on('error', () => {});
+  const socket = new Socket().on('error', () => {});
   const abandon = (): void => void socket.destroy();
   signal.addEventListener('abort', abandon);
   try {
+    // Throws for a port that is out of range.
+    socket.connect({ host, port });
     if (!/"tls_(?:required|available)":\s*true/.test(await greetingOf(socket))) return [];
     // A server that verifies clients logs an error for each handshake without a certificate.
     const identity = certFile && keyFile ? { cert: await readFile(certFile), key: await readFile(keyFile) } : {};

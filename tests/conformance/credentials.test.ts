@@ -58,7 +58,7 @@ test('a node reports its server, CA, client certificate and login, and a renewal
   t.teardown(() => bus.close());
   const logged: string[] = [];
   const logger = { ...silentLogger, warn: (_: object, message: string) => void logged.push(message) };
-  const remotes = { malformed: { servers: ['tls://[::'] } };
+  const remotes = { malformed: { servers: ['tls://[::', 'tls://127.0.0.1:99999'] } };
   const watch = new CredentialWatch({ clock: hastyClock, logger, bus }, { nats, remotes });
   t.teardown(() => watch.stop());
   t.deepEqual(datesIn(await until('the first check', () => watch.status.credentials ?? false)), [

@@ -9,6 +9,7 @@ import { ringHash } from '../../src/ring/index.js';
 import { generationOf, type MapShard, middleOf } from '../../src/wire/index.js';
 import { type ClusterScenario, clusterScenario } from './cluster-scenario.js';
 import { Life } from './life.js';
+import { copyOf, replicasOf } from './older-disk-stories.js';
 import { enterGeneration } from './recovery-truth.js';
 
 const seeds = [1];
@@ -313,5 +314,31 @@ test(
     await s.run(maxFrozenMs + 100);
     t.is(s.logged('restarting as before'), 1);
     t.is(generationOf(s.map), 0);
+  }),
+);
+
+test(
+  'the survivor starts from a copy of before the recovery: it is rebuilt, and does not lead alone again',
+  clusterScenario({ shards: 1, seeds }, async (t, s) => {
+    await s.begin();
+    const lost = ids('n2', 'n3');
+    const survivor = s.node('n1');
+    await s.rest('all replicas are equal');
+    lose(s, lost);
+    const old = replicasOf(survivor);
+    const putBack = copyOf(s, survivor);
+    await recover(s, lost);
+    await returnEmpty(s, lost);
+    const later = await fill(s, 'later');
+    putBack();
+    survivor.start();
+    await s.until(() => survivor.host !== undefined, 10_000, 'the survivor runs');
+    t.deepEqual(
+      replicasOf(survivor).filter((replica) => old.includes(replica)),
+      [],
+    );
+    await s.rest('the survivor is rebuilt');
+    t.is(replicasOf(survivor).length, old.length);
+    await expectAll(t, s, later.keys());
   }),
 );

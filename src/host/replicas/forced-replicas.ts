@@ -6,6 +6,7 @@
  * 1. The chosen replica keeps its whole log. Behind it come a configuration of this replica alone, and the leap of the revisions.
  * 2. No other replica of before the recovery takes part again: two of them might be a majority of an old configuration.
  * 3. Each step can be repeated after a crash. The log's last term says whether it was done.
+ * 4. A replica is not forced once its shard has other replicas again: it would lead alone beside them.
  */
 import { type Clock, emptyBytes, type NodeId, noReplica, type Random, systemBucketId } from '../../base/index.js';
 import { type Store, splitOrderOf } from '../../kv/index.js';
@@ -27,7 +28,7 @@ import {
   ownCommand,
   withFailoverNumber,
 } from '../../wire/index.js';
-import { allShards, arcOf, type LocalMap } from '../map/local-map.js';
+import { allShards, arcOf, isPlacedOn, type LocalMap } from '../map/local-map.js';
 
 export type ReplicaLog = {
   readonly hardState: HardState;
@@ -50,6 +51,10 @@ const soleVoter = ({ replicaId, nodeId }: ForcedReplica): Configuration => ({
 
 export const isChosen = ({ forced }: MapShard, nodeId: NodeId, replicaId: number): boolean =>
   forced?.nodeId === nodeId && forced.replicaId === replicaId;
+
+/** Whether a move has ended since the recovery. That takes a leader, so the chosen replica was forced before. */
+const hasMovedOn = (shard: MapShard, chosen: NodeId): boolean =>
+  shard.isSplitting !== true && (shard.replicas.length - (shard.adding ?? 0) > 1 || !isPlacedOn(shard, chosen));
 
 /** The groups of the log, with the empty replicas that this node is to create. The caller commits the log. */
 export async function withEmptyReplicas({ wal, store, maps }: ForcingParts, nodeId: NodeId): Promise<Wal['recovered']> {
@@ -81,8 +86,11 @@ export function afterRecovery(
   const { recovery } = parts.maps.current;
   const last = log.entries.at(-1) ?? log.snapshot;
   if (forced === undefined || recovery === undefined || last.index === 0) return log;
-  if (isChosen(shard, nodeId, replicaId))
-    return last.term < forced.term ? force(parts, shard, forced, recovery, log) : log;
+  if (isChosen(shard, nodeId, replicaId)) {
+    if (last.term >= forced.term) return log;
+    if (hasMovedOn(shard, nodeId)) return { damage: 'it is from a copy of the disk taken before a forced recovery' };
+    return force(parts, shard, forced, recovery, log);
+  }
   if (log.hardState.currentTerm >= forced.term) return log;
   return { damage: `a forced recovery went on with the replica on ${forced.nodeId}` };
 }

@@ -9,7 +9,14 @@
 import { isRingraftError, messageOf, type Random, RingraftError, randomId } from '../base/index.js';
 import type { RingraftClient } from '../client/index.js';
 import { askBuckets, createUniqueIndex, orderBucket, type ShownBucket } from '../management/index.js';
-import { type BucketWish, boundsOfBucket, liveBucket, type MapBucket, mirrorsBucket } from '../wire/index.js';
+import {
+  type BucketWish,
+  boundsOfBucket,
+  checkNewBucketName,
+  liveBucket,
+  type MapBucket,
+  mirrorsBucket,
+} from '../wire/index.js';
 import type { Chain } from './chain.js';
 import { type BackupFile, interimName, isInterim } from './manifest.js';
 import { checkFiles, countLeased, keyLines, mergingLines } from './reading.js';
@@ -91,6 +98,7 @@ export async function planRestore(
   const targets = chosen.map(({ name }) => ({ name: options.as ?? name }));
   const isPartial = options.prefix !== undefined;
   if (isPartial) for (const { name } of targets) await client.bucketNamed(name);
+  else if (options.as !== undefined) checkNewBucketName(options.as);
   const known = isPartial ? [] : await checkNames(client, targets, options.replaces);
   await checkFiles(chain, new Set(chosen.map(({ id }) => id)), (file) => {
     if (signal.aborted) throw new RingraftError('CLOSED', 'interrupted');

@@ -3,6 +3,7 @@ import { bucketId, type Feature, type IdRange, IdRanges, levelFor, RingraftError
 import {
   type BucketWish,
   type ClusterMap,
+  checkNewBucketName,
   levelOf,
   liveBucket,
   type ManagerRequest,
@@ -15,7 +16,7 @@ import {
 } from '../wire/index.js';
 import { settingsAsked } from './bucket-wishes.js';
 import type { ChangeDraft } from './map-keeper.js';
-import { bad, tokenPattern } from './orders.js';
+import { bad } from './orders.js';
 
 type BucketOrder<Op extends string> = Extract<ManagerRequest, { readonly op: Op }>;
 
@@ -31,14 +32,9 @@ const wordsOf = (set: object): string =>
     .map(([name, value]) => `${name}=${JSON.stringify(value)}`)
     .join(', ');
 
-function checkName(name: string): void {
-  if (tokenPattern.test(name)) return;
-  throw bad('a bucket is named with lower-case letters, digits, - and _, beginning with a letter or digit');
-}
-
 export function createBucket(map: ClusterMap, order: BucketOrder<'createBucket'>): ChangeDraft {
   const { op: _op, name, ...set } = order;
-  checkName(name);
+  checkNewBucketName(name);
   const known = liveBucket(map.buckets, name);
   if (known !== undefined)
     throw new RingraftError('CONFLICT', `there is a bucket ${name} already, with id ${known.id}`);
@@ -128,7 +124,7 @@ function replacing(map: ClusterMap, other: MapBucket | undefined): Pick<MapBucke
 
 export function renameBucket(map: ClusterMap, order: BucketOrder<'renameBucket'>): ChangeDraft | undefined {
   const { name, to, replace = false } = order;
-  checkName(to);
+  checkNewBucketName(to);
   const known = bucketOf(map, name);
   if (!supports(levelOf(map), 'bucketRenames')) {
     throw bad(

@@ -1,8 +1,16 @@
 /** Goal: each command does the right thing with each kind of damaged, unfinished or foreign backup. Method: real backups of a scripted cluster. */
 import test from '#ava';
-import { findChain, findMoment, listBackups, type Manifest, pruneBackups } from '../../../src/backup/index.js';
+import {
+  findChain,
+  findMoment,
+  listBackups,
+  type Manifest,
+  planRestore,
+  pruneBackups,
+} from '../../../src/backup/index.js';
 import { encodeJson, fileOf, manifestOf, unfinishedOf } from '../../../src/backup/manifest.js';
 import { RingraftError } from '../../../src/base/index.js';
+import type { RingraftClient } from '../../../src/client/index.js';
 import type { Storage } from '../../../src/storage/index.js';
 import { DamagedStore, damages } from './damaged-store.js';
 import { restoredFrom, ScriptedCluster, shardOf } from './scripted-cluster.js';
@@ -165,6 +173,26 @@ test('plain text goes beside encrypted backups only on request', async (t) => {
   t.deepEqual(await files.list(''), before);
   await cluster.create(files, { allowsPlaintext: true });
   await t.throwsAsync(cluster.archive(files, 1), refused);
+});
+
+test('plain text does not go beside backups that cannot be read', async (t) => {
+  for (const code of ['DENIED', 'UNREACHABLE'] as const) {
+    const { cluster, files, at } = await backupsOf('F', 1);
+    const get = files.get.bind(files);
+    files.get = (name) => (name.startsWith(at(0).id) ? Promise.reject(new RingraftError(code, 'no')) : get(name));
+    const before = await files.list('');
+    await t.throwsAsync(cluster.create(files), { code, message: /may be encrypted: give --key-file, or --plaintext/ });
+    t.deepEqual(await files.list(''), before);
+    const { id } = await cluster.create(files, { allowsPlaintext: true });
+    t.deepEqual((await cluster.create(files)).bases, [id]);
+  }
+});
+
+test('a restore refuses a name that no bucket can have before it asks the cluster', async (t) => {
+  const { store, at } = await backupsOf('F');
+  const parts = { client: {} as RingraftClient, signal: new AbortController().signal };
+  const options = { bucket: at(0).buckets[0]?.name, as: 'Orders.old', prefix: undefined, replaces: false };
+  await t.throwsAsync(planRestore(parts, await findMoment(store), options), { code: 'BAD_REQUEST', message: /named/ });
 });
 
 test('a running archive leaves a chain with a missing or short file, and says why', async (t) => {

@@ -71,7 +71,7 @@ export type NodeFinding =
   | Found<'deadButAnswering', 'warning', OfNode>;
 
 export type RecoveryFinding =
-  /** At least half of the replicas of these shards are on the nodes that do not answer. */
+  /** At least half of the replicas of these shards are on nodes that do not answer, or have no usable replica. */
   | Found<'majorityLost', 'problem', { shards: readonly ShardId[]; silent: readonly NodeId[] }>
   /** A forced recovery found no replica of these shards. */
   | Found<'rangesLost', 'problem', { shards: readonly ShardId[] }>

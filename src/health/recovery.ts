@@ -3,7 +3,7 @@ import type { NodeId } from '../base/index.js';
 import { areLocksHeld, type ClusterMap, type MapShard } from '../wire/index.js';
 import type { RecoveryFinding } from './finding.js';
 
-/** `silent`: the nodes that do not answer. A shard with a leader has a majority, whatever the map says during a move. */
+/** `silent`: the nodes that do not answer, or have no usable replica. A shard with a leader has a majority, whatever the map says during a move. */
 export function judgeMajorities(
   { system, shards }: ClusterMap,
   leaders: readonly (NodeId | null)[],

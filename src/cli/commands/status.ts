@@ -47,6 +47,8 @@ type NodeRow = {
   readonly damaged: readonly { readonly shardId: number; readonly reason: string | null }[];
   /** The same and the new ones that do not vote yet. */
   readonly rebuilding: number;
+  /** Every replica is damaged, or has no log entry and no vote. Absent: not so. */
+  readonly isEmpty?: true;
   /** Its leaderless copies that wait. null: it does not run. */
   readonly waitingCopies: WaitingCopies | null;
   readonly clockErrorMs?: number;
@@ -69,6 +71,9 @@ async function nodeRow(context: Context, id: NodeId, pid: number | null): Promis
   try {
     const status = await client.nodeStatus(id, Math.min(2000, context.timeoutMs));
     const leading = status.shards.filter(({ role }) => role === 'leader');
+    const unusable = status.shards.filter(
+      ({ role, lastIndex }) => role === 'damaged' || (role === 'learner' && lastIndex === 0),
+    );
     return {
       id,
       running: true,
@@ -88,6 +93,7 @@ async function nodeRow(context: Context, id: NodeId, pid: number | null): Promis
         .filter(({ role }) => role === 'damaged')
         .map(({ shardId, damage }) => ({ shardId, reason: damage })),
       rebuilding: rebuildingOf(status),
+      ...(unusable.length > 0 && unusable.length === status.shards.length && { isEmpty: true }),
       waitingCopies: waitingCopiesOf(status),
       ...(status.counters.clockErrorMs ? { clockErrorMs: status.counters.clockErrorMs } : {}),
       ...(status.counters.rollbacksFound ? { rollbacksFound: status.counters.rollbacksFound } : {}),
@@ -140,6 +146,9 @@ const isWell = ({ running, rebuilding, differing, waitingCopies, mirrors = [] }:
   rebuilding + differing.length + (waitingCopies?.differing ?? 0) === 0 &&
   !mirrors.some(({ isDiverged }) => isDiverged);
 
+/** A supervisor may have restarted a node that lost its disk. */
+const isWithoutData = ({ running, isEmpty }: NodeRow): boolean => !running || isEmpty === true;
+
 async function look(context: Context): Promise<Found> {
   const local = readState(context.stateDirectory);
   const client = await context.connect();
@@ -152,7 +161,7 @@ async function look(context: Context): Promise<Found> {
   const expiring = judgeCredentials([...nodes, { id: 'kvctl', credentials }]);
   const lastBackup = lastBackupOf(nodes);
   const leaderless = leaders.filter((leader) => leader === null).length;
-  const silent = nodes.filter(({ running }) => !running).map(({ id }) => id);
+  const silent = nodes.filter(isWithoutData).map(({ id }) => id);
   const recovery = [...judgeMajorities(map, leaders, silent), ...judgeRecovery(map, context.clock.wallMs())];
   return {
     cluster: map.cluster,

@@ -17,7 +17,7 @@ import { copyContents } from './contents.js';
 import { type CreateParts, createBackup } from './create.js';
 import { type Cut, mapWithFeature } from './cut.js';
 import { foldPoints } from './fold-points.js';
-import { type Manifest } from './manifest.js';
+import type { Manifest } from './manifest.js';
 import { type Base, letGo, takeMoment } from './moment.js';
 import { movePoints, type TakenPoint } from './moved-points.js';
 import { refusePlaintext } from './plaintext.js';

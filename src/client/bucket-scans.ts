@@ -35,6 +35,9 @@ export type BucketScansParts = {
 /** The replicas of one node that begin within these ranges. */
 type Replicas = { readonly nodeId: NodeId; readonly ranges: readonly RingRange[] };
 
+const beginsIn = ({ arcStart }: RingRange, ranges: readonly RingRange[]): boolean =>
+  ranges.some((range) => arcStart >= range.arcStart && arcStart < range.arcEnd);
+
 const lacksLevel = ({ merging }: MapBucket, { consistency }: ScanOptions): boolean =>
   merging !== undefined && consistency != null && consistency !== 'one';
 
@@ -109,9 +112,8 @@ export class BucketScans {
     const isMerging = merging !== undefined;
     const allRoutes = isMerging ? routes.mergingShards : routes.shards;
     const routeAt = (position: number) => (isMerging ? routes.mergingRouteAt(position) : routes.routeAt(position));
-    const shards = (place === undefined ? allRoutes : [routeAt(ringHash(place))]).filter(
-      ({ arcStart }) => replicas?.ranges.some((range) => arcStart >= range.arcStart && arcStart < range.arcEnd) ?? true,
-    );
+    const possible = place === undefined ? allRoutes : [routeAt(ringHash(place))];
+    const shards = replicas === undefined ? possible : possible.filter((route) => beginsIn(route, replicas.ranges));
     if (isOne) presence.avoidOverdue(clock.nowMs());
     return mergedScan(
       {

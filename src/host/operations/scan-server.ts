@@ -193,8 +193,10 @@ export class ScanServer {
 
   private leasesIn(confirmed: Confirmed, { bucketId }: ScanRequest): Pick<ScanQuery, 'holding'> {
     const { store, maps } = this.parts;
+    let leases = 0;
+    for (const { group } of confirmed.values()) leases += store.leasesOf(group.shardId).size;
+    if (leases === 0) return {};
     const tables = new Map([...confirmed].map(([shardId, { group }]) => [shardId, store.leasesOf(group.shardId)]));
-    if (![...tables.values()].some(({ size }) => size > 0)) return {};
     return { holding: (key) => tables.get(maps.shardAt(ringHash(key)))?.holding(bucketId, key) };
   }
 

@@ -126,7 +126,7 @@ t.test('points go on while everything is copied anew, and stand on that then', a
   const archive = startArchive();
   await nextPoint();
   // A change that keeps the size is found when the archive renews its backup, while points go on.
-  const { id, files } = known[0]?.manifest as Manifest;
+  const [{ id, files }] = known.map(({ manifest }) => manifest) as [Manifest];
   for (const { name, bytes } of files) await storage.put(fileOf(id, name), Buffer.alloc(bytes));
   const stages: { readonly atMs: number; readonly held: string }[] = [];
   const newest = async () =>

@@ -58,7 +58,7 @@ export function findingText(finding: Finding): string {
     case 'majorityLost': {
       const nodes = finding.silent.join(',');
       const verb = finding.shards.length === 1 ? 'has' : 'have';
-      return `${counted(finding.shards.length, 'shard')} ${verb} no majority without ${finding.silent.join(', ')}. Start these nodes with their data; if it is lost for good, see \`kvctl cluster recover --lost ${nodes}\``;
+      return `${counted(finding.shards.length, 'shard')} ${verb} no majority without ${finding.silent.join(', ')}. Start these nodes with their data; if it is lost or rolled back, stop them and see \`kvctl cluster recover --lost ${nodes}\``;
     }
     case 'rangesLost':
       return `no replica of shard ${shortList(finding.shards)} survived, so these keys are unavailable: \`kvctl cluster recover --empty --yes\` lets them begin empty`;

@@ -2,7 +2,7 @@
  * Buckets as the cluster map has them. The id of a removed bucket stands in keys that may still lie on some disk, so no other bucket
  * ever gets it; its name is free. The map remembers it by its id alone, and up to feature level 2 as a marked bucket.
  */
-import { type BucketId, firstFeatureLevel, type IdRange, IdRanges, supports } from '../base/index.js';
+import { type BucketId, firstFeatureLevel, type IdRange, IdRanges, RingraftError, supports } from '../base/index.js';
 import type { EvictionPolicy, PolicyWord } from './bounds.js';
 import type { Mirroring } from './mirrors.js';
 
@@ -200,3 +200,10 @@ export const settingsOfBucket = ({
 /** The bucket that has this name now. */
 export const liveBucket = (buckets: readonly MapBucket[], name: string): MapBucket | undefined =>
   buckets.find((bucket) => bucket.name === name && !bucket.isRemoved);
+
+/** Throws BAD_REQUEST. */
+export function checkNewBucketName(name: string): void {
+  if (/^[a-z0-9][a-z0-9_-]{0,62}$/.test(name)) return;
+  const rule = 'a bucket is named with lower-case letters, digits, - and _, beginning with a letter or digit';
+  throw new RingraftError('BAD_REQUEST', rule);
+}

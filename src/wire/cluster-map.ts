@@ -2,10 +2,9 @@
  * The cluster map as nodes hand it to each other and to clients (JSON: rare, and people read it). The system shard keeps
  * it; every node and client has a copy, and of two copies of one history the one of the greater epoch is right.
  */
-import { firstFeatureLevel, type IdRange, type NodeId, type ShardId } from '../base/index.js';
+import { firstFeatureLevel, type IdRange, type NodeId, type ReplicaId, type ShardId } from '../base/index.js';
 import type { MapBucket } from './buckets.js';
 import type { MapLineage } from './lineage.js';
-import type { ForcedReplica, MapRecovery } from './recovery.js';
 
 /**
  * `up`: gets replicas. `draining`: its replicas are being moved away. `drained`: holds none, and gets none. `down`: it
@@ -124,6 +123,58 @@ export type ClusterMap = {
 
 /** The feature level in force. */
 export const levelOf = ({ level = firstFeatureLevel }: Pick<ClusterMap, 'level'>): number => level;
+
+/** The latest recovery of a cluster. */
+export type MapRecovery = {
+  /** How many recoveries the cluster has had. */
+  readonly generation: number;
+  readonly atMs: number;
+  /** The epoch of the map that the recovery started from. */
+  readonly fromEpoch: number;
+  /** The nodes that may enter this generation with their data. */
+  readonly survivors: readonly NodeId[];
+  /** The nodes that any recovery has removed. */
+  readonly lost: readonly NodeId[];
+  /** Forced shards give revisions above this one. */
+  readonly revision: number;
+  /** The number of shards in the map that the recovery made. Splits into greater ids were lost with the old map. */
+  readonly shardCount: number;
+  /** No lock is granted before this wall time. 0: the operator has released them. */
+  readonly locksHeldUntilMs: number;
+};
+
+/** The replica that a recovery made the sole voter of its shard. Every other replica with a smaller term is given up. */
+export type ForcedReplica = {
+  readonly nodeId: NodeId;
+  readonly replicaId: ReplicaId;
+  readonly term: number;
+  /** The node is to create the replica, without data. Removed once the shard has had a leader. */
+  readonly isEmpty?: true;
+};
+
+export const generationOf = ({ recovery }: Pick<ClusterMap, 'recovery'>): number => recovery?.generation ?? 0;
+
+export const areLocksHeld = ({ recovery }: Pick<ClusterMap, 'recovery'>, wallMs: number): boolean =>
+  recovery !== undefined && wallMs < recovery.locksHeldUntilMs;
+
+export const locksHeldWords =
+  'no lock is granted or renewed after a forced recovery, for 24 hours or until `kvctl cluster recover --release-locks`';
+
+/**
+ * Orders recoveries. Two can have one generation: if the only node that got the first one is lost too, the others start from the same map again.
+ * The second one has then removed more nodes.
+ */
+export type RecoveryRank = readonly [generation: number, lostNodes: number, atMs: number];
+
+export const rankOf = ({ recovery }: Pick<ClusterMap, 'recovery'>): RecoveryRank =>
+  recovery === undefined ? [0, 0, 0] : [recovery.generation, recovery.lost.length, recovery.atMs];
+
+export const isLowerRank = (one: RecoveryRank, other: RecoveryRank): boolean =>
+  (one[0] - other[0] || one[1] - other[1] || one[2] - other[2]) < 0;
+
+/** Whether a later recovery of the same cluster has ended the history of `map`. */
+export const isSuperseded = (map: ClusterMap, by: ClusterMap): boolean =>
+  isLowerRank(rankOf(map), rankOf(by)) && (map.lineage === undefined || map.lineage.cluster === by.lineage?.cluster);
 
 /** A map with what the answering node knows of leaders at the moment: `leaders[i]` leads `shards[i]`; null: unknown. */
 export type ClusterMapAnswer = { readonly map: ClusterMap; readonly leaders: readonly (NodeId | null)[] };

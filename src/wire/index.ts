@@ -26,7 +26,6 @@ export * from './merging.js';
 export * from './mirror-sources.js';
 export * from './mirrors.js';
 export * from './named-requests.js';
-export * from './new-bucket-name.js';
 export * from './operation-codec.js';
 export * from './operations.js';
 export * from './public-api.js';

@@ -1,59 +1,7 @@
-/** Forced recovery after the loss of a majority (docs/architecture.md, "Forced recovery"): what the map records of it, and what nodes are asked. */
-import type { BucketId, IdRange, NodeId, ReplicaId, ShardId } from '../base/index.js';
+/** Forced recovery after the loss of a majority (docs/architecture.md, "Forced recovery"): what nodes are asked, and what they answer. */
+import type { BucketId, IdRange, ReplicaId, ShardId } from '../base/index.js';
 import type { Configuration } from '../raft/index.js';
 import type { ClusterMap } from './cluster-map.js';
-
-/** The latest recovery of a cluster. */
-export type MapRecovery = {
-  /** How many recoveries the cluster has had. */
-  readonly generation: number;
-  readonly atMs: number;
-  /** The epoch of the map that the recovery started from. */
-  readonly fromEpoch: number;
-  /** The nodes that may enter this generation with their data. */
-  readonly survivors: readonly NodeId[];
-  /** The nodes that any recovery has removed. */
-  readonly lost: readonly NodeId[];
-  /** Forced shards give revisions above this one. */
-  readonly revision: number;
-  /** The number of shards in the map that the recovery made. Splits into greater ids were lost with the old map. */
-  readonly shardCount: number;
-  /** No lock is granted before this wall time. 0: the operator has released them. */
-  readonly locksHeldUntilMs: number;
-};
-
-/** The replica that a recovery made the sole voter of its shard. Every other replica with a smaller term is given up. */
-export type ForcedReplica = {
-  readonly nodeId: NodeId;
-  readonly replicaId: ReplicaId;
-  readonly term: number;
-  /** The node is to create the replica, without data. Removed once the shard has had a leader. */
-  readonly isEmpty?: true;
-};
-
-export const generationOf = ({ recovery }: Pick<ClusterMap, 'recovery'>): number => recovery?.generation ?? 0;
-
-export const areLocksHeld = ({ recovery }: Pick<ClusterMap, 'recovery'>, wallMs: number): boolean =>
-  recovery !== undefined && wallMs < recovery.locksHeldUntilMs;
-
-export const locksHeldWords =
-  'no lock is granted or renewed after a forced recovery, for 24 hours or until `kvctl cluster recover --release-locks`';
-
-/**
- * Orders recoveries. Two can have one generation: if the only node that got the first one is lost too, the others start from the same map again.
- * The second one has then removed more nodes.
- */
-export type RecoveryRank = readonly [generation: number, lostNodes: number, atMs: number];
-
-export const rankOf = ({ recovery }: Pick<ClusterMap, 'recovery'>): RecoveryRank =>
-  recovery === undefined ? [0, 0, 0] : [recovery.generation, recovery.lost.length, recovery.atMs];
-
-export const isLowerRank = (one: RecoveryRank, other: RecoveryRank): boolean =>
-  (one[0] - other[0] || one[1] - other[1] || one[2] - other[2]) < 0;
-
-/** Whether a later recovery of the same cluster has ended the history of `map`. */
-export const isSuperseded = (map: ClusterMap, by: ClusterMap): boolean =>
-  isLowerRank(rankOf(map), rankOf(by)) && (map.lineage === undefined || map.lineage.cluster === by.lineage?.cluster);
 
 /** A key that a transaction over several shards has locked. */
 export type PreparedKey = {

@@ -9,13 +9,14 @@ import type { BucketOrder, BucketWish, MapShard } from '../../src/wire/index.js'
 import { middleOf } from '../../src/wire/index.js';
 import { clusterScenario } from './cluster-scenario.js';
 
-/** `robustness/mirrors.test.ts` has the first three, the tests of `ringraft/kv` the fourth, and `robustness/salvage.test.ts` the last. */
+/** In this order: three in `robustness/mirrors.test.ts`, the tests of `ringraft/kv`, `robustness/salvage.test.ts`, `unit/backup/damage.test.ts`. */
 const testedElsewhere = [
   'leaderless bucket + third site',
   'mirror + itself, or a cycle',
   'mirror with leaders + leaderless source',
   'leaderless bucket + `ringraft/kv`',
   'backup at level one + directory with ordinary backups',
+  'backup or archive without a key + directory with encrypted backups',
 ];
 
 function rowsOfManual(): Record<string, string> {

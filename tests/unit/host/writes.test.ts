@@ -34,7 +34,7 @@ function fixture() {
   const writes = new Writes({
     ...{ clock: systemClock, store: { foresee: () => {} } as never, groups: [] as never },
     options: { limits: { maxValueBytes: 100 } } as never,
-    maps: { featureLevel: 0 } as never,
+    maps: { featureLevel: 0, current: {} } as never,
     answers,
   });
   const take = (requestId: number): void => {

@@ -23,8 +23,10 @@ function layOut(description, readme, parts) {
 }
 
 function layOutWhole() {
-  const { scripts, devDependencies, allowScripts, imports, files, ...description } = whole;
-  return layOut(description, 'README.md', Object.fromEntries(files.map((path) => [path, path])));
+  const { scripts, devDependencies, allowScripts, imports, ...description } = whole;
+  // `npm pack` applies the exclusions.
+  const paths = description.files.filter((path) => !path.startsWith('!'));
+  return layOut(description, 'README.md', Object.fromEntries(paths.map((path) => [path, path])));
 }
 
 /** The same files as in the large package, under a name of their own. */

@@ -7,7 +7,7 @@
  *    asks about.
  * 2. What a shard was given after it was replaced is left alone: a cleaning is of one `ShardState`.
  */
-import { BackgroundWork, type BucketId, type Clock } from '../../base/index.js';
+import { BackgroundWork, type BucketId, type Clock, systemShardId } from '../../base/index.js';
 import type { Engine } from '../../engine/index.js';
 import { trimRemovals } from '../changes/removals.js';
 import { bucketOfName, dataRange, SystemKind, systemRange } from '../records/keys.js';
@@ -107,6 +107,8 @@ export class ShardCleaner {
       () => this.goesOn(shard),
       () => work.rest(),
     );
+    // The system shard has no clients. Its arc is the whole ring, where the records of other shards count by their own slots.
+    if (shard.shardId === systemShardId) return;
     const oldestThatCounts = shard.slot - 1;
     for (const range of [requestRange(shard.arc), systemRange(shard.shardId, SystemKind.ParkedSession)]) {
       for await (const pairs of pages(engine, { ...range, keysOnly: true })) {

@@ -140,13 +140,15 @@ export class SimCluster {
     const { nodes, dead } = this;
     const wasDead = [...dead];
     const retired = nodes.filter(({ isRetired }) => isRetired);
+    const lastMaps = nodes.map(({ lastMap }) => lastMap);
     const images = [this.checks.image(), this.truth.image(), ...nodes.map(({ machine }) => machine.image())];
     return () => {
       for (const node of nodes) node.crash(true);
       for (const putBack of images) putBack();
       dead.clear();
       for (const node of wasDead) dead.add(node);
-      for (const node of nodes) {
+      for (const [at, node] of nodes.entries()) {
+        node.lastMap = lastMaps[at];
         node.isRetired = retired.includes(node);
         node.start();
       }

@@ -91,6 +91,8 @@ export class ReadLoad {
     const index = uniqueIndex();
     const found = await this.program.keys.getTogether(call.bucket, memberKeys);
     if (index === undefined || index !== uniqueIndex()) return;
+    // A forced recovery may lose the write that gave a value up. The operator is shown such duplicates.
+    if (site.lostTimelines.length > 0) return;
     call.judge('unique', ({ truth }) => {
       const emails = memberKeys.flatMap((key, at) => {
         const version = truth.versionsOf(key).find(({ revision }) => revision === found[at]?.revision);

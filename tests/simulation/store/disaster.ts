@@ -59,6 +59,8 @@ export class Disaster {
     // A node that is joining may be in a map that is lost.
     for (const node of cluster.nodes.filter((one) => members.every(({ node }) => node !== one)))
       cluster.kill(node, true);
+    // One that was decommissioned meanwhile is no survivor.
+    for (const { node } of members) if (!cluster.members.includes(node)) cluster.kill(node, true);
     site.network.mendAll();
     const lost = cluster.nodes.filter((node) => cluster.dead.has(node));
     site.trace('admin', 'machines are lost', { lost: lost.map(({ id }) => id) });

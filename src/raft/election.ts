@@ -11,11 +11,21 @@ export class Election {
 
   constructor(private readonly replica: Replica) {}
 
+  /**
+   * A voter campaigns until its removal is committed (thesis §4.2.2): the other voters may still need its vote, which it refuses to their
+   * older logs. Its own vote does not count then, because votes are counted by the newest configuration.
+   */
+  get mayCampaign(): boolean {
+    const { id, configuration, log } = this.replica;
+    if (isVoter(configuration, id)) return true;
+    return !log.isConfigurationCommitted && isVoter(log.configurationAt(log.configurationIndex - 1), id);
+  }
+
   /** Begins an election: a pre-vote, or at once the real one when the leader itself asked for it. */
   campaign(kind: 'preVote' | 'vote' | 'transfer'): void {
     const { id, configuration, log, standing, electionTimer, outbox } = this.replica;
     // While a snapshot is being installed there is no state to lead with.
-    if (!isVoter(configuration, id) || log.installingIndex > 0) {
+    if (!this.mayCampaign || log.installingIndex > 0) {
       electionTimer.reset();
       return;
     }

@@ -92,6 +92,28 @@ test(
   }),
 );
 
+test(
+  'the leader of two voters restarts with its own removal uncommitted: it is elected again, and hands over',
+  scenario({}, async (t, s) => {
+    await s.run(1050 - (s.world.nowMs % 1000));
+    const [learner, heir] = s.followers() as readonly [SimNode, SimNode];
+    await demote(s, learner);
+    const old = s.leader();
+    const { raft, replicaId } = s.group(old, s.shard);
+    change(s, { voters: [replicaOn(s, heir)], learners: [replicaId, replicaOn(s, learner)] });
+    const jointIndex = raft.lastIndex;
+    const { watch } = s.network;
+    s.network.watch = () => raft.lastIndex === jointIndex;
+    await s.run(100);
+    t.deepEqual([raft.commitIndex, s.group(heir, s.shard).raft.lastIndex], [jointIndex, jointIndex]);
+    old.crash(true);
+    s.network.watch = watch;
+    old.start();
+    await s.until(() => s.leaderOf(s.shard) === heir, 5000, 'the remaining voter leads');
+    await s.put('a', '1');
+  }),
+);
+
 for (const ms of [0.1, 0.5, 1, 1.5, 2, 3, 5]) {
   test(
     `the leader dies ${ms} ms into a change of the voters of 5: the joint state is entered whole or not at all, and left`,

@@ -168,3 +168,48 @@ test('pitfall 25: a joint configuration survives a restart and a snapshot', (t) 
   accept(raft, two, 3);
   t.is(raft.commitIndex, 3);
 });
+
+/** Replica 1 led when the joint configuration was committed, and stopped before another replica had the final one. */
+function afterOwnRemoval(old: readonly ReplicaId[], next: readonly ReplicaId[], learners: ReplicaId[]): Cluster {
+  const cluster = new Cluster(4, 1);
+  const joint = of(next, { outgoing: old, learnersNext: learners });
+  const entries = [entry(1, 1), changeEntry(2, 1, joint), changeEntry(3, 1, of(next, { learners }))];
+  for (const replica of cluster.all) {
+    replica.disk = {
+      hardState: hardState(1, 0),
+      snapshot: { index: 0, term: 0, configuration: of(old) },
+      entries: entries.slice(0, replica.id === one ? 3 : 2),
+    };
+    replica.restart(0);
+  }
+  return cluster;
+}
+
+for (const [name, old, next, learners, down] of [
+  ['one of two voters is removed', [one, two], [two], [], [3, 4]],
+  ['a voter is replaced and another one is down', voters, [two, three, four], [], [3]],
+  ['a voter becomes a learner and another one is down', voters, [two, three, four], [one], [3]],
+] as const) {
+  test(`a leader that restarts with its removal uncommitted finishes the change: ${name}`, (t) => {
+    const cluster = afterOwnRemoval(old, next, [...learners]);
+    for (const id of down) cluster.get(id).crash();
+    cluster.run(5000);
+    const { id, raft } = cluster.elect();
+    t.true(next.includes(id));
+    t.deepEqual(raft.configuration, of(next, { learners }));
+    t.is(cluster.get(1).raft.role, 'follower', 'it campaigns no more once the removal is committed');
+  });
+}
+
+test('a replica that campaigns after its removal does not count its own vote', (t) => {
+  const cluster = afterOwnRemoval(voters, [two, three, four], []);
+  for (const id of [3, 4]) cluster.get(id).crash();
+  cluster.run(5000);
+  t.deepEqual([cluster.get(1).raft.role, cluster.get(1).raft.currentTerm], ['preCandidate', 1]);
+});
+
+test('a new learner does not campaign while its configuration is uncommitted', (t) => {
+  const raft = core(four, { term: 1, entries: [changeEntry(1, 1, of(voters, { learners: [four] }))] });
+  raft.tick(60_000);
+  t.deepEqual([raft.role, flush(raft)], ['follower', []]);
+});

@@ -7,6 +7,7 @@
  *    late that a leader of a past term begins beside a newer one; it can do nothing.)
  * 4. State-machine safety: nobody commits or applies anything else at an index than everybody else.
  * 5. Terms and commit indexes never fall within a life; an applied index never exceeds the commit index.
+ * 6. A log that has an entry of the current term never gets shorter in that term: it cannot conflict with the leader's.
  */
 import { crc32 } from 'node:zlib';
 import type { ShardId } from '../../src/base/index.js';
@@ -128,6 +129,9 @@ export class Checks {
         'timers',
         `${node} shard ${shardId}: due at ${raft.nextDeadlineMs}, looked at ${group.dueMs}`,
       );
+    }
+    if (raft.lastIndex < seen.lastIndex && seen.lastTerm === term) {
+      throw new Violation('truncation', `${node} shard ${shardId}: entry ${seen.lastIndex} is gone without a conflict`);
     }
     const lastTerm = raft.term(raft.lastIndex) ?? 0;
     // A sole voter may lose its term in a crash, and begin it again. What a learner got of it meanwhile is checked there.

@@ -16,6 +16,7 @@ import { maxSeeds } from './mutant-search.js';
 const bugs: readonly (readonly [mutant: MutantName, kinds: readonly FaultKind[], from?: number])[] = [
   ['vote-not-persisted', ['kill', 'power-loss', 'leader-crash', 'loss']],
   ['acknowledged-before-sync', ['power-loss', 'power-loss-all', 'slow-disk', 'leader-crash'], 144],
+  ['truncated-without-conflict', ['reorder', 'slow-disk'], 32],
   ['acknowledge-after-one', ['leader-crash', 'partition']],
   ['read-without-quorum', ['partition', 'link', 'one-way'], 270],
   ['duplicate-applied-twice', ['loss', 'delay']],

@@ -195,7 +195,8 @@ export class Host {
     const followers = { removalFollowers: [writes, reads, leases], cutFollowers: [leases] };
     const isHeard = (node: NodeId): boolean => clock.nowMs() - peers.lastHeardMs(node) < options.raft.electionTimeoutMs;
     const replicas = new Replicas({ ...shared, ...followers, keepMap, isHeard }, options);
-    const rollback = new RollbackWatch({ ...shared, peers, replicas, onRollback: () => this.leaderless?.onRollback() });
+    const onRollback = (): void => this.leaderless?.copies.onRollback();
+    const rollback = new RollbackWatch({ ...shared, peers, replicas, onRollback });
     const { claims, halves } = replicas;
     store.useArcs((shardId) => claims.arcOf(shardId));
     store.splitter.follower = halves;

@@ -204,11 +204,6 @@ export class Leaderless {
     return leaderless;
   }
 
-  /** The disk is an older copy: no copy counts as a whole replica until it has all that the other replicas have. */
-  onRollback(): void {
-    for (const copy of this.copies) copy.isWhole = false;
-  }
-
   /** Where there are such buckets their copies begin at once: the first write is not to wait for that. */
   onMap(): void {
     const { current } = this.parts.maps;

@@ -342,3 +342,24 @@ test(
     await expectAll(t, s, later.keys());
   }),
 );
+
+test(
+  'a read of the last copy of a strict leaderless bucket does not claim to overlap every write',
+  clusterScenario({ shards: 1, seeds }, async (t, s) => {
+    await s.begin();
+    const { raw } = s.client;
+    await s.ask({ op: 'createBucket', name: 'strict', mode: 'leaderless', merge: 'newest', strict: true });
+    await s.rest('the bucket is there');
+    await s.wait(raw.put('strict', 'key', 'old'));
+    await s.run(1500);
+    s.isolate(['n1'], 0);
+    await s.wait(raw.put('strict', 'key', 'new'));
+    const lost = ids('n2', 'n3');
+    lose(s, lost);
+    await recover(s, lost);
+    await t.throwsAsync(s.wait(raw.get('strict', 'key')), { code: 'NO_QUORUM' });
+    const read = await s.wait(raw.get('strict', 'key', { consistency: 'one' }));
+    t.deepEqual([String(read?.value), read?.maybeStale], ['old', true]);
+    await returnEmpty(s, lost);
+  }),
+);

@@ -46,15 +46,18 @@ export class CopyRecords {
 
   /** The epoch of the cluster map when the store was first used: told once, and kept. */
   async firstEpoch(epoch: number): Promise<number> {
-    const key = copyKey(systemShardId);
-    const [known] = await readAllSoundly(this.engine, [key]);
+    const known = await this.of(systemShardId);
     if (known !== undefined) return known.readUIntBE(0, 6);
+    await this.noteFirstEpoch(epoch);
+    return epoch;
+  }
+
+  async noteFirstEpoch(epoch: number): Promise<void> {
     const batch = this.engine.batch();
     const record = Buffer.alloc(6);
     record.writeUIntBE(epoch, 0, 6);
-    batch.put(key, record);
+    batch.put(copyKey(systemShardId), record);
     await writeBatch(batch, true);
-    return epoch;
   }
 }
 

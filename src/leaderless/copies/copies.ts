@@ -27,6 +27,8 @@ export type CopiesParts = {
 /** That every replica has, and somebody who watches may not: of all copies together, and of one at least. Each takes some 40 bytes. */
 const recentEvents = 262_144;
 const leastRecentEvents = 2048;
+/** The first epoch of a disk that was rolled back: the node may have had writes of any bucket, so no copy that begins here is new. */
+const afterEveryEpoch = 2 ** 48 - 1;
 
 export class Copies implements Iterable<HeldCopy> {
   private readonly held = new Map<ShardId, HeldCopy>();
@@ -109,6 +111,14 @@ export class Copies implements Iterable<HeldCopy> {
     return this.held.get(shardId)?.isWhole ?? !this.isLacking(shardId);
   }
 
+  /** The disk is an older copy: no copy counts as a whole replica until it has all that the other replicas have. */
+  onRollback(): void {
+    const { store, onFatal } = this.parts;
+    for (const copy of this.held.values()) if (copy.isWhole) copy.markIncomplete();
+    this.firstEpoch = afterEveryEpoch;
+    store.copyRecords.noteFirstEpoch(afterEveryEpoch).catch(onFatal);
+  }
+
   /** Every copy gives out events under a new name. */
   renewActors(): void {
     const { random, clock } = this.parts;
@@ -129,7 +139,6 @@ export class Copies implements Iterable<HeldCopy> {
     );
     copy.events.maxRecentEvents = Math.max(leastRecentEvents, Math.floor(recentEvents / this.shards));
     copy.events.onEvent = (key) => this.onEvent(shardId, key);
-    if (record === undefined && !journal.has(shardId)) copy.isWhole = this.parts.isNew(shardId, this.firstEpoch);
     if (record === undefined && appliedIndex > 0) copy.copy.mentions.forget();
     for (let from = 1; ; ) {
       const records = await store.copyRecords.events(shardId, from, 64);
@@ -138,6 +147,7 @@ export class Copies implements Iterable<HeldCopy> {
       if (last === undefined) break;
       from = last.index + 1;
     }
+    if (record === undefined && !journal.has(shardId)) copy.isWhole = this.parts.isNew(shardId, this.firstEpoch);
     const { entries, isWhole } = journal.begin(shardId, appliedIndex);
     if (!isWhole) logger.warn({ shardId }, 'a leaderless copy lost a part of its log or state: others give it back');
     this.opening.set(shardId, copy);

@@ -93,7 +93,7 @@ export class HeldCopy {
     this.sinceMs = clock.nowMs();
     this.direct = store.direct(shardId);
     const objects = {
-      find: (key: ObjectKey) => this.find(key),
+      find: (key: ObjectKey) => this.objectOf(key),
       keep: (key: ObjectKey, object: MergeObject): MergeObject => this.keep(key, object),
       get shared() {
         return parts.shared();
@@ -188,7 +188,8 @@ export class HeldCopy {
     return this.lookedUp.get(name);
   }
 
-  private find(key: ObjectKey): MergeObject {
+  /** Within `do`, of one of its keys. */
+  objectOf(key: ObjectKey): MergeObject {
     const value = this.valueOf(key);
     return value === undefined ? noObject : decodeObject(value.value);
   }
@@ -222,11 +223,6 @@ export class HeldCopy {
     if (before !== undefined || typeof found !== 'object') this.direct.remove(key, before?.expiresAtMs ?? 0);
   }
 
-  /** Within `do`, of one of its keys. */
-  objectOf(key: ObjectKey): MergeObject {
-    return this.find(key);
-  }
-
   /** What the key holds by now, for a reader: nothing is waited for that changes the copy. */
   look(key: ObjectKey, done: (object: MergeObject) => void): void {
     const found = this.parts.store.getNow(key.bucketId, key.key, 0);
@@ -235,7 +231,7 @@ export class HeldCopy {
       return;
     }
     // In its turn: what the clock says must be of the same moment.
-    this.do([key], () => done(this.find(key)));
+    this.do([key], () => done(this.objectOf(key)));
   }
 
   /**
@@ -366,6 +362,12 @@ export class HeldCopy {
     this.isDoubted = false;
     this.append(entryKinds.clock, this.record());
     return true;
+  }
+
+  /** It may lack writes that it acknowledged. Unlike after `doubt`, its clock is still true. */
+  markIncomplete(): void {
+    this.isWhole = false;
+    this.append(entryKinds.clock, this.record());
   }
 
   /** All of the log is applied. */

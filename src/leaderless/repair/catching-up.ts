@@ -160,7 +160,7 @@ export class CatchingUp {
   private async fill(node: NodeId, copies: readonly HeldCopy[]): Promise<void> {
     const { logger, buckets } = this.parts;
     const shards = copies.map(({ shardId }) => shardId);
-    logger.info({ node, shards }, 'filling leaderless copies from another node');
+    logger.info({ from: node, shards }, 'filling leaderless copies from another node');
     const begun = await this.ask(node, Question.Stretch, (writer) =>
       writeStretchQuestion(writer, shards, 0, emptyBytes),
     );
@@ -179,7 +179,7 @@ export class CatchingUp {
       if (isFilled) this.counters.copiesFilled++;
       copy.copy.floor = undefined;
     }
-    logger.info({ node, shards, isWhole }, 'leaderless copies are filled');
+    logger.info({ from: node, shards, isWhole }, 'leaderless copies are filled');
   }
 
   /** What the other one got since the beginning has to be here as well. */

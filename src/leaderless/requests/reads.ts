@@ -262,7 +262,7 @@ export class Reads {
     const { merging } = bucket;
     const isContained = kind === OperationKind.Contains && contains(object, field, value, nowMs);
     const view = shown(object, merging.kind, field, nowMs);
-    const replicas = this.parts.places.replicasOf(reading.shardId).length;
+    const replicas = this.parts.places.maxQuorumOf(reading.shardId);
     const isOverlapping = merging.isStrict && real + merging.writeQuorum > replicas;
     const result = okAnswer(requestId, {
       context: encodeToldContext(contextAskedFor(object, seen, operation, field), asked.key),

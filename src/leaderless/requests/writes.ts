@@ -109,7 +109,7 @@ export class Writes {
     const shardId = this.shardOf(asked);
     const { readQuorum, writeQuorum } = asked.bucket.merging;
     const needsQuorum = this.readsQuorumFirst(asked, context);
-    const overlapping = Math.max(1, places.replicasOf(shardId).length - writeQuorum + 1);
+    const overlapping = Math.max(1, places.maxQuorumOf(shardId) - writeQuorum + 1);
     const needed = needsQuorum ? Math.min(readQuorum, overlapping) : readQuorum;
     // A strict removal must see every write that met its quorum, however small the read quorum is.
     const isRemoval = asked.isStrict && actsOnExisting.has(asked.operation.kind);

@@ -185,6 +185,48 @@ test(
   }),
 );
 
+for (const [moment, restarts] of [
+  ['before', false],
+  ['before', true],
+  ['after', true],
+] as const) {
+  test(
+    `a disk from ${moment} a leaderless bucket's creation counts for no strict read until it has caught up${restarts ? ', also after a restart' : ''}`,
+    story({}, async (t, s) => {
+      const [holder, lagging, node] = threeOf(s);
+      const { raw } = s.client;
+      const early = copyOf(s, node);
+      await s.ask({ op: 'createBucket', name: 'strict', mode: 'leaderless', merge: 'newest', strict: true });
+      await s.rest('the bucket is there');
+      await s.wait(raw.put('strict', 'other', 'old'));
+      await s.run(2000);
+      const putBack = moment === 'before' ? early : copyOf(s, node);
+      await s.fill(keys);
+      await s.run(300);
+      s.isolate([lagging.id], 0);
+      await s.wait(raw.put('strict', 'written', 'new'));
+      holder.crash(false);
+      putBack();
+      s.mend();
+      const read = () => s.wait(raw.get('strict', 'written'));
+      node.start();
+      await s.until(() => rollbacksFound(node) > 0, 10_000, 'it finds that its disk is older');
+      if (restarts) {
+        await s.run(5);
+        node.crash(true);
+        node.start();
+      }
+      await s.run(4000);
+      t.is(rollbacksFound(node), restarts ? 0 : 1);
+      await t.throwsAsync(read(), { code: 'NO_QUORUM' });
+      holder.start();
+      await s.rest('all are back');
+      await s.until(() => node.host?.status.counters.leaderlessIncomplete === 0, 10_000, 'the copies are whole');
+      t.is(String((await read())?.value), 'new');
+    }),
+  );
+}
+
 test(
   'a disk is rolled back at a drawn moment among splits, moves and restarts, while clients work',
   story({ founders: 4, seeds: [1, 2, 3, 4, 5, 6, 7, 8] }, (_, s) => drawnRollback(s)),

@@ -86,7 +86,24 @@ export async function openDiskRoom(
   return new DiskRoom({ ...parts, space, ballast, deleteReserve });
 }
 
+/** Each attempt that fails may cost the delete reserve its loan. */
+const maxSegmentAttempts = 4;
+
+/**
+ * Another writer may take a loan first: RocksDB takes all free space every second while it retries a table. The log would then refuse
+ * deletes until its own retry, although the delete reserve has space.
+ */
+async function lendForSegment<T>(room: DiskRoom, bytes: number, create: () => Promise<T>): Promise<T> {
+  for (let attempt = 1; ; attempt++) {
+    try {
+      return await room.lend(bytes, create);
+    } catch (error) {
+      if (attempt === maxSegmentAttempts || !isWantOfRoom(error)) throw error;
+    }
+  }
+}
+
 export const segmentSpace = (directory: string, room: DiskRoom): SegmentSpace => ({
   hasSpare: async (bytes) => room.hasSpare(bytes, (await spaceOf(directory).catch(() => room)).freeBytes),
-  lend: (bytes, create) => room.lend(bytes, create),
+  lend: (bytes, create) => lendForSegment(room, bytes, create),
 });

@@ -68,6 +68,8 @@ export class WaitingEngine implements Engine {
   isLetGo = false;
   private readonly waiting: Waiting[] = [];
   private isWriting = false;
+  /** The lender failed, and not for lack of space. The engine knows nothing of that batch, so later ones are failed here. */
+  private failure: Error | undefined;
 
   constructor(
     private readonly engine: Engine,
@@ -92,13 +94,13 @@ export class WaitingEngine implements Engine {
 
   /** There may be room now. */
   goOn(): void {
-    const { lender } = this;
     const next = this.waiting[0];
     if (next === undefined || this.isWriting) return;
-    if (!this.isBroken && this.hasRoom()) {
+    if (this.failure !== undefined) this.giveUp();
+    else if (!this.isBroken && this.hasRoom()) {
       this.isWriting = true;
       next.write((error) => this.end(next, error));
-    } else if (!this.isBroken && lender?.canLend(next.bytes) === true) this.writeOnLoan(next, lender);
+    } else if (!this.isBroken && this.lender?.canLend(next.bytes) === true) this.writeOnLoan(next, this.lender);
     else if (this.isLetGo) this.giveUp();
   }
 
@@ -108,10 +110,11 @@ export class WaitingEngine implements Engine {
       .lend(one.bytes, () => new Promise<Error | undefined>(one.write))
       .then(
         (error) => this.end(one, error),
-        // The loan was refused and nothing was written: the batch waits for the next `goOn`.
-        () => {
+        // Nothing was written. After a lack of space the batch waits for the next `goOn`.
+        (error: Error) => {
           this.isWriting = false;
-          if (this.isLetGo) this.giveUp();
+          if (!isWantOfRoom(error)) this.failure = error;
+          if (this.isLetGo || this.failure !== undefined) this.giveUp();
         },
       );
   }
@@ -138,7 +141,7 @@ export class WaitingEngine implements Engine {
     // On a later turn, as every callback of an engine.
     this.clock.defer(() => {
       for (const { callback } of waiting)
-        callback(new RingraftError('DISK_FULL', 'the disk has no room for the state'));
+        callback(this.failure ?? new RingraftError('DISK_FULL', 'the disk has no room for the state'));
     });
   }
 

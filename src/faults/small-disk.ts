@@ -2,7 +2,18 @@
  * A small file system in memory, mounted where a node has its data, that can really be full: a file takes what is free. Linux and root.
  */
 import { spawnSync } from 'node:child_process';
-import { closeSync, cpSync, mkdirSync, openSync, renameSync, rmSync, statfsSync, writeSync } from 'node:fs';
+import {
+  closeSync,
+  cpSync,
+  fstatSync,
+  ftruncateSync,
+  mkdirSync,
+  openSync,
+  renameSync,
+  rmSync,
+  statfsSync,
+  writeSync,
+} from 'node:fs';
 import { join } from 'node:path';
 
 const againMs = 200;
@@ -43,6 +54,13 @@ export class SmallDisk {
         // No room for so much.
       }
     }
+  }
+
+  /** As `fill`, but it gives space back if less than `bytes` is free. */
+  leaveFree(bytes: number): void {
+    const lackingBytes = bytes - this.freeBytes;
+    if (this.filler === undefined || lackingBytes <= 0) this.fill(bytes);
+    else ftruncateSync(this.filler, Math.max(0, fstatSync(this.filler).size - lackingBytes));
   }
 
   /** Also what comes free again, until `makeRoom`. */

@@ -23,6 +23,8 @@ const urgentSpaceRatio = 1.43;
 const maxUnsurveyedShare = 0.1;
 /** Otherwise it waits so many times as long as the last one took. */
 const surveyRestTimes = 20;
+/** The same where the disk is full, or nearly: deletes free nothing before a survey, and one stall can make a survey long. */
+const tightSurveyRestTimes = 1;
 /** Of a survey. Each look-up takes a thread of four, and readers and the log need theirs. */
 const filesAtOnce = 2;
 const restAfterFailureMs = 60_000;
@@ -41,7 +43,8 @@ export class Reclaimer {
   /** As the last survey found it. What was written since may have replaced as much. Before the first one nothing counts as garbage. */
   private liveBytes = Number.POSITIVE_INFINITY;
   private surveyDueAtBytes = 0;
-  private surveyDueMs = Number.NEGATIVE_INFINITY;
+  private surveyEndedMs = Number.NEGATIVE_INFINITY;
+  private surveyTookMs = 0;
   private readonly paced: PacedWriter[] = [];
 
   constructor(
@@ -90,17 +93,24 @@ export class Reclaimer {
     return this.table.appendedBytes - this.mover.movedBytes;
   }
 
+  private get surveyDueMs(): number {
+    const { limits, isShortOfRoom } = this.parts;
+    const restTimes = isShortOfRoom() ? tightSurveyRestTimes : surveyRestTimes;
+    return this.surveyEndedMs + Math.max(limits.minSurveyRestMs, restTimes * this.surveyTookMs);
+  }
+
   private get isSurveyDue(): boolean {
     const isTime = this.parts.clock.nowMs() >= this.surveyDueMs;
     return this.hasChanged && (isTime || this.writtenBytes >= this.surveyDueAtBytes);
   }
 
   private schedule(): void {
-    const { clock } = this.parts;
+    const { clock, limits } = this.parts;
     if (this.state !== 'started' || this.running !== undefined || !this.hasChanged) return;
     if (this.table.files.size === 0 || this.parts.line.failure !== undefined) return;
     if (!this.isSurveyDue && !(this.isOver(maxSpaceRatio) && this.worstFile() !== undefined)) {
-      this.timer ??= clock.after(this.surveyDueMs - clock.nowMs(), () => {
+      // The disk may become short of space meanwhile.
+      this.timer ??= clock.after(Math.min(this.surveyDueMs - clock.nowMs(), limits.minSurveyRestMs), () => {
         this.timer = undefined;
         this.schedule();
       });
@@ -184,10 +194,10 @@ export class Reclaimer {
       // Who reads what does not read tells of it. The estimate stays as it was.
       await Promise.allSettled(files.slice(at, at + filesAtOnce).map((file) => this.estimate(file)));
     }
-    const endedMs = clock.nowMs();
+    this.surveyEndedMs = clock.nowMs();
+    this.surveyTookMs = this.surveyEndedMs - beganMs;
     this.liveBytes = table.liveBytes;
     this.surveyDueAtBytes = writtenBytes + Math.max(limits.minFileBytes, maxUnsurveyedShare * table.bytes);
-    this.surveyDueMs = endedMs + Math.max(limits.minSurveyRestMs, surveyRestTimes * (endedMs - beganMs));
   }
 
   private async estimate(file: KnownFile): Promise<void> {

@@ -4,7 +4,7 @@
  */
 import { randomBytes } from 'node:crypto';
 import { existsSync, readdirSync, statSync } from 'node:fs';
-import { join } from 'node:path';
+import { basename, join } from 'node:path';
 import t, { type Test } from 'tap';
 import type { RingraftClient } from '../../src/client/index.js';
 import { SmallDisk } from '../../src/faults/index.js';
@@ -22,26 +22,40 @@ const keysOf = (prefix: string, mebibytes: number): string[] =>
   Array.from({ length: 8 * mebibytes }, (_, at) => `${prefix}/${at}`);
 const sizeOf = (path: string): number => statSync(path, { throwIfNoEntry: false })?.size ?? 0;
 
+/** The free space and the files that decide about it, in MiB. */
+function describe({ path, freeBytes }: SmallDisk): string {
+  const names = readdirSync(path, { recursive: true, encoding: 'utf8' });
+  const files = names.filter((name) => /reserve$|\.(values|log|sst)$/.test(name));
+  const sizes = files.map((name) => `${basename(name)} ${(sizeOf(join(path, name)) / mebibyte).toFixed(3)}`);
+  return `${basename(path)}: free ${(freeBytes / mebibyte).toFixed(3)}, ${sizes.join(', ')}`;
+}
+
 class SmallCluster {
   private constructor(
     readonly cluster: TestCluster,
     readonly client: RingraftClient,
     readonly disks: readonly SmallDisk[],
+    /** Of the processes that `restart` has killed. */
+    private readonly earlierLogs: string[],
   ) {}
 
   static async start(t: Test, nodes: number, disk = {}): Promise<SmallCluster> {
     const settings = { wal: { segmentBytes: mebibyte }, disk };
     const cluster = await TestCluster.create({ nodes, shards: 2, timeoutMs: 60_000, settings });
     const disks = cluster.nodeIds.flatMap((id) => SmallDisk.mount(cluster.dataDirectoryOf(id), 256 * mebibyte) ?? []);
+    const earlierLogs: string[] = [];
     t.teardown(async () => {
-      if (!t.passing()) for (const id of cluster.nodeIds) t.comment(cluster.logOf(id));
+      if (!t.passing()) {
+        for (const log of [...earlierLogs, ...cluster.nodeIds.map((id) => cluster.logOf(id))]) t.comment(log);
+        t.comment(disks.map(describe).join('\n'));
+      }
       for (const small of disks) small.unmount();
       await cluster.stop();
     });
     t.equal(disks.length, nodes);
     for (const id of cluster.nodeIds) cluster.startNode(id);
     await cluster.untilLed(allNew);
-    return new SmallCluster(cluster, await cluster.client(), disks);
+    return new SmallCluster(cluster, await cluster.client(), disks, earlierLogs);
   }
 
   /** Of each node. */
@@ -63,25 +77,35 @@ class SmallCluster {
 
   async untilStored(mebibytes: number): Promise<void> {
     await until('the values are in value files', () => Math.min(...this.valueMebibytes) >= mebibytes);
+  }
+
+  async untilReserved(): Promise<void> {
     const isReserved = ({ path }: SmallDisk): boolean => sizeOf(join(path, 'delete-reserve')) >= 32 * mebibyte;
     await until('the delete reserve has grown', () => this.disks.every(isReserved));
   }
 
   async untilAtMost(mebibytes: number): Promise<void> {
-    await until(`value files take at most ${mebibytes} MiB`, () => Math.max(...this.valueMebibytes) <= mebibytes);
+    const isSo = (): boolean => Math.max(...this.valueMebibytes) <= mebibytes;
+    await until(`value files take at most ${mebibytes} MiB`, isSo).catch((error: Error) => {
+      throw new Error(`${error.message}; ${this.disks.map(describe).join('; ')}`, { cause: error.cause });
+    });
   }
 
+  /** A node frees space at any time, by trimming its log or dropping an unfinished table. So every check fills the disks again. */
   async fill(): Promise<void> {
-    for (const disk of this.disks) disk.fill();
-    await until('the reserve is released', () => !this.disks.some(({ path }) => existsSync(join(path, 'reserve'))));
-    for (const disk of this.disks) disk.fill();
-    for (const id of this.cluster.nodeIds)
-      await until(`${id} is full`, async () => (await this.client.nodeStatus(id)).disk?.state === 'full');
+    const { client, cluster, disks } = this;
+    await until('every node has released its reserve and is full', async () => {
+      const isReleased = !disks.some(({ path }) => existsSync(join(path, 'reserve')));
+      for (const disk of disks) disk.fill();
+      const statuses = await Promise.all(cluster.nodeIds.map((id) => client.nodeStatus(id)));
+      return isReleased && statuses.every(({ disk }) => disk?.state === 'full');
+    });
   }
 
   async restart(): Promise<void> {
     const { cluster } = this;
     for (const id of cluster.nodeIds) await cluster.signal(id, 'SIGKILL');
+    this.earlierLogs.push(...cluster.nodeIds.map((id) => cluster.logOf(id)));
     for (const disk of this.disks) disk.fill();
     for (const id of cluster.nodeIds) cluster.startNode(id);
     await cluster.untilLed();
@@ -106,6 +130,7 @@ t.test('three full nodes free space for every kind of removal, also after a rest
   await small.put('leaderless', leaderless);
   await small.put('other', keysOf('bucket', 56));
   await small.untilStored(98);
+  await small.untilReserved();
 
   await Promise.all(expiring.map((key) => client.touch('default', key, 2000)));
   await small.fill();
@@ -136,22 +161,25 @@ t.test('a node without a configured reserve frees deleted keys after its engine 
   const small = await SmallCluster.start(t, 1, { reserveBytes: 0 });
   const { cluster, client, disks } = small;
   const [kept, removed] = [keysOf('kept', 4), keysOf('removed', 64)];
-  await small.put('default', [...kept, ...removed]);
+  // The kept values fill the first file. Garbage beside them would rightly stay once the other files have freed the disk.
+  await small.put('default', kept);
+  await small.untilStored(4);
+  await small.put('default', removed);
   await small.untilStored(68);
+  await small.untilReserved();
 
   // Text below 4 KiB stays in the tree. The engine's write buffer of 16 MiB then finds no space for its table.
-  const putText = async (prefix: string, mebibytes: number): Promise<void> => {
-    for (const key of keysOf(prefix, mebibytes)) {
-      const text = (): string => randomBytes(2925).toString('base64');
-      await Promise.allSettled(Array.from({ length: 33 }, (_, at) => client.put('default', `${key}/${at}`, text())));
-    }
-  };
-  await putText('before', 13);
-  for (const disk of disks) disk.fill(14 * mebibyte);
-  await putText('after', 6);
+  let texts = 0;
+  const putText = (): Promise<unknown> =>
+    client.put('default', `text/${texts++}`, randomBytes(2925).toString('base64'));
+  await until('the engine has met ENOSPC', async () => {
+    // Enough for the node to take writes, however much of its log it has trimmed meanwhile.
+    for (const disk of disks) disk.leaveFree(12 * mebibyte);
+    await Promise.allSettled(Array.from({ length: 128 }, putText));
+    return cluster.logOf('n1').includes('the engine found the disk full');
+  });
   await small.fill();
   await small.remove('default', removed);
   await small.untilAtMost(5);
-  t.match(cluster.logOf('n1'), 'the engine found the disk full');
   await small.checkRecovered(t, kept);
 });

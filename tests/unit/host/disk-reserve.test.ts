@@ -1,6 +1,8 @@
 /** Goal: a node keeps space for deletes that neither users nor other programs can take. Method: a disk that is only a few numbers. */
+import { setImmediate as nextTurn } from 'node:timers/promises';
 import test from '#ava';
 import { type Clock, silentLogger, systemClock } from '../../../src/base/index.js';
+import { segmentSpace } from '../../../src/daemon/disk-space.js';
 import { memoryEngine, WaitingEngine } from '../../../src/engine/index.js';
 import { DeleteReserve, DiskRoom } from '../../../src/host/index.js';
 import { getValues, writeChanges } from '../../support/engine-calls.js';
@@ -83,6 +85,45 @@ test('a write larger than the delete reserve does not run, and releases nothing'
     { code: 'ENOSPC' },
   );
   t.is(room.deleteReserveBytes, 36 * mebibyte);
+});
+
+const noSpace = (): Error => Object.assign(new Error('no space'), { code: 'ENOSPC' });
+
+test('a log segment whose loan another writer took gets a new loan at once, a few times', async (t) => {
+  const { disk, room, fill } = await started();
+  await fill();
+  let thefts = 2;
+  const create = async (): Promise<string> => {
+    if (thefts-- <= 0) return 'segment';
+    disk.freeBytes = 0;
+    throw noSpace();
+  };
+  const space = segmentSpace('unused', room);
+  t.is(await space.lend(mebibyte / 2, create), 'segment');
+  thefts = Number.POSITIVE_INFINITY;
+  await t.throwsAsync(space.lend(mebibyte / 2, create), { code: 'ENOSPC' });
+  t.true(room.deleteReserveBytes > 30 * mebibyte, 'a writer that takes every loan does not get the whole reserve');
+});
+
+test('a batch waits after a loan was refused, and fails with all later ones after any other error', async (t) => {
+  const broken = new Error('EIO: i/o error, ftruncate');
+  const errors = [noSpace(), broken];
+  const lend = <T>(_bytes: number, write: () => Promise<T>): Promise<T> =>
+    errors.length > 0 ? Promise.reject(errors.shift()) : write();
+  const engine = new WaitingEngine(memoryEngine(setImmediate), systemClock, () => false, { canLend: () => true, lend });
+  await engine.open();
+  const outcomes: unknown[] = [];
+  const write = async (key: string): Promise<void> => {
+    outcomes.push(await writeChanges(engine, [[key, 'value']]).catch((error: unknown) => error));
+  };
+  const first = write('first');
+  await nextTurn();
+  t.deepEqual(outcomes, []);
+  engine.goOn();
+  await nextTurn();
+  await Promise.all([write('second'), first]);
+  t.deepEqual(outcomes, [broken, broken]);
+  t.deepEqual(await getValues(engine, ['first', 'second']), [undefined, undefined]);
 });
 
 test('writes that the engine has yet to store count as used space', async (t) => {

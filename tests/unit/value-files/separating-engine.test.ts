@@ -4,6 +4,7 @@ import { readdirSync, rmSync, statSync, truncateSync } from 'node:fs';
 import { join } from 'node:path';
 import { setTimeout as sleep } from 'node:timers/promises';
 import test from '#ava';
+import { type Clock, systemClock } from '../../../src/base/index.js';
 import { type Engine, openEngine } from '../../../src/engine/index.js';
 import { readingAlone, type SeparatingEngine, usualValueLimits } from '../../../src/value-files/index.js';
 import { type Change, drain, everything, getValues, nextPairs, writeChanges } from '../../support/engine-calls.js';
@@ -207,6 +208,31 @@ test('after a start, writers of large values do not wait for the first survey', 
       for (const lookUp of held) getMany(...lookUp);
       await large;
       t.deepEqual(order, ['large', 'delete']);
+    });
+  }));
+
+test('a slow survey does not put off the next one once the disk is short of space', (t) =>
+  inDirectory('values', async (directory) => {
+    const hourMs = 3_600_000;
+    let [skippedMs, isShort] = [0, false];
+    const nowMs = (): number => systemClock.nowMs() + skippedMs;
+    const clock: Clock = Object.assign(Object.create(systemClock), { nowMs });
+    const parts = { limits: small, clock, isShortOfRoom: () => isShort };
+    await opened(valueEngine(directory, parts), async (engine) => {
+      const all = keys(200).map((key): Change => [key, noise(2000)]);
+      await writeChanges(engine, all);
+      engine.apart.startReclaiming();
+      // The first survey has begun, and takes an hour.
+      skippedMs += hourMs;
+      await until(() => engine.apart.liveBytesIn(ofKeys.gte, ofKeys.lt) > 0);
+      await writeChanges(
+        engine,
+        all.map(([key]): Change => [key, undefined]),
+      );
+      skippedMs += 2 * hourMs;
+      isShort = true;
+      await until(() => filesIn(directory).length === 0);
+      t.is(engine.apart.figures().bytes, 0);
     });
   }));
 

@@ -5,11 +5,10 @@
  *   name = BACKUP/point-TIME-MILLISECONDS
  *   file = length:u32 manifest, packed with gzip, then the files that it names, one after another
  */
-import { promisify } from 'node:util';
-import { gunzip, gzip } from 'node:zlib';
 import { RingraftError } from '../base/index.js';
 import type { Sizes, Storage } from '../storage/index.js';
 import type { Layer } from './chain.js';
+import { gzip } from './gzip.js';
 import { fileOf, type Manifest, manifestIn } from './manifest.js';
 
 export type Point = {
@@ -23,8 +22,6 @@ export type Point = {
 
 const pattern = /^(.+)\/point-(\d{4}-\d\d-\d\dT)(\d\d)-(\d\d)-(\d\d\.\d{3}Z)-(\d+)$/;
 const lengthBytes = 4;
-const packed = promisify(gzip);
-const unpacked = promisify(gunzip);
 
 /** No file may have a colon everywhere. */
 export const timeInName = (timeMs: number): string => new Date(timeMs).toISOString().replaceAll(':', '-');
@@ -70,7 +67,9 @@ export function reachablePoints(points: readonly Point[], backup: Manifest, size
 
 export async function encodePoint(store: Storage, manifest: Manifest): Promise<Buffer> {
   const files = await Promise.all(manifest.files.map(({ name }) => store.get(fileOf(manifest.id, name))));
-  const head = await packed(JSON.stringify(manifest));
+  const writer = gzip.begin();
+  await writer.write(Buffer.from(JSON.stringify(manifest)));
+  const head = await writer.end();
   const length = Buffer.alloc(lengthBytes);
   length.writeUInt32BE(head.length, 0);
   return Buffer.concat([length, head, ...files.flatMap((bytes) => bytes ?? [])]);
@@ -81,7 +80,7 @@ export async function readPoint(store: Storage, { name }: Point): Promise<Layer>
   const bytes = await store.get(name);
   if (bytes === undefined) throw new RingraftError('CORRUPT', `${name} is not there`);
   let at = lengthBytes + (bytes.length < lengthBytes ? 0 : bytes.readUInt32BE(0));
-  const head = await unpacked(bytes.subarray(lengthBytes, at)).catch((cause: unknown) => {
+  const head = await gzip.decompress(bytes.subarray(lengthBytes, at)).catch((cause: unknown) => {
     throw new RingraftError('CORRUPT', `${name} does not read`, { cause });
   });
   const manifest = manifestIn(head, name);

@@ -27,7 +27,7 @@ export class BackupRecord {
   constructor(private readonly parts: BackupRecordParts) {}
 
   get status(): Pick<NodeStatus, 'lastBackup'> {
-    const { known } = this;
+    const known = this.known;
     if (known === undefined) return {};
     return { lastBackup: known && { ...known, ageMs: Math.max(0, this.parts.clock.wallMs() - known.takenAtMs) } };
   }

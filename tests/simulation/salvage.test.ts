@@ -7,8 +7,8 @@ import { createUniqueIndex, orderBucket } from '../../src/management/index.js';
 import { ringHash } from '../../src/ring/index.js';
 import { MemoryStorage } from '../../src/storage/index.js';
 import { type MapShard, middleOf } from '../../src/wire/index.js';
+import { gzipAtOnce } from '../support/gzip-at-once.js';
 import { type ClusterScenario, clusterScenario } from './cluster-scenario.js';
-import { gzipAtOnce } from './store/simulation.js';
 
 const realGzip = { ...gzip };
 const fiveNodes = { founders: 5, shards: 6, seeds: [1], management: { downAfterMs: 600_000 } };

@@ -43,7 +43,7 @@ export class JwtOperator {
   private readonly account = createAccount();
 
   get serverConfig(): string {
-    const { operator, account } = this;
+    const [operator, account] = [this.operator, this.account];
     const accountJwt = signed(operator, account, {
       nats: { type: 'account', version: 2, limits: { ...unlimited, conn: -1 } },
     });

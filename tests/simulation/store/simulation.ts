@@ -4,11 +4,12 @@
  */
 import crypto from 'node:crypto';
 import { syncBuiltinESMExports } from 'node:module';
-import { crc32, gunzipSync, gzipSync } from 'node:zlib';
+import { crc32 } from 'node:zlib';
 import { gzip } from '../../../src/backup/gzip.js';
 import { messageOf, newestFeatureLevel } from '../../../src/base/index.js';
 import { defaultSessionLimits } from '../../../src/kv/sessions/sessions.js';
 import { initHash } from '../../../src/ring/index.js';
+import { gzipAtOnce } from '../../support/gzip-at-once.js';
 import { Violation } from '../checks.js';
 import { drawNodeSettings } from '../cluster-settings.js';
 import { usualClusterKinds } from '../cluster-simulation.js';
@@ -29,18 +30,6 @@ import { Workloads } from './workloads.js';
 
 /** The newest level of the last release. */
 const releasedLevel = 14;
-
-/** zlib's threads do not run on the virtual clock. */
-export const gzipAtOnce: typeof gzip = {
-  begin() {
-    const pieces: Buffer[] = [];
-    return {
-      write: async (bytes) => void pieces.push(Buffer.from(bytes)),
-      end: async () => gzipSync(Buffer.concat(pieces)),
-    };
-  },
-  decompress: async (bytes) => gunzipSync(bytes),
-};
 
 /** An application's client names its transactions by UUIDs, which end up in the log. */
 function countedUuids(): typeof crypto.randomUUID {

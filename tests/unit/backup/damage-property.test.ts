@@ -10,6 +10,7 @@ import { encodeJson, fileOf, manifestOf, unfinishedOf } from '../../../src/backu
 import { isRingraftError } from '../../../src/base/index.js';
 import type { Storage } from '../../../src/storage/index.js';
 import { fc } from '../../support/fast-check.js';
+import { useGzipAtOnce } from '../../support/gzip-at-once.js';
 import { DamagedStore, damages } from './damaged-store.js';
 import { restoredFrom, ScriptedCluster } from './scripted-cluster.js';
 
@@ -203,6 +204,7 @@ class Run {
 }
 
 test('random damage never breaks the rules of create, prune, ls and restore', async (t) => {
+  useGzipAtOnce(t);
   const seen = new Set<string>();
   const property = fc.asyncProperty(
     fc.nat(1),

@@ -1,5 +1,5 @@
 /** Goal: each command does the right thing with each kind of damaged, unfinished or foreign backup. Method: real backups of a scripted cluster. */
-import test from '#ava';
+import test, { type ExecutionContext } from '#ava';
 import {
   findChain,
   findMoment,
@@ -12,6 +12,7 @@ import { encodeJson, fileOf, manifestOf, unfinishedOf } from '../../../src/backu
 import { RingraftError } from '../../../src/base/index.js';
 import type { RingraftClient } from '../../../src/client/index.js';
 import type { Storage } from '../../../src/storage/index.js';
+import { useGzipAtOnce } from '../../support/gzip-at-once.js';
 import { DamagedStore, damages } from './damaged-store.js';
 import { restoredFrom, ScriptedCluster, shardOf } from './scripted-cluster.js';
 
@@ -20,7 +21,8 @@ const dataOf = ({ id, files }: Manifest): string => fileOf(id, files[0]?.name as
 const statesIn = async (store: Storage) => (await listBackups(store)).map(({ fault }) => fault?.kind ?? 'ok');
 
 /** A backup for each letter: `F` is full, and `i` incremental. */
-async function backupsOf(kinds: string, key = 0) {
+async function backupsOf(t: ExecutionContext, kinds: string, key = 0) {
+  useGzipAtOnce(t);
   const cluster = new ScriptedCluster();
   const files = new DamagedStore();
   const store = files.withKey(key);
@@ -38,7 +40,7 @@ test('any damage in any link makes the next backup a full one that names the bac
   for (const [number, damage] of damages.entries()) {
     for (const link of [0, 1, 2]) {
       for (const nameOf of [dataOf, ({ id }: Manifest) => manifestOf(id)]) {
-        const { cluster, files, store, at } = await backupsOf('Fii', (number + link) % 2);
+        const { cluster, files, store, at } = await backupsOf(t, 'Fii', (number + link) % 2);
         await files.damage(nameOf(at(link)), damage);
         const { bases, fullBecause = '' } = await cluster.create(store);
         t.true(
@@ -51,7 +53,7 @@ test('any damage in any link makes the next backup a full one that names the bac
 });
 
 test('a short file is found on a server that lists no sizes', async (t) => {
-  const { files, store, at } = await backupsOf('Fi');
+  const { files, store, at } = await backupsOf(t, 'Fi');
   files.sizes = async (prefix) => new Map((await files.list(prefix)).map((name) => [name, undefined]));
   t.deepEqual(await statesIn(store), ['ok', 'ok']);
   await files.damage(dataOf(at(1)), 'shorten');
@@ -59,7 +61,7 @@ test('a short file is found on a server that lists no sizes', async (t) => {
 });
 
 test('valid JSON that is no whole manifest is damage', async (t) => {
-  const { files, at } = await backupsOf('Fi');
+  const { files, at } = await backupsOf(t, 'Fi');
   const wrong = [{ bases: undefined }, { files: [null] }, { bases: ['../x'] }, { takenAtMs: 'x' }, { id: at(0).id }];
   for (const text of ['null', '[]', '{}', ...wrong.map((fields) => JSON.stringify({ ...at(1), ...fields }))]) {
     await files.put(manifestOf(at(1).id), Buffer.from(text));
@@ -69,7 +71,7 @@ test('valid JSON that is no whole manifest is damage', async (t) => {
 });
 
 test('a base that loses a file while the backup is taken makes it begin again as a full one', async (t) => {
-  const { cluster, files, store, at } = await backupsOf('Fi');
+  const { cluster, files, store, at } = await backupsOf(t, 'Fi');
   cluster.onRead = () => files.delete(dataOf(at(0)));
   const { bases, fullBecause } = await cluster.create(store);
   t.deepEqual([bases, fullBecause], [undefined, `${dataOf(at(0))} is missing`]);
@@ -78,7 +80,7 @@ test('a base that loses a file while the backup is taken makes it begin again as
 
 test('an interrupted backup with a damaged file is not finished with it', async (t) => {
   for (const damage of ['shorten', 'flip'] as const) {
-    const { cluster, files, store } = await backupsOf('');
+    const { cluster, files, store } = await backupsOf(t, '');
     for (const name of keys) cluster.write(name, 'value');
     const put = files.put.bind(files);
     files.put = (name, bytes) =>
@@ -92,7 +94,7 @@ test('an interrupted backup with a damaged file is not finished with it', async 
 });
 
 test('a backup begins again for a damaged replica, and for no other CORRUPT', async (t) => {
-  const { cluster, files, store } = await backupsOf('F');
+  const { cluster, files, store } = await backupsOf(t, 'F');
   const corrupt = () => Promise.reject(new RingraftError('CORRUPT', 'bad block'));
   cluster.onRead = async () => (cluster.cutCount === 2 ? corrupt() : undefined);
   await cluster.create(store);
@@ -105,7 +107,7 @@ test('a backup begins again for a damaged replica, and for no other CORRUPT', as
 
 test('prune keeps the last backup that restores, with its bases, whatever is wrong with the later one', async (t) => {
   for (const [number, damage] of damages.entries()) {
-    const { files, store, prune, at } = await backupsOf('FFiF', number % 2);
+    const { files, store, prune, at } = await backupsOf(t, 'FFiF', number % 2);
     await files.damage(dataOf(at(3)), damage);
     const { backups, faulty } = await prune();
     t.deepEqual([backups, faulty.map(({ id }) => id)], [[at(0).id], [at(3).id]], damage);
@@ -114,7 +116,7 @@ test('prune keeps the last backup that restores, with its bases, whatever is wro
 });
 
 test('prune removes nothing where no backup restores, or one cannot be read', async (t) => {
-  const { files, store, prune, at } = await backupsOf('FFF');
+  const { files, store, prune, at } = await backupsOf(t, 'FFF');
   const get = files.get.bind(files);
   files.get = (name) => (name === manifestOf(at(1).id) ? Promise.reject(new RingraftError('DENIED', 'no')) : get(name));
   t.deepEqual(await statesIn(store), ['ok', 'unreadable', 'ok']);
@@ -125,7 +127,7 @@ test('prune removes nothing where no backup restores, or one cannot be read', as
 });
 
 test('prune removes old damage and interrupted removals, also on a full disk, and no directory of another program', async (t) => {
-  const { files, store, prune, at } = await backupsOf('FFFF');
+  const { files, store, prune, at } = await backupsOf(t, 'FFFF');
   await files.damage(manifestOf(at(0).id), 'shorten');
   await files.delete(manifestOf(at(1).id));
   await files.put(unfinishedOf(at(3).id), encodeJson({}));
@@ -142,14 +144,14 @@ test('prune removes old damage and interrupted removals, also on a full disk, an
 });
 
 test('prune leaves a backup that was finished after the listing, and its base', async (t) => {
-  const { files, prune, at } = await backupsOf('FiF');
+  const { files, prune, at } = await backupsOf(t, 'FiF');
   const sizes = files.sizes.bind(files);
   files.sizes = async (prefix) => new Map([...(await sizes(prefix))].filter(([name]) => name !== manifestOf(at(1).id)));
   t.deepEqual((await prune()).backups, []);
 });
 
 test('a new key begins a new chain, and the old backups stay with their key', async (t) => {
-  const { cluster, files, store: former, prune, at } = await backupsOf('Fi', 1);
+  const { cluster, files, store: former, prune, at } = await backupsOf(t, 'Fi', 1);
   const next = files.withKey(2);
   await t.throwsAsync(prune(next), { code: 'CORRUPT', message: /another key/ });
   const first = await cluster.create(next);
@@ -164,7 +166,7 @@ test('a new key begins a new chain, and the old backups stay with their key', as
 });
 
 test('plain text goes beside encrypted backups only on request', async (t) => {
-  const { cluster, files, at } = await backupsOf('F', 1);
+  const { cluster, files, at } = await backupsOf(t, 'F', 1);
   await files.damage(manifestOf(at(0).id), 'remove');
   const before = await files.list('');
   const refused = { code: 'CONFIG', message: /is encrypted: give --key-file, or --plaintext/ };
@@ -177,7 +179,7 @@ test('plain text goes beside encrypted backups only on request', async (t) => {
 
 test('plain text does not go beside backups that cannot be read', async (t) => {
   for (const code of ['DENIED', 'UNREACHABLE'] as const) {
-    const { cluster, files, at } = await backupsOf('F', 1);
+    const { cluster, files, at } = await backupsOf(t, 'F', 1);
     const get = files.get.bind(files);
     files.get = (name) => (name.startsWith(at(0).id) ? Promise.reject(new RingraftError(code, 'no')) : get(name));
     const before = await files.list('');
@@ -189,7 +191,7 @@ test('plain text does not go beside backups that cannot be read', async (t) => {
 });
 
 test('a restore refuses a name that no bucket can have before it asks the cluster', async (t) => {
-  const { store, at } = await backupsOf('F');
+  const { store, at } = await backupsOf(t, 'F');
   const parts = { client: {} as RingraftClient, signal: new AbortController().signal };
   const options = { bucket: at(0).buckets[0]?.name, as: 'Orders.old', prefix: undefined, replaces: false };
   await t.throwsAsync(planRestore(parts, await findMoment(store), options), { code: 'BAD_REQUEST', message: /named/ });
@@ -198,7 +200,7 @@ test('a restore refuses a name that no bucket can have before it asks the cluste
 test('a running archive leaves a chain with a missing or short file, and says why', async (t) => {
   for (const damage of ['remove', 'shorten'] as const) {
     for (const target of ['base', 'backup', 'first point', 'last point']) {
-      const { cluster, files, store, at } = await backupsOf('Fi', damage === 'remove' ? 0 : 1);
+      const { cluster, files, store, at } = await backupsOf(t, 'Fi', damage === 'remove' ? 0 : 1);
       const { backups, troubles } = await cluster.archive(store, 4, async (count) => {
         cluster.write('a', `point ${count}`);
         const points = (await files.list('')).filter((name) => name.includes('/point-'));
@@ -218,7 +220,7 @@ test('a running archive leaves a chain with a missing or short file, and says wh
 
 test('an archive that is started again does not go on from a damaged point', async (t) => {
   for (const damage of ['remove', 'shorten', 'flip'] as const) {
-    const { cluster, files, store } = await backupsOf('F');
+    const { cluster, files, store } = await backupsOf(t, 'F');
     await cluster.archive(store, 4, (count) => cluster.write('a', `point ${count}`));
     await files.damage((await files.list('')).filter((name) => name.includes('/point-'))[1] as string, damage);
     const { backups, troubles } = await cluster.archive(store, 1);
@@ -229,7 +231,7 @@ test('an archive that is started again does not go on from a damaged point', asy
 
 test('a shard that has forgotten the base is taken whole, and its lost keys do not come back', async (t) => {
   for (const isArchive of [false, true]) {
-    const { cluster, store } = await backupsOf('Fi');
+    const { cluster, store } = await backupsOf(t, 'Fi');
     const [kept, ...lost] = keys.filter((key) => shardOf(key) === 1);
     const recover = (): void => {
       cluster.recover(1, lost);
@@ -249,7 +251,7 @@ test('a shard that has forgotten the base is taken whole, and its lost keys do n
 });
 
 test('no backup or point builds on one from before a forced recovery', async (t) => {
-  const { cluster, store } = await backupsOf('F');
+  const { cluster, store } = await backupsOf(t, 'F');
   cluster.generation = 2;
   const full = await cluster.create(store);
   t.regex(full.fullBecause ?? '', /forced recovery/);

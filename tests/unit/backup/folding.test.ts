@@ -12,6 +12,7 @@ import { keyLines } from '../../../src/backup/reading.js';
 import { randomBetween, seededRandom, systemClock } from '../../../src/base/index.js';
 import { initHash } from '../../../src/ring/index.js';
 import { MemoryStorage, type Storage } from '../../../src/storage/index.js';
+import { useGzipAtOnce } from '../../support/gzip-at-once.js';
 
 const startMs = Date.parse('2026-12-18T10:00:00Z');
 const old = 1;
@@ -76,6 +77,7 @@ async function held(chain: Chain): Promise<readonly string[]> {
 }
 
 test('a backup made of points has what they have', async (t) => {
+  useGzipAtOnce(t);
   await initHash();
   const { signal } = new AbortController();
   for (let seed = 1; seed <= 60; seed++) {

@@ -41,4 +41,8 @@ export const systemShardId = 0 as ShardId;
 /** The bucket of the system shard; buckets of users are numbered from 1. */
 export const systemBucketId = 0 as BucketId;
 export const replicaId = (value: number): ReplicaId => integerId(value, 0xffff_ffff, 'replica id') as ReplicaId;
+/** Ids of founding replicas are small; drawn ones never meet them. */
+const minDrawnId = 0x1_0000;
+export const drawReplicaId = (random: { nextU32(): number }): ReplicaId =>
+  (minDrawnId + (random.nextU32() % (0xffff_ffff - minDrawnId))) as ReplicaId;
 export const bucketId = (value: number): BucketId => integerId(value, 0xffff, 'bucket id') as BucketId;

@@ -1,13 +1,15 @@
 /** A cluster as the pages show it: from what its nodes, its map and its manager say. Pure. */
 
-import { type NodeId, type ShardId, systemShardId } from '../base/index.js';
+import { type NodeId, systemShardId } from '../base/index.js';
 import type { SurveyedNode } from '../health/index.js';
 import {
   type BackupFinding,
   type ClusterFinding,
   judgeBackup,
   judgeCluster,
+  judgeMajorities,
   judgeNodes,
+  judgeRecovery,
   lastBackupOf,
   leadersTold,
   type NodeFinding,
@@ -38,6 +40,7 @@ export type Seen = ClusterMapAnswer & {
   /** Newest first. */
   readonly changes: readonly MapChange[];
   readonly busy: BusyKeys;
+  readonly wallMs: number;
 };
 
 /** What is wrong, in words. */
@@ -102,12 +105,15 @@ const moveNews = ({ shardId, from, to, phase, progress }: MoveView): MoveNews =>
   part: progress === null ? null : Math.min(1, progress.matchIndex / Math.max(1, progress.lastIndex)),
 });
 
-function findingsOf({ nodes, view }: Seen, unled: readonly ShardId[], words: Words): readonly Finding[] {
+function findingsOf(seen: Seen, leaders: readonly (NodeId | null)[], words: Words): readonly Finding[] {
+  const { map, nodes, view, wallMs } = seen;
+  const unled = shardsWithoutLeader(map, leaders);
+  const silent = nodes.filter(({ state }) => state !== 'up').map(({ id }) => id);
+  const recovery = [...judgeMajorities(map, leaders, silent), ...judgeRecovery(map, wallMs)];
   const backup = judgeBackup(lastBackupOf(nodes.map(({ status }) => status)));
   const found = [...(view === undefined ? [] : judgeCluster(view, unled)), ...judgeNodes(nodes, view), ...backup];
-  const told = found.map((one): Finding => ({ severity: one.severity, text: words(one) }));
+  const told = [...found, ...recovery].map((one): Finding => ({ severity: one.severity, text: words(one) }));
   if (view === undefined) {
-    const silent = nodes.filter(({ state }) => state !== 'up').map(({ id }) => id);
     told.unshift({ severity: 'problem', text: 'nobody manages the cluster at the moment' });
     if (silent.length > 0) told.push({ severity: 'problem', text: `no answer from ${silent.join(', ')}` });
     if (unled.length > 0)
@@ -131,7 +137,7 @@ export function clusterNews(seen: Seen, words: Words): ClusterNews {
   const { map, nodes, view, changes, busy } = seen;
   const shards = shardsOf(seen);
   const leaders = shards.map(({ leader }) => leader as NodeId | null);
-  const findings = findingsOf(seen, shardsWithoutLeader(map, leaders), words);
+  const findings = findingsOf(seen, leaders, words);
   return {
     cluster: map.cluster,
     manager: view?.manager ?? null,

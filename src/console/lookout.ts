@@ -123,8 +123,9 @@ export class Lookout {
     this.counted = counted;
     await this.askChanges(answer.map.epoch);
     await this.askBusy();
+    const { changes, busy } = this;
     return {
-      news: clusterNews({ ...answer, nodes, view, rates, changes: this.changes, busy: this.busy }, words),
+      news: clusterNews({ ...answer, nodes, view, rates, changes, busy, wallMs: clock.wallMs() }, words),
       rates,
       counted,
     };

@@ -50,6 +50,7 @@ import { TimedOperations, type TracedOperation } from './operations/timed-operat
 import type { Work } from './operations/work-meter.js';
 import { Writes } from './operations/writes.js';
 import { type DirectoryLevel, fixedDirectoryLevel } from './replicas/directory-level.js';
+import type { DamagedReplica } from './replicas/open-groups.js';
 import { partFromGroups } from './replicas/parting.js';
 import { Placement } from './replicas/placement.js';
 import { Replicas } from './replicas/replicas.js';
@@ -339,7 +340,7 @@ export class Host {
 
   /** Whether the state of a replica is between two positions, or two arcs. */
   get isReplacingState(): boolean {
-    return this.held.halves.isBusy || [...this.groups].some(({ installing }) => installing);
+    return this.held.isChangingState || [...this.groups].some(({ installing }) => installing);
   }
 
   /** Takes a newer cluster map over; an older one changes nothing. Throws CONFIG when it is not of this cluster. */
@@ -377,6 +378,11 @@ export class Host {
   /** Every replica this node holds. */
   replicas(): Iterable<Group> {
     return this.groups;
+  }
+
+  /** The replicas that wait to be rebuilt. Their old state is still here. */
+  givenUp(): Iterable<DamagedReplica> {
+    return this.held.waiting;
   }
 
   /** What came of comparing leaderless copies; those in `order` are compared anew. */

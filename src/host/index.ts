@@ -8,4 +8,5 @@ export * from './host.js';
 export { allShards, arcOf, isPlacedOn, LocalMap } from './map/local-map.js';
 export type { Work } from './operations/work-meter.js';
 export type { DirectoryLevel } from './replicas/directory-level.js';
+export { hasUsableState } from './replicas/forced-replicas.js';
 export { type LogFacts, logFacts } from './replicas/log-facts.js';

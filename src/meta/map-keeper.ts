@@ -84,11 +84,13 @@ export class MapKeeper {
     const { generation, atMs, fromEpoch, survivors } = map.recovery as MapRecovery;
     const summary = `generation ${generation}: recovered by force on ${survivors.join(', ')}`;
     const change: MapChange = { epoch: map.epoch, atMs, kind: 'recovered', summary };
-    for (const portion of recoveryRecords(map, change, shardsPerChange, records))
+    const before = historyOfRecords(records)
+      .filter(({ epoch }) => epoch <= fromEpoch)
+      .slice(1 - keptChanges);
+    for (const portion of recoveryRecords(map, change, shardsPerChange, records, before))
       await parts.system.write(portion, parts.term);
     parts.onChange(change, map);
-    const history = historyOfRecords(records).filter(({ epoch }) => epoch <= fromEpoch);
-    return new MapKeeper(parts, map, [...history.slice(1 - keptChanges), change]);
+    return new MapKeeper(parts, map, [...before, change]);
   }
 
   get current(): ClusterMap {

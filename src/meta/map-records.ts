@@ -48,15 +48,15 @@ export function foundingRecords(
   return portions;
 }
 
-/** The same for the map of a forced recovery. The last changes before it stay, so that the history stays bounded although the epoch leaps. */
+/** The same for the map of a forced recovery. Of the earlier changes only `before` stay: the epoch leaps past those that would expire. */
 export function recoveryRecords(
   map: ClusterMap,
   change: MapChange,
   perEntry: number,
   records: ReadonlyMap<string, string>,
+  before: readonly MapChange[],
 ): readonly SystemRecord[][] {
-  const before = historyOfRecords(records).filter(({ epoch }) => epoch <= (map.recovery?.fromEpoch ?? 0));
-  const kept = new Set(before.slice(-keptChanges).map(({ epoch }) => numbered(historyPrefix, epoch)));
+  const kept = new Set(before.map(({ epoch }) => numbered(historyPrefix, epoch)));
   const isOfMap = (key: string): boolean =>
     [nodePrefix, shardPrefix, historyPrefix].some((prefix) => key.startsWith(prefix));
   return foundingRecords(

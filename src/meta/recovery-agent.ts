@@ -24,6 +24,7 @@ import {
   type ClusterMap,
   generationOf,
   levelOf,
+  maxFrozenMs,
   type RecoveryAnswer,
   type RecoveryRequest,
   type SurveyedReplica,
@@ -32,10 +33,7 @@ import {
 import { enterOrRefuse, GenerationWatch, mayEnter } from './generations.js';
 import { checkMap } from './map-changes.js';
 import { mapOfRecords } from './map-records.js';
-import { surveyReplica } from './replica-survey.js';
-
-/** After the last request of a recovery that was interrupted. */
-export const maxFrozenMs = 15_000;
+import { surveyReplicas } from './replica-survey.js';
 
 export type RecoveryAgentParts = {
   readonly bus: Bus;
@@ -82,7 +80,7 @@ export class RecoveryAgent {
     const { host, incarnation, nodeId } = this.parts;
     if (this.isRestarting || this.entering !== undefined) throw new RingraftError('BUSY', `${nodeId} is restarting`);
     if (this.attempts.length === 0 && host.isReplacingState)
-      throw new RingraftError('BUSY', `${nodeId} is installing a snapshot or splitting a shard`);
+      throw new RingraftError('BUSY', `${nodeId} is installing, splitting or removing a replica`);
     switch (request.step) {
       case 'map':
         return { newestMap: await this.newestMap(), incarnation };
@@ -91,6 +89,7 @@ export class RecoveryAgent {
         return { ...this.replicasFrom(request.from), incarnation };
       case 'freeze':
         this.freeze(request.attempt, request.generation);
+        await this.syncStates();
         return { done: true };
       case 'commit':
         this.checkFrozen(request.attempt, request.incarnation);
@@ -117,19 +116,17 @@ export class RecoveryAgent {
 
   private replicasFrom(from: number): { readonly replicas: readonly SurveyedReplica[]; readonly more: boolean } {
     const { host, store, bus } = this.parts;
-    const groups = [...host.replicas()].filter(({ shardId }) => shardId >= from).sort((a, b) => a.shardId - b.shardId);
     const replicas: SurveyedReplica[] = [];
     const maxBytes = bus.maxPayloadBytes / 2;
     let bytes = 0;
-    for (const group of groups) {
-      const whole = surveyReplica(store, group);
+    for (const whole of surveyReplicas(store, host, from)) {
       const replica =
         JSON.stringify(whole).length > maxBytes ? { ...whole, prepared: whole.prepared.slice(0, 1) } : whole;
       bytes += JSON.stringify(replica).length;
-      if (bytes > maxBytes && replicas.length > 0) break;
+      if (bytes > maxBytes && replicas.length > 0) return { replicas, more: true };
       replicas.push(replica);
     }
-    return { replicas, more: replicas.length < groups.length };
+    return { replicas, more: false };
   }
 
   private freeze(attempt: string | undefined, generation: number): void {
@@ -141,6 +138,15 @@ export class RecoveryAgent {
     host.freeze();
     if (!this.attempts.includes(attempt)) this.attempts.push(attempt);
     this.checkFrozen(attempt, incarnation);
+  }
+
+  /** A state without a log would fall back in a crash, behind what the plan says of it. */
+  private async syncStates(): Promise<void> {
+    const { host, store } = this.parts;
+    if ([...host.givenUp()].length === 0) return;
+    await new Promise<void>((resolve, reject) => {
+      store.syncMarker((error) => (error === undefined ? resolve() : reject(error)));
+    });
   }
 
   private checkFrozen(attempt: string, incarnation: number): void {

@@ -1,6 +1,6 @@
 /** What a forced recovery has to know of one replica. Entries that are not applied count too, since the chosen replica commits its whole log. */
-import { type BucketId, highest, IdRanges } from '../base/index.js';
-import type { Group } from '../host/index.js';
+import { type BucketId, highest, IdRanges, noReplica, type ShardId } from '../base/index.js';
+import { type Group, type Host, hasUsableState } from '../host/index.js';
 import { prepareEntry, type Store, splitOrderOf } from '../kv/index.js';
 import {
   CommandKind,
@@ -18,7 +18,7 @@ const maxListedKeys = 100;
 type Unapplied = readonly ReturnType<typeof prepareEntry>[];
 
 /** A key in the unapplied entries is listed even if its step is going to be refused. */
-function preparedKeys(store: Store, { shardId }: Group, unapplied: Unapplied): readonly PreparedKey[] {
+function preparedKeys(store: Store, shardId: ShardId, unapplied: Unapplied): readonly PreparedKey[] {
   const locked = new Map<string, PreparedKey>();
   const idOf = (attempt: Buffer, name: KeyName): string => `${attempt.toString('hex')} ${nameOf(name)}`;
   const lock = (attempt: Buffer, name: KeyName): void => {
@@ -33,27 +33,54 @@ function preparedKeys(store: Store, { shardId }: Group, unapplied: Unapplied): r
   return [...locked.values()];
 }
 
+type LogFacts = Pick<SurveyedReplica, 'replicaId' | 'term' | 'lastIndex' | 'lastTerm' | 'configuration' | 'isDamaged'>;
+
 /** The replica must not be installing a snapshot. */
-export function surveyReplica(store: Store, group: Group): SurveyedReplica {
-  const { shardId, replicaId, raft } = group;
+function surveyGroup(store: Store, { shardId, replicaId, raft, damage }: Group): SurveyedReplica {
+  const { appliedIndex, appliedTerm } = store.places.positionOf(shardId);
+  const lastIndex = Math.max(raft.status.persistedIndex, appliedIndex);
+  return survey(store, shardId, raft.isRestoring ? [] : raft.unapplied, {
+    ...{ replicaId, term: raft.currentTerm, lastIndex, lastTerm: raft.term(lastIndex) ?? appliedTerm },
+    ...{ configuration: raft.configuration, isDamaged: damage !== undefined },
+  });
+}
+
+/** A state is a log that ends with a committed entry. */
+function surveyState(store: Store, shardId: ShardId): SurveyedReplica {
+  const { appliedIndex, appliedTerm, configuration } = store.places.positionOf(shardId);
+  return survey(store, shardId, [], {
+    ...{ replicaId: noReplica, term: appliedTerm, lastIndex: appliedIndex, lastTerm: appliedTerm },
+    ...{ configuration, isDamaged: store.damage.reasonOf(shardId) !== undefined },
+  });
+}
+
+/** The node's replicas from this shard id on, in the order of the ids. */
+export function* surveyReplicas(store: Store, host: Host, from: number): Iterable<SurveyedReplica> {
+  const groups = new Map([...host.replicas()].map((group) => [group.shardId, group]));
+  const states = [...host.givenUp()]
+    .map(({ shardId }) => shardId)
+    .filter((id) => store.places.isOpen(id) && hasUsableState(store.places.positionOf(id)));
+  for (const shardId of [...groups.keys(), ...states].filter((id) => id >= from).sort((a, b) => a - b)) {
+    const group = groups.get(shardId);
+    yield group === undefined ? surveyState(store, shardId) : surveyGroup(store, group);
+  }
+}
+
+function survey(store: Store, shardId: ShardId, entries: Group['raft']['unapplied'], log: LogFacts): SurveyedReplica {
   const position = store.places.positionOf(shardId);
-  const entries = raft.isRestoring ? [] : raft.unapplied;
   const unapplied = entries.map(prepareEntry);
   const drops = unapplied.flatMap(({ commands }) => commands.filter(({ kind }) => kind === CommandKind.DropBucket));
   const bucketIds = [
     ...store.buckets.of(position),
     ...unapplied.flatMap(({ commands }) => commands.map(({ bucketId }) => bucketId)),
   ];
-  const lastIndex = Math.max(raft.status.persistedIndex, position.appliedIndex);
-  const prepared = preparedKeys(store, group, unapplied);
+  const prepared = preparedKeys(store, shardId, unapplied);
   return {
-    ...{ shardId, replicaId, term: raft.currentTerm, lastIndex },
-    lastTerm: raft.term(lastIndex) ?? position.appliedTerm,
+    shardId,
+    ...log,
     lastWriteMs: unapplied.findLast(({ timeStampMs }) => timeStampMs > 0)?.timeStampMs ?? store.places.timeOf(shardId),
     revision: store.revisionOf(shardId),
     arcEnd: store.places.arcOf(shardId)?.end ?? 0,
-    configuration: raft.configuration,
-    isDamaged: group.damage !== undefined,
     splitsInto: entries.reduce((max, entry) => Math.max(max, splitOrderOf(entry)?.into ?? 0), 0),
     lastBucketId: highest(
       bucketIds.filter((id) => id !== gatesBucketId),

@@ -1,3 +1,3 @@
 export { type Duplicates, findDuplicates } from './duplicates.js';
-export type { RecoveryPlan, ShardPlan } from './plan.js';
+export { hasLog, type RecoveryPlan, type ShardPlan } from './plan.js';
 export { Recovery, type RecoveryOptions } from './recovery.js';

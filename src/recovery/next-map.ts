@@ -5,10 +5,10 @@
  */
 import {
   type BucketId,
+  drawReplicaId,
   IdRanges,
   type NodeId,
   type Random,
-  type ReplicaId,
   RingraftError,
   type ShardId,
 } from '../base/index.js';
@@ -21,7 +21,7 @@ import {
   removedBucketsOf,
   withBranch,
 } from '../wire/index.js';
-import type { RecoveryPlan, ShardPlan } from './plan.js';
+import { hasLog, type RecoveryPlan, type ShardPlan, type Source } from './plan.js';
 
 const epochLeap = 100_000;
 const termLeap = 2 ** 20;
@@ -111,17 +111,33 @@ export class NextMap {
       const { replicas, forced } = this.shards.get(source.shardId) as MapShard;
       return { ...shard, replicas, isSplitting: true, ...(outcome === 'forced' && forced && { forced }) };
     }
-    if (outcome === 'forced') {
-      const { nodeId, replicaId } = source;
-      return { ...shard, replicas: [{ nodeId }], forced: { nodeId, replicaId, term: this.termOf(shard) } };
-    }
+    if (outcome === 'forced') return this.forcedOn(shard, source);
     // A move that was under way is planned again. The replicas that it has made are tolerated until the leader has dropped them.
     const order = plan.shard.replicas.map(({ nodeId }) => nodeId);
     const homes = [...new Set([...order.filter((node) => voters.includes(node)), ...voters])];
-    const leaving = this.plan.survey.survivors
-      .filter(({ nodeId, replicas }) => !homes.includes(nodeId) && replicas.some(({ shardId }) => shardId === shard.id))
-      .map(({ nodeId }) => nodeId);
+    const leaving = this.holdersOf(shard).filter((nodeId) => !homes.includes(nodeId));
     return { ...shard, replicas: homes.map((nodeId) => ({ nodeId })), leaving, ...(isSplitting && { isSplitting }) };
+  }
+
+  private holdersOf({ id }: MapShard): readonly NodeId[] {
+    return this.plan.survey.survivors
+      .filter(({ replicas }) => replicas.some(({ shardId }) => shardId === id))
+      .map(({ nodeId }) => nodeId);
+  }
+
+  /**
+   * The other survivors stay homes of the shard, so each keeps its old state until the chosen replica leads, and is copied to at once.
+   * A replica that has a split to repeat stays alone, because its halves inherit its voters.
+   */
+  private forcedOn(shard: MapShard, source: Source): MapShard {
+    const { nodeId, replicaId, arcEnd } = source;
+    const term = this.termOf(shard);
+    const forced: ForcedReplica = hasLog(source)
+      ? { nodeId, replicaId, term }
+      : { nodeId, replicaId: drawReplicaId(this.random), term, isFromState: true };
+    const others = arcEnd > shard.arcEnd ? [] : this.holdersOf(shard).filter((other) => other !== nodeId);
+    const replicas = [nodeId, ...others].slice(0, this.old.replication).map((home) => ({ nodeId: home }));
+    return { ...shard, replicas, forced, ...(replicas.length > 1 && { adding: replicas.length - 1 }) };
   }
 
   /** A half gets a greater term than the shard that it was cut off, so a half that this one splits off again is given up. */
@@ -131,8 +147,7 @@ export class NextMap {
 
   private withoutSurvivor(shard: MapShard, outcome: 'lost' | 'emptied'): MapShard {
     const nodeId = this.homeFor(shard);
-    const replicaId = (0x1_0000 + (this.random.nextU32() % 0xfffe_0000)) as ReplicaId;
-    const forced: ForcedReplica = { nodeId, replicaId, term: this.termOf(shard) };
+    const forced: ForcedReplica = { nodeId, replicaId: drawReplicaId(this.random), term: this.termOf(shard) };
     if (outcome === 'lost') return { ...shard, replicas: [{ nodeId }], forced, isLost: true };
     // As a move, which ends when the leader has reported: only then does the manager take `isEmpty` back and add replicas.
     return { ...shard, replicas: [{ nodeId }], forced: { ...forced, isEmpty: true }, adding: 1 };

@@ -6,7 +6,7 @@
  * 2. Every position of the ring has one source. A chosen replica that has not applied a split still has the keys of the upper half. It splits
  *    again; its half is kept only if no replica of that half survives, and the half is forced otherwise.
  */
-import { type BucketId, type NodeId, type ShardId, systemShardId } from '../base/index.js';
+import { type BucketId, type NodeId, noReplica, type ShardId, systemShardId } from '../base/index.js';
 import {
   type ClusterMap,
   type MapShard,
@@ -17,6 +17,8 @@ import {
 import type { Survey } from './survey.js';
 
 export type Source = SurveyedReplica & { readonly nodeId: NodeId };
+
+export const hasLog = ({ replicaId }: SurveyedReplica): boolean => replicaId !== noReplica;
 
 /**
  * `majority`: Raft goes on by itself. `forced`: `source` becomes the sole voter. `lost`: no replica survives, and the range stays unavailable.
@@ -92,7 +94,11 @@ export class Planner {
   /** The newest first. */
   inOrderOfLogs(replicas: readonly Source[]): readonly Source[] {
     return replicas.toSorted(
-      (a, b) => b.lastTerm - a.lastTerm || b.lastIndex - a.lastIndex || Number(a.isDamaged) - Number(b.isDamaged),
+      (a, b) =>
+        b.lastTerm - a.lastTerm ||
+        b.lastIndex - a.lastIndex ||
+        Number(hasLog(b)) - Number(hasLog(a)) ||
+        Number(a.isDamaged) - Number(b.isDamaged),
     );
   }
 
@@ -109,7 +115,9 @@ export class Planner {
     }
     const { voters, nodes = {} } = source.configuration;
     const voting = all.filter(({ replicaId, nodeId }) => voters.includes(replicaId) && nodes[replicaId] === nodeId);
-    const isSound = cover?.outcome !== 'forced' && canElect(candidates, all) && !hasLostSplit(all, this.survey.map);
+    // A state that is newer than every log has committed entries that an elected leader would lack.
+    const isElectable = hasLog(source) && canElect(candidates, all);
+    const isSound = isElectable && cover?.outcome !== 'forced' && !hasLostSplit(all, this.survey.map);
     return isSound
       ? { shard, outcome: 'majority', source, voters: voting.map(({ nodeId }) => nodeId) }
       : { shard, outcome: 'forced', source, voters: [source.nodeId] };

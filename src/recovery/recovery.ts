@@ -13,7 +13,7 @@ import {
 } from '../base/index.js';
 import type { RingraftClient } from '../client/index.js';
 import { askMap, waitUntil } from '../management/index.js';
-import { type ClusterMap, generationOf } from '../wire/index.js';
+import { type ClusterMap, generationOf, maxFrozenMs } from '../wire/index.js';
 import { NextMap } from './next-map.js';
 import { Planner, type RecoveryPlan } from './plan.js';
 import { askSurvivor, checkSilent, findSurvivors, type SurveyParts, surveyNode } from './survey.js';
@@ -69,7 +69,7 @@ export class Recovery {
     const attempt = randomId(random).toString('hex');
     const plan = await this.frozenPlan(shown, attempt).catch((cause: unknown) => {
       if (!isRingraftError(cause)) throw cause;
-      const message = `${cause.message}. Nothing was recovered; nodes that were frozen restart within 15 s`;
+      const message = `${cause.message}. Nothing was recovered; nodes that were frozen restart within ${maxFrozenMs / 1000} s`;
       throw new RingraftError(cause.code, message, { cause });
     });
     const next = new NextMap(plan, random).build(clock.wallMs());

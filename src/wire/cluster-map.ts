@@ -150,7 +150,12 @@ export type ForcedReplica = {
   readonly term: number;
   /** The node is to create the replica, without data. Removed once the shard has had a leader. */
   readonly isEmpty?: true;
+  /** The node is to create the replica from the state of one that it had given up. */
+  readonly isFromState?: true;
 };
+
+/** A node that a forced recovery has frozen restarts this long after its last request. */
+export const maxFrozenMs = 15_000;
 
 export const generationOf = ({ recovery }: Pick<ClusterMap, 'recovery'>): number => recovery?.generation ?? 0;
 

@@ -14,6 +14,7 @@ export type PreparedKey = {
 
 export type SurveyedReplica = {
   readonly shardId: ShardId;
+  /** `noReplica`: the node has given the replica up, and has only its state. That can be the source of a shard, and is no vote. */
   readonly replicaId: ReplicaId;
   readonly term: number;
   /** Of the last durable entry; 0: the replica is empty. */

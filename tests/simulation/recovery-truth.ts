@@ -4,7 +4,7 @@
  */
 import type { NodeId, ShardId } from '../../src/base/index.js';
 import { allShards, type Host } from '../../src/host/index.js';
-import { splitOrderOf } from '../../src/kv/index.js';
+import { type Store, splitOrderOf } from '../../src/kv/index.js';
 import { ringHash } from '../../src/ring/index.js';
 import type { ClusterMap } from '../../src/wire/index.js';
 import type { SimCluster } from './sim-cluster.js';
@@ -12,14 +12,16 @@ import type { SimCluster } from './sim-cluster.js';
 /** The greatest index that is still committed in the shard of a key. */
 export type KeptIndex = (key: Buffer) => number;
 
-/** How much of the shard's committed log a survivor has durably; undefined: none has a replica with entries. */
+/** How much of the shard's committed log a survivor has durably, in a log or in a state alone; undefined: none has a replica with entries. */
 function heldIndex(
   { checks }: SimCluster,
-  hosts: readonly Host[],
+  hosts: ReadonlyMap<NodeId, Host>,
   shardId: ShardId,
   shardCount: number,
 ): number | undefined {
-  const groups = hosts.flatMap((host) => [...host.replicas()]).filter((group) => group.shardId === shardId);
+  const groups = [...hosts.values()]
+    .flatMap((host) => [...host.replicas()])
+    .filter((group) => group.shardId === shardId);
   const held = groups.flatMap(({ raft }) => {
     const durable = Math.max(raft.status.persistedIndex, raft.appliedIndex);
     let index = Math.min(durable, checks.committedIndex(shardId));
@@ -30,6 +32,12 @@ function heldIndex(
       : raft.unapplied.find((entry) => (splitOrderOf(entry)?.into ?? 0) > shardCount);
     return durable === 0 ? [] : [Math.min(index, (lostSplit?.index ?? Number.POSITIVE_INFINITY) - 1)];
   });
+  for (const host of hosts.values()) {
+    const { places } = (Reflect.get(host, 'parts') as { store: Store }).store;
+    if (![...host.givenUp()].some((replica) => replica.shardId === shardId) || !places.isOpen(shardId)) continue;
+    const position = places.positionOf(shardId);
+    if (position.appliedIndex > 0 && !position.needsSnapshot) held.push(position.appliedIndex);
+  }
   return held.length === 0 ? undefined : Math.max(...held);
 }
 
@@ -47,7 +55,7 @@ export function enterGeneration(cluster: SimCluster, hosts: ReadonlyMap<NodeId, 
       kept.set(id, Number.POSITIVE_INFINITY);
       continue;
     }
-    const own = heldIndex(cluster, [...hosts.values()], id, next.shards.length);
+    const own = heldIndex(cluster, hosts, id, next.shards.length);
     const isEmptied = shard?.forced?.isEmpty === true || shard?.isLost === true;
     const ofWhole = split === undefined || isEmptied ? 0 : (kept.get(split.from) as number);
     const splitIndex = checks.splitIndexOf(id);

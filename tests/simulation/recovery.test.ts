@@ -1,77 +1,15 @@
-/** Forced recovery in chosen situations. The simulation of the whole store draws the rest (`store/disaster.ts`). */
-import type { ExecutionContext } from 'ava';
 import test from '#ava';
 import { isRingraftError, type NodeId, nodeId } from '../../src/base/index.js';
 import type { Host } from '../../src/host/index.js';
-import { maxFrozenMs } from '../../src/meta/recovery-agent.js';
-import { Recovery, type RecoveryPlan } from '../../src/recovery/index.js';
-import { ringHash } from '../../src/ring/index.js';
-import { generationOf, type MapShard, middleOf } from '../../src/wire/index.js';
-import { type ClusterScenario, clusterScenario } from './cluster-scenario.js';
-import { Life } from './life.js';
-import { copyOf, replicasOf } from './older-disk-stories.js';
-import { enterGeneration } from './recovery-truth.js';
-
-const seeds = [1];
-const ids = (...names: string[]): NodeId[] => names.map(nodeId);
-
-function recoveryOf(
-  s: ClusterScenario,
-  lost: readonly NodeId[],
-  mayEmpty = false,
-  signal = new AbortController().signal,
-): Recovery {
-  const { clock } = new Life('operator', s.world, { rate: 1, wallOffsetMs: 0 });
-  return new Recovery({ client: s.client.raw, clock, signal, timeoutMs: 3000, random: s.world.fork(), lost, mayEmpty });
-}
-
-function lose(s: ClusterScenario, lost: readonly NodeId[]): void {
-  for (const id of lost) s.cluster.kill(s.node(id), true);
-  s.mend();
-}
-
-async function recover(
-  s: ClusterScenario,
-  lost: readonly NodeId[],
-  mayEmpty = false,
-  onFinal = (): void => {},
-): Promise<RecoveryPlan> {
-  const recovery = recoveryOf(s, lost, mayEmpty);
-  const plan = await s.wait(
-    recovery.carryOut(await s.wait(recovery.plan()), () => {
-      const hosts = new Map(s.cluster.nodes.flatMap(({ id, host }): [NodeId, Host][] => (host ? [[id, host]] : [])));
-      s.cluster.onMapSaved = (map) => {
-        if (generationOf(map) > generationOf(s.map)) enterGeneration(s.cluster, hosts, map);
-      };
-      onFinal();
-    }),
-  );
-  await s.wait(recovery.untilServing(generationOf(s.map), 20_000));
-  return plan;
-}
-
-function returnEmpty(s: ClusterScenario, lost: readonly NodeId[]): Promise<number> {
-  for (const id of lost) {
-    s.node(id).wipe();
-    s.cluster.revive(s.node(id));
-  }
-  s.cluster.wasShardMoved = true;
-  return s.rest('every shard has its replicas again');
-}
-
-/** Not through the scenario's client, whose history must be linearizable. */
-async function fill(s: ClusterScenario, prefix: string): Promise<ReadonlyMap<string, number>> {
-  const keys = Array.from({ length: 24 }, (_, at) => `${prefix}-${at}`);
-  const done = await s.wait(Promise.all(keys.map((key) => s.client.raw.put('default', key, key))));
-  return new Map(keys.map((key, at) => [key, done[at]?.revision as number]));
-}
-
-async function expectAll(t: ExecutionContext, s: ClusterScenario, keys: Iterable<string>): Promise<void> {
-  for (const key of keys) t.is((await s.wait(s.client.raw.get('default', key)))?.value.toString(), key);
-}
-
-const has = ({ arcStart, arcEnd }: MapShard, key: string): boolean =>
-  ringHash(Buffer.from(key)) >= arcStart && ringHash(Buffer.from(key)) < arcEnd;
+import type { Peers } from '../../src/host/turn/peers.js';
+import { createUniqueIndex, type EqualValues, equalValuesWords } from '../../src/management/index.js';
+import { findDuplicates } from '../../src/recovery/index.js';
+import { NextMap } from '../../src/recovery/next-map.js';
+import { generationOf, type MapShard, maxFrozenMs, middleOf } from '../../src/wire/index.js';
+import { clusterScenario } from './cluster-scenario.js';
+import { copyOf, replicasOf, shard1 } from './older-disk-stories.js';
+import { expectAll, fill, has, ids, lose, recover, recoveryOf, returnEmpty, seeds } from './recovery-steps.js';
+import type { SimNode } from './sim-node.js';
 
 test(
   'the last of three nodes serves what it had, under revisions above those that are lost',
@@ -128,6 +66,9 @@ test(
     );
     const gone = keys.find(isGone) as string;
     await t.throwsAsync(s.wait(s.client.raw.get('default', gone, { timeoutMs: 500 })));
+    // Its home neither founds it nor asks for it.
+    const home = s.node(s.cluster.shardOf(doomed.id).replicas[0]?.nodeId as NodeId).host as Host;
+    t.false(home.status.shards.some(({ shardId }) => shardId === doomed.id));
     await recover(s, [], true);
     t.falsy(await s.wait(s.client.raw.get('default', gone)));
     await returnEmpty(s, lost);
@@ -216,22 +157,6 @@ test(
     await expectAll(t, s, [...before.keys(), ...later]);
     await returnEmpty(s, lost);
     await expectAll(t, s, [...before.keys(), ...later]);
-  }),
-);
-
-test(
-  'of two survivors the one with the newer log is chosen',
-  clusterScenario({ founders: 5, replication: 5, shards: 1, seeds }, async (t, s) => {
-    await s.begin();
-    s.isolate(['n4']);
-    const keys = await fill(s, 'key');
-    await s.run(200);
-    const lost = ids('n1', 'n2', 'n3');
-    lose(s, lost);
-    const { shards } = await recover(s, lost);
-    t.like(shards[1], { outcome: 'forced', voters: ['n5'] });
-    await expectAll(t, s, keys.keys());
-    await returnEmpty(s, lost);
   }),
 );
 
@@ -360,6 +285,83 @@ test(
     await t.throwsAsync(s.wait(raw.get('strict', 'key')), { code: 'NO_QUORUM' });
     const read = await s.wait(raw.get('strict', 'key', { consistency: 'one' }));
     t.deepEqual([String(read?.value), read?.maybeStale], ['old', true]);
+    await returnEmpty(s, lost);
+  }),
+);
+
+test(
+  'a unique value that a lost write gave up, and a surviving one took, is listed',
+  clusterScenario({ shards: 2, seeds }, async (t, s) => {
+    await s.begin();
+    const { raw: client, life } = s.client;
+    const parts = { client, clock: life.clock, signal: new AbortController().signal, timeoutMs: 5000 };
+    await s.wait(createUniqueIndex(client, { name: 'default', index: 'email', on: '$.email' }, parts));
+    const names = Array.from({ length: 16 }, (_, at) => `user-${at}`);
+    const [first, second] = s.map.shards.map((shard) => names.find((name) => has(shard, name))) as [string, string];
+    await s.wait(client.put('default', first, '{"email":"a@x"}'));
+    await s.rest('all replicas have the first key');
+    t.deepEqual(await s.wait(findDuplicates(client, s.map)), []);
+    // From here on the survivor hears nothing of the first key's shard.
+    const survivor = s.cluster.founders.find((node) => node !== s.cluster.leaderOf(shard1)) as SimNode;
+    const deaf = [...(survivor.host as Host).replicas()].find(({ shardId }) => shardId === shard1);
+    Object.assign(deaf?.raft as object, { step: () => {} });
+    await s.wait(client.delete('default', first));
+    await s.wait(client.put('default', second, '{"email":"a@x"}'));
+    await s.run(500);
+    const lost = s.cluster.founders.filter((node) => node !== survivor).map(({ id }) => id);
+    lose(s, lost);
+    await recover(s, lost);
+    await s.wait(client.map());
+    const found = await s.wait(findDuplicates(client, s.map));
+    t.like(found, [{ bucket: 'default', index: 'email', count: 1 }]);
+    for (const key of [first, second]) t.true(equalValuesWords(found[0] as EqualValues).includes(key));
+    await returnEmpty(s, lost);
+  }),
+);
+
+test(
+  'a named node that answers after the plan was shown stops the recovery, and so does a later attempt',
+  clusterScenario({ shards: 1, seeds }, async (t, s) => {
+    await s.begin();
+    await s.fill(4);
+    for (const id of ['n2', 'n3']) s.node(id).crash(false);
+    const recovery = recoveryOf(s, ids('n2', 'n3'));
+    const plan = await s.wait(recovery.plan());
+    const ask = (request: object) =>
+      s.wait(s.client.raw.askForRecovery(nodeId('n1'), { op: 'recovery', ...request } as never, 1000));
+    const { incarnation } = (await ask({ step: 'map' })) as { incarnation: number };
+    const next = new NextMap(plan, s.world.fork()).build(0);
+    const commit = { step: 'commit', attempt: 'first', incarnation, map: next };
+    await t.throwsAsync(ask(commit), { code: 'CONFLICT' });
+    await ask({ step: 'freeze', attempt: 'first', generation: 0 });
+    await t.throwsAsync(ask({ ...commit, incarnation: incarnation + 1 }), { code: 'CONFLICT' });
+    await t.throwsAsync(ask({ ...commit, map: { ...next, cluster: 'other' } }), { code: 'BAD_REQUEST' });
+    await t.throwsAsync(ask({ ...commit, map: plan.survey.map }), { code: 'BAD_REQUEST' });
+    await ask({ step: 'freeze', attempt: 'second', generation: 0 });
+    await t.throwsAsync(ask(commit), { code: 'CONFLICT' });
+
+    s.node('n2').start();
+    await s.until(() => s.node('n2').isServing, 10_000, 'n2 runs');
+    await t.throwsAsync(s.wait(recovery.carryOut(plan, () => {})), { message: /^n2 answered.*Nothing was recovered/ });
+    await s.run(maxFrozenMs + 100);
+    t.is(generationOf(s.node('n1').lastMap ?? next), 0);
+  }),
+);
+
+test(
+  'lost nodes that do not learn of the recovery get no Raft traffic from a survivor',
+  clusterScenario({ shards: 1, seeds }, async (t, s) => {
+    await s.begin();
+    await s.fill(4);
+    const lost = ids('n2', 'n3');
+    lose(s, lost);
+    await recover(s, lost);
+    const peers = Reflect.get(s.node('n1').host as Host, 'peers') as Peers;
+    for (const node of ids('n2', 'n9')) peers.add(node);
+    t.deepEqual(
+      s.node('n1').host?.status.peers?.map(({ nodeId }) => nodeId),
+      ['n9'],
+    );
     await returnEmpty(s, lost);
   }),
 );

@@ -1,6 +1,6 @@
 /** The plan of a forced recovery, for people and as JSON. */
 import { formatDuration, systemShardId } from '../../base/index.js';
-import type { RecoveryPlan, ShardPlan } from '../../recovery/index.js';
+import { hasLog, type RecoveryPlan, type ShardPlan } from '../../recovery/index.js';
 import { inOneLine } from '../../terminal/index.js';
 import { counted } from '../../text/index.js';
 import { positionText } from '../../wire/index.js';
@@ -14,12 +14,16 @@ export function planAsJson(
   return {
     lost,
     survivors: survey.survivors.map(({ nodeId }) => nodeId),
+    endedDrains: survey.map.nodes
+      .filter(({ id, condition }) => !lost.includes(id) && (condition === 'draining' || condition === 'drained'))
+      .map(({ id }) => id),
     shards: shards.map((plan) => ({
       ...{ id: plan.shard.id, arcStart: plan.shard.arcStart, arcEnd: plan.shard.arcEnd, outcome: plan.outcome },
       ...('source' in plan && {
         nodes: plan.voters,
         lastWriteMs: plan.source.lastWriteMs,
         isDamaged: plan.source.isDamaged,
+        isFromState: !hasLog(plan.source),
       }),
     })),
     undecided: prepared.map(({ attempt, bucketId, key }) => ({
@@ -46,17 +50,19 @@ function outcomeWords(plan: ShardPlan, wallMs: number): string {
     lastWriteMs === 0
       ? 'which has no write; any that it missed is lost'
       : `last write ${new Date(lastWriteMs).toISOString()} (${age} ago); any later write is lost`;
-  return `forced on ${nodeId}, ${state}${isDamaged ? '. This replica is DAMAGED: to go on with another one, stop its node and add it to --lost' : ''}`;
+  const origin = hasLog(plan.source) ? '' : ' from the state of a replica that was waiting for a rebuild';
+  return `forced on ${nodeId}${origin}, ${state}${isDamaged ? '. This replica is DAMAGED: to go on with another one, stop its node and add it to --lost' : ''}`;
 }
 
 export function planAsText(plan: RecoveryPlan, wallMs: number, keyText: (key: Buffer) => string): string {
-  const { lost, survivors, undecided, undecidedCount } = planAsJson(plan, keyText);
+  const { lost, survivors, endedDrains, undecided, undecidedCount } = planAsJson(plan, keyText);
   const lines = [`lost: ${lost.join(', ') || 'none'}; surviving: ${survivors.join(', ')}`];
   for (const one of plan.shards) {
     const { id, arcStart, arcEnd } = one.shard;
     const range = id === systemShardId ? 'system' : `${positionText(arcStart)}-${positionText(arcEnd - 1)}`;
     lines.push(`shard ${id} (${range}): ${outcomeWords(one, wallMs)}`);
   }
+  for (const node of endedDrains) lines.push(`the drain of ${node} ends: it gets replicas again`);
   if (plan.unknownBucketId > 0)
     lines.push('survivors have keys of buckets whose creation is in no surviving map: these keys are dropped');
   if (undecidedCount > 0)

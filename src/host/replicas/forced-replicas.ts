@@ -9,7 +9,7 @@
  * 4. A replica is not forced once its shard has other replicas again: it would lead alone beside them.
  */
 import { type Clock, emptyBytes, type NodeId, noReplica, type Random, systemBucketId } from '../../base/index.js';
-import { type Store, splitOrderOf } from '../../kv/index.js';
+import { type ShardPosition, type Store, splitOrderOf } from '../../kv/index.js';
 import {
   type Configuration,
   type Entry,
@@ -72,6 +72,27 @@ export async function withEmptyReplicas({ wal, store, maps }: ForcingParts, node
     groups.set(shardId, { shardId, replicaId: forced.replicaId, hardState, snapshot, entries: [], damage: undefined });
   }
   return groups;
+}
+
+export const hasUsableState = ({ appliedIndex, needsSnapshot }: ShardPosition): boolean =>
+  appliedIndex > 0 && !needsSnapshot;
+
+/** Begins a log behind the state, if the recovery chose that state and it has not been forced yet. The caller commits the log. */
+export function logOfChosenState(
+  { wal }: ForcingParts,
+  nodeId: NodeId,
+  shard: MapShard,
+  recovered: RecoveredGroup | undefined,
+  position: ShardPosition,
+): RecoveredGroup | undefined {
+  const { id: shardId, forced } = shard;
+  if (forced?.isFromState !== true || forced.nodeId !== nodeId || recovered?.replicaId === forced.replicaId) return;
+  const { appliedIndex: index, appliedTerm: term, configuration } = position;
+  if (!hasUsableState(position) || term >= forced.term || hasMovedOn(shard, nodeId)) return;
+  const snapshot = { index, term, configuration };
+  const hardState = { currentTerm: term, votedFor: noReplica, commitIndex: index };
+  wal.appendGroup(shardId, forced.replicaId, snapshot);
+  return { shardId, replicaId: forced.replicaId, hardState, snapshot, entries: [], damage: undefined };
 }
 
 /** The log to go on with, or why the replica is given up. The caller commits the log. */

@@ -31,7 +31,7 @@ import type { HostOptions } from '../groups/options.js';
 import { SpanOpener } from '../groups/span-opener.js';
 import { allShards, type LocalMap } from '../map/local-map.js';
 import type { Claims } from './claims.js';
-import { afterRecovery, type ReplicaLog, withEmptyReplicas } from './forced-replicas.js';
+import { afterRecovery, logOfChosenState, type ReplicaLog, withEmptyReplicas } from './forced-replicas.js';
 
 export type OpenGroupsParts = {
   readonly clock: Clock;
@@ -91,7 +91,8 @@ export async function openGroups(
       continue;
     }
     const position = await store.openShard(shardId);
-    const found = resumeGroup(parts, options, shard, recovered, position, mayFound && shard.split === undefined);
+    const log = logOfChosenState(parts, options.nodeId, shard, recovered, position) ?? recovered;
+    const found = resumeGroup(parts, options, shard, log, position, mayFound && shard.split === undefined);
     if ('raft' in found) opened.push(found);
     else damaged.push(found);
   }

@@ -14,6 +14,7 @@
  */
 import {
   type Clock,
+  drawReplicaId,
   firstFeatureLevel,
   type Logger,
   newestFeatureLevel,
@@ -33,11 +34,6 @@ import type { DamagedReplica } from './open-groups.js';
 /** After the first question; each later one waits twice as long as the one before, up to the most. */
 const askAgainMs = 20;
 const maxBetweenMs = 250;
-/** Ids of first replicas are small; drawn ones never meet them. */
-const minDrawnId = 0x1_0000;
-
-export const drawReplicaId = (random: Random): ReplicaId =>
-  (minDrawnId + (random.nextU32() % (0xffff_ffff - minDrawnId))) as ReplicaId;
 
 /** What the leader of the shard is asked, for a replica of this node to be taken in. */
 export const replacementRequest = (
@@ -82,6 +78,11 @@ export class ReplicaRepair {
 
   isWaiting(shardId: ShardId): boolean {
     return this.repairs.has(shardId);
+  }
+
+  /** Whether an old state is being cleared for its new replica. */
+  get isCreating(): boolean {
+    return [...this.repairs.values()].some(({ isCreating }) => isCreating);
   }
 
   /** `newId`: that the leader has taken in already. */
@@ -151,7 +152,8 @@ export class ReplicaRepair {
     if (repair === undefined || repair.isCreating || !('member' in answer) || answer.member !== repair.newId) return;
     const { maps, groups, create, onCreated } = this.parts;
     const shard = maps.shard(shardId);
-    if (shard === undefined) return;
+    // A frozen node may have told a forced recovery of the old state.
+    if (shard === undefined || groups.hasEnded) return;
     repair.isCreating = true;
     create(shard, repair.newId, answer.level ?? firstFeatureLevel).then(
       (group) => {

@@ -144,6 +144,11 @@ export class Replicas {
     return this.removing.size > 0;
   }
 
+  /** Whether a state is being split, cleared, or parted from its log. */
+  get isChangingState(): boolean {
+    return this.halves.isBusy || this.repair.isCreating || this.removing.size > 0;
+  }
+
   get counters(): Readonly<Record<string, number>> {
     return {
       replicasRebuilt: this.repair.repaired,

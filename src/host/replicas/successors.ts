@@ -5,13 +5,13 @@
  * Invariant: of a group no two replicas are given up at once for the damage of their states. A replica goes only when its successor is the
  * first learner and every other voter is known to have that in its log; whoever has it there gives up nothing until the change is over.
  */
-import type { Random, ReplicaId, ShardId } from '../../base/index.js';
+import { drawReplicaId, type Random, type ReplicaId, type ShardId } from '../../base/index.js';
 import type { Configuration } from '../../raft/index.js';
 import type { Bus, BusSubscription } from '../../transport/index.js';
 import { type AdminAnswer, type AdminRequest, adminSubject } from '../../wire/index.js';
 import type { Group } from '../groups/group.js';
 import type { HostOptions } from '../groups/options.js';
-import { drawReplicaId, replacementRequest } from './replica-repair.js';
+import { replacementRequest } from './replica-repair.js';
 
 export type SuccessorsParts = {
   readonly bus: Bus;

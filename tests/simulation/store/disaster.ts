@@ -55,6 +55,8 @@ export class Disaster {
       this.beginChanges();
       await this.sleep(world.between(20, 600));
     }
+    for (const { node } of members.slice(count)) if (world.chance(0.3)) this.giveUpReplicas(node);
+    await this.sleep(world.between(0, 3));
     for (const { node } of members.slice(0, count)) cluster.kill(node, true);
     // A node that is joining may be in a map that is lost.
     for (const node of cluster.nodes.filter((one) => members.every(({ node }) => node !== one)))
@@ -93,6 +95,21 @@ export class Disaster {
     else if (run.has('move') && to !== undefined) {
       cluster.wasShardMoved = true;
       site.order({ op: 'move', shard: shard.id, from: world.pick(homesOf(shard)), to });
+    }
+  }
+
+  /** As `kvctl shard rebuild` does, so that the loss meets replicas that have a state and no log. */
+  private giveUpReplicas(node: SimNode): void {
+    const { cluster, world } = this.site;
+    cluster.truth.olderDisks.add(node.id);
+    for (const { shardId } of [...(node.host?.replicas() ?? [])].filter(() => world.chance(0.7))) {
+      node.life?.run(() => {
+        try {
+          node.host?.rebuildReplica(shardId, 'asked for');
+        } catch (error) {
+          expected(error);
+        }
+      });
     }
   }
 

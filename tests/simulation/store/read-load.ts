@@ -1,10 +1,22 @@
 /** Reads of every kind in the shared buckets, each held against the truth. */
+import type { BucketId } from '../../../src/base/index.js';
 import { wallStartMs } from '../life.js';
 import { hotKey, memberKeys, pairKeys } from './keys.js';
 import type { Program } from './program.js';
 import { Call, listed, mayHaveExpired, wrongListing, wrongValue } from './reads.js';
 import { fieldOf, type Run } from './run.js';
-import { describe, shown } from './truth.js';
+import { type BucketTruth, describe, shown } from './truth.js';
+
+/** The values that a write of the lost history gave up. Another key may have taken such a value in a write that survived. */
+function emailsGivenUp(lost: BucketTruth, kept: BucketTruth): readonly unknown[] {
+  return memberKeys.flatMap((key) =>
+    lost
+      .versionsOf(key)
+      .filter((version) => !kept.versionsOf(key).includes(version))
+      .map(({ revision, value }) => [fieldOf(lost.before(key, revision).value, 'email'), fieldOf(value, 'email')])
+      .flatMap(([before, after]) => (before === after ? [] : [before])),
+  );
+}
 
 export class ReadLoad {
   constructor(
@@ -91,15 +103,16 @@ export class ReadLoad {
     const index = uniqueIndex();
     const found = await this.program.keys.getTogether(call.bucket, memberKeys);
     if (index === undefined || index !== uniqueIndex()) return;
-    // A forced recovery may lose the write that gave a value up. The operator is shown such duplicates.
-    if (site.lostTimelines.length > 0) return;
+    const bucketId = site.eras.of(call.bucket)?.bucket.id as BucketId;
     call.judge('unique', ({ truth }) => {
+      const excused = site.lostTimelines.flatMap((lost) => emailsGivenUp(lost.bucket(bucketId), truth));
       const emails = memberKeys.flatMap((key, at) => {
         const version = truth.versionsOf(key).find(({ revision }) => revision === found[at]?.revision);
         // A clock that went back shows an expired key again.
         return version === undefined || mayHaveExpired(site, version) ? [] : [fieldOf(version.value, 'email')];
       });
-      return new Set(emails).size < emails.length ? `two keys have the same unique value: ${emails}` : undefined;
+      const judged = emails.filter((email) => !excused.includes(email));
+      return new Set(judged).size < judged.length ? `two keys have the same unique value: ${emails}` : undefined;
     });
   }
 }

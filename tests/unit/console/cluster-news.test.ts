@@ -26,6 +26,7 @@ const seen = (fields: Partial<Seen> = {}): Seen => ({
   rates: new Map(),
   changes: [],
   busy: { keys: [], advice: [] },
+  wallMs: 1000,
   ...fields,
 });
 
@@ -48,7 +49,8 @@ test('the first problem is in the sentence, others are counted', (t) => {
   const view = aView([...threeNodes().slice(0, 2), aNodeView('n3', { liveness: 'dead' })]);
   t.like(news({ view, nodes: [up('n1'), up('n2'), down('n3')] }), { isWell: false, sentence: 'Not well: nodeUnwell.' });
   const unled = news({ view, nodes: [down('n1'), up('n2'), down('n3')] });
-  t.is(unled.sentence, 'Not well: nodeUnwell, and 1 more.');
+  t.is(unled.sentence, 'Not well: nodeUnwell, and 2 more.');
+  t.is(unled.findings.at(-1)?.text, 'majorityLost');
   t.deepEqual(unled.shards[0]?.leader, null);
 });
 
@@ -111,4 +113,12 @@ test('nodes that tell how long operations took count those of every bucket', (t)
   t.is(msWithin(rate?.writeTimes ?? [], 1), 2);
   t.is(msWithin(counts(), 0.99), null);
   t.deepEqual(addCounts([[], [1, 2], [3, 4]]), [4, 6]);
+});
+
+test('what a forced recovery has left to do is shown', (t) => {
+  const recovery = { generation: 1, locksHeldUntilMs: 2000 } as never;
+  const map = { ...aClusterMap(ids.slice(0, 2), [{ ...shard, isLost: true }]), replication: 3, recovery };
+  const shown = (wallMs: number) => news({ map, nodes: [up('n1'), up('n2')], wallMs }).findings.map(({ text }) => text);
+  t.deepEqual(shown(1999), ['rangesLost', 'tooFewNodes', 'locksHeld']);
+  t.deepEqual(shown(2000), ['rangesLost', 'tooFewNodes']);
 });

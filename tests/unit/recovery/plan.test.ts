@@ -1,5 +1,6 @@
 /** What a forced recovery decides from a survey, in situations that a simulation seldom reaches. */
 import test from '#ava';
+import { planAsText } from '../../../src/cli/parts/recovery-plan.js';
 import { mayEnter } from '../../../src/meta/generations.js';
 import { foundingMap } from '../../../src/meta/index.js';
 import { NextMap } from '../../../src/recovery/next-map.js';
@@ -83,4 +84,20 @@ test('a survivor whose map went on after it thawed still enters the generation',
 test("locks are held for a day after the last write, although the operator's clock is behind", (t) => {
   const next = nextMap(planOf({ n1: { lastWriteMs: 5e8 } }), 1000);
   t.is(next.recovery?.locksHeldUntilMs, 5e8 + 86_400_000);
+});
+
+test('a state without a log is no vote, and is chosen only if it is newer than every log', (t) => {
+  const state = { replicaId: 0 };
+  t.like(planOf({ n1: state, n2: {} }).shards[1], { outcome: 'forced', voters: ['n2'] });
+  t.like(planOf({ n1: state, n2: {}, n3: {} }).shards[1], { outcome: 'majority', voters: ['n2', 'n3'] });
+  const newer = planOf({ n1: { ...state, lastIndex: 11 }, n2: {}, n3: {} });
+  t.like(nextMap(newer).shards[0], { forced: { nodeId: 'n1', isFromState: true }, adding: 2 });
+  t.regex(planAsText(newer, 0, String), /^shard 1 .*forced on n1 from the state of a replica that was waiting/m);
+});
+
+test('the plan says that a drain ends', (t) => {
+  const plan = planOf({ n1: {}, n4: {} });
+  const nodes = map.nodes.map((node) => ({ ...node, condition: 'draining' as const }));
+  const text = planAsText({ ...plan, survey: { ...plan.survey, map: { ...map, nodes } } }, 0, String);
+  t.deepEqual(text.match(/the drain of \w+ ends/g), ['the drain of n1 ends', 'the drain of n4 ends']);
 });

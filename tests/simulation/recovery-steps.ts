@@ -1,0 +1,76 @@
+/** The operator's steps in the scenarios of a forced recovery. */
+import type { ExecutionContext } from 'ava';
+import { type NodeId, nodeId } from '../../src/base/index.js';
+import type { Host } from '../../src/host/index.js';
+import { Recovery, type RecoveryPlan } from '../../src/recovery/index.js';
+import { ringHash } from '../../src/ring/index.js';
+import { generationOf, type MapShard } from '../../src/wire/index.js';
+import { type ClusterScenario } from './cluster-scenario.js';
+import { Life } from './life.js';
+import { enterGeneration } from './recovery-truth.js';
+
+export const seeds = [1];
+export const ids = (...names: string[]): NodeId[] => names.map(nodeId);
+
+export function recoveryOf(
+  s: ClusterScenario,
+  lost: readonly NodeId[],
+  mayEmpty = false,
+  signal = new AbortController().signal,
+): Recovery {
+  const { clock } = new Life('operator', s.world, { rate: 1, wallOffsetMs: 0 });
+  return new Recovery({ client: s.client.raw, clock, signal, timeoutMs: 3000, random: s.world.fork(), lost, mayEmpty });
+}
+
+export function lose(s: ClusterScenario, lost: readonly NodeId[]): void {
+  for (const id of lost) s.cluster.kill(s.node(id), true);
+  s.mend();
+}
+
+/** Call it while the survivors are frozen. */
+export function followRecovery(s: ClusterScenario): void {
+  const hosts = new Map(s.cluster.nodes.flatMap(({ id, host }): [NodeId, Host][] => (host ? [[id, host]] : [])));
+  s.cluster.onMapSaved = (map) => {
+    if (generationOf(map) > generationOf(s.map)) enterGeneration(s.cluster, hosts, map);
+  };
+}
+
+export async function recover(
+  s: ClusterScenario,
+  lost: readonly NodeId[],
+  mayEmpty = false,
+  onFinal = (): void => {},
+): Promise<RecoveryPlan> {
+  const recovery = recoveryOf(s, lost, mayEmpty);
+  const plan = await s.wait(
+    recovery.carryOut(await s.wait(recovery.plan()), () => {
+      followRecovery(s);
+      onFinal();
+    }),
+  );
+  await s.wait(recovery.untilServing(generationOf(s.map), 20_000));
+  return plan;
+}
+
+export function returnEmpty(s: ClusterScenario, lost: readonly NodeId[]): Promise<number> {
+  for (const id of lost) {
+    s.node(id).wipe();
+    s.cluster.revive(s.node(id));
+  }
+  s.cluster.wasShardMoved = true;
+  return s.rest('every shard has its replicas again');
+}
+
+/** Not through the scenario's client, whose history must be linearizable. */
+export async function fill(s: ClusterScenario, prefix: string): Promise<ReadonlyMap<string, number>> {
+  const keys = Array.from({ length: 24 }, (_, at) => `${prefix}-${at}`);
+  const done = await s.wait(Promise.all(keys.map((key) => s.client.raw.put('default', key, key))));
+  return new Map(keys.map((key, at) => [key, done[at]?.revision as number]));
+}
+
+export async function expectAll(t: ExecutionContext, s: ClusterScenario, keys: Iterable<string>): Promise<void> {
+  for (const key of keys) t.is((await s.wait(s.client.raw.get('default', key)))?.value.toString(), key);
+}
+
+export const has = ({ arcStart, arcEnd }: MapShard, key: string): boolean =>
+  ringHash(Buffer.from(key)) >= arcStart && ringHash(Buffer.from(key)) < arcEnd;

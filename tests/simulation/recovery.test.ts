@@ -8,7 +8,18 @@ import { NextMap } from '../../src/recovery/next-map.js';
 import { generationOf, type MapShard, maxFrozenMs, middleOf } from '../../src/wire/index.js';
 import { clusterScenario } from './cluster-scenario.js';
 import { copyOf, replicasOf, shard1 } from './older-disk-stories.js';
-import { expectAll, fill, has, ids, lose, recover, recoveryOf, returnEmpty, seeds } from './recovery-steps.js';
+import {
+  expectAll,
+  fill,
+  followRecovery,
+  has,
+  ids,
+  lose,
+  recover,
+  recoveryOf,
+  returnEmpty,
+  seeds,
+} from './recovery-steps.js';
 import type { SimNode } from './sim-node.js';
 
 test(
@@ -362,6 +373,29 @@ test(
       s.node('n1').host?.status.peers?.map(({ nodeId }) => nodeId),
       ['n9'],
     );
+    await returnEmpty(s, lost);
+  }),
+);
+
+test(
+  'a shard that lost the rule of a unique index refuses a duplicate from its first write on',
+  clusterScenario({ shards: 1, seeds }, async (t, s) => {
+    await s.begin();
+    const client = s.client.raw;
+    const survivor = s.cluster.founders.find((node) => node !== s.cluster.leaderOf(shard1)) as SimNode;
+    s.isolate([survivor.id]);
+    const index = { name: 'default', index: 'email' };
+    await s.wait(client.manage({ op: 'createIndex', ...index, on: '$.email', unique: true }, 20_000));
+    for (const unique of ['checking', 'kept'] as const) await s.ask({ op: 'setUnique', ...index, unique });
+    survivor.host?.adoptMap(s.map);
+    const lost = s.cluster.founders.filter((node) => node !== survivor).map(({ id }) => id);
+    lose(s, lost);
+    const recovery = recoveryOf(s, lost);
+    await s.wait(recovery.carryOut(await s.wait(recovery.plan()), () => followRecovery(s)));
+    const leads = (): boolean => generationOf(survivor.host?.maps.current ?? {}) > 0 && !!s.cluster.leaderOf(shard1);
+    await s.until(leads, 10_000, 'the survivor leads');
+    await s.wait(client.put('default', 'anna', '{"email":"a@x"}'));
+    await t.throwsAsync(s.wait(client.put('default', 'bob', '{"email":"a@x"}')), { code: 'NOT_UNIQUE' });
     await returnEmpty(s, lost);
   }),
 );

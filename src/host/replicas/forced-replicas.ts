@@ -8,7 +8,15 @@
  * 3. Each step can be repeated after a crash. The log's last term says whether it was done.
  * 4. A replica is not forced once its shard has other replicas again: it would lead alone beside them.
  */
-import { type Clock, emptyBytes, type NodeId, noReplica, type Random, systemBucketId } from '../../base/index.js';
+import {
+  type Clock,
+  emptyBytes,
+  type NodeId,
+  noReplica,
+  type Random,
+  systemBucketId,
+  systemShardId,
+} from '../../base/index.js';
 import { type ShardPosition, type Store, splitOrderOf } from '../../kv/index.js';
 import {
   type Configuration,
@@ -29,6 +37,7 @@ import {
   withFailoverNumber,
 } from '../../wire/index.js';
 import { allShards, arcOf, isPlacedOn, type LocalMap } from '../map/local-map.js';
+import { uniqueRuleCommands } from '../upkeep/unique-rules.js';
 
 export type ReplicaLog = {
   readonly hardState: HardState;
@@ -131,7 +140,9 @@ function force(
     isLostSplit(entry) ? { ...entry, type: EntryType.NoOp, data: emptyBytes } : entry,
   );
   const leap = ownCommand(CommandKind.Recover, systemBucketId, emptyBytes, { expectedRevision: recovery.revision });
-  const batch = { timeStampMs: clock.wallMs(), featureLevel: maps.featureLevel, sessions: [], commands: [leap] };
+  // The log may lack the rules of unique indexes, and writes can arrive before the leader's periodic check adds them.
+  const commands = [leap, ...(shard.id === systemShardId ? [] : uniqueRuleCommands(maps.current))];
+  const batch = { timeStampMs: clock.wallMs(), featureLevel: maps.featureLevel, sessions: [], commands };
   const configuration = encodeConfiguration({ ...soleVoter(forced), epoch: shard.epoch });
   const all: readonly Entry[] = [
     ...kept,

@@ -29,6 +29,13 @@ function rulesOf({ epoch, buckets }: ClusterMap): Rules {
   return rules;
 }
 
+const commandOf = (id: BucketId, rule: UniqueRule): Command =>
+  ownCommand(CommandKind.UniqueFields, id, emptyBytes, { value: encodeUniqueRule(rule) });
+
+/** All rules of the map, for a shard that may know none of them. */
+export const uniqueRuleCommands = (map: ClusterMap): readonly Command[] =>
+  Array.from(rulesOf(map), ([id, rule]) => commandOf(id, rule));
+
 const idsOf = (rule: UniqueRule | undefined): string => (rule?.indexes ?? []).map(({ id }) => id).join();
 
 export class UniqueRules extends MapNews {
@@ -59,9 +66,6 @@ export class UniqueRules extends MapNews {
       const rule = known.find(id);
       return idsOf(rule) !== idsOf(this.rules.get(id)) && (rule?.epoch ?? 0) < epoch;
     };
-    return [...ids].filter(isNews).map((id) => {
-      const value = encodeUniqueRule(this.rules.get(id) ?? { epoch, indexes: [] });
-      return ownCommand(CommandKind.UniqueFields, id, emptyBytes, { value });
-    });
+    return [...ids].filter(isNews).map((id) => commandOf(id, this.rules.get(id) ?? { epoch, indexes: [] }));
   }
 }

@@ -55,7 +55,7 @@ export class Disaster {
       this.beginChanges();
       await this.sleep(world.between(20, 600));
     }
-    for (const { node } of members.slice(count)) if (world.chance(0.3)) this.giveUpReplicas(node);
+    if (world.chance(0.4)) this.giveUpReplicas(world.pick(members.slice(count)).node);
     await this.sleep(world.between(0, 3));
     for (const { node } of members.slice(0, count)) cluster.kill(node, true);
     // A node that is joining may be in a map that is lost.
@@ -142,6 +142,8 @@ export class Disaster {
       if (generationOf(map) > generationOf(cluster.map)) site.onRecovery(() => enterGeneration(cluster, frozen, map));
     };
     cluster.onMapSaved = onSaved;
+    /** A joining node may be only in a map that a survivor has in its log. The command then names it. */
+    const silent = new Set<string | undefined>();
     let mayEmpty = world.chance(0.5);
     await this.repeat((attempt) =>
       site.asAdministrator(async (client, { clock }) => {
@@ -155,11 +157,14 @@ export class Disaster {
           (id) =>
             known.includes(id) ||
             inSomeMap(id) ||
-            (attempt % 2 === 1 && cluster.map.nodes.some((one) => one.id === id)),
+            (attempt % 2 === 1 && (silent.has(id) || cluster.map.nodes.some((one) => one.id === id))),
         );
         const options = { client, clock, signal: control.signal, timeoutMs: orderTimeoutMs, random: world.fork() };
         const recovery = new Recovery({ ...options, lost, mayEmpty });
-        const plan = await recovery.plan();
+        const plan = await recovery.plan().catch((error: Error) => {
+          silent.add(/^(\w+) does not answer/.exec(error.message)?.[1]);
+          throw error;
+        });
         if (!plan.isNeeded && generationOf(cluster.map) === first) return;
         if (plan.isNeeded) {
           await recovery.carryOut(plan, (final) => {

@@ -84,7 +84,8 @@ async function findUnfinished({
   isFull = false,
 }: CreateParts): Promise<Unfinished | undefined> {
   for (const id of unfinishedIn(await store.list(''))) {
-    const unfinished = await Unfinished.find(store, id);
+    // One that another user left may not be readable.
+    const unfinished = await Unfinished.find(store, id).catch((error: unknown) => void ignoreDenied(error));
     // Somebody else's, who may be at work.
     if (unfinished?.manifest.cluster !== cluster) continue;
     if (!(await unfinished.isLeft(clock))) continue;

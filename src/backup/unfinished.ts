@@ -180,8 +180,8 @@ export async function removeBackup(store: Storage, id: string): Promise<void> {
   const [mark, manifest] = [unfinishedOf(id), manifestOf(id)];
   const others = (await store.list(fileOf(id, ''))).filter((name) => name !== mark && name !== manifest);
   await store.put(mark, encodeJson({})).catch((error: unknown) => {
-    // Removing backups is the way out of a full disk. Files without a mark are listed and removed too.
-    if (!isRingraftError(error, 'DISK_FULL')) throw error;
+    // Removing backups is the way out of a full disk or quota, which S3 servers report in many ways. Files without a mark are listed and removed too.
+    if (!isRingraftError(error)) throw error;
   });
   for (const name of [manifest, ...others, mark]) await store.delete(name);
 }

@@ -65,7 +65,11 @@ cluster.startNode(restarted);
 await cluster.untilLogged(restarted, '"serving"');
 
 await t.test('reads point to the way on, and buckets are listed', async (t) => {
-  const counted = await cluster.kvctl(['count', '-b', 'users', '--timeout', '1s']);
+  // On a slow machine the second may pass before kvctl has the map.
+  const counted = await until('kvctl reaches a survivor', async () => {
+    const result = await cluster.kvctl(['count', '-b', 'users', '--timeout', '1s']);
+    return result.stderr.includes('UNREACHABLE') ? undefined : result;
+  });
   t.match(counted.stderr, /NO_LEADER|TIMEOUT/);
   t.match(counted.stderr, /`--consistency one`.*`kvctl cluster recover`/s);
   t.match(await cluster.output('bucket', 'ls', ...one), /users.*carts|carts.*users/s);
@@ -113,6 +117,7 @@ await t.test('a backup has the same keys, is marked, and can be restored', async
 
   for (const node of lostNodes) cluster.startNode(node);
   await Promise.all(lostNodes.map((node) => cluster.untilLogged(node, '"serving"')));
+  await cluster.untilLed();
   await cluster.output('bucket', 'create', 'proof-of-a-manager');
   const restored = await cluster.kvctl(['backup', 'restore', saved, '--replace']);
   t.equal(restored.code, 0, restored.stderr);

@@ -264,3 +264,24 @@ test('no backup or point builds on one from before a forced recovery', async (t)
     [[undefined, 3]],
   );
 });
+
+test('an unfinished backup that may not be read stops no new one', async (t) => {
+  const { cluster, files, store, at } = await backupsOf(t, 'FF');
+  await files.delete(manifestOf(at(1).id));
+  await files.put(unfinishedOf(at(1).id), encodeJson({ beat: 1 }));
+  const get = files.get.bind(files);
+  files.get = (name) =>
+    name === unfinishedOf(at(1).id) ? Promise.reject(new RingraftError('DENIED', 'no')) : get(name);
+  cluster.write('a', 'later');
+  await cluster.create(store);
+  t.deepEqual(await restoredFrom(await findMoment(store)), cluster.pairs);
+});
+
+test('prune frees a bucket whose quota refuses every write', async (t) => {
+  for (const code of ['DENIED', 'UNREACHABLE'] as const) {
+    const { files, prune, at } = await backupsOf(t, 'FF');
+    files.put = () => Promise.reject(new RingraftError(code, 'QuotaExceeded'));
+    t.deepEqual((await prune()).backups, [at(0).id]);
+    t.deepEqual(await files.list(at(0).id), []);
+  }
+});

@@ -1,5 +1,5 @@
 import test from '#ava';
-import { type NodeId } from '../../src/base/index.js';
+import type { NodeId } from '../../src/base/index.js';
 import { clusterScenario } from './cluster-scenario.js';
 import { copyOf, rebuild, replicasOf, rollbacksFound, shard1 } from './older-disk-stories.js';
 import {

@@ -5,7 +5,7 @@ import type { Host } from '../../src/host/index.js';
 import { Recovery, type RecoveryPlan } from '../../src/recovery/index.js';
 import { ringHash } from '../../src/ring/index.js';
 import { generationOf, type MapShard } from '../../src/wire/index.js';
-import { type ClusterScenario } from './cluster-scenario.js';
+import type { ClusterScenario } from './cluster-scenario.js';
 import { Life } from './life.js';
 import { enterGeneration } from './recovery-truth.js';
 

@@ -37,7 +37,7 @@ import {
   withFailoverNumber,
 } from '../../wire/index.js';
 import { allShards, arcOf, isPlacedOn, type LocalMap } from '../map/local-map.js';
-import { uniqueRuleCommands } from '../upkeep/unique-rules.js';
+import { uniqueRuleCommands } from '../map/unique-commands.js';
 
 export type ReplicaLog = {
   readonly hardState: HardState;

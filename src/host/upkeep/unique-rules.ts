@@ -1,40 +1,14 @@
 /** Every shard is told which values may exist once in a bucket, and refuses from then on what brings them in unlooked for. */
-import { type BucketId, emptyBytes, supports } from '../../base/index.js';
+import { type BucketId, supports } from '../../base/index.js';
 import type { Store } from '../../kv/index.js';
-import {
-  type ClusterMap,
-  type Command,
-  CommandKind,
-  encodeUniqueRule,
-  isKeptUnique,
-  ownCommand,
-  type UniqueRule,
-} from '../../wire/index.js';
+import type { Command, UniqueRule } from '../../wire/index.js';
 import type { Group } from '../groups/group.js';
+import { commandOf, type Rules, rulesOf } from '../map/unique-commands.js';
 import { MapNews, type MapNewsParts } from './map-news.js';
 
 export type UniqueRulesParts = MapNewsParts & {
   readonly store: { readonly indexes: Pick<Store['indexes'], 'uniqueFieldsIn'> };
 };
-
-type Rules = ReadonlyMap<BucketId, UniqueRule>;
-
-function rulesOf({ epoch, buckets }: ClusterMap): Rules {
-  const rules = new Map<BucketId, UniqueRule>();
-  for (const { id, isRemoved, indexes = [] } of buckets) {
-    const unique = indexes.filter(isKeptUnique);
-    if (isRemoved || unique.length === 0) continue;
-    rules.set(id, { epoch, indexes: unique.map((index) => ({ id: index.id, on: index.on })) });
-  }
-  return rules;
-}
-
-const commandOf = (id: BucketId, rule: UniqueRule): Command =>
-  ownCommand(CommandKind.UniqueFields, id, emptyBytes, { value: encodeUniqueRule(rule) });
-
-/** All rules of the map, for a shard that may know none of them. */
-export const uniqueRuleCommands = (map: ClusterMap): readonly Command[] =>
-  Array.from(rulesOf(map), ([id, rule]) => commandOf(id, rule));
 
 const idsOf = (rule: UniqueRule | undefined): string => (rule?.indexes ?? []).map(({ id }) => id).join();
 

@@ -123,9 +123,9 @@ export class Lookout {
     this.counted = counted;
     await this.askChanges(answer.map.epoch);
     await this.askBusy();
-    const { changes, busy } = this;
+    const seen = { ...answer, nodes, view, rates, changes: this.changes, busy: this.busy, wallMs: clock.wallMs() };
     return {
-      news: clusterNews({ ...answer, nodes, view, rates, changes, busy, wallMs: clock.wallMs() }, words),
+      news: clusterNews(seen, words),
       rates,
       counted,
     };

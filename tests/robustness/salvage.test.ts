@@ -117,7 +117,11 @@ await t.test('a backup has the same keys, is marked, and can be restored', async
 
   for (const node of lostNodes) cluster.startNode(node);
   await Promise.all(lostNodes.map((node) => cluster.untilLogged(node, '"serving"')));
-  await cluster.untilLed();
+  await until('every shard has a leader', async () => {
+    const statuses = await Promise.all(cluster.nodeIds.map((node) => client.nodeStatus(node)));
+    const led = statuses.flatMap(({ shards }) => shards.filter(({ role }) => role === 'leader'));
+    return [map.system, ...map.shards].every(({ id }) => led.some(({ shardId }) => shardId === id));
+  });
   await cluster.output('bucket', 'create', 'proof-of-a-manager');
   const restored = await cluster.kvctl(['backup', 'restore', saved, '--replace']);
   t.equal(restored.code, 0, restored.stderr);

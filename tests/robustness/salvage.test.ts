@@ -84,6 +84,7 @@ await t.test('an export names the lost ranges, and saves the others with --parti
     const { code, stdout, stderr } = await cluster.kvctl(['export', '-b', bucket, ...one, '--partial']);
     t.equal(code, 8, stderr);
     t.match(stderr, /the export is incomplete/);
+    t.notMatch(stderr, 'does not serve', 'the restarted node serves its copies too');
     const lines = stdout.toString().trim().split('\n');
     t.same(
       lines.map((line) => JSON.parse(line).key),

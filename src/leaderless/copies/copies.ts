@@ -114,7 +114,7 @@ export class Copies implements Iterable<HeldCopy> {
   /** The disk is an older copy: no copy counts as a whole replica until it has all that the other replicas have. */
   onRollback(): void {
     const { store, onFatal } = this.parts;
-    for (const copy of this.held.values()) if (copy.isWhole) copy.markIncomplete();
+    for (const copy of this.held.values()) if (copy.isWhole) copy.noteWhole(false);
     this.firstEpoch = afterEveryEpoch;
     store.copyRecords.noteFirstEpoch(afterEveryEpoch).catch(onFatal);
   }
@@ -147,13 +147,15 @@ export class Copies implements Iterable<HeldCopy> {
       if (last === undefined) break;
       from = last.index + 1;
     }
-    if (record === undefined && !journal.has(shardId)) copy.isWhole = this.parts.isNew(shardId, this.firstEpoch);
+    const isNew = record === undefined && !journal.has(shardId) && this.parts.isNew(shardId, this.firstEpoch);
     const { entries, isWhole } = journal.begin(shardId, appliedIndex);
     if (!isWhole) logger.warn({ shardId }, 'a leaderless copy lost a part of its log or state: others give it back');
     this.opening.set(shardId, copy);
     for (const { data } of entries) await copy.replay(data, isWhole);
     if (!isWhole) copy.isWhole = false;
     copy.finishReplay(journal.lastIndex(shardId));
+    // After a crash before its first flush, only the log can say that the copy began complete.
+    if (isNew && isWhole) copy.noteWhole(true);
     this.opening.delete(shardId);
     return copy;
   }

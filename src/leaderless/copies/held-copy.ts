@@ -364,9 +364,9 @@ export class HeldCopy {
     return true;
   }
 
-  /** It may lack writes that it acknowledged. Unlike after `doubt`, its clock is still true. */
-  markIncomplete(): void {
-    this.isWhole = false;
+  /** Logs whether it has every write that it should have. Unlike after `doubt`, its clock stays true. */
+  noteWhole(isWhole: boolean): void {
+    this.isWhole = isWhole;
     this.append(entryKinds.clock, this.record());
   }
 

@@ -22,7 +22,7 @@ import type { Hurry, Journal } from './journal.js';
 import { KeptWords } from './kept-words.js';
 import type { LookUps } from './look-ups.js';
 import { nameOf, type ObjectKey } from './object-key.js';
-import { encodeParcel, type Parcel, type ParcelItem, parcelFormat, readParcel } from './parcel.js';
+import { encodeParcel, inPortions, type Parcel, parcelFormat, readParcel } from './parcel.js';
 import type { SharedBuckets } from './shared.js';
 
 type Leaving = { readonly key: ObjectKey; readonly events: number[]; object: MergeObject };
@@ -35,9 +35,7 @@ const unknownKey = Object.freeze({ isUnknownKey: true });
 const trimmedTogether = 16;
 /** Looked up at a time. */
 const maxTasksTogether = 512;
-/** Of an item in a parcel for each of its events, and of the parcel itself: what its sender had seen. */
-const itemOverheadBytes = 16;
-const parcelOverheadBytes = 4096;
+const loggedParcelBytes = 1024 * 1024;
 /** The log of a copy has parcels, as they travel, and entries of these kinds. */
 const entryKinds = { clock: 2, stretch: 3, doubt: 4, mark: 5 } as const;
 
@@ -290,21 +288,15 @@ export class HeldCopy {
   /** All that is leaving, as it is now, in parcels of at most so many bytes, but for one that has a single key. */
   takeLeaving(maxBytes: number): readonly Parcel[] {
     if (this.leaving.size === 0) return [];
-    const parcels: ParcelItem[][] = [[]];
-    let bytes = 0;
-    for (const item of this.leaving.values()) {
-      const size = item.key.key.length + encodeObject(item.object).length + itemOverheadBytes * item.events.length;
-      if (bytes + size > maxBytes - parcelOverheadBytes && bytes > 0) {
-        parcels.push([]);
-        bytes = 0;
-      }
-      parcels.at(-1)?.push(item);
-      bytes += size;
-    }
+    const parcels = this.leavingParcels(maxBytes);
     // Not cleared: V8 links what a cleared map held to what it holds next, and the collector of young objects would keep all of them.
     this.leaving = new Map();
+    return parcels;
+  }
+
+  private leavingParcels(maxBytes: number): readonly Parcel[] {
     const seen = this.copy.clock.base;
-    return parcels.map((items) => ({ shardId: this.shardId, seen, items }));
+    return inPortions(this.leaving.values(), maxBytes).map((items) => ({ shardId: this.shardId, seen, items }));
   }
 
   /** In the log, and applied: the encoded parcel of what was written here. It is not copied. */
@@ -313,6 +305,13 @@ export class HeldCopy {
     const index = this.parts.journal.append(this.shardId, parcel, hurry);
     // What comes before it in the log may not be applied yet.
     if (!this.isReplaying) this.direct.finish(index);
+  }
+
+  /** The writes of this turn are logged first: a replay skips a write that the clock covers already. */
+  private logClock(): void {
+    if (this.leaving.size > 0)
+      for (const parcel of this.leavingParcels(loggedParcelBytes)) this.log(encodeParcel(parcel));
+    this.append(entryKinds.clock, this.record());
   }
 
   private append(kind: number, bytes: Buffer): void {
@@ -360,14 +359,14 @@ export class HeldCopy {
     if (!this.copy.adopt(clock)) return false;
     this.isWhole = isWhole;
     this.isDoubted = false;
-    this.append(entryKinds.clock, this.record());
+    this.logClock();
     return true;
   }
 
   /** Logs whether it has every write that it should have. Unlike after `doubt`, its clock stays true. */
   noteWhole(isWhole: boolean): void {
     this.isWhole = isWhole;
-    this.append(entryKinds.clock, this.record());
+    this.logClock();
   }
 
   /** All of the log is applied. */

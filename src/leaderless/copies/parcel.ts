@@ -5,7 +5,7 @@
 import { type BucketId, RingraftError, type ShardId } from '../../base/index.js';
 import { type ByteReader, ByteWriter } from '../values/bytes.js';
 import { type Context, readContext, writeContext } from '../values/context.js';
-import { type MergeObject, readObject, writeObject } from '../values/merge-object.js';
+import { encodeObject, type MergeObject, readObject, writeObject } from '../values/merge-object.js';
 import type { ObjectKey } from './object-key.js';
 
 /** Of a key: the events that come with it, and what it holds. */
@@ -101,4 +101,25 @@ const scratch = new ByteWriter();
 export function encodeParcel(parcel: Parcel): Buffer {
   writeParcel(scratch.begin(), parcel);
   return scratch.finish();
+}
+
+/** Of an item in a parcel for each of its events, and of the parcel itself: what its sender had seen. */
+const itemOverheadBytes = 16;
+const parcelOverheadBytes = 4096;
+
+/** The items of parcels of at most `maxBytes`. A larger item gets a parcel of its own. */
+export function inPortions(items: Iterable<ParcelItem>, maxBytes: number): readonly ParcelItem[][] {
+  const portions: ParcelItem[][] = [[]];
+  let bytes = 0;
+  for (const item of items) {
+    const objectBytes = item.object === undefined ? 0 : encodeObject(item.object).length;
+    const size = item.key.key.length + objectBytes + itemOverheadBytes * item.events.length;
+    if (bytes + size > maxBytes - parcelOverheadBytes && bytes > 0) {
+      portions.push([]);
+      bytes = 0;
+    }
+    portions.at(-1)?.push(item);
+    bytes += size;
+  }
+  return portions;
 }

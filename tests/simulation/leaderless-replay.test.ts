@@ -1,0 +1,45 @@
+/** Goal: the log of a leaderless copy gives back every write that its clock covers. Method: a clock is logged in the turn of a write, and the node is killed. */
+import test from '#ava';
+import type { HeldCopy } from '../../src/leaderless/copies/held-copy.js';
+import type { Leaderless } from '../../src/leaderless/index.js';
+import { clusterScenario } from './cluster-scenario.js';
+import { shard1 } from './older-disk-stories.js';
+import type { SimNode } from './sim-node.js';
+
+const copyOn = ({ host }: SimNode): HeldCopy =>
+  (Reflect.get(host as object, 'leaderless') as Leaderless).copies.get(shard1) as HeldCopy;
+
+const waysToLogClock = {
+  'a rollback is found': (copy: HeldCopy) => copy.noteWhole(false),
+  'the copy adopts a clock': (copy: HeldCopy) => copy.adopt(copy.copy.clock, true),
+};
+
+for (const [when, logClock] of Object.entries(waysToLogClock)) {
+  test(
+    `a write outlasts a crash if ${when} in the same turn`,
+    clusterScenario({ shards: 1, seeds: [1] }, async (t, s) => {
+      await s.begin();
+      await s.ask({ op: 'createBucket', name: 'carts', mode: 'leaderless', merge: 'newest' });
+      await s.rest('the bucket is there');
+      await s.run(1500);
+      const writes: [SimNode, Parameters<HeldCopy['look']>[0]][] = [];
+      for (const node of s.cluster.founders) {
+        const copy = copyOn(node);
+        const noteLeaving = copy.noteLeaving.bind(copy);
+        copy.noteLeaving = (key, ...rest) => {
+          noteLeaving(key, ...rest);
+          if (writes.push([node, key]) === 1) logClock(copy);
+        };
+      }
+      await s.wait(s.client.raw.put('carts', 'key', 'value'));
+      const [node, key] = writes[0] as (typeof writes)[number];
+      node.crash(false);
+      node.start();
+      await s.until(() => node.isServing, 10_000, 'the node runs again');
+      const entries = new Promise<number>((resolve) => {
+        node.life?.run(() => copyOn(node).look(key, (object) => resolve(object.entries.length)));
+      });
+      t.is(await s.wait(entries), 1);
+    }),
+  );
+}

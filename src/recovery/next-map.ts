@@ -11,6 +11,7 @@ import {
   type Random,
   RingraftError,
   type ShardId,
+  systemShardId,
 } from '../base/index.js';
 import {
   type ClusterMap,
@@ -127,7 +128,7 @@ export class NextMap {
 
   /**
    * The other survivors stay homes of the shard, so each keeps its old state until the chosen replica leads, and is copied to at once.
-   * A replica that has a split to repeat stays alone, because its halves inherit its voters.
+   * A replica that has a split to repeat stays alone, because its halves inherit its voters. So does the system shard: every node has the map.
    */
   private forcedOn(shard: MapShard, source: Source): MapShard {
     const { nodeId, replicaId, arcEnd } = source;
@@ -135,7 +136,8 @@ export class NextMap {
     const forced: ForcedReplica = hasLog(source)
       ? { nodeId, replicaId, term }
       : { nodeId, replicaId: drawReplicaId(this.random), term, isFromState: true };
-    const others = arcEnd > shard.arcEnd ? [] : this.holdersOf(shard).filter((other) => other !== nodeId);
+    const isAlone = shard.id === systemShardId || arcEnd > shard.arcEnd;
+    const others = isAlone ? [] : this.holdersOf(shard).filter((other) => other !== nodeId);
     const replicas = [nodeId, ...others].slice(0, this.old.replication).map((home) => ({ nodeId: home }));
     return { ...shard, replicas, forced, ...(replicas.length > 1 && { adding: replicas.length - 1 }) };
   }

@@ -1,5 +1,6 @@
 import test from '#ava';
 import type { NodeId } from '../../src/base/index.js';
+import type { Replicas } from '../../src/host/replicas/replicas.js';
 import { clusterScenario } from './cluster-scenario.js';
 import { copyOf, rebuild, replicasOf, rollbacksFound, shard1 } from './older-disk-stories.js';
 import {
@@ -13,6 +14,7 @@ import {
   returnEmpty,
   seeds,
 } from './recovery-steps.js';
+import type { SimNode } from './sim-node.js';
 
 test(
   'of two survivors the one with the newer log is chosen',
@@ -107,3 +109,31 @@ for (const [when, isCopied] of [
     }),
   );
 }
+
+test(
+  'a state that is chosen repeats a split whose half the replica of before had agreed to',
+  clusterScenario({ shards: 1, seeds }, async (t, s) => {
+    await s.begin();
+    const keys = await fill(s, 'key');
+    await s.rest('all replicas have the keys');
+    const survivor = s.cluster.founders.find((node) => node !== s.cluster.leaderOf(shard1)) as SimNode;
+    const { halves } = Reflect.get(survivor.host as object, 'held') as Replicas;
+    const prepare = halves.prepare.bind(halves);
+    let goOn = (): void => {};
+    const delayed = new Promise<void>((resolve) => {
+      goOn = resolve;
+    });
+    halves.prepare = (...order) => delayed.then(() => prepare(...order));
+    s.order({ op: 'split', shard: 1, at: 2 ** 31 });
+    await s.run(1000);
+    const lost = s.cluster.founders.filter((node) => node !== survivor).map(({ id }) => id);
+    lose(s, lost);
+    rebuild(s, survivor, shard1);
+    goOn();
+    await s.run(500);
+    t.is(halves.dormantIds.length, 1);
+    await recover(s, lost);
+    await expectAll(t, s, keys.keys());
+    await returnEmpty(s, lost);
+  }),
+);

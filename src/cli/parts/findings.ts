@@ -63,7 +63,7 @@ export function findingText(finding: Finding): string {
     case 'rangesLost':
       return `no replica of shard ${shortList(finding.shards)} survived, so these keys are unavailable: \`kvctl cluster recover --empty --yes\` lets them begin empty`;
     case 'tooFewNodes':
-      return `data are not replicated again until there are ${finding.replication} nodes: start ${finding.replication - finding.nodes} more, empty`;
+      return `data are not fully replicated until there are ${finding.replication} nodes: start ${finding.replication - finding.nodes} more, empty`;
     case 'locksHeld':
       return `no lock is granted until ${new Date(finding.untilMs).toISOString()}, or until \`kvctl cluster recover --release-locks\``;
     case 'reported':

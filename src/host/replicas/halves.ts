@@ -139,8 +139,12 @@ export class Halves implements SplitFollower {
   private appendGroups({ replicaId }: Group, voters: Configuration['voters'], halves: readonly MapShard[]): void {
     const { wal, claims, options } = this.parts;
     for (const half of halves) {
-      if (!voters.includes(replicaId) && !isChosen(half, options.nodeId, replicaId)) continue;
-      if (!isPlacedOn(half, options.nodeId) || this.dormant.has(half.id) || !claims.isCovered(half.id)) continue;
+      const isForced = isChosen(half, options.nodeId, replicaId);
+      if (!voters.includes(replicaId) && !isForced) continue;
+      // A replica that a recovery made from a state has a new id, and its half takes the place of one under the old id.
+      const dormant = this.dormant.get(half.id);
+      if (dormant !== undefined && (dormant.replicaId === replicaId || !isForced)) continue;
+      if (!isPlacedOn(half, options.nodeId) || !claims.isCovered(half.id)) continue;
       const group = emptyGroup(half.id, replicaId);
       wal.appendGroup(half.id, replicaId, group.snapshot);
       this.dormant.set(half.id, group);

@@ -31,6 +31,8 @@ type Write = {
   lost?: readonly BucketTruth[];
   /** The bucket that had the name at the response. */
   successor?: BucketTruth | undefined;
+  /** Of a write with a request id: how many timelines the site had when it was first sent. */
+  readonly timelines?: number;
 };
 
 /** Any client may send it again. */
@@ -43,10 +45,12 @@ const timesApplied = (truth: BucketTruth, key: string, value: string): number =>
 const isRefusal = (error: unknown): boolean =>
   isRingraftError(error) && ['BUCKET_FULL', 'NOT_UNIQUE', 'CONFLICT'].includes(error.code);
 
-function wrongRefusal({ code }: RingraftError, { settings }: BucketTruth): string | undefined {
-  const hadQuota = settings.some(({ maxBytes }) => maxBytes !== undefined);
-  const hadUnique = settings.some(({ indexes = [] }) => indexes.some(({ unique }) => unique !== undefined));
-  return (code === 'BUCKET_FULL' && !hadQuota) || (code === 'NOT_UNIQUE' && !hadUnique)
+const hadUnique = ({ settings }: BucketTruth): boolean =>
+  settings.some(({ indexes = [] }) => indexes.some(({ unique }) => unique !== undefined));
+
+function wrongRefusal({ code }: RingraftError, truth: BucketTruth): string | undefined {
+  const hadQuota = truth.settings.some(({ maxBytes }) => maxBytes !== undefined);
+  return (code === 'BUCKET_FULL' && !hadQuota) || (code === 'NOT_UNIQUE' && !hadUnique(truth))
     ? `${code} without a cause`
     : undefined;
 }
@@ -193,7 +197,7 @@ export class WriteLoad {
     const key = program.pick([`hot-${program.between(1, 3)}`, program.pick(memberKeys)]);
     const value = this.run.newValue({ email: `${program.between(1, 9)}@x` });
     const kind = program.between(0, 2);
-    if (kind === 0) this.writes.push({ call, values: new Map([[key, value]]) });
+    if (kind === 0) this.writes.push({ call, values: new Map([[key, value]]), timelines: site.timelines.length });
     if (kind === 1) site.deletedKeys.add(key);
     const send: Request['send'] = ({ keys }) => {
       if (kind === 0) return keys.put(bucket, key, value, options);
@@ -235,7 +239,7 @@ export class WriteLoad {
   /** Once nothing is under way. A bucket or timeline that is gone may have lost a write, but never had it too often. */
   judgeAtRest(): void {
     for (const write of this.writes) {
-      const { call, values, times, lost = [], successor } = write;
+      const { call, values, times, lost = [], successor, timelines = Number.POSITIVE_INFINITY } = write;
       const appliedIn = (truth: BucketTruth): readonly number[] =>
         [...values].map(([key, value]) => timesApplied(truth, key, value));
       const words = (applied: readonly number[]): string => {
@@ -246,10 +250,11 @@ export class WriteLoad {
       const isLost = (truth: BucketTruth): boolean =>
         truth !== successor && lost.some(({ settings }) => settings[0] === truth.settings[0]);
       const check = values.size > 1 ? 'transaction' : 'write';
-      for (const { buckets } of call.site.timelines) {
-        const tooOften = [...buckets.values()].find((truth) =>
-          appliedIn(truth).some((count) => count > (isLost(truth) ? 1 : (times ?? 1))),
-        );
+      for (const [at, { buckets }] of call.site.timelines.entries()) {
+        // A unique write has two steps. If the first is lost with its history, a repeat does not find the second.
+        const most = (truth: BucketTruth): number =>
+          at >= timelines && hadUnique(truth) ? 2 : isLost(truth) ? 1 : (times ?? 1);
+        const tooOften = [...buckets.values()].find((truth) => appliedIn(truth).some((count) => count > most(truth)));
         if (tooOften !== undefined)
           throw new Violation(check, `in ${call.site.name}/${call.bucket}: ${words(appliedIn(tooOften))}`);
       }

@@ -3,6 +3,7 @@
  *
  * Invariants:
  * 1. A forced shard goes on with the newest surviving log, by Raft's own comparison (§5.4.1). That log has every committed entry that any survivor has.
+ *    Only the last copy of a half goes before it (`sourceOf`).
  * 2. Every position of the ring has one source. A chosen replica that has not applied a split still has the keys of the upper half. It splits
  *    again; its half is kept only if no replica of that half survives, and the half is forced otherwise.
  */
@@ -102,10 +103,23 @@ export class Planner {
     );
   }
 
+  private candidatesOf(shardId: ShardId): readonly Source[] {
+    return this.inOrderOfLogs((this.replicas.get(shardId) ?? []).filter(({ lastIndex }) => lastIndex > 0));
+  }
+
+  /** A learner keeps no half of a split that it applies, so an older replica may have the last copy of that half's keys. */
+  private sourceOf({ id }: MapShard, newestFirst: readonly Source[]): Source | undefined {
+    const starts = this.survey.map.shards
+      .filter((half) => half.split?.from === id && this.candidatesOf(half.id).length === 0)
+      .map(({ arcStart }) => arcStart)
+      .filter((start) => newestFirst.some(({ arcEnd }) => arcEnd > start));
+    return newestFirst.find(({ arcEnd }) => starts.every((start) => arcEnd > start));
+  }
+
   private planOf(shard: MapShard): ShardPlan {
     const all = this.replicas.get(shard.id) ?? [];
-    const candidates = this.inOrderOfLogs(all.filter(({ lastIndex }) => lastIndex > 0));
-    const [source] = candidates;
+    const candidates = this.candidatesOf(shard.id);
+    const source = this.sourceOf(shard, candidates);
     const whole = shard.split && this.plans.get(shard.split.from);
     const cover = whole !== undefined && 'source' in whole && whole.source.arcEnd > shard.arcStart ? whole : undefined;
     if (source === undefined) {

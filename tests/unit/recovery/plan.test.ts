@@ -21,7 +21,7 @@ const map = {
 };
 
 /** Node `nX` has replica X of shard 1. */
-function planOf(replicas: Readonly<Record<string, object>>) {
+function planOf(replicas: Readonly<Record<string, object>>, surveyedMap: object = map) {
   const survivors = Object.entries(replicas).map(([nodeId, facts]) => {
     const { voters = [1, 2, 3], outgoing = [], ...rest } = facts as { voters?: number[]; outgoing?: number[] };
     const nodes = Object.fromEntries(names.map((name, at) => [at + 1, name]));
@@ -32,7 +32,9 @@ function planOf(replicas: Readonly<Record<string, object>>) {
     };
     return { nodeId, incarnation: 1, replicas: [{ ...replica, ...rest }] };
   });
-  return new Planner({ map, survivors } as never, false).plan(names.filter((name) => !(name in replicas)) as never);
+  return new Planner({ map: surveyedMap, survivors } as never, false).plan(
+    names.filter((name) => !(name in replicas)) as never,
+  );
 }
 
 const nextMap = (plan: ReturnType<typeof planOf>, wallMs = 1000) =>
@@ -54,6 +56,26 @@ test('a later term wins against a longer log', (t) => {
   const five = { voters: [1, 2, 3, 4, 5] };
   const plan = planOf({ n1: { ...five, lastIndex: 20 }, n2: { ...five, lastTerm: 3 } });
   t.like(plan.shards[1], { outcome: 'forced', voters: ['n2'] });
+});
+
+test('a learner that has dropped the half of a split yields to a replica that still has its keys', (t) => {
+  const at = 2 ** 31;
+  const [whole] = map.shards;
+  const shards = [
+    { ...whole, arcEnd: at },
+    { ...whole, id: 2, arcStart: at, split: { from: 1 } },
+  ];
+  const outcomes = (replicas: Record<string, object>) =>
+    planOf(replicas, { ...map, shards })
+      .shards.slice(1)
+      .map((plan) => `${plan.outcome} ${'source' in plan ? plan.source.nodeId : ''}`);
+  const voter = { voters: [2, 3] };
+  for (const lastIndex of [10, 11]) {
+    const learner = { ...voter, arcEnd: at, lastIndex };
+    t.deepEqual(outcomes({ n1: learner, n2: voter }), ['forced n2', 'forced n2']);
+    t.deepEqual(outcomes({ n1: learner, n2: voter, n3: voter }), ['majority n2', 'majority n2']);
+    t.deepEqual(outcomes({ n1: learner, n2: voter, n3: { ...voter, shardId: 2 } }), ['forced n1', 'forced n3']);
+  }
 });
 
 test('keys of a bucket that no map knows are announced, and its id is never given', (t) => {

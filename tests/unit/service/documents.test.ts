@@ -82,7 +82,9 @@ test('docs/api.md has every endpoint in every form, and the limits there are', (
     t.regex(api, new RegExp(`^\\| ${name} \\| .+ \\| .+ \\|$`, 'm'), name);
   }
   const { maxRequests, maxBytes } = usualLimits;
-  t.true(api.includes(`at most ${maxRequests} requests and ${maxBytes / 2 ** 20} MiB of their bodies`));
+  const limits = readFileSync('docs/limits.md', 'utf8');
+  t.true(limits.includes(`| API requests in progress | ${maxRequests.toLocaleString('en-US')}`));
+  t.true(limits.includes(`| bytes of API requests in progress | ${maxBytes / 2 ** 20} MiB`));
   t.true(api.includes(`up to ${maxPublicBatch} requests as above`));
   t.true(api.includes(`headers of more than ${maxHeaderBytes} bytes`));
   t.true(api.includes(`1 to ${maxScanLimit}, default 100`));

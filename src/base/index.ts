@@ -25,3 +25,4 @@ export * from './shown-bytes.js';
 export * from './sync-directory.js';
 export * from './text-file.js';
 export { TokenBucket } from './token-bucket.js';
+export * from './work-queue.js';

@@ -272,7 +272,7 @@ class PageAttempt {
     const requestMs = this.wait.requestMs;
     const sentMs = clock.nowMs();
     try {
-      const payload = encodeScanRequest(this.request());
+      const payload = encodeScanRequest(this.request(requestMs));
       const { payload: answer } = await inbox.request(scanSubject(cluster, link.id), payload, requestMs);
       const page = decodeScanPage(answer);
       if (page.code === 0) return page;
@@ -288,7 +288,7 @@ class PageAttempt {
     }
   }
 
-  private request(): Parameters<typeof encodeScanRequest>[0] {
+  private request(requestMs: number): Parameters<typeof encodeScanRequest>[0] {
     const { bucketId, query, keysOnly, reverse, withOver, pageItems, pageBytes } = this.context;
     const { gte, lt } = this.part.bounds;
     return {
@@ -305,6 +305,7 @@ class PageAttempt {
       mapBranches: this.context.routes.branches,
       shardCount: this.context.routes.shards.length,
       withOver,
+      timeoutMs: Math.ceil(requestMs),
       ...(query === undefined ? {} : { query }),
     };
   }

@@ -254,6 +254,8 @@ export type ScanRequest = {
   mapBranches?: Buffer;
   /** Keys whose time is over are asked for, too. */
   withOver: boolean;
+  /** How long the sender waits for the page. 0 or absent: not told. */
+  timeoutMs?: number;
   query?: IndexQuery | null;
 };
 

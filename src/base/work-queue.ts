@@ -1,0 +1,184 @@
+/**
+ * Admission control for reads that cost more than a point operation: pages of scans, counts, finds, histories and backfills.
+ * A few jobs run at a time, a bounded number wait in arrival order, and the rest are refused with BUSY.
+ *
+ * Invariants:
+ * 1. A job is either run or refused, once. It is never started after its deadline.
+ * 2. At most `maxRunning` turns are open and at most `maxWaiting` jobs wait, none much longer than `maxWaitMs`.
+ * 3. While jobs wait and point operations arrive, a slot rests after each turn, so a backlog cannot take the whole processor.
+ * 4. There is no timer while no job waits and no slot rests.
+ */
+import type { Clock, Timer } from './clock.js';
+import { RingraftError } from './errors.js';
+
+export type WorkLimits = {
+  readonly maxRunning: number;
+  readonly maxWaiting: number;
+  /** A job that has waited this long is refused, so that its caller hears BUSY instead of nothing. */
+  readonly maxWaitMs: number;
+  /** The length of a turn while no other job waits. */
+  readonly maxTurnMs: number;
+  /** The length of a turn while other jobs wait. */
+  readonly maxSharedTurnMs: number;
+};
+
+/** Two jobs leave half of libuv's threads to point reads and the log. Released clients wait 1.6 s for a page. */
+export const usualWorkLimits: WorkLimits = {
+  maxRunning: 2,
+  maxWaiting: 512,
+  maxWaitMs: 1200,
+  maxTurnMs: 100,
+  maxSharedTurnMs: 2,
+};
+
+export type WorkTurn = {
+  /** The turn's time is used up, or the deadline has passed: the job should stop at the next place it can resume from. */
+  readonly isSpent: boolean;
+  /** Frees the slot. Further calls do nothing. */
+  end(): void;
+};
+
+export type QueuedJob = {
+  /** When the caller stops waiting, on the scale of `Clock.nowMs`; Infinity if unknown. */
+  readonly deadlineMs: number;
+  /** May be called before `add` returns. Must end the turn, whatever happens. */
+  run(turn: WorkTurn): void;
+  /** The job did not run. The error is BUSY, or TIMEOUT once the deadline has passed. */
+  refuse(error: RingraftError): void;
+};
+
+type Waiting = { readonly job: QueuedJob; readonly sinceMs: number };
+
+const sweepMs = 50;
+/** A slot rests this many times as long as its turn took. */
+const restTimes = 3;
+/** A turn that waited for the disk is no reason to rest for long. */
+const maxRestMs = 20;
+
+export class WorkQueue {
+  private waiting: Waiting[] = [];
+  /** Slots that run a job or rest. */
+  private taken = 0;
+  private isStarting = false;
+  private sweeper: Timer | undefined;
+  private lastDemand = 0;
+  private refused = 0;
+  private dropped = 0;
+
+  /** `name` is the plural that errors use, such as "scans". `demand` is a count that rises with every point operation. */
+  constructor(
+    private readonly clock: Clock,
+    private readonly name: string,
+    private readonly limits: WorkLimits = usualWorkLimits,
+    private readonly demand: () => number = () => 0,
+  ) {}
+
+  /** `running` and `waiting` are gauges. `refused` counts BUSY, and `dropped` jobs whose deadline had passed. */
+  get figures(): Readonly<Record<'running' | 'waiting' | 'refused' | 'dropped', number>> {
+    return { running: this.taken, waiting: this.waiting.length, refused: this.refused, dropped: this.dropped };
+  }
+
+  add(job: QueuedJob): void {
+    if (this.waiting.length >= this.limits.maxWaiting && this.taken >= this.limits.maxRunning) {
+      this.refuse(job);
+      return;
+    }
+    this.waiting.push({ job, sinceMs: this.clock.nowMs() });
+    this.startWaiting();
+    this.sweepSoon();
+  }
+
+  /** `add` for asynchronous functions: the turn ends when `work` settles. Rejects with BUSY or TIMEOUT if it never ran. */
+  async run<T>(deadlineMs: number, work: (turn: WorkTurn) => Promise<T>): Promise<T> {
+    const turn = await new Promise<WorkTurn>((run, refuse) => this.add({ deadlineMs, run, refuse }));
+    try {
+      return await work(turn);
+    } finally {
+      turn.end();
+    }
+  }
+
+  /** Whether the job's caller has stopped waiting. */
+  isAbandoned({ deadlineMs }: QueuedJob): boolean {
+    return this.clock.nowMs() >= deadlineMs;
+  }
+
+  /** A loop, not recursion: a job may end its turn before `run` returns. */
+  private startWaiting(): void {
+    if (this.isStarting) return;
+    this.isStarting = true;
+    try {
+      while (this.taken < this.limits.maxRunning && this.waiting.length > 0) {
+        const { job } = this.waiting.shift() as Waiting;
+        if (this.isAbandoned(job)) this.drop(job);
+        else job.run(this.openTurn(job));
+      }
+    } finally {
+      this.isStarting = false;
+    }
+    if (this.waiting.length > 0) return;
+    this.sweeper?.cancel();
+    this.sweeper = undefined;
+  }
+
+  private openTurn(job: QueuedJob): WorkTurn {
+    this.taken++;
+    const beganMs = this.clock.nowMs();
+    const isSpent = (): boolean => {
+      const { maxTurnMs, maxSharedTurnMs } = this.limits;
+      const turnMs = this.waiting.length > 0 ? maxSharedTurnMs : maxTurnMs;
+      return this.clock.nowMs() - beganMs >= turnMs || this.isAbandoned(job);
+    };
+    let hasEnded = false;
+    return {
+      get isSpent() {
+        return isSpent();
+      },
+      end: () => {
+        if (!hasEnded) this.release(this.clock.nowMs() - beganMs);
+        hasEnded = true;
+      },
+    };
+  }
+
+  private release(tookMs: number): void {
+    const free = (): void => {
+      this.taken--;
+      this.startWaiting();
+    };
+    const demand = this.demand();
+    const mustRest = this.waiting.length > 0 && demand !== this.lastDemand && tookMs > 0;
+    this.lastDemand = demand;
+    if (mustRest) this.clock.after(Math.min(maxRestMs, restTimes * tookMs), free);
+    else free();
+  }
+
+  private sweepSoon(): void {
+    if (this.sweeper !== undefined || this.waiting.length === 0) return;
+    this.sweeper = this.clock.after(sweepMs, () => {
+      this.sweeper = undefined;
+      const dueMs = this.clock.nowMs() - this.limits.maxWaitMs;
+      const late: QueuedJob[] = [];
+      this.waiting = this.waiting.filter(({ job, sinceMs }) => {
+        const isLate = sinceMs <= dueMs || this.isAbandoned(job);
+        if (isLate) late.push(job);
+        return !isLate;
+      });
+      for (const job of late) {
+        if (this.isAbandoned(job)) this.drop(job);
+        else this.refuse(job);
+      }
+      this.sweepSoon();
+    });
+  }
+
+  private refuse(job: QueuedJob): void {
+    this.refused++;
+    job.refuse(new RingraftError('BUSY', `too many ${this.name} are waiting on this node`));
+  }
+
+  private drop(job: QueuedJob): void {
+    this.dropped++;
+    job.refuse(new RingraftError('TIMEOUT', `the deadline passed while other ${this.name} ran on this node`));
+  }
+}

@@ -79,9 +79,14 @@ export class Administration {
   }
 
   async leases(nodeId: string, timeoutMs: number, bucket: number): Promise<ListedLeases> {
-    const answer = await this.ask(asNodeId(nodeId), { op: 'leases', bucket }, timeoutMs);
-    if ('leases' in answer) return answer;
-    throw unexpected(nodeId);
+    const pages: ListedLeases[] = [];
+    for (;;) {
+      const after = pages.at(-1)?.last;
+      const answer = await this.ask(asNodeId(nodeId), { op: 'leases', bucket, ...(after && { after }) }, timeoutMs);
+      if (!('leases' in answer)) throw unexpected(nodeId);
+      pages.push(answer);
+      if (answer.last === undefined) return { leases: pages.flatMap(({ leases }) => leases), more: answer.more };
+    }
   }
 
   async inspectSource(nodeId: string, { from, bucket }: Mirroring, timeoutMs: number): Promise<InspectedSource> {

@@ -34,7 +34,7 @@ export type MemoryPlan = {
     /** The same where none does. With 1 MB a member that missed a tenth of a second under load would need a snapshot from the next leader. */
     readonly trailingBytes: number;
   };
-  readonly limits: Pick<HostLimits, 'maxPendingWriteBytes' | 'restoringLogBytes' | 'maxHeldAnswerBytes'>;
+  readonly limits: Pick<HostLimits, 'maxPendingWriteBytes' | 'restoringLogBytes' | 'maxHeldAnswerBytes' | 'maxLeaseBytes'>;
   readonly service: Pick<ServiceOptions, 'limits' | 'waitingLimits'>;
   readonly heap: HeapLimits;
   /** Absent: there is none. */
@@ -91,6 +91,7 @@ export function memoryPlan({ engine }: Pick<ClusterConfig, 'engine'>, boundBytes
       maxPendingWriteBytes,
       restoringLogBytes: share(15, usual.limits.restoringLogBytes),
       maxHeldAnswerBytes: underWayBytes,
+      maxLeaseBytes: share(20, freeBytes),
     },
     service: {
       limits: { ...usualLimits, maxBytes: underWayBytes },

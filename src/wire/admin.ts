@@ -193,8 +193,8 @@ export type AdminRequest =
    * `leaderlessOrder`: the leaderless copies.
    */
   | { readonly op: 'comparisons'; readonly order?: readonly number[]; readonly leaderlessOrder?: readonly number[] }
-  /** The leases of a bucket in the shards that are led here. */
-  | { readonly op: 'leases'; readonly bucket: number }
+  /** The leases of a bucket in the shards that are led here. `after`: the `last` of the previous page. */
+  | { readonly op: 'leases'; readonly bucket: number; readonly after?: LeasePosition }
   /** The description of a bucket in another cluster, which a mirror is to follow. An older node knows no such operation. */
   | { readonly op: 'inspectSource'; readonly from: string; readonly bucket: string }
   | BackupRequest
@@ -214,7 +214,14 @@ export type ListedLease = {
 };
 
 /** `more`: the node has others, which found no room. */
-export type ListedLeases = { readonly leases: readonly ListedLease[]; readonly more: boolean };
+export type ListedLeases = {
+  readonly leases: readonly ListedLease[];
+  readonly more: boolean;
+  /** With `more`: where the page ended. A node of release 0.2 has no further pages. */
+  readonly last?: LeasePosition;
+};
+
+export type LeasePosition = { readonly shard: number; readonly revision: number };
 
 /**
  * `new`: it has nothing. `founding`: it has begun with the founding replicas, and does not know that the cluster ever

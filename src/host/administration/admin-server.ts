@@ -164,7 +164,7 @@ export class AdminServer {
       case 'letGo':
         return this.parts.backups.answer(request);
       case 'leases':
-        return this.parts.leases.list(request.bucket as BucketId);
+        return this.parts.leases.list(request.bucket as BucketId, request.after ?? undefined);
       case 'inspectSource':
         return this.parts.mirrors()?.inspect(request) ?? { source: null, problem: 'the node is still starting' };
       case 'recovery':

@@ -10,6 +10,8 @@ export type HostLimits = {
   readonly maxPendingWriteBytes: number;
   /** Of large answers that wait for their turn; beyond it reads get BUSY. Absent: the usual bound. */
   readonly maxHeldAnswerBytes?: number;
+  /** Of the leases and leased keys of all replicas; beyond it new ones get BUSY. Absent: only their number in a shard is limited. */
+  readonly maxLeaseBytes?: number;
   /** Log bytes a group keeps in memory for members that lag; beyond it they get a snapshot. */
   readonly retainedLogBytes: number;
   /** The same of entries that every member holds as far as this replica knows: who leads next may find one that lags. */

@@ -16,7 +16,7 @@ import {
   CommandKind,
   ConditionKind,
   encodeLeaseFacts,
-  type ListedLease,
+  type LeasePosition,
   type ListedLeases,
   locksHeldWords,
   type Operation,
@@ -33,6 +33,7 @@ import type { Answers } from '../operations/answers.js';
 import { isSingleUse, lineOf } from '../operations/lock-keys.js';
 import { elsewhereResult, errorResult, okResult } from '../operations/results.js';
 import type { AppliedFollower, RoleFollower } from '../turn/subscribers.js';
+import { leasePage } from './lease-list.js';
 import { migrationOf } from './lease-migration.js';
 import { LedLeases } from './led-leases.js';
 
@@ -41,7 +42,6 @@ const everyMs = 50;
 const maxStepMs = 100;
 /** Of one entry. */
 const maxCommands = 256;
-const maxListed = 2000;
 /** Of the names of keys in an answer. */
 const maxShownBytes = 64 * 1024;
 
@@ -100,7 +100,7 @@ export class LeaseKeeper implements AppliedFollower, RoleFollower {
       this.parts.answers.answer(pending, okResult(pending.operation.requestId, revision, true));
     }
     if (led.proposedAt !== undefined) return;
-    const due = led.due(leases, this.now());
+    const due = led.due(leases, this.now(), maxCommands);
     if (due.length > 0) this.propose(group, led, due);
     else this.migrate(group, led, leases);
   }
@@ -143,7 +143,7 @@ export class LeaseKeeper implements AppliedFollower, RoleFollower {
     }
     // It is looked at again soon, and a renewal may come before.
     if (!this.proposeCommands(group, led, commands)) return;
-    for (const { revision } of ending) led.ending.add(revision);
+    for (const lease of ending) led.end(lease);
     this.counters.leasesEnded += ending.length;
   }
 
@@ -211,7 +211,7 @@ export class LeaseKeeper implements AppliedFollower, RoleFollower {
     } else if (areLocksHeld(maps.current, clock.wallMs()) && lineOf(key) !== undefined) {
       // A waiter of before the recovery renews its lease before it takes the lock.
       answers.answer(pending, errorResult(requestId, 'BUSY', locksHeldWords));
-    } else if (led.ending.has(lease.revision)) {
+    } else if (led.isEnding(lease)) {
       answers.answer(pending, errorResult(requestId, 'BUSY', 'the lease is about to end'));
     } else {
       led.renew(lease, this.now());
@@ -233,29 +233,23 @@ export class LeaseKeeper implements AppliedFollower, RoleFollower {
       this.parts.answers.answer(pending, okResult(pending.operation.requestId, 0, false));
       return;
     }
-    led.ending.add(lease.revision);
+    led.end(lease);
     led.waiting.push({ pending, revision: lease.revision });
-    this.look(group);
+    // Otherwise the next look comes when that entry is applied.
+    if (led.proposedAt === undefined) this.look(group);
   }
 
-  /** Those of a bucket that end by this node. */
-  list(bucketId: BucketId): ListedLeases {
+  /** One page of a bucket's leases in the shards that this node leads. */
+  list(bucketId: BucketId, after?: LeasePosition): ListedLeases {
     const { groups, store } = this.parts;
-    const found: ListedLease[] = [];
-    for (const group of groups) {
-      if (group.shardId === systemShardId || !this.leads(group)) continue;
-      const leases = store.leasesOf(group.shardId);
-      if (leases.size === 0) continue;
-      const led = this.ledOf(group);
-      for (const lease of leases) {
-        if (lease.bucketId !== bucketId || lease.isOver) continue;
-        if (found.length === maxListed) return { leases: found, more: true };
-        const { revision, ttlMs: grantedMs, keys } = lease;
-        const name = lease.name.toString('base64');
-        found.push({ name, revision, leftMs: led.leftMs(lease, this.now()), grantedMs, keyCount: keys.size });
-      }
-    }
-    return { leases: found, more: false };
+    const shards = [...groups]
+      .filter((group) => group.shardId !== systemShardId && this.leads(group))
+      .map((group) => ({
+        shardId: group.shardId,
+        leases: store.leasesOf(group.shardId),
+        leftMs: (lease: Lease) => this.ledOf(group).leftMs(lease, this.now()),
+      }));
+    return leasePage(shards, bucketId, after);
   }
 
   private show(led: LedLeases, pending: PendingOperation, lease: Lease): void {

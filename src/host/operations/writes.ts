@@ -32,6 +32,7 @@ import type { LocalMap } from '../map/local-map.js';
 import type { AppliedFollower, Proposer, RoleFollower } from '../turn/subscribers.js';
 import type { Answers } from './answers.js';
 import { givesTime } from './judging.js';
+import { LeaseMemory } from './lease-memory.js';
 import { LeaseRules } from './lease-rules.js';
 import { lockedWrite, takeFree, takeGivenUp } from './locked-writes.js';
 import { isRefusedByShard, turnIntoRefusal } from './oversized-writes.js';
@@ -50,12 +51,14 @@ export type WritesParts = {
 };
 
 export class Writes implements Proposer, AppliedFollower, RoleFollower {
-  readonly counters = { puts: 0, deletes: 0 };
+  readonly counters = { puts: 0, deletes: 0, leasesRefused: 0 };
   private mayHaveLockedWrites = false;
   private readonly leaseRules: LeaseRules;
+  private readonly leaseMemory: LeaseMemory;
 
   constructor(private readonly parts: WritesParts) {
     this.leaseRules = new LeaseRules(parts.store);
+    this.leaseMemory = new LeaseMemory(parts, this.counters);
   }
 
   /** `wallMs`: the time all replicas will use to decide about it. */
@@ -79,7 +82,9 @@ export class Writes implements Proposer, AppliedFollower, RoleFollower {
     // A lease counts by the monotonic clock.
     if (operation.ttlMs > 0 && operation.kind !== OperationKind.GrantLease)
       operation.ttlMs += this.parts.clock.disputedMs ?? 0;
-    const why = bucket && this.leaseRules.whyWaits(group.shardId, operation, bucket);
+    const why =
+      (bucket && this.leaseRules.whyWaits(group.shardId, operation, bucket)) ??
+      this.leaseMemory.whyRefused(group.shardId, operation);
     const isHeld = this.leaseRules.isHeldBack(operation, this.parts.maps.current, wallMs);
     if (why !== undefined || isHeld) {
       answers.answer(pending, errorResult(operation.requestId, 'BUSY', why ?? locksHeldWords));

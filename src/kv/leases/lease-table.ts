@@ -22,6 +22,9 @@ import {
 /** Of one shard: all of them are in memory. */
 export const maxLeases = 100_000;
 export const maxHangingKeys = 100_000;
+/** The memory of a lease and of a leased key, without the name. That is kept as bytes and as the key of a map. */
+const leaseBytes = 900;
+const keyBytes = 600;
 
 export type Lease = {
   readonly bucketId: BucketId;
@@ -52,6 +55,13 @@ type Records = { put(key: Buffer, value: Buffer): void; delete(key: Buffer): voi
 
 const nameOf = (bucketId: BucketId, key: Buffer): string => String.fromCharCode(bucketId) + key.toString('latin1');
 
+/** `Buffer.from` would take a slice of Node's pool, and each slice keeps 8 KiB alive. */
+function copyOf(bytes: Buffer): Buffer {
+  const copy = Buffer.alloc(bytes.length);
+  copy.set(bytes);
+  return copy;
+}
+
 const tagOf = (bucketId: BucketId, key: Buffer): string => nameOf(bucketId, placementBytes(key));
 
 export class LeaseTable implements Iterable<Lease> {
@@ -65,11 +75,14 @@ export class LeaseTable implements Iterable<Lease> {
   private readonly legacyLeases = new Set<Lease>();
   private readonly legacyKeys = new Set<Hanging>();
 
-  /** Grants and ends so far. */
-  changes = 0;
+  /** Leases of the table that were granted or ended since `takeChanged`; undefined before its first call. */
+  private changed: Set<Lease> | undefined;
+  /** An estimate of the memory that the leases and their keys take. */
+  bytes = 0;
 
   constructor(private readonly shardId: ShardId) {}
 
+  /** In the order of the revisions. */
   [Symbol.iterator](): Iterator<Lease> {
     return this.leases.values();
   }
@@ -81,6 +94,14 @@ export class LeaseTable implements Iterable<Lease> {
 
   get keyCount(): number {
     return this.hanging.size;
+  }
+
+  /** For the leader: the leases that were granted or ended since the previous call. */
+  takeChanged(): Iterable<Lease> {
+    if (this.changed?.size === 0) return [];
+    const { changed = [] } = this;
+    this.changed = new Set();
+    return changed;
   }
 
   get(revision: number): Lease | undefined {
@@ -122,14 +143,15 @@ export class LeaseTable implements Iterable<Lease> {
 
   /** Nobody has the name. */
   grant(records: Records, granted: Omit<Lease, 'isOver' | 'keys'>): void {
-    const lease = { ...granted, name: Buffer.from(granted.name), isOver: false, keys: new Set<HangingKey>() };
+    const lease = { ...granted, name: copyOf(granted.name), isOver: false, keys: new Set<HangingKey>() };
     this.add(lease);
-    this.changes++;
     records.put(this.recordKey(lease), encodeLeaseRecord(lease));
   }
 
   private add(lease: Held): void {
     this.leases.set(lease.revision, lease);
+    this.changed?.add(lease);
+    this.bytes += leaseBytes + 2 * lease.name.length;
     if (lease.isLegacy) this.legacyLeases.add(lease);
     if (!lease.isOver) this.byName.set(nameOf(lease.bucketId, lease.name), lease);
   }
@@ -138,14 +160,15 @@ export class LeaseTable implements Iterable<Lease> {
     const lease = this.leases.get(revision);
     if (lease === undefined || lease.isOver) return;
     lease.isOver = true;
-    this.changes++;
+    this.changed?.add(lease);
     this.byName.delete(nameOf(lease.bucketId, lease.name));
     if (lease.keys.size === 0) this.remove(records, lease);
     else records.put(this.recordKey(lease), encodeLeaseRecord(lease));
   }
 
   private remove(records: Records, lease: Lease): void {
-    this.leases.delete(lease.revision);
+    if (this.leases.delete(lease.revision)) this.bytes -= leaseBytes + 2 * lease.name.length;
+    this.changed?.delete(lease);
     this.legacyLeases.delete(lease);
     records.delete(this.recordKey(lease));
     if (this.orphans.size === 0) return;
@@ -166,13 +189,14 @@ export class LeaseTable implements Iterable<Lease> {
   hang(records: Records, { revision: of }: Lease, key: HangingKey): void {
     const lease = this.leases.get(of);
     if (lease === undefined) return;
-    const hanging = { ...key, key: Buffer.from(key.key), lease };
+    const hanging = { ...key, key: copyOf(key.key), lease };
     this.addKey(hanging);
     records.put(this.keyRecordKey(hanging), encodeHangingKey(lease, hanging));
   }
 
   private addKey(hanging: Hanging): void {
     this.hanging.set(nameOf(hanging.bucketId, hanging.key), hanging);
+    this.bytes += keyBytes + 2 * hanging.key.length;
     hanging.lease.keys.add(hanging);
     if (hanging.isLegacy) this.legacyKeys.add(hanging);
   }
@@ -184,6 +208,7 @@ export class LeaseTable implements Iterable<Lease> {
     if (hanging === undefined) return;
     const { lease } = hanging;
     this.hanging.delete(name);
+    this.bytes -= keyBytes + 2 * key.length;
     lease.keys.delete(hanging);
     this.legacyKeys.delete(hanging);
     records.delete(this.keyRecordKey(hanging));
@@ -219,7 +244,6 @@ export class LeaseTable implements Iterable<Lease> {
       for (const key of lease.keys) records.put(theirs.keyRecordKey(key), encodeHangingKey(lease, key));
       this.forget(records, lease);
     }
-    this.changes++;
   }
 
   private forget(records: Records, lease: Held): void {

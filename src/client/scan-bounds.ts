@@ -21,6 +21,7 @@ export function scanBounds({ prefix, gte, lt }: ScanOptions): ScanBounds | undef
 
 /** A key at whose position on the ring all keys of the interval lie; undefined: they may lie anywhere. */
 export function oneOfSamePlace({ gte, lt }: ScanBounds): Buffer | undefined {
+  if (lt?.equals(keyBehind(gte)) === true) return gte;
   const first = placingPrefix(gte);
   const end = first === undefined ? undefined : prefixEnd(first);
   return end !== undefined && lt !== undefined && Buffer.compare(lt, end) <= 0 ? first : undefined;

@@ -34,7 +34,10 @@ export type MemoryPlan = {
     /** The same where none does. With 1 MB a member that missed a tenth of a second under load would need a snapshot from the next leader. */
     readonly trailingBytes: number;
   };
-  readonly limits: Pick<HostLimits, 'maxPendingWriteBytes' | 'restoringLogBytes' | 'maxHeldAnswerBytes' | 'maxLeaseBytes'>;
+  readonly limits: Pick<
+    HostLimits,
+    'maxPendingWriteBytes' | 'restoringLogBytes' | 'maxHeldAnswerBytes' | 'maxLeaseBytes'
+  >;
   readonly service: Pick<ServiceOptions, 'limits' | 'waitingLimits'>;
   readonly heap: HeapLimits;
   /** Absent: there is none. */

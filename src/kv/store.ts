@@ -11,7 +11,7 @@ import type { Configuration, Entry, SnapshotMetadata } from '../raft/index.js';
 import { ringHash } from '../ring/index.js';
 import type { CommandBatch, MapBucket } from '../wire/index.js';
 import { FixedCopies } from './backups/fixed-copies.js';
-import { type Change, type ChangedKey, ChangeRing } from './changes/change-ring.js';
+import { type Change, type ChangedKey, type ChangeFilter, ChangeRing } from './changes/change-ring.js';
 import { type Removal, readRemovals } from './changes/removals.js';
 import { type AppliedEntry, Applier } from './commands/apply.js';
 import { CopyRecords, DirectShard } from './commands/direct-shard.js';
@@ -336,8 +336,8 @@ export class Store {
   }
 
   /** What the shard applied after a revision, in order, or that of one bucket; undefined: memory has forgotten some of it. */
-  changesSince(shardId: ShardId, revision: number, bucketId?: BucketId): readonly Change[] | undefined {
-    return this.changes.since(this.shard(shardId), revision, bucketId);
+  changesSince(shardId: ShardId, since: number, of?: BucketId, filter?: ChangeFilter): readonly Change[] | undefined {
+    return this.changes.since(this.shard(shardId), since, of, filter);
   }
 
   /** The same of some buckets alone, and without values. */

@@ -8,12 +8,13 @@
 import { setTimeout as sleep } from 'node:timers/promises';
 import { bytesOf, type Change, operations } from './changes.js';
 import type { Stored } from './entries.js';
-import { isDenied, JetStreamApiError, refused } from './errors.js';
+import { isDenied, isStoreError, JetStreamApiError, refused } from './errors.js';
 import { unlessAborted } from './iteration.js';
 import type { KeyFilter } from './keys.js';
 import type { Page, WatchRequests } from './watch-requests.js';
 
 const retryMs = 250;
+const maxBusyRetries = 20;
 /** Beyond it a program that was cut off for an hour has to begin anew. */
 const maxKnownKeys = 100_000;
 
@@ -86,15 +87,24 @@ export type Beginning = {
   readonly first: Page | undefined;
 };
 
+/** The first node may hear no leader, or be silent: the second request goes to more than one. A node that is busy with other watchers is waited for. */
+async function openingPage(requests: WatchRequests, since: string | undefined): Promise<Page> {
+  for (let failures = 0; ; failures++) {
+    try {
+      return await requests.pageAfter(since);
+    } catch (error) {
+      if (isClosed(error) || isFinal(error) || failures >= (isStoreError(error, 'BUSY') ? maxBusyRetries : 1))
+        throw error;
+      if (failures > 0) await sleep(retryMs);
+    }
+  }
+}
+
 /** Once it resolves nothing is missed, however late somebody reads. */
 export async function beginWatch(requests: WatchRequests, isUpdatesOnly: boolean): Promise<Beginning> {
-  // The first node may hear no leader, or be silent: the second request goes to more than one.
-  let page = await requests.pageAfter(undefined).catch((error: unknown) => {
-    if (isClosed(error) || isFinal(error)) throw error;
-    return requests.pageAfter(undefined);
-  });
+  let page = await openingPage(requests, undefined);
   if (!isUpdatesOnly) return { since: page.since, first: page };
-  while (!page.caughtUp) page = await requests.pageAfter(page.since);
+  while (!page.caughtUp) page = await openingPage(requests, page.since);
   return { since: page.since, first: undefined };
 }
 

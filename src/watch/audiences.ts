@@ -6,7 +6,7 @@
  * 1. Whoever waits hears of every change from then on, or his time is over.
  * 2. Nobody joins an audience that was woken: he may know what the others are yet to be told.
  */
-import type { Clock, RingraftError, Timer } from '../base/index.js';
+import { append, type Clock, type RingraftError, type Timer } from '../base/index.js';
 import type { Change } from '../kv/index.js';
 import type { ShardFeed } from './bucket-feed.js';
 import type { Pages } from './standing.js';
@@ -35,7 +35,7 @@ export class Audience {
   constructor(
     { prefix, isExact }: Selection,
     readonly pages: Pages,
-    public waiters: readonly Waiter[],
+    public waiters: Waiter[],
   ) {
     // As text: a few bytes of a buffer hold all the memory that they were cut from.
     this.prefix = prefix.toString('latin1');
@@ -86,9 +86,9 @@ export class Audiences {
       if (other.pages === pages && other.woken === undefined) joined = other;
     }
     if (joined === undefined) {
-      joined = new Audience(selection, pages, waiters);
+      joined = new Audience(selection, pages, [...waiters]);
       this.waiting.add(selection, joined);
-    } else joined.waiters = [...joined.waiters, ...waiters];
+    } else append(joined.waiters, waiters);
     this.lookBy(earliestOf(waiters));
   }
 
@@ -114,12 +114,13 @@ export class Audiences {
     const over: Audience[] = [];
     let nextMs = Number.POSITIVE_INFINITY;
     for (const audience of this.waiting.all) {
-      const { waiters, selection, pages } = audience;
+      const { waiters, pages } = audience;
       const endsMs = earliestOf(waiters);
       if (endsMs > nowMs || audience.woken !== undefined) {
         nextMs = Math.min(nextMs, endsMs);
         continue;
       }
+      const { selection } = audience;
       const left = waiters.filter((waiter) => waiter.endsMs > nowMs);
       const ended = waiters.filter((waiter) => waiter.endsMs <= nowMs);
       over.push(new Audience(selection, pages, ended));

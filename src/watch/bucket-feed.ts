@@ -12,7 +12,7 @@ import type { Change } from '../kv/index.js';
 import { type ChangesRequest, FailoverLog, type ShardChange, type ShardChanges } from '../wire/index.js';
 import type { ChangeQuestions } from './change-questions.js';
 import type { Leaders } from './leaders.js';
-import { changesAfter, noneRecent, type Recent, RecentChanges } from './recent-changes.js';
+import { changesAfter, noneRecent, type Recent, type RecentChanges } from './recent-changes.js';
 
 /** How long a leader waits for something to tell. Its death is noticed as soon. */
 const waitMs = 1000;
@@ -46,7 +46,7 @@ export type BucketFeedParts = {
   /** In the order of the ring. */
   readonly shards: readonly ShardId[];
   /** Memory of what was told lately. */
-  readonly recentBytes?: number | undefined;
+  readonly recent: RecentChanges;
   readonly onChanges: (shard: ShardFeed, changes: readonly Change[]) => void;
   /** What came after `known` is lost to memory. */
   readonly onGap: (shard: ShardFeed, known: number) => void;
@@ -57,7 +57,6 @@ export type BucketFeedParts = {
 
 export class BucketFeed {
   readonly shards: readonly ShardFeed[];
-  private readonly memory: RecentChanges;
   private readonly byId: ReadonlyMap<ShardId, ShardFeed>;
   /** The question that is under way to each node. An older one's answer counts as well. */
   private readonly underWay = new Map<NodeId, { readonly shards: readonly ShardFeed[] }>();
@@ -77,7 +76,6 @@ export class BucketFeed {
   isRewound = false;
 
   constructor(private readonly parts: BucketFeedParts) {
-    this.memory = new RecentChanges(parts.recentBytes);
     this.shards = parts.shards.map((shardId) => ({
       shardId,
       revision: 0,
@@ -153,10 +151,10 @@ export class BucketFeed {
   }
 
   /**
-   * Asks the leaders of some shards how far they are, and learns what there is up to there. Gives those that were not confirmed to lead.
-   * With `everything` it also gives those whose changes did not fit into one answer.
+   * Asks the leaders of some shards how far they are, and learns what there is up to there. Gives those that were not confirmed to lead,
+   * and those whose changes did not fit into one answer.
    */
-  async confirm(shards: readonly ShardFeed[], needed?: 'everything'): Promise<readonly ShardFeed[]> {
+  async confirm(shards: readonly ShardFeed[]): Promise<readonly ShardFeed[]> {
     const { leaders, questions, bucketId } = this.parts;
     const { byNode, others: open } = this.byLeader(shards);
     const ask = async (node: NodeId, led: readonly ShardFeed[]): Promise<void> => {
@@ -164,7 +162,7 @@ export class BucketFeed {
       const answer = await questions.ask(node, request);
       const confirmed = new Set(answer?.shards.map(({ shard }) => shard));
       const missed = new Set(this.takeAll(request, answer?.shards));
-      const cut = new Set(answer?.shards.flatMap(({ shard, hasMore }) => (needed && hasMore ? shard : [])));
+      const cut = new Set(answer?.shards.flatMap(({ shard, hasMore }) => (hasMore === true ? shard : [])));
       for (const shard of led) if (cut.has(shard.shardId)) missed.add(shard);
       for (const shard of led) {
         if (confirmed.has(shard.shardId) && !missed.has(shard)) continue;
@@ -337,7 +335,7 @@ export class BucketFeed {
       return;
     }
     const news = changes.filter((change) => change.revision > known).map(changeOf);
-    for (const change of news) this.memory.add(shard.recent, change);
+    for (const change of news) this.parts.recent.add(shard.recent, change);
     shard.revision = revision;
     if (news.length > 0) this.parts.onChanges(shard, news);
   }

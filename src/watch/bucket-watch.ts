@@ -4,28 +4,21 @@ import type { RingraftClient } from '../client/index.js';
 import type { MapBucket } from '../wire/index.js';
 import { Audiences, type AudiencesParts } from './audiences.js';
 import { BucketFeed, type BucketFeedParts } from './bucket-feed.js';
+import type { FoundValue, SharedValues } from './shared-values.js';
 import type { Identity } from './token.js';
-
-export type FoundValue = {
-  readonly value: Buffer;
-  readonly revision: number;
-  readonly expiresAtMs: number;
-};
-
-/** Whoever could not wait for a value comes back for it. */
-const keptReadMs = 500;
 
 export type BucketWatchParts = Omit<BucketFeedParts, 'onChanges' | 'onGap' | 'onLost' | 'bucketId'> &
   Pick<AudiencesParts, 'onWoken'> & {
     readonly client: Pick<RingraftClient, 'getMany'>;
     readonly bucket: MapBucket;
+    readonly values: SharedValues;
   };
 
 export class BucketWatch {
   readonly feed: BucketFeed;
   readonly audiences: Audiences;
-  /** Of values that a change did not bring, by key and revision: those who are told of the same change ask once. */
-  private readonly reads = new Map<string, Promise<FoundValue | undefined>>();
+  /** Revisions recur in another history, which has another `BucketWatch`. */
+  private readonly number: number;
   /** Requests that need it, beside those that wait. */
   users = 0;
   usedMs: number;
@@ -35,6 +28,7 @@ export class BucketWatch {
   identity: Identity | undefined;
 
   constructor(private readonly parts: BucketWatchParts) {
+    this.number = parts.values.newReader();
     this.audiences = new Audiences(parts);
     this.usedMs = parts.clock.nowMs();
     this.feed = new BucketFeed({
@@ -57,15 +51,7 @@ export class BucketWatch {
 
   /** What the key holds at this revision or a later one; undefined: it is not there. */
   read(key: Buffer, revision: number): Promise<FoundValue | undefined> {
-    const name = `${revision} ${key.toString('latin1')}`;
-    let read = this.reads.get(name);
-    if (read === undefined) {
-      read = this.readNow(key);
-      this.reads.set(name, read);
-      const forget = (): void => void this.reads.delete(name);
-      read.then(() => this.parts.clock.after(keptReadMs, forget), forget);
-    }
-    return read;
+    return this.parts.values.read(`${this.number} ${revision} ${key.toString('latin1')}`, () => this.readNow(key));
   }
 
   private async readNow(key: Buffer): Promise<FoundValue | undefined> {

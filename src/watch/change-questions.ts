@@ -14,12 +14,14 @@ import {
   type ResetReason,
   withWholeBuckets,
 } from '../wire/index.js';
+import type { LimitCounter } from './read-turns.js';
 
 /** The part of a node that knows what changed in the shards that are led there. */
 export type OwnChanges = {
   ask(request: ChangesRequest, done: (answer: ChangesAnswer) => void): void;
   /** For the node's metrics. */
   countResets?(reason: ResetReason, watchers: number): void;
+  countLimit?: LimitCounter;
 };
 
 /** Beyond the time that the question may wait for something to tell. */

@@ -27,6 +27,7 @@ import type { ResetReason } from '../wire/index.js';
 import type { ShardAt } from './bucket-watch.js';
 import type { Listener } from './listeners.js';
 import { minHoldMs } from './patience.js';
+import { backfillKind } from './read-turns.js';
 import type { AnsweredQuestion, WatchAnswer, WatchEvent } from './standing.js';
 import { leaderlessVersion, partsOfToken, withIdentity } from './token.js';
 
@@ -190,11 +191,16 @@ export class LeaderlessRequest {
   }
 
   async answer(): Promise<WatchAnswer> {
-    const { events } = this.question;
+    const { events, turns } = this.question;
     for (;;) {
       const answer = this.last === undefined ? await this.changes() : await this.everything(this.last);
       if (answer !== undefined) return answer;
-      if (this.last !== undefined) continue;
+      if (this.last !== undefined) {
+        // A page of deleted keys has no event. Before the first page the token would say nothing new.
+        if (this.last.length > 0 && turns.isSpent()) return this.told(turns.cut());
+        continue;
+      }
+      turns.release();
       if (events.count > 0 || this.isReset || !this.isTold) return this.told(true);
       if (this.leftMs === 0) return this.told(true);
       const isHere = this.missing.size === 0 && this.shards.every((shardId) => this.parts.copies.isHere(shardId));
@@ -208,8 +214,11 @@ export class LeaderlessRequest {
 
   private async find(after: Buffer | undefined): ReturnType<WatchedCopies['find']> {
     const shards = this.shards.map((shardId) => ({ shardId, seen: this.seen.get(shardId) ?? noContext }));
+    const { turns, selection } = this.question;
+    if (after !== undefined) await turns.take(backfillKind(selection));
     const beganMs = this.parts.clock.nowMs();
-    const found = await this.parts.copies.find({ keys: this.keys, shards, after });
+    const found = await this.parts.copies.find({ keys: this.keys, shards, after }, () => turns.take('leaderless'));
+    turns.spend(found.keys.length);
     this.failingSinceMs = found.shards.length < shards.length ? (this.failingSinceMs ?? beganMs) : undefined;
     return found;
   }
@@ -229,6 +238,7 @@ export class LeaderlessRequest {
   }
 
   private rest(): Promise<void> {
+    this.question.turns.release();
     return new Promise((resolve) => this.parts.clock.after(Math.min(retryMs, this.leftMs), resolve));
   }
 
@@ -295,6 +305,7 @@ export class LeaderlessRequest {
       }
       this.seen.set(shardId, seen);
     }
+    if (found.hasMore === true) return this.told(this.question.turns.cut());
     return found.shards.length < this.shards.length ? this.without() : undefined;
   }
 

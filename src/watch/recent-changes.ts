@@ -1,4 +1,4 @@
-/** The last changes that a node was told of a bucket, for watchers who ask again a moment later. Bounded: the oldest go. */
+/** The last changes that a node was told of its watched buckets, for watchers that ask again a moment later. Bounded: the oldest go. */
 import type { Change } from '../kv/index.js';
 
 /** Of one shard. */
@@ -6,11 +6,10 @@ export type Recent = {
   /** Everything after this revision is in `changes`, as far as it was told. */
   from: number;
   /** In order; those before `start` are gone. */
-  changes: Change[];
+  changes: (Change | undefined)[];
   start: number;
 };
 
-const usualBytes = 1024 * 1024;
 /** Of a change, beside its key and value. */
 const overheadBytes = 200;
 const compactEvery = 256;
@@ -23,18 +22,21 @@ export class RecentChanges {
   private order: Recent[] = [];
   private next = 0;
 
-  constructor(private readonly maxBytes = usualBytes) {}
+  constructor(private readonly maxBytes: () => number) {}
 
   add(recent: Recent, change: Change): void {
     recent.changes.push(change);
     this.order.push(recent);
     this.bytes += bytesOf(change);
-    while (this.bytes > this.maxBytes) this.dropOldest();
+    const maxBytes = this.maxBytes();
+    while (this.bytes > maxBytes) this.dropOldest();
   }
 
   private dropOldest(): void {
     const recent = this.order[this.next++] as Recent;
-    const change = recent.changes[recent.start++] as Change;
+    const change = recent.changes[recent.start] as Change;
+    // The array is compacted seldom, and must not keep the value until then.
+    recent.changes[recent.start++] = undefined;
     recent.from = change.revision;
     this.bytes -= bytesOf(change);
     if (recent.start >= compactEvery && 2 * recent.start >= recent.changes.length) {
@@ -57,5 +59,5 @@ export function changesAfter({ from, changes, start }: Recent, revision: number)
   if (revision < from) return undefined;
   let at = changes.length;
   while (at > start && (changes[at - 1] as Change).revision > revision) at--;
-  return at === changes.length ? none : changes.slice(at);
+  return at === changes.length ? none : (changes.slice(at) as Change[]);
 }

@@ -20,6 +20,7 @@ import type { BucketWatch, ShardAt } from './bucket-watch.js';
 import type { ChangeQuestions } from './change-questions.js';
 import type { Leaders } from './leaders.js';
 import { Patience } from './patience.js';
+import type { ReadTurns } from './read-turns.js';
 import { afterSplits } from './split-places.js';
 import { decodePlace, encodePlace, hasIdentity, type Identity, newestOf, type Reading } from './token.js';
 import { TokenProof } from './token-proof.js';
@@ -93,6 +94,7 @@ export type WatchQuestion<Message = unknown> = {
 /** The same while its answer is made. */
 export type AnsweredQuestion = Omit<WatchQuestion, 'pages'> & {
   readonly events: EventSink;
+  readonly turns: ReadTurns;
   /** For the token of the answer; undefined: it has the form of release 0.2. */
   readonly identity?: Identity | undefined;
   /** Why `since` is not of this bucket (`IdentityJudge`); undefined: nothing says so. */
@@ -118,11 +120,11 @@ export type WatchRequestParts = {
   /** So many the cluster was founded with. */
   readonly minShards: number;
   readonly watch: BucketWatch;
-  /** Reads of much are a few at a time. */
-  readonly inTurn: <T>(read: () => Promise<T>) => Promise<T>;
 };
 
 const retryMs = 50;
+/** Of one leader's response to one watcher. */
+const maxChangeBytes = 256 * 1024;
 
 export class Standing {
   readonly shards: readonly ShardFeed[];
@@ -188,59 +190,55 @@ export class Standing {
   }
 
   rest(): Promise<void> {
+    this.question.turns.release();
     return new Promise((resolve) => this.parts.clock.after(Math.min(retryMs, this.leftMs), resolve));
   }
 
-  /** One question to the shard's leader; undefined: it was not to be had. `since`: one more than the revision that is known, or 0. */
-  async ask({ shardId }: ShardFeed, since: number, what: 'removals' | 'over'): Promise<ShardChanges | undefined> {
+  /** One page of the removals after a revision; undefined: the shard's leader does not answer, or is busy. */
+  async removalsAfter({ shardId }: ShardFeed, revision: number): Promise<ShardChanges | undefined> {
     const { questions, leaders } = this.parts;
     const node = leaders.of(shardId);
     if (node === undefined) return undefined;
     const answer = await questions.ask(node, {
-      ...{ shards: [shardId], since: [since], waitMs: 0, isFresh: false },
-      ...{ removals: what === 'removals', isOver: what === 'over', bucketId: this.question.bucket.id },
+      ...{ shards: [shardId], since: [revision + 1], waitMs: 0, isFresh: false },
+      ...{ removals: true, isOver: false, bucketId: this.question.bucket.id },
     });
     const told = answer?.shards[0];
-    if (told === undefined) leaders.noteWrong(shardId, node, undefined);
+    if (answer === undefined || answer.notLed.length > 0) leaders.noteWrong(shardId, node, undefined);
     return told;
   }
 
   /**
-   * What changed in some shards after a revision, by their places: a question to each leader, for all of its shards. Those that are missing
-   * had no leader to be asked.
+   * What changed in some shards after a revision, by their places: one request to each leader, for all of its shards. Shards that are missing
+   * had no leader to be asked. `later`: the leader's response was full.
    */
-  async changesAfter(revisions: ReadonlyMap<number, number>): Promise<ReadonlyMap<number, ShardChanges>> {
+  async changesAfter(revisions: ReadonlyMap<number, number>): Promise<ReadonlyMap<number, ShardChanges | 'later'>> {
     const { questions, leaders } = this.parts;
-    const bucketId = this.question.bucket.id;
-    const told = new Map<number, ShardChanges>();
+    const { bucket, selection } = this.question;
+    const told = new Map<number, ShardChanges | 'later'>();
     const shardAt = (at: number): ShardId => (this.shards[at] as ShardFeed).shardId;
-    const ask = async (node: NodeId, places: readonly number[]): Promise<readonly number[]> => {
+    const ask = async (node: NodeId, places: readonly number[]): Promise<void> => {
       const shards = places.map(shardAt);
       const since = places.map((at) => (revisions.get(at) as number) + 1);
-      const asked = { shards, since, waitMs: 0, isFresh: false, removals: false, isOver: false, bucketId };
-      const answer = await questions.ask(node, asked);
+      const asked = { shards, since, waitMs: 0, isFresh: false, removals: false, isOver: false, bucketId: bucket.id };
+      const answer = await questions.ask(node, { ...asked, ...selection, maxBytes: maxChangeBytes });
       const answered = new Map(answer?.shards.map((one) => [one.shard, one]));
-      return places.filter((at) => {
-        const shardId = shardAt(at);
-        const one = answered.get(shardId);
-        if (one !== undefined) told.set(at, one);
-        if (one !== undefined) return false;
-        const wrongAt = answer?.notLed.indexOf(shardId) ?? -1;
-        // The answer had no room for it.
-        if (answered.size > 0 && wrongAt < 0) return true;
-        leaders.noteWrong(shardId, node, (answer?.leaders[wrongAt] || undefined) as NodeId | undefined);
-        return false;
-      });
-    };
-    for (let open: readonly number[] = [...revisions.keys()]; open.length > 0; ) {
-      const byNode = new Map<NodeId, number[]>();
-      for (const at of open) {
-        const node = leaders.of(shardAt(at));
-        if (node !== undefined) byNode.set(node, [...(byNode.get(node) ?? []), at]);
+      for (const at of places) {
+        const one = answered.get(shardAt(at));
+        const wrongAt = one === undefined ? (answer?.notLed.indexOf(shardAt(at)) ?? -1) : -1;
+        if (answered.size > 0 && wrongAt < 0) told.set(at, one ?? 'later');
+        else leaders.noteWrong(shardAt(at), node, (answer?.leaders[wrongAt] || undefined) as NodeId | undefined);
       }
-      const left = await Promise.all([...byNode].map(([node, places]) => ask(node, places)));
-      open = left.flat();
+    };
+    const byNode = new Map<NodeId, number[]>();
+    for (const at of revisions.keys()) {
+      const node = leaders.of(shardAt(at));
+      if (node === undefined) continue;
+      const places = byNode.get(node) ?? [];
+      places.push(at);
+      byNode.set(node, places);
     }
+    await Promise.all([...byNode].map(([node, places]) => ask(node, places)));
     return told;
   }
 

@@ -96,7 +96,7 @@ export class TokenProof {
     const late = new Promise<readonly ShardFeed[]>((resolve) => {
       if (!isUrgent) timer = clock.after(confirmPatienceMs, () => resolve(shards));
     });
-    const silent = new Set(await Promise.race([feed.confirm(shards, 'everything'), late]));
+    const silent = new Set(await Promise.race([feed.confirm(shards), late]));
     timer?.cancel();
     if (feed.isRewound) throw new RingraftError('BUSY', 'a shard went back to an earlier state: ask again');
     return places.filter((at) => !silent.has(this.shardAt(at)));

@@ -74,7 +74,9 @@ export class Waiting<Watch> {
   }
 }
 
-export const isSelected = ({ prefix, isExact }: Selection, key: Buffer): boolean =>
-  isExact
-    ? key.equals(prefix)
-    : key.length >= prefix.length && key.compare(prefix, 0, prefix.length, 0, prefix.length) === 0;
+/** Hot: a watcher runs it over every recent change. `Buffer.compare` costs more than this loop, since keys mostly differ at the end. */
+export function isSelected({ prefix, isExact }: Selection, key: Buffer): boolean {
+  if (isExact ? key.length !== prefix.length : key.length < prefix.length) return false;
+  for (let at = prefix.length - 1; at >= 0; at--) if (key[at] !== prefix[at]) return false;
+  return true;
+}

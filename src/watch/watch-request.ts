@@ -10,8 +10,8 @@
  */
 import { append, RingraftError, type Timer } from '../base/index.js';
 import type { Change } from '../kv/index.js';
-import { KeyChange } from '../wire/index.js';
-import { changeOf } from './bucket-feed.js';
+import { KeyChange, type ShardChange, type ShardChanges } from '../wire/index.js';
+import { changeOf, type ShardFeed } from './bucket-feed.js';
 import { isPassing } from './bucket-watch.js';
 import { CatchingUp } from './catching-up.js';
 import { Standing, type StandingQuestion, type WatchAnswer, type WatchRequestParts } from './standing.js';
@@ -23,6 +23,13 @@ const signPatienceMs = 50;
 const readPatienceMs = 100;
 /** Nor for leaders that take long to say how far they are. */
 const reachPatienceMs = 500;
+
+/** A smaller page is made without a turn. */
+const maxUnadmittedBytes = 16 * 1024;
+/** Of the changes that leaders send for one request. Further values are dropped, and read if the page has room for them. */
+const maxKeptValueBytes = 1024 * 1024;
+/** Of an event, beside its key and value. */
+const eventBytes = 40;
 
 /** What to do about a request that is not answered yet. */
 type Next = 'look again' | 'wait';
@@ -40,6 +47,9 @@ export class WatchRequest {
   private isWithoutLeader = false;
   /** The last look at the news left a shard out. */
   private hasSkippedShard = false;
+  /** A leader had more changes than its response had room for. */
+  private hasMore = false;
+  private keptValueBytes = 0;
   /** For values that have to be read. */
   private patientUntilMs = 0;
 
@@ -95,6 +105,7 @@ export class WatchRequest {
 
   /** Asks the leaders how far they are. They may take their time, and then it is looked meanwhile whether there is news. */
   private async reachSoon(): Promise<void> {
+    this.standing.question.turns.release();
     this.reaching ??= this.standing.reach(this.unreached).then((silent) => {
       this.unreached = silent;
       this.reaching = undefined;
@@ -118,15 +129,39 @@ export class WatchRequest {
   /** Tells what is new. */
   private async live(): Promise<WatchAnswer | Next> {
     const { feed } = this.standing.parts.watch;
-    const { events } = this.standing.question;
+    const { turns } = this.standing.question;
     const { answers } = feed;
     const news = await this.news();
     if (news === undefined) {
       if ((await this.prove(true)) && (await this.catchingUp.begin())) return 'look again';
       return this.standing.told(false);
     }
+    if (this.isCostly(news)) await turns.take('values');
     const isWhole = await this.tell(news);
     if (!isWhole) return this.standing.told(false);
+    if (this.hasMore) return this.standing.told(false);
+    turns.release();
+    return this.conclude(answers);
+  }
+
+  /** Whether telling them takes reads, or much memory. A shard without a leader is not counted: its reads would hold a turn for nothing. */
+  private isCostly(news: readonly News[]): boolean {
+    let bytes = 0;
+    for (const [at, { changes }] of news.entries()) {
+      for (const change of changes) {
+        bytes += eventBytes + change.key.length + (change.value?.length ?? 0);
+        if (bytes > maxUnadmittedBytes) return true;
+        if (lacksValue(change) && !this.standing.parts.watch.feed.isLost(this.standing.shards[at] as ShardFeed))
+          return true;
+      }
+    }
+    return false;
+  }
+
+  /** All news is told. `answers`: how many the feed had before it was looked at. */
+  private async conclude(answers: number): Promise<WatchAnswer | Next> {
+    const { feed } = this.standing.parts.watch;
+    const { events } = this.standing.question;
     const isSure = this.unreached.length === 0 && !this.isWithoutLeader;
     const isCurrent =
       isSure &&
@@ -170,6 +205,7 @@ export class WatchRequest {
     const forgotten: number[] = [];
     this.isWithoutLeader = false;
     this.hasSkippedShard = false;
+    this.hasMore = false;
     for (const [at, shard] of this.standing.shards.entries()) {
       const since = this.standing.since[at] as number;
       // Another node was further, or nothing is known here yet.
@@ -180,41 +216,61 @@ export class WatchRequest {
       }
       const known = feed.since(shard, since);
       if (known === undefined) forgotten.push(at);
-      all.push({ revision: known === undefined ? since : shard.revision, changes: known ?? [] });
+      all.push({ revision: known === undefined ? since : shard.revision, changes: this.selected(known ?? []) });
     }
     return forgotten.length === 0 || (await this.askFor(forgotten, all)) ? all : undefined;
+  }
+
+  private selected<One extends { readonly key: Buffer }>(changes: readonly One[]): readonly One[] {
+    const { selection } = this.standing.question;
+    return changes.length === 0 ? changes : changes.filter(({ key }) => isSelected(selection, key));
   }
 
   /** The leaders remember more: completes the news of these places. False: one of them does not. */
   private async askFor(places: readonly number[], all: News[]): Promise<boolean> {
     const open = new Map(places.map((at) => [at, this.standing.since[at] as number]));
     const found = new Map(places.map((at): [number, Change[]] => [at, []]));
+    await this.standing.question.turns.take('changes');
     while (open.size > 0) {
       const told = await this.standing.changesAfter(open);
       for (const [at, revision] of [...open]) {
         const one = told.get(at);
-        const ahead = this.standing.ahead[at] as number;
-        if (one?.isForgotten === true) return false;
-        // One that has just begun to lead may know less than what was told: of a key that would be something older.
-        if (one === undefined || (one.revision < ahead && one.revision <= revision)) {
-          this.isWithoutLeader = true;
-          open.delete(at);
-          continue;
-        }
-        const changes = found.get(at) as Change[];
-        append(changes, one.changes.map(changeOf));
-        open.set(at, one.revision);
-        if (one.revision < ahead) continue;
-        all[at] = { revision: one.revision, changes };
+        if (one !== 'later' && one?.isForgotten === true) return false;
         open.delete(at);
+        if (!this.isUsable(one, revision, at)) continue;
+        const changes = found.get(at) as Change[];
+        append(
+          changes,
+          this.selected(one.changes).map((change) => this.kept(change)),
+        );
+        if (one.revision < (this.standing.ahead[at] as number)) open.set(at, one.revision);
+        else {
+          this.hasMore ||= one.hasMore === true;
+          all[at] = { revision: one.revision, changes };
+        }
       }
     }
     return true;
   }
 
+  /** Notes why a leader's response for a shard cannot be used. `revision`: what was asked with. */
+  private isUsable(one: ShardChanges | 'later' | undefined, revision: number, at: number): one is ShardChanges {
+    const ahead = this.standing.ahead[at] as number;
+    if (one === 'later') this.hasMore = true;
+    // A new leader may know less than what was told: of a key that would be something older.
+    else if (one === undefined || (one.revision < ahead && one.revision <= revision)) this.isWithoutLeader = true;
+    else return true;
+    return false;
+  }
+
+  private kept(change: ShardChange): Change {
+    this.keptValueBytes += change.value.length;
+    const isDropped = change.value.length > 0 && this.keptValueBytes > maxKeptValueBytes;
+    return changeOf(isDropped ? { ...change, lacksValue: true } : change);
+  }
+
   /** Of each key the newest change. False: there is no room for all. */
   private async tell(news: readonly News[]): Promise<boolean> {
-    const { selection } = this.standing.question;
     this.patientUntilMs = this.standing.parts.clock.nowMs() + readPatienceMs;
     for (const [at, { revision, changes }] of news.entries()) {
       // Nearly always: there are many shards, and many watchers.
@@ -224,7 +280,6 @@ export class WatchRequest {
       }
       const newest = new Map<string, Change>();
       for (const change of changes) {
-        if (!isSelected(selection, change.key)) continue;
         const name = change.key.toString('latin1');
         // In the order of the newest.
         newest.delete(name);
@@ -246,7 +301,12 @@ export class WatchRequest {
 
   /** The changes of a shard, as far as that goes. */
   private async tellAll(changes: Iterable<Change>, at: number): Promise<Fate> {
+    const { turns, events } = this.standing.question;
     for (const change of changes) {
+      if (lacksValue(change) && events.count > 0 && turns.isSpent()) {
+        turns.cut();
+        return 'no room';
+      }
       const fate = await this.tellOne(change, at);
       if (fate !== 'told') return fate;
       this.standing.since[at] = change.revision;

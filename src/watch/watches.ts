@@ -13,16 +13,16 @@ import { IdentityJudge, identityIn } from './identity-judge.js';
 import { LeaderlessRequest } from './leaderless-request.js';
 import { Leaders, type ShardHomes } from './leaders.js';
 import { Listeners } from './listeners.js';
-import { Pace } from './pace.js';
+import { backfillKind, ReadQueues, ReadTurns } from './read-turns.js';
+import { RecentChanges } from './recent-changes.js';
+import { SharedValues } from './shared-values.js';
 import type { AnsweredQuestion, WatchAnswer, WatchQuestion, WatchRequestParts } from './standing.js';
 import { selectionOf } from './token.js';
 import { WatchRequest } from './watch-request.js';
 
-/** Reads of everything there is, or of what memory has lost. */
-const maxReads = 8;
-/** Who asks for the first time. What many have under way at once stays in memory until V8 next looks through all of it. */
-const maxBeginners = 16;
-const beginnersPatienceMs = 100;
+/** Recent changes of all watched buckets share the memory of at most so many. */
+const maxRecentShares = 4;
+const usualRecentBytes = 1024 * 1024;
 const keptMs = 60_000;
 const maxOtherNodes = 4;
 const sweepMs = 10_000;
@@ -74,13 +74,13 @@ export class Watches {
   private readonly questions: ChangeQuestions;
   private readonly leaders: Leaders;
   private readonly buckets = new Map<number, WatchRequestParts>();
-  private reads = 0;
   private referrals = 0;
-  private readonly queue: (() => void)[] = [];
   private timer: Timer | undefined;
   private isStopped = false;
   private readonly listeners: Listeners;
-  private readonly pace: Pace;
+  private readonly reads: ReadQueues;
+  private readonly recent: RecentChanges;
+  private readonly values: SharedValues;
   private readonly identities = new IdentityJudge(() => this.questions.askForMap());
 
   constructor(private readonly parts: WatchesParts) {
@@ -89,7 +89,10 @@ export class Watches {
       for (const { watch } of this.buckets.values()) watch.feed.onLeader(shardId);
     });
     parts.copies?.follow((bucketId, key) => this.listeners.onChange(bucketId, key));
-    this.pace = new Pace(parts.clock, maxBeginners, beginnersPatienceMs);
+    this.reads = new ReadQueues(parts.clock, (name) => parts.own.countLimit?.(name));
+    const { recentBytes = usualRecentBytes } = parts;
+    this.recent = new RecentChanges(() => recentBytes * Math.min(maxRecentShares, this.buckets.size));
+    this.values = new SharedValues(parts.clock);
     this.questions = new ChangeQuestions(parts);
     this.leaders = new Leaders(parts.map, parts.clock, (node) => this.questions.isResting(node));
     this.sweepLater();
@@ -158,9 +161,11 @@ export class Watches {
     if (question.isForSite === true) checkSite(bucket, this.parts.map.follows(bucket));
     if (isLeaderless(bucket)) {
       const events = pages.begin();
+      const turns = new ReadTurns(this.reads, this.parts.clock.nowMs() + timeoutMs);
       const hasLineage = pages.hasLineage === true && question.isForSite !== true;
       const identity = hasLineage ? identityIn(this.parts.map.current, bucket.id) : undefined;
-      this.answerLeaderless({ ...question, bucket, events, identity, foreign })
+      this.answerLeaderless({ ...question, bucket, events, turns, identity, foreign })
+        .finally(() => turns.close())
         .then((answer) => events.finish(this.withOtherNodes(this.counted(answer))))
         .then(
           (message) => asker.answer(message),
@@ -168,16 +173,17 @@ export class Watches {
         );
       return;
     }
-    const parts = this.partsOf(bucket);
     const { clock } = this.parts;
     const endsMs = clock.nowMs() + timeoutMs;
     const { since, isFresh, isStrict, hasBeat } = question;
     const audience = new Audience(selection, pages, [{ endsMs, asker: asker as Asker }]);
     const asked = { since, isFresh, isStrict, foreign, hasBeat };
+    const parts = this.partsOf(bucket);
+    const turns = new ReadTurns(this.reads, endsMs);
     const serve = (): Promise<void> =>
-      this.serve(parts, audience, { ...asked, timeoutMs: Math.max(0, endsMs - clock.nowMs()) });
-    // Who has no token reads everything there is.
-    if (since === undefined) this.pace.begin(serve);
+      this.serve(parts, audience, { ...asked, turns, timeoutMs: Math.max(0, endsMs - clock.nowMs()) });
+    // A request without a token is a backfill. In the queue it takes much less memory than once it has begun.
+    if (since === undefined) turns.take(backfillKind(selection)).then(serve, (error) => asker.fail(error));
     else void serve();
   }
 
@@ -185,11 +191,11 @@ export class Watches {
   private async serve(
     parts: WatchRequestParts,
     audience: Audience,
-    asked: Pick<AnsweredQuestion, 'since' | 'timeoutMs' | 'isFresh' | 'isStrict' | 'foreign' | 'hasBeat'>,
+    asked: Pick<AnsweredQuestion, 'since' | 'timeoutMs' | 'isFresh' | 'isStrict' | 'foreign' | 'hasBeat' | 'turns'>,
     woken?: Woken,
   ): Promise<void> {
     const { watch, clock } = parts;
-    const { since, timeoutMs, isFresh, isStrict, foreign, hasBeat } = asked;
+    const { since, timeoutMs, isFresh, isStrict, foreign, hasBeat, turns } = asked;
     const { selection, pages, waiters } = audience;
     const events = pages.begin();
     const beganMs = clock.nowMs();
@@ -205,6 +211,7 @@ export class Watches {
         isStrict,
         hasBeat,
         events,
+        turns,
         woken,
         foreign,
         identity: pages.hasLineage === true ? watch.identity : undefined,
@@ -223,6 +230,7 @@ export class Watches {
         await this.serve(this.partsOf(watch.bucket), audience, { ...asked, timeoutMs: leftMs });
       } else for (const { asker } of waiters) asker.fail(error);
     } finally {
+      turns.close();
       watch.users--;
       watch.usedMs = clock.nowMs();
     }
@@ -274,7 +282,7 @@ export class Watches {
   }
 
   private newParts(bucket: MapBucket): WatchRequestParts {
-    const { clock, client, map, recentBytes } = this.parts;
+    const { clock, client, map } = this.parts;
     const questions: WatchRequestParts['questions'] = {
       ask: (node, request) => this.questions.ask(node, { ...request, shardCount: shards.length }),
     };
@@ -283,7 +291,8 @@ export class Watches {
       // Whose time ends first has the answer in time, and with him all.
       const endsMs = lowest(audience.waiters.map((waiter) => waiter.endsMs));
       const timeoutMs = Math.max(0, endsMs - clock.nowMs());
-      void this.serve(parts, audience, { since: undefined, timeoutMs, isFresh: false }, woken);
+      const turns = new ReadTurns(this.reads, endsMs);
+      void this.serve(parts, audience, { since: undefined, timeoutMs, isFresh: false, turns }, woken);
     };
     const { shards, shardAt } = map.layout;
     // The watchers are answered with tokens of the old history, and the next feed judges those.
@@ -298,24 +307,12 @@ export class Watches {
       leaders,
       bucket,
       shards,
-      recentBytes,
+      recent: this.recent,
+      values: this.values,
       onWoken,
     });
-    const inTurn: WatchRequestParts['inTurn'] = (read) => this.inTurn(read);
-    const parts = { clock, client, watch, questions, leaders, shardAt, inTurn, minShards: map.founding.shards.length };
+    const parts = { clock, client, watch, questions, leaders, shardAt, minShards: map.founding.shards.length };
     return parts;
-  }
-
-  private async inTurn<T>(read: () => Promise<T>): Promise<T> {
-    if (this.reads >= maxReads) await new Promise<void>((resolve) => this.queue.push(resolve));
-    else this.reads++;
-    try {
-      return await read();
-    } finally {
-      const next = this.queue.shift();
-      if (next === undefined) this.reads--;
-      else next();
-    }
   }
 
   private sweepLater(): void {

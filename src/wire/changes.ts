@@ -21,6 +21,11 @@ export type ChangesRequest = {
   isOver: boolean;
   /** In the map of whoever asks: it says where the shards lie. 0 or absent: not told. */
   shardCount?: number;
+  /** Only keys that begin with it are wanted, or with `isExact` that one key. A node of release 0.2 sends the others as well. */
+  prefix?: Buffer;
+  isExact?: boolean;
+  /** Of the changes in the response, which has one at least. 0 or absent: as many as fit into a message. */
+  maxBytes?: number;
   /** In the order of `shards`, the number that the asker's failover log has for the revision that is known. Absent or empty: no log is wanted. */
   failoverNumbers?: number[];
 };

@@ -62,9 +62,9 @@ function expiryWithoutRevision(): void {
 /** What a snapshot has skipped is taken for nothing. */
 function ringKeptOverSnapshot(): void {
   const { since } = ChangeRing.prototype;
-  ChangeRing.prototype.since = function (this: ChangeRing, head, revision, bucketId) {
+  ChangeRing.prototype.since = function (this: ChangeRing, head, revision, ...wanted) {
     let known: readonly Change[] | undefined;
-    for (let from = revision; known === undefined; from++) known = since.call(this, head, from, bucketId);
+    for (let from = revision; known === undefined; from++) known = since.call(this, head, from, ...wanted);
     return known;
   };
 }
@@ -72,8 +72,8 @@ function ringKeptOverSnapshot(): void {
 /** What a copy does not remember is taken for nothing. */
 function gapTakenForNothing(): void {
   const { find } = WatchedCopies.prototype;
-  WatchedCopies.prototype.find = async function (this: WatchedCopies, asked) {
-    const found = await find.call(this, asked);
+  WatchedCopies.prototype.find = async function (this: WatchedCopies, ...asked) {
+    const found = await find.call(this, ...asked);
     return { ...found, shards: found.shards.map((shard) => ({ ...shard, isForgotten: false })) };
   };
 }

@@ -8,8 +8,18 @@
  *    it is forgotten.
  * 3. Nothing is told of a shard that lies otherwise in the asker's map: its revisions would be taken for those of the other half.
  * 4. A leader that hears no quorum answers that it does not lead: its silence would be taken for "nothing has changed".
+ * 5. A request that the node has no capacity for gets a response that tells of no shard. The sender repeats it after a pause.
  */
-import type { BucketId, Clock, Logger, NodeId, ShardId } from '../../base/index.js';
+import {
+  type BucketId,
+  type Clock,
+  emptyBytes,
+  type Logger,
+  type NodeId,
+  type ShardId,
+  usualWorkLimits,
+  WorkQueue,
+} from '../../base/index.js';
 import type { Change, Removal, Store } from '../../kv/index.js';
 import { ringHash } from '../../ring/index.js';
 import type { Bus, BusMessage, BusSubscription } from '../../transport/index.js';
@@ -29,6 +39,7 @@ import type { Groups } from '../groups/groups.js';
 import type { HostOptions } from '../groups/options.js';
 import type { LocalMap } from '../map/local-map.js';
 import type { Reads } from '../operations/reads.js';
+import { QuietShards } from './quiet-shards.js';
 
 /** A follower that went away is not waited with for longer. */
 const maxWaitMs = 10_000;
@@ -36,6 +47,12 @@ const maxWaitMs = 10_000;
 const maxConfirmMs = 800;
 const quorumCheckEveryMs = 100;
 const maxRemovalsATime = 1000;
+/** Of one shard in one response. */
+export const maxChangesATime = 4096;
+/** Each node has one request here for each watched bucket. */
+export const maxWaitingRequests = 65_536;
+/** Another node waits this long for removals. */
+const removalsPatienceMs = 500;
 /** After the last question somebody may still come back. */
 const watchedMs = 60_000;
 /** A longer one is read by those who are told of it. */
@@ -43,7 +60,6 @@ const maxValueBytes = 64 * 1024;
 /** Of a change, beside its key and value. */
 const changeOverheadBytes = 40;
 const answerOverheadBytes = 16 * 1024;
-const none = Buffer.alloc(0);
 const resetCounters = {
   expired: 'watchResetsExpired',
   replaced: 'watchResetsReplaced',
@@ -55,6 +71,7 @@ type Question = {
   readonly request: ChangesRequest;
   readonly dueMs: number;
   readonly done: Done;
+  readonly bucketId: BucketId;
   /** Up to here there was nothing to tell; below 0: the newest revision is. */
   readonly looked: Map<ShardId, number>;
   /** There is something to tell that cannot wait. */
@@ -76,14 +93,21 @@ export type ChangeServerParts = {
 export class ChangeServer {
   private subscription: BusSubscription | undefined;
   private readonly waiting = new Set<Question>();
-  private readonly byShard = new Map<ShardId, Set<Question>>();
+  private readonly quiet: QuietShards<Question>;
+  private readonly removalReads: WorkQueue;
   /** Something happened to one of their shards in this turn. */
   private readonly stirred = new Set<Question>();
   private askedMs = Number.NEGATIVE_INFINITY;
   private quorumCheckDueMs = Number.NEGATIVE_INFINITY;
-  readonly counters = { changeQuestions: 0, watchResetsExpired: 0, watchResetsReplaced: 0, watchResetsDiverged: 0 };
+  readonly counters = {
+    ...{ changeQuestions: 0, changeQuestionsRefused: 0, watchReadsRefused: 0, watchPagesCut: 0 },
+    ...{ watchResetsExpired: 0, watchResetsReplaced: 0, watchResetsDiverged: 0 },
+  };
 
-  constructor(private readonly parts: ChangeServerParts) {}
+  constructor(private readonly parts: ChangeServerParts) {
+    this.quiet = new QuietShards(parts.store);
+    this.removalReads = new WorkQueue(parts.clock, 'reads of removals', { ...usualWorkLimits, maxRunning: 4 });
+  }
 
   start(): void {
     const { bus, options } = this.parts;
@@ -112,7 +136,7 @@ export class ChangeServer {
     this.counters.changeQuestions++;
     this.askedMs = this.parts.clock.nowMs();
     this.parts.store.rememberValues(true);
-    if (request.removals || request.isOver) void this.tellRemovals(request, done);
+    if (request.removals || request.isOver) this.admitRemovals(request, done);
     else if (request.isFresh) {
       this.confirm(request, (led) => done(this.found(questionOf(request, 0, done), (shard) => led.has(shard))));
     } else this.tellOrWait(request, done);
@@ -121,6 +145,16 @@ export class ChangeServer {
   /** Watchers of this node were sent a reset. */
   countResets(reason: ResetReason, watchers: number): void {
     this.counters[resetCounters[reason]] += watchers;
+  }
+
+  /** A watch request of this node reached a limit. */
+  countLimit(name: 'watchReadsRefused' | 'watchPagesCut'): void {
+    this.counters[name]++;
+  }
+
+  private refuse(done: Done): void {
+    this.counters.changeQuestionsRefused++;
+    done({ shards: [], notLed: [], leaders: [] });
   }
 
   private ledGroup(shardId: number): Group | undefined {
@@ -185,38 +219,30 @@ export class ChangeServer {
       done(answer);
       return;
     }
-    this.waiting.add(question);
-    for (const shard of request.shards as ShardId[]) {
-      const others = this.byShard.get(shard);
-      if (others === undefined) this.byShard.set(shard, new Set([question]));
-      else others.add(question);
+    if (this.waiting.size >= maxWaitingRequests) {
+      this.counters.changeQuestionsRefused++;
+      // An empty response would be taken for "nothing has changed", and repeated at once.
+      done({ shards: [], notLed: request.shards, leaders: request.shards.map(() => '') });
+      return;
     }
+    this.waiting.add(question);
+    this.quiet.add(question);
   }
 
   private end(question: Question, answer: ChangesAnswer): void {
     this.waiting.delete(question);
     this.stirred.delete(question);
-    for (const shard of question.request.shards as ShardId[]) {
-      const others = this.byShard.get(shard);
-      others?.delete(question);
-      if (others?.size === 0) this.byShard.delete(shard);
-    }
+    this.quiet.remove(question);
     question.done(answer);
   }
 
   onApplied({ shardId }: Group): void {
     if (this.waiting.size === 0) return;
-    const { store } = this.parts;
-    for (const question of this.byShard.get(shardId) ?? []) {
-      const known = question.looked.get(shardId) as number;
-      const changes = store.changesSince(shardId, known, question.request.bucketId as BucketId);
-      if (changes?.length === 0) question.looked.set(shardId, store.revisionOf(shardId));
-      else this.stirred.add(question);
-    }
+    for (const question of this.quiet.advance(shardId)) this.stirred.add(question);
   }
 
   onRole({ shardId }: Group): void {
-    for (const question of this.byShard.get(shardId) ?? []) this.stirred.add(question);
+    for (const question of this.quiet.requestsOf(shardId)) this.stirred.add(question);
   }
 
   /** Another map is in force. */
@@ -242,9 +268,9 @@ export class ChangeServer {
     }
     if (nowMs >= this.quorumCheckDueMs) {
       this.quorumCheckDueMs = nowMs + quorumCheckEveryMs;
-      for (const [shardId, questions] of [...this.byShard]) {
+      for (const shardId of this.quiet.shardIds) {
         if (this.ledGroup(shardId) !== undefined) continue;
-        for (const question of [...questions]) this.end(question, this.found(question));
+        for (const question of this.quiet.requestsOf(shardId)) this.end(question, this.found(question));
       }
     }
     if (nowMs - this.askedMs > watchedMs) this.parts.store.rememberValues(false);
@@ -255,10 +281,10 @@ export class ChangeServer {
     question: Question,
     isLed = (shard: ShardId): boolean => this.ledGroup(shard) !== undefined,
   ): ChangesAnswer {
-    const { request, looked } = question;
+    const { request } = question;
     const answer: ChangesAnswer = { shards: [], notLed: [], leaders: [] };
-    const { since, isFresh, bucketId } = request;
-    let room = this.parts.bus.maxPayloadBytes - answerOverheadBytes;
+    const { since, isFresh } = request;
+    let room = this.roomFor(request);
     for (const [at, shard] of (request.shards as ShardId[]).entries()) {
       if (!isLed(shard) || !this.liesAsAsked(shard, request)) {
         question.hasNews = true;
@@ -266,9 +292,9 @@ export class ChangeServer {
         answer.leaders.push(this.parts.groups.get(shard)?.leaderNode ?? '');
         continue;
       }
-      const known = looked.get(shard) as number;
-      const told = this.changesOf(shard, known, bucketId as BucketId, room);
-      question.hasNews ||= told.changes.length > 0 || told.isForgotten || known < 0;
+      const known = this.quiet.knownOf(question, shard);
+      const told = this.changesOf(shard, known, request, room);
+      question.hasNews ||= told.changes.length > 0 || told.isForgotten || told.hasMore === true || known < 0;
       const failoverLog = this.failoverLogFor(shard, request.failoverNumbers?.[at]);
       if (!isFresh && told.revision + 1 === since[at] && failoverLog === undefined) continue;
       room -= bytesOf(told.changes) + (failoverLog?.length ?? 0);
@@ -286,20 +312,21 @@ export class ChangeServer {
     return log.numberAt(store.revisionOf(shardId)) === known ? undefined : log.bytes;
   }
 
-  private changesOf(shardId: ShardId, known: number, bucketId: BucketId, room: number): ShardChanges {
+  private roomFor({ maxBytes }: ChangesRequest): number {
+    return Math.min(this.parts.bus.maxPayloadBytes - answerOverheadBytes, maxBytes || Number.POSITIVE_INFINITY);
+  }
+
+  private changesOf(shard: ShardId, known: number, request: ChangesRequest, room: number): ShardChanges {
     const { store } = this.parts;
-    const revision = store.revisionOf(shardId);
-    const changes = known < 0 ? [] : store.changesSince(shardId, known, bucketId);
-    if (changes === undefined) return { shard: shardId, revision, isForgotten: true, changes: [] };
-    return cut(
-      {
-        shard: shardId,
-        revision,
-        isForgotten: false,
-        changes: this.ownOf(shardId, changes).map((change) => this.told(change)),
-      },
-      room,
-    );
+    const { bucketId, prefix = emptyBytes, isExact = false } = request;
+    const revision = store.revisionOf(shard);
+    const filter = { prefix, isExact, maxCount: maxChangesATime };
+    const changes = known < 0 ? [] : store.changesSince(shard, known, bucketId as BucketId, filter);
+    if (changes === undefined) return { shard, revision, isForgotten: true, changes: [] };
+    const rest =
+      changes.length < maxChangesATime ? {} : { revision: (changes.at(-1) as Change).revision, hasMore: true };
+    const head = { shard, revision, isForgotten: false, ...rest };
+    return fitting(head, this.ownOf(shard, changes), (change) => this.told(change), room);
   }
 
   /** What memory of changes has no room for is in that of values, unless the key has changed again: then that is told, too. */
@@ -312,6 +339,14 @@ export class ChangeServer {
     return value.length > maxValueBytes ? told : { ...told, value: Buffer.from(value), lacksValue: false };
   }
 
+  private admitRemovals(request: ChangesRequest, done: Done): void {
+    this.removalReads.add({
+      deadlineMs: this.parts.clock.nowMs() + removalsPatienceMs,
+      run: (turn) => void this.tellRemovals(request, done).finally(() => turn.end()),
+      refuse: () => this.refuse(done),
+    });
+  }
+
   private async tellRemovals(request: ChangesRequest, done: Done): Promise<void> {
     const { shards, since, bucketId, isOver } = request;
     const shardId = shards[0] as ShardId;
@@ -319,7 +354,7 @@ export class ChangeServer {
       done({ shards: [], notLed: [shardId], leaders: [''] });
       return;
     }
-    const { store, bus, clock } = this.parts;
+    const { store, clock } = this.parts;
     const newest = store.revisionOf(shardId);
     try {
       const known = (since[0] ?? 1) - 1;
@@ -332,11 +367,9 @@ export class ChangeServer {
       }
       const last = removals?.at(-1)?.revision ?? newest;
       const revision = (removals?.length ?? 0) < maxRemovalsATime ? Math.max(newest, last) : last;
-      const changes = this.ownOf(shardId, removals ?? [])
-        .filter((removal) => removal.bucketId === bucketId)
-        .map(toldRemoval);
-      const told = { shard: shardId, revision, isForgotten: removals === undefined, changes };
-      done({ shards: [cut(told, bus.maxPayloadBytes - answerOverheadBytes)], notLed: [], leaders: [] });
+      const wanted = this.ownOf(shardId, removals ?? []).filter((removal) => removal.bucketId === bucketId);
+      const head = { shard: shardId, revision, isForgotten: removals === undefined };
+      done({ shards: [fitting(head, wanted, toldRemoval, this.roomFor(request))], notLed: [], leaders: [] });
     } catch (error) {
       // Whatever does not read here: another replica leads soon.
       this.parts.logger.warn({ shardId, error: String(error) }, 'could not tell which keys went');
@@ -346,7 +379,7 @@ export class ChangeServer {
 }
 
 const questionOf = (request: ChangesRequest, dueMs: number, done: Done): Question => ({
-  ...{ request, dueMs, done },
+  ...{ request, dueMs, done, bucketId: request.bucketId as BucketId },
   looked: new Map((request.shards as ShardId[]).map((shard, at) => [shard, (request.since[at] ?? 0) - 1])),
   hasNews: false,
 });
@@ -357,16 +390,23 @@ const bytesOf = (changes: readonly ShardChange[]): number => {
   return bytes;
 };
 
-/** As much as there is room for, and one change at least. */
-function cut(told: ShardChanges, room: number): ShardChanges {
+/** As many changes as fit into `room`, and one at least. The values of the others are not read. */
+function fitting<Kind>(
+  head: Omit<ShardChanges, 'changes'>,
+  all: readonly Kind[],
+  told: (change: Kind) => ShardChange,
+  room: number,
+): ShardChanges {
+  const changes: ShardChange[] = [];
   let bytes = 0;
-  for (const [at, change] of told.changes.entries()) {
+  for (const one of all) {
+    const change = told(one);
+    const last = changes.at(-1);
     bytes += bytesOf([change]);
-    if (bytes <= room || at === 0) continue;
-    const changes = told.changes.slice(0, at);
-    return { ...told, changes, revision: (changes.at(-1) as ShardChange).revision, hasMore: true };
+    if (bytes > room && last !== undefined) return { ...head, changes, revision: last.revision, hasMore: true };
+    changes.push(change);
   }
-  return told;
+  return { ...head, changes };
 }
 
 const toldChange = ({ revision, kind, bucketId, key, value, expiresAtMs, isLeased }: Change): ShardChange => ({
@@ -374,7 +414,7 @@ const toldChange = ({ revision, kind, bucketId, key, value, expiresAtMs, isLease
   kind,
   bucketId,
   key,
-  value: value ?? none,
+  value: value ?? emptyBytes,
   lacksValue: value === undefined && kind === KeyChange.Put,
   expiresAtMs,
   ...(isLeased && { isLeased }),

@@ -29,6 +29,9 @@ export type Change = {
 
 export type ChangedKey = Pick<Change, 'revision' | 'kind' | 'bucketId' | 'key'>;
 
+/** Selects changes by their keys, and the oldest `maxCount` of those. */
+export type ChangeFilter = { readonly prefix: Buffer; readonly isExact: boolean; readonly maxCount: number };
+
 /** Of a shard: where its newest change is, and which one that is. */
 export type ChangeHead = {
   /** One more than its place; 0: nothing of the shard is kept. */
@@ -116,9 +119,22 @@ export class ChangeRing {
   }
 
   /** Every change of the shard after `revision`, in order, or those of one bucket; undefined: not all are known any more. */
-  since(head: ChangeHead, revision: number, bucketId?: BucketId): readonly Change[] | undefined {
-    const isWanted = (at: number): boolean => bucketId === undefined || this.bucketAt(at) === bucketId;
-    return this.collect(head, revision, (at) => (isWanted(at) ? this.read(at) : undefined));
+  since(head: ChangeHead, revision: number, bucketId?: BucketId, filter?: ChangeFilter): readonly Change[] | undefined {
+    const isWanted = (at: number): boolean =>
+      (bucketId === undefined || this.bucketAt(at) === bucketId) && (filter === undefined || this.matches(at, filter));
+    const places = this.collect(head, revision, (at) => (isWanted(at) ? at : undefined));
+    return places?.slice(0, filter?.maxCount).map((at) => this.read(at));
+  }
+
+  private matches(at: number, { prefix, isExact }: ChangeFilter): boolean {
+    const { bytes } = this;
+    const keyBytes = u16At(bytes, at + keyLengthAt);
+    if (isExact ? keyBytes !== prefix.length : keyBytes < prefix.length) return false;
+    // Keys of one bucket mostly differ at the end.
+    for (let next = prefix.length - 1; next >= 0; next--) {
+      if (bytes[at + headerBytes + next] !== prefix[next]) return false;
+    }
+    return true;
   }
 
   /** The same of these buckets, and without values. Of other buckets nothing is copied. */

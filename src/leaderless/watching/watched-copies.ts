@@ -45,6 +45,8 @@ export type Found = {
   readonly shards: readonly FoundShard[];
   /** Of everything: there is more behind it; undefined: there is not. */
   readonly last: Buffer | undefined;
+  /** Of changes: further shards of this node were left for the next request. */
+  readonly hasMore?: boolean;
 };
 
 export type WatchedCopiesParts = {
@@ -101,7 +103,8 @@ export class WatchedCopies {
     return this.lostEvents.areAmong(shards);
   }
 
-  async find({ keys, shards, after }: Asked): Promise<Found> {
+  /** `admit` is awaited before changed keys are read on this node, and may reject. */
+  async find({ keys, shards, after }: Asked, admit?: () => Promise<void>): Promise<Found> {
     const byNode = new Map<NodeId, Asked['shards'][number][]>();
     for (const shard of shards) {
       const node = this.nodeFor(shard.shardId);
@@ -112,7 +115,7 @@ export class WatchedCopies {
     const all = await Promise.all(
       [...byNode].map(([node, some]) => {
         const asked = { keys, shards: some, after };
-        return node === this.parts.places.nodeId ? this.here(asked) : this.ask(node, asked);
+        return node === this.parts.places.nodeId ? this.here(asked, undefined, admit) : this.ask(node, asked);
       }),
     );
     return after === undefined ? this.recalled(keys, shards, joinedFound(all)) : mergedPages(all);
@@ -137,7 +140,7 @@ export class WatchedCopies {
     }
     const others = found.shards.filter(({ shardId }) => !recalled.has(shardId));
     const kept = found.keys.filter(({ key }) => !recalled.has(places.shardOf({ key })));
-    return joinedFound([{ keys: kept, shards: others, last: undefined }, ...recalled.values()]);
+    return joinedFound([{ ...found, keys: kept, shards: others }, ...recalled.values()]);
   }
 
   private nodeFor(shardId: ShardId): NodeId {
@@ -160,10 +163,10 @@ export class WatchedCopies {
   }
 
   /** `roomBytes`: of the message that is to carry it. */
-  private async here(asked: Asked, roomBytes?: number): Promise<Found> {
+  private async here(asked: Asked, roomBytes?: number, admit?: () => Promise<void>): Promise<Found> {
     const shards = asked.shards.filter(({ shardId }) => this.isHere(shardId));
     const found = await (asked.after === undefined
-      ? this.changes(asked.keys, shards, roomBytes)
+      ? this.changes(asked.keys, shards, roomBytes, admit)
       : this.page({ ...asked, shards }));
     // What the log may not have kept is told to nobody.
     const isDurable = shards.every(({ shardId }) => this.parts.copies.get(shardId)?.isDurable !== false);
@@ -172,25 +175,32 @@ export class WatchedCopies {
   }
 
   /** A shard whose changes find no room counts as one that has forgotten them: then everything is told, in pages. */
-  private async changes(keys: WatchedKeys, asked: Asked['shards'], roomBytes: number | undefined): Promise<Found> {
+  private async changes(
+    keys: WatchedKeys,
+    asked: Asked['shards'],
+    roomBytes: number | undefined,
+    admit?: () => Promise<void>,
+  ): Promise<Found> {
     const { copies } = this.parts;
     const found: FoundKey[] = [];
     const shards: FoundShard[] = [];
     const heads = asked.reduce((sum, { shardId }) => sum + 2 + (copies.get(shardId)?.copy.clock.base.size ?? 0), 0);
-    let leftBytes = Math.max(0, (roomBytes ?? 0) - heads * headBytes);
+    const maxShardBytes = 2 * this.parts.peers.maxBytes;
+    let leftBytes = roomBytes === undefined ? maxShardBytes : Math.max(0, roomBytes - heads * headBytes);
     for (const { shardId, seen } of asked) {
+      // This node's own watcher has a full page by now.
+      if (roomBytes === undefined && leftBytes <= maxShardBytes / 2)
+        return { keys: found, shards, last: undefined, hasMore: true };
       const copy = copies.get(shardId);
       const news = copy === undefined ? { keys: [], seen, isForgotten: false } : newsOf(copy, keys, seen);
-      const some: FoundKey[] = [];
-      if (copy !== undefined && news.keys.length <= maxKeys)
-        for (const key of news.keys) some.push(await look(copy, key));
-      const bytes = roomBytes === undefined ? 0 : some.reduce((sum, one) => sum + bytesOf(one), 0);
-      const isTooMuch = news.keys.length > maxKeys || bytes > leftBytes;
-      if (!isTooMuch) {
-        append(found, some);
-        leftBytes -= bytes;
-      }
-      shards.push({ shardId, seen: news.seen, isForgotten: news.isForgotten || isTooMuch });
+      if (news.keys.length > 0) await admit?.();
+      const some =
+        copy === undefined
+          ? noKeys
+          : await lookAll(copy, news.keys, roomBytes === undefined ? maxShardBytes : leftBytes);
+      append(found, some?.keys ?? []);
+      leftBytes -= some?.bytes ?? 0;
+      shards.push({ shardId, seen: news.seen, isForgotten: news.isForgotten || some === undefined });
     }
     return { keys: found, shards, last: undefined };
   }
@@ -244,10 +254,31 @@ const bytesOf = ({ key, object }: FoundKey): number => headBytes + key.length + 
 const look = (copy: HeldCopy, key: ObjectKey): Promise<FoundKey> =>
   new Promise((resolve) => copy.look(key, (object) => resolve({ key: key.key, object })));
 
+const noKeys = { keys: [], bytes: 0 };
+
+/** undefined: they are too many, or larger than `maxBytes`. The rest is not read then. */
+async function lookAll(
+  copy: HeldCopy,
+  keys: readonly ObjectKey[],
+  maxBytes: number,
+): Promise<{ readonly keys: readonly FoundKey[]; readonly bytes: number } | undefined> {
+  if (keys.length > maxKeys) return undefined;
+  const found: FoundKey[] = [];
+  let bytes = 0;
+  for (const key of keys) {
+    const one = await look(copy, key);
+    bytes += bytesOf(one);
+    if (bytes > maxBytes) return undefined;
+    found.push(one);
+  }
+  return { keys: found, bytes };
+}
+
 const joinedFound = (all: readonly Found[]): Found => ({
   keys: all.flatMap(({ keys }) => keys),
   shards: all.flatMap(({ shards }) => shards),
   last: undefined,
+  hasMore: all.some(({ hasMore }) => hasMore),
 });
 
 /** Keys up to where all of them have told everything. */

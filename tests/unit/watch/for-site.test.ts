@@ -10,6 +10,7 @@ import { decodeObject, type MergeObject } from '../../../src/leaderless/values/m
 import { initHash } from '../../../src/ring/index.js';
 import { hasSeen, LeaderlessRequest } from '../../../src/watch/leaderless-request.js';
 import { Listener } from '../../../src/watch/listeners.js';
+import { ReadQueues, ReadTurns } from '../../../src/watch/read-turns.js';
 import { VirtualClock } from '../../support/virtual-clock.js';
 
 const [ours, theirs] = [7, 9];
@@ -65,6 +66,7 @@ async function ask(since: string | undefined, selectionNumber = 5) {
       bucket: bucket as never,
       selection: { prefix: Buffer.alloc(0), isExact: false },
       ...{ since, timeoutMs: 1000, isFresh: false, isForSite: true, events: events as never },
+      turns: new ReadTurns(new ReadQueues(clock), 1000),
     },
   );
   const answer = await request.answer();

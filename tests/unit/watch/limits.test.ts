@@ -1,0 +1,238 @@
+/**
+ * Goal: a watch request does a bounded amount of work, few run at a time, and nothing goes on for long after the watchers have left.
+ * Method: the watches of one node over one shard in memory that counts what is read, on a virtual clock.
+ */
+import test from '#ava';
+import { type BucketId, newestFeatureLevel, nodeId, RingraftError, type ShardId } from '../../../src/base/index.js';
+import type { ScanOptions } from '../../../src/client/index.js';
+import { initHash } from '../../../src/ring/index.js';
+import { Audience, Audiences } from '../../../src/watch/audiences.js';
+import { Watches } from '../../../src/watch/index.js';
+import { maxRecordsAPage, readLimits } from '../../../src/watch/read-turns.js';
+import { maxKeptBytes, SharedValues } from '../../../src/watch/shared-values.js';
+import { type ChangesAnswer, type ChangesRequest, KeyChange, wholeBucket } from '../../../src/wire/index.js';
+import { pagesOf } from '../../simulation/watch-load.js';
+import { LocalBus } from '../../support/local-bus.js';
+import { VirtualClock } from '../../support/virtual-clock.js';
+import { unsplit } from './layouts.js';
+
+const node = nodeId('n1');
+const bucket = wholeBucket({ id: 1 as BucketId, name: 'default' });
+const small = Buffer.from('v');
+const nameOf = (at: number): string => `k${String(at).padStart(6, '0')}`;
+
+type Stored = { readonly value: Buffer; readonly revision: number; readonly expiresAtMs: number };
+
+class Node {
+  readonly clock = new VirtualClock();
+  /** In the order of the keys. */
+  readonly keys = new Map<string, Stored>();
+  readonly removals: { readonly key: string; readonly revision: number }[] = [];
+  readonly counts = { records: 0, valueBytes: 0, scans: 0, scanning: 0, maxScanning: 0 };
+  readonly limits = { watchReadsRefused: 0, watchPagesCut: 0 };
+  revision = 0;
+  scanMs = 0;
+  isBusy = false;
+  watches = this.restart();
+
+  put(key: string, value = small, expiresAtMs = 0): void {
+    this.keys.set(key, { value, revision: ++this.revision, expiresAtMs });
+  }
+
+  /** A node that remembers no change. */
+  restart(): Watches {
+    this.watches?.stop();
+    const { clock } = this;
+    this.watches = new Watches({
+      ...{ bus: new LocalBus(clock), clock, cluster: 'test', nodeId: node },
+      own: { ask: (request, done) => this.ask(request, done), countLimit: (name) => void this.limits[name]++ },
+      map: {
+        ...{ level: newestFeatureLevel, ...unsplit([1] as ShardId[]), isRemoved: () => false, follows: () => false },
+        ...{ leaderOf: () => node, replicasOf: () => [node], followLeaders: () => {} },
+      },
+      client: { getMany: async (_, keys) => keys.map((key) => this.get(String(key))), scan: (_, of) => this.scan(of) },
+    });
+    return this.watches;
+  }
+
+  private get(key: string) {
+    const found = this.keys.get(key);
+    this.counts.valueBytes += found?.value.length ?? 0;
+    const isLive = found !== undefined && found.expiresAtMs === 0;
+    const result = isLive ? ({ ...found, consistency: 'linearizable', maybeStale: false } as const) : undefined;
+    return { ok: true, result } as const;
+  }
+
+  private async *scan({ prefix, gte, lt, limit = Number.POSITIVE_INFINITY }: ScanOptions = {}) {
+    const { counts } = this;
+    counts.scans++;
+    counts.maxScanning = Math.max(counts.maxScanning, ++counts.scanning);
+    if (this.scanMs > 0) await new Promise<void>((resolve) => this.clock.after(this.scanMs, resolve));
+    counts.scanning--;
+    if (this.isBusy) throw new RingraftError('BUSY', 'too many scans');
+    const [start, from, to] = [prefix ?? '', gte ?? '', lt ?? '~'].map(String) as [string, string, string];
+    let left = limit;
+    for (const [key, stored] of this.keys) {
+      if (!key.startsWith(start) || key < from || key >= to) continue;
+      if (left-- === 0) return;
+      counts.records++;
+      yield { key: Buffer.from(key), ...stored };
+    }
+  }
+
+  private ask({ since: [since = 0], removals, waitMs }: ChangesRequest, done: (answer: ChangesAnswer) => void): void {
+    const page = removals ? this.removals.filter(({ revision }) => revision >= since).slice(0, 1000) : [];
+    this.counts.records += page.length;
+    const changes = page.map(({ key, revision }) => ({
+      ...{ key: Buffer.from(key), revision, kind: KeyChange.Delete, bucketId: 1 },
+      ...{ value: Buffer.alloc(0), lacksValue: false, expiresAtMs: 0 },
+    }));
+    const revision = page[999]?.revision ?? this.revision;
+    const isForgotten = !removals && since > 0 && since <= revision;
+    const answer = (): void =>
+      done({ shards: [{ shard: 1, revision, isForgotten, changes }], notLed: [], leaders: [] });
+    if (waitMs === 0) answer();
+    else this.clock.after(waitMs, answer);
+  }
+
+  request(since?: string, prefix = '', { isExact = false, timeoutMs = 120_000, events = 1000 } = {}) {
+    const selection = { prefix: Buffer.from(prefix), isExact };
+    return this.watches.answer({ bucket, selection, since, timeoutMs, isFresh: false, pages: pagesOf(events) });
+  }
+
+  /** All pages up to `caughtUp`, and the most that one of them has read. */
+  async catchUp(from?: string, prefix = '', options = {}) {
+    const found = { since: from, events: [] as string[], records: 0, valueBytes: 0 };
+    for (let isCaughtUp = false; !isCaughtUp; ) {
+      Object.assign(this.counts, { records: 0, valueBytes: 0 });
+      const page = await this.clock.until(this.request(found.since, prefix, options));
+      ({ since: found.since, isCaughtUp } = page);
+      found.events.push(...page.events.map(({ op, key }) => `${op} ${key}`));
+      found.records = Math.max(found.records, this.counts.records);
+      found.valueBytes = Math.max(found.valueBytes, this.counts.valueBytes);
+    }
+    return found;
+  }
+
+  /** The token of a watcher that has everything there is now. */
+  async token(prefix = '', options = {}): Promise<string | undefined> {
+    const { since } = await this.catchUp(undefined, prefix, { events: 1_000_000, ...options });
+    return since;
+  }
+}
+
+test.before(() => initHash());
+
+const codeOf = (request: Promise<unknown>): Promise<string> =>
+  request.then(
+    () => 'ok',
+    ({ code }: RingraftError) => code,
+  );
+
+test('catching up through keys that have not changed takes pages of bounded work, and misses no change', async (t) => {
+  const node = new Node();
+  for (let at = 0; at < 45_000; at++) node.put(nameOf(at));
+  const since = await node.token();
+  const changed = [0, 4999, 5000, 19_999, 20_000, 44_999].map(nameOf);
+  for (const key of changed) node.put(key);
+  node.restart();
+  const { events, records } = await node.catchUp(since);
+  t.deepEqual(
+    events,
+    changed.map((key) => `put ${key}`),
+  );
+  t.true(records <= maxRecordsAPage + 5000, `${records} keys for one page`);
+  t.true(node.limits.watchPagesCut >= 2);
+});
+
+test('so does catching up through removals of other keys', async (t) => {
+  const node = new Node();
+  node.put('mine');
+  const since = await node.token('mine');
+  for (let at = 0; at < 45_000; at++)
+    node.removals.push({ key: at === 20_000 ? 'mine' : 'x', revision: ++node.revision });
+  node.keys.clear();
+  node.restart();
+  const { events, records } = await node.catchUp(since, 'mine');
+  t.deepEqual(events, ['del mine']);
+  t.is(records, maxRecordsAPage);
+});
+
+test('catching up reads hardly more large values than its page has room for', async (t) => {
+  const node = new Node();
+  const large = Buffer.alloc(400_000);
+  node.put('first');
+  const since = await node.token();
+  for (let at = 0; at < 100; at++) node.put(nameOf(at), large);
+  node.restart();
+  const { events, valueBytes } = await node.catchUp(since, '', { events: 2 });
+  t.is(events.length, 100);
+  t.is(valueBytes, 3 * large.length);
+});
+
+test('more expired keys than fit into a page are each reported once, also to the watcher of one key', async (t) => {
+  const node = new Node();
+  for (let at = 0; at < 10; at++) node.put(nameOf(at));
+  const one = { isExact: true };
+  const tokens = [await node.token(), await node.token(nameOf(3), one)];
+  for (let at = 0; at < 10; at++) node.put(nameOf(at), small, 1);
+  node.restart();
+  t.is((await node.catchUp(tokens[0], '', { events: 3 })).events.length, 10);
+  t.deepEqual((await node.catchUp(tokens[1], nameOf(3), one)).events, [`expire ${nameOf(3)}`]);
+});
+
+test('of 2,000 backfills few run at a time, the rest get BUSY, and one key is served meanwhile', async (t) => {
+  const node = new Node();
+  node.put('a');
+  node.scanMs = 50;
+  const codes = Promise.all(Array.from({ length: 2000 }, () => codeOf(node.request())));
+  await node.clock.advance(100);
+  const askedMs = node.clock.nowMs();
+  t.true((await node.clock.until(node.request(undefined, 'a', { isExact: true }))).isCaughtUp);
+  t.is(node.clock.nowMs(), askedMs);
+  const all = await node.clock.until(codes);
+  t.true(node.clock.nowMs() - askedMs < 3000);
+  t.deepEqual(new Set(all), new Set(['ok', 'BUSY']));
+  t.is(node.counts.maxScanning, readLimits.backfills.maxRunning);
+  t.is(node.counts.scans + node.limits.watchReadsRefused, 2000);
+});
+
+test('a backfill whose time-out passes in the queue reads nothing', async (t) => {
+  const node = new Node();
+  node.scanMs = 1000;
+  const running = Array.from({ length: readLimits.backfills.maxRunning }, () => node.request());
+  t.is(await node.clock.until(codeOf(node.request(undefined, '', { timeoutMs: 300 }))), 'BUSY');
+  await node.clock.until(Promise.all(running));
+  t.is(node.counts.scans, running.length);
+});
+
+test('a backfill whose scan is refused is not repeated for a watcher that may have left', async (t) => {
+  const node = new Node();
+  node.isBusy = true;
+  t.is(await node.clock.until(codeOf(node.request())), 'BUSY');
+  await node.clock.advance(10_000);
+  t.is(node.counts.scans, 1);
+});
+
+test('values that were read for watchers are shared, and kept within a bound', async (t) => {
+  const values = new SharedValues(new VirtualClock());
+  const value = Buffer.alloc(maxKeptBytes / 4);
+  const reads: string[] = [];
+  const read = (name: string) => values.read(name, async () => ({ value, revision: reads.push(name), expiresAtMs: 0 }));
+  for (const name of 'aabcddba') await read(name);
+  t.is(reads.join(''), 'abcda');
+});
+
+test('a watcher joins the others of its key without copying them', (t) => {
+  const clock = new VirtualClock();
+  const lists = new Set<unknown>();
+  const audiences = new Audiences({ clock, onWoken: () => {} });
+  const { waiting } = audiences as unknown as { waiting: { all: ReadonlySet<Audience> } };
+  const pages = pagesOf(1);
+  const asker = { answer: () => {}, fail: () => {} };
+  for (let at = 0; at < 100; at++) {
+    audiences.add(new Audience({ prefix: small, isExact: true }, pages, [{ endsMs: 1000, asker }]));
+    for (const { waiters } of waiting.all) lists.add(waiters);
+  }
+  t.deepEqual([audiences.size, lists.size], [100, 1]);
+});

@@ -139,7 +139,8 @@ export class Host {
   /** In the order in which they start. */
   private readonly living: readonly Living[];
   private readonly mapFollowers: readonly MapFollower[];
-  private readonly counting: readonly Counting[];
+  /** Parts outside the host add theirs. */
+  readonly counting: Counting[];
   private readonly latencies: () => NodeLatencies;
   private readonly times: TimedOperations;
   /** Told, about every second, of the shards led here that are not as the map wants them; not when there are none. */

@@ -61,6 +61,7 @@ class JetStreamService implements JetStreamDoor {
       .then((answer) => this.send(asked, replyTo, answer))
       .catch((error: unknown) => {
         if (!isRingraftError(error)) throw error;
+        this.desk.refusals.note(error.code);
         return this.send(asked, replyTo, errorAnswer(asked, error));
       })
       .then(() => {

@@ -246,6 +246,8 @@ export function settings(map: ClusterMap, set: Partial<ClusterSettings>): Change
   for (const [name, value] of Object.entries(set)) {
     if (!Object.hasOwn(settingChecks, name))
       throw bad(`no setting is called ${name}; there are ${Object.keys(settingChecks).join(', ')}`);
+    if (name === 'minShards' && Number(value) > maxShardCount)
+      throw bad(`a cluster has at most ${maxShardCount} shards`);
     if (!settingChecks[name as keyof ClusterSettings](value)) throw bad(`${name} cannot be ${JSON.stringify(value)}`);
   }
   if (set.level !== undefined) checkHold(map, set.level);

@@ -7,6 +7,7 @@ import { type Bus, holding, LargeAnswers, type MessageStatus, minLargeBytes } fr
 import { announcementRoot } from '../wire/index.js';
 import { Admission, type AdmissionLimits, usualLimits } from './admission.js';
 import { type Answer, headerBytes } from './answer.js';
+import { RefusalCounts } from './refusal-counts.js';
 
 export type DeskOptions = {
   /** First token or tokens of the public subjects. */
@@ -19,6 +20,7 @@ const tooMuchWaits = new RingraftError('BUSY', 'too much waits to be sent from t
 
 export class Desk {
   readonly admission: Admission;
+  readonly refusals = new RefusalCounts();
   private readonly largeAnswers: LargeAnswers;
   private readonly ownSubjects: readonly string[];
 

@@ -258,6 +258,7 @@ class KvService implements Service {
   /** The text of the error, for the statistics. */
   private replyError(replyTo: string | undefined, form: Form, cause: unknown): string {
     if (!isRingraftError(cause)) throw cause;
+    this.desk.refusals.note(cause.code);
     const { payload, headers, text } = errorAnswer(form, cause);
     if (replyTo !== undefined) this.bus.publish('client', replyTo, payload, { headers });
     return text;

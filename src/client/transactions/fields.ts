@@ -161,7 +161,7 @@ export function checkTransaction(request: OptionsOf<typeof requestFields>, reque
   for (const { name, noun, check } of lists) {
     const parts = request[name] ?? [];
     if (parts.length > maxTransactionSteps) {
-      const message = `a transaction has at most ${maxTransactionSteps} of "${name}", not ${parts.length}`;
+      const message = `a transaction has at most ${maxTransactionSteps} ${noun}s, not ${parts.length}`;
       throw new RingraftError('TOO_LARGE', message);
     }
     for (let at = 0; at < parts.length; at++) checkPart(parts[at], check, noun, at + 1);

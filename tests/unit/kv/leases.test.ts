@@ -1,7 +1,7 @@
 /** Goal: a key stays for as long as the lease it hangs on, on every replica alike, over restarts and snapshots. */
 import test from '#ava';
 import { newestFeatureLevel } from '../../../src/base/index.js';
-import { maxLeases } from '../../../src/kv/leases/lease-table.js';
+import { maxHangingKeys, maxLeases } from '../../../src/kv/leases/lease-table.js';
 import { CommandKind, codeNumber, KeyChange } from '../../../src/wire/index.js';
 import { bucket, type CommandSpec, StoreFixture, theShard } from '../../support/store-fixture.js';
 
@@ -156,4 +156,12 @@ test('a shard has a limit of leases', async (t) => {
   t.deepEqual(await apply(grant()), [[tooLarge, 0, false]]);
   await apply(end(1, '{jobs}/0'));
   t.is((await apply(grant()))[0]?.[0], 0);
+});
+
+test('a shard has a limit of leased keys', async (t) => {
+  const { apply } = await started();
+  await apply(grant(), ...Array.from({ length: maxHangingKeys }, (_, at) => put(`{jobs}/${at}`, 1)));
+  t.deepEqual(await apply(put('{jobs}/more', 1)), [[tooLarge, 0, false]]);
+  await apply({ key: '{jobs}/0', value: 'not leased' });
+  t.is((await apply(put('{jobs}/more', 1)))[0]?.[0], 0);
 });

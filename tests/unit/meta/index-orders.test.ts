@@ -5,7 +5,7 @@ import { configureBucket } from '../../../src/meta/bucket-orders.js';
 import { createIndex, dropIndex, setUnique } from '../../../src/meta/index-orders.js';
 import { applyChange } from '../../../src/meta/map-changes.js';
 import type { ChangeDraft } from '../../../src/meta/map-keeper.js';
-import { type ClusterMap, maxIndexes } from '../../../src/wire/index.js';
+import { type ClusterMap, maxIndexes, maxIndexesOfCluster } from '../../../src/wire/index.js';
 import { aBucket } from '../../support/maps.js';
 import { aMap, n1, n2, n3 } from './fake-system.js';
 
@@ -88,4 +88,12 @@ test('the unique index of a mirror goes back to checking in one change, so an in
     { op: 'setUnique', name: 'users', index: 'email', unique: 'checking' },
   );
   t.deepEqual(draft?.buckets?.[0]?.indexes, [{ ...index, unique: 'checking' }]);
+});
+
+test('a cluster has at most 500 indexes', (t) => {
+  const buckets = Array.from({ length: 32 }, (_, at) => aBucket({ id: bucketId(at + 1), name: `b${at}` }));
+  let full: ClusterMap = { ...map, buckets };
+  for (let at = 0; at < maxIndexesOfCluster; at++)
+    full = after(full, createIndex(full, create(`i${at}`, '$.a', `b${at % buckets.length}`)));
+  t.throws(() => createIndex(full, create('more', '$.a', 'b31')), { code: 'BAD_REQUEST', message: /at most 500/ });
 });

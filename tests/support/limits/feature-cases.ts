@@ -1,0 +1,116 @@
+/** The limits of watches, leases, indexes, leaderless buckets, the cluster and imports. */
+import { until } from '../until.js';
+import { type LimitCases, type Probe, times } from './probe.js';
+
+const dayMs = 86_400_000;
+
+const createIndex = ({ node, bucket }: Probe, index: string, on: string): Promise<unknown> =>
+  node.client.manage({ op: 'createIndex', name: bucket, index, on });
+
+const countFound = (p: Probe, where: object): Promise<{ count: number }> =>
+  until('the index is built', () => p.json<{ count: number }>(p.subject('find'), { where, count: true }));
+
+/** The import of these JSON lines fails at the second, with this message. */
+async function importRefused(p: Probe, line: string, message: RegExp): Promise<void> {
+  const input = `{"key":"a","value":"v"}\n${line}\n`;
+  const { code, stderr } = await p.node.cluster.kvctl(['import', '-b', p.bucket, '--format', 'ndjson'], { input });
+  p.t.not(code, 0);
+  p.t.match(stderr, message);
+  p.t.match(stderr, /line 2/);
+  p.t.notOk((await p.keys()).includes('b'), 'the record is not stored');
+}
+
+export const featureCases: LimitCases = {
+  'removals that a shard remembers': {
+    file: 'tests/unit/kv/removals.test.ts',
+    title: 'records of more than an hour ago go',
+  },
+  'TTL of a lease': {
+    async run(p) {
+      await p.done(p.subject('grant'), { key: '{a}', ttlMs: dayMs });
+      for (const ttlMs of [999, dayMs + 1])
+        await p.refused('BAD_REQUEST', /1000 ms to 86400000 ms/, [p.subject('grant'), { key: '{b}', ttlMs }]);
+    },
+  },
+  'leases of a shard': { file: 'tests/unit/kv/leases.test.ts', title: 'a shard has a limit of leases' },
+  'leased keys of a shard': { file: 'tests/unit/kv/leases.test.ts', title: 'a shard has a limit of leased keys' },
+  'indexes of a bucket': {
+    async run(p) {
+      const count = p.stated(16);
+      for (let at = 0; at < count; at++) await createIndex(p, `i${at}`, `$.f${at}`);
+      await p.refused('BAD_REQUEST', /at most 16 indexes/, () => createIndex(p, 'last', '$.last'));
+    },
+  },
+  'indexes of a cluster': {
+    file: 'tests/unit/meta/index-orders.test.ts',
+    title: 'a cluster has at most 500 indexes',
+  },
+  'path of an index': {
+    async run(p) {
+      const path = '$.'.padEnd(p.stated(200), 'f');
+      await createIndex(p, 'longest', path);
+      await p.refused('BAD_REQUEST', /at most 200 bytes/, () => createIndex(p, 'longer', `${path}f`));
+    },
+  },
+  'indexed elements of a list': {
+    async run(p) {
+      const count = p.stated(256);
+      await createIndex(p, 'i', '$.list');
+      await p.done(p.subject('put', 'k'), { list: times(50_000, (at) => at) });
+      p.t.match(await countFound(p, { i: count - 1 }), { count: 1 });
+      p.t.match(await countFound(p, { i: count }), { count: 0 });
+    },
+  },
+  'text in a range or prefix query': {
+    async run(p) {
+      const text = 't'.repeat(p.stated(512) + 1);
+      await createIndex(p, 'i', '$.text');
+      await p.done(p.subject('put', 'k'), { text });
+      p.t.match(await countFound(p, { i: text }), { count: 1 });
+      p.t.match(await countFound(p, { i: { prefix: text.slice(1) } }), { count: 1 });
+      for (const condition of [{ prefix: text }, { gte: text }])
+        await p.refused('BAD_REQUEST', /first 512 bytes/, [p.subject('find'), { where: { i: condition } }]);
+    },
+  },
+  'bytes of a leaderless key': {
+    bucket: { mode: 'leaderless', merge: 'set' },
+    async run(p) {
+      await p.done(p.subject('add', 'k'), Buffer.alloc(250_000, 'a'));
+      await p.refused('TOO_LARGE', /more than \d+ bytes/, [p.subject('add', 'k'), Buffer.alloc(13_000, 'b')]);
+    },
+  },
+  'siblings of a key': {
+    bucket: { mode: 'leaderless', merge: 'siblings' },
+    async run(p) {
+      const { context } = await p.json<{ context: string }>(p.subject('put'), { key: 'k', value: 'first' });
+      const count = p.stated(64);
+      for (let at = 0; at < count; at++) await p.done(p.subject('put'), { key: 'k', value: `${at}`, context });
+      await p.refused('CONFLICT', /64 values/, [p.subject('put'), { key: 'k', value: 'last', context }]);
+    },
+  },
+  "name of a map's field": {
+    bucket: { mode: 'leaderless', merge: 'map' },
+    async run(p) {
+      const field = 'f'.repeat(p.stated(1024));
+      await p.done(p.subject('put'), { key: 'k', field, value: 'v' });
+      await p.refused('BAD_REQUEST', /1024 bytes/, [p.subject('put'), { key: 'k', field: `${field}f`, value: 'v' }]);
+    },
+  },
+  buckets: { file: 'tests/unit/meta/bucket-orders.test.ts', title: '1000 buckets at a time' },
+  'buckets ever created': { file: 'tests/unit/meta/bucket-orders.test.ts', title: 'and 65,534 in a life' },
+  shards: {
+    async run(p) {
+      const set = { minShards: p.stated(4096) + 1 };
+      await p.refused('BAD_REQUEST', /4096/, () => p.node.client.manage({ op: 'settings', set }));
+    },
+  },
+  'record of an import': {
+    run: (p) => importRefused(p, JSON.stringify({ key: 'b', value: 'v'.repeat(p.stated(8) * 2 ** 20) }), /8 MiB/),
+  },
+  'nesting of an imported record': {
+    run(p) {
+      const depth = p.stated(1000);
+      return importRefused(p, `{"key":"b","value":${'['.repeat(depth)}${']'.repeat(depth)}}`, /more than 1000 deep/);
+    },
+  },
+};

@@ -1,0 +1,65 @@
+/** The limits on a node's load. */
+import { maxInflightOperations, patienceMs, type Request } from './node.js';
+import { type LimitCases, type Probe, times } from './probe.js';
+
+const largeValue = Buffer.alloc(500_000, 'v');
+
+/** Through the direct client, which repeats what is BUSY. Every write must be applied once. */
+async function appendAll({ t, node, bucket }: Probe, count: number, value: Buffer): Promise<void> {
+  const results = await Promise.all(times(count, (at) => node.client.append(bucket, `${at}`, value)));
+  t.same(new Set(results.map(({ bytes }) => bytes)), new Set([value.length]), 'every write is applied once');
+}
+
+export const loadCases: LimitCases = {
+  'API requests in progress': {
+    run: (p) => p.floodWithPuts(5 * p.stated(1024), Buffer.from('v'), /^1024 requests are under way/),
+  },
+  'bytes of API requests in progress': {
+    run: (p) => p.floodWithPuts(100, largeValue, /^requests of \d+ bytes are under way/),
+  },
+  'waiting watches': {
+    async run(p) {
+      const { since } = await p.json<{ since: string }>(p.subject('watch'));
+      const watch: Request = [p.subject('watch'), { since, timeoutMs: patienceMs }];
+      const count = p.stated(20_000);
+      const waiting = times(count + 1, () => p.node.ask(...watch));
+      p.checkRefusal((await Promise.race(waiting)).error, 'BUSY', /^20000 requests are under way/);
+      await p.done(p.subject('put', 'k'), 'v', { 'Kv-Timeout': `${patienceMs}` });
+      const told = (await Promise.all(waiting)).filter(({ body }) => body.includes('"key":"k"'));
+      p.t.equal(told.length, count, 'all others hear of the next write');
+    },
+  },
+  'operations in progress': {
+    run: (p) => appendAll(p, 2 * maxInflightOperations, Buffer.from('v')),
+  },
+  'large responses waiting to be sent': {
+    async run(p) {
+      await p.done(p.subject('put', 'k'), largeValue);
+      const get: Request = [p.subject('get', 'k'), '', { 'Kv-Timeout': `${patienceMs}` }];
+      const responses = await Promise.all(await p.node.sendTogether(times(1000, () => get)));
+      p.checkBusy(responses, /too much waits to be sent/);
+      p.t.ok(responses.every(({ error, body }) => error !== undefined || body.equals(largeValue)));
+    },
+  },
+  'resident memory': {
+    run: (p) => appendAll(p, 128, largeValue),
+  },
+  'value cache': {
+    async run(p) {
+      const { client } = p.node;
+      const cacheBytes = p.stated(32) * 2 ** 20;
+      const count = Math.ceil((1.25 * cacheBytes) / largeValue.length);
+      const valueOfKey = (at: number): Buffer => Buffer.alloc(largeValue.length, at);
+      for (let at = 0; at < count; at++) await client.put(p.bucket, `${at}`, valueOfKey(at));
+      let intact = 0;
+      for (let at = 0; at < count; at++)
+        if ((await client.get(p.bucket, `${at}`))?.value.equals(valueOfKey(at))) intact++;
+      p.t.equal(intact, count);
+      p.t.ok(Number((await p.node.metrics()).get('cached_bytes')) <= cacheBytes, 'the cache keeps its size');
+    },
+  },
+  'free disk space': {
+    file: 'tests/robustness/full-disk.test.ts',
+    title: 'three full nodes free space for every kind of removal',
+  },
+};

@@ -1,0 +1,88 @@
+/** One real node with a bound on its memory, and the clients that go past its limits. */
+import { existsSync, readFileSync } from 'node:fs';
+import { connect, type NatsConnection, headers as natsHeaders } from 'nats';
+import type { RingraftClient } from '../../../src/client/index.js';
+import { allocatorSettings } from '../../../src/localhost/processes.js';
+import { allNew, TestCluster } from '../cluster.js';
+import { residentBytes } from '../node-memory.js';
+
+export const boundBytes = 256 * 2 ** 20;
+/** Lower than the default, which the limit on the bytes of writes in flight would hide. */
+export const maxInflightOperations = 4096;
+/** Only ends a hang. */
+export const patienceMs = 120_000;
+
+export type Failure = { readonly code: string; readonly message: string; readonly happened: string };
+export type Response = { readonly body: Buffer; readonly error: Failure | undefined };
+export type Request = readonly [subject: string, body?: string | Buffer | object, headers?: Record<string, string>];
+
+export class LimitedNode {
+  private constructor(
+    readonly cluster: TestCluster,
+    readonly client: RingraftClient,
+    readonly nats: NatsConnection,
+    readonly pid: number,
+  ) {}
+
+  static async start(): Promise<LimitedNode> {
+    const cluster = await TestCluster.create({
+      nodes: 1,
+      shards: 2,
+      settings: { limits: { maxInflightOperations } },
+      environment: allocatorSettings,
+      timeoutMs: patienceMs,
+    });
+    try {
+      const { pid = 0 } = cluster.startNode('n1', ['--memory', `${boundBytes / 2 ** 20}MiB`]).child;
+      await cluster.untilLed(allNew);
+      return new LimitedNode(cluster, await cluster.client(), await connect({ servers: cluster.nats.url }), pid);
+    } catch (error) {
+      await cluster.stop();
+      throw error;
+    }
+  }
+
+  /** A request over plain NATS. An object is sent as JSON. */
+  async ask(...[subject, body = '', given]: Request): Promise<Response> {
+    const headers = natsHeaders();
+    for (const [name, value] of Object.entries(given ?? {})) headers.set(name, value);
+    const payload = typeof body === 'string' || Buffer.isBuffer(body) ? body : JSON.stringify(body);
+    const response = await this.nats.request(subject, payload, { timeout: patienceMs, ...(given && { headers }) });
+    const bytes = Buffer.from(response.data.buffer, response.data.byteOffset, response.data.length);
+    const isError = response.headers?.has('Nats-Service-Error') === true;
+    return { body: bytes, error: isError ? (JSON.parse(bytes.toString()) as { error: Failure }).error : undefined };
+  }
+
+  /** Sends the requests while the node is paused, so that they arrive together however fast it is. */
+  async sendTogether(requests: readonly Request[]): Promise<Promise<Response>[]> {
+    process.kill(this.pid, 'SIGSTOP');
+    try {
+      const responses = requests.map((request) => this.ask(...request));
+      await this.nats.flush();
+      return responses;
+    } finally {
+      process.kill(this.pid, 'SIGCONT');
+    }
+  }
+
+  /** The metrics of the node and the cluster, without prefix and labels. Series of one name are added up. */
+  async metrics(): Promise<ReadonlyMap<string, number>> {
+    const values = new Map<string, number>();
+    const text = await this.client.metrics('n1');
+    for (const [, name = '', value] of text.matchAll(/^ringraft_(\w+)(?:\{.*\})? (\S+)$/gm))
+      values.set(name, (values.get(name) ?? 0) + Number(value));
+    return values;
+  }
+
+  /** Since the node started. Without /proc: what is resident now. */
+  peakResidentBytes(): number {
+    const path = `/proc/${this.pid}/status`;
+    if (!existsSync(path)) return residentBytes(this.pid);
+    return 1024 * Number(/VmHWM:\s*(\d+)/.exec(readFileSync(path, 'utf8'))?.[1]);
+  }
+
+  async stop(): Promise<void> {
+    await this.nats.close();
+    await this.cluster.stop();
+  }
+}

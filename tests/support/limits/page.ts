@@ -1,0 +1,25 @@
+/** The rows of docs/limits.md. */
+import { readFileSync } from 'node:fs';
+
+export type LimitRow = {
+  /** The first cell. */
+  readonly name: string;
+  readonly value: string;
+  /** What happens beyond the limit. */
+  readonly beyond: string;
+  /** Without the prefix `ringraft_`. */
+  readonly metrics: readonly string[];
+};
+
+export function limitRows(): readonly LimitRow[] {
+  return readFileSync('docs/limits.md', 'utf8')
+    .split('\n')
+    .filter((line) => line.startsWith('| ') && !line.startsWith('| limit |'))
+    .map((line) => {
+      const [name = '', value = '', beyond = '', metrics = ''] = line
+        .slice(1, -1)
+        .split('|')
+        .map((cell) => cell.trim());
+      return { name, value, beyond, metrics: [...metrics.matchAll(/`(\w+)`/g)].map(([, metric = '']) => metric) };
+    });
+}

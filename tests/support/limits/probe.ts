@@ -1,0 +1,105 @@
+/** What a case uses to go past one limit: a bucket of its own, and the checks that every refusal must pass. */
+import { createHash } from 'node:crypto';
+import type { Test } from 'tap';
+import { isRingraftError } from '../../../src/base/index.js';
+import type { BucketWish } from '../../../src/wire/index.js';
+import { type Failure, type LimitedNode, patienceMs, type Request, type Response } from './node.js';
+import type { LimitRow } from './page.js';
+
+export type RealCase = { readonly bucket?: BucketWish; readonly run: (probe: Probe) => Promise<void> };
+/** A real node would take too long: this test, in this file, goes past the limit. */
+export type OtherTest = { readonly file: string; readonly title: string };
+/** By the first cell of the row in docs/limits.md. */
+export type LimitCases = Readonly<Record<string, RealCase | OtherTest>>;
+
+export const times = <T>(length: number, make: (at: number) => T): T[] => Array.from({ length }, (_, at) => make(at));
+
+export class Probe {
+  constructor(
+    readonly t: Test,
+    readonly node: LimitedNode,
+    readonly row: LimitRow,
+    /** Created for this case, and removed after it. */
+    readonly bucket: string,
+  ) {}
+
+  /** Checks that the row states this figure, and returns it. So the page and the node cannot differ. */
+  stated(figure: number): number {
+    const figures = (this.row.value.match(/\d+(?:,\d{3})*/g) ?? []).map((text) => Number(text.replaceAll(',', '')));
+    this.t.ok(figures.includes(figure), `the page states ${figure}`);
+    return figure;
+  }
+
+  /** The subject of an operation on the case's bucket. */
+  subject(operation: string, key?: string): string {
+    return `kv.${operation}.${this.bucket}${key === undefined ? '' : `.${key}`}`;
+  }
+
+  /** The body of the response. Throws if the request fails. */
+  async done(...request: Request): Promise<string> {
+    const { body, error } = await this.node.ask(...request);
+    if (error !== undefined) throw new Error(`${request[0].slice(0, 80)}: ${error.code}: ${error.message}`);
+    return body.toString();
+  }
+
+  async json<T>(...request: Request): Promise<T> {
+    return JSON.parse(await this.done(...request)) as T;
+  }
+
+  /** The request, or the call of a client, is refused with this code and message, and changes nothing. */
+  async refused(code: string, message: RegExp, attempt: Request | (() => Promise<unknown>)): Promise<void> {
+    const before = await this.state();
+    const failure = typeof attempt === 'function' ? await failureOf(attempt) : (await this.node.ask(...attempt)).error;
+    this.checkRefusal(failure, code, message);
+    this.t.equal(await this.state(), before, 'the refusal changed nothing');
+  }
+
+  checkRefusal(failure: Failure | undefined, code: string, message: RegExp): void {
+    this.t.match(failure, { code, message, happened: /^no$/ }, `${code}: ${failure?.message}`);
+    this.t.ok(this.row.beyond.includes(`\`${code}\``), `the page names ${code}`);
+  }
+
+  /** Of a flood: every request was done or refused with BUSY, and one at least with this message. */
+  checkBusy(responses: readonly Response[], message: RegExp): void {
+    const failures = responses.flatMap(({ error }) => error ?? []);
+    const others = failures.filter(({ code, happened }) => code !== 'BUSY' || happened !== 'no');
+    this.t.same(others.slice(0, 3), [], 'every request is done or BUSY');
+    this.t.ok(failures.length < responses.length, `${responses.length - failures.length} of ${responses.length} done`);
+    this.checkRefusal(failures.find((failure) => message.test(failure.message)) ?? failures[0], 'BUSY', message);
+  }
+
+  /** Puts these keys at once. Exactly those that were not refused must exist afterwards. */
+  async floodWithPuts(count: number, value: Buffer, message: RegExp): Promise<void> {
+    const headers = { 'Kv-Timeout': `${patienceMs}` };
+    const puts = times(count, (at): Request => [this.subject('put', `${at}`), value, headers]);
+    const responses = await Promise.all(await this.node.sendTogether(puts));
+    this.checkBusy(responses, message);
+    const written = responses.flatMap(({ error }, at) => (error === undefined ? [`${at}`] : []));
+    this.t.equal((await this.keys()).join(), written.sort().join(), 'only the acknowledged puts were applied');
+  }
+
+  async keys(): Promise<string[]> {
+    const keys: string[] = [];
+    for await (const { key } of this.node.client.scan(this.bucket, { keysOnly: true })) keys.push(key.toString());
+    return keys;
+  }
+
+  /** A digest of the bucket's keys and of all buckets' settings. */
+  private async state(): Promise<string> {
+    const { client } = this.node;
+    const hash = createHash('sha256').update(JSON.stringify((await client.map()).map.buckets));
+    for await (const { key, revision, value, siblings = [] } of client.scan(this.bucket))
+      for (const part of [key, `/${revision}/`, value, ...siblings]) hash.update(part);
+    return hash.digest('hex');
+  }
+}
+
+async function failureOf(call: () => Promise<unknown>): Promise<Failure | undefined> {
+  try {
+    await call();
+    return undefined;
+  } catch (error) {
+    if (!isRingraftError(error)) throw error;
+    return { code: error.code, message: error.message, happened: error.happened };
+  }
+}

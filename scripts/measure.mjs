@@ -22,6 +22,7 @@ const programs = {
   silence: 'how soon a watcher hears of changes when the node that has its request falls silent',
   large: 'one client reads large values: what others notice',
   memory: 'nodes with and without --memory under large values: resident memory against the bound',
+  growth: 'every operation at a usual size and at ten times that: processor time and memory',
   processes: 'one process a machine beside several: puts, and processor time a put',
   imports: 'data packages of the npm registry and files of a million rows: imported, exported, compared',
   backup: 'a million keys are backed up under load and in quiet, and restored; beside etcd',

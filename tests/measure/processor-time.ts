@@ -1,6 +1,6 @@
 /** CPU time of other processes, from /proc (Linux alone has it). */
 import { execFileSync } from 'node:child_process';
-import { existsSync, readFileSync } from 'node:fs';
+import { existsSync, readdirSync, readFileSync } from 'node:fs';
 import { UsageError } from './options.js';
 
 const statOf = (pid: number | 'self'): string => `/proc/${pid}/stat`;
@@ -18,4 +18,17 @@ export function processorSeconds(pid: number): number {
   // The second field is the name in parentheses, which may hold anything; utime and stime are fields 14 and 15.
   const fields = stat.slice(stat.lastIndexOf(')') + 2).split(' ');
   return (Number(fields[11]) + Number(fields[12])) / ticksPerSecond;
+}
+
+/** The same in nanosecond steps, but without threads that have ended. */
+export function threadSeconds(pid: number): number {
+  const nanoseconds = (thread: string): number => {
+    try {
+      return Number.parseInt(readFileSync(`/proc/${pid}/task/${thread}/schedstat`, 'utf8'), 10);
+    } catch (error) {
+      if (existsSync(`/proc/${pid}/task/${thread}`)) throw error;
+      return 0;
+    }
+  };
+  return readdirSync(`/proc/${pid}/task`).reduce((sum, thread) => sum + nanoseconds(thread), 0) / 1e9;
 }

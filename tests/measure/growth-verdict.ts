@@ -1,0 +1,26 @@
+/** Whether the cost of an operation grew faster than its job. Pure. */
+
+export type Cost = {
+  /** Of the nodes and the client, less what they take when idle. */
+  readonly processorMs: number;
+  /** How far the resident memory of a node rose during the operation. */
+  readonly addedMebibytes: number;
+};
+
+/** Caches, the garbage collector and a busy machine account for this factor. */
+export const tolerance = 3;
+/** Smaller costs are noise, so a ratio never divides by less. */
+const minProcessorMs = 30;
+const minMebibytes = 24;
+
+export type Growth = { readonly processor: number; readonly memory: number; readonly isTooFast: boolean };
+
+/** `jobRatio`: how much more the operation has to do at the large size. */
+export function growthOf(usual: Cost, large: Cost, jobRatio: number): Growth {
+  const ratio = (name: keyof Cost, min: number): number => Math.max(large[name], min) / Math.max(usual[name], min);
+  const processor = ratio('processorMs', minProcessorMs);
+  const memory = ratio('addedMebibytes', minMebibytes);
+  // A job that grows tenfold leaves less to fixed costs, so its tolerance is smaller.
+  const allowed = Math.max(tolerance, 2 * jobRatio);
+  return { processor, memory, isTooFast: processor > allowed || memory > allowed };
+}

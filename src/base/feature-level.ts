@@ -59,6 +59,8 @@ export const featureLevels = {
   jsonLimits: 15,
   /** The history of the cluster map keeps the ids of orders. */
   orderIds: 15,
+  /** A full bucket with history takes a write that leaves the key, with its versions, no larger. */
+  exactQuotas: 15,
   /** A shard records that a write with a request id was too large for its bucket. */
   recordedRefusals: 15,
   /** The outcome of a request id is stored with the kind of its write, and a write of another kind is refused under that id. */

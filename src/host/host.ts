@@ -482,6 +482,8 @@ function storeCounters({ store, objects }: Pick<HostParts, 'store' | 'objects'>)
     cacheHits: cacheHits + (other?.cacheHits ?? 0),
     cacheMisses: cacheMisses + (other?.cacheMisses ?? 0),
     cachedBytes: cachedBytes + (other?.cachedBytes ?? 0),
+    removalsDropped: store.removals.droppedRecords,
+    expiryHintsPruned: store.hints.prunedHints,
     valueFileBytes: valueFiles?.bytes ?? 0,
     valueFileLiveBytes: valueFiles?.liveBytes ?? 0,
     valueFileWrittenBytes: valueFiles?.writtenBytes ?? 0,
@@ -491,5 +493,6 @@ function storeCounters({ store, objects }: Pick<HostParts, 'store' | 'objects'>)
 
 function useBuckets({ store, objects }: Pick<HostParts, 'store' | 'objects'>, { buckets, epoch }: ClusterMap): void {
   shareMemory(store, objects, buckets);
+  store.hints.useBuckets(buckets);
   store.indexes.use(wantedIndexes(buckets), epoch);
 }

@@ -1,5 +1,5 @@
 export { type Change, type ChangedKey, type ChangeHead, ChangeRing } from './changes/change-ring.js';
-export { maxRemovals, type Removal } from './changes/removals.js';
+export type { Removal } from './changes/removals.js';
 export type { AppliedEntry } from './commands/apply.js';
 export { copyEventsKey, copyKey, type DirectKey, type DirectShard } from './commands/direct-shard.js';
 export { numberIn } from './commands/increment.js';

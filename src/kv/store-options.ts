@@ -1,6 +1,7 @@
 /** What a store is opened with, and what it tells of itself. */
 import type { Clock } from '../base/index.js';
 import type { ValueFileFigures } from '../engine/index.js';
+import type { RemovalLimits } from './changes/removal-tally.js';
 import type { SessionLimits } from './sessions/sessions.js';
 import type { PendingLimits } from './shards/write-pipeline.js';
 import type { SnapshotFiles } from './snapshots/snapshot-files.js';
@@ -10,6 +11,9 @@ export type StoreOptions = {
   readonly cacheBytes: number;
   readonly files: SnapshotFiles;
   readonly sessions?: SessionLimits;
+  readonly removals?: RemovalLimits;
+  /** How many expiry hints are added before a pass looks for stale ones, at least. */
+  readonly minHintsPerPass?: number;
   readonly pending?: PendingLimits;
   /** Memory of what changed lately. */
   readonly changeBytes?: number;

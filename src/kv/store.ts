@@ -21,7 +21,7 @@ import { foresee } from './commands/look-ups.js';
 import { Digests } from './digests/digests.js';
 import { KnownIndexes } from './indexes/known-indexes.js';
 import type { LeaseTable } from './leases/lease-table.js';
-import { type Arc, dataRange, type ExpiredKey, SystemKind, systemKey } from './records/keys.js';
+import { type Arc, dataRange, SystemKind, systemKey } from './records/keys.js';
 import { bytesOfRange } from './records/ranges.js';
 import { isUnreadable, readAllSoundly } from './records/sound-reads.js';
 import { defaultSessionLimits } from './sessions/sessions.js';
@@ -33,14 +33,16 @@ import { ShardPlaces } from './shards/shard-places.js';
 import { type ArcOf, type ShardPosition, ShardState } from './shards/shard-state.js';
 import type { TransactionTable } from './shards/transaction-table.js';
 import { pendingLimits, WritePipeline } from './shards/write-pipeline.js';
-import { openSnapshotSource, type SnapshotSource } from './snapshots/snapshot-source.js';
+import { type SnapshotSource, snapshotOf } from './snapshots/snapshot-source.js';
 import { StateReplacer } from './snapshots/state-replacer.js';
 import { Splitter } from './splits/splitter.js';
 import type { StoreOptions, StoreStatistics } from './store-options.js';
 import { Transactions } from './transactions/transactions.js';
 import { Compactor } from './upkeep/compactor.js';
-import { expiredKeys, keysOver, staleHints } from './upkeep/expired-keys.js';
+import { keysOver } from './upkeep/expired-keys.js';
+import { defaultMinHintsPerPass, ExpiryHints } from './upkeep/expiry-hints.js';
 import { IndexKeeper } from './upkeep/index-keeper.js';
+import { RemovalKeeper } from './upkeep/removal-keeper.js';
 import { ShardCleaner } from './upkeep/shard-cleaner.js';
 import { TallyKeeper } from './upkeep/tally-keeper.js';
 import { type FoundNow, Reader, type ReadKey, type ReadValue } from './values/reader.js';
@@ -69,6 +71,8 @@ export class Store {
   private readonly writer: KeyWriter;
   readonly replacer: StateReplacer;
   private readonly cleaner: ShardCleaner;
+  readonly removals: RemovalKeeper;
+  readonly hints: ExpiryHints;
   readonly digests: Digests;
   readonly copyRecords: CopyRecords;
   /** For backups. */
@@ -87,7 +91,7 @@ export class Store {
     const { damage, shards } = this;
     this.changes = new ChangeRing(options.changeBytes);
     const buckets = new HeldBuckets(engine, shards, damage);
-    const { orderBytes: orderMemoryBytes = cacheBytes } = options;
+    const { orderBytes: orderMemoryBytes = cacheBytes, minHintsPerPass = defaultMinHintsPerPass } = options;
     const values = new ValueTable(cacheBytes, ringHash);
     const pipeline = new WritePipeline(engine, values, clock, pending, onFailure);
     const reader = new Reader(engine, values, (key, error) => this.noteDamage(key, error));
@@ -96,6 +100,10 @@ export class Store {
     this.values = values;
     this.pipeline = pipeline;
     this.reader = reader;
+    const removals = new RemovalKeeper({ engine, clock, pipeline, damage, shards, onFailure });
+    const hints = new ExpiryHints({ engine, clock, reader, pipeline, shards, minHintsPerPass });
+    this.removals = removals;
+    this.hints = hints;
     this.cleaner = new ShardCleaner({
       engine,
       clock,
@@ -103,26 +111,39 @@ export class Store {
       sync: () => this.syncApplied(),
       isOpen: (shard) => shards.get(shard.shardId) === shard,
       onFailure,
+      hints,
       onRemoved: (bucketId) => buckets.forget(bucketId),
     });
     const onDropped = (shard: ShardState, bucketId: BucketId): void => {
       if (buckets.noteDropped(bucketId)) this.cleaner.removeBucket(shard, bucketId);
     };
-    const writer = new KeyWriter({ pipeline, values, reader, buckets, changes: this.changes, onDropped });
+    const writer = new KeyWriter({
+      pipeline,
+      values,
+      reader,
+      buckets,
+      changes: this.changes,
+      hints,
+      removals,
+      onDropped,
+    });
     this.writer = writer;
     const digests = new Digests({ engine, clock, pipeline, buckets, damage, shards, onFailure });
     this.digests = digests;
     const demand = (): number => this.entryCount + reader.statistics.hits + reader.statistics.misses;
     const copies = new FixedCopies({ engine, clock, pipeline, buckets, damage, changes: this.changes, demand });
     this.copies = copies;
-    const onSlotOver = (shard: ShardState): void => this.cleaner.forgetWrites(shard);
+    const onSlotOver = (shard: ShardState): void => {
+      this.cleaner.forgetWrites(shard);
+      removals.trim(shard);
+    };
     const transactions = new Transactions(writer, pipeline);
     const onDigest = (shard: ShardState): void => digests.take(shard);
     const onBarrier: FixedCopies['take'] = (shard, barrier) => copies.take(shard, barrier);
     const applier = new Applier(pipeline, reader, writer, onSlotOver, onDigest, onBarrier, transactions);
     const sync = (): Promise<void> => this.syncApplied();
     const open = (shardId: ShardId): Promise<ShardState> => this.openShard(shardId).then(() => this.shard(shardId));
-    this.splitter = new Splitter({ engine, clock, pipeline, applier, damage, sync, open, onFailure });
+    this.splitter = new Splitter({ engine, clock, pipeline, applier, damage, removals, sync, open, onFailure });
     this.entries = new EntryQueue(engine, reader, applier, damage, this.splitter);
     const { knownIndexes: known } = this;
     this.replacer = new StateReplacer({ engine, clock, files, reader, buckets, indexes: known });
@@ -201,7 +222,8 @@ export class Store {
   }
 
   private putNewShard(shardId: ShardId): ShardState {
-    const shard = new ShardState(shardId, (id) => this.arcOf(id), this.options.sessions ?? defaultSessionLimits);
+    const { sessions = defaultSessionLimits, removals } = this.options;
+    const shard = new ShardState(shardId, (id) => this.arcOf(id), sessions, removals);
     this.shards.set(shardId, shard);
     return shard;
   }
@@ -355,6 +377,7 @@ export class Store {
    */
   async removalsSince(shardId: ShardId, revision: number, count: number): Promise<readonly Removal[] | undefined> {
     const shard = this.shard(shardId);
+    await shard.removals.inheriting;
     await this.written(shard);
     const removals = await readRemovals(this.engine, shardId, revision, count);
     return revision < shard.removalsFrom ? undefined : removals;
@@ -365,21 +388,6 @@ export class Store {
     const shard = this.shard(shardId);
     await this.written(shard);
     return keysOver(this.scanParts, shard, bucketId, revision, wallMs);
-  }
-
-  /** See `expiredKeys`. */
-  expired(nowMs: number, after: Buffer | undefined, count: number): Promise<readonly ExpiredKey[]> {
-    return expiredKeys(this.engine, nowMs, after, count);
-  }
-
-  /** See `staleHints`. */
-  staleHints(hints: readonly ExpiredKey[]): Promise<readonly ExpiredKey[]> {
-    return staleHints(this.reader, hints);
-  }
-
-  /** Removes hints that no leader will ask this node to remove. */
-  dropExpired(keys: readonly ExpiredKey[]): void {
-    for (const { hint } of keys) this.pipeline.deleteStray(hint);
   }
 
   /** Makes everything applied durable and tells up to where, per shard. */
@@ -398,19 +406,9 @@ export class Store {
    */
   createSnapshot(shardId: ShardId): Promise<SnapshotSource> {
     const shard = this.shard(shardId);
-    const uncut = shard.arc;
-    return new Promise((resolve, reject) => {
-      this.pipeline.whenWritten(shard, () => {
-        const position = this.pipeline.writtenPosition(shardId);
-        if (position === undefined || position.appliedIndex === 0) {
-          reject(new RingraftError('NOT_FOUND', `shard ${shardId} has no state to take a snapshot of`));
-        } else {
-          const onDamage = (error: Error): void => this.damage.note(shardId, error.message);
-          const arc = position.keptArc ?? uncut;
-          resolve(openSnapshotSource(this.engine, position, arc, this.buckets.of(position), onDamage));
-        }
-      });
-    });
+    const { engine, pipeline, buckets, damage } = this;
+    const inheriting = shard.removals.inheriting?.then(() => this.createSnapshot(shardId));
+    return inheriting ?? snapshotOf({ engine, pipeline, buckets, damage }, shard);
   }
 
   /**
@@ -477,6 +475,8 @@ export class Store {
   /** Writes what was applied. The engine stays open. */
   async close(): Promise<void> {
     await this.splitter.stop();
+    await this.removals.stop();
+    await this.hints.stop();
     await this.indexes.stop();
     await this.tallies.stop();
     await this.cleaner.stop();

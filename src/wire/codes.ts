@@ -31,7 +31,7 @@ const byNumber = new Map<number, ErrorCode>(
 );
 
 const bucketFullWords =
-  "the bucket is full in the key's shard (delete keys, or see --max-bytes and --evict of kvctl bucket config)";
+  "the bucket is full in the key's shard (delete or purge keys, revoke leases, or see --max-bytes and --evict of kvctl bucket config)";
 
 /** Why a write could not be done with what its key holds; undefined: its code says it. */
 export function refusalWords(code: number): string | undefined {

@@ -146,6 +146,90 @@ test(
   }),
 );
 
+const versionsOf = async (s: ClusterScenario, key: string): Promise<number> =>
+  (await s.wait(s.client.raw.history('notes', key)))?.versions.length ?? 0;
+
+test(
+  'the history of removed keys gives way to a write that needs its space, the oldest first, and only then',
+  clusterScenario(options, async (t, s) => {
+    await s.begin();
+    const { raw } = s.client;
+    const { id } = await createBucket(s, 'notes', { maxBytes: 640, history: 3 });
+    await put(s, 'notes', 'abcde');
+    t.is(await outcomeOf(s, raw.put('notes', 'f', value)), full);
+    for (const key of 'cab') await s.wait(raw.delete('notes', key));
+    t.is(await outcomeOf(s, raw.put('notes', 'f', 'x'.repeat(450))), full);
+    t.is(await versionsOf(s, 'c'), 2, 'a write that would not fit anyway costs no history');
+    const revision = leaderOf(s).store?.revisionOf(shard) ?? 0;
+    await put(s, 'notes', 'f');
+    t.deepEqual([await versionsOf(s, 'c'), await versionsOf(s, 'a'), await versionsOf(s, 'b')], [0, 2, 2]);
+    t.is(leaderOf(s).store?.changesSince(shard, revision, id)?.length, 1, 'watchers hear of the put alone');
+    t.like(leaderOf(s).host?.status.counters, { droppedHistories: 1, evictedKeys: 0 });
+    await s.wait(raw.delete('notes', 'f'));
+    await put(s, 'notes', 'gh');
+    leaderOf(s).crash(true);
+    await s.until(() => useOf(s)?.part === 1, 10_000, 'another node leads');
+    t.is(await outcomeOf(s, raw.transact('notes', { do: [{ op: 'put', key: 'i', value }] })), 'done');
+    t.is(await keysOf(s, 'notes'), 'deghi');
+    t.is(await outcomeOf(s, raw.put('notes', 'j', value)), full);
+  }),
+);
+
+test(
+  'a full bucket with history takes writes again, however its keys went',
+  clusterScenario(options, async (t, s) => {
+    await s.begin();
+    const { raw } = s.client;
+    const keys = ['{l}1', '{l}2', '{l}3'];
+    const deleteAll = (bucket: string) => s.wait(raw.deleteMany(bucket, keys));
+    const ways: Record<string, (bucket: string) => Promise<unknown>> = {
+      expired: () => s.until(() => leaderOf(s).host?.status.counters.expiredReclaimed === 6, 20_000, 'keys expire'),
+      deleted: deleteAll,
+      purged: (bucket) => s.wait(raw.deleteMany(bucket, keys, { purge: true })),
+      revoked: async (bucket) => {
+        await s.wait(raw.revoke(bucket, '{l}'));
+        await s.until(() => leaderOf(s).store?.leasesOf(shard).keyCount === 0, 5000, 'the keys of the lease go');
+      },
+      'history-off': async (name) => {
+        await deleteAll(name);
+        await s.ask({ op: 'configureBucket', name, history: 1 });
+      },
+      'policy-set': async (name) => {
+        await deleteAll(name);
+        await s.ask({ op: 'configureBucket', name, evict: 'lru' });
+      },
+    };
+    for (const [bucket, empty] of Object.entries(ways)) {
+      await createBucket(s, bucket, { maxBytes: 400, history: 2 });
+      if (bucket === 'revoked') await s.wait(raw.grant(bucket, '{l}', 60_000));
+      const how = { expired: { ttlMs: 5000 }, revoked: { lease: '{l}' } }[bucket];
+      for (const key of keys) await s.wait(raw.put(bucket, key, value, how));
+      t.is(await outcomeOf(s, raw.put(bucket, 'a', value)), full, bucket);
+      await empty(bucket);
+      await put(s, bucket, 'abc');
+      t.is(await keysOf(s, bucket), 'abc', bucket);
+    }
+  }),
+);
+
+test(
+  'a full bucket with history takes a write that leaves its key no larger, so a lower history frees space',
+  clusterScenario(options, async (t, s) => {
+    await s.begin();
+    const { raw } = s.client;
+    await createBucket(s, 'notes', { maxBytes: 520, history: 4 });
+    await put(s, 'notes', 'aaaa');
+    t.is(await outcomeOf(s, raw.put('notes', 'b', value)), full);
+    t.is(await outcomeOf(s, raw.put('notes', 'a', `${value}x`)), full);
+    t.is(await outcomeOf(s, raw.put('notes', 'a', value)), 'done');
+    await s.ask({ op: 'configureBucket', name: 'notes', history: 2 });
+    await s.rest('every node has the new setting');
+    t.is(await outcomeOf(s, raw.touch('notes', 'a', 60_000)), 'done');
+    await put(s, 'notes', 'bc');
+    t.is(await versionsOf(s, 'a'), 2);
+  }),
+);
+
 test(
   'many who write the same new key at once make room for one',
   clusterScenario(options, async (t, s) => {

@@ -41,6 +41,7 @@ export type NodeSettings = {
   readonly cacheBytes: number;
   readonly sessions?: StoreOptions['sessions'];
   readonly changeBytes?: number;
+  readonly upkeep?: Pick<StoreOptions, 'removals' | 'minHintsPerPass'>;
   /** Absent: all values stay in the tree. */
   readonly valueLimits?: ValueLimits;
 };
@@ -198,7 +199,7 @@ export class SimNode {
 
   private async run(life: Life, bus: Endpoint): Promise<void> {
     const { world, map, checks } = this.parts;
-    const { segmentBytes, cacheBytes, sessions, changeBytes, valueLimits, ...settings } = this.parts.settings;
+    const { segmentBytes, cacheBytes, sessions, changeBytes, upkeep, valueLimits, ...settings } = this.parts.settings;
     const random = world.fork();
     const { clock } = life;
     const onFatal = (error: unknown): void => this.onFatal(life, error);
@@ -220,6 +221,7 @@ export class SimNode {
       pending,
       ...(sessions === undefined ? {} : { sessions }),
       ...(changeBytes === undefined ? {} : { changeBytes }),
+      ...upkeep,
     });
     const objects = await Store.open(leaderlessPart(engine), {
       clock,

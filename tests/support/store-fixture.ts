@@ -12,6 +12,7 @@ import {
   type StoreOptions,
 } from '../../src/kv/index.js';
 import { SystemKind } from '../../src/kv/records/keys.js';
+import type { ShardState } from '../../src/kv/shards/shard-state.js';
 import { type Configuration, type Entry, EntryType } from '../../src/raft/index.js';
 import { initHash, ringSize } from '../../src/ring/index.js';
 import { type Command, CommandKind, ConditionKind, encodeCommandBatch, encodeLease } from '../../src/wire/index.js';
@@ -194,6 +195,13 @@ export class StoreFixture {
     return new Promise((resolve, reject) => {
       this.store.syncMarker((error) => (error ? reject(error) : resolve()));
     });
+  }
+
+  /** Trims the removal records of the shard now. */
+  async trimRemovals(): Promise<void> {
+    const shards = Reflect.get(this.store, 'shards') as ReadonlyMap<ShardId, ShardState>;
+    this.store.removals.trim(shards.get(theShard) as ShardState);
+    await this.store.removals.untilIdle();
   }
 
   read(key: string, nowMs = 1000): Promise<ReadValue> {

@@ -24,7 +24,7 @@ export class BucketBounds {
   /** What the order of one bucket in one shard may take. */
   private memoryBytes = 0;
   private dueMs = 0;
-  readonly counters = { evictedKeys: 0 };
+  readonly counters = { evictedKeys: 0, droppedHistories: 0 };
 
   constructor(private readonly parts: LedBucketParts) {}
 
@@ -47,7 +47,8 @@ export class BucketBounds {
   onApplied(group: Group, applied: readonly AppliedEntry[]): void {
     if (this.led.size === 0) return;
     for (const led of this.led.get(group)?.values() ?? []) {
-      if (led.term === group.raft.currentTerm) this.counters.evictedKeys += led.onApplied(applied);
+      if (led.term !== group.raft.currentTerm) continue;
+      this.counters[led.hasPolicy ? 'evictedKeys' : 'droppedHistories'] += led.onApplied(applied);
     }
   }
 
@@ -60,8 +61,8 @@ export class BucketBounds {
   private lookAtAll(): void {
     const { groups, store } = this.parts;
     const leading = [...groups].filter(({ raft, shardId }) => raft.isLeader && shardId !== systemShardId);
-    const evicting = [...this.bounded.values()].filter(({ evict }) => evict !== undefined);
-    this.memoryBytes = store.tallies.orderMemoryBytes / Math.max(1, leading.length * evicting.length);
+    const ordered = [...this.bounded.values()].filter(({ evict, history }) => (evict ?? history) !== undefined);
+    this.memoryBytes = store.tallies.orderMemoryBytes / Math.max(1, leading.length * ordered.length);
     for (const [group, buckets] of this.led) {
       for (const [id, led] of buckets) {
         if (this.bounded.has(id) && group.raft.isLeader && !group.isRemoved) continue;

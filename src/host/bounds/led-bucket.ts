@@ -5,11 +5,13 @@
  * 1. A write that may add is taken only when all that was proposed before this began is applied, and the shard is counted.
  * 2. What it may add is reserved from then until it is applied. So without a policy the shard stays within its share.
  * 3. With a policy the shard holds no more than its share, `slack` of that, and one write. Evictions count once they are applied.
+ * 4. Without a policy no key is evicted, but the versions of removed keys give way to a write that fits without them. No listing shows
+ *    those keys, so a user could not purge them by name.
  */
 import { type Clock, highest, mapKey } from '../../base/index.js';
 import { type AppliedEntry, type BucketTally, KeyOrder, type SizedKey, type Store } from '../../kv/index.js';
 import { ringSize } from '../../ring/index.js';
-import { CommandKind, type MapBucket, ownCommand } from '../../wire/index.js';
+import { type Command, CommandKind, type MapBucket, ownCommand } from '../../wire/index.js';
 import type { Group } from '../groups/group.js';
 import type { Groups } from '../groups/groups.js';
 import { proposeOwn } from '../groups/own-entries.js';
@@ -18,6 +20,8 @@ import type { Addition } from './additions.js';
 
 /** Of the share. */
 const slack = 0.25;
+/** The part of the share that versions of removed keys free beyond what one write needs, so that the next writes do not wait. */
+const sparePart = 1 / 32;
 /** Of victims that are on their way at a time. Every replica reads their values. */
 const maxLeavingKeys = 4096;
 const maxLeavingBytes = 8 * 1024 * 1024;
@@ -57,6 +61,10 @@ export class LedBucket {
   readonly term: number;
   private readonly firstIndex: number;
   private order: KeyOrder | undefined;
+  /** Without a policy: the removed keys that have versions left. Absent until a write needs their space. */
+  private removed: KeyOrder | undefined;
+  /** The free space that those are to make. */
+  private wantedBytes = 0;
   private gathered: Expected | undefined;
   private readonly proposed: Expected[] = [];
   /** By key, of writes on their way: one that is sent again, or by many, replaces the one before. */
@@ -66,6 +74,7 @@ export class LedBucket {
   private readonly evictingIndexes = new Set<number>();
   /** Victims that a transaction has, while others are chosen in their stead. */
   private readonly locked: SizedKey[] = [];
+  private memoryBytes = 0;
   private searchFrom: Buffer | undefined;
   private isSearching = false;
   private searchDueMs = Number.NEGATIVE_INFINITY;
@@ -85,20 +94,33 @@ export class LedBucket {
     const { evict } = bucket;
     this.bucket = bucket;
     if (evict !== this.order?.policyName) {
+      this.end();
       this.order = evict && new KeyOrder(evict, memoryBytes, () => this.keysThere);
       this.tally.follower = this.order;
     }
-    if (this.order !== undefined) this.order.maxMemoryBytes = memoryBytes;
+    this.memoryBytes = memoryBytes;
+    if (this.victims !== undefined) this.victims.maxMemoryBytes = memoryBytes;
   }
 
   end(): void {
-    if (this.tally.follower === this.order) this.tally.follower = undefined;
+    if (this.victims !== undefined) this.tally.follower = undefined;
     this.order = undefined;
+    this.removed = undefined;
+  }
+
+  /** The keys that may go to make room. */
+  private get victims(): KeyOrder | undefined {
+    return this.order ?? this.removed;
+  }
+
+  get hasPolicy(): boolean {
+    return this.order !== undefined;
   }
 
   private get keysThere(): number {
     if (this.tally.state !== 'counted') return Number.POSITIVE_INFINITY;
-    return this.tally.keys - this.expected.leavingKeys - this.locked.length;
+    const keys = this.hasPolicy ? this.tally.keys : this.tally.removedKeys;
+    return keys - this.expected.leavingKeys - this.locked.length;
   }
 
   /** Of the ring, and so of the bound. */
@@ -138,9 +160,28 @@ export class LedBucket {
   delayOf(bytes: number): string | undefined {
     const { name } = this.bucket;
     if (!this.isReady) return `the shard is counting what it holds of bucket ${name}`;
-    if (this.order === undefined || this.isFullFor(bytes)) return undefined;
+    if (!this.hasPolicy)
+      return this.dropsVersionsFor(bytes) ? `bucket ${name} is dropping the history of removed keys` : undefined;
+    if (this.isFullFor(bytes)) return undefined;
     const isBehind = this.heldBytes() + this.expected.maxAddedBytes > (1 + slack) * this.shareBytes;
     return isBehind ? `bucket ${name} is written faster than it evicts` : undefined;
+  }
+
+  /** Has the versions of removed keys dropped, if a write of so many bytes fits only without them. Returns whether it does. */
+  dropsVersionsFor(bytes: number): boolean {
+    const { tally } = this;
+    if (!this.isFullFor(bytes) || this.isFullFor(bytes - tally.removedBytes)) return false;
+    this.wantedBytes = Math.max(this.wantedBytes, bytes + Math.floor(sparePart * this.shareBytes));
+    if (this.removed === undefined) {
+      const removed = new KeyOrder('fifo', this.memoryBytes, () => this.keysThere);
+      this.removed = removed;
+      tally.follower = {
+        noteWritten: (written, isRemoved) => (isRemoved ? removed.noteWritten(written) : removed.noteGone(written.key)),
+        noteGone: (key) => removed.noteGone(key),
+      };
+    }
+    this.parts.groups.mark(this.group);
+    return true;
   }
 
   /** The write is going to be proposed. */
@@ -169,7 +210,7 @@ export class LedBucket {
     this.release();
   }
 
-  /** Gives how many keys these entries evicted. */
+  /** Gives how many victims these entries removed. */
   onApplied(applied: readonly AppliedEntry[]): number {
     this.release();
     let evicted = 0;
@@ -195,28 +236,43 @@ export class LedBucket {
 
   /** Whether more has to go, and may be chosen now. */
   get wantsRoom(): boolean {
-    if (this.order === undefined || !this.isReady || this.isSearching) return false;
-    const heldBytes = this.heldBytes();
+    if (this.victims === undefined || !this.isReady || this.isSearching) return false;
     const { likelyAddedBytes, leavingBytes, leavingKeys } = this.expected;
     if (leavingKeys >= maxLeavingKeys || leavingBytes >= maxLeavingBytes) return false;
-    const isOver = heldBytes + likelyAddedBytes - leavingBytes > this.shareBytes;
+    if (this.order === undefined) return this.lacksWantedBytes;
+    const isOver = this.heldBytes() + likelyAddedBytes - leavingBytes > this.shareBytes;
     return isOver && this.tally.bytes - leavingBytes > this.order.leasedBytes;
+  }
+
+  private get lacksWantedBytes(): boolean {
+    const { leavingBytes } = this.expected;
+    if (this.wantedBytes === 0 || this.tally.removedBytes <= leavingBytes) return false;
+    return this.isFullFor(this.wantedBytes - leavingBytes);
   }
 
   /** Proposes evictions, ahead of the writes that have gathered. */
   makeRoom(): void {
-    const { order, group, parts } = this;
+    const { victims: order, group, parts } = this;
     if (order === undefined) return;
     for (let victims = this.choose(order); victims.length > 0; victims = this.choose(order)) {
-      const commands = victims.map(({ key, revision }) =>
-        ownCommand(CommandKind.Evict, this.bucket.id, key, { expectedRevision: revision }),
+      const proposed = proposeOwn(
+        parts,
+        group,
+        victims.map((victim) => this.commandFor(victim)),
       );
-      const proposed = proposeOwn(parts, group, commands);
       // Then they are unknown keys, which are found again.
       if (proposed === undefined) break;
       this.evictingIndexes.add(proposed.index);
     }
     for (const key of this.locked.splice(0)) order.noteWritten(key);
+    if (!this.lacksWantedBytes) this.wantedBytes = 0;
+  }
+
+  /** A `Reclaim` that keeps no versions leaves a live key alone, and tells no watcher of a removal a second time. */
+  private commandFor({ key, revision }: SizedKey): Command {
+    const { id } = this.bucket;
+    if (!this.hasPolicy) return ownCommand(CommandKind.Reclaim, id, key, {});
+    return ownCommand(CommandKind.Evict, id, key, { expectedRevision: revision });
   }
 
   /** Victims for one entry. */
@@ -233,7 +289,7 @@ export class LedBucket {
       const victim = order.takeVictim();
       if (victim === undefined) break;
       const { key, bytes } = victim;
-      if (store.leasesOf(shardId).holding(bucketId, key) !== undefined) order.noteLeased(victim);
+      if (this.hasPolicy && store.leasesOf(shardId).holding(bucketId, key) !== undefined) order.noteLeased(victim);
       else if (store.transactionsIn(shardId).lockOf({ bucketId, key }) !== undefined) this.locked.push(victim);
       else {
         victims.push(victim);
@@ -250,10 +306,10 @@ export class LedBucket {
     const end = (isInVain: boolean): void => {
       this.isSearching = false;
       if (isInVain) this.searchDueMs = clock.nowMs() + searchRestMs;
-      if (order === this.order && !groups.hasEnded) groups.mark(this.group);
+      if (order === this.victims && !groups.hasEnded) groups.mark(this.group);
     };
     this.isSearching = true;
-    store.tallies.coldKeys(this.group.shardId, this.bucket.id, order, from).then(
+    store.tallies.coldKeys(this.group.shardId, this.bucket.id, order, from, !this.hasPolicy).then(
       ({ keys, next }) =>
         groups.guard(() => {
           order.noteCold(keys);

@@ -68,7 +68,7 @@ export class ExpirySweeper {
       this.schedule(soonMs);
       return;
     }
-    store.expired(clock.wallMs(), this.after, maxPerRound).then(
+    store.hints.due(clock.wallMs(), this.after, maxPerRound).then(
       (keys) => {
         if (this.stopped) return;
         this.reclaim(keys);
@@ -99,7 +99,7 @@ export class ExpirySweeper {
       if (known === undefined) commands.set(group, [command]);
       else known.push(command);
     }
-    if (strays.length > 0) store.dropExpired(strays);
+    if (strays.length > 0) store.hints.drop(strays);
     if (overdue.length > 0) void this.dropStale(overdue);
     this.roundEndsMs = clock.nowMs() + patienceMs;
     for (const [group, some] of commands) this.propose(group, some);
@@ -107,10 +107,10 @@ export class ExpirySweeper {
 
   private async dropStale(hints: readonly ExpiredKey[]): Promise<void> {
     const { store, groups, maps } = this.parts;
-    const stale = await store.staleHints(hints);
+    const stale = await store.hints.staleAmong(hints);
     // A snapshot that is being installed may bring the key back.
     const isSettled = ({ key }: ExpiredKey): boolean => groups.get(maps.shardAt(ringHash(key)))?.installing !== true;
-    if (!this.stopped) store.dropExpired(stale.filter(isSettled));
+    if (!this.stopped) store.hints.drop(stale.filter(isSettled));
   }
 
   private propose(group: Group, commands: Command[]): void {

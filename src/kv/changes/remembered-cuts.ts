@@ -5,7 +5,7 @@
  * 1. Entries of the log alone add and remove any, by log time: all replicas know the same.
  * 2. The name of a cut is drawn at random. So a shard that knows it has the history that the backup is of: no restored cluster does, and
  *    none that was set up anew under the same name.
- * 3. There are `maxCuts` at most, none of more than `maxAgeMs` ago: what is kept for their sake is bounded (`removals.ts`).
+ * 3. There are `maxCuts` at most, none of more than `maxAgeMs` ago: what is kept for their sake is bounded (`removal-tally.ts`).
  */
 import { lowest } from '../../base/index.js';
 
@@ -36,9 +36,13 @@ export class RememberedCuts {
     return this.cuts.find((cut) => cut.name === name);
   }
 
-  /** Whoever builds on one of them asks for nothing before this revision. Infinite: nobody does. */
-  oldestRevision(nowMs: number): number {
-    return lowest(this.cuts.filter(({ timeMs }) => timeMs >= nowMs - maxAgeMs).map(({ revision }) => revision));
+  /**
+   * No incremental backup asks for anything before this revision; infinite where none can be taken. A cut before `removalsFrom` does not
+   * count: the next backup has the whole shard anyway.
+   */
+  oldestRevision(nowMs: number, removalsFrom: number): number {
+    const usable = this.cuts.filter(({ timeMs, revision }) => timeMs >= nowMs - maxAgeMs && revision >= removalsFrom);
+    return lowest(usable.map(({ revision }) => revision));
   }
 
   encode(): Buffer {

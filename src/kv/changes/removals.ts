@@ -1,6 +1,6 @@
 /**
- * What is left of keys that went: a small record each, under the revision of their removal. Whoever comes back to watch is told of them
- * when memory has forgotten, for an hour at least; and a backup, of all since the one that it builds on.
+ * Removal records: a small record of each key that went, under the revision of its removal. A watcher that comes back is told of them, and so
+ * is an incremental backup. `RemovalKeeper` keeps them within their limits.
  *
  * Invariants:
  * 1. Of a shard every removal after `removalsFrom` has its record. It is `unknown` where rules were in force that kept none.
@@ -12,17 +12,12 @@
  *   of versions that were forgotten after their key had gone: the same, under the last revision given, bucket:u16 and key
  */
 import type { BucketId, ShardId } from '../../base/index.js';
-import type { Engine, EngineBatch } from '../../engine/index.js';
+import type { Engine, EngineRange } from '../../engine/index.js';
 import type { KeyChange } from '../../wire/index.js';
 import { copyBytes, SystemKind, systemKey, systemRange } from '../records/keys.js';
 import { u48At, writeU16, writeU48 } from '../records/numbers.js';
-import { pages, writeBatch } from '../records/ranges.js';
-import type { RememberedCuts } from './remembered-cuts.js';
+import { pages } from '../records/ranges.js';
 
-/** Of one shard. Beyond it the oldest go, however young. */
-export const maxRemovals = 100_000;
-/** Of those that a backup may ask for. */
-const maxForBackups = 1_000_000;
 const headerBytes = 9;
 const revisionInKey = 4;
 const removalKeyBytes = 10;
@@ -36,6 +31,15 @@ export type Removal = {
 
 export const removalKey = (shardId: ShardId, revision: number): Buffer =>
   systemKey(shardId, SystemKind.Removals, revision);
+
+/** The records of a shard from a revision on. */
+export const removalRange = (shardId: ShardId, revision: number): EngineRange => ({
+  ...systemRange(shardId, SystemKind.Removals),
+  gte: removalKey(shardId, revision),
+});
+
+export const revisionOfRemoval = (key: Buffer): number => u48At(key, revisionInKey);
+export const timeOfRemoval = (record: Buffer): number => u48At(record, 1);
 
 /** Nobody but backups is told of these: whoever watches knows that the key went. */
 export const forgottenKey = (shardId: ShardId, revision: number, bucketId: BucketId, key: Buffer): Buffer => {
@@ -70,7 +74,7 @@ export const isKnownSince = (bytes: Buffer, revision: number): boolean =>
   decodeRemovalsFrom(bytes) < revision || (decodeRemovalsFrom(bytes) === revision && bytes.length === 6);
 
 export const decodeRemoval = (key: Buffer, bytes: Buffer): Removal => ({
-  revision: u48At(key, revisionInKey),
+  revision: revisionOfRemoval(key),
   kind: bytes[0] as KeyChange,
   bucketId: bytes.readUInt16BE(7) as BucketId,
   key: Buffer.from(bytes.subarray(headerBytes)),
@@ -84,8 +88,7 @@ export async function readRemovals(
   count: number,
 ): Promise<readonly Removal[]> {
   const found: Removal[] = [];
-  const range = { ...systemRange(shardId, SystemKind.Removals), gte: removalKey(shardId, after + 1) };
-  for await (const pairs of pages(engine, range, Math.min(count, 1024))) {
+  for await (const pairs of pages(engine, removalRange(shardId, after + 1), Math.min(count, 1024))) {
     for (const [key, bytes] of pairs) {
       if (isForgotten(key)) continue;
       found.push(decodeRemoval(key, bytes));
@@ -93,57 +96,4 @@ export async function readRemovals(
     }
   }
   return found;
-}
-
-type Trimmed = {
-  readonly shardId: ShardId;
-  /** Log time. */
-  readonly timeMs: number;
-  /** Removals are kept as long as request ids, in log time: an hour. */
-  readonly rememberedMs: number;
-  readonly cuts: RememberedCuts;
-  removalsFrom: number;
-};
-
-/**
- * Lets the oldest go: those of more than an hour ago that no backup will ask for, and what is too many. `rest` between the pages; false from `goesOn`: the rest stays.
- */
-export async function trimRemovals(
-  engine: Engine,
-  shard: Trimmed,
-  goesOn: () => boolean,
-  rest: () => Promise<void>,
-): Promise<void> {
-  const range = { ...systemRange(shard.shardId, SystemKind.Removals), gte: removalKey(shard.shardId, 1) };
-  const neededFrom = shard.cuts.oldestRevision(shard.timeMs);
-  let left = 0;
-  for await (const pairs of pages(engine, { ...range, keysOnly: true })) {
-    left += pairs.length;
-    if (!goesOn()) return;
-    await rest();
-  }
-  for await (const pairs of pages(engine, range)) {
-    if (!goesOn()) return;
-    const batch: EngineBatch = engine.batch();
-    let from = shard.removalsFrom;
-    let isInPart = false;
-    for (const [key, bytes] of pairs) {
-      const revision = u48At(key, revisionInKey);
-      const isNeeded = revision >= neededFrom;
-      const isYoung = u48At(bytes, 1) >= shard.timeMs - shard.rememberedMs;
-      if (left <= (isNeeded ? maxForBackups : maxRemovals) && (isNeeded || isYoung)) break;
-      from = revision;
-      isInPart = isForgotten(key);
-      batch.delete(key);
-      left--;
-    }
-    if (batch.size === 0) return;
-    const isWhole = batch.size === pairs.length;
-    // Said before they are gone: nobody may take what is left for all there was.
-    shard.removalsFrom = Math.max(shard.removalsFrom, from);
-    batch.put(removalKey(shard.shardId, 0), encodeRemovalsFrom(shard.removalsFrom, isInPart));
-    await writeBatch(batch, false);
-    if (!isWhole) return;
-    await rest();
-  }
 }

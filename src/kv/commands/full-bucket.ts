@@ -2,15 +2,25 @@
  * Whether a write adds to a bucket in which its leader found no room. It is decided here and not by the leader, who knows neither what
  * the key holds by then nor whether the write was done before.
  */
+import { supports } from '../../base/index.js';
 import { type Command, CommandKind, isFullFor, type KeyPlan } from '../../wire/index.js';
-import { type StoredValue, valueIn } from '../records/stored-values.js';
+import { type StoredValue, valueIn, versionsIn } from '../records/stored-values.js';
 import type { ShardState } from '../shards/shard-state.js';
-import { keepsVersions } from './kept-versions.js';
+import { keepsVersions, versionBytesAfterPut } from './kept-versions.js';
 import { valueAfter } from './unlooked-for.js';
 
-/** Where versions are kept, every value that is written is one more. */
-export const addsBytes = (written: Pick<KeyPlan, 'value' | 'maxVersions'>, held: StoredValue | undefined): boolean =>
-  held === undefined || keepsVersions(written) || written.value.length > valueIn(held).length;
+/** Whether the key would count for more after the write. */
+export function addsBytes(
+  shard: ShardState,
+  written: Pick<KeyPlan, 'value' | 'maxVersions'>,
+  held: StoredValue | undefined,
+): boolean {
+  if (held === undefined) return true;
+  const { length } = written.value;
+  // Under the older rules every write with versions counts as one that adds.
+  if (!supports(shard.featureLevel, 'exactQuotas')) return keepsVersions(written) || length > valueIn(held).length;
+  return length + versionBytesAfterPut(shard, written, length, held) > valueIn(held).length + versionsIn(held).length;
+}
 
 export function overfills(
   shard: ShardState,
@@ -19,7 +29,8 @@ export function overfills(
   current: StoredValue | undefined,
 ): boolean {
   if (!isFullFor(command, command.bucketId)) return false;
-  if (command.kind === CommandKind.Touch) return current !== undefined && keepsVersions(command);
-  const value = valueAfter(shard, command, held, current);
-  return value !== undefined && addsBytes({ value, maxVersions: command.maxVersions }, held);
+  const { maxVersions } = command;
+  const value =
+    command.kind === CommandKind.Touch ? current && valueIn(current) : valueAfter(shard, command, held, current);
+  return value !== undefined && addsBytes(shard, { value, maxVersions }, held);
 }

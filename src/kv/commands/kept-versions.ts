@@ -10,6 +10,8 @@ export type Keeping = Partial<Pick<Command, 'maxVersions' | 'versionsTtlMs'>>;
 
 export const keepsVersions = ({ maxVersions = 0 }: Keeping): boolean => maxVersions > 1;
 
+const isOver = (shard: ShardState, held: StoredValue): boolean => !isRemoved(held) && !isLive(held, shard.timeMs);
+
 /** Take the revision of the new version after this: where a value was over that is replaced, its end is a version with a revision, too. */
 export function versionsWith(
   shard: ShardState,
@@ -19,10 +21,21 @@ export function versionsWith(
   before: StoredValue | undefined,
 ): Buffer {
   if (!keepsVersions(keeping)) return emptyBytes;
-  const isOver = before !== undefined && !isRemoved(before) && !isLive(before, shard.timeMs);
-  const endRevision = isOver && kind === KeyChange.Put ? ++shard.revision : 0;
+  const endRevision = before !== undefined && isOver(shard, before) && kind === KeyChange.Put ? ++shard.revision : 0;
   const written = { writtenAtMs: shard.timeMs, kind };
   return versionsAfter(written, valueBytes, before, keeping.maxVersions ?? 0, endRevision);
+}
+
+/** The length of what `versionsWith` would give for a put. It takes no revision. */
+export function versionBytesAfterPut(
+  shard: ShardState,
+  keeping: Keeping,
+  valueBytes: number,
+  before: StoredValue,
+): number {
+  if (!keepsVersions(keeping)) return 0;
+  const written = { writtenAtMs: shard.timeMs, kind: KeyChange.Put };
+  return versionsAfter(written, valueBytes, before, keeping.maxVersions ?? 0, Number(isOver(shard, before))).length;
 }
 
 /**

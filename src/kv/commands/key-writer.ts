@@ -34,6 +34,10 @@ export type KeyWriterParts = {
   readonly reader: Reader;
   readonly buckets: HeldBuckets;
   readonly changes: ChangeRing;
+  /** See `ExpiryHints`. */
+  readonly hints: { noteGrowth(hints: number): void };
+  /** See `RemovalKeeper`. */
+  readonly removals: { trim(shard: ShardState): void };
   readonly onDropped: (shard: ShardState, bucketId: BucketId) => void;
 };
 
@@ -137,6 +141,8 @@ export class KeyWriter {
   ): void {
     if (shard.hasIndexOf(of.bucketId)) this.index(shard, of, before, undefined);
     if (shard.leases.keyCount > 0) shard.leases.letGo(this.parts.pipeline.pendingOf(shard), of.bucketId, of.key);
+    // A hint that is due goes with the leader's `Reclaim`.
+    if (before.expiresAtMs > shard.timeMs) this.removeHint(shard, of, before.expiresAtMs);
     const versions = versionsWith(shard, of, kind, 0, kept);
     if (versions.length === 0) {
       this.forget(shard, of);
@@ -165,15 +171,19 @@ export class KeyWriter {
     this.forget(shard, of);
     if (!supports(shard.featureLevel, 'incrementalBackups')) return;
     const record = encodeRemoval(KeyChange.Expire, shard.timeMs, of.bucketId, of.key);
-    this.parts.pipeline.pendingOf(shard).put(forgottenKey(shard.shardId, shard.revision, of.bucketId, of.key), record);
+    this.putRemoval(shard, forgottenKey(shard.shardId, shard.revision, of.bucketId, of.key), record);
+  }
+
+  private putRemoval(shard: ShardState, key: Buffer, record: Buffer): void {
+    this.parts.pipeline.pendingOf(shard).put(key, record);
+    if (shard.removals.add(key.length + record.length)) this.parts.removals.trim(shard);
   }
 
   private noteRemoval(shard: ShardState, of: KeyOf, kind: KeyChange): number {
     const { bucketId, key } = of;
     const revision = this.noteGone(shard, of, kind);
     if (!supports(shard.featureLevel, 'removalRecords')) return revision;
-    const record = encodeRemoval(kind, shard.timeMs, bucketId, key);
-    this.parts.pipeline.pendingOf(shard).put(removalKey(shard.shardId, revision), record);
+    this.putRemoval(shard, removalKey(shard.shardId, revision), encodeRemoval(kind, shard.timeMs, bucketId, key));
     return revision;
   }
 
@@ -199,11 +209,14 @@ export class KeyWriter {
 
   private addHint(shard: ShardState, of: KeyOf, expiresAtMs: number): void {
     this.parts.pipeline.pendingOf(shard).put(expiryKey(expiresAtMs, dataKeyOf(of)), indexValue);
+    this.parts.hints.noteGrowth(1);
   }
 
   /** That the key expires at this time is said no more. */
   removeHint(shard: ShardState, of: KeyOf, expiresAtMs: number): void {
+    if (expiresAtMs === 0) return;
     this.parts.pipeline.pendingOf(shard).delete(expiryKey(expiresAtMs, dataKeyOf(of)));
+    this.parts.hints.noteGrowth(-1);
   }
 
   /** Gives the revision, by which this lease differs from all others. It is of no key, so nobody is told of a change. */

@@ -12,7 +12,7 @@
  * applies next what replaced it.
  */
 import { keyBehind } from '../../base/index.js';
-import type { Engine, EnginePair } from '../../engine/index.js';
+import type { Engine, EngineIterator, EnginePair } from '../../engine/index.js';
 import { hasChecksum, isIntact } from './checksums.js';
 import { isDataKey } from './keys.js';
 import { readAllSoundly, unreadable } from './sound-reads.js';
@@ -47,20 +47,37 @@ export class PairCheck {
     const { apart } = this.engine;
     if (apart?.hasFiles() === true) await readAllSoundly({ getMany: apart.probe }, looks.splice(0));
     const values = await readAllSoundly(this.engine, [...unsure.map(([key]) => key), ...looks]);
+    const missing = unsure.filter((_, at) => values[at] === undefined);
+    const areGone = missing.length > 1 && (await this.isEmptyAcross(missing));
     for (const [at, [key, shown]] of unsure.entries()) {
-      if (values[at]?.equals(shown) !== true) await checkKey(this.engine, key);
+      const value = values[at];
+      if (value === undefined ? !areGone : !value.equals(shown)) await checkKey(this.engine, key);
+    }
+  }
+
+  /** Removal records are trimmed by the thousand while a snapshot or a backup reads them. One look then serves for all that are gone. */
+  private async isEmptyAcross(pairs: readonly EnginePair[]): Promise<boolean> {
+    const [[first], [last]] = [pairs[0] as EnginePair, pairs.at(-1) as EnginePair];
+    const iterator = this.engine.iterate({ gte: first, lt: keyBehind(last), keysOnly: true });
+    try {
+      return (await firstPair(iterator)) === undefined;
+    } finally {
+      iterator.close();
     }
   }
 }
+
+const firstPair = (iterator: EngineIterator): Promise<EnginePair | undefined> =>
+  new Promise((resolve, reject) => {
+    iterator.next(1, (error, pairs) => (error === undefined ? resolve(pairs[0]) : reject(unreadable(error))));
+  });
 
 /** Rejects with CORRUPT unless the engine says the same of a key, as of now, in order and when it is asked for it. */
 export async function checkKey(engine: Engine, key: Buffer): Promise<void> {
   // Both are of the moment of the call.
   const iterator = engine.iterate({ gte: key, lt: keyBehind(key) });
   const asked = readAllSoundly(engine, [key]);
-  const inOrder = new Promise<Buffer | undefined>((resolve, reject) => {
-    iterator.next(1, (error, pairs) => (error === undefined ? resolve(pairs[0]?.[1]) : reject(unreadable(error))));
-  });
+  const inOrder = firstPair(iterator).then((pair) => pair?.[1]);
   try {
     const [[value], shown] = await Promise.all([asked, inOrder]);
     const isSame = value === undefined || shown === undefined ? value === shown : value.equals(shown);

@@ -6,6 +6,7 @@
  */
 import type { Arc } from '../records/keys.js';
 import { type StoredValue, valueIn, versionsIn } from '../records/stored-values.js';
+import { isRemoved } from '../records/versions.js';
 
 /** What a key counts for: its bytes, those of its value, and its older versions as they are stored. */
 export const countedBytes = (key: Buffer, stored: StoredValue | undefined): number =>
@@ -13,13 +14,20 @@ export const countedBytes = (key: Buffer, stored: StoredValue | undefined): numb
 
 /** Told of each key that entries changed. */
 export type TallyFollower = {
-  noteWritten(written: { readonly key: Buffer; readonly revision: number; readonly bytes: number }): void;
+  /** `isRemoved`: only its versions are left. */
+  noteWritten(
+    written: { readonly key: Buffer; readonly revision: number; readonly bytes: number },
+    isRemoved: boolean,
+  ): void;
   noteGone(key: Buffer): void;
 };
 
 export class BucketTally {
   bytes = 0;
   keys = 0;
+  /** The part of both that belongs to removed keys, of which only versions are left. */
+  removedBytes = 0;
+  removedKeys = 0;
   /** `waiting`: changes are not counted yet, since the engine is going to show them. `over`: it is kept no more. */
   state: 'waiting' | 'counting' | 'counted' | 'over' = 'waiting';
   follower: TallyFollower | undefined;
@@ -31,9 +39,20 @@ export class BucketTally {
     const bytes = countedBytes(key, after);
     const bytesBefore = countedBytes(key, before);
     if (this.state === 'waiting' || (before?.revision === after?.revision && bytes === bytesBefore)) return;
-    this.bytes += bytes - bytesBefore;
-    this.keys += Number(after !== undefined) - Number(before !== undefined);
+    if (before !== undefined) this.count(bytesBefore, isRemoved(before), -1);
     if (after === undefined) this.follower?.noteGone(key);
-    else this.follower?.noteWritten({ key, revision: after.revision, bytes });
+    else {
+      this.count(bytes, isRemoved(after));
+      this.follower?.noteWritten({ key, revision: after.revision, bytes }, isRemoved(after));
+    }
+  }
+
+  /** Adds one key, or takes it away. */
+  count(bytes: number, isRemovedKey: boolean, sign: 1 | -1 = 1): void {
+    this.bytes += sign * bytes;
+    this.keys += sign;
+    if (!isRemovedKey) return;
+    this.removedBytes += sign * bytes;
+    this.removedKeys += sign;
   }
 }

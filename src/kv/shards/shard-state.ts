@@ -16,6 +16,7 @@ import type { Configuration } from '../../raft/index.js';
 import { ringHash } from '../../ring/index.js';
 import { type Barrier, FailoverLog } from '../../wire/index.js';
 import { RememberedCuts } from '../changes/remembered-cuts.js';
+import { defaultRemovalLimits, RemovalTally } from '../changes/removal-tally.js';
 import { encodeShardIndexes, type ShardIndexes } from '../indexes/shard-indexes.js';
 import { UniqueFields } from '../indexes/unique-fields.js';
 import { LeaseTable } from '../leases/lease-table.js';
@@ -77,6 +78,7 @@ export class ShardState {
   lastChange = 0;
   /** Every removal after this revision has left its record. */
   removalsFrom = Number.POSITIVE_INFINITY;
+  readonly removals: RemovalTally;
   /**
    * Log time: "now" for every decision of the state machine. It follows the stamps of the entries, and stands still where
    * one is behind: leaders' clocks differ a little. Where it is far behind, a clock had been wrong, and time goes back:
@@ -135,7 +137,9 @@ export class ShardState {
     readonly shardId: ShardId,
     private readonly arcOf: ArcOf,
     private readonly limits: SessionLimits,
+    removalLimits = defaultRemovalLimits,
   ) {
+    this.removals = new RemovalTally(removalLimits);
     this.sessions = new SessionTable(limits);
     this.leases = new LeaseTable(shardId);
   }

@@ -7,7 +7,7 @@
  *   trailer  = "T" pairs:u48 crc:u32                                crc over everything before it
  */
 import { crc32 } from 'node:zlib';
-import type { BucketId } from '../../base/index.js';
+import { type BucketId, RingraftError } from '../../base/index.js';
 import type { Engine, EnginePair, EngineRange } from '../../engine/index.js';
 import { encodeConfiguration } from '../../raft/index.js';
 import { type Arc, singleRecords, systemKey } from '../records/keys.js';
@@ -15,7 +15,10 @@ import { PairCheck } from '../records/pair-check.js';
 import { iterateAll, type PairSource } from '../records/range-list.js';
 import { closed, dataRanges, rangesOfShard } from '../records/ranges.js';
 import { isUnreadable, readAllSoundly, unreadable } from '../records/sound-reads.js';
-import type { ShardPosition } from '../shards/shard-state.js';
+import type { DamagedShards } from '../shards/damaged-shards.js';
+import type { HeldBuckets } from '../shards/held-buckets.js';
+import type { ShardPosition, ShardState } from '../shards/shard-state.js';
+import type { WritePipeline } from '../shards/write-pipeline.js';
 
 export const snapshotVersion = 1;
 export const headerTag = 0x48;
@@ -58,6 +61,30 @@ function encodePair([key, value]: EnginePair): Buffer {
   key.copy(bytes, pairHeadBytes);
   value.copy(bytes, pairHeadBytes + key.length);
   return bytes;
+}
+
+export type SnapshotParts = {
+  readonly engine: Engine;
+  readonly pipeline: WritePipeline;
+  readonly buckets: HeldBuckets;
+  readonly damage: DamagedShards;
+};
+
+/** Opens a snapshot once the engine has what the shard has applied by now. */
+export function snapshotOf(parts: SnapshotParts, shard: ShardState): Promise<SnapshotSource> {
+  const { engine, pipeline, buckets, damage } = parts;
+  const { shardId, arc: uncut } = shard;
+  return new Promise((resolve, reject) => {
+    pipeline.whenWritten(shard, () => {
+      const position = pipeline.writtenPosition(shardId);
+      if (position === undefined || position.appliedIndex === 0) {
+        reject(new RingraftError('NOT_FOUND', `shard ${shardId} has no state to take a snapshot of`));
+      } else {
+        const onDamage = (error: Error): void => damage.note(shardId, error.message);
+        resolve(openSnapshotSource(engine, position, position.keptArc ?? uncut, buckets.of(position), onDamage));
+      }
+    });
+  });
 }
 
 /** Call while the engine holds exactly `position`: everything is read as of this call. The pairs are checked as they are taken. */

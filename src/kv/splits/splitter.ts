@@ -6,6 +6,7 @@
  * 1. The shard applies nothing else meanwhile.
  * 2. One batch of the engine has the arcs and positions of both halves. Before it nothing counts of the new one, and all may be done again.
  * 3. That batch is durable before the new half is open.
+ * 4. Removal records decide nothing, so they are copied afterwards, while both halves serve (`RemovalKeeper`).
  */
 import { BackgroundWork, type Clock, messageOf, type ShardId } from '../../base/index.js';
 import type { Engine } from '../../engine/index.js';
@@ -13,20 +14,12 @@ import type { Configuration } from '../../raft/index.js';
 import { ringHash } from '../../ring/index.js';
 import { FailoverLog, type SplitOrder } from '../../wire/index.js';
 import { RememberedCuts } from '../changes/remembered-cuts.js';
-import { decodeRemoval, removalKey } from '../changes/removals.js';
+import { encodeRemovalsFrom, removalKey } from '../changes/removals.js';
 import type { AppliedEntry, Applier } from '../commands/apply.js';
 import { nothingKnown } from '../commands/look-ups.js';
 import type { PreparedEntry } from '../commands/prepared-entry.js';
 import { encodeShardIndexes } from '../indexes/shard-indexes.js';
-import {
-  type Arc,
-  isOnArc,
-  replicaRecords,
-  SystemKind,
-  shardRecords,
-  systemKey,
-  systemRange,
-} from '../records/keys.js';
+import { type Arc, isOnArc, SystemKind, systemKey, systemRange } from '../records/keys.js';
 import { writeU16 } from '../records/numbers.js';
 import { PairCheck } from '../records/pair-check.js';
 import { clearRange, pages, writeBatch } from '../records/ranges.js';
@@ -34,6 +27,7 @@ import { isUnreadable } from '../records/sound-reads.js';
 import { encodeSessionRecord } from '../sessions/sessions.js';
 import type { DamagedShards } from '../shards/damaged-shards.js';
 import type { PendingWrites } from '../shards/pending-writes.js';
+import { PipelineWaits } from '../shards/pipeline-waits.js';
 import { encodeDroppedBuckets, encodeKeptArc, encodePosition, type PositionRecord } from '../shards/shard-records.js';
 import type { ShardState } from '../shards/shard-state.js';
 import type { WritePipeline } from '../shards/write-pipeline.js';
@@ -56,6 +50,8 @@ export type SplitterParts = {
   readonly pipeline: WritePipeline;
   readonly applier: Applier;
   readonly damage: DamagedShards;
+  /** See `RemovalKeeper`. */
+  readonly removals: { inherit(whole: ShardState, half: ShardState): void };
   /** Makes everything applied durable. */
   readonly sync: () => Promise<void>;
   readonly open: (shardId: ShardId) => Promise<ShardState>;
@@ -65,16 +61,19 @@ export type SplitterParts = {
 export class Splitter {
   follower: SplitFollower = { prepare: () => Promise.resolve(true), onCut: () => {}, onEnded: () => {} };
   private readonly running = new Set<Promise<void>>();
-  private stopped = false;
-  private readonly waits = new Set<() => void>();
+  private readonly waits: PipelineWaits;
 
-  constructor(private readonly parts: SplitterParts) {}
+  constructor(private readonly parts: SplitterParts) {
+    this.waits = new PipelineWaits(parts.pipeline);
+  }
+
+  private get stopped(): boolean {
+    return this.waits.isStopped;
+  }
 
   /** Resolves once nothing of it touches the engine any more. */
   async stop(): Promise<void> {
-    this.stopped = true;
-    // An engine without room never writes.
-    for (const end of this.waits) end();
+    this.waits.stop();
     await Promise.all(this.running);
   }
 
@@ -108,58 +107,43 @@ export class Splitter {
     entry: PreparedEntry,
     order: SplitOrder,
   ): Promise<readonly AppliedEntry[] | undefined> {
-    const { applier, damage, sync, open } = this.parts;
+    const { applier, damage, removals, sync, open } = this.parts;
     const { shardId } = shard;
     const half = { start: order.at, end: shard.arc.end };
     if (!(await this.follower.prepare(shardId, order, shard.configuration.voters)) || this.stopped) return undefined;
-    await this.writtenOrStopped(shard);
+    await this.waits.written(shard);
     if (this.stopped) return undefined;
-    await this.copyRecords(shardId, order.into, half);
+    await this.copyParkedSessions(shardId, order.into);
     const applied = applier.apply(shard, [entry], nothingKnown);
     const { lastChange } = shard;
     this.cut(shard, order.into, half);
     this.follower.onCut(shardId, order);
     await sync();
+    const opened = await open(order.into);
     // What memory has of the last changes of the whole is of both halves.
-    (await open(order.into)).lastChange = lastChange;
+    opened.lastChange = lastChange;
+    removals.inherit(shard, opened);
     const reason = damage.reasonOf(shardId);
     if (reason !== undefined) damage.note(order.into, reason);
     return applied;
   }
 
-  private writtenOrStopped(shard: ShardState): Promise<void> {
-    return new Promise((resolve) => {
-      const end = (): void => {
-        this.waits.delete(end);
-        resolve();
-      };
-      this.waits.add(end);
-      this.parts.pipeline.whenWritten(shard, end);
-    });
-  }
-
-  /** Those that may be too many for one batch. The old half keeps all of them: nobody asks it about the other one's. */
-  private async copyRecords(from: ShardId, to: ShardId, half: Arc): Promise<void> {
+  /** The old half keeps all of them: a session is of no key. */
+  private async copyParkedSessions(from: ShardId, to: ShardId): Promise<void> {
     const { engine, clock } = this.parts;
-    const work = new BackgroundWork(clock);
-    for (const kind of [...shardRecords, ...replicaRecords, SystemKind.Installing]) {
-      await clearRange(engine, systemRange(to, kind), { work, onCleared: () => {} });
-    }
-    const firstRemoval = removalKey(from, 0);
+    // One range for all kinds: each iterator may walk over the marks of everything that was deleted behind it.
+    const all = { gte: systemKey(to, SystemKind.Position), lt: systemKey(to, 0xff as SystemKind) };
+    await clearRange(engine, all, { work: new BackgroundWork(clock), onCleared: () => {} });
     const check = new PairCheck(engine);
-    for (const kind of [SystemKind.ParkedSession, SystemKind.Removals]) {
-      for await (const pairs of pages(engine, systemRange(from, kind), recordsPerBatch)) {
-        await check.check(pairs);
-        const batch = engine.batch();
-        for (const [key, record] of pairs) {
-          const isOfKey = kind === SystemKind.Removals && !key.equals(firstRemoval);
-          if (isOfKey && !isOnArc(ringHash(decodeRemoval(key, record).key), half)) continue;
-          const copy = Buffer.from(key);
-          writeU16(copy, to, 1);
-          batch.put(copy, Buffer.from(record));
-        }
-        if (batch.size > 0) await writeBatch(batch, false);
+    for await (const pairs of pages(engine, systemRange(from, SystemKind.ParkedSession), recordsPerBatch)) {
+      await check.check(pairs);
+      const batch = engine.batch();
+      for (const [key, record] of pairs) {
+        const copy = Buffer.from(key);
+        writeU16(copy, to, 1);
+        batch.put(copy, record);
       }
+      await writeBatch(batch, false);
     }
   }
 
@@ -170,6 +154,7 @@ export class Splitter {
     put(SystemKind.Position, encodePosition(this.positionOfHalf(shard)));
     put(SystemKind.Arc, encodeKeptArc({ ...half, keepsOutcomesUntilMs: shard.sessionTimeMs + shard.rememberedMs }));
     this.copySessions(shard, into, pending);
+    if (Number.isFinite(shard.removalsFrom)) pending.put(removalKey(into, 0), encodeRemovalsFrom(shard.revision));
     const { droppedBuckets, uniqueFields, indexes, featureLevel } = shard;
     if (droppedBuckets.size > 0) put(SystemKind.DroppedBuckets, encodeDroppedBuckets(droppedBuckets, featureLevel));
     if (shard.failoverLog !== FailoverLog.initial) put(SystemKind.FailoverLog, shard.failoverLog.bytes);

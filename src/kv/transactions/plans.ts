@@ -112,7 +112,8 @@ export function planBranch(
     // Whoever coordinates says of each write whether it has looked for them.
     const isDuplicate =
       plan?.isRemoved === false && operation.isUnique !== true && isUnlookedFor(shard, operation, held, plan.value);
-    const isFull = plan?.isRemoved === false && isFullFor(command, bucketId) && addsBytes(plan, before(operation));
+    const isFull =
+      plan?.isRemoved === false && isFullFor(command, bucketId) && addsBytes(shard, plan, before(operation));
     const isRefused = isFull || isDuplicate;
     const { code, found, revision, number } = isRefused ? refused(isFull ? bucketFull : notUnique, current) : outcome;
     const told: PlannedOutcome = { place, code, found, value: emptyBytes, revision, expiresAtMs: 0 };

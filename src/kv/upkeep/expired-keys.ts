@@ -2,13 +2,15 @@
 import { type BucketId, mapKey } from '../../base/index.js';
 import type { Engine } from '../../engine/index.js';
 import { KeyChange } from '../../wire/index.js';
-import { maxRemovals, type Removal } from '../changes/removals.js';
+import type { Removal } from '../changes/removals.js';
 import { decodeExpiryKey, type ExpiredKey, expiryRange, storedKeyOf } from '../records/keys.js';
 import { pages } from '../records/ranges.js';
 import { isLive, type StoredValue } from '../records/stored-values.js';
 import { isRemoved } from '../records/versions.js';
 import { isOfShard, type ShardState } from '../shards/shard-state.js';
 import type { Reader } from '../values/reader.js';
+
+const maxOverdueHints = 100_000;
 
 /** What had expired at `nowMs`, by what is written; at most so many, in order, after the hint `after`. */
 export async function expiredKeys(
@@ -23,17 +25,6 @@ export async function expiredKeys(
     if (keys.length >= count) break;
   }
   return keys.slice(0, count);
-}
-
-/** The hints whose keys are gone or have another expiry. A key that cannot be read keeps its hint. */
-export function staleHints(reader: Reader, hints: readonly ExpiredKey[]): Promise<readonly ExpiredKey[]> {
-  const isStale = ({ expiresAtMs }: ExpiredKey, value: StoredValue | undefined): boolean =>
-    value === undefined || (!isRemoved(value) && value.expiresAtMs !== expiresAtMs);
-  return new Promise((resolve) =>
-    reader.fetch(hints.map(storedKeyOf), (error, values) =>
-      resolve(error === undefined ? hints.filter((hint, at) => isStale(hint, values[at])) : []),
-    ),
-  );
 }
 
 /** Keys of a bucket that were written after a revision, and whose time is over: still there, and shown to nobody. */
@@ -59,7 +50,7 @@ export async function keysOver(
       if (!isRemoved(value)) over.push({ revision: value.revision, kind: KeyChange.Expire, bucketId, key });
     }
     looked += pairs.length;
-    if (looked >= maxRemovals) break;
+    if (looked >= maxOverdueHints) break;
   }
   return over.sort((one, other) => one.revision - other.revision);
 }

@@ -9,12 +9,12 @@
  */
 import { BackgroundWork, type BucketId, type Clock, systemShardId } from '../../base/index.js';
 import type { Engine } from '../../engine/index.js';
-import { trimRemovals } from '../changes/removals.js';
 import { bucketOfName, dataRange, SystemKind, systemRange } from '../records/keys.js';
 import { clearRange, pages, writeBatch } from '../records/ranges.js';
 import { requestRange, slotOf } from '../records/remembered-keys.js';
 import { isOfShard, type ShardState } from '../shards/shard-state.js';
 import type { Reader } from '../values/reader.js';
+import type { ExpiryHints } from './expiry-hints.js';
 
 export type ShardCleanerParts = {
   readonly engine: Engine;
@@ -24,6 +24,7 @@ export type ShardCleanerParts = {
   readonly sync: () => Promise<void>;
   readonly isOpen: (shard: ShardState) => boolean;
   readonly onFailure: (error: Error) => void;
+  readonly hints: Pick<ExpiryHints, 'noteGrowth'>;
   /** The shard holds nothing more of the bucket. */
   readonly onRemoved: (bucketId: BucketId) => Promise<void>;
 };
@@ -90,23 +91,24 @@ export class ShardCleaner {
     const { shardId, arc } = shard;
     const isCleared = (name: string): boolean => bucketOfName(name) === bucketId && isOfShard(name, { shardId, arc });
     const cleared = reader.beginReplacing(isCleared);
+    let keys = 0;
+    const onCleared = (dataKey: Buffer): void => {
+      cleared.forget(dataKey);
+      keys++;
+    };
     try {
       const goesOn = (): boolean => this.goesOn(shard);
-      await clearRange(engine, dataRange(bucketId, arc.start, arc.end), { work, onCleared: cleared.forget, goesOn });
+      await clearRange(engine, dataRange(bucketId, arc.start, arc.end), { work, onCleared, goesOn });
     } finally {
       cleared.end();
     }
+    // Each of the keys may have left an expiry hint.
+    this.parts.hints.noteGrowth(keys);
     if (this.goesOn(shard)) await this.parts.onRemoved(bucketId);
   }
 
   private async forgetNow(shard: ShardState, work: BackgroundWork): Promise<void> {
     const { engine } = this.parts;
-    await trimRemovals(
-      engine,
-      shard,
-      () => this.goesOn(shard),
-      () => work.rest(),
-    );
     // The system shard has no clients. Its arc is the whole ring, where the records of other shards count by their own slots.
     if (shard.shardId === systemShardId) return;
     const oldestThatCounts = shard.slot - 1;

@@ -5,6 +5,7 @@ import { type KeyOrder, memoryOfKey, type SizedKey } from '../eviction/key-order
 import { dataRange, userKeyOfDataKey } from '../records/keys.js';
 import { pagesOf } from '../records/ranges.js';
 import { decodeValue, isWellFormed } from '../records/stored-values.js';
+import { isRemoved } from '../records/versions.js';
 import { BucketTally, countedBytes } from '../shards/bucket-tally.js';
 import type { ShardState } from '../shards/shard-state.js';
 import type { WritePipeline } from '../shards/write-pipeline.js';
@@ -26,12 +27,14 @@ export type TallyKeeperParts = {
 /** `next`: where the next search goes on; undefined: at the beginning of the arc. */
 export type ColdKeys = { readonly keys: readonly SizedKey[]; readonly next: Buffer | undefined };
 
+type FoundKey = SizedKey & { readonly isRemoved: boolean };
+
 /** Damage is for reads and comparisons to find. Here it counts for what it takes. */
-function sized(dataKey: Buffer, encoded: Buffer): SizedKey {
+function sized(dataKey: Buffer, encoded: Buffer): FoundKey {
   const key = userKeyOfDataKey(dataKey);
-  if (!isWellFormed(encoded)) return { key, revision: 0, bytes: key.length + encoded.length };
+  if (!isWellFormed(encoded)) return { key, revision: 0, bytes: key.length + encoded.length, isRemoved: false };
   const stored = decodeValue(encoded);
-  return { key, revision: stored.revision, bytes: countedBytes(key, stored) };
+  return { key, revision: stored.revision, bytes: countedBytes(key, stored), isRemoved: isRemoved(stored) };
 }
 
 export class TallyKeeper {
@@ -88,9 +91,8 @@ export class TallyKeeper {
   }
 
   private async count(shard: ShardState, bucketId: BucketId, tally: BucketTally): Promise<void> {
-    const take = ({ bytes }: SizedKey): boolean => {
-      tally.bytes += bytes;
-      tally.keys++;
+    const take = (found: FoundKey): boolean => {
+      tally.count(found.bytes, found.isRemoved);
       return tally.state === 'counting' && this.isCountable(shard);
     };
     try {
@@ -103,7 +105,13 @@ export class TallyKeeper {
   }
 
   /** Keys that the order does not know, from a place on and as many as it has room for. Rejects with CORRUPT. */
-  async coldKeys(shardId: ShardId, bucketId: BucketId, order: KeyOrder, from: Buffer | undefined): Promise<ColdKeys> {
+  async coldKeys(
+    shardId: ShardId,
+    bucketId: BucketId,
+    order: KeyOrder,
+    from: Buffer | undefined,
+    onlyRemoved = false,
+  ): Promise<ColdKeys> {
     const shard = this.parts.shards.get(shardId);
     if (shard === undefined || !this.isCountable(shard)) return { keys: [], next: from };
     const { gte, lt } = dataRange(bucketId, shard.arc.start, shard.arc.end);
@@ -113,7 +121,7 @@ export class TallyKeeper {
     let searchedBytes = 0;
     const next = await this.read({ gte: from ?? gte, lt }, (found) => {
       searchedBytes += found.bytes;
-      if (!order.has(found.key)) {
+      if ((found.isRemoved || !onlyRemoved) && !order.has(found.key)) {
         keys.push({ ...found, key: Buffer.from(found.key) });
         memoryBytes += memoryOfKey(found.key);
       }
@@ -123,7 +131,7 @@ export class TallyKeeper {
   }
 
   /** The range as it is at the call, until `take` says false. Gives where the rest begins; undefined: all was read. */
-  private read(range: EngineRange & { gte: Buffer }, take: (key: SizedKey) => boolean): Promise<Buffer | undefined> {
+  private read(range: EngineRange & { gte: Buffer }, take: (key: FoundKey) => boolean): Promise<Buffer | undefined> {
     if (this.isStopped) return Promise.resolve(range.gte);
     const iterator = this.parts.engine.iterate(range);
     const work = new BackgroundWork(this.parts.clock);

@@ -58,7 +58,7 @@ export class Upkeep {
       copy.tidyLoose(maxPerRound);
       if (time.isConfirmed) copy.copy.mentions.notePassed(wallMs - toleranceMs);
     }
-    store.expired(wallMs, this.after, maxPerRound).then((keys) => {
+    store.hints.due(wallMs, this.after, maxPerRound).then((keys) => {
       this.after = keys.length === maxPerRound ? keys.at(-1)?.hint : undefined;
       this.endAll(keys);
     }, onFatal);
@@ -81,13 +81,13 @@ export class Upkeep {
     const { copies, store } = this.parts;
     const copy = copies.get(shardId);
     if (copy === undefined) {
-      store.dropExpired([expired]);
+      store.hints.drop([expired]);
       return;
     }
     copy.tidy({ bucketId: expired.bucketId, key: expired.key }, upToMs, (isChanged) => {
       if (isChanged) this.counters.leaderlessExpired++;
       // Written anew since: a hint may outlive what it is of.
-      else store.dropExpired([expired]);
+      else store.hints.drop([expired]);
     });
   }
 }

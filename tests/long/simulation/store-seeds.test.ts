@@ -47,6 +47,7 @@ const bugs: Readonly<Record<keyof typeof storeMutants, readonly [on: readonly Fe
     'old-majority-serves': [['recovery'], ['generation']],
     'older-survivor-chosen': [['recovery'], ['state-machine safety', 'leader completeness']],
     'holder-ignores-its-key': [['lock'], ['lock']],
+    'history-fills-quota': [['history', 'quota'], ['liveness']],
   };
 
 for (const [mutant, [on, checks]] of Object.entries(bugs)) {

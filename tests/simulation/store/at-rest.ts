@@ -1,9 +1,9 @@
 /** What must hold once the faults and the load have ended. Each step runs as a client would, and has until the deadline. */
-import { type BucketId, messageOf, systemBucketId } from '../../../src/base/index.js';
+import { type BucketId, isRingraftError, messageOf, systemBucketId } from '../../../src/base/index.js';
 import { decodeExpiryKey, SystemKind } from '../../../src/kv/records/keys.js';
 import { lock } from '../../../src/locks/index.js';
 import { orderBucket } from '../../../src/management/index.js';
-import { gatesBucketId } from '../../../src/wire/index.js';
+import { gatesBucketId, type MapBucket } from '../../../src/wire/index.js';
 import { engineDelayMs } from '../agreement.js';
 import { Violation } from '../checks.js';
 import { leftOfCopies } from '../leaderless-buckets.js';
@@ -20,6 +20,7 @@ import { judgeTables, judgeTallies } from './tables.js';
 import { isLeased } from './truth.js';
 
 const patienceMs = 120_000;
+const maxFilledBytes = 6000;
 
 export class AtRest {
   constructor(
@@ -140,19 +141,34 @@ export class AtRest {
     }
   }
 
-  /** After everything is deleted, each bucket takes a write and a lock from each program. */
+  /** Writes to the shard of `kept-1` until a small quota refuses even a short value. */
+  private async fillQuota({ keys, name: writer }: Program, { name, maxBytes, evict }: MapBucket): Promise<void> {
+    if (maxBytes === undefined || maxBytes > maxFilledBytes || evict !== undefined) return;
+    let count = 0;
+    for (const bytes of [500, 50, 1]) {
+      await this.served(`${writer} fills ${name}`, async () => {
+        try {
+          // With a TTL the bucket may never be full.
+          for (let left = 16; left > 0; left--) await keys.put(name, `{kept-1}${count++}`, 'x'.repeat(bytes));
+        } catch (error) {
+          if (!isRingraftError(error) || error.code !== 'BUCKET_FULL') throw error;
+        }
+      });
+    }
+  }
+
+  /** After everything is deleted, each bucket takes a write and a lock from each program. Nothing is purged: history has to give way. */
   async judgeEmptied(programs: readonly Program[]): Promise<void> {
     for (const program of programs) {
       const { site, keys } = program;
-      for (const {
-        bucket: { name, mirror },
-        truth,
-      } of this.bucketsAt(site)) {
+      for (const { bucket, truth } of this.bucketsAt(site)) {
+        const { name, mirror } = bucket;
         if (mirror !== undefined) continue;
+        await this.fillQuota(program, site.cluster.map.buckets.find(({ id }) => id === bucket.id) ?? bucket);
         const all = [...truth.keys.keys()];
         for (const key of all) site.deletedKeys.add(key);
         await this.served(`${program.name} empties ${name}`, async () => {
-          for (const outcome of await keys.deleteMany(name, all, { purge: true })) if (!outcome.ok) throw outcome.error;
+          for (const outcome of await keys.deleteMany(name, all)) if (!outcome.ok) throw outcome.error;
         });
         await this.served(`${program.name} writes to the emptied ${name}`, async () => {
           const call = new Call(site, name, program.name);

@@ -1,4 +1,5 @@
 /** Known bugs that show only where features meet, so that only the simulation of the whole store finds them; see `../mutants.ts`. */
+import { LedBucket } from '../../../src/host/bounds/led-bucket.js';
 import { KeptLease } from '../../../src/locks/index.js';
 import { clientMutants } from '../client-mutants.js';
 import { leaseMeetingMutants } from '../lease-mutants.js';
@@ -12,6 +13,11 @@ function holderIgnoresItsKey(): void {
   KeptLease.prototype.checkOnChange = () => {};
 }
 
+/** The versions of removed keys never give way in a full bucket. */
+function historyFillsQuota(): void {
+  LedBucket.prototype.dropsVersionsFor = () => false;
+}
+
 export const storeMutants = {
   ...leaseMeetingMutants,
   ...mirrorMutants,
@@ -19,6 +25,7 @@ export const storeMutants = {
   ...recoveryMutants,
   'token-of-another-history': lineageMutants['token-of-another-history'],
   'holder-ignores-its-key': holderIgnoresItsKey,
+  'history-fills-quota': historyFillsQuota,
 } as const;
 
 export const isStoreMutant = (name: string): boolean => Object.hasOwn(storeMutants, name);

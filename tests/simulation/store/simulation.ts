@@ -56,6 +56,8 @@ export async function runStoreSeed(seed: number, options: RunOptions = {}): Prom
   }
 }
 
+const smallUpkeep = { removals: { maxRecords: 48, maxBytes: 1500 }, minHintsPerPass: 8 };
+
 class StoreSimulation {
   private readonly world: World;
   private readonly run: Run;
@@ -102,6 +104,7 @@ class StoreSimulation {
       ...drawNodeSettings(world, run.has('value-files')),
       sessions: { ...defaultSessionLimits, maxSessions: world.pick([3, 10_000]), idleMs: run.rememberedMs },
       changeBytes: world.pick([4000, 1_000_000]),
+      upkeep: run.rememberedMs === defaultSessionLimits.idleMs ? {} : smallUpkeep,
     };
     const oldLevel = run.has('upgrade') ? releasedLevel : undefined;
     // Leaderless copies have no log that says when a lost one is whole again.

@@ -82,6 +82,9 @@ export const dataCases: LimitCases = {
       await p.node.client.manage({ op: 'configureBucket', name: p.bucket, evict: 'fifo' });
       for (const key of ['{a}2', '{a}3', '{a}4']) await p.done(p.subject('put', key), value);
       p.t.notOk((await p.keys()).includes('{a}1'), 'the oldest key was evicted');
+      await p.node.client.manage({ op: 'configureBucket', name: p.bucket, evict: 'none', history: 2 });
+      await p.node.client.deleteMany(p.bucket, await p.keys());
+      await p.done(p.subject('put', '{a}5'), value);
     },
   },
 };

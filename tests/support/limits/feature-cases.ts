@@ -22,8 +22,12 @@ async function importRefused(p: Probe, line: string, message: RegExp): Promise<v
 
 export const featureCases: LimitCases = {
   'removals that a shard remembers': {
-    file: 'tests/unit/kv/removals.test.ts',
-    title: 'records of more than an hour ago go',
+    file: 'tests/unit/kv/removal-limits.test.ts',
+    title: 'removal records stay within their count',
+  },
+  'bytes of those removals': {
+    file: 'tests/unit/kv/removal-limits.test.ts',
+    title: 'removal records stay within their bytes',
   },
   'TTL of a lease': {
     async run(p) {

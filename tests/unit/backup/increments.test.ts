@@ -6,8 +6,8 @@
 import test from '#ava';
 import type { Line } from '../../../src/backup/records.js';
 import { newestFeatureLevel, type Random, randomBetween, replicaId, seededRandom } from '../../../src/base/index.js';
-import { RememberedCuts } from '../../../src/kv/changes/remembered-cuts.js';
-import { encodeRemovalsFrom, removalKey, trimRemovals } from '../../../src/kv/changes/removals.js';
+import { defaultRemovalLimits } from '../../../src/kv/changes/removal-tally.js';
+import { encodeRemovalsFrom, removalKey } from '../../../src/kv/changes/removals.js';
 import { writeBatch } from '../../../src/kv/records/ranges.js';
 import {
   Branch,
@@ -36,6 +36,7 @@ type Taken = { readonly cut: string; readonly buckets: ReadonlySet<number>; read
 
 class Run {
   private readonly random: Random;
+  private readonly removals = { ...defaultRemovalLimits };
   private timeMs = 1000;
   private fixture!: StoreFixture;
   private buckets = [plain, versioned, 3];
@@ -69,7 +70,7 @@ class Run {
   }
 
   private async start(): Promise<StoreFixture> {
-    const fixture = await StoreFixture.start(options);
+    const fixture = await StoreFixture.start({ ...options, removals: this.removals });
     fixture.store.copies.replicaHere = () => replicaId(1);
     return fixture;
   }
@@ -92,20 +93,10 @@ class Run {
   /** Records of removals go though backups would need them, as where they are too many. */
   private async overflow(): Promise<void> {
     const { engine } = this.fixture;
+    Object.assign(this.removals, { maxRecords: 0 });
+    await this.fixture.trimRemovals();
+    Object.assign(this.removals, defaultRemovalLimits);
     await this.fixture.sync();
-    const shard = {
-      shardId: theShard,
-      timeMs: Number.POSITIVE_INFINITY,
-      rememberedMs: 0,
-      cuts: new RememberedCuts(),
-      removalsFrom: 0,
-    };
-    await trimRemovals(
-      engine,
-      shard,
-      () => true,
-      async () => {},
-    );
     if (this.mistake === undefined) return;
     // The shard says that it has them all.
     const batch = engine.batch();
@@ -143,7 +134,7 @@ class Run {
   private async expire(): Promise<void> {
     const { store } = this.fixture;
     await this.fixture.sync();
-    for (const { bucketId, key, expiresAtMs } of await store.expired(this.timeMs, undefined, 100)) {
+    for (const { bucketId, key, expiresAtMs } of await store.hints.due(this.timeMs, undefined, 100)) {
       const of = { bucketId, key: key.toString('latin1'), ...(bucketId === versioned ? keeping : {}) };
       await this.apply({ ...of, kind: CommandKind.Reclaim, expiresAtMs });
     }

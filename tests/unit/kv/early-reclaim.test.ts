@@ -11,7 +11,7 @@ test('a key that was found expired too early is found again', async (t) => {
   const reclaim = { key: 'k', kind: CommandKind.Reclaim, expiresAtMs: 2000 };
   const hints = async (): Promise<readonly string[]> => {
     await fixture.sync();
-    return (await fixture.store.expired(3000, undefined, 10)).map(({ key }) => key.toString());
+    return (await fixture.store.hints.due(3000, undefined, 10)).map(({ key }) => key.toString());
   };
   await fixture.apply({ timeMs: 1000, commands: [{ key: 'k', value: 'v', expiresAtMs: 2000 }] });
   const [early] = await fixture.apply({ timeMs: 1500, commands: [reclaim] });
@@ -29,7 +29,7 @@ test('the hint of a value that was replaced goes', async (t) => {
   await fixture.apply({ timeMs: 1500, commands: [{ key: 'k', kind: CommandKind.Reclaim, expiresAtMs: 2000 }] });
   await fixture.sync();
   t.deepEqual(
-    (await fixture.store.expired(10_000, undefined, 10)).map(({ expiresAtMs }) => expiresAtMs),
+    (await fixture.store.hints.due(10_000, undefined, 10)).map(({ expiresAtMs }) => expiresAtMs),
     [9000],
   );
 });

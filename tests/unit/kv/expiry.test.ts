@@ -15,8 +15,8 @@ test('expired keys are found in the order of time, page by page, and no key that
     ],
   });
   await store.sync();
-  t.deepEqual(await store.store.expired(149, undefined, 10), []);
-  const all = await store.store.expired(300, undefined, 10);
+  t.deepEqual(await store.store.hints.due(149, undefined, 10), []);
+  const all = await store.store.hints.due(300, undefined, 10);
   t.deepEqual(
     all.map(({ key, expiresAtMs }) => [key.toString(), expiresAtMs]),
     [
@@ -25,9 +25,9 @@ test('expired keys are found in the order of time, page by page, and no key that
       ['c', 300],
     ],
   );
-  const first = await store.store.expired(300, undefined, 2);
+  const first = await store.store.hints.due(300, undefined, 2);
   t.is(first.length, 2);
-  const rest = await store.store.expired(300, first[1]?.hint, 2);
+  const rest = await store.store.hints.due(300, first[1]?.hint, 2);
   t.deepEqual(
     rest.map(({ key }) => key.toString()),
     ['c'],
@@ -77,7 +77,7 @@ test('an installed snapshot brings the hints of what will expire', async (t) => 
   const { path, metadata } = await source.stageSnapshot(target.files);
   await target.store.installSnapshot(theShard, path, metadata);
   t.deepEqual(
-    (await target.store.expired(1000, undefined, 10)).map(({ key }) => key.toString()),
+    (await target.store.hints.due(1000, undefined, 10)).map(({ key }) => key.toString()),
     ['a'],
   );
 });

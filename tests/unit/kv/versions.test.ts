@@ -240,7 +240,7 @@ test('versions of a removed key go when the time of the bucket is over once more
   /** As the leader does it. */
   const sweep = async (nowMs: number): Promise<number> => {
     await fixture.sync();
-    const found = await fixture.store.expired(nowMs, undefined, 100);
+    const found = await fixture.store.hints.due(nowMs, undefined, 100);
     const commands = found.map(({ key, expiresAtMs }) => ({
       ...{ key: key.toString(), kind: CommandKind.Reclaim, expiresAtMs, maxVersions: 3, versionsTtlMs: ttlMs },
     }));

@@ -34,6 +34,7 @@ import {
   type Member,
   MemoryGuard,
   type MemoryPlan,
+  machineMemory,
   membersOf,
   memoryPlan,
   type NodeView,
@@ -449,7 +450,7 @@ async function run(): Promise<void> {
   const parent = ParentLink.ofThisProcess();
   const members = parent === undefined ? await membersOf(flags, config) : ([parent.member] as const);
   const [member] = members;
-  const memory = memoryPlan(config, member.memoryBytes);
+  const memory = memoryPlan(config, member.memoryBytes, machineMemory(config));
   keepHeapSmall(memory.heap);
   const format = flags.logFormat ?? (process.stdout.isTTY ? 'pretty' : 'json');
   const logger = buildLogger({ level: config.log.level, format, node: member.nodeId });
@@ -465,6 +466,7 @@ async function run(): Promise<void> {
   try {
     if (members.length > 1)
       process.exit(await runSeveral(members, { logger, cluster: config.cluster, stopping, openPages }));
+    if (memory.warning !== undefined) logger.warn({}, memory.warning);
     await openPages(nodePages(view));
     const setting = await prepare({ ...member, flags, config, memory, logger, view, parent }, stopping);
     if (setting !== undefined) await live((again) => start(setting, stopping, again), stopping);

@@ -5,6 +5,7 @@ export * from './flags.js';
 export * from './identity.js';
 export * from './lives.js';
 export * from './logging.js';
+export * from './machine-memory.js';
 export { checkMaxLevel } from './max-level.js';
 export * from './members.js';
 export * from './memory.js';

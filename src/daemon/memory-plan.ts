@@ -8,7 +8,7 @@ import { type ClusterConfig, usualCacheBytes } from '../config/index.js';
 import type { EngineMemory } from '../engine/index.js';
 import type { HostLimits } from '../host/index.js';
 import { type ServiceOptions, usualLimits, waitingLimits } from '../service/index.js';
-import { formatSize } from '../text/index.js';
+import { formatBytes, formatSize } from '../text/index.js';
 import { type HeapLimits, usualHeap } from './memory.js';
 import type { MemoryBound } from './memory-guard.js';
 
@@ -19,13 +19,29 @@ const programBytes = 96 * mebibyte;
 export const minNodeBytes = 192 * mebibyte;
 /** Of the process that looks after several nodes. */
 export const parentBytes = 80 * mebibyte;
-/** The table of values has 32,768 segments, and a value of 32 KiB takes one for itself. */
-const maxCacheBytes = 768 * mebibyte;
+/** Large values have an allocation each, and Linux allows a process 65,530 mappings by default. */
+const maxCacheBytes = 16 * 1024 * mebibyte;
+/** Of each kind of eviction order. They are objects in a `Map`, which V8 limits to 2^24 entries and resizes in one step. */
+const maxOrderBytes = 768 * mebibyte;
 /** What the heap of a node that holds nothing has alive, with some garbage. */
 const restingHeapBytes = 32 * mebibyte;
 
+export type MachineMemory = {
+  /** One node's share of the machine, or of its container. */
+  readonly nodeBytes: number;
+  /** V8 ends a process whose heap outgrows it. */
+  readonly heapBytes: number;
+};
+
 export type MemoryPlan = {
-  readonly store: { readonly cacheBytes: number; readonly changeBytes?: number; readonly orderBytes?: number };
+  readonly store: {
+    readonly cacheBytes: number;
+    readonly orderBytes: number;
+    readonly policyBytes: number;
+    readonly changeBytes?: number;
+  };
+  /** For the log: the cache is smaller than the configuration says. */
+  readonly warning?: string;
   /** Absent: what the engine usually takes. */
   readonly engine?: EngineMemory;
   readonly log: {
@@ -69,16 +85,39 @@ export function shareOfMemory(
   throw new RingraftError('CONFIG', message);
 }
 
+const maxOrderBytesOn = ({ heapBytes }: MachineMemory): number => Math.min(maxOrderBytes, Math.floor(heapBytes / 4));
+
+/** The cache that the machine can hold. A larger one would get the node killed, and all replicas cache the same writes. */
+function cachePlan(wantedBytes: number, machine: MachineMemory): Pick<MemoryPlan, 'store' | 'warning'> {
+  const halfBytes = Math.max(usualCacheBytes, Math.floor(machine.nodeBytes / 2));
+  const cacheBytes = Math.min(wantedBytes, halfBytes, maxCacheBytes);
+  const orderBytes = Math.min(cacheBytes, maxOrderBytesOn(machine));
+  const store = { cacheBytes, orderBytes, policyBytes: orderBytes };
+  if (cacheBytes === wantedBytes) return { store };
+  const limit =
+    cacheBytes === halfBytes ? "half of this node's share of the machine's memory" : 'the maximum of one node';
+  return {
+    store,
+    warning: `the value cache has ${formatBytes(cacheBytes)}, not ${formatBytes(wantedBytes)}: that is ${limit}`,
+  };
+}
+
 /** `boundBytes`: of this node alone. */
-export function memoryPlan({ engine }: Pick<ClusterConfig, 'engine'>, boundBytes: number | undefined): MemoryPlan {
-  if (boundBytes === undefined) return { ...usual, store: { cacheBytes: engine.cacheBytes ?? usualCacheBytes } };
+export function memoryPlan(
+  { engine }: Pick<ClusterConfig, 'engine'>,
+  boundBytes: number | undefined,
+  machine: MachineMemory,
+): MemoryPlan {
+  if (boundBytes === undefined) return { ...usual, ...cachePlan(engine.cacheBytes ?? usualCacheBytes, machine) };
   const freeBytes = boundBytes - programBytes;
   const share = (percent: number, maxBytes: number): number =>
     Math.min(maxBytes, Math.floor((freeBytes * percent) / 100));
+  const cache = cachePlan(engine.cacheBytes ?? share(20, maxCacheBytes), machine);
   const store = {
-    cacheBytes: engine.cacheBytes ?? share(20, maxCacheBytes),
+    cacheBytes: cache.store.cacheBytes,
     changeBytes: share(2, 8 * mebibyte),
-    orderBytes: share(10, maxCacheBytes),
+    orderBytes: share(10, maxOrderBytesOn(machine)),
+    policyBytes: share(20, cache.store.policyBytes),
   };
   const log = {
     laggingBytes: share(6, usual.log.laggingBytes),
@@ -87,6 +126,7 @@ export function memoryPlan({ engine }: Pick<ClusterConfig, 'engine'>, boundBytes
   const underWayBytes = share(8, usualLimits.maxBytes);
   const maxPendingWriteBytes = share(10, usual.limits.maxPendingWriteBytes);
   return {
+    ...cache,
     store,
     engine: { blockCacheBytes: share(3, 1024 * mebibyte), writeBufferBytes: share(4, 16 * mebibyte) },
     log,

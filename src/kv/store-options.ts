@@ -19,6 +19,8 @@ export type StoreOptions = {
   readonly changeBytes?: number;
   /** For the orders in which buckets evict. Absent: as much as the cache. */
   readonly orderBytes?: number;
+  /** For the policies by which values leave the cache. Absent: as much as the cache. */
+  readonly policyBytes?: number;
   /** The engine failed to write: the node must stop. */
   readonly onFailure: (error: Error) => void;
   /** What the disk has left; absent: enough. */

@@ -92,7 +92,7 @@ export class Store {
     this.changes = new ChangeRing(options.changeBytes);
     const buckets = new HeldBuckets(engine, shards, damage);
     const { orderBytes: orderMemoryBytes = cacheBytes, minHintsPerPass = defaultMinHintsPerPass } = options;
-    const values = new ValueTable(cacheBytes, ringHash);
+    const values = new ValueTable(cacheBytes, ringHash, options.policyBytes);
     const pipeline = new WritePipeline(engine, values, clock, pending, onFailure);
     const reader = new Reader(engine, values, (key, error) => this.noteDamage(key, error));
     this.copyRecords = new CopyRecords(engine);

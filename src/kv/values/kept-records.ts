@@ -1,6 +1,7 @@
 /**
  * The policies of buckets that have asked for one in their part of the cache. A record that a policy holds has `RecordFlag.Kept`, and is
- * moved when its segment is given up. A victim loses the flag alone: it can be read until its segment goes.
+ * moved when its segment is given up. A victim loses the flag alone: it can be read until its segment goes. A policy that ends is
+ * dropped as a whole and leaves its flags behind, since clearing millions would stall the node: only `holds` is certain.
  *
  * Invariant: what a policy holds is no more than `keptPart` of its bucket's part, so that giving up segments makes room.
  */
@@ -12,46 +13,66 @@ import { bucketOfDataKey } from '../records/keys.js';
 import { RecordFlag, type ValueArena, wordOf } from './value-arena.js';
 
 const keptPart = 0.75;
-
-type Keeping = { readonly name: EvictionPolicy; readonly policy: Policy; bytes: number; count: number };
+/** A policy whose part has shrunk by more items than this begins anew instead. */
+const maxVictimsAtOnce = 16_384;
 
 class KeptRecord extends Item {
   constructor(
     public reference: number,
-    readonly keeping: Keeping,
     hash: number,
     bytes: number,
+    readonly heapBytes: number,
   ) {
     super(hash, bytes);
   }
 }
 
+/** The policy of one bucket, and what it holds. */
+class Keeping {
+  readonly policy: Policy;
+  /** By their references. */
+  readonly records = new Map<number, KeptRecord>();
+  bytes = 0;
+  heapBytes = 0;
+
+  constructor(readonly name: EvictionPolicy) {
+    this.policy = newPolicy(name);
+  }
+}
+
 export class KeptRecords {
   private readonly buckets = new Map<BucketId, Keeping>();
-  /** By their references. */
-  private readonly records = new Map<number, KeptRecord>();
 
-  constructor(private readonly arena: ValueArena) {}
+  /** `heapShare`: what a policy's items may take of the heap, as a fraction of its part's capacity. */
+  constructor(
+    private readonly arena: ValueArena,
+    private readonly heapShare: number,
+  ) {}
+
+  get size(): number {
+    return [...this.buckets.values()].reduce((sum, { records }) => sum + records.size, 0);
+  }
 
   /** A bucket whose policy is another one than before begins anew. */
   usePolicies(policies: ReadonlyMap<BucketId, EvictionPolicy>): void {
-    for (const [id, keeping] of this.buckets) {
-      if (policies.get(id) === keeping.name) continue;
-      this.shrink(keeping, 0);
-      this.buckets.delete(id);
-    }
-    for (const [id, name] of policies) {
-      if (!this.buckets.has(id)) this.buckets.set(id, { name, policy: newPolicy(name), bytes: 0, count: 0 });
-    }
+    for (const [id, { name }] of this.buckets) if (policies.get(id) !== name) this.buckets.delete(id);
+    for (const [id, name] of policies) if (!this.buckets.has(id)) this.buckets.set(id, new Keeping(name));
   }
 
   has(bucketId: BucketId): boolean {
     return this.buckets.has(bucketId);
   }
 
+  holds(reference: number): boolean {
+    return this.keepingOf(reference)?.records.has(reference) === true;
+  }
+
   /** The parts may have other sizes now. */
   fit(): void {
-    for (const [id, keeping] of this.buckets) this.shrink(keeping, this.arena.capacityOf(id));
+    for (const [id, keeping] of this.buckets) {
+      const fits = this.shrink(keeping, this.arena.capacityOf(id), maxVictimsAtOnce);
+      if (!fits) this.buckets.set(id, new Keeping(keeping.name));
+    }
   }
 
   /** The record is new, or was written again, or read. False: its bucket has no policy. */
@@ -62,7 +83,7 @@ export class KeptRecords {
     const keeping = this.buckets.get(bucketId);
     if (keeping === undefined) return false;
     if (isRead && !keeping.policy.countsReads) return true;
-    const known = this.records.get(reference);
+    const known = keeping.records.get(reference);
     if (known !== undefined) {
       keeping.policy.use(known);
       return true;
@@ -70,45 +91,59 @@ export class KeptRecords {
     const bytes = segment.recordBytes(word);
     const capacity = this.arena.capacityOf(bucketId);
     if (bytes > keptPart * capacity) return true;
-    const record = new KeptRecord(reference, keeping, itemHash(segment.dataKey(word)), bytes);
+    const heapBytes = itemOverheadBytes + segment.heapBytesOfRecord;
+    const record = new KeptRecord(reference, itemHash(segment.dataKey(word)), bytes, heapBytes);
     keeping.bytes += bytes;
-    keeping.count++;
-    this.shrink(keeping, capacity);
+    keeping.heapBytes += heapBytes;
+    this.shrink(keeping, capacity, Number.POSITIVE_INFINITY);
     keeping.policy.add(record);
-    this.records.set(reference, record);
+    keeping.records.set(reference, record);
     segment.set(word, RecordFlag.Kept);
     return true;
   }
 
   onMoved(from: number, to: number): void {
-    const record = this.records.get(from);
-    if (record === undefined) return;
-    this.records.delete(from);
+    const records = this.keepingOf(from)?.records;
+    const record = records?.get(from);
+    if (records === undefined || record === undefined) return;
+    records.delete(from);
     record.reference = to;
-    this.records.set(to, record);
+    records.set(to, record);
   }
 
   /** The record is of no use any more. */
   onDropped(reference: number): void {
-    const record = this.records.get(reference);
-    if (record !== undefined) this.release(record);
+    const keeping = this.keepingOf(reference);
+    const record = keeping?.records.get(reference);
+    if (keeping !== undefined && record !== undefined) this.release(keeping, record);
   }
 
-  /** The items, which are on the heap, take no more than the part itself. */
-  private shrink(keeping: Keeping, capacity: number): void {
-    while (keeping.bytes > keptPart * capacity || keeping.count * itemOverheadBytes > capacity) {
+  private keepingOf(reference: number): Keeping | undefined {
+    const segment = this.arena.segmentOf(reference);
+    return this.buckets.get(bucketOfDataKey(segment.bytes, segment.keyAt(wordOf(reference))));
+  }
+
+  /** False: so many victims were not enough. */
+  private shrink(keeping: Keeping, capacity: number, maxVictims: number): boolean {
+    for (
+      let victims = 0;
+      keeping.bytes > keptPart * capacity || keeping.heapBytes > this.heapShare * capacity;
+      victims++
+    ) {
+      if (victims === maxVictims) return false;
       const victim = keeping.policy.takeVictim();
-      if (victim === undefined) return;
-      this.release(victim as KeptRecord);
+      if (victim === undefined) break;
+      this.release(keeping, victim as KeptRecord);
     }
+    return true;
   }
 
-  private release(record: KeptRecord): void {
-    const { reference, keeping } = record;
+  private release(keeping: Keeping, record: KeptRecord): void {
+    const { reference } = record;
     record.line?.remove(record);
     keeping.bytes -= record.bytes;
-    keeping.count--;
-    this.records.delete(reference);
+    keeping.heapBytes -= record.heapBytes;
+    keeping.records.delete(reference);
     this.arena.segmentOf(reference).unset(wordOf(reference), RecordFlag.Kept);
   }
 }

@@ -3,10 +3,6 @@
  * still wanted of a segment that goes is moved to the newest: what the engine does not show yet, and, up to a half of the segment,
  * what was used since it got there (first in, first out, with a second chance). There is nothing here for V8 to collect.
  *
- * Segments of the usual size are pieces of slabs, as many as the cache has room for, and are used again for good: what is so large the
- * system may give in huge pages, and keys are looked for all over it (docs/performance.md). What is more than the cache, since the engine
- * has not got it yet, has memory of its own and gives it back.
- *
  * Buckets may have a part of the cache that is their own: segments of its own, that is.
  *
  *   record = encoded bytes:u32, flags and data key bytes:u32, gathering:u32, place in it:u32, data key, value as in the engine
@@ -14,9 +10,11 @@
  * Invariants:
  * 1. A record is moved or forgotten only while another is added, or by `trim` and `useShares`.
  * 2. A record that is unwritten is never forgotten, however much memory that takes.
+ * 3. No number of segments is too large for a reference. Every replica caches the same writes, so a limit here would stop them all.
  */
 import { assert, type BucketId } from '../../base/index.js';
 import { bucketOfDataKey } from '../records/keys.js';
+import { SegmentMemory, usualSegmentBytes } from './segment-memory.js';
 
 /** Added: the ordered index may not show the key, and what is written next of it brings its entry there. Kept: see `KeptRecords`. */
 export const RecordFlag = { Used: 1, Deleted: 2, Superseded: 4, Added: 8, Kept: 16 } as const;
@@ -30,11 +28,8 @@ const placeAt = 3;
 const flagsShift = 24;
 const maxKeyBytes = (1 << flagsShift) - 1;
 
-/** A reference is the segment's number and, in these bits, the word in it where the record begins. */
-const wordBits = 16;
-const wordMask = (1 << wordBits) - 1;
-const maxSegments = 1 << (31 - wordBits);
-const maxSegmentBytes = 4 << wordBits;
+/** A reference is the segment's number times this, plus the word where the record begins. It may have more than 32 bits. */
+const segmentWords = usualSegmentBytes / 4;
 const minSegmentBytes = 512;
 /** A part of the cache has so many segments, where they are not too large for that. */
 const usualSegments = 16;
@@ -44,9 +39,15 @@ const largePart = 8;
 const largePartOfUsual = 2;
 /** Segments given up for one that is new; one is enough unless much of them is moved. */
 const maxGivenUp = 4;
-/** Of those that are no piece of a slab. */
-const maxSpare = 4;
-const slabBytes = 8 * 1024 * 1024;
+/** What a record takes in `KeySlots`, on average. */
+const slotBytesOfRecord = 32;
+/** What the objects of a segment take on the heap. It is charged to a record that has a segment to itself. */
+const heapBytesOfSegment = 512;
+/** Of the cache: the overhead of records beyond this counts against its size. Only tiny records and tiny parts have so much. */
+const freeOverheadShare = 0.25;
+const minFreeOverheadBytes = 256 * 1024;
+/** One `trim` stops after so many records: a large cache that shrinks must not stall the node. */
+const maxTrimmedRecords = 65_536;
 /** Of the cache, for all buckets together that have a part of their own. */
 const maxOwnShare = 0.9;
 
@@ -54,6 +55,10 @@ export class Segment {
   readonly words: Int32Array;
   /** Bytes in use. */
   end = 0;
+  /** With those that are superseded. */
+  records = 0;
+  /** The next newer segment of its part. */
+  next: Segment | undefined;
 
   constructor(
     readonly number: number,
@@ -61,6 +66,15 @@ export class Segment {
     readonly isLarge: boolean,
   ) {
     this.words = new Int32Array(bytes.buffer, bytes.byteOffset, bytes.length >>> 2);
+  }
+
+  /** Of the heap, for each of its records. */
+  get heapBytesOfRecord(): number {
+    return this.isLarge ? heapBytesOfSegment : 0;
+  }
+
+  get overheadOfRecord(): number {
+    return slotBytesOfRecord + this.heapBytesOfRecord;
   }
 
   encodedBytes(word: number): number {
@@ -134,22 +148,76 @@ export class Segment {
 export const recordBytes = (keyBytes: number, encodedBytes: number): number =>
   (recordHeadBytes + keyBytes + encodedBytes + 3) & ~3;
 
-export const wordOf = (reference: number): number => reference & wordMask;
+export const referenceTo = (segmentNumber: number, word: number): number => segmentNumber * segmentWords + word;
+export const segmentNumberOf = (reference: number): number => (reference / segmentWords) | 0;
+export const wordOf = (reference: number): number => reference & (segmentWords - 1);
 
-/** A share of the cache. */
+/** A share of the cache: a queue of segments. */
 class Part {
-  /** Oldest first. */
-  segments: Segment[] = [];
+  oldest: Segment | undefined;
+  private last: Segment | undefined;
   /** What is filled. */
   newest: Segment | undefined;
+  segments = 0;
   bytes = 0;
+  private overheadBytes = 0;
+  capacity = 0;
+  /** Of its segments and the overhead of their records together. */
+  private maxFootprint = 0;
 
-  constructor(public capacity: number) {}
+  /** It gets so many bytes of the whole cache. */
+  resize(capacity: number, cacheBytes: number): void {
+    this.capacity = capacity;
+    this.maxFootprint = capacity * (1 + Math.max(freeOverheadShare, minFreeOverheadBytes / Math.max(1, cacheBytes)));
+  }
 
   /** Of the next; a part that has grown far beyond what it may have, since nothing of it is written, gets larger ones. */
   get segmentBytes(): number {
-    const bytes = Math.floor(Math.max(this.capacity, this.bytes / usualSegments) / usualSegments) & ~3;
-    return Math.min(maxSegmentBytes, Math.max(minSegmentBytes, bytes));
+    const bytes = Math.floor(Math.max(this.capacity, this.bytes / usualSegments) / usualSegments);
+    return Math.min(usualSegmentBytes, Math.max(minSegmentBytes, bytes)) & ~3;
+  }
+
+  get isOverfull(): boolean {
+    return this.bytes > this.capacity || this.bytes + this.overheadBytes > this.maxFootprint;
+  }
+
+  push(segment: Segment): void {
+    if (this.last === undefined) this.oldest = segment;
+    else this.last.next = segment;
+    this.last = segment;
+    this.segments++;
+    this.overheadBytes += segment.records * segment.overheadOfRecord;
+    this.bytes += segment.bytes.length;
+  }
+
+  removeOldest(segment: Segment): void {
+    this.oldest = segment.next;
+    segment.next = undefined;
+    if (this.last === segment) this.last = undefined;
+    if (this.newest === segment) this.newest = undefined;
+    this.segments--;
+    this.overheadBytes -= segment.records * segment.overheadOfRecord;
+    this.bytes -= segment.bytes.length;
+  }
+
+  /** Takes over the segments of a part that ends. They are the first to go. */
+  prepend(other: Part): void {
+    if (other.last === undefined) return;
+    other.last.next = this.oldest;
+    this.oldest = other.oldest;
+    this.last ??= other.last;
+    this.segments += other.segments;
+    this.overheadBytes += other.overheadBytes;
+    this.bytes += other.bytes;
+  }
+
+  /** The reference of a new record at the end of one of its segments. */
+  append(segment: Segment, bytes: number): number {
+    const word = segment.end >>> 2;
+    segment.end += bytes;
+    segment.records++;
+    this.overheadBytes += segment.overheadOfRecord;
+    return referenceTo(segment.number, word);
   }
 }
 
@@ -161,28 +229,29 @@ type RecordOwner = {
   onForgotten(reference: number): void;
   /** Whether records of the bucket may be `Kept`. */
   hasPolicy?(bucketId: BucketId): boolean;
+  /** Of a record with that flag: whether a policy still holds it. */
+  isKept?(reference: number): boolean;
 };
 
 export class ValueArena {
-  private readonly common: Part;
+  private readonly common = new Part();
   private readonly own = new Map<BucketId, Part>();
   /** By number; 0 is no segment, so that no reference is 0. */
   private readonly segments: (Segment | undefined)[] = [undefined];
   private readonly freeNumbers: number[] = [];
-  private readonly spare: Buffer[] = [];
-  private readonly spareOfSlabs: Buffer[] = [];
-  private slab: Buffer | undefined;
-  /** Of the slab, how much has become segments. */
-  private slabUsed = 0;
-  private bytesOfSlabs = 0;
+  private readonly memory = new SegmentMemory();
   private isMoving = false;
+  /** Parts became smaller, and `trim` has not finished with them. */
+  private isShrinking = false;
+  /** What is left of the budget of `trim`. */
+  private trimmableRecords = 0;
   private shares: ReadonlyMap<BucketId, number> = new Map();
 
   constructor(
     private cacheBytes: number,
     private readonly owner: RecordOwner,
   ) {
-    this.common = new Part(cacheBytes);
+    this.common.resize(cacheBytes, cacheBytes);
   }
 
   get bytes(): number {
@@ -191,8 +260,17 @@ export class ValueArena {
     return bytes;
   }
 
+  /** Allocated, and in no segment. */
+  get spareBytes(): number {
+    return this.memory.spareBytes;
+  }
+
   segmentOf(reference: number): Segment {
-    return this.segments[reference >>> wordBits] as Segment;
+    return this.segments[segmentNumberOf(reference)] as Segment;
+  }
+
+  segmentNumbered(number: number): Segment {
+    return this.segments[number] as Segment;
   }
 
   private partOf(bucketId: BucketId): Part {
@@ -228,38 +306,36 @@ export class ValueArena {
     for (const [id, part] of this.own) {
       if (shares.has(id)) continue;
       this.own.delete(id);
-      this.common.segments = [...part.segments, ...this.common.segments];
-      this.common.bytes += part.bytes;
+      this.common.prepend(part);
     }
     let left = this.cacheBytes;
     for (const [id, share] of shares) {
       const bytes = Math.floor(this.cacheBytes * share * scale);
       left -= bytes;
-      const part = this.own.get(id);
-      if (part === undefined) this.own.set(id, new Part(bytes));
-      else part.capacity = bytes;
+      const part = this.own.get(id) ?? new Part();
+      part.resize(bytes, this.cacheBytes);
+      this.own.set(id, part);
     }
-    this.common.capacity = left;
+    this.common.resize(left, this.cacheBytes);
+    this.isShrinking = true;
     this.trim();
   }
 
   /** Room for a record of the bucket: its reference. What it holds is the caller's to write. */
   add(bucketId: BucketId, bytes: number): number {
+    // Reads fill a part, too, and no `trim` follows them.
+    if (this.isShrinking) this.trim(bytes / recordHeadBytes);
     const part = this.partOf(bucketId);
     const { segmentBytes } = part;
     if (bytes * largePart > segmentBytes && !this.sharesSegment(bucketId, bytes, segmentBytes)) {
       const segment = this.newSegment(part, bytes, true);
-      segment.end = bytes;
+      const reference = part.append(segment, bytes);
       this.giveUp(part, maxGivenUp, segment);
-      return segment.number << wordBits;
+      return reference;
     }
     for (let isFirst = true; ; isFirst = false) {
       const { newest } = part;
-      if (newest !== undefined && newest.end + bytes <= newest.bytes.length) {
-        const word = newest.end >>> 2;
-        newest.end += bytes;
-        return (newest.number << wordBits) | word;
-      }
+      if (newest !== undefined && newest.end + bytes <= newest.bytes.length) return part.append(newest, bytes);
       part.newest = this.newSegment(part, part.segmentBytes, false);
       // What is moved may fill it: then there is one more, and that is empty.
       if (isFirst) this.giveUp(part, maxGivenUp, part.newest);
@@ -268,82 +344,66 @@ export class ValueArena {
 
   /** Of a large record. What a policy keeps has to fit into its part, and does not with such gaps. */
   private sharesSegment(bucketId: BucketId, bytes: number, segmentBytes: number): boolean {
-    const fits = segmentBytes === maxSegmentBytes && bytes * largePartOfUsual <= segmentBytes;
+    const fits = segmentBytes === usualSegmentBytes && bytes * largePartOfUsual <= segmentBytes;
     return fits && this.owner.hasPolicy?.(bucketId) !== true;
   }
 
   private newSegment(part: Part, size: number, isLarge: boolean): Segment {
     const number = this.freeNumbers.pop() ?? this.segments.length;
-    assert(number < maxSegments, 'what waits for the engine is bounded');
-    const bytes = !isLarge && size === maxSegmentBytes ? this.usualMemory() : Buffer.allocUnsafeSlow(size);
+    const isUsual = !isLarge && size === usualSegmentBytes;
+    const bytes = isUsual ? this.memory.takeUsual(this.cacheBytes) : Buffer.allocUnsafeSlow(size);
     const segment = new Segment(number, bytes, isLarge);
     this.segments[number] = segment;
-    part.segments.push(segment);
-    part.bytes += segment.bytes.length;
+    part.push(segment);
     return segment;
   }
 
-  /** For a segment of the usual size. */
-  private usualMemory(): Buffer {
-    return this.spareOfSlabs.pop() ?? this.pieceOfSlab() ?? this.spare.pop() ?? Buffer.allocUnsafeSlow(maxSegmentBytes);
-  }
-
-  private pieceOfSlab(): Buffer | undefined {
-    if (this.slab === undefined || this.slabUsed + maxSegmentBytes > this.slab.length) {
-      const bytes = Math.min(slabBytes, this.cacheBytes - this.bytesOfSlabs);
-      if (bytes < maxSegmentBytes) return undefined;
-      this.slab = Buffer.allocUnsafeSlow(bytes);
-      this.slabUsed = 0;
-      this.bytesOfSlabs += bytes;
-    }
-    const start = this.slabUsed;
-    this.slabUsed += maxSegmentBytes;
-    return this.slab.subarray(start, this.slabUsed);
-  }
-
-  private keepSpare(bytes: Buffer): void {
-    if (bytes.length !== maxSegmentBytes) return;
-    if (bytes.buffer.byteLength > maxSegmentBytes) this.spareOfSlabs.push(bytes);
-    else if (this.spare.length < maxSpare) this.spare.push(bytes);
-  }
-
-  /** Gives up what is more than the cache may have: some of it was unwritten and is not any more. */
-  trim(): void {
-    this.giveUp(this.common, this.common.segments.length);
+  /** Gives up what is more than the cache may have: some of it was unwritten and is not any more, or a part became smaller. */
+  trim(records = maxTrimmedRecords): void {
+    if (this.isMoving) return;
+    // A segment goes as a whole, so the last call may have gone beyond its budget.
+    this.trimmableRecords = Math.min(0, this.trimmableRecords) + records;
+    if (this.trimmableRecords <= 0) return;
+    this.giveUp(this.common, this.common.segments);
+    let isCutShort = false;
     for (const [id, part] of this.own) {
       // What a policy keeps is copied, and that may be most of the part.
-      const most = this.owner.hasPolicy?.(id) === true ? usualSegments : part.segments.length;
-      this.giveUp(part, Math.min(most, part.segments.length));
+      const most = this.owner.hasPolicy?.(id) === true ? usualSegments : part.segments;
+      this.giveUp(part, Math.min(most, part.segments));
+      isCutShort ||= most < part.segments && part.bytes > part.capacity;
     }
+    if (this.trimmableRecords > 0 && !isCutShort) this.isShrinking = false;
   }
 
-  /** To make room for the segment; without one what was used goes too. */
+  /** To make room for the segment. Without one it trims, and what was used goes too. */
   private giveUp(part: Part, most: number, newest?: Segment): void {
     // What is moved may need a new segment itself.
     if (this.isMoving) return;
     this.isMoving = true;
-    for (let left = most; left > 0 && part.bytes > part.capacity; left--) {
-      const oldest = part.segments[0];
+    for (let left = most; left > 0 && part.isOverfull; left--) {
+      const { oldest } = part;
       if (oldest === undefined || oldest === newest) break;
+      if (newest === undefined) {
+        if (this.trimmableRecords <= 0) break;
+        this.trimmableRecords -= oldest.records;
+      }
       this.giveUpSegment(part, oldest, newest !== undefined);
     }
     this.isMoving = false;
   }
 
   private giveUpSegment(part: Part, segment: Segment, keepsUsed: boolean): void {
-    part.segments.shift();
-    if (part.newest === segment) part.newest = undefined;
+    part.removeOldest(segment);
     if (segment.isLarge && this.isWanted(segment, 0, keepsUsed)) {
       segment.unset(0, RecordFlag.Used);
-      part.segments.push(segment);
+      part.push(segment);
       return;
     }
-    part.bytes -= segment.bytes.length;
     let room = segment.bytes.length / 2;
     for (let at = 0; at < segment.end; ) {
       const word = at >>> 2;
       const bytes = segment.recordBytes(word);
-      const reference = (segment.number << wordBits) | word;
+      const reference = referenceTo(segment.number, word);
       at += bytes;
       if (this.isWanted(segment, word, keepsUsed && bytes <= room)) {
         room -= bytes;
@@ -352,12 +412,12 @@ export class ValueArena {
     }
     this.segments[segment.number] = undefined;
     this.freeNumbers.push(segment.number);
-    this.keepSpare(segment.bytes);
+    this.memory.giveBack(segment.bytes);
   }
 
   private isWanted(segment: Segment, word: number, keepsUsed: boolean): boolean {
     if (segment.has(word, RecordFlag.Superseded)) return false;
-    if (segment.has(word, RecordFlag.Kept)) return true;
+    if (segment.has(word, RecordFlag.Kept) && this.owner.isKept?.(referenceTo(segment.number, word))) return true;
     return segment.gathering(word) !== 0 || (keepsUsed && segment.has(word, RecordFlag.Used));
   }
 

@@ -77,21 +77,28 @@ export class ValueTable {
   private readonly keys: KeySlots;
   /** Absent while no bucket has a policy. */
   private kept: KeptRecords | undefined;
+  private readonly policyShare: number;
   /** By number; 0 is none. */
   private readonly gatherings: (GatheredValues | undefined)[] = [undefined];
   private readonly freeNumbers: number[] = [];
 
-  /** `ringOf`: where a key lies on the ring; asked of keys that have no record. */
+  /**
+   * `ringOf`: where a key lies on the ring; asked of keys that have no record. `policyBytes`: of the heap, for the policies of all
+   * buckets together.
+   */
   constructor(
     cacheBytes: number,
     private readonly ringOf: (key: Buffer) => number,
+    policyBytes = cacheBytes,
   ) {
+    this.policyShare = policyBytes >= cacheBytes ? 1 : policyBytes / cacheBytes;
     this.arena = new ValueArena(cacheBytes, {
       onMoved: (from, to) => this.onMoved(from, to),
       onForgotten: (reference) => this.onForgotten(reference),
       hasPolicy: (bucketId) => this.kept?.has(bucketId) === true,
+      isKept: (reference) => this.kept?.holds(reference) === true,
     });
-    this.keys = new KeySlots(this.arena);
+    this.keys = new KeySlots(this.arena, cacheBytes);
   }
 
   /** How many keys it knows. */
@@ -102,6 +109,15 @@ export class ValueTable {
   /** Of memory; the hash table apart. */
   get bytes(): number {
     return this.arena.bytes;
+  }
+
+  /** The memory that `bytes` leaves out. */
+  get overhead(): {
+    readonly spareBytes: number;
+    readonly tableBytes: readonly number[];
+    readonly policyItems: number;
+  } {
+    return { spareBytes: this.arena.spareBytes, tableBytes: this.keys.tableBytes, policyItems: this.kept?.size ?? 0 };
   }
 
   get longestProbe(): number {
@@ -138,7 +154,7 @@ export class ValueTable {
 
   /** By which records leave the parts that these buckets have to themselves. */
   usePolicies(policies: ReadonlyMap<BucketId, EvictionPolicy>): void {
-    if (policies.size > 0) this.kept ??= new KeptRecords(this.arena);
+    if (policies.size > 0) this.kept ??= new KeptRecords(this.arena, this.policyShare);
     this.kept?.usePolicies(policies);
     if (policies.size === 0) this.kept = undefined;
   }

@@ -58,6 +58,13 @@ export const loadCases: LimitCases = {
       p.t.ok(Number((await p.node.metrics()).get('cached_bytes')) <= cacheBytes, 'the cache keeps its size');
     },
   },
+  '`engine.cacheBytes`': { file: 'tests/unit/daemon/memory-plan.test.ts', title: 'a larger cache is cut' },
+  'bookkeeping of the value cache': { file: 'tests/unit/kv/large-caches.test.ts', title: 'tiny values do not outgrow' },
+  'heap of cache policies': {
+    file: 'tests/unit/kv/large-caches.test.ts',
+    title: 'keep no more items than their share of the heap',
+  },
+  'heap of eviction orders': { file: 'tests/unit/kv/eviction.test.ts', title: 'an order stays within its memory' },
   'free disk space': {
     file: 'tests/robustness/full-disk.test.ts',
     title: 'three full nodes free space for every kind of removal',

@@ -87,8 +87,6 @@ test('what the engine has not got stays beyond the cache, in memory that is give
     // They have memory of their own, of their own length, which is nobody else's later.
     for (let large = 0; large < 200; large++) add(100_000, false);
     t.false(overlaps(inUse()));
-    const spare = arena as unknown as { spare: readonly Buffer[]; spareOfSlabs: readonly Buffer[] };
-    t.true(spare.spare.length <= 4);
-    t.true(spare.spareOfSlabs.length <= 32);
+    t.true(arena.spareBytes <= 9 * MiB, 'one slab and four segments');
   }
 });

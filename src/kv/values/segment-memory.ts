@@ -1,0 +1,71 @@
+/**
+ * The memory of the value arena's segments. Segments of the usual size are pieces of slabs, and are reused: the system may give so large
+ * an allocation in huge pages, and lookups go all over it (docs/performance.md). Other segments have an allocation of their own.
+ *
+ * Invariants:
+ * 1. The slabs together are no larger than the cache was when the last one was allocated.
+ * 2. A piece comes from the oldest slab that has a free one. So the newer slabs drain when fewer pieces are needed, and are released.
+ */
+
+export const usualSegmentBytes = 256 * 1024;
+const slabBytes = 8 * 1024 * 1024;
+/** Free segments that are kept beside the slabs. An empty slab is released only while the others have more free pieces than this. */
+const maxSpare = 4;
+
+type Slab = { readonly memory: ArrayBufferLike; readonly pieces: number; readonly free: Buffer[] };
+
+export class SegmentMemory {
+  /** Oldest first. */
+  private slabs: Slab[] = [];
+  private slabPieces = 0;
+  private freePieces = 0;
+  private readonly spare: Buffer[] = [];
+
+  /** Allocated, and in no segment. */
+  get spareBytes(): number {
+    return (this.freePieces + this.spare.length) * usualSegmentBytes;
+  }
+
+  /** For a segment of the usual size, in a cache of so many bytes. */
+  takeUsual(cacheBytes: number): Buffer {
+    if (this.freePieces === 0) this.addSlab(cacheBytes);
+    const piece = this.freePieces === 0 ? undefined : this.slabs.find(({ free }) => free.length > 0)?.free.pop();
+    if (piece === undefined) return this.spare.pop() ?? Buffer.allocUnsafeSlow(usualSegmentBytes);
+    this.freePieces--;
+    return piece;
+  }
+
+  /** Of any segment. */
+  giveBack(bytes: Buffer): void {
+    if (bytes.length !== usualSegmentBytes) return;
+    const slab = this.slabs.find(({ memory }) => memory === bytes.buffer);
+    if (slab === undefined) {
+      if (this.spare.length < maxSpare) this.spare.push(bytes);
+      return;
+    }
+    slab.free.push(bytes);
+    this.freePieces++;
+    if (this.freePieces > maxSpare) this.releaseEmptySlab();
+  }
+
+  private addSlab(cacheBytes: number): void {
+    const bytes = Math.min(slabBytes, cacheBytes - this.slabPieces * usualSegmentBytes);
+    const pieces = Math.floor(bytes / usualSegmentBytes);
+    if (pieces < 1) return;
+    const whole = Buffer.allocUnsafeSlow(pieces * usualSegmentBytes);
+    const free: Buffer[] = [];
+    for (let end = whole.length; end > 0; end -= usualSegmentBytes)
+      free.push(whole.subarray(end - usualSegmentBytes, end));
+    this.slabs.push({ memory: whole.buffer, pieces, free });
+    this.slabPieces += pieces;
+    this.freePieces += pieces;
+  }
+
+  private releaseEmptySlab(): void {
+    const empty = this.slabs.findLast(({ free, pieces }) => free.length === pieces);
+    if (empty === undefined || this.freePieces - empty.pieces <= maxSpare) return;
+    this.slabs = this.slabs.filter((slab) => slab !== empty);
+    this.slabPieces -= empty.pieces;
+    this.freePieces -= empty.pieces;
+  }
+}

@@ -16,6 +16,7 @@ const programs = {
   churn: 'nodes come and go at random: clients must see one linearizable store',
   shards: 'clusters of several numbers of shards come up, serve, restart and grow',
   'many-shards': 'many shards beside few: puts, and processor time a put',
+  unique: 'writes with a new unique value beside plain ones: processor time and counts a write',
   leaderless: 'puts and gets of leaderless buckets beside those of one with a leader',
   regions: 'puts and gets in a cluster of three regions, beside the leaders and far from them',
   watch: 'what watches cost that wait, and how soon their watchers know of a change',

@@ -45,6 +45,8 @@ export type Restored = {
   readonly followed?: string;
   /** Indexes that refuse new duplicates, but have some, as they had in the bucket that was backed up. Absent: none. */
   readonly indexesWithDuplicates?: readonly string[];
+  /** Indexes that refuse new duplicates, but cannot hold all elements of some keys. Absent: none. */
+  readonly indexesWithLongLists?: readonly string[];
 };
 
 type Wanted = {
@@ -61,7 +63,7 @@ const isLeaderless = ({ bucket }: Wanted): boolean => bucket.mode === 'leaderles
 
 const leftOutOf = (leasedLeftOut: number) => leasedLeftOut > 0 && { leasedLeftOut };
 
-const duplicatesOf = (names: readonly string[] = []) => names.length > 0 && { indexesWithDuplicates: names };
+type IndexFlaws = Pick<Restored, 'indexesWithDuplicates' | 'indexesWithLongLists'>;
 
 export type PlanParts = Pick<RestoringParts, 'client' | 'signal'> & {
   /** Called for each file that was found as it was written. */
@@ -131,8 +133,8 @@ export async function restoreBackup(
       if (isRingraftError(error, 'NOT_FOUND')) await checkInterims(parts.client, wanted);
       throw error;
     });
-    const duplicated = new Map<number, readonly string[]>();
-    for (const one of wanted) duplicated.set(one.bucket.id, await addIndexes(parts, one));
+    const flaws = new Map<number, IndexFlaws>();
+    for (const one of wanted) flaws.set(one.bucket.id, await addIndexes(parts, one));
     if (parts.signal.aborted) throw new RingraftError('CLOSED', 'interrupted');
     // Somebody may have begun to use an empty one.
     await checkNames(parts.client, wanted, options.replaces);
@@ -143,7 +145,7 @@ export async function restoreBackup(
       keys: counts.get(id) ?? 0,
       ...leftOutOf(leftOut.get(id) ?? 0),
       ...(mirror && { followed: mirror.from }),
-      ...duplicatesOf(duplicated.get(id)),
+      ...flaws.get(id),
     }));
   } catch (error) {
     for (const { interim } of wanted) await removeIfThere(parts.client, interim).catch(() => {});
@@ -260,23 +262,29 @@ async function fill(
   return { counts, leftOut: restoring.leftOut };
 }
 
-/** Gives the unique indexes that have duplicates. A mirror may have them, and so may a bucket after a forced promotion. */
+/** A mirror may have duplicates, and so may a bucket after a forced promotion. Any bucket of release 0.2 may have too long a list. */
 async function addIndexes(
   { client, clock, signal }: RestoringParts,
   { bucket, interim: name }: Wanted,
-): Promise<readonly string[]> {
+): Promise<IndexFlaws> {
   const duplicated: string[] = [];
+  const overfilled: string[] = [];
   for (const { name: index, on, unique } of bucket.indexes ?? []) {
     const order = { name, index, on };
     try {
       if (unique === undefined) await orderBucket(client, { op: 'createIndex', ...order }, managerMs);
       else await createUniqueIndex(client, order, { clock, signal, timeoutMs: managerMs });
     } catch (error) {
-      if (!isRingraftError(error, 'NOT_UNIQUE') || (unique === true && bucket.mirror === undefined)) throw error;
+      if (!isRingraftError(error, 'NOT_UNIQUE')) throw error;
+      const hasDuplicates = (error.fields.keys as readonly unknown[]).length > 0;
+      if (hasDuplicates && unique === true && bucket.mirror === undefined) throw error;
       await orderBucket(client, { op: 'createIndex', ...order, unique: true }, managerMs);
       await orderBucket(client, { op: 'setUnique', name, index, unique: 'checking' }, managerMs);
-      duplicated.push(index);
+      (hasDuplicates ? duplicated : overfilled).push(index);
     }
   }
-  return duplicated;
+  return {
+    ...(duplicated.length > 0 && { indexesWithDuplicates: duplicated }),
+    ...(overfilled.length > 0 && { indexesWithLongLists: overfilled }),
+  };
 }

@@ -83,6 +83,10 @@ export const featureLevels = {
   lastBackup: 15,
   /** Envelopes carry log marks, which show that a node runs on an older copy of its disk. */
   logMarks: 15,
+  /** One query of an index can name many entries. */
+  entryQueries: 15,
+  /** A write names the unique indexes that it was checked against, and may not give a key more elements than one of them holds. */
+  checkedIndexes: 15,
 } as const;
 
 export type Feature = keyof typeof featureLevels;

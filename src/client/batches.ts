@@ -14,7 +14,7 @@ import type { ReadOptions, Settled, WriteOptions } from './types.js';
 import { isUnlookedFor } from './unique/writes.js';
 
 /** At the same time. */
-const maxLookedFor = 64;
+const maxLookedFor = 256;
 
 export type BatchesParts = {
   readonly clock: Clock;
@@ -148,8 +148,10 @@ export class Batches {
     const places = [...settled.keys()].filter((at) =>
       isUnlookedFor((settled[at] as { readonly error?: unknown }).error),
     );
+    // All workers take from one iterator.
+    const next = places.values();
     const work = async (): Promise<void> => {
-      for (let at = places.shift(); at !== undefined; at = places.shift()) {
+      for (const at of next) {
         try {
           const result = await lookingFor(build(at), clock.nowMs() + (optionsAt(at).timeoutMs ?? timeoutMs));
           settled[at] = { ok: true, result: convert(result, at) };
@@ -158,7 +160,7 @@ export class Batches {
         }
       }
     };
-    await Promise.all(Array.from({ length: maxLookedFor }, work));
+    await Promise.all(Array.from({ length: Math.min(maxLookedFor, places.length) }, work));
   }
 
   private async manyIn<T>(

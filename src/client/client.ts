@@ -162,7 +162,7 @@ export class Client extends AdministeredClient implements RingraftClient {
       batch: (bucket, operations) => this.batch(bucket, operations),
     });
     const { buckets, scans } = this;
-    const stepParts = { ...parts, levels, scans, lead, newIdentity };
+    const stepParts = { ...parts, levels, scans, lead, newIdentity, checkOpen };
     this.steps = bindSteps(stepParts);
     routes.onNewHistory = () => {
       this.steps = bindSteps(stepParts);
@@ -348,7 +348,9 @@ export class Client extends AdministeredClient implements RingraftClient {
           this.steps.unique.write(operation, pending.deadlineMs).then(convert).then(resolve, end);
         else end(error);
       };
-      this.pipeline.submit(this.pending(operation, timeoutMs, new SingleSink(convert, resolve, fail), 0, isMerging));
+      const pending = this.pending(operation, timeoutMs, new SingleSink(convert, resolve, fail), 0, isMerging);
+      if (this.steps.unique.expectsRefusal(operation)) void this.steps.unique.sendAhead(pending, this.pipeline);
+      else this.pipeline.submit(pending);
     });
   }
 

@@ -74,16 +74,25 @@ function* scalarsIn(value: unknown, steps: Extract<Source, { type: 'value' }>['s
   }
 }
 
-function entriesIn(value: unknown, steps: Extract<Source, { type: 'value' }>['steps']): readonly Buffer[] {
+/** What one index has of a key. `isCut`: the value has more different elements than `maxElements`, and the index lacks the rest. */
+export type Indexed = { readonly entries: readonly Buffer[]; readonly isCut: boolean };
+
+const nothingIndexed: Indexed = { entries: [], isCut: false };
+
+function indexedIn(value: unknown, steps: Extract<Source, { type: 'value' }>['steps']): Indexed {
   const entries = new Map<Scalar, Buffer>();
+  let isCut = false;
   for (const scalar of scalarsIn(value, steps)) {
-    if (!entries.has(scalar)) entries.set(scalar, entryOf(scalar));
-    if (entries.size === maxElements) break;
+    if (entries.has(scalar)) continue;
+    isCut = entries.size === maxElements;
+    if (isCut) break;
+    entries.set(scalar, entryOf(scalar));
   }
   const found = [...entries.values()];
-  if (found.length < 2) return found;
+  if (found.length < 2) return { entries: found, isCut };
   // Halves of surrogate pairs are different texts with the same bytes.
-  return found.sort(Buffer.compare).filter((entry, at) => at === 0 || !entry.equals(found[at - 1] as Buffer));
+  const isFirst = (entry: Buffer, at: number): boolean => at === 0 || !entry.equals(found[at - 1] as Buffer);
+  return { entries: found.sort(Buffer.compare).filter(isFirst), isCut };
 }
 
 const objectBegins = /^\s*[[{]/;
@@ -99,27 +108,31 @@ function parsed(value: Buffer, isWhole: boolean): unknown {
   }
 }
 
-/** The entries of a key in each index, all different and in order. */
-export function entriesOf(sources: readonly Source[], key: Buffer, value: Buffer): readonly (readonly Buffer[])[] {
+function indexedOf(sources: readonly Source[], key: Buffer, value: Buffer): readonly Indexed[] {
   const paths = sources.filter((source) => source.type === 'value');
   const isWhole = paths.some(({ steps }) => steps.length === 0);
   const document = paths.length === 0 ? undefined : parsed(value, isWhole);
   return sources.map((source) => {
-    if (source.type === 'value') return document === undefined ? [] : entriesIn(document, source.steps);
+    if (source.type === 'value') return document === undefined ? nothingIndexed : indexedIn(document, source.steps);
     const part = partOfKey(key, source.part);
-    return part === undefined ? [] : [textEntry(part)];
+    return part === undefined ? nothingIndexed : { entries: [textEntry(part)], isCut: false };
   });
 }
+
+/** The entries of a key in each index, all different and in order. */
+export const entriesOf = (sources: readonly Source[], key: Buffer, value: Buffer): readonly (readonly Buffer[])[] =>
+  indexedOf(sources, key, value).map(({ entries }) => entries);
+
+/** All different elements that the path selects, including those that an index lacks. */
+export const elementsOf = (source: Source, value: Buffer): ReadonlySet<Scalar> =>
+  new Set(source.type === 'value' ? scalarsIn(parsed(value, true), source.steps) : []);
 
 /** A field that is null has no value. */
 export const isCompared = (entry: Buffer): boolean => entry[0] !== Kind.Null;
 
 /** Those that are compared where a value may exist once: a field that is null has none. */
-export const uniqueEntriesOf = (
-  sources: readonly Source[],
-  key: Buffer,
-  value: Buffer,
-): readonly (readonly Buffer[])[] => entriesOf(sources, key, value).map((entries) => entries.filter(isCompared));
+export const uniqueValuesOf = (sources: readonly Source[], key: Buffer, value: Buffer): readonly Indexed[] =>
+  indexedOf(sources, key, value).map(({ entries, isCut }) => ({ entries: entries.filter(isCompared), isCut }));
 
 /** Where the entry ends in a place. */
 function endOfEntry(place: Buffer): number {

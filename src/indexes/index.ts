@@ -8,7 +8,9 @@ export {
   type Where,
 } from './conditions.js';
 export {
+  elementsOf,
   entriesOf,
+  type Indexed,
   isCompared,
   keyOfPlace,
   maxElements,
@@ -16,6 +18,6 @@ export {
   type Places,
   placesOfEntry,
   type Scalar,
-  uniqueEntriesOf,
+  uniqueValuesOf,
 } from './entries.js';
 export { parseSource, type Source } from './source.js';

@@ -6,6 +6,7 @@ export {
   type EqualValues,
   equalValuesWords,
   findEqual,
+  isAllUnique,
   type UniqueIndexOrder,
 } from './unique-index.js';
 export { type Waiter, waitUntil } from './waiting.js';

@@ -1,9 +1,10 @@
 /** Has a value of an index be that of one key: once the index is there, and no two keys have the same. */
 import { afterEffect, isRingraftError, lowest, RingraftError } from '../base/index.js';
 import type { RingraftClient } from '../client/index.js';
-import { isCompared, keyOfPlace } from '../indexes/index.js';
+import { isCompared, keyOfPlace, maxElements } from '../indexes/index.js';
 import type { BucketIndex, ClusterMap, MapBucket, NodeStatus } from '../wire/index.js';
 import { orderBucket } from './buckets.js';
+import { LongLists } from './long-lists.js';
 import { askMap } from './questions.js';
 import { type Waiter, waitUntil } from './waiting.js';
 
@@ -39,14 +40,26 @@ async function askHolders(
     : statuses.map((status) => status?.indexes?.find((index) => index.id === id));
 }
 
-/** How many values several keys have, and the first groups of such keys. */
-export type EqualValues = { readonly count: number; readonly named: readonly (readonly string[])[] };
+/** What keeps an index from being unique. */
+export type EqualValues = {
+  /** How many values several keys have, and the first groups of such keys. */
+  readonly count: number;
+  readonly named: readonly (readonly string[])[];
+  /** The first keys that have more elements than the index holds, so that not all can be compared. Absent: none. */
+  readonly longLists?: readonly string[];
+};
 
-export function equalValuesWords({ count, named }: EqualValues): string {
+export const isAllUnique = ({ count, longLists }: EqualValues): boolean => count === 0 && longLists === undefined;
+
+export function equalValuesWords({ count, named, longLists }: EqualValues): string {
   const groups = named.map((keys) => keys.join(', ')).join('; ');
   const more = count > named.length ? `; and ${count - named.length} more` : '';
   const values = count === 1 ? 'one value is that of several keys' : `${count} values are those of several keys`;
-  return `${values}: ${groups}${more}`;
+  const ofLists = `keys have more than ${maxElements} different elements, which cannot all be compared`;
+  return [
+    ...(count === 0 ? [] : [`${values}: ${groups}${more}`]),
+    ...(longLists === undefined ? [] : [`${ofLists}: ${longLists.join(', ')}`]),
+  ].join('; ');
 }
 
 export async function findEqual(
@@ -55,12 +68,14 @@ export async function findEqual(
   { maxNamed = usualNamed, onLooked }: { readonly maxNamed?: number; readonly onLooked?: () => void },
 ): Promise<EqualValues> {
   const named: string[][] = [];
+  const lists = new LongLists();
   let count = 0;
   let last: { readonly entry: Buffer; readonly key: Buffer } | undefined;
   let group: string[] | undefined;
   const options = { consistency: 'linearizable', keysOnly: true, everyPlace: true } as const;
   for await (const { key, place = key } of client.find(name, { [index]: {} }, options)) {
     onLooked?.();
+    lists.notePlace(key);
     const entry = place.subarray(0, place.length - keyOfPlace(place).length);
     const isEqual = last?.entry.equals(entry) === true && isCompared(entry);
     if (!isEqual) group = undefined;
@@ -73,7 +88,8 @@ export async function findEqual(
     }
     last = { entry, key };
   }
-  return { count, named };
+  const longLists = await lists.find(client, name, index, maxNamed);
+  return { count, named, ...(longLists.length > 0 && { longLists }) };
 }
 
 /** The bucket with the index; undefined when the waiting was ended. NOT_UNIQUE names keys with equal values: then the index is a plain one. */
@@ -118,13 +134,14 @@ async function makeUnique(
   await orderBucket(client, { op: 'setUnique', name, index, unique: 'checking' }, timeoutMs);
   if (!(await until('telling all shards', (held) => (held?.isUnique === true ? 1 : 0)))) return undefined;
   let looked = 0;
-  const { count, named } = await findEqual(client, order, {
+  const equal = await findEqual(client, order, {
     onLooked: () => {
       if (++looked % 10_000 === 0) onProgress(1, `${looked} values compared`);
     },
   });
-  if (count === 0) return orderBucket(client, { op: 'setUnique', name, index, unique: 'kept' }, timeoutMs);
+  if (isAllUnique(equal)) return orderBucket(client, { op: 'setUnique', name, index, unique: 'kept' }, timeoutMs);
   await orderBucket(client, { op: 'setUnique', name, index, unique: 'none' }, timeoutMs);
-  const message = `index ${index} of bucket ${name} is there, and is not unique: ${equalValuesWords({ count, named })}`;
-  throw new RingraftError('NOT_UNIQUE', message, { fields: { index, keys: named } });
+  const message = `index ${index} of bucket ${name} is there, and is not unique: ${equalValuesWords(equal)}`;
+  const { named, longLists } = equal;
+  throw new RingraftError('NOT_UNIQUE', message, { fields: { index, keys: named, ...(longLists && { longLists }) } });
 }

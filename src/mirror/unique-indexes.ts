@@ -3,7 +3,15 @@
  * these steps wait for no node that is down: a promotion is needed when things fail.
  */
 import { type NodeId, RingraftError } from '../base/index.js';
-import { askBucket, askMap, type EqualValues, findEqual, orderBucket, waitUntil } from '../management/index.js';
+import {
+  askBucket,
+  askMap,
+  type EqualValues,
+  findEqual,
+  isAllUnique,
+  orderBucket,
+  waitUntil,
+} from '../management/index.js';
 import type { BucketIndex, MapBucket, NodeStatus } from '../wire/index.js';
 import type { MirrorOrderParts } from './creation.js';
 
@@ -60,7 +68,7 @@ export async function findDuplicates(
   { name: index }: BucketIndex,
 ): Promise<Duplicates | undefined> {
   const equal = await findEqual(client, { name, index }, { maxNamed });
-  return equal.count === 0 ? undefined : { index, ...equal };
+  return isAllUnique(equal) ? undefined : { index, ...equal };
 }
 
 /**

@@ -233,6 +233,8 @@ export type IndexQuery = {
   counts: boolean;
   /** A key that has several of the places comes with each, and not with the first alone. */
   everyPlace?: boolean;
+  /** Only the places of these entries are wanted: without values or revisions, and of expired keys too. */
+  entries?: readonly Buffer[];
 };
 
 export type ScanRequest = {

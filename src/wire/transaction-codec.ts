@@ -11,6 +11,7 @@ import {
   WireReader,
   WireWriter,
 } from '../proto/index.js';
+import { added, listBytes, none, readInner, writeList } from './list-codec.js';
 import type { OperationKind } from './operations.js';
 import type {
   Branch,
@@ -28,42 +29,6 @@ import type {
 
 /** Made field by field. */
 type Writable<T> = { -readonly [Name in keyof T]: T[Name] };
-type Write<T> = (writer: WireWriter, item: T) => void;
-type Read<T> = (reader: WireReader, into?: T) => T;
-
-/** Most lists have one item or none. What grows from an empty list has room for 17. */
-const none: readonly never[] = [];
-function added<T>(list: readonly T[], item: T): readonly T[] {
-  if (list.length === 0) return [item];
-  (list as T[]).push(item);
-  return list;
-}
-
-function listBytes<T>(list: readonly T[], bytesOf: (item: T) => number): number {
-  let bytes = 0;
-  for (const item of list) bytes += lengthFieldBytes(bytesOf(item));
-  return bytes;
-}
-
-function writeList<T>(
-  writer: WireWriter,
-  tag: number,
-  list: readonly T[],
-  bytesOf: (item: T) => number,
-  write: Write<T>,
-): void {
-  for (const item of list) {
-    writer.lengthField(tag, bytesOf(item));
-    write(writer, item);
-  }
-}
-
-function readInner<T>(reader: WireReader, read: Read<T>, into?: T): T {
-  const outer = reader.enter();
-  const item = read(reader, into);
-  reader.leave(outer);
-  return item;
-}
 
 const nameBytes = ({ bucketId, key }: KeyName): number => numberFieldBytes(bucketId) + bytesFieldBytes(key);
 
@@ -152,7 +117,8 @@ const operationBytes = (operation: TransactionOperation): number =>
   numberFieldBytes(operation.place) +
   numberFieldBytes(operation.maxValueBytes) +
   numberFieldBytes(operation.maxVersions) +
-  flagFieldBytes(operation.isUnique === true);
+  flagFieldBytes(operation.isUnique === true) +
+  bytesFieldBytes(operation.checkedIndexes ?? emptyBytes);
 
 function writeOperation(writer: WireWriter, operation: TransactionOperation): void {
   writer.numberField(8, operation.kind);
@@ -164,6 +130,7 @@ function writeOperation(writer: WireWriter, operation: TransactionOperation): vo
   writer.numberField(56, operation.maxValueBytes);
   writer.numberField(64, operation.maxVersions);
   writer.flagField(72, operation.isUnique === true);
+  writer.bytesField(82, operation.checkedIndexes ?? emptyBytes);
 }
 
 function readOperation(reader: WireReader): TransactionOperation {
@@ -177,6 +144,7 @@ function readOperation(reader: WireReader): TransactionOperation {
     maxValueBytes: 0,
     maxVersions: 0,
     isUnique: false,
+    checkedIndexes: emptyBytes,
   };
   while (reader.hasMore) {
     const tag = reader.tag();
@@ -207,6 +175,9 @@ function readOperation(reader: WireReader): TransactionOperation {
         break;
       case 72:
         operation.isUnique = reader.flag();
+        break;
+      case 82:
+        operation.checkedIndexes = reader.view();
         break;
       default:
         reader.skip(tag, 1);

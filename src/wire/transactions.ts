@@ -60,6 +60,8 @@ export type TransactionOperation = KeyName & {
   readonly maxVersions: number;
   /** No other key has any of its values that may exist once, as long as the needed comparisons hold. */
   readonly isUnique?: boolean;
+  /** The indexes that `isUnique` speaks for; see `encodeIndexIds`. Empty: the coordinator does not say, as in release 0.2. */
+  readonly checkedIndexes?: Buffer;
 };
 
 /** What one operation of a transaction came to. */

@@ -28,3 +28,20 @@ const gateBytes = 2;
 /** Values share gates: there are 65,536, which stay for good. `entry`: as the index has the value. */
 export const gateOf = (indexId: number, entry: Buffer): Buffer =>
   createHash('sha256').update(`${indexId} `).update(entry).digest().subarray(0, gateBytes);
+
+/** The maximum number of `entries` in one query of an index. */
+export const maxQueriedEntries = 1024;
+
+const indexIdBytes = 6;
+
+export function encodeIndexIds(indexes: readonly { readonly id: number }[]): Buffer {
+  const bytes = Buffer.allocUnsafe(indexIdBytes * indexes.length);
+  for (const [at, { id }] of indexes.entries()) bytes.writeUIntBE(id, indexIdBytes * at, indexIdBytes);
+  return bytes;
+}
+
+export function hasIndexId(ids: Buffer, id: number): boolean {
+  for (let at = 0; at + indexIdBytes <= ids.length; at += indexIdBytes)
+    if (ids.readUIntBE(at, indexIdBytes) === id) return true;
+  return false;
+}

@@ -1,6 +1,6 @@
 /**
- * Goal: what a write with a new unique value costs beside a plain one. Method: one cluster with a bucket without indexes and a bucket with
- * a unique index. Both get the same puts of new keys, in turns, and the processor time of every process is summed over the turns.
+ * Goal: what a write with a new unique value costs beside a plain one. Method: one cluster with a bucket without indexes, one with a plain
+ * index and one with a unique index. All get the same puts of new keys, in turns, and the processor time of every process is summed over the turns.
  */
 import { messageOf } from '../../src/base/index.js';
 import type { RingraftClient } from '../../src/client/index.js';
@@ -21,7 +21,7 @@ const specs = {
 };
 type Options = OptionValues<typeof specs>;
 
-const buckets = ['plain', 'unique'] as const;
+const buckets = ['plain', 'indexed', 'unique'] as const;
 type Put = (bucket: string, key: string, value: string, options: { readonly requestId?: string }) => Promise<unknown>;
 
 const figureNames = ['nodes', 'client', 'nats', 'entries', 'syncs', 'reads', 'lookUps', 'writes', 'failed'] as const;
@@ -88,7 +88,12 @@ class Load {
   }
 }
 
-type Row = Figures & { readonly door: string; readonly atOnce: number; readonly bucket: string; readonly times: number };
+type Row = Figures & {
+  readonly door: string;
+  readonly atOnce: number;
+  readonly bucket: string;
+  readonly times: number;
+};
 
 const timeOf = ({ nodes, client, nats, writes }: Figures): number => (nodes + client + nats) / writes;
 
@@ -121,6 +126,7 @@ async function measure(stage: Stage<Options>): Promise<Measurement> {
   await cluster.untilLed(allNew);
   await measured.untilAtHome(client);
   for (const bucket of buckets) await cluster.output('bucket', 'create', bucket);
+  await cluster.output('bucket', 'index', 'indexed', 'email', '$.email');
   await cluster.output('bucket', 'index', 'unique', 'email', '$.email', '--unique');
   // Both doors have their default time-outs, so that a write fails as it would in a program.
   const direct = await cluster.client(5000);
@@ -144,7 +150,10 @@ async function measure(stage: Stage<Options>): Promise<Measurement> {
   }
   const times = ['NODES µs', 'CLIENT µs', 'NATS µs', 'TIMES'];
   const columns = ['', 'WRITES', 'FAILED', ...times, 'ENTRIES', 'SYNCS', 'READS', 'LOOK-UPS'];
-  return { sections: [{ title: 'processor time and counts a write', columns, rows: rows.map(shown) }], facts: { rows } };
+  return {
+    sections: [{ title: 'processor time and counts a write', columns, rows: rows.map(shown) }],
+    facts: { rows },
+  };
 }
 
 const program: Program<typeof specs> = {

@@ -75,8 +75,8 @@ function partlyApplied(): void {
 /** Whoever brings in a value that may exist once does not see that another one came in meanwhile. */
 function lookedForOnce(): void {
   const { check } = UniqueChecks.prototype;
-  UniqueChecks.prototype.check = async function (this: UniqueChecks, asked, timeoutMs) {
-    return { ...(await check.call(this, asked, timeoutMs)), comparisons: asked.comparisons };
+  UniqueChecks.prototype.check = async function (this: UniqueChecks, asked, options) {
+    return { ...(await check.call(this, asked, options)), comparisons: asked.comparisons };
   };
 }
 

@@ -140,7 +140,18 @@ const stepFields = [
   'attempts',
   'maxJsonBytes',
 ];
-const workFields = ['kind', 'bucketId', 'key', 'value', 'ttlMs', 'place', 'maxValueBytes', 'maxVersions', 'isUnique'];
+const workFields = [
+  'kind',
+  'bucketId',
+  'key',
+  'value',
+  'ttlMs',
+  'place',
+  'maxValueBytes',
+  'maxVersions',
+  'isUnique',
+  'checkedIndexes',
+];
 
 export const stepReference = {
   encode: (step: wire.TransactionStep): Buffer => written(messages.TransactionStep, step),

@@ -121,6 +121,7 @@ const work = fc.record({
   maxValueBytes: number,
   maxVersions: u32,
   isUnique: fc.boolean(),
+  checkedIndexes: bytes,
 });
 const outcome = fc.record(
   {

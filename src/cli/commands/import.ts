@@ -5,7 +5,7 @@ import { resolve } from 'node:path';
 import { Readable } from 'node:stream';
 import { afterEffect, mapKey, messageOf, RingraftError } from '../../base/index.js';
 import type { JetStreamEntry } from '../../connection/index.js';
-import { parseSource, uniqueEntriesOf } from '../../indexes/index.js';
+import { parseSource, uniqueValuesOf } from '../../indexes/index.js';
 import { exitCodes, json, type Progress, startProgress, write } from '../../terminal/index.js';
 import { counted, formatBytes, formatCount, parseCount } from '../../text/index.js';
 import {
@@ -233,7 +233,7 @@ function uniqueValuesIn(bucket: MapBucket | undefined): ((record: ImportedRecord
   const sources = (bucket?.indexes ?? []).filter(isKeptUnique).map(({ on }) => parseSource(on));
   if (sources.length === 0) return undefined;
   return ({ key, value }) =>
-    uniqueEntriesOf(sources, key, value).flatMap((entries, at) => entries.map((entry) => `${at} ${mapKey(entry)}`));
+    uniqueValuesOf(sources, key, value).flatMap(({ entries }, at) => entries.map((entry) => `${at} ${mapKey(entry)}`));
 }
 
 async function store(context: Context, args: Arguments, work: Work, progress: Progress): Promise<number> {

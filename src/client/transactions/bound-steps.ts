@@ -9,6 +9,7 @@ import type { MapSource } from '../map-source.js';
 import { errorOfLostHistory } from '../outcome.js';
 import type { RoutingTable } from '../routing-table.js';
 import { UniqueChecks } from '../unique/checks.js';
+import { ValueLookUps } from '../unique/look-ups.js';
 import { UniqueWrites } from '../unique/writes.js';
 import { Coordinator } from './coordinator.js';
 import type { Submit } from './steps.js';
@@ -24,11 +25,12 @@ export type BoundStepsParts = {
   readonly scans: BucketScans;
   readonly lead: Submit;
   readonly newIdentity: () => string;
+  readonly checkOpen: () => void;
 };
 
 /** Bound to the history of the map at hand. */
 export function bindSteps(parts: BoundStepsParts): BoundSteps {
-  const { clock, random, maps, routes, levels, scans, lead, newIdentity } = parts;
+  const { clock, random, maps, routes, levels, scans, lead, newIdentity, checkOpen } = parts;
   const { generation } = routes;
   const checkHistory = (): void => {
     if (routes.generation !== generation) throw errorOfLostHistory('no');
@@ -38,7 +40,7 @@ export function bindSteps(parts: BoundStepsParts): BoundSteps {
     return lead(operation, timeoutMs);
   });
   const coordinator = new Coordinator({ clock, random, routes, submit, newIdentity });
-  const checks = new UniqueChecks({ routes, scans, submit });
-  const unique = new UniqueWrites({ clock, random, maps, routes, checks, coordinator, checkHistory });
+  const checks = new UniqueChecks({ routes, lookUps: new ValueLookUps({ clock, routes, scans, submit }), submit });
+  const unique = new UniqueWrites({ clock, random, maps, routes, checks, coordinator, checkHistory, checkOpen });
   return { submit, coordinator, unique };
 }

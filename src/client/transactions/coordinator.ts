@@ -28,6 +28,7 @@ import {
   TransactionStatus,
 } from '../../wire/index.js';
 import type { RoutingTable } from '../routing-table.js';
+import { GateReleases } from './gate-releases.js';
 import { type RefusableTransaction, recordedRefusal, unlessRefused } from './recorded-refusals.js';
 import {
   answerIn,
@@ -83,8 +84,11 @@ export class Coordinator {
   readonly endings = new Set<Promise<void>>();
   /** Attempts by their home: every shard has done its part. */
   private readonly finished = new Map<ShardId, Finished>();
+  private readonly releases: GateReleases;
 
-  constructor(private readonly parts: CoordinatorParts) {}
+  constructor(private readonly parts: CoordinatorParts) {
+    this.releases = new GateReleases(parts.clock);
+  }
 
   /** `request`: under which others may ask for it, too. */
   async run(
@@ -176,6 +180,7 @@ export class Coordinator {
     const keys = others.flatMap(keysIn);
     const beganMs = clock.nowMs();
     let branch: Branch = Branch.None;
+    this.releases.onPrepare(keys);
     try {
       const prepared = await this.prepare(home, others, attempt, timeoutMs);
       const leftMs = timeoutMs - (clock.nowMs() - beganMs);
@@ -210,6 +215,8 @@ export class Coordinator {
   private async end(home: KeyName, attempt: Buffer, keys: readonly KeyName[], branch: Branch): Promise<void> {
     try {
       const decided = branch === unknown ? await this.settle(home, attempt, finishTimeoutMs) : branch;
+      const turn = branch === Branch.Then ? this.releases.turnOf(keys) : undefined;
+      if (turn !== undefined) await turn;
       await this.finish(home, attempt, keys, decided);
     } catch {
       // The shards see to it themselves.

@@ -4,49 +4,67 @@
  * Invariant: gates are read before values are looked for. Whoever brings in the same value later, or has just done so, has passed its gate
  * meanwhile: then the comparisons with what was read do not hold, and all is looked at again.
  */
-import { asBuffer, emptyBytes, mapKey, RingraftError } from '../../base/index.js';
-import { keyOfPlace, parseSource, placesOfEntry, uniqueEntriesOf } from '../../indexes/index.js';
+import { emptyBytes, mapKey, RingraftError } from '../../base/index.js';
+import { type Indexed, maxElements, parseSource, type Source, uniqueValuesOf } from '../../indexes/index.js';
 import {
   type BucketIndex,
   ComparedPart,
   type Comparison,
   ComparisonOperator,
-  gateOf,
+  encodeIndexIds,
   gatesBucketId,
   isKeptUnique,
   type KeyName,
   type MapBucket,
+  nameOf,
   OperationKind,
   type OperationOutcome,
-  type OperationResult,
   type TransactionOperation,
 } from '../../wire/index.js';
-import type { BucketScans } from '../bucket-scans.js';
 import { readOperation } from '../operation-builder.js';
 import type { RoutingTable } from '../routing-table.js';
 import { maxTransactionSteps } from '../transactions/fields.js';
 import { type RefusableTransaction, recordedRefusal } from '../transactions/recorded-refusals.js';
 import type { Submit } from '../transactions/steps.js';
+import type { LookedUp, ValueLookUps } from './look-ups.js';
 
-/** A value that may exist once, as its index has it. */
-type Entry = { readonly bucket: MapBucket; readonly index: BucketIndex; readonly entry: Buffer };
+/** The unique indexes of a bucket, as one map has them. */
+type Rules = {
+  readonly bucket: MapBucket;
+  readonly indexes: readonly BucketIndex[];
+  readonly sources: readonly Source[];
+  readonly ids: Buffer;
+};
 
-/** An operation with those values that its key has afterwards. */
-type Brought = { readonly operation: TransactionOperation; readonly entries: readonly Entry[] };
+/** A value that may exist once, and what its look-up found. */
+type Value = LookedUp & { readonly index: BucketIndex };
 
-/** A branch without the operations whose values another key has, and a refusal for each of those. */
+/** An operation with the values that its key has afterwards. */
+type Brought = {
+  readonly operation: TransactionOperation;
+  readonly rules?: Rules;
+  readonly values: readonly Value[];
+  /** The index that cannot hold all elements of the value. */
+  readonly overfilled?: BucketIndex;
+};
+
+/** A branch without the operations that its indexes refuse, and a refusal for each of those. */
 type CheckedBranch = {
   readonly operations: readonly TransactionOperation[];
   readonly refusals: readonly OperationOutcome[];
 };
 
+/** `hasNewValues`: nothing is refused, and at least one of the values is that of no key yet. */
+export type CheckedTransaction = RefusableTransaction & { readonly hasNewValues: boolean };
+
+/** `mayBeStale`: see `ValueQuery`. */
+export type CheckOptions = { readonly timeoutMs: number; readonly mayBeStale: boolean };
+
 export type UniqueChecksParts = {
   readonly routes: RoutingTable;
-  readonly scans: Pick<BucketScans, 'read'>;
+  readonly lookUps: Pick<ValueLookUps, 'lookUp'>;
   readonly submit: Submit;
 };
-
-const nameOf = ({ bucketId, key }: KeyName): string => `${bucketId} ${mapKey(key)}`;
 
 /** Whether the key has no other value than the one that it gets here. */
 const isValued = ({ kind }: TransactionOperation): boolean =>
@@ -67,129 +85,135 @@ const neededRevision = (name: KeyName, revision: number): Comparison => ({
 });
 
 export class UniqueChecks {
+  private readonly rules = new WeakMap<MapBucket, Rules>();
+
   constructor(private readonly parts: UniqueChecksParts) {}
 
-  async check(asked: RefusableTransaction, timeoutMs: number): Promise<RefusableTransaction> {
+  async check(asked: RefusableTransaction, options: CheckOptions): Promise<CheckedTransaction> {
     const needed: Comparison[] = [];
-    const branches = [asked.thenDo, asked.elseDo] as const;
+    const { thenDo, elseDo } = asked;
+    // One holder more than the keys that may give the value up is enough to refuse it.
+    const maxHolders = Math.max(thenDo.length, elseDo.length) + 1;
     const brought = await Promise.all(
-      branches.map((operations) =>
-        Promise.all(operations.map((operation) => this.broughtBy(operation, needed, timeoutMs))),
-      ),
+      [...thenDo, ...elseDo].map((operation) => this.broughtBy(operation, needed, maxHolders, options)),
     );
-    const gates = new Map<string, Buffer>();
-    for (const { entries } of brought.flat())
-      for (const entry of entries) gates.set(mapKey(keyOfGate(entry)), keyOfGate(entry));
-    const revisions = [...gates.values()].map(async (key) => {
-      const name = { bucketId: gatesBucketId, key };
-      needed.push(neededRevision(name, (await this.read(name, timeoutMs)).revision));
-    });
-    await Promise.all(revisions);
-    const checked = await Promise.all(brought.map((branch) => this.withoutTaken(branch, timeoutMs)));
-    const [first, second] = checked as [CheckedBranch, CheckedBranch];
+    const values = brought.flatMap((one) => one.values);
+    const first = checkedBranch(brought.slice(0, thenDo.length));
+    const second = checkedBranch(brought.slice(thenDo.length));
     return {
       ...asked,
-      comparisons: [...asked.comparisons, ...needed],
+      comparisons: [...asked.comparisons, ...needed, ...gateComparisons(values)],
       thenDo: first.operations,
       elseDo: second.operations,
       thenRefusals: [...(asked.thenRefusals ?? []), ...first.refusals],
       elseRefusals: [...(asked.elseRefusals ?? []), ...second.refusals],
+      hasNewValues:
+        first.refusals.length + second.refusals.length === 0 && values.some(({ holders }) => holders.length === 0),
     };
   }
 
-  private read({ bucketId, key }: KeyName, timeoutMs: number): Promise<OperationResult> {
-    return this.parts.submit(readOperation(bucketId, key, { consistency: 'linearizable' }), timeoutMs);
+  private rulesOf({ bucketId }: KeyName): Rules | undefined {
+    const bucket = this.parts.routes.map.buckets.find(({ id }) => id === bucketId);
+    if (bucket?.indexes === undefined) return undefined;
+    const known = this.rules.get(bucket);
+    if (known !== undefined) return known;
+    const indexes = bucket.indexes.filter(isKeptUnique);
+    const rules = { bucket, indexes, sources: indexes.map(({ on }) => parseSource(on)), ids: encodeIndexIds(indexes) };
+    this.rules.set(bucket, rules);
+    return rules;
   }
 
-  private async broughtBy(operation: TransactionOperation, needed: Comparison[], timeoutMs: number): Promise<Brought> {
-    const bucket = this.parts.routes.map.buckets.find(({ id }) => id === operation.bucketId);
-    const indexes = (bucket?.indexes ?? []).filter(isKeptUnique);
-    if (bucket === undefined || indexes.length === 0 || !isValued(operation)) return { operation, entries: [] };
-    const value = await this.valueAfter(operation, needed, timeoutMs);
-    const sources = indexes.map(({ on }) => parseSource(on));
-    const entries = uniqueEntriesOf(sources, operation.key, value).flatMap((some, at) =>
-      some.map((entry): Entry => ({ bucket, index: indexes[at] as BucketIndex, entry })),
-    );
-    return { operation, entries };
+  private async broughtBy(
+    operation: TransactionOperation,
+    needed: Comparison[],
+    maxHolders: number,
+    { timeoutMs, mayBeStale }: CheckOptions,
+  ): Promise<Brought> {
+    const rules = isValued(operation) ? this.rulesOf(operation) : undefined;
+    if (rules === undefined || rules.indexes.length === 0) return { operation, values: [] };
+    const { bucket, indexes, sources } = rules;
+    const isPut = operation.kind === OperationKind.Put;
+    const value = isPut ? operation.value : await this.valueAfter(operation, needed, timeoutMs);
+    const indexed = uniqueValuesOf(sources, operation.key, value);
+    const overfilled = indexes[indexed.findIndex(({ isCut }) => isCut)];
+    if (overfilled !== undefined) return { operation, values: [], overfilled };
+    const values = indexes.map(async (index, at) => {
+      const { entries } = indexed[at] as Indexed;
+      const found = await this.parts.lookUps.lookUp({ bucket, index, entries, maxHolders, mayBeStale, timeoutMs });
+      return found.map((one): Value => ({ ...one, index }));
+    });
+    return { operation, rules, values: (await Promise.all(values)).flat() };
   }
 
-  /** What depends on the value that is there counts for as long as that is there. */
+  /** Of an append or an increment. The result holds for as long as the key keeps its revision. */
   private async valueAfter(operation: TransactionOperation, needed: Comparison[], timeoutMs: number): Promise<Buffer> {
-    if (operation.kind === OperationKind.Put) return operation.value;
-    const { value, revision } = await this.read(operation, timeoutMs);
+    const read = readOperation(operation.bucketId, operation.key, { consistency: 'linearizable' });
+    const { value, revision } = await this.parts.submit(read, timeoutMs);
     needed.push(neededRevision(operation, revision));
     if (operation.kind === OperationKind.Append) return Buffer.concat([value, operation.value]);
     return Buffer.from(String(Number(value.toString()) + Number(operation.value.toString())));
   }
-
-  /** The operations of a branch, those that are unique marked as such; and their gates, which they pass with what they bring. */
-  private async withoutTaken(branch: readonly Brought[], timeoutMs: number): Promise<CheckedBranch> {
-    const refusals: OperationOutcome[] = [];
-    const written = new Map(
-      branch.filter(({ operation }) => releases(operation)).map((one) => [nameOf(one.operation), one]),
-    );
-    const passed = new Map<string, Buffer>();
-    const operations = await Promise.all(
-      branch.map(async ({ operation, entries }) => {
-        if (entries.length === 0) return [operation];
-        const holders = await Promise.all(entries.map((entry) => this.isTaken(entry, operation, written, timeoutMs)));
-        const at = holders.indexOf(true);
-        if (at >= 0) {
-          refusals.push(recordedRefusal(operation.place, notUnique((entries[at] as Entry).index)));
-          return [];
-        }
-        for (const entry of entries) passed.set(mapKey(keyOfGate(entry)), keyOfGate(entry));
-        return [{ ...operation, isUnique: true }];
-      }),
-    );
-    const gates = Array.from(
-      passed.values(),
-      (key, at): TransactionOperation => ({
-        kind: OperationKind.Put,
-        bucketId: gatesBucketId,
-        key,
-        value: gateValue,
-        ttlMs: 0,
-        place: maxTransactionSteps + at,
-        maxValueBytes: 0,
-        maxVersions: 0,
-      }),
-    );
-    return { operations: [...operations.flat(), ...gates], refusals };
-  }
-
-  /** Whether another key has the value now, or gets it as well. Those that lose it in the same transaction do not count. */
-  private async isTaken(
-    { bucket, index, entry }: Entry,
-    { key }: TransactionOperation,
-    written: ReadonlyMap<string, Brought>,
-    timeoutMs: number,
-  ): Promise<boolean> {
-    for (const { operation, entries } of written.values()) {
-      if (operation.bucketId !== bucket.id || operation.key.equals(key)) continue;
-      if (entries.some((other) => other.index.id === index.id && other.entry.equals(entry))) return true;
-    }
-    const places = placesOfEntry(entry);
-    const query = { indexId: index.id, ...places, prefix: emptyBytes, counts: false };
-    // Those whose time is over have it for as long as they are there: clocks differ.
-    const options = {
-      consistency: 'linearizable',
-      available: false,
-      keysOnly: true,
-      withOver: true,
-      timeoutMs,
-    } as const;
-    const keyOf = ({ key: place }: { readonly key: Uint8Array }): Buffer => keyOfPlace(asBuffer(place));
-    for await (const found of this.parts.scans.read(bucket, places, written.size + 2, options, keyOf, query)) {
-      if (!found.equals(key) && !written.has(nameOf({ bucketId: bucket.id, key: found }))) return true;
-    }
-    return false;
-  }
 }
 
-const keyOfGate = ({ index, entry }: Entry): Buffer => gateOf(index.id, entry);
+/** Two look-ups may have read one gate. The earlier read counts, since it precedes both. */
+function gateComparisons(values: readonly Value[]): readonly Comparison[] {
+  const earliest = new Map<string, Value>();
+  for (const value of values) {
+    const name = mapKey(value.gate);
+    if (value.gateRevision < (earliest.get(name)?.gateRevision ?? Number.POSITIVE_INFINITY)) earliest.set(name, value);
+  }
+  return Array.from(earliest.values(), ({ gate, gateRevision }) =>
+    neededRevision({ bucketId: gatesBucketId, key: gate }, gateRevision),
+  );
+}
+
+/** The operations of a branch, marked as checked, and a put of each gate that they pass. */
+function checkedBranch(branch: readonly Brought[]): CheckedBranch {
+  const isTaken = takenIn(branch);
+  const operations: TransactionOperation[] = [];
+  const refusals: OperationOutcome[] = [];
+  const gates = new Map<string, Buffer>();
+  for (const { operation, rules, values, overfilled } of branch) {
+    const taken = values.find((value) => isTaken(value, operation));
+    if (overfilled !== undefined) refusals.push(recordedRefusal(operation.place, tooManyElements(overfilled)));
+    else if (taken !== undefined) refusals.push(recordedRefusal(operation.place, notUnique(taken.index)));
+    else if (rules === undefined || values.length === 0) operations.push(operation);
+    else {
+      operations.push({ ...operation, isUnique: true, checkedIndexes: rules.ids });
+      for (const { gate } of values) gates.set(mapKey(gate), gate);
+    }
+  }
+  return { operations: [...operations, ...Array.from(gates.values(), gatePut)], refusals };
+}
+
+const nameOfValue = ({ index, entry }: Value): string => `${index.id} ${mapKey(entry)}`;
+
+/** Tells whether another key has a value now, or gets it in the branch too. A key that the branch overwrites or deletes gives its values up. */
+function takenIn(branch: readonly Brought[]): (value: Value, name: KeyName) => boolean {
+  const released = new Set(branch.filter(({ operation }) => releases(operation)).map((one) => nameOf(one.operation)));
+  const seen = new Set<string>();
+  // A branch writes each key once, so a value that it has twice is that of two keys.
+  const repeated = new Set<string>();
+  if (branch.length > 1)
+    for (const name of branch.flatMap(({ values }) => values.map(nameOfValue)))
+      (seen.has(name) ? repeated : seen).add(name);
+  return (value, { bucketId }) =>
+    (repeated.size > 0 && repeated.has(nameOfValue(value))) ||
+    value.holders.some((key) => !released.has(nameOf({ bucketId, key })));
+}
 
 const gateValue = Buffer.from([1]);
+
+const gatePut = (key: Buffer, at: number): TransactionOperation => ({
+  kind: OperationKind.Put,
+  bucketId: gatesBucketId,
+  key,
+  value: gateValue,
+  ttlMs: 0,
+  place: maxTransactionSteps + at,
+  maxValueBytes: 0,
+  maxVersions: 0,
+});
 
 /** Whether the key keeps nothing of what it had. */
 const releases = (operation: TransactionOperation): boolean =>
@@ -203,4 +227,11 @@ const notUnique = ({ name, on }: BucketIndex): RingraftError =>
     {
       fields: { index: name },
     },
+  );
+
+const tooManyElements = ({ name, on }: BucketIndex): RingraftError =>
+  new RingraftError(
+    'TOO_LARGE',
+    `the value has more than ${maxElements} different elements at ${on}, and unique index ${name} holds at most ${maxElements} of one key; nothing was changed`,
+    { fields: { index: name } },
   );

@@ -1,5 +1,13 @@
 /** Writes that a shard refused, because they bring in a value which may exist once: done as transactions that look for it first. */
-import { type Clock, emptyBytes, GrowingRest, isRingraftError, type Random, RingraftError } from '../../base/index.js';
+import {
+  type BucketId,
+  type Clock,
+  emptyBytes,
+  GrowingRest,
+  isRingraftError,
+  type Random,
+  RingraftError,
+} from '../../base/index.js';
 import {
   Branch,
   blankResult,
@@ -19,16 +27,20 @@ import {
   TransactionStatus,
 } from '../../wire/index.js';
 import type { MapSource } from '../map-source.js';
+import type { OperationPipeline } from '../operation-pipeline.js';
 import { conflictAt } from '../outcome.js';
+import type { PendingOperation } from '../pending-operation.js';
 import type { RoutingTable } from '../routing-table.js';
 import type { Coordinator } from '../transactions/coordinator.js';
 import type { RefusableTransaction } from '../transactions/recorded-refusals.js';
 import type { KnownTransaction } from '../transactions/request.js';
 import type { Identity } from '../transactions/steps.js';
-import { revisionIs, type UniqueChecks } from './checks.js';
+import { type CheckedTransaction, type CheckOptions, revisionIs, type UniqueChecks } from './checks.js';
 import { nextIdentity } from './identity.js';
 
 const refusedCode = codeNumber('NOT_UNIQUE');
+/** The part of its time that a put spends on a check ahead. A check needs every shard, and a put that keeps its values only one. */
+const aheadPart = 1 / 4;
 
 export type UniqueWritesParts = {
   readonly clock: Clock;
@@ -39,6 +51,7 @@ export type UniqueWritesParts = {
   readonly coordinator: Pick<Coordinator, 'run'>;
   /** Throws once the client has a map of another history. */
   readonly checkHistory: () => void;
+  readonly checkOpen: () => void;
 };
 
 /** The shard wants to know that nobody else has the value. */
@@ -50,6 +63,9 @@ export const isUnlookedForIn = ({ status, outcomes }: TransactionAnswer): boolea
   status === TransactionStatus.Impossible && outcomes[0]?.code === refusedCode;
 
 export class UniqueWrites {
+  /** Buckets whose last checked put had a new value. The next put there is likely to have one too. */
+  private readonly growing = new Set<BucketId>();
+
   constructor(private readonly parts: UniqueWritesParts) {}
 
   /**
@@ -75,9 +91,9 @@ export class UniqueWrites {
     // An outdated comparison may be one of the caller's, which only the caller can renew.
     const hasNeeds = asked.comparisons.some(({ isNeeded }) => isNeeded);
     const between = new GrowingRest(clock, random);
-    for (;;) {
+    for (let isFirst = true; ; isFirst = false) {
       this.parts.checkHistory();
-      const checked = await this.check(asked, leftMs());
+      const checked = await this.check(asked, { timeoutMs: leftMs(), mayBeStale: isFirst && !hasNeeds });
       const answer = checked && (await coordinator.run(checked, name, leftMs()));
       if (answer === undefined || isUnlookedForIn(answer)) {
         // The shards and this client's map disagree about the indexes. A shard's refusal uses up the identity.
@@ -90,9 +106,9 @@ export class UniqueWrites {
   }
 
   /** undefined: an index or a bucket of this client's map is gone. */
-  private async check(asked: RefusableTransaction, timeoutMs: number): Promise<RefusableTransaction | undefined> {
+  private async check(asked: RefusableTransaction, options: CheckOptions): Promise<CheckedTransaction | undefined> {
     try {
-      return await this.parts.checks.check(asked, timeoutMs);
+      return await this.parts.checks.check(asked, options);
     } catch (error) {
       if (isRingraftError(error, 'NOT_FOUND')) return undefined;
       throw error;
@@ -106,32 +122,81 @@ export class UniqueWrites {
 
   /** The same as the operation, which was refused: a put, an increment or an append. */
   async write(operation: Operation, deadlineMs: number): Promise<OperationResult> {
-    const { kind, bucketId, key, value, ttlMs, lease, clientId, sequence } = operation;
+    const { kind, bucketId, lease, clientId, sequence } = operation;
     if (lease !== undefined) {
       const message = 'a key that hangs on a lease brings in no value that may exist once: put it without the lease';
       throw new RingraftError('BAD_REQUEST', message);
     }
-    const sized = { maxValueBytes: 0, maxVersions: 0 };
-    const write: TransactionOperation = { kind, bucketId, key, value, ttlMs, place: 0, ...sized };
-    const read = { ...write, kind: OperationKind.Get, value: emptyBytes, ttlMs: 0, place: 1 };
-    const transaction = {
-      comparisons: conditionOf(operation),
-      thenDo: [write],
-      elseDo: [read],
-      home: { bucketId, key },
-    };
     const identity = clientId.length === 0 ? undefined : { clientId, sequence };
-    const { status, branch, outcomes } = await this.run(transaction, identity, deadlineMs - this.parts.clock.nowMs());
-    if (status === TransactionStatus.Impossible) {
-      const [{ code }] = outcomes as readonly [OperationOutcome];
-      const refusal = codeOf(code) ?? 'BAD_REQUEST';
-      throw new RingraftError(refusal, `nothing was written: ${refusalWords(code) ?? refusal}`);
-    }
-    // The other outcomes are those of gates.
-    const { revision = 0, number = 0 } = outcomes.find(({ place }) => place <= read.place) ?? {};
-    if (branch !== Branch.Then) throw conflictAt(revision);
-    return { ...blankResult(), found: true, revision, number };
+    const result = resultOf(await this.run(transactionOf(operation), identity, deadlineMs - this.parts.clock.nowMs()));
+    if (kind === OperationKind.Put) this.growing.add(bucketId);
+    return result;
   }
+
+  /**
+   * Whether a write is worth `sendAhead`. One with a request id never is: its shard must see it first, because every client finds the
+   * first response of that id by starting there. Hot: every operation is asked about.
+   */
+  expectsRefusal(operation: Operation): boolean {
+    if (this.growing.size === 0 || operation.kind !== OperationKind.Put) return false;
+    const { bucketId, clientId, lease, trace } = operation;
+    return this.growing.has(bucketId) && clientId.length === 0 && lease === undefined && trace === undefined;
+  }
+
+  /** Does a put with a new value without waiting for its shard to refuse it. Any other put goes to the pipeline after all. Never rejects. */
+  async sendAhead(pending: PendingOperation, pipeline: Pick<OperationPipeline, 'submit'>): Promise<void> {
+    try {
+      const result = await this.writeAhead(pending.operation, pending.deadlineMs);
+      if (result !== undefined) return pending.sink.succeed(pending, result);
+      this.parts.checkOpen();
+      this.parts.checkHistory();
+      pipeline.submit(pending);
+    } catch (error) {
+      pending.sink.fail(pending, error as RingraftError);
+    }
+  }
+
+  /** undefined: nothing has happened. */
+  private async writeAhead(operation: Operation, deadlineMs: number): Promise<OperationResult | undefined> {
+    const { clock, checks, coordinator } = this.parts;
+    const leftMs = (): number => deadlineMs - clock.nowMs();
+    let answer: TransactionAnswer | undefined;
+    try {
+      const checked = await checks.check(transactionOf(operation), {
+        timeoutMs: aheadPart * leftMs(),
+        mayBeStale: true,
+      });
+      if (checked.hasNewValues) answer = await coordinator.run(checked, undefined, leftMs());
+    } catch (error) {
+      if (!isRingraftError(error) || error.happened !== 'no' || leftMs() <= 0) throw error;
+    }
+    if (answer?.status === TransactionStatus.Done) return resultOf(answer);
+    if (answer?.status !== TransactionStatus.Outdated) this.growing.delete(operation.bucketId);
+    return undefined;
+  }
+}
+
+const readPlace = 1;
+
+function transactionOf(operation: Operation): RefusableTransaction {
+  const { kind, bucketId, key, value, ttlMs } = operation;
+  const write: TransactionOperation = { kind, bucketId, key, value, ttlMs, place: 0, maxValueBytes: 0, maxVersions: 0 };
+  const comparisons = conditionOf(operation);
+  const read = { ...write, kind: OperationKind.Get, value: emptyBytes, ttlMs: 0, place: readPlace };
+  return { comparisons, thenDo: [write], elseDo: comparisons.length === 0 ? [] : [read], home: { bucketId, key } };
+}
+
+/** Throws what the write would have been refused with alone. */
+function resultOf({ status, branch, outcomes }: TransactionAnswer): OperationResult {
+  if (status === TransactionStatus.Impossible) {
+    const [{ code }] = outcomes as readonly [OperationOutcome];
+    const refusal = codeOf(code) ?? 'BAD_REQUEST';
+    throw new RingraftError(refusal, `nothing was written: ${refusalWords(code) ?? refusal}`);
+  }
+  // The other outcomes are those of gates.
+  const { revision = 0, number = 0 } = outcomes.find(({ place }) => place <= readPlace) ?? {};
+  if (branch !== Branch.Then) throw conflictAt(revision);
+  return { ...blankResult(), found: true, revision, number };
 }
 
 function conditionOf(operation: Operation): readonly Comparison[] {

@@ -4,7 +4,7 @@
  */
 import { RingraftError } from '../../base/index.js';
 import { type FieldIndex, type ShardQuery, type Store, wantedIndexes } from '../../kv/index.js';
-import type { IndexQuery, ScanRequest } from '../../wire/index.js';
+import { type IndexQuery, maxQueriedEntries, type ScanRequest } from '../../wire/index.js';
 import type { Group } from '../groups/group.js';
 import type { Groups } from '../groups/groups.js';
 import type { LocalMap } from '../map/local-map.js';
@@ -19,6 +19,8 @@ export class IndexQueries {
   /** undefined: the request is a scan. Throws BUSY where the sender has a newer map, and NOT_FOUND for an index that is gone. */
   asked({ bucketId, mapEpoch, query }: ScanRequest): AskedIndex | undefined {
     if (query == null) return undefined;
+    if ((query.entries?.length ?? 0) > maxQueriedEntries)
+      throw new RingraftError('BAD_REQUEST', `a query names at most ${maxQueriedEntries} entries`);
     const { maps } = this.parts;
     const bucket = maps.bucket(bucketId);
     const index = wantedIndexes(bucket === undefined ? [] : [bucket]).find(({ id }) => id === query.indexId);
@@ -52,8 +54,8 @@ export class IndexQueries {
   detailsOf(
     request: ScanRequest,
     { index, query }: AskedIndex,
-  ): Pick<ShardQuery, 'index' | 'wanted' | 'gte' | 'lt' | 'counts' | 'everyPlace'> {
-    const { gte, lt, counts, everyPlace = false } = query;
-    return { index, wanted: { gte, lt }, gte: request.gte, lt: request.lt, counts, everyPlace };
+  ): Pick<ShardQuery, 'index' | 'wanted' | 'gte' | 'lt' | 'counts' | 'everyPlace' | 'entries'> {
+    const { gte, lt, counts, everyPlace = false, entries = [] } = query;
+    return { index, wanted: { gte, lt }, gte: request.gte, lt: request.lt, counts, everyPlace, entries };
   }
 }

@@ -10,11 +10,12 @@ import { append, type Clock, type Moment, momentOf } from '../../base/index.js';
 import type { Store } from '../../kv/index.js';
 import type { ReadState } from '../../raft/index.js';
 import type { Bus, LargeAnswers } from '../../transport/index.js';
-import { ConsistencyLevel, isLeaseKind } from '../../wire/index.js';
+import { ConsistencyLevel, gatesBucket, isLeaseKind, type KeyLock } from '../../wire/index.js';
 import type { BucketBounds } from '../bounds/bucket-bounds.js';
 import type { Group } from '../groups/group.js';
 import type { Groups } from '../groups/groups.js';
 import type { Confirmation, PendingOperation, ReadRound, ReadSteps } from '../groups/pending.js';
+import type { LocalMap } from '../map/local-map.js';
 import { mayHide, type Settling } from '../transactions/settling.js';
 import type { AppliedFollower, ReadAsker, TurnEnder } from '../turn/subscribers.js';
 import type { Answers } from './answers.js';
@@ -34,6 +35,7 @@ export type ReadsParts = {
   readonly store: Store;
   readonly largeAnswers: LargeAnswers;
   readonly groups: Groups;
+  readonly maps: Pick<LocalMap, 'bucket'>;
   readonly bounds?: Pick<BucketBounds, 'noteRead'>;
   readonly answers: Answers;
   readonly settling: Pick<Settling, 'reveal'>;
@@ -114,11 +116,9 @@ export class Reads implements ReadAsker, AppliedFollower, TurnEnder {
 
   /** Tells a read index of now, once it is applied, and all that was decided by now; nothing when this replica does not lead the shard. */
   confirm(group: Group, confirmation: Confirmation): void {
-    const { store, settling } = this.parts;
+    const { settling } = this.parts;
     this.confirmLog(group, (index) => {
-      const table = store.transactionsIn(group.shardId);
-      const locks = index === undefined || !table.hasLocks ? [] : Array.from(table.locks, ({ lock }) => lock);
-      const hiding = locks.filter(mayHide);
+      const hiding = index === undefined ? [] : this.hidingLocks(group);
       if (hiding.length === 0) confirmation(index);
       else
         settling.reveal(group, hiding, (isKnown) => {
@@ -126,6 +126,17 @@ export class Reads implements ReadAsker, AppliedFollower, TurnEnder {
           else confirmation(undefined);
         });
     });
+  }
+
+  /** No scan, find or watch shows a gate of a unique index, so none waits for the transaction that has locked one. */
+  private hidingLocks({ shardId }: Group): readonly KeyLock[] {
+    const { store, maps } = this.parts;
+    const table = store.transactionsIn(shardId);
+    if (!table.hasLocks) return [];
+    const gates = maps.bucket(gatesBucket.id) === gatesBucket ? gatesBucket.id : undefined;
+    const locks: KeyLock[] = [];
+    for (const { bucketId, lock } of table.locks) if (bucketId !== gates && mayHide(lock)) locks.push(lock);
+    return locks;
   }
 
   private confirmLog(group: Group, confirmation: Confirmation): void {

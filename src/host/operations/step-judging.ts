@@ -3,15 +3,19 @@
  *
  * Invariant: as with other writes, what the state machine could not take is refused here.
  */
-import { emptyBytes, messageOf, type ShardId, systemBucketId } from '../../base/index.js';
-import { isWriteInTransaction, numberIn, type Store } from '../../kv/index.js';
+import { emptyBytes, mapKey, messageOf, type ShardId, systemBucketId } from '../../base/index.js';
+import { gatesOfValue, isWriteInTransaction, numberIn, type Store } from '../../kv/index.js';
 import { ringHash } from '../../ring/index.js';
 import {
   Branch,
+  type BucketIndex,
   ComparedPart,
   ComparisonOperator,
   decodeStep,
+  encodeIndexIds,
   encodeStep,
+  gatesBucketId,
+  hasIndexId,
   isKeptUnique,
   type KeyName,
   keysOfStep,
@@ -89,6 +93,11 @@ const inForce = (bucket: MapBucket): MapBucket =>
 const isCheckedAtSource = ({ kind }: TransactionOperation, { mirror, indexes }: MapBucket): boolean =>
   mirror !== undefined && kind === OperationKind.Put && indexes?.some(isKeptUnique) === true;
 
+function markChecked(operation: Own<TransactionOperation>, indexes: readonly BucketIndex[]): void {
+  operation.isUnique = true;
+  operation.checkedIndexes = encodeIndexIds(indexes);
+}
+
 export class StepJudge {
   constructor(private readonly parts: StepJudgeParts) {}
 
@@ -119,7 +128,10 @@ export class StepJudge {
         return errorResult(requestId, 'BAD_REQUEST', followsWords(bucket));
       }
       if (isCheckedAtSource(one, bucket)) {
-        (one as Own<TransactionOperation>).isUnique = true;
+        markChecked(one, (bucket.indexes ?? []).filter(isKeptUnique));
+        isChanged = true;
+      } else if (this.missesIndex(one, step, bucket)) {
+        (one as Own<TransactionOperation>).isUnique = false;
         isChanged = true;
       }
       const isToldTime = ttlMs === 0 && givesTime(kind) && bucket.ttlMs > 0;
@@ -132,6 +144,21 @@ export class StepJudge {
     // Nearly never.
     if (isChanged) operation.value = encodeStep(step);
     return undefined;
+  }
+
+  /**
+   * The coordinator's map may lack the newest unique index. Below feature level 15 the shard cannot tell, and a client of release 0.2 does not
+   * say which indexes it has checked. Its gates show that, where the step names all of them: a Prepare step does not.
+   */
+  private missesIndex(operation: TransactionOperation, step: TransactionStep, { indexes }: MapBucket): boolean {
+    const { kind, key, value, isUnique, checkedIndexes = emptyBytes } = operation;
+    if (isUnique !== true || indexes === undefined) return false;
+    const unnamed = indexes.filter((index) => isKeptUnique(index) && !hasIndexId(checkedIndexes, index.id));
+    if (checkedIndexes.length > 0) return unnamed.length > 0;
+    if (kind !== OperationKind.Put || step.kind === StepKind.Prepare) return false;
+    const gates = [...step.keys, ...step.thenDo, ...step.elseDo].filter(({ bucketId }) => bucketId === gatesBucketId);
+    const passed = new Set(gates.map((gate) => mapKey(gate.key)));
+    return gatesOfValue(unnamed, key, value).some((gate) => !passed.has(mapKey(gate)));
   }
 
   /** While clocks are in dispute a TTL counts from the latest of them. True: the step was changed. */

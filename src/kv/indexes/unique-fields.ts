@@ -2,9 +2,9 @@
  * Which values may exist once in a bucket. The log says it, so that every replica refuses the same writes from the same entry on: those that
  * bring in such a value unlooked for. Whether another key has it only other shards know, and whoever writes asks them (`src/client/unique`).
  */
-import type { BucketId } from '../../base/index.js';
-import { parseSource, type Source, uniqueEntriesOf } from '../../indexes/index.js';
-import type { UniqueRule } from '../../wire/index.js';
+import { type BucketId, emptyBytes, mapKey } from '../../base/index.js';
+import { elementsOf, parseSource, type Source, uniqueValuesOf } from '../../indexes/index.js';
+import { gateOf, hasIndexId, type KeyName, type UniqueRule } from '../../wire/index.js';
 import type { Held } from './field-entries.js';
 
 type Known = UniqueRule & {
@@ -64,13 +64,45 @@ export class UniqueFields {
     return this.buckets;
   }
 
-  /** Whether a key would have something that may exist once, and that it did not have. */
-  areBroken(bucketId: BucketId, key: Buffer, before: Held | undefined, value: Buffer): boolean {
-    const { sources = [] } = this.buckets.get(bucketId) ?? {};
-    if (sources.length === 0) return false;
-    const known = before === undefined ? undefined : uniqueEntriesOf(sources, key, before.value);
-    return uniqueEntriesOf(sources, key, value).some((entries, at) =>
-      entries.some((entry) => known?.[at]?.some((old) => old.equals(entry)) !== true),
-    );
+  /** What a write would add to the unique indexes of its bucket. `checked`: the ids of indexes to leave out. */
+  additionsOf({ bucketId, key }: KeyName, before: Held | undefined, value: Buffer, checked = emptyBytes): Additions {
+    const { sources: all = [], indexes = [] } = this.buckets.get(bucketId) ?? {};
+    const sources = checked.length === 0 ? all : all.filter((_, at) => !hasIndexId(checked, indexes[at]?.id ?? 0));
+    if (sources.length === 0) return noAdditions;
+    const known = before === undefined ? undefined : uniqueValuesOf(sources, key, before.value);
+    const values = uniqueValuesOf(sources, key, value);
+    return {
+      hasNewValue: values.some(({ entries }, at) => hasNew(entries, known?.[at]?.entries ?? [])),
+      isTooLong: values.some(({ isCut }, at) => isCut && !isKept(sources[at] as Source, before, value)),
+    };
   }
+}
+
+export type Additions = {
+  /** The key gets an entry that it did not have. */
+  readonly hasNewValue: boolean;
+  /** The key gets a new element, and has more than an index holds. */
+  readonly isTooLong: boolean;
+};
+
+const noAdditions: Additions = { hasNewValue: false, isTooLong: false };
+
+function hasNew(entries: readonly Buffer[], known: readonly Buffer[]): boolean {
+  if (entries.length > known.length) return true;
+  const names = new Set(known.map(mapKey));
+  return entries.some((entry) => !names.has(mapKey(entry)));
+}
+
+/** A key that got too long a list before that was refused may keep it. */
+function isKept(source: Source, before: Held | undefined, value: Buffer): boolean {
+  if (before === undefined) return false;
+  const known = elementsOf(source, before.value);
+  return [...elementsOf(source, value)].every((element) => known.has(element));
+}
+
+/** The gates that a put of this value passes. */
+export function gatesOfValue(indexes: UniqueRule['indexes'], key: Buffer, value: Buffer): readonly Buffer[] {
+  const sources = indexes.map(({ on }) => parseSource(on));
+  const values = uniqueValuesOf(sources, key, value);
+  return indexes.flatMap(({ id }, at) => values[at]?.entries.map((entry) => gateOf(id, entry)) ?? []);
 }

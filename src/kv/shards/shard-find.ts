@@ -1,6 +1,7 @@
 /** Queries of an index of users, over the shards that somebody asks for. */
 import type { IndexChanges } from '../indexes/index-changes.js';
 import { type FindQuery, find } from '../values/find.js';
+import { type EntryQuery, findEntries } from '../values/find-entries.js';
 import type { ScanCallback, ScanParts } from '../values/scan.js';
 import type { ShardState } from './shard-state.js';
 
@@ -10,7 +11,7 @@ function* changesOf({ writing, pending }: ShardState): Generator<IndexChanges> {
   if (pending?.indexed !== undefined) yield pending.indexed;
 }
 
-export type ShardQuery = Omit<FindQuery, 'isChanged'>;
+export type ShardQuery = Omit<FindQuery, 'isChanged'> & Partial<Pick<EntryQuery, 'entries'>>;
 
 export function findInShards(
   parts: ScanParts,
@@ -21,5 +22,7 @@ export function findInShards(
   const revision = (): number => shards.reduce((sum, shard) => sum + shard.revision, 0);
   const began = revision();
   const changes = shards.flatMap((shard) => [...changesOf(shard)]);
-  find(parts, changes, { ...query, isChanged: () => revision() !== began }, callback);
+  const { entries = [] } = query;
+  if (entries.length > 0) findEntries(parts, changes, { ...query, entries }, callback);
+  else find(parts, changes, { ...query, isChanged: () => revision() !== began }, callback);
 }

@@ -4,6 +4,7 @@ import { levelFor } from '../../../src/base/index.js';
 import {
   CommandKind,
   codeNumber,
+  decodeTransactionAnswer,
   encodeStep,
   encodeUniqueRule,
   OperationKind,
@@ -83,4 +84,28 @@ test('a transaction says for each write whether somebody has looked', async (t) 
     });
     t.is(await fixture.text('anna'), isUnique ? email('a@x') : undefined);
   }
+});
+
+test('from level 15 on a key gets no new element in a list that is longer than the index holds', async (t) => {
+  const { fixture, codes } = await start();
+  const list = (count: number, more = '') => `{"email":[${Array.from({ length: count }, (_, at) => at)}]${more}}`;
+  await codes({ key: 'anna', value: list(300) }, rule(5, '$.email'));
+  t.deepEqual(await codes({ key: 'anna', value: list(301) }), [0], 'entries of older levels are applied as they were');
+  const featureLevel = levelFor('checkedIndexes');
+  const values = [list(302), list(301, ',"age":31'), list(256), list(257)];
+  const outcomes = await fixture.apply({ featureLevel, commands: values.map((value) => ({ key: 'anna', value })) });
+  t.deepEqual(
+    outcomes.map(({ code }) => code),
+    [notUnique, 0, 0, notUnique],
+  );
+  // As a client of release 0.2 sends it, which has checked the first 256.
+  const put = {
+    ...{ kind: OperationKind.Put, bucketId: bucket, key: Buffer.from('anna'), value: Buffer.from(list(257)) },
+    ...{ ttlMs: 0, place: 0, maxValueBytes: 0, maxVersions: 0, isUnique: true },
+  };
+  const value = encodeStep({ kind: StepKind.Transact, thenDo: [put] }).toString('latin1');
+  const command = { kind: CommandKind.Transaction, key: 'anna', value, sequence: 1, maxOldValueBytes: 1000 };
+  const [outcome] = await fixture.apply({ featureLevel, client: 'asker--1', ackedBelow: 0, commands: [command] });
+  t.like(decodeTransactionAnswer(outcome?.oldValue as Buffer).outcomes, [{ code: codeNumber('TOO_LARGE') }]);
+  t.is(await fixture.text('anna'), list(256));
 });

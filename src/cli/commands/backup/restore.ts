@@ -29,11 +29,16 @@ const leftOutWords = (count: number | undefined): string =>
 const mirrorWords = (followed: string | undefined): string =>
   followed === undefined ? '' : `; it was a mirror of ${followed}, and is none now`;
 
-const duplicatesWords = (indexes: readonly string[] = []): string =>
-  indexes.map((index) => `; index ${index} has duplicates, and refuses new ones`).join('');
+const indexWords = ({ indexesWithDuplicates = [], indexesWithLongLists = [] }: Restored): string =>
+  [
+    ...indexesWithDuplicates.map((index) => `; index ${index} has duplicates, and refuses new ones`),
+    ...indexesWithLongLists.map((index) => `; index ${index} has lists too long to compare, and refuses new ones`),
+  ].join('');
 
-const lineOf = ({ bucket, keys, leasedLeftOut, followed, indexesWithDuplicates }: Restored): string =>
-  `${bucket}: ${counted(keys, 'key')}${leftOutWords(leasedLeftOut)}${mirrorWords(followed)}${duplicatesWords(indexesWithDuplicates)}\n`;
+function lineOf(restored: Restored): string {
+  const { bucket, keys, leasedLeftOut, followed } = restored;
+  return `${bucket}: ${counted(keys, 'key')}${leftOutWords(leasedLeftOut)}${mirrorWords(followed)}${indexWords(restored)}\n`;
+}
 
 /** The buckets are there by now, whatever becomes of this. */
 async function settingsBack(context: Context, kept: Manifest['settings']): Promise<Partial<ClusterSettings>> {

@@ -25,7 +25,7 @@ function detailLines(name: string, { rules, duplicates, warnings }: Promoted): r
   return [
     ...(taken.length === 0 ? [] : [`from its source: ${taken.join(', ')}`]),
     ...duplicates.flatMap((found) => [
-      `warning: index ${found.index} has duplicates: ${equalValuesWords(found)}`,
+      `warning: index ${found.index} ${found.count > 0 ? 'has duplicates' : 'may have duplicates'}: ${equalValuesWords(found)}`,
       `  new ones are refused; correct these, then run: kvctl bucket index ${name} ${found.index} <path> --unique`,
     ]),
     ...warnings.map((warning) => `warning: ${warning}`),
@@ -51,7 +51,7 @@ export const promote: Command = {
     const { epoch, isWhole, wholeMs, rules, duplicates, warnings } = promoted;
     const data = {
       ...{ cluster: context.cluster, epoch, bucket: name, isWhole, ...(wholeMs > 0 && { wholeMs }) },
-      ...{ rules, duplicates: duplicates.map(({ index, count, named }) => ({ index, count, keys: named })), warnings },
+      ...{ rules, duplicates: duplicates.map(({ named, ...found }) => ({ ...found, keys: named })), warnings },
     };
     const words = isWhole
       ? 'it has all that its source had'

@@ -22,6 +22,7 @@ const programs = {
   watch: 'what watches cost that wait, and how soon their watchers know of a change',
   silence: 'how soon a watcher hears of changes when the node that has its request falls silent',
   large: 'one client reads large values: what others notice',
+  crowd: 'a node with --memory under 200 scanners, counters and finders: its memory, and what others notice',
   memory: 'nodes with and without --memory under large values: resident memory against the bound',
   growth: 'every operation at a usual size and at ten times that: processor time and memory',
   processes: 'one process a machine beside several: puts, and processor time a put',

@@ -396,7 +396,7 @@ async function serve(setting: Setting, opened: Opened, stopping: AbortSignal): P
   });
   const { jetstreamDomain: domain } = config;
   const { desk } = service;
-  host.counting.push(desk.refusals);
+  host.counting.push(service.ranges, desk.refusals);
   const jetStream = domain === undefined ? undefined : startJetStream(bus, client, { domain, desk, logger });
   const roots = [config.subjectPrefix, `_kv.${cluster}`, ...(domain === undefined ? [] : [`$JS.${domain}.API`])];
   const ownSubjects = roots.map((root) => `${root}.>`);

@@ -87,6 +87,8 @@ export const featureLevels = {
   entryQueries: 15,
   /** A write names the unique indexes that it was checked against, and may not give a key more elements than one of them holds. */
   checkedIndexes: 15,
+  /** The ordered index has the size of each value, and the revision and expiry time of a large one. */
+  valueHeads: 15,
 } as const;
 
 export type Feature = keyof typeof featureLevels;

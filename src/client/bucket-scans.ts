@@ -11,6 +11,7 @@ import type { Presence } from './presence.js';
 import type { RoutingTable } from './routing-table.js';
 import { mergedScan, toScanItem } from './scan.js';
 import { oneOfSamePlace, type ScanBounds, scanBounds, scanLimit } from './scan-bounds.js';
+import { onPassed, timeLeft } from './scan-hooks.js';
 import { ScanProgress } from './scan-progress.js';
 import type { RingRange, RingraftClient, ScanItem, ScanOptions } from './types.js';
 
@@ -106,6 +107,7 @@ export class BucketScans {
     const isAvailable = options.available ?? mode === 'available';
     const { onLevel = () => {} } = options;
     const timeoutMs = options.timeoutMs ?? this.parts.timeoutMs;
+    const stallTimeoutMs = options.stallTimeoutMs ?? timeoutMs;
     onLevel(isOne ? 'one' : 'linearizable');
     // Places in an index say nothing of where keys lie.
     const place = query === undefined ? oneOfSamePlace(bounds) : undefined;
@@ -128,13 +130,14 @@ export class BucketScans {
         withOver: options.withOver ?? false,
         pageItems: Math.min(limit, pageItems),
         pageBytes,
-        progress: new ScanProgress(clock, { timeoutMs, stallTimeoutMs: options.stallTimeoutMs ?? timeoutMs }),
+        progress: new ScanProgress(clock, { timeoutMs, stallTimeoutMs, leftMs: options[timeLeft] }),
         inbox,
         routes,
         presence,
         clock,
         random,
         onMapDoubted,
+        onPassed: options[onPassed],
         checkHistory: () => this.parts.buckets.checkHistory(bucket),
         addExpiries:
           options.withExpiry === true ? (pairs) => addExpiries((asked) => batch(name, asked), pairs) : undefined,

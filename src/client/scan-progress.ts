@@ -15,12 +15,15 @@ export type ScanTimes = {
   readonly timeoutMs: number;
   /** From one page to the next. */
   readonly stallTimeoutMs: number;
+  /** For the scan as a whole. Absent: it has no deadline. */
+  readonly leftMs?: (() => number) | undefined;
 };
 
 export class ScanProgress {
   private lastPageMs = Number.NEGATIVE_INFINITY;
   /** Requests that were given up before a page came, lately: the next page gets as much time from the start. */
   silences = 0;
+  private hasEnded = false;
 
   constructor(
     readonly clock: Clock,
@@ -33,10 +36,24 @@ export class ScanProgress {
     this.silences = Math.max(silences, this.silences - 1, 0);
   }
 
+  /** The caller wants no more items: a page that was asked for ahead is not asked for again. */
+  end(): void {
+    this.hasEnded = true;
+  }
+
+  /** How long the caller still waits for the scan as a whole. */
+  get leftMs(): number {
+    return this.hasEnded ? 0 : (this.times.leftMs?.() ?? Number.POSITIVE_INFINITY);
+  }
+
+  get hasBegun(): boolean {
+    return this.lastPageMs !== Number.NEGATIVE_INFINITY;
+  }
+
   /** How long there may be no page from now on. */
   get limitMs(): number {
     const { timeoutMs, stallTimeoutMs } = this.times;
-    return this.lastPageMs === Number.NEGATIVE_INFINITY ? timeoutMs : stallTimeoutMs;
+    return this.hasBegun ? stallTimeoutMs : timeoutMs;
   }
 
   /** Since when there was no page, for who has waited since `beganMs`. */
@@ -63,7 +80,7 @@ export class PageWait {
 
   private get leftMs(): number {
     const silentMs = this.progress.clock.nowMs() - this.progress.silentSince(this.beganMs);
-    return this.limitMs + this.sleptMs - silentMs;
+    return Math.min(this.limitMs + this.sleptMs - silentMs, this.progress.leftMs);
   }
 
   get isOver(): boolean {

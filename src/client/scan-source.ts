@@ -31,6 +31,7 @@ import type { Presence } from './presence.js';
 import { backOffMs, downMs, maxHops } from './retry-policy.js';
 import type { NodeShards, RoutingTable, ShardRoute } from './routing-table.js';
 import { boundsAfter, type ScanBounds } from './scan-bounds.js';
+import { outOfTime } from './scan-hooks.js';
 import { PageWait, type ScanProgress } from './scan-progress.js';
 
 export type ScanContext = {
@@ -57,6 +58,7 @@ export type ScanContext = {
   readonly clock: Clock;
   readonly random: Random;
   readonly onMapDoubted: () => void;
+  readonly onPassed: ((place: Buffer) => void) | undefined;
   /** Throws once the bucket is of a history that is lost. */
   readonly checkHistory: () => void;
   /** For pages that do not tell when their pairs expire; undefined: nobody wants to know. */
@@ -78,8 +80,16 @@ export type ScanPart = {
   /** The node to ask, which has replicas of all of them; undefined: their leaders. */
   readonly replica?: NodeLink | undefined;
 };
+/** `isMark`: it is no item, but the place up to which a page has looked. The merge passes it instead of waiting for the source's next item. */
+export type SourceItem = ScanPair & { readonly isMark?: true };
+
+function itemsOf({ pairs, more, resumeAfter: key }: ScanPage): readonly SourceItem[] {
+  if (!more || key.length === 0 || pairs.at(-1)?.key.equals(key) === true) return pairs;
+  return [...pairs, { key, value: emptyBytes, revision: 0, expiresAtMs: 0, isMark: true }];
+}
+
 /** A page of some shards, and what is left of them. */
-type PageOutcome = { readonly items: readonly ScanPair[]; readonly next: ScanPart | undefined };
+type PageOutcome = { readonly items: readonly SourceItem[]; readonly next: ScanPart | undefined };
 
 /** Whether any replica can serve the scan, and a silent route may hide some of them. */
 const seeksReachable = ({ isMerging, level, presence }: ScanContext): boolean =>
@@ -104,7 +114,7 @@ function groupByLeaders(
 }
 
 export class ScanSource {
-  private items: readonly ScanPair[] = [];
+  private items: readonly SourceItem[] = [];
   private at = 0;
   private part: ScanPart | undefined;
   private fetching: Promise<void> | undefined;
@@ -125,7 +135,7 @@ export class ScanSource {
   }
 
   /** The next item; undefined when `fill` has to be awaited first, or nothing is left. */
-  peek(): ScanPair | undefined {
+  peek(): SourceItem | undefined {
     return this.items[this.at];
   }
 
@@ -185,9 +195,10 @@ export class ScanSource {
     const { context } = this;
     this.remaining = part.routes;
     const { progress, onWeaker } = context;
-    const { limitMs } = progress;
+    const { limitMs, leftMs } = progress;
+    if (leftMs <= 0) throw outOfTime();
     if (onWeaker === undefined || context.level === ConsistencyLevel.One) return this.fetchWithin(part, limitMs);
-    const forLeadersMs = Math.min(leadersShare * limitMs, maxForLeadersMs);
+    const forLeadersMs = Math.min(leadersShare * Math.min(limitMs, leftMs), maxForLeadersMs);
     try {
       return await this.fetchWithin(part, forLeadersMs);
     } catch (error) {
@@ -227,7 +238,7 @@ export class ScanSource {
           if (notLed.length > 0) this.onSplit([{ routes: notLed, bounds: part.bounds }]);
           const next = page.more ? { routes: led, bounds: this.boundsBehind(part, page), replica } : undefined;
           if (!page.tellsExpiry) await this.context.addExpiries?.(page.pairs);
-          return { items: page.pairs, next };
+          return { items: itemsOf(page), next };
         }
         attempt.noteNoLeader(group.link);
         this.context.onMapDoubted();
@@ -356,6 +367,8 @@ class PageAttempt {
   throwIfOver(): void {
     if (!this.wait.isOver) return;
     const { limitMs } = this.wait;
+    const { hasBegun, leftMs } = this.context.progress;
+    if (this.lastError === undefined && hasBegun && leftMs <= 0) throw outOfTime();
     if (this.lastError === undefined || this.lastError.code === 'TIMEOUT') {
       throw new RingraftError('TIMEOUT', `no page of the scan within ${limitMs} ms`, { cause: this.lastError });
     }

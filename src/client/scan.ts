@@ -4,7 +4,7 @@
  */
 import { ConsistencyLevel, decodeLease, type ScanPair } from '../wire/index.js';
 import type { ScanBounds } from './scan-bounds.js';
-import { type ScanContext, type ScanPart, ScanSource } from './scan-source.js';
+import { type ScanContext, type ScanPart, ScanSource, type SourceItem } from './scan-source.js';
 import type { ScanItem } from './types.js';
 
 /**
@@ -28,19 +28,27 @@ export async function* mergedScan<T>(
   else for (const { link, routes } of table.cover(shards, clock.nowMs())) add({ routes, bounds, replica: link });
   let isReady = false;
   let filled = 0;
-  for (let given = 0; given < limit; given++) {
-    // Sources are only added while one is being filled, or by a page fetched ahead: then they are not filled yet.
-    if (!isReady || sources.length > filled) {
-      await fillAll(sources);
-      filled = sources.length;
+  try {
+    for (let given = 0; given < limit; ) {
+      // Sources are only added while one is being filled, or by a page fetched ahead: then they are not filled yet.
+      if (!isReady || sources.length > filled) {
+        await fillAll(sources);
+        filled = sources.length;
+      }
+      const source = firstSource(sources, context.reverse);
+      const item = source?.peek();
+      if (source === undefined || item === undefined) return;
+      source.shift();
+      if (limit - given > context.pageItems) source.prefetch();
+      isReady = source.peek() !== undefined;
+      if (item.isMark === true) context.onPassed?.(item.key);
+      else {
+        given++;
+        yield show(item);
+      }
     }
-    const source = firstSource(sources, context.reverse);
-    const item = source?.peek();
-    if (source === undefined || item === undefined) return;
-    source.shift();
-    if (limit - given > context.pageItems) source.prefetch();
-    isReady = source.peek() !== undefined;
-    yield show(item);
+  } finally {
+    context.progress.end();
   }
 }
 
@@ -64,12 +72,13 @@ async function fillAll(sources: ScanSource[]): Promise<void> {
 
 function firstSource(sources: readonly ScanSource[], reverse: boolean): ScanSource | undefined {
   let first: ScanSource | undefined;
-  let firstItem: ScanPair | undefined;
+  let firstItem: SourceItem | undefined;
   for (const source of sources) {
     const item = source.peek();
     if (item === undefined) continue;
-    const order = firstItem === undefined ? -1 : Buffer.compare(item.key, firstItem.key);
-    if (reverse ? order > 0 || firstItem === undefined : order < 0) {
+    const order = firstItem === undefined ? -1 : Buffer.compare(item.key, firstItem.key) * (reverse ? -1 : 1);
+    // A node's mark may be the key of another node's item, and must not pass it.
+    if (order < 0 || (order === 0 && firstItem?.isMark === true)) {
       first = source;
       firstItem = item;
     }

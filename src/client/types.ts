@@ -38,6 +38,7 @@ import type {
   versions,
   writing,
 } from './option-descriptions.js';
+import type { ScanHooks } from './scan-hooks.js';
 import type { TransactionOptions, TransactionRequest, TransactionResult } from './transactions/types.js';
 
 export type { Conditions as IndexConditions, Scalar as IndexedValue, Where } from '../indexes/index.js';
@@ -191,7 +192,7 @@ export type BatchResult = {
 /** One key's outcome in a batch: the result or a RingraftError, in the order asked. */
 export type Settled<T> = { readonly ok: true; readonly result: T } | { readonly ok: false; readonly error: Error };
 
-export type ScanOptions = ExactOptionsOf<typeof scanning>;
+export type ScanOptions = ExactOptionsOf<typeof scanning> & ScanHooks;
 
 /** The positions `[arcStart, arcEnd)` of the ring. */
 export type RingRange = { readonly arcStart: number; readonly arcEnd: number };

@@ -7,6 +7,7 @@ import { RingraftError } from '../base/index.js';
 import { type ClusterConfig, usualCacheBytes } from '../config/index.js';
 import type { EngineMemory } from '../engine/index.js';
 import type { HostLimits } from '../host/index.js';
+import { usualPageLimits } from '../kv/index.js';
 import { type ServiceOptions, usualLimits, waitingLimits } from '../service/index.js';
 import { formatBytes, formatSize } from '../text/index.js';
 import { type HeapLimits, usualHeap } from './memory.js';
@@ -52,7 +53,7 @@ export type MemoryPlan = {
   };
   readonly limits: Pick<
     HostLimits,
-    'maxPendingWriteBytes' | 'restoringLogBytes' | 'maxHeldAnswerBytes' | 'maxLeaseBytes'
+    'maxPendingWriteBytes' | 'restoringLogBytes' | 'maxHeldAnswerBytes' | 'maxLeaseBytes' | 'maxPageReadBytes'
   >;
   readonly service: Pick<ServiceOptions, 'limits' | 'waitingLimits'>;
   readonly heap: HeapLimits;
@@ -135,6 +136,7 @@ export function memoryPlan(
       restoringLogBytes: share(15, usual.limits.restoringLogBytes),
       maxHeldAnswerBytes: underWayBytes,
       maxLeaseBytes: share(20, freeBytes),
+      maxPageReadBytes: share(1, usualPageLimits.maxReadBytes),
     },
     service: {
       limits: { ...usualLimits, maxBytes: underWayBytes },

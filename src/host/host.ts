@@ -190,7 +190,7 @@ export class Host {
     const operations = new OperationServer({ ...shared, judge, stepJudge, answers, writes, reads, leaderless, bounds });
     const readIndexes = new ReadIndexes({ ...shared, reads });
     const changes = new ChangeServer({ ...shared, reads, peers });
-    const scans = new ScanServer({ ...shared, largeAnswers, readIndexes, leaderless });
+    const scans = new ScanServer({ ...shared, largeAnswers, readIndexes, leaderless, demand: () => outbox.results });
 
     const saver = new MapSaver(maps, parts.saveMap);
     const keepMap = (): Promise<void> => saver.save();

@@ -45,8 +45,9 @@ import { IndexKeeper } from './upkeep/index-keeper.js';
 import { RemovalKeeper } from './upkeep/removal-keeper.js';
 import { ShardCleaner } from './upkeep/shard-cleaner.js';
 import { TallyKeeper } from './upkeep/tally-keeper.js';
+import type { ScanCallback, ScanParts } from './values/page.js';
 import { type FoundNow, Reader, type ReadKey, type ReadValue } from './values/reader.js';
-import { type ScanCallback, type ScanParts, type ScanQuery, scan } from './values/scan.js';
+import { type ScanQuery, scan } from './values/scan.js';
 import { type FoundStretch, readStretch, type StretchQuery } from './values/shard-stretch.js';
 import { ValueTable } from './values/value-table.js';
 
@@ -64,7 +65,7 @@ export class Store {
   readonly buckets: HeldBuckets;
   private readonly values: ValueTable;
   private readonly pipeline: WritePipeline;
-  private readonly reader: Reader;
+  readonly reader: Reader;
   private readonly entries: EntryQueue;
   readonly splitter: Splitter;
   private entryCount = 0;

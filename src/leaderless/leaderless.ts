@@ -38,7 +38,7 @@ import { Upkeep } from './repair/upkeep.js';
 import { Waiting } from './repair/waiting.js';
 import { type Asked, keyOf, refusal } from './requests/asked.js';
 import { Reads } from './requests/reads.js';
-import { type ScanAnswer, scanCopies } from './requests/scans.js';
+import { type PageRoom, type ScanAnswer, scanCopies } from './requests/scans.js';
 import { Writes } from './requests/writes.js';
 import { ByteReader } from './values/bytes.js';
 import { decodeObject, type MergeObject } from './values/merge-object.js';
@@ -254,10 +254,10 @@ export class Leaderless {
     else this.writes.take(asked);
   }
 
-  scan(request: ScanRequest, bucket: LeaderlessBucket, maxBytes: number, answer: ScanAnswer): void {
+  scan(request: ScanRequest, bucket: LeaderlessBucket, room: PageRoom, answer: ScanAnswer): void {
     const { store, clock } = this.parts;
     const parts = { store, copies: this.copies, places: this.places, wallMs: () => clock.wallMs() };
-    scanCopies(parts, request, bucket, maxBytes, answer);
+    scanCopies(parts, request, bucket, room, answer);
   }
 
   /** Nodes that do not answer now. */

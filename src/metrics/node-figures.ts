@@ -65,8 +65,10 @@ function noteMirrors({ mirrors = [] }: NodeStatus, { gauge }: FigureSink): void 
 
 /** They go down as well. */
 const amounts: ReadonlySet<string> = new Set([
+  'apiScansWaiting',
   'cachedBytes',
   'clockErrorMs',
+  'historyReadsWaiting',
   'inflightOperations',
   'leaderlessCopies',
   'leaderlessDiffering',
@@ -76,6 +78,7 @@ const amounts: ReadonlySet<string> = new Set([
   'leaderlessIncompleteWaitMs',
   'memoryBoundBytes',
   'memoryFull',
+  'scansWaiting',
   'valueFileBytes',
   'valueFileLiveBytes',
 ]);

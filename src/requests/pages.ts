@@ -4,12 +4,14 @@ import {
   addExpiries,
   boundsAfter,
   type KeyClient,
+  outOfTime,
   type ScanBounds,
   type ScanItem,
   type ScanOptions,
   scanBounds,
   scanLimit,
   scanOptions,
+  timeLeft,
   toScanItem,
 } from '../client/index.js';
 import type { Exchange } from './exchange.js';
@@ -93,6 +95,7 @@ class Pages {
 
   private async page(bounds: ScanBounds): Promise<Page> {
     const { reverse, options } = this;
+    if ((options[timeLeft]?.() ?? 1) <= 0) throw outOfTime();
     const limit = Math.min(this.left, this.keysOnly ? pageKeys : pageItems);
     const page = await this.ask(bounds, limit, this.keysOnly).catch((error: unknown) => {
       if (!isRingraftError(error, 'TOO_LARGE') || this.keysOnly) throw error;

@@ -8,6 +8,7 @@ import type { Answer, Form } from './answer.js';
 import type { Beats } from './beats.js';
 import type { Fields } from './fields.js';
 import type { LongRequest } from './long-request.js';
+import type { RangeReads } from './range-reads.js';
 import type { RawShape } from './raw-request.js';
 
 /** What work is done with. */
@@ -17,6 +18,7 @@ export type Serving = {
   readonly maxPayloadBytes: number;
   readonly watches: Pick<Watches, 'ask'>;
   readonly beats: Beats;
+  readonly ranges: RangeReads;
 };
 
 /** A request that was understood; nothing has happened yet. */
@@ -38,6 +40,8 @@ export type Endpoint = {
   readonly message: PublicRequestName;
   /** It waits for long: it has a place among others like it, and takes none of those that work. */
   readonly waits?: true;
+  /** It reads many keys, and is admitted by `RangeReads`. */
+  readonly readsRange?: true;
   /** Every node hears it, and the one that `Kv-Node` names answers: for whoever knows of another one that is silent. Without that any one does. */
   readonly isForOne?: true;
   /** The subject says which keys the body may name: `kv.<name>` any, `kv.<name>.<bucket>` those of a bucket, and a prefix may follow. */

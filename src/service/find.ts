@@ -1,13 +1,13 @@
 /** What indexes find: a message at a time, counted, or as the rank of a key. */
-import type { FindOptions, FoundItem } from '../client/index.js';
+import { type FindOptions, onPassed, timeLeft } from '../client/index.js';
 import { askedWhere, type Where } from '../indexes/index.js';
-import { countWeight, scanWeight } from '../wire/index.js';
 import { type Answer, type Form, keyAnswer } from './answer.js';
 import { surroundingBytes } from './answer-room.js';
 import type { Serving, Work } from './endpoint.js';
 import { badRequest, type Fields } from './fields.js';
 import { defined } from './options.js';
-import { noItemFits, rangeOptions, ScanLevel, ScanPage, scanLimitOf } from './scan.js';
+import type { RangeTurn } from './range-reads.js';
+import { rangeOptions, ScanLevel, ScanPage, scanLimitOf } from './scan.js';
 
 export function prepareFind(fields: Fields, bucket: string, form: Form): Work {
   const where = fields.json('where');
@@ -24,9 +24,15 @@ export function prepareFind(fields: Fields, bucket: string, form: Form): Work {
   if (counts && rankOf !== undefined)
     throw badRequest('a request is for the count or for the rank of a key, not for both');
   const asked = { bucket, form, where: where as Where };
-  if (counts) return { weight: countWeight, run: (serving) => count(serving, asked, options) };
-  if (rankOf !== undefined) return { weight: countWeight, run: (serving) => rank(serving, asked, rankOf, options) };
-  return { weight: scanWeight(limit as number), run: (serving) => find(serving, asked, options) };
+  const run = (serving: Serving): Promise<Answer> => {
+    const { ranges } = serving;
+    const { timeoutMs } = options;
+    if (counts)
+      return ranges.count(timeoutMs, (turn) => count(serving, asked, { ...options, [timeLeft]: turn.leftMs }));
+    if (rankOf === undefined) return ranges.page(timeoutMs, (turn) => find(serving, turn, asked, options));
+    return ranges.count(timeoutMs, (turn) => rank(serving, asked, rankOf, { ...options, [timeLeft]: turn.leftMs }));
+  };
+  return { weight: 1, run };
 }
 
 type AskedFor = { readonly bucket: string; readonly form: Form; readonly where: Where };
@@ -49,23 +55,24 @@ async function rank(
   return keyAnswer(form, { key, ...fields, ...level.facts }, 'rank');
 }
 
-const placeOf = ({ place }: FoundItem): Buffer => Buffer.from((place as Buffer).toString('base64url'));
+const tokenOf = (place: Buffer): Buffer => Buffer.from(place.toString('base64url'));
 
 async function find(
   { client, maxPayloadBytes }: Serving,
+  turn: RangeTurn,
   { bucket, form, where }: AskedFor,
   options: FindOptions,
 ): Promise<Answer> {
-  const page = new ScanPage(form, maxPayloadBytes - surroundingBytes, options.keysOnly === true);
+  const page = new ScanPage(form, maxPayloadBytes - surroundingBytes, options.keysOnly === true, turn, tokenOf);
   const level = new ScanLevel();
   let hasMore = false;
   const onMore = (): void => {
     hasMore = true;
   };
-  for await (const item of client.find(bucket, where, { ...options, onLevel: level.note, onMore })) {
-    if (page.add(item, placeOf(item))) continue;
-    if (page.isEmpty) throw noItemFits();
-    return page.finish(true, level.facts);
-  }
-  return page.finish(hasMore, level.facts);
+  // A place shows a key and its indexed value. With a prefix in the subject, the caller may have no right to those of other keys.
+  const mayTellAnyPlace = form !== 'raw' || (options.prefix?.length ?? 0) === 0;
+  const hooks = mayTellAnyPlace ? page.hooks : { ...page.hooks, [onPassed]: () => {} };
+  const items = client.find(bucket, where, { ...options, ...hooks, onLevel: level.note, onMore });
+  const isCut = await page.fill(items, Number.POSITIVE_INFINITY, ({ place }) => place as Buffer);
+  return page.finish(isCut || hasMore, level.facts);
 }

@@ -3,7 +3,7 @@ import { type Consistency, consistencies, type ReadOptions, type WriteOptions } 
 import { badRequest, type Fields, quoted } from './fields.js';
 
 /** A request that waits for longer only keeps others out: who gives more means "as long as it takes", and gets this. */
-const maxTimeoutMs = 600_000;
+export const maxTimeoutMs = 600_000;
 
 /** Leaves absent options out. */
 export function defined<T extends object>(options: { readonly [K in keyof T]: T[K] | undefined }): T {

@@ -1,15 +1,18 @@
 /** Scans, a message at a time, and counts. */
-import { keyBehind, RingraftError } from '../base/index.js';
-import type { ScanItem, ScanOptions } from '../client/index.js';
-import { countWeight, encodePublicAnswer, fitsHeader, scanWeight } from '../wire/index.js';
+import { isRingraftError, keyBehind, RingraftError } from '../base/index.js';
+import { onPassed, type ScanItem, type ScanOptions, timeLeft } from '../client/index.js';
+import { encodePublicAnswer, fitsHeader } from '../wire/index.js';
 import { type Answer, bytesField, type Form, headersOf, keyAnswer, shownList } from './answer.js';
 import { maxEscapedBytes, surroundingBytes } from './answer-room.js';
 import type { Serving, Work } from './endpoint.js';
 import { badRequest, type Fields, quoted } from './fields.js';
 import { defined, timeoutOf } from './options.js';
+import type { RangeTurn } from './range-reads.js';
 
 const defaultScanLimit = 100;
 export const maxScanLimit = 10_000;
+/** No page is cut shorter than this for want of memory. */
+const minShareBytes = 64 * 1024;
 
 function boundsOf(fields: Fields): ScanOptions {
   const bounds = { gte: fields.bytes('gte'), lt: fields.bytes('lt') };
@@ -54,32 +57,26 @@ function scanOptions(fields: Fields): ScanOptions & { readonly limit: number } {
 export function prepareScan(fields: Fields, bucket: string, form: Form): Work {
   const options = scanOptions(fields);
   fields.finish();
-  return { weight: scanWeight(options.limit), run: (serving) => scan(serving, bucket, form, options) };
+  const run = (serving: Serving): Promise<Answer> =>
+    serving.ranges.page(options.timeoutMs, (turn) => scan(serving, turn, { bucket, form }, options));
+  return { weight: 1, run };
 }
 
 /** One item more than asked for is read, to know whether there is more. */
 async function scan(
   { client, maxPayloadBytes }: Serving,
-  bucket: string,
-  form: Form,
+  turn: RangeTurn,
+  { bucket, form }: { readonly bucket: string; readonly form: Form },
   options: ScanOptions & { readonly limit: number },
 ): Promise<Answer> {
   const { limit } = options;
-  const page = new ScanPage(form, maxPayloadBytes - surroundingBytes, options.keysOnly === true);
-  let count = 0;
+  const page = new ScanPage(form, maxPayloadBytes - surroundingBytes, options.keysOnly === true, turn);
   const level = new ScanLevel();
-  for await (const item of client.scan(bucket, { ...options, limit: limit + 1, onLevel: level.note })) {
-    if (count === limit) return page.finish(true, level.facts);
-    if (!page.add(item)) {
-      if (!page.isEmpty) return page.finish(true, level.facts);
-      throw noItemFits();
-    }
-    count++;
-  }
-  return page.finish(false, level.facts);
+  const items = client.scan(bucket, { ...options, ...page.hooks, limit: limit + 1, onLevel: level.note });
+  return page.finish(await page.fill(items, limit, ({ key }) => key), level.facts);
 }
 
-export const noItemFits = (): RingraftError =>
+const noItemFits = (): RingraftError =>
   new RingraftError('TOO_LARGE', 'an item of the scan does not fit into a message; read it by its key');
 
 /** The weakest level that anything of the answer was served at. */
@@ -95,7 +92,7 @@ export class ScanLevel {
   }
 }
 
-/** Gathers the items of a scan until a message is full. */
+/** Gathers the items of a scan until a message is full, or the request's time or share of memory is used up. */
 export class ScanPage {
   private readonly pieces: Buffer[] = [];
   private bytes = 0;
@@ -105,14 +102,51 @@ export class ScanPage {
     private readonly form: Form,
     private readonly maxBytes: number,
     private readonly keysOnly: boolean,
+    private readonly turn: RangeTurn,
+    /** What the caller gives as `after` to resume from a key or place. */
+    private readonly tokenOf: (place: Buffer) => Buffer = (key) => key,
   ) {}
 
-  get isEmpty(): boolean {
-    return this.pieces.length === 0;
+  /** For the scan or find whose items are given to `fill`. */
+  get hooks(): ScanOptions {
+    return { [timeLeft]: () => this.leftMs, [onPassed]: (place) => this.pass(place) };
+  }
+
+  private get leftMs(): number {
+    return this.last === undefined ? this.turn.leftMs() : this.turn.pageLeftMs();
+  }
+
+  private pass(place: Buffer): void {
+    const token = this.tokenOf(place);
+    if (this.bytes + maxEscapedBytes * token.length <= this.maxBytes) this.last = token;
+  }
+
+  /** Whether there may be more. When its time is over the page ends with the items that it has, perhaps none. */
+  async fill<Item extends ScanItem>(
+    items: AsyncIterable<Item>,
+    limit: number,
+    placeOf: (item: Item) => Buffer,
+  ): Promise<boolean> {
+    const { pieces } = this;
+    try {
+      for await (const item of items) {
+        const isAdded = pieces.length < limit && this.add(item, this.tokenOf(placeOf(item)));
+        if (!isAdded && pieces.length === 0) throw noItemFits();
+        if (!isAdded || this.hasItsShare) return true;
+      }
+      return false;
+    } catch (error) {
+      if (this.last !== undefined && this.leftMs <= 0 && isRingraftError(error) && error.mayRetry) return true;
+      throw error;
+    }
+  }
+
+  private get hasItsShare(): boolean {
+    return this.bytes >= minShareBytes && this.bytes >= this.turn.shareBytes();
   }
 
   /** False when the item does not fit any more; there is room for what to go on from. */
-  add(item: ScanItem, resumeAfter = item.key): boolean {
+  private add(item: ScanItem, resumeAfter: Buffer): boolean {
     const piece = this.encode(item);
     const resumeBytes = maxEscapedBytes * resumeAfter.length;
     if (this.bytes + piece.length + resumeBytes > this.maxBytes) return false;
@@ -155,10 +189,12 @@ export class ScanPage {
 export function prepareCount(fields: Fields, bucket: string, form: Form): Work {
   const options = boundsOf(fields);
   fields.finish();
-  const run = async ({ client }: Serving): Promise<Answer> => {
+  const run = async ({ client, ranges }: Serving): Promise<Answer> => {
     const level = new ScanLevel();
-    const count = await client.count(bucket, { ...options, onLevel: level.note });
+    const count = await ranges.count(options.timeoutMs, (turn) =>
+      client.count(bucket, { ...options, [timeLeft]: turn.leftMs, onLevel: level.note }),
+    );
     return keyAnswer(form, { count, ...level.facts }, 'count');
   };
-  return { weight: countWeight, run };
+  return { weight: 1, run };
 }

@@ -30,7 +30,7 @@ import {
   queueGroup,
   traceParentIn,
 } from '../wire/index.js';
-import { Admission, type AdmissionLimits, type Ticket, waitingLimits } from './admission.js';
+import { Admission, type AdmissionLimits, type Ticket, usualLimits, waitingLimits } from './admission.js';
 import { type Answer, errorAnswer, type Form } from './answer.js';
 import { Beats } from './beats.js';
 import { Desk } from './desk.js';
@@ -39,6 +39,7 @@ import type { Endpoint, Serving } from './endpoint.js';
 import { endpoints } from './endpoints.js';
 import { LongRequest, type Received, type Served } from './long-request.js';
 import { NamedRequests } from './named-requests.js';
+import { RangeReads } from './range-reads.js';
 import { fieldsOf, formOf, prefixOf, type Target, targetOf } from './request.js';
 import { EndpointCounter, type EndpointStatistics } from './statistics.js';
 import type { Tracer } from './traces.js';
@@ -67,6 +68,7 @@ export type Service = {
   readonly statistics: readonly EndpointStatistics[];
   /** For whoever serves strangers on this node under other subjects. */
   readonly desk: Desk;
+  readonly ranges: Pick<RangeReads, 'counters'>;
 };
 
 /** Serves at once; the caller keeps bus and client, and closes them after `stop`. */
@@ -82,6 +84,7 @@ class KvService implements Service {
   private readonly tracer: Tracer | undefined;
   private readonly served: readonly Served[];
   readonly desk: Desk;
+  readonly ranges: RangeReads;
   /** For those that wait. */
   private readonly waitingRoom: Admission;
   private readonly watches: ServiceOptions['watches'];
@@ -102,6 +105,7 @@ class KvService implements Service {
     this.tracer = options.tracer;
     this.clock = options.clock ?? systemClock;
     this.desk = new Desk(bus, { prefix, clock: this.clock, limits: options.limits });
+    this.ranges = new RangeReads(this.clock, options.limits ?? usualLimits);
     this.waitingRoom = new Admission(options.waitingLimits ?? waitingLimits);
     this.watches = options.watches;
     this.beats = new Beats(bus, this.clock, nodeId, (subject) => this.desk.mayAnswer(subject));
@@ -173,6 +177,7 @@ class KvService implements Service {
       maxPayloadBytes: this.bus.maxPayloadBytes,
       watches: this.watches,
       beats: this.beats,
+      ranges: this.ranges,
     };
   }
 
@@ -204,8 +209,7 @@ class KvService implements Service {
     let answer: Promise<Answer>;
     try {
       // Before anything is parsed: refusing must cost less than doing.
-      const room = endpoint.waits === true ? this.waitingRoom : this.desk.admission;
-      ticket = room.enter(message.payload.length);
+      ticket = this.admissionOf(endpoint).enter(message.payload.length);
       const fields = fieldsOf(endpoint, target, form, message);
       const work = endpoint.prepare(fields, target.bucket, form, prefixOf(endpoint, target, message), message.headers);
       ticket.grow(work.weight);
@@ -218,6 +222,11 @@ class KvService implements Service {
       answer = Promise.reject(error);
     }
     this.onSettled(received, ticket, answer);
+  }
+
+  private admissionOf({ waits, readsRange }: Endpoint): Admission {
+    if (waits === true) return this.waitingRoom;
+    return readsRange === true ? this.ranges.admission : this.desk.admission;
   }
 
   /** What is no operating error is not caught here: it stops the node. */

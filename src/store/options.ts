@@ -19,6 +19,7 @@ import {
   type Key,
   type ReadOptions,
   type ScanOptions,
+  timeLeft,
   toBytes,
   type WriteOptions,
 } from '../client/index.js';
@@ -295,7 +296,7 @@ export function scanOptionsOf<Bound>(
   kinds: KnownOptions,
   encode: (key: Bound) => Key,
 ): ScanOptions & FindOptions {
-  const { prefix, gte, lt, timeout, signal: _, ...same } = checkedOptions(options, kinds);
+  const { prefix, gte, lt, timeout, signal, ...same } = checkedOptions(options, kinds);
   const bound = (name: string, key: Bound | undefined) =>
     key === undefined ? {} : { [name]: toBytes(encode(key), `key of ${name}`) };
   return {
@@ -303,6 +304,7 @@ export function scanOptionsOf<Bound>(
     ...bound('prefix', prefix),
     ...bound('gte', gte),
     ...bound('lt', lt),
+    ...(signal === undefined ? {} : { [timeLeft]: () => (signal.aborted ? 0 : Number.POSITIVE_INFINITY) }),
     ...(timeout === undefined ? {} : { timeoutMs: millisecondsOf(timeout) }),
   };
 }

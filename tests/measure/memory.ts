@@ -2,13 +2,13 @@
  * Goal: a node stays within `--memory`, whatever it is sent. Method: for each bound a new cluster of three nodes; more large puts and gets
  * at once than fit; the most that the kernel saw resident of each node. Afterwards keys are read and written once more.
  */
-import { readFileSync } from 'node:fs';
 import { isRingraftError } from '../../src/base/index.js';
 import type { RingraftClient } from '../../src/client/index.js';
 import { inPieces } from '../../src/load/index.js';
 import { allocatorSettings } from '../../src/localhost/processes.js';
 import { formatCount } from '../../src/text/index.js';
 import type { TestClusterOptions } from '../support/cluster.js';
+import { peakResidentBytes } from '../support/node-memory.js';
 import { DataSet } from './data-set.js';
 import type { MeasuredCluster } from './measured-cluster.js';
 import type { OptionValues } from './options.js';
@@ -32,9 +32,6 @@ const clusterOf = ({ allocator }: Options): TestClusterOptions => ({
   shards: 16,
   environment: allocator === 0 ? {} : allocatorSettings,
 });
-
-const peakBytes = (pid: number): number =>
-  1024 * Number(/VmHWM:\s*(\d+)/.exec(readFileSync(`/proc/${pid}/status`, 'utf8'))?.[1]);
 
 async function load({ options, violations }: Stage<Options>, client: RingraftClient, data: DataSet) {
   const endMs = performance.now() + 1000 * options.seconds;
@@ -72,7 +69,7 @@ async function one(stage: Stage<Options>, measured: MeasuredCluster, boundMebiby
     await data.getOne(client, violations, number, operationTimeoutMs);
     if (!data.isTaken(number)) await data.putOne(client, number, operationTimeoutMs);
   });
-  const peakMebibytes = measured.nodeIds.map((id) => Math.ceil(peakBytes(measured.pidOf(id)) / mebibyte));
+  const peakMebibytes = measured.nodeIds.map((id) => Math.ceil(peakResidentBytes(measured.pidOf(id)) / mebibyte));
   if (boundMebibytes > 0 && peakMebibytes.some((peak) => peak > boundMebibytes))
     violations.add(`nodes had ${peakMebibytes.join(', ')} MiB, with a bound of ${boundMebibytes}`);
   const course = { boundMebibytes, peakMebibytes, putsPerSecond, refusals, failed };

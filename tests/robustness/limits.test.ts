@@ -13,8 +13,9 @@ import { boundBytes, LimitedNode } from '../support/limits/node.js';
 import { type LimitRow, limitRows } from '../support/limits/page.js';
 import { type LimitCases, Probe, type RealCase } from '../support/limits/probe.js';
 import { requestCases } from '../support/limits/request-cases.js';
+import { scanCases } from '../support/limits/scan-cases.js';
 
-const cases: LimitCases = { ...dataCases, ...requestCases, ...loadCases, ...featureCases };
+const cases: LimitCases = { ...dataCases, ...requestCases, ...loadCases, ...scanCases, ...featureCases };
 const rows = limitRows();
 const selected = new RegExp(process.env.LIMITS ?? '');
 

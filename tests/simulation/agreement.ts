@@ -1,8 +1,11 @@
 /** Whether a cluster has come back whole and its replicas agree, and what brings it there once nothing is wrong. */
 import { crc32 } from 'node:zlib';
-import type { NodeId, ShardId } from '../../src/base/index.js';
+import { mapKey, type NodeId, newestFeatureLevel, type ShardId } from '../../src/base/index.js';
 import { checkHistory, type OperationRecord } from '../../src/checker/index.js';
+import type { EnginePair } from '../../src/engine/index.js';
 import { allShards, isPlacedOn } from '../../src/host/index.js';
+import { indexEntryOf } from '../../src/kv/records/index-entries.js';
+import { bucketOfDataKey, indexKey, indexValue, userKeyOfDataKey } from '../../src/kv/records/keys.js';
 import { Violation } from './checks.js';
 import type { SimNode } from './sim-node.js';
 
@@ -78,12 +81,24 @@ export function describeNodes(nodes: readonly SimNode[]): string {
     .join('; ');
 }
 
+/** An entry of the ordered index tells the truth about its value, or nothing: that depends on the feature level at which it was written. */
+function checkIndexEntries(nodeId: NodeId, pairs: readonly EnginePair[]): void {
+  const entries = new Map(pairs.filter(([key]) => key[0] === indexTag).map(([key, entry]) => [mapKey(key), entry]));
+  for (const [key, value] of pairs.filter(([key]) => key[0] === dataTag)) {
+    const entry = entries.get(mapKey(indexKey(bucketOfDataKey(key), userKeyOfDataKey(key)))) ?? indexValue;
+    if (entry.equals(indexValue) || entry.equals(indexEntryOf(value, newestFeatureLevel))) continue;
+    throw new Violation('convergence', `the ordered index of ${nodeId} is wrong about ${userKeyOfDataKey(key)}`);
+  }
+}
+
 /** Every replica of the same entries holds the same bytes. */
 export function compareStates(nodes: readonly SimNode[]): void {
   const states = new Map<string, NodeId>();
   const [first] = nodes;
   const of = (node: SimNode): string => {
-    const data = node.machine.engine.dump().filter(([key]) => comparedTags.includes(key[0]));
+    const pairs = node.machine.engine.dump().filter(([key]) => comparedTags.includes(key[0]));
+    checkIndexEntries(node.id, pairs);
+    const data = pairs.map(([key, value]) => [key, key[0] === indexTag ? indexValue : value] as const);
     return crc32(
       Buffer.concat(data.flatMap(([key, value]) => [key, Buffer.from([0]), value, Buffer.from([1])])),
     ).toString();

@@ -106,6 +106,10 @@ export class FakeCluster {
   script: (operation: Operation, node: NodeId) => Verdict = () => undefined;
   /** Most pairs of one page of a scan. */
   scanPagePairs = 1000;
+  /** Most keys that one page looks at, of any shard. */
+  scanPageEntries = Number.POSITIVE_INFINITY;
+  /** Other keys are looked at and left out, as expired ones are. */
+  isShownInScans: (key: Buffer) => boolean = () => true;
   scanRequests = 0;
   /** Nodes serve scans of shards that others lead, too, as those do that hear from the leaders. */
   servesReplicas = false;
@@ -308,17 +312,21 @@ export class FakeCluster {
       if (this.leaders[at] === node || this.servesReplicas) led.add(shardId(shard));
       else notLed.push(shard);
     }
-    const wanted = [...this.data.entries()]
+    const inRange = [...this.data.entries()]
       .filter(([place]) => place.startsWith(`${request.bucketId}/`))
       .map(([, pair]) => pair)
-      .filter(({ key }) => led.has(this.map.shards[this.shardAt(key)]?.id as ShardId))
       .filter(({ key }) => Buffer.compare(key, request.gte) >= 0)
       .filter(({ key }) => request.lt.length === 0 || Buffer.compare(key, request.lt) < 0)
       .sort((a, b) => (request.reverse ? Buffer.compare(b.key, a.key) : Buffer.compare(a.key, b.key)));
+    const looked = inRange.slice(0, this.scanPageEntries);
+    const wanted = looked.filter(
+      ({ key }) => this.isShownInScans(key) && led.has(this.map.shards[this.shardAt(key)]?.id as ShardId),
+    );
     const room = this.bus.maxPayloadBytes - 1024;
     const maxBytes = request.maxBytes > 0 ? Math.min(request.maxBytes, room) : room;
     const pairs = fittingPrefix(wanted.slice(0, Math.min(request.limit, this.scanPagePairs)), maxBytes);
-    const more = wanted.length > pairs.length;
+    const isFull = wanted.length > pairs.length;
+    const more = isFull || inRange.length > looked.length;
     const page = {
       code: 0,
       message: '',
@@ -328,7 +336,7 @@ export class FakeCluster {
         ...(this.scansTellExpiry ? {} : { expiresAtMs: 0 }),
       })),
       more,
-      resumeAfter: more ? (pairs.at(-1)?.key ?? emptyBytes) : emptyBytes,
+      resumeAfter: more ? ((isFull ? pairs : looked).at(-1)?.key ?? emptyBytes) : emptyBytes,
       notLed,
       tellsExpiry: this.scansTellExpiry,
     };

@@ -12,6 +12,8 @@ export type HostLimits = {
   readonly maxHeldAnswerBytes?: number;
   /** Of the leases and leased keys of all replicas; beyond it new ones get BUSY. Absent: only their number in a shard is limited. */
   readonly maxLeaseBytes?: number;
+  /** Of the values that one page of a scan or find reads. Absent: the usual bound. */
+  readonly maxPageReadBytes?: number;
   /** Log bytes a group keeps in memory for members that lag; beyond it they get a snapshot. */
   readonly retainedLogBytes: number;
   /** The same of entries that every member holds as far as this replica knows: who leads next may find one that lags. */

@@ -5,16 +5,17 @@
  * everybody waiting for seconds, other leaders' heartbeats too. So a large value is read when it is its turn to be sent.
  */
 import { type Clock, emptyBytes, momentOf } from '../../base/index.js';
-import type { ReadValue, Store } from '../../kv/index.js';
-import type { Bus, LargeAnswers } from '../../transport/index.js';
+import type { ReadKey, ReadValue, Store } from '../../kv/index.js';
+import type { LargeAnswers } from '../../transport/index.js';
 import { type ConsistencyLevel, OperationKind } from '../../wire/index.js';
 import type { BucketBounds } from '../bounds/bucket-bounds.js';
 import type { Group } from '../groups/group.js';
 import type { Groups } from '../groups/groups.js';
 import type { PendingOperation, ReadSteps } from '../groups/pending.js';
 import type { Answers } from './answers.js';
+import type { HistoryReads } from './history-reads.js';
 import { largeValueBytes } from './result-outbox.js';
-import { busyResult, elsewhereResult, okResult, readKeyOf, readResult } from './results.js';
+import { busyResult, elsewhereResult, okResult, readNow, readResult } from './results.js';
 
 export type ServableRead = {
   readonly pending: PendingOperation;
@@ -23,7 +24,7 @@ export type ServableRead = {
 };
 
 export type LeaderReadsParts = {
-  readonly bus: Pick<Bus, 'maxPayloadBytes'>;
+  readonly histories: Pick<HistoryReads, 'read'>;
   readonly clock: Clock;
   readonly store: Store;
   readonly largeAnswers: LargeAnswers;
@@ -57,6 +58,7 @@ export class LeaderReads {
     this.servable = [];
     const wallMs = clock.wallMs();
     const missed: ServableRead[] = [];
+    const missedHeads: ServableRead[] = [];
     for (const read of reads) {
       const { operation } = read.pending;
       if (operation.kind === OperationKind.Decision) {
@@ -65,13 +67,14 @@ export class LeaderReads {
         continue;
       }
       if (waitsForTransaction(read)) continue;
-      const isOfVersions = operation.kind === OperationKind.History;
-      const hit = isOfVersions ? undefined : store.getNow(operation.bucketId, operation.key, wallMs, largeValueBytes);
-      if (hit === undefined) missed.push(read);
-      else if (typeof hit === 'number') this.serveInTurn(read, hit);
-      else this.answer(read, hit.value);
+      const hit = readNow(store, operation, wallMs, largeValueBytes);
+      if (typeof hit === 'number') this.serveInTurn(read, hit);
+      else if (hit !== undefined) this.answer(read, hit.value);
+      else if (operation.kind === OperationKind.History) this.lookUpVersions(read);
+      else (operation.kind === OperationKind.Exists ? missedHeads : missed).push(read);
     }
     if (missed.length > 0) this.lookUp(missed);
+    if (missedHeads.length > 0) this.lookUpHeads(missedHeads);
   }
 
   private answer({ pending, level, group }: ServableRead, value: ReadValue, isInTurn = false): void {
@@ -115,27 +118,36 @@ export class LeaderReads {
   }
 
   private lookUp(reads: readonly ServableRead[]): void {
-    const { bus, store, clock, answers, groups } = this.parts;
+    const { store, clock } = this.parts;
     const count = Math.max(1, Math.floor(lookUpBytes / this.usualBytes));
     const now = reads.slice(0, count);
-    const keys = now.map(({ pending: { operation } }) => readKeyOf(operation, bus.maxPayloadBytes));
-    store.getMany(keys, clock.wallMs(), (_, values, damaged) => {
-      let bytes = 0;
-      now.forEach((read, at) => {
-        const damage = damaged.get(at);
-        const value = values[at];
-        bytes += value?.value.length ?? 0;
-        if (damage === undefined) this.answer(read, value);
-        else
-          answers.answer(
-            read.pending,
-            answers.unreadable(read.pending.operation.requestId, read.group, damage.message),
-          );
-      });
+    store.getMany(keysOf(now), clock.wallMs(), (_, values, damaged) => {
+      const bytes = values.reduce((sum, value) => sum + (value?.value.length ?? 0), 0);
+      for (const [at, read] of now.entries()) this.answerLookedUp(read, damaged.get(at), values[at]);
       this.usualBytes += (bytes / now.length - this.usualBytes) * newestWeight;
       if (reads.length > count) this.lookUp(reads.slice(count));
-      // These answers are made outside a turn.
-      groups.schedule();
     });
   }
+
+  private lookUpHeads(reads: readonly ServableRead[]): void {
+    const { store, clock } = this.parts;
+    store.reader.getHeads(keysOf(reads), clock.wallMs(), (_, values, damaged) => {
+      for (const [at, read] of reads.entries()) this.answerLookedUp(read, damaged.get(at), values[at]);
+    });
+  }
+
+  private lookUpVersions(read: ServableRead): void {
+    this.parts.histories.read(read.group, read.pending, (damage, value) => this.answerLookedUp(read, damage, value));
+  }
+
+  private answerLookedUp(read: ServableRead, damage: Error | undefined, value: ReadValue): void {
+    const { answers, groups } = this.parts;
+    const { pending, group } = read;
+    if (damage === undefined) this.answer(read, value);
+    else answers.answer(pending, answers.unreadable(pending.operation.requestId, group, damage.message));
+    // This answer is made outside a turn.
+    groups.schedule();
+  }
 }
+
+const keysOf = (reads: readonly ServableRead[]): readonly ReadKey[] => reads.map(({ pending }) => pending.operation);

@@ -19,6 +19,7 @@ import type { LocalMap } from '../map/local-map.js';
 import { mayHide, type Settling } from '../transactions/settling.js';
 import type { AppliedFollower, ReadAsker, TurnEnder } from '../turn/subscribers.js';
 import type { Answers } from './answers.js';
+import { HistoryReads } from './history-reads.js';
 import { LeaderReads, type ServableRead } from './leader-reads.js';
 import { ReplicaReads } from './replica-reads.js';
 import { errorResult } from './results.js';
@@ -49,15 +50,23 @@ function confirmedSteps(reads: readonly PendingOperation[], confirmedAt: Moment)
 }
 
 export class Reads implements ReadAsker, AppliedFollower, TurnEnder {
-  readonly counters = { gets: 0 };
+  private gets = 0;
+  private readonly histories: HistoryReads;
   private readonly replicaReads: ReplicaReads;
   private readonly leaderReads: LeaderReads;
   /** How often home was asked for a read: what was decided before it came shows after that. */
   private readonly informed = new WeakMap<PendingOperation, number>();
 
   constructor(private readonly parts: ReadsParts) {
-    this.replicaReads = new ReplicaReads(parts);
-    this.leaderReads = new LeaderReads({ ...parts, waitsForTransaction: (read) => this.waitsForTransaction(read) });
+    const histories = new HistoryReads(parts);
+    const waitsForTransaction = (read: ServableRead): boolean => this.waitsForTransaction(read);
+    this.histories = histories;
+    this.replicaReads = new ReplicaReads({ ...parts, histories });
+    this.leaderReads = new LeaderReads({ ...parts, histories, waitsForTransaction });
+  }
+
+  get counters(): Readonly<Record<string, number>> {
+    return { gets: this.gets, ...this.histories.counters };
   }
 
   /** A read of a level that does not need its leader; false: this one does. */
@@ -66,7 +75,7 @@ export class Reads implements ReadAsker, AppliedFollower, TurnEnder {
     // It may be answered before the call returns.
     answers.inflight++;
     if (this.replicaReads.serve(group, pending)) {
-      this.counters.gets++;
+      this.gets++;
       return true;
     }
     answers.inflight--;
@@ -76,7 +85,7 @@ export class Reads implements ReadAsker, AppliedFollower, TurnEnder {
   /** A read of a group that is led here. */
   take(group: Group, pending: PendingOperation): void {
     this.parts.answers.inflight++;
-    this.counters.gets++;
+    this.gets++;
     if (pending.operation.level === ConsistencyLevel.Lease) group.newLeaseReads.push(pending);
     else group.newReads.push(pending);
   }

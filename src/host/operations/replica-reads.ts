@@ -11,9 +11,9 @@
  * 3. A replica whose state is being replaced answers nothing, nor one whose state is damaged where others can.
  */
 import { type Clock, mapKey } from '../../base/index.js';
-import type { Store } from '../../kv/index.js';
+import type { ReadValue, Store } from '../../kv/index.js';
 import { type Entry, EntryType } from '../../raft/index.js';
-import type { Bus, LargeAnswers } from '../../transport/index.js';
+import type { LargeAnswers } from '../../transport/index.js';
 import {
   type Command,
   CommandKind,
@@ -32,11 +32,12 @@ import type { Groups } from '../groups/groups.js';
 import type { PendingOperation } from '../groups/pending.js';
 import { mayHide } from '../transactions/settling.js';
 import type { Answers } from './answers.js';
+import type { HistoryReads } from './history-reads.js';
 import { largeValueBytes } from './result-outbox.js';
-import { busyResult, elsewhereResult, errorResult, readKeyOf, readResult } from './results.js';
+import { busyResult, elsewhereResult, errorResult, readNow, readResult } from './results.js';
 
 export type ReplicaReadsParts = {
-  readonly bus: Pick<Bus, 'maxPayloadBytes'>;
+  readonly histories: Pick<HistoryReads, 'read'>;
   readonly clock: Clock;
   readonly store: Store;
   readonly largeAnswers: LargeAnswers;
@@ -59,7 +60,7 @@ export class ReplicaReads {
 
   /** Whether the operation was answered, or will be; false: its leader has to vouch for it. */
   serve(group: Group, pending: PendingOperation, isInTurn = false): boolean {
-    const { bus, clock, store, answers } = this.parts;
+    const { clock, store, answers } = this.parts;
     const { operation } = pending;
     const { requestId, level } = operation;
     if (!group.isReadable) {
@@ -93,10 +94,7 @@ export class ReplicaReads {
       }
     }
     const facts = this.factsOf(group, operation, ageMs, isHidden);
-    const wallMs = clock.wallMs();
-    const maxBytes = isInTurn ? undefined : largeValueBytes;
-    const isOfVersions = operation.kind === OperationKind.History;
-    const hit = isOfVersions ? undefined : store.getNow(operation.bucketId, operation.key, wallMs, maxBytes);
+    const hit = readNow(store, operation, clock.wallMs(), isInTurn ? undefined : largeValueBytes);
     if (typeof hit === 'number') {
       this.serveInTurn(group, pending, hit);
       return true;
@@ -106,7 +104,7 @@ export class ReplicaReads {
       answers.answer(pending, { ...readResult(operation, hit.value, level, appliedIndex), ...facts }, isInTurn);
       return true;
     }
-    store.getMany([readKeyOf(operation, bus.maxPayloadBytes)], wallMs, (error, [value]) => {
+    this.lookUp(group, pending, (error, value) => {
       if (store.places.hasLost(group.shardId, operation.key)) answers.answer(pending, elsewhereResult(requestId));
       else if (error === undefined) {
         this.parts.bounds?.noteRead(group, operation, value);
@@ -117,6 +115,19 @@ export class ReplicaReads {
       this.parts.groups.schedule();
     });
     return true;
+  }
+
+  private lookUp(
+    group: Group,
+    pending: PendingOperation,
+    done: (damage: Error | undefined, value: ReadValue) => void,
+  ): void {
+    const { clock, store, histories } = this.parts;
+    const { operation } = pending;
+    const onFound = (damage: Error | undefined, [value]: readonly ReadValue[]): void => done(damage, value);
+    if (operation.kind === OperationKind.History) histories.read(group, pending, done);
+    else if (operation.kind === OperationKind.Exists) store.reader.getHeads([operation], clock.wallMs(), onFound);
+    else store.getMany([operation], clock.wallMs(), onFound);
   }
 
   /** As `LeaderReads` does it. */

@@ -34,7 +34,7 @@ export class ResultOutbox {
   private isFlushing = false;
   /** What is told in this process is no message. */
   private messages = 0;
-  private results = 0;
+  results = 0;
 
   constructor(
     private readonly bus: Bus,

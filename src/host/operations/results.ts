@@ -1,6 +1,6 @@
 /** Results of operations, as they are sent. Hot: plain mutable objects of one shape. */
 import { type ErrorCode, emptyBytes } from '../../base/index.js';
-import type { ReadKey, ReadValue } from '../../kv/index.js';
+import type { ReadKey, ReadValue, Store } from '../../kv/index.js';
 import {
   blankResult,
   ConditionKind,
@@ -32,10 +32,22 @@ export function okResult(
   return result;
 }
 
-/** What the store is asked for a read. */
-export function readKeyOf(operation: Operation, maxPayloadBytes: number): ReadKey {
-  const { kind, bucketId, key, condition, expectedRevision } = operation;
-  if (kind !== OperationKind.History) return operation;
+/** What memory has for a read, as `Store.getNow` tells it. Versions are always looked up. */
+export function readNow(
+  store: Store,
+  operation: Operation,
+  nowMs: number,
+  maxBytes: number | undefined,
+): ReturnType<Store['getNow']> {
+  const { kind, bucketId, key } = operation;
+  if (kind === OperationKind.History) return undefined;
+  if (kind === OperationKind.Exists) return store.reader.getHeadNow(operation, nowMs);
+  return store.getNow(bucketId, key, nowMs, maxBytes);
+}
+
+/** What the store is asked for a read of versions. */
+export function versionsKeyOf(operation: Operation, maxPayloadBytes: number): ReadKey {
+  const { bucketId, key, condition, expectedRevision } = operation;
   const isOne = condition === ConditionKind.Revision;
   const versions = isOne
     ? { revision: expectedRevision }

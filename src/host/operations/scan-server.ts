@@ -6,9 +6,10 @@
  *    replica here, perhaps that of a shard that has yet to split; a shard that was not is named in `notLed` and none of its keys is in the page.
  * 2. No replica's state was replaced, not even in part, while the page was read.
  * 3. A shard is what it is in the client's map: one that was split since is answered for with all its halves, or not at all.
+ * 4. A page is read in a turn of `ScanAdmission`, which begins after the leaders have answered: no turn waits for another node.
  */
 import { type Clock, emptyBytes, isRingraftError, type Logger, messageOf, type ShardId } from '../../base/index.js';
-import type { ScanPageResult, ScanQuery, Store } from '../../kv/index.js';
+import type { PageBudget, ScanPageResult, ScanQuery, Store } from '../../kv/index.js';
 import type { Leaderless, LeaderlessBucket } from '../../leaderless/index.js';
 import { ringHash } from '../../ring/index.js';
 import {
@@ -34,6 +35,7 @@ import { HistoryCheck, otherHistoryWords } from '../map/history-check.js';
 import type { LocalMap } from '../map/local-map.js';
 import { type AskedIndex, IndexQueries } from './index-queries.js';
 import type { ReadIndexes } from './read-indexes.js';
+import { ScanAdmission } from './scan-admission.js';
 import { ScanLayouts } from './scan-layouts.js';
 
 /** Room left in a message for what surrounds the pairs. */
@@ -41,6 +43,8 @@ const pageOverheadBytes = 16 * 1024;
 const maxPageKeys = 10_000;
 /** No time to live was over then. What is left of a removed key says that it was over before. */
 const neverMs = 1;
+/** Of the entries of an index, those that are taken to have the key prefix of a find. */
+const prefixShare = 1 / 16;
 const shownKeyBytes = 200;
 
 export type ScanServerParts = {
@@ -54,18 +58,34 @@ export type ScanServerParts = {
   readonly groups: Groups;
   readonly readIndexes: Pick<ReadIndexes, 'confirm'>;
   readonly leaderless: () => Leaderless | undefined;
+  /** A count that rises with every point operation. */
+  readonly demand: () => number;
+};
+
+type Answer = (page: ScanPage) => void;
+
+/** A request that has arrived. `inTurn` runs `read` when it is admitted, and the turn lasts until the page is answered. */
+type Asking = {
+  readonly request: ScanRequest;
+  readonly answer: Answer;
+  readonly inTurn: (read: (budget: PageBudget) => void) => void;
 };
 
 export class ScanServer {
   private subscription: BusSubscription | undefined;
-  readonly counters = { scans: 0 };
-
+  private scans = 0;
+  private readonly admission: ScanAdmission;
   private readonly queries: IndexQueries;
   private readonly layouts = new ScanLayouts();
   private readonly history = new HistoryCheck();
 
   constructor(private readonly parts: ScanServerParts) {
     this.queries = new IndexQueries(parts);
+    this.admission = new ScanAdmission({ ...parts, maxPageReadBytes: parts.options.limits.maxPageReadBytes });
+  }
+
+  get counters(): Readonly<Record<string, number>> {
+    return { scans: this.scans, ...this.admission.counters };
   }
 
   start(): void {
@@ -81,12 +101,36 @@ export class ScanServer {
   private receive(message: BusMessage): void {
     const { replyTo } = message;
     if (replyTo === undefined) return;
-    const answer = (page: ScanPage): void => this.answer(replyTo, page);
-    try {
-      this.serve(decodeScanRequest(message.payload), replyTo, answer);
-    } catch (error) {
+    let endTurn = (): void => {};
+    const answer: Answer = (page) => {
+      this.answer(replyTo, page);
+      endTurn();
+    };
+    const refuse = (error: unknown): void => {
       if (!isRingraftError(error)) throw error;
       answer(failure(error.code, error.message));
+    };
+    try {
+      // Copied: a request that waits must not keep the connection's whole read buffer.
+      const request = decodeScanRequest(Buffer.from(message.payload));
+      const { length } = message.payload;
+      const deadlineMs = this.admission.deadlineOf(request);
+      const inTurn: Asking['inTurn'] = (read) =>
+        this.admission.add(deadlineMs, length, {
+          request,
+          refuse,
+          read: (budget, end) => {
+            endTurn = end;
+            try {
+              read(budget);
+            } catch (error) {
+              refuse(error);
+            }
+          },
+        });
+      this.serve({ request, answer, inTurn }, replyTo);
+    } catch (error) {
+      refuse(error);
     }
   }
 
@@ -102,8 +146,9 @@ export class ScanServer {
     largeAnswers.add(replyTo, { bytes: payload.length, heldBytes: payload.length, send, refuse });
   }
 
-  private serve(request: ScanRequest, replyTo: string, answer: (page: ScanPage) => void): void {
-    this.counters.scans++;
+  private serve(asking: Asking, replyTo: string): void {
+    const { request, answer } = asking;
+    this.scans++;
     if (request.level > ConsistencyLevel.One || request.level === ConsistencyLevel.Quorum) {
       answer(failure('BAD_REQUEST', `a scan is linearizable or of level one, not ${request.level}`));
       return;
@@ -120,22 +165,23 @@ export class ScanServer {
     }
     const bucket = maps.bucket(request.bucketId);
     if (bucket?.merging !== undefined) {
-      this.scanLeaderless(request, bucket as LeaderlessBucket, answer);
+      asking.inTurn((budget) => this.scanLeaderless(asking, bucket as LeaderlessBucket, budget));
       return;
     }
     const shardCount = this.layouts.shardCountOf(request, replyTo, maps.current);
     if (request.shards.length === 0) answer(failure('BAD_REQUEST', 'a scan names its shards'));
     else if (shardCount === undefined) answer(emptyPage(request.shards));
     else {
-      this.scanShards(request, shardCount, (page) => {
+      const noteAndAnswer: Answer = (page) => {
         if (page.code === 0 && page.notLed.length < request.shards.length)
           this.layouts.notePage(request, replyTo, shardCount, page);
         answer(page);
-      });
+      };
+      this.scanShards({ ...asking, answer: noteAndAnswer }, shardCount);
     }
   }
 
-  private scanShards(request: ScanRequest, shardCount: number, answer: (page: ScanPage) => void): void {
+  private scanShards({ request, answer, inTurn }: Asking, shardCount: number): void {
     const { maps, groups, readIndexes } = this.parts;
     const asked = this.queries.asked(request);
     const mayBeUnsplit = request.level === ConsistencyLevel.One && asked === undefined;
@@ -150,7 +196,9 @@ export class ScanServer {
       const isHeld = (): boolean => [...confirmed].every(([id, { group }]) => this.holderOf(id as ShardId) === group);
       const isAsAsked = (): boolean =>
         maps.current.shards.length === countHere && isUnchanged(confirmed) && (!mayBeUnsplit || isHeld());
-      this.readPage(request, asked, { confirmed, notLed: [...notLed], isAsAsked }, answer);
+      const vouched = { confirmed, notLed: [...notLed], isAsAsked };
+      if (confirmed.size === 0) answer(emptyPage(request.shards));
+      else inTurn((budget) => this.readPage(request, asked, vouched, budget, answer));
     };
     let waiting = wholes.reduce((sum, { parts }) => sum + parts.length, 0);
     for (const { shard, parts } of wholes) {
@@ -180,13 +228,14 @@ export class ScanServer {
     return (store.places.arcOf(whole.shardId)?.end ?? 0) >= shard.arcEnd ? whole : undefined;
   }
 
-  private scanLeaderless(request: ScanRequest, bucket: LeaderlessBucket, answer: (page: ScanPage) => void): void {
+  private scanLeaderless({ request, answer }: Asking, bucket: LeaderlessBucket, budget: PageBudget): void {
     const leaderless = this.parts.leaderless();
     if (leaderless === undefined) {
       answer(failure('BUSY', 'this node has only begun to start'));
       return;
     }
-    leaderless.scan(request, bucket, this.parts.bus.maxPayloadBytes - pageOverheadBytes, (error, page) =>
+    const maxBytes = this.parts.bus.maxPayloadBytes - pageOverheadBytes;
+    leaderless.scan(request, bucket, { maxBytes, budget }, (error, page) =>
       answer(error === undefined ? page : failure('CORRUPT', messageOf(error))),
     );
   }
@@ -209,10 +258,11 @@ export class ScanServer {
     request: ScanRequest,
     asked: AskedIndex | undefined,
     { confirmed, notLed, isAsAsked }: Vouched,
-    answer: (page: ScanPage) => void,
+    budget: PageBudget,
+    answer: Answer,
   ): void {
     const empty = emptyPage(notLed);
-    if (confirmed.size === 0 || !isAsAsked()) {
+    if (!isAsAsked()) {
       answer({ ...empty, notLed: request.shards });
       return;
     }
@@ -228,7 +278,8 @@ export class ScanServer {
       limit: Math.min(request.limit || maxPageKeys, maxPageKeys),
       maxBytes: request.maxBytes > 0 ? Math.min(request.maxBytes, maxBytes) : maxBytes,
       accept: isAsked,
-      share: Math.min(1, confirmed.size / groups.size),
+      share: Math.min(1, confirmed.size / groups.size) * (prefix.length > 0 ? prefixShare : 1),
+      budget,
       nowMs: request.withOver ? neverMs : clock.wallMs(),
     };
     const readFrom = [...confirmed.values()].map(({ group }) => group);

@@ -56,7 +56,9 @@ export class KeyWriter {
     const revision = ++shard.revision;
     const pending = pipeline.pendingOf(shard);
     const { hasChecksums } = shard;
-    values.put(pending.values, reference, bucketId, key, revision, expiresAtMs, value, isAdded, hasChecksums, versions);
+    const { values: into } = pending;
+    const oldBytes = before?.encoded?.length;
+    values.put(into, reference, bucketId, key, revision, expiresAtMs, value, isAdded, hasChecksums, versions, oldBytes);
     buckets.noteWritten(bucketId);
     if (isAdded) pipeline.noteAdded(bucketId, key);
     if (expiredAtMs > removedAtMs && expiredAtMs !== expiresAtMs) this.removeHint(shard, of, expiredAtMs);

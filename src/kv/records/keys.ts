@@ -3,7 +3,7 @@
  * order.
  *
  *   data key    = "d" bucket:u16 ring:u32 user-key       value = see `stored-values.ts`
- *   index key   = "i" bucket:u16 user-key                value = `indexValue`
+ *   index key   = "i" bucket:u16 user-key                value = see `index-entries.ts`
  *   expiry key  = "x" expires:u48 data-key               value = `indexValue`; a hint, see `ExpiredKey`
  *   system key  = "s" shard:u16 kind:u8 [index:u48]
  *   request key = "q" ...                                 see `remembered-keys.ts`

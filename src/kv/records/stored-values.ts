@@ -108,5 +108,5 @@ export function versionsIn({ encoded }: StoredValue): Buffer {
   return encoded.subarray(end - bytes, end);
 }
 
-export const isLive = (stored: StoredValue, nowMs: number): boolean =>
+export const isLive = (stored: Pick<StoredValue, 'expiresAtMs'>, nowMs: number): boolean =>
   stored.expiresAtMs === 0 || stored.expiresAtMs > nowMs;

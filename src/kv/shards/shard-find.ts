@@ -1,8 +1,10 @@
 /** Queries of an index of users, over the shards that somebody asks for. */
+import { ringHash } from '../../ring/index.js';
 import type { IndexChanges } from '../indexes/index-changes.js';
+import { isOnArc } from '../records/keys.js';
 import { type FindQuery, find } from '../values/find.js';
 import { type EntryQuery, findEntries } from '../values/find-entries.js';
-import type { ScanCallback, ScanParts } from '../values/scan.js';
+import type { ScanCallback, ScanParts } from '../values/page.js';
 import type { ShardState } from './shard-state.js';
 
 /** On its way into the engine, and behind it what has gathered since. */
@@ -11,7 +13,7 @@ function* changesOf({ writing, pending }: ShardState): Generator<IndexChanges> {
   if (pending?.indexed !== undefined) yield pending.indexed;
 }
 
-export type ShardQuery = Omit<FindQuery, 'isChanged'> & Partial<Pick<EntryQuery, 'entries'>>;
+export type ShardQuery = Omit<FindQuery, 'isChanged' | 'isNewer'> & Partial<Pick<EntryQuery, 'entries'>>;
 
 export function findInShards(
   parts: ScanParts,
@@ -19,10 +21,14 @@ export function findInShards(
   query: ShardQuery,
   callback: ScanCallback,
 ): void {
-  const revision = (): number => shards.reduce((sum, shard) => sum + shard.revision, 0);
-  const began = revision();
+  const began = shards.map(({ revision }) => revision);
+  const isChanged = (): boolean => shards.some(({ revision }, at) => revision !== began[at]);
+  const isNewer = (key: Buffer, revision: number): boolean => {
+    const ring = ringHash(key);
+    return revision > (began[shards.findIndex(({ arc }) => isOnArc(ring, arc))] ?? 0);
+  };
   const changes = shards.flatMap((shard) => [...changesOf(shard)]);
   const { entries = [] } = query;
   if (entries.length > 0) findEntries(parts, changes, { ...query, entries }, callback);
-  else find(parts, changes, { ...query, isChanged: () => revision() !== began }, callback);
+  else find(parts, changes, { ...query, isChanged, isNewer }, callback);
 }

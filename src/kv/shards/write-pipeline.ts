@@ -293,7 +293,7 @@ export class WritePipeline {
     shard.pending = undefined;
     shard.writing.push(pending);
     pending.writeTo(batch);
-    this.values.beginWriting(pending.values, batch);
+    this.values.beginWriting(pending.values, batch, shard.featureLevel);
     shard.writeTo(batch);
     for (const { waitsFor } of this.syncs) waitsFor.delete(pending);
     return { shard, position: shard.position, pending };

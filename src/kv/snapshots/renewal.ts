@@ -126,8 +126,9 @@ async function copyShard(
   userBuckets: readonly BucketId[],
 ): Promise<string | undefined> {
   const bucketIds = shardId === systemShardId ? [systemBucketId] : userBuckets;
-  const source = await sourceOf(from, { shardId, arc }, bucketIds);
-  if (source === undefined || typeof source === 'string') return source;
+  const found = await sourceOf(from, { shardId, arc }, bucketIds);
+  if (found === undefined || typeof found === 'string') return found;
+  const { source, featureLevel } = found;
   const parser = new SnapshotParser();
   try {
     for (;;) {
@@ -141,7 +142,7 @@ async function copyShard(
         return chunk;
       }
       const batch = to.batch();
-      for (const record of parser.records(chunk)) if ('pair' in record) putPair(batch, ...record.pair);
+      for (const record of parser.records(chunk)) if ('pair' in record) putPair(batch, ...record.pair, featureLevel);
       await writeBatch(batch, false);
     }
     parser.end();
@@ -159,19 +160,19 @@ async function sourceOf(
   engine: Engine,
   { shardId, arc }: ShardPlace,
   bucketIds: readonly BucketId[],
-): Promise<SnapshotSource | string | undefined> {
+): Promise<{ readonly source: SnapshotSource; readonly featureLevel: number } | string | undefined> {
   const kinds = [SystemKind.Installing, SystemKind.Position, SystemKind.DroppedBuckets];
   const keys = kinds.map((kind) => systemKey(shardId, kind));
   const records = await readAllSoundly(engine, keys).catch(messageOf);
   if (typeof records === 'string') return records;
   const [intent, position, dropped] = records;
   if (intent !== undefined || position === undefined) return undefined;
-  const { appliedIndex, appliedTerm, configuration } = decodePosition(shardId, position);
+  const { appliedIndex, appliedTerm, configuration, featureLevel } = decodePosition(shardId, position);
   const droppedBuckets = dropped === undefined ? new IdRanges<BucketId>() : decodeDroppedBuckets(dropped);
   const held = bucketIds.filter((id) => !droppedBuckets.has(id));
   const stands = { shardId, appliedIndex, appliedTerm, configuration, needsSnapshot: false, droppedBuckets };
   // To read far ahead would be to meet the damage of other shards.
-  return openSnapshotSource(engine, stands, arc, held, () => {}, {});
+  return { source: openSnapshotSource(engine, stands, arc, held, () => {}, {}), featureLevel };
 }
 
 /** Whether something of the shard may stand between two keys; of users' data in any bucket, known or not. */

@@ -7,12 +7,19 @@
  * 2. Every step may be done again: a crash at any point is made good by `resumeInstall`.
  * 3. The shard's position appears with the last batch, which also removes the intent, synced.
  */
-import { type BackgroundWork, type BucketId, RingraftError, type ShardId } from '../../base/index.js';
+import {
+  type BackgroundWork,
+  type BucketId,
+  firstFeatureLevel,
+  RingraftError,
+  type ShardId,
+} from '../../base/index.js';
 import type { Engine, EngineBatch, EnginePair } from '../../engine/index.js';
 import type { SnapshotMetadata } from '../../raft/index.js';
 import { ClearedEntries } from '../indexes/cleared-entries.js';
 import type { KnownIndexes } from '../indexes/known-indexes.js';
 import { encodeShardIndexes } from '../indexes/shard-indexes.js';
+import { indexEntryOf } from '../records/index-entries.js';
 import {
   type Arc,
   bucketOfDataKey,
@@ -29,6 +36,7 @@ import {
 import { clearRange, isEnough, pairsPerSlice, rangesOfShard, readAll, writeBatch } from '../records/ranges.js';
 import { decodeValue } from '../records/stored-values.js';
 import { endedAtMs, isRemoved } from '../records/versions.js';
+import { decodePosition } from '../shards/shard-records.js';
 import type { SnapshotFiles } from './snapshot-files.js';
 import { SnapshotCheck, SnapshotParser } from './snapshot-parser.js';
 
@@ -94,6 +102,8 @@ async function replace(parts: InstallParts, path: string): Promise<void> {
   if (bytes === undefined) throw new RingraftError('CORRUPT', `the staged snapshot ${path} has gone`);
   const positionKey = systemKey(shardId, SystemKind.Position);
   let position: EnginePair | undefined;
+  // The position comes before the data.
+  let featureLevel = firstFeatureLevel;
   let batch = engine.batch();
   let batchBytes = 0;
   let pairs = 0;
@@ -104,9 +114,10 @@ async function replace(parts: InstallParts, path: string): Promise<void> {
       const [key, value] = record.pair;
       if (key.equals(positionKey)) {
         position = [Buffer.from(key), Buffer.from(value)];
+        ({ featureLevel } = decodePosition(shardId, value));
         continue;
       }
-      putPair(batch, key, value);
+      putPair(batch, key, value, featureLevel);
       batchBytes += key.length + value.length;
       for (const [name, record] of indexes.entriesOf(key, value)) {
         batch.put(Buffer.from(name, 'latin1'), record);
@@ -131,10 +142,10 @@ async function replace(parts: InstallParts, path: string): Promise<void> {
 }
 
 /** A pair of the snapshot with what follows from it: the index, and the hint of when it ends. */
-export function putPair(batch: EngineBatch, key: Buffer, value: Buffer): void {
+export function putPair(batch: EngineBatch, key: Buffer, value: Buffer, featureLevel: number): void {
   batch.put(Buffer.from(key), Buffer.from(value));
   if (!isDataKey(key)) return;
-  batch.put(indexKey(bucketOfDataKey(key), userKeyOfDataKey(key)), indexValue);
+  batch.put(indexKey(bucketOfDataKey(key), userKeyOfDataKey(key)), indexEntryOf(value, featureLevel));
   const stored = decodeValue(value);
   // Of what is left of a key whoever leads finds out when it goes.
   const expiresAtMs = isRemoved(stored) ? endedAtMs(stored) : stored.expiresAtMs;

@@ -10,7 +10,7 @@ import { keyOfPlace } from '../../indexes/index.js';
 import { fieldKey, placeAt } from '../indexes/field-keys.js';
 import type { IndexChanges } from '../indexes/index-changes.js';
 import type { FindQuery } from './find.js';
-import type { ScanCallback, ScanPageResult, ScanParts } from './scan.js';
+import type { ScanCallback, ScanPageResult, ScanParts } from './page.js';
 
 /** Always forwards, from `gte` on. */
 export type EntryQuery = Pick<FindQuery, 'index' | 'gte' | 'limit' | 'maxBytes' | 'accept'> & {

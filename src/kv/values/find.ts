@@ -12,15 +12,17 @@ import type { EntryChange, IndexChanges } from '../indexes/index-changes.js';
 import { valueIn } from '../records/stored-values.js';
 import { isRemoved } from '../records/versions.js';
 import {
+  type Candidate,
+  checkNames,
+  maxSliceKeys,
   type Names,
   type PageQuery,
-  pagesFor,
   readPage,
   type ScanCallback,
   type ScanPageResult,
   type ScanParts,
-  type ScanQuery,
-} from './scan.js';
+} from './page.js';
+import { type ScanQuery, slicesFor } from './scan.js';
 
 export type FindQuery = PageQuery &
   Pick<ScanQuery, 'reverse' | 'accept' | 'share'> & {
@@ -36,11 +38,9 @@ export type FindQuery = PageQuery &
     readonly everyPlace?: boolean;
     /** Whether anything was applied since the query began. */
     readonly isChanged: () => boolean;
+    /** Whether the key's shard gave this revision after the query began. */
+    readonly isNewer: (key: Buffer, revision: number) => boolean;
   };
-
-/** Of a page that counts: entries that are looked at for it, and before the event loop gets a turn. */
-const maxCounted = 100_000;
-const countedAtOnce = 512;
 
 const none: ScanPageResult = { pairs: [], more: false, resumeAfter: emptyBytes };
 
@@ -59,10 +59,10 @@ export function find(
     return;
   }
   const range = { gte: fieldKey(index, gte), lt: fieldKey(index, lt) };
-  const { readAheadBytes } = pagesFor(query);
+  const { sliceKeys, readAheadBytes } = slicesFor(query.counts ? { limit: maxSliceKeys, share: 1 } : query);
   const iterator = parts.engine.iterate({ ...range, reverse, readAheadBytes });
-  const names = new PlaceNames(iterator, changed(changes, range, reverse), query);
-  if (query.counts) count(parts, names, callback);
+  const names = new PlaceNames(iterator, changed(changes, range, reverse), query, sliceKeys);
+  if (query.counts) count(parts, names, query, callback);
   else readPage(parts, names, index.bucketId, query, callback);
 }
 
@@ -76,32 +76,30 @@ function changed(changes: readonly IndexChanges[], { gte, lt }: Places, reverse:
 
 class PlaceNames implements Names {
   private nextChange = 0;
-  private readonly pageKeys: number;
 
   constructor(
     private readonly iterator: EngineIterator,
     private readonly changes: readonly EntryChange[],
     private readonly query: FindQuery,
-  ) {
-    this.pageKeys = pagesFor(query).pageKeys;
-  }
+    private readonly sliceKeys: number,
+  ) {}
 
-  next(callback: Parameters<Names['next']>[0], pageKeys = this.pageKeys): void {
-    this.iterator.next(pageKeys, (error, page) => {
+  next(callback: Parameters<Names['next']>[0]): void {
+    this.iterator.next(this.sliceKeys, (error, page) => {
+      const wanted: Candidate[] = [];
       if (error !== undefined) {
-        callback(error, [], true);
+        callback(error, { wanted, entries: 0, last: undefined });
         return;
       }
-      const places: Buffer[] = [];
       for (const [key, record] of page) {
         const name = mapKey(key);
-        this.takeBefore(name, places);
+        this.takeBefore(name, wanted);
         if (this.changes[this.nextChange]?.[0] === name)
-          this.take(this.changes[this.nextChange++] as EntryChange, places);
-        else if (this.isWanted(key, record)) places.push(key.subarray(placeAt));
+          this.take(this.changes[this.nextChange++] as EntryChange, wanted);
+        else this.consider(key, record, wanted);
       }
-      if (page.length === 0) this.takeBefore(undefined, places);
-      callback(undefined, places, page.length === 0);
+      if (page.length === 0) this.takeBefore(undefined, wanted);
+      callback(undefined, { wanted, entries: page.length, last: page.at(-1)?.[0].subarray(placeAt) });
     });
   }
 
@@ -110,27 +108,28 @@ class PlaceNames implements Names {
   }
 
   /** Changes that the engine does not show, and that stand before this name; undefined: all. */
-  private takeBefore(name: string | undefined, places: Buffer[]): void {
+  private takeBefore(name: string | undefined, into: Candidate[]): void {
     for (; this.nextChange < this.changes.length; this.nextChange++) {
       const change = this.changes[this.nextChange] as EntryChange;
       if (name !== undefined && (this.query.reverse ? change[0] <= name : change[0] >= name)) return;
-      this.take(change, places);
+      this.take(change, into);
     }
   }
 
-  private take([name, record]: EntryChange, places: Buffer[]): void {
-    const key = Buffer.from(name, 'latin1');
-    if (record !== null && this.isWanted(key, record)) places.push(key.subarray(placeAt));
+  private take([name, record]: EntryChange, into: Candidate[]): void {
+    if (record !== null) this.consider(Buffer.from(name, 'latin1'), record, into);
   }
 
-  private isWanted(key: Buffer, record: Buffer): boolean {
+  private consider(stored: Buffer, record: Buffer, into: Candidate[]): void {
     const { wanted, reverse, nowMs, accept, everyPlace = false } = this.query;
-    if (!isRecordLive(record, nowMs) || !(everyPlace || isFirstWithin(record, wanted, reverse))) return false;
-    return accept(keyOfPlace(key.subarray(placeAt)));
+    if (!isRecordLive(record, nowMs) || !(everyPlace || isFirstWithin(record, wanted, reverse))) return;
+    const name = stored.subarray(placeAt);
+    const key = keyOfPlace(name);
+    if (accept(key)) into.push({ name, key });
   }
 
-  keyOf(place: Buffer): Buffer {
-    return keyOfPlace(place);
+  mayHaveMoved(key: Buffer, revision: number): boolean {
+    return this.query.isNewer(key, revision);
   }
 
   storedNameOf(place: Buffer): Buffer {
@@ -147,29 +146,24 @@ class PlaceNames implements Names {
 }
 
 /** One pair for the page: how many there are, up to its place. */
-function count(parts: ScanParts, names: PlaceNames, callback: ScanCallback): void {
+function count(parts: ScanParts, names: PlaceNames, { budget }: FindQuery, callback: ScanCallback): void {
   let total = 0;
-  let looked = 0;
-  let last = emptyBytes;
+  let lastCounted = emptyBytes;
+  const end = (error: Error | undefined, resumeAfter?: Buffer): void => {
+    names.close();
+    const pair = { key: lastCounted, value: emptyBytes, revision: 0, expiresAtMs: 0, count: total };
+    const page = { pairs: total === 0 ? [] : [pair], more: resumeAfter !== undefined };
+    callback(error, error === undefined ? { ...page, resumeAfter: resumeAfter ?? emptyBytes } : none);
+  };
   const step = (): void =>
-    names.next((error, places, isLast) => {
-      if (error !== undefined) {
-        names.close();
-        parts.onDamagedIndex(error);
-        callback(error, none);
-        return;
-      }
-      total += places.length;
-      looked += countedAtOnce;
-      last = places.at(-1) ?? last;
-      const isOver = isLast || (looked >= maxCounted && places.length > 0);
-      if (!isOver) {
-        step();
-        return;
-      }
-      names.close();
-      const pairs = total === 0 ? [] : [{ key: last, value: emptyBytes, revision: 0, expiresAtMs: 0, count: total }];
-      callback(undefined, { pairs, more: !isLast, resumeAfter: isLast ? emptyBytes : last });
-    }, countedAtOnce);
+    names.next((error, { wanted, entries, last }) => {
+      if (error !== undefined) parts.onDamagedIndex(error);
+      total += wanted.length;
+      lastCounted = wanted.at(-1)?.name ?? lastCounted;
+      budget?.noteEntries(entries);
+      if (last === undefined) end(error);
+      else if (budget?.isSpent() !== true) step();
+      else checkNames(parts, [names.storedNameOf(last)], () => end(undefined, last), end);
+    });
   step();
 }

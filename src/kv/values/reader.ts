@@ -6,13 +6,14 @@
  * 2. What comes from the engine was compared with its checksum, and so was what comes from memory and decides what is written. A plain
  *    read that memory answers is not: that would cost more than 2 % of it.
  */
-import { type BucketId, mapKey } from '../../base/index.js';
+import { type BucketId, emptyBytes, mapKey } from '../../base/index.js';
 import type { Engine } from '../../engine/index.js';
 import { ringHash } from '../../ring/index.js';
 import { isIntact } from '../records/checksums.js';
 import { dataKey, dataName } from '../records/keys.js';
 import { noDamage, readSoundly, unreadable } from '../records/sound-reads.js';
 import { decodeValue, isLive, type Known, type StoredValue, valueIn } from '../records/stored-values.js';
+import { type BucketKey, HeadReads } from './head-reads.js';
 import type { ValueTable } from './value-table.js';
 import { type AskedVersions, shownVersions } from './version-reads.js';
 
@@ -51,13 +52,16 @@ export class Reader {
   /** Arcs whose data are being replaced. */
   private readonly replacing = new Set<(name: string) => boolean>();
   readonly statistics = { hits: 0, misses: 0 };
+  readonly heads: HeadReads;
 
   constructor(
     private readonly engine: Engine,
     private readonly values: ValueTable,
     /** Told of every key whose value the engine does not give as it was written. */
     private readonly onDamage: (dataKey: Buffer, error: Error) => void = () => {},
-  ) {}
+  ) {
+    this.heads = new HeadReads(engine, values, (keys, callback, maxBytes) => this.fetch(keys, callback, maxBytes));
+  }
 
   /** The state machine mutated this key. */
   noteMutation(bucketId: BucketId, key: Buffer): void {
@@ -134,6 +138,32 @@ export class Reader {
     return { value: { value: values.value(reference), revision: values.revision(reference), expiresAtMs } };
   }
 
+  /** `getNow` with an empty value in place of the key's. */
+  getHeadNow({ bucketId, key }: BucketKey, nowMs: number): { readonly value: ReadValue } | undefined {
+    const found = this.getNow({ bucketId, key }, nowMs, -1);
+    if (typeof found !== 'number') return found;
+    return { value: withoutValue(this.heads.peek(bucketId, key), nowMs) };
+  }
+
+  /** The size of the key's value with its older versions. undefined: memory does not know the key. */
+  storedBytesNow({ bucketId, key }: BucketKey): number | undefined {
+    const head = this.heads.peek(bucketId, key);
+    return head === null ? 0 : head?.bytes;
+  }
+
+  /** `getMany` with empty values in place of the keys'. */
+  getHeads(keys: readonly BucketKey[], nowMs: number, callback: Callback<ReadValue>): void {
+    this.heads.read(keys, (found) => {
+      const damaged = new Map<number, Error>();
+      const values = found.map((head, at) => {
+        if (!(head instanceof Error)) return withoutValue(head, nowMs);
+        damaged.set(at, head);
+        return undefined;
+      });
+      callback(damaged.values().next().value, values, damaged);
+    });
+  }
+
   /** Values in the keys' order; those memory does not know in one look-up of the engine. */
   getMany(keys: readonly ReadKey[], nowMs: number, callback: Callback<ReadValue>): void {
     const dataKeys = keys.map(({ bucketId, key }) => dataKey(bucketId, ringHash(key), key));
@@ -146,8 +176,12 @@ export class Reader {
     });
   }
 
-  /** Stored values by data key, expired ones too. */
-  fetch(dataKeys: readonly Buffer[], callback: Callback<StoredValue | undefined>): void {
+  /** Stored values by data key, expired ones too. Those larger than `maxCachedBytes` do not enter memory. */
+  fetch(
+    dataKeys: readonly Buffer[],
+    callback: Callback<StoredValue | undefined>,
+    maxCachedBytes = Number.POSITIVE_INFINITY,
+  ): void {
     const results = dataKeys.map((key) => this.use(key));
     const missing: number[] = [];
     results.forEach((known, at) => {
@@ -163,7 +197,8 @@ export class Reader {
         const encoded = values[position];
         const error =
           unread.get(position) ?? (encoded === undefined || isIntact(key, encoded) ? undefined : notAsWritten);
-        this.endFill(key, error === undefined ? encoded : undefined);
+        const isCached = error === undefined && encoded !== undefined && encoded.length <= maxCachedBytes;
+        this.endFill(key, isCached ? encoded : undefined);
         if (error === undefined) stored[at] = encoded === undefined ? undefined : decodeValue(encoded);
         else {
           damaged ??= new Map();
@@ -226,6 +261,11 @@ export class Reader {
 const visible = (stored: Known, nowMs: number): ReadValue =>
   stored && isLive(stored, nowMs)
     ? { value: valueIn(stored), revision: stored.revision, expiresAtMs: stored.expiresAtMs }
+    : undefined;
+
+const withoutValue = (head: Omit<StoredValue, 'encoded'> | null | undefined, nowMs: number): ReadValue =>
+  head && isLive(head, nowMs)
+    ? { value: emptyBytes, revision: head.revision, expiresAtMs: head.expiresAtMs }
     : undefined;
 
 const notAsWritten = new Error('a value does not match its checksum');

@@ -16,7 +16,7 @@ import { assert, type BucketId } from '../../base/index.js';
 import { bucketOfDataKey } from '../records/keys.js';
 import { SegmentMemory, usualSegmentBytes } from './segment-memory.js';
 
-/** Added: the ordered index may not show the key, and what is written next of it brings its entry there. Kept: see `KeptRecords`. */
+/** Added: the ordered index may not show the key as it is, and what is written next of it brings its entry there. Kept: see `KeptRecords`. */
 export const RecordFlag = { Used: 1, Deleted: 2, Superseded: 4, Added: 8, Kept: 16 } as const;
 
 /** Beside the bytes of key and value. */

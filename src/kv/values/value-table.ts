@@ -19,11 +19,11 @@ import { assert, type BucketId, emptyBytes } from '../../base/index.js';
 import type { EngineBatch } from '../../engine/index.js';
 import type { EvictionPolicy } from '../../wire/index.js';
 import { hasChecksum, isRecordIntact, writeChecksum } from '../records/checksums.js';
+import { indexEntryOf, minHeadedBytes } from '../records/index-entries.js';
 import {
   bucketOfDataKey,
   dataKeyBytes,
   indexKey,
-  indexValue,
   ringOfDataKey,
   userKeyOfDataKey,
   writeDataKey,
@@ -50,6 +50,8 @@ const noOrder = new Float64Array(0);
 /** A gathering on its way into a batch. */
 type Writing = {
   readonly batch: EngineBatch;
+  /** Of the shard. It says what the ordered index may hold. */
+  readonly featureLevel: number;
   /** By place: it is in the batch. */
   readonly isWritten: Uint8Array;
   /** Ring and place, in order, of as many as are sorted together. */
@@ -182,6 +184,11 @@ export class ValueTable {
     return revisionOfValueAt(segment.bytes, segment.valueAt(wordOf(reference)));
   }
 
+  /** Of the value as it stands in the engine. */
+  storedBytes(reference: number): number {
+    return this.arena.segmentOf(reference).encodedBytes(wordOf(reference));
+  }
+
   /** Of the user's bytes. */
   valueBytes(reference: number): number {
     const segment = this.arena.segmentOf(reference);
@@ -241,7 +248,7 @@ export class ValueTable {
 
   /**
    * A mutation of the key whose record is there (`find`). `isAdded`: the ordered index may not show the key. `isChecked`: it gets a
-   * checksum. `versions`: the older ones that go with it.
+   * checksum. `versions`: the older ones that go with it. `replacedBytes`: the size of the key's value in the engine, if the caller knows it.
    */
   put(
     into: GatheredValues,
@@ -254,8 +261,12 @@ export class ValueTable {
     isAdded = false,
     isChecked = false,
     versions: Buffer = emptyBytes,
+    replacedBytes = Number.POSITIVE_INFINITY,
   ): void {
     this.writeBefore(reference);
+    // The ordered index may have the head of the value that this one replaces.
+    const mayHaveHead =
+      (reference === 0 || this.isDeleted(reference) ? replacedBytes : this.storedBytes(reference)) >= minHeadedBytes;
     const to = this.place(reference, bucketId, key, encodedValueBytes(expiresAtMs, value, isChecked, versions));
     const segment = this.arena.segmentOf(to);
     const at = segment.valueAt(wordOf(to));
@@ -263,9 +274,8 @@ export class ValueTable {
     if (isChecked) writeChecksum(segment.bytes, segment.keyAt(wordOf(to)), at + segment.encodedBytes(wordOf(to)));
     segment.unset(wordOf(to), RecordFlag.Deleted);
     this.gather(to, into);
-    if (!isAdded) return;
-    segment.set(wordOf(to), RecordFlag.Added);
-    into.added++;
+    if (isAdded || mayHaveHead) segment.set(wordOf(to), RecordFlag.Added);
+    if (isAdded) into.added++;
   }
 
   /** A mutation of the key whose record is there (`find`). */
@@ -349,9 +359,9 @@ export class ValueTable {
   }
 
   /** What has gathered is going into the batch, as it is now. What is mutated from now on belongs into another gathering. */
-  beginWriting(gathered: GatheredValues, batch: EngineBatch): void {
-    const { references } = gathered;
-    gathered.writing = { batch, isWritten: new Uint8Array(references.length), order: noOrder, next: 0 };
+  beginWriting(gathered: GatheredValues, batch: EngineBatch, featureLevel: number): void {
+    const isWritten = new Uint8Array(gathered.references.length);
+    gathered.writing = { batch, featureLevel, isWritten, order: noOrder, next: 0 };
   }
 
   /** Puts at most `count` more records into the batch; how many fewer there were. */
@@ -377,7 +387,11 @@ export class ValueTable {
     return order.sort();
   }
 
-  private writeRecord({ references }: GatheredValues, { batch, isWritten }: Writing, place: number): void {
+  private writeRecord(
+    { references }: GatheredValues,
+    { batch, featureLevel, isWritten }: Writing,
+    place: number,
+  ): void {
     const reference = references[place] as number;
     if (reference === 0 || isWritten[place] === 1) return;
     isWritten[place] = 1;
@@ -387,8 +401,10 @@ export class ValueTable {
       batch.delete(segment.dataKey(word));
       batch.delete(indexKeyOf(segment, word));
     } else {
-      batch.put(segment.dataKey(word), segment.encoded(word));
-      if (segment.has(word, RecordFlag.Added)) batch.put(indexKeyOf(segment, word), indexValue);
+      const encoded = segment.encoded(word);
+      batch.put(segment.dataKey(word), encoded);
+      if (segment.has(word, RecordFlag.Added) || encoded.length >= minHeadedBytes)
+        batch.put(indexKeyOf(segment, word), indexEntryOf(encoded, featureLevel));
     }
     segment.unset(word, RecordFlag.Added);
   }

@@ -1,6 +1,6 @@
 /** Pages of keys of a leaderless bucket, from the copies on this node. A page shows what this node has: possibly stale. */
 import { emptyBytes, type ShardId } from '../../base/index.js';
-import type { Store } from '../../kv/index.js';
+import type { PageBudget, Store } from '../../kv/index.js';
 import type { MapBucket, Merging, ScanPage, ScanPair, ScanRequest } from '../../wire/index.js';
 import type { Copies } from '../copies/copies.js';
 import type { Places } from '../nodes/places.js';
@@ -18,11 +18,14 @@ export type ScansParts = {
 
 export type ScanAnswer = (error: Error | undefined, page: ScanPage) => void;
 
+/** What a message has room for, and the work that the page may do. */
+export type PageRoom = { readonly maxBytes: number; readonly budget: PageBudget };
+
 export function scanCopies(
   { store, copies, places, wallMs }: ScansParts,
   request: ScanRequest,
   { merging }: MapBucket & { readonly merging: Merging },
-  maxBytes: number,
+  { maxBytes, budget }: PageRoom,
   answer: ScanAnswer,
 ): void {
   // One that is being filled would hide keys.
@@ -55,6 +58,7 @@ export function scanCopies(
       accept: (key) => shards.has(places.shardOf({ key })),
       share: shards.size / Math.max(1, copies.size),
       nowMs: 0,
+      budget,
     },
     (error, found) => {
       const pairs = found.pairs.flatMap(({ key, value }): ScanPair[] => {

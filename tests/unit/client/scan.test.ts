@@ -4,7 +4,7 @@
  */
 import test from '#ava';
 import { isRingraftError, type NodeId } from '../../../src/base/index.js';
-import type { ScanItem, ScanOptions } from '../../../src/client/index.js';
+import { onPassed, type ScanItem, type ScanOptions } from '../../../src/client/index.js';
 import { ringHash } from '../../../src/ring/index.js';
 import { type Fixture, rejection, startFixture } from '../../support/client-fixture.js';
 import { fc } from '../../support/fast-check.js';
@@ -46,11 +46,13 @@ test('a scan gives what a sorted model gives, for any interval, limit, direction
     reverse: fc.boolean(),
     limit: fc.option(fc.nat({ max: 20 }), { nil: undefined }),
     pagePairs: fc.integer({ min: 1, max: 10 }),
+    pageEntries: fc.integer({ min: 1, max: 20 }),
   });
   await fc.assert(
-    fc.asyncProperty(parameters, async ({ keys, gte, lt, prefix, reverse, limit, pagePairs }) => {
+    fc.asyncProperty(parameters, async ({ keys, gte, lt, prefix, reverse, limit, pagePairs, pageEntries }) => {
       const fixture = await startFixture({ shards: 5 });
       fixture.cluster.scanPagePairs = pagePairs;
+      fixture.cluster.scanPageEntries = pageEntries;
       await fixture.clock.until(
         fixture.client.putMany(
           'default',
@@ -324,3 +326,26 @@ test('a scan of given replicas has the keys of those shards, and asks no other n
   t.true(isRingraftError(await rejection(clock, collect(client.scanReplicas('default', 'gone', ranges)))));
   t.deepEqual([...asked], ['_kv.test.scan.n2', '_kv.test.scan.gone']);
 });
+
+for (const reverse of [false, true]) {
+  test(`no place is passed before all items up to it were given, ${reverse ? 'backwards' : 'forwards'}`, async (t) => {
+    const fixture = await filled(60);
+    const { cluster, client, clock } = fixture;
+    cluster.scanPageEntries = 4;
+    const told: string[] = [];
+    const given: string[] = [];
+    const read = async (): Promise<void> => {
+      const options = { reverse, [onPassed]: (place: Buffer) => told.push(place.toString()) };
+      for await (const { key } of client.scan('default', options)) {
+        t.false(told.includes(key.toString()), key.toString());
+        told.push(key.toString());
+        given.push(key.toString());
+      }
+    };
+    await clock.until(read());
+    const inOrder = (keys: string[]): string[] => (reverse ? [...keys].sort().reverse() : [...keys].sort());
+    t.deepEqual(given, inOrder(names(0, 60)));
+    t.deepEqual(told, inOrder(told));
+    t.true(told.length > given.length);
+  });
+}

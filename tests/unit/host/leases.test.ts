@@ -274,7 +274,7 @@ test('the migration attaches keys whose record a restore overwrote, alike on rep
     ...[restored('{jobs}/a', name, 2), restored(lock, lock, 4), { key: lock, bucketId: 2 }],
   ];
   for (const replica of [leader.fixture, follower]) await replica.apply({ featureLevel: legacyLevel, commands });
-  await leader.fixture.sync();
+  for (const replica of [leader.fixture, follower]) await replica.sync();
   await leader.fixture.restart();
   t.deepEqual(attached(leader.fixture), [`2 {jobs}/a ${name} 2`], 'the live keys have lost their records');
   await leader.pass(100);

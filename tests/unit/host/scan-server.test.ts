@@ -35,7 +35,7 @@ function fixture() {
     logger: silentLogger,
     largeAnswers: new LargeAnswers(bus, clock),
     store: store as never,
-    options: { cluster: 'test', nodeId: nodeId('n1') } as never,
+    options: { cluster: 'test', nodeId: nodeId('n1'), limits: {} } as never,
     maps: {
       bucket: () => ({}),
       shard: () => ({}),
@@ -46,6 +46,7 @@ function fixture() {
     groups: groupsOf([...groups, { shardId: shardId(3) }, { shardId: shardId(4) }]),
     readIndexes: { confirm: (_, done) => void confirmations.push(done) },
     leaderless: () => undefined,
+    demand: () => 0,
   }).start();
   const ask = async (level: ConsistencyLevel): Promise<{ page?: ScanPage }> => {
     const none = Buffer.alloc(0);

@@ -4,7 +4,7 @@
  */
 import test from '#ava';
 import { type BucketId, bucketId } from '../../../src/base/index.js';
-import { dataKey } from '../../../src/kv/records/keys.js';
+import { dataKey, isDataKey } from '../../../src/kv/records/keys.js';
 import { ValueTable } from '../../../src/kv/values/value-table.js';
 import { evictionPolicies } from '../../../src/wire/index.js';
 import { fc } from '../../support/fast-check.js';
@@ -50,7 +50,10 @@ test('more segments than 32 bits of a reference can name are found, moved and fo
   t.true(highest > 2 ** 32);
 
   let written = 0;
-  table.beginWriting(into, { ...discarding, put: () => void written++ });
+  const put = (key: Buffer): void => {
+    if (isDataKey(key)) written++;
+  };
+  table.beginWriting(into, { ...discarding, put }, 1);
   table.write(into, 80_000);
   table.onWritten([into]);
   table.onWritten([]);
@@ -71,7 +74,7 @@ test('any size of the cache, shares, policies and values leave what was written 
       const into = table.gathering();
       table.put(into, table.find(id, key), id, key, 1, 0, value);
       t.true(table.value(table.find(id, key)).equals(value));
-      table.beginWriting(into, discarding);
+      table.beginWriting(into, discarding, 1);
       table.write(into, 1);
       table.onWritten([into]);
       t.true(table.bytes <= size, `${table.bytes} bytes`);

@@ -120,7 +120,7 @@ class Model {
       if (gathered === undefined) continue;
       this.gathered[shard] = undefined;
       written.push(gathered);
-      this.table.beginWriting(gathered, this.underWayBatch);
+      this.table.beginWriting(gathered, this.underWayBatch, 1);
       for (const [name, value] of this.gathering[shard] ?? []) expected.set(name, value);
       this.gathering[shard]?.clear();
     }
@@ -234,7 +234,7 @@ for (const cacheBytes of [0, 700, 4000, 1_000_000]) {
 }
 
 function writeAll(table: ValueTable, gathered: GatheredValues, batch: EngineBatch): void {
-  table.beginWriting(gathered, batch);
+  table.beginWriting(gathered, batch, 1);
   while (table.write(gathered, 1000) === 0);
 }
 
@@ -314,7 +314,7 @@ test('however much gathers while the engine is slow is one batch', (t) => {
   const name = Buffer.alloc(4);
   for (let each = 0; each < most; each++) {
     name.writeUInt32BE(each);
-    table.put(into, 0, one, name, 1, 0, emptyBytes);
+    table.put(into, 0, one, name, 1, 0, emptyBytes, false, false, emptyBytes, 0);
   }
   const written = new Set<number>();
   let begun = 0;

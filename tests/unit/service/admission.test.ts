@@ -32,14 +32,12 @@ test('bodies under way are bounded in bytes; one request is always taken in', as
   t.deepEqual(statuses, [undefined, undefined, '429', '429']);
 });
 
-test('a batch counts for its operations, a scan for several requests', async (t) => {
+test('a batch counts for its operations', async (t) => {
   const { bus, ask, clock } = await startServiceFixture({ limits: { maxRequests: 20, maxBytes: 1_000_000 } });
   const ops = Array.from({ length: 60 }, (_, at) => ({ op: 'get', key: `k${at}` }));
   const batch = Buffer.from(JSON.stringify({ ops }));
   const two = await clock.until(Promise.all([1, 2].map(() => bus.request('kv.batch.default', batch))));
   t.deepEqual(two.map(statusOf), [undefined, '429']);
-  const scans = await clock.until(Promise.all([1, 2].map(() => bus.request('kv.scan.default', Buffer.from('')))));
-  t.deepEqual(scans.map(statusOf), [undefined, '429']);
   t.is(statusOf(await ask('kv.batch.default', batch)), undefined);
 });
 

@@ -1,0 +1,76 @@
+/**
+ * Admission of scans, finds and counts at the public API. They have places of their own, so a crowd of them refuses no point operation.
+ * Counts queue apart from pages, because a count keeps its place until it has seen every key.
+ */
+import { type Clock, usualWorkLimits, type WorkLimits, WorkQueue } from '../base/index.js';
+import { Admission, type AdmissionLimits } from './admission.js';
+import { maxTimeoutMs } from './options.js';
+
+export const maxRunningCounts = 4;
+export const maxRunningPages = 64;
+const minRunningPages = 8;
+/** The time-out of a scan or find that names none. */
+const usualTimeoutMs = 5000;
+/** From a request's arrival. Nothing tells a node that a caller has left, so it works no longer than this on what can be resumed. */
+export const maxPageMs = 2000;
+/** What a running request is taken to hold: a page from a node, and its own response. */
+const bytesPerPage = 512 * 1024;
+
+/** The time and memory of a request whose turn has come. */
+export type RangeTurn = {
+  /** Until the request's deadline. */
+  readonly leftMs: () => number;
+  /** Until a page ends that has a place to resume from. */
+  readonly pageLeftMs: () => number;
+  /** A page that has so many bytes takes no further item. It falls as more requests run. */
+  readonly shareBytes: () => number;
+};
+
+type Read<T> = (turn: RangeTurn) => Promise<T>;
+
+export class RangeReads {
+  /** Bounds the bytes of the requests that run or wait. The queues bound their number. */
+  readonly admission: Admission;
+  private readonly pages: WorkQueue;
+  private readonly counts: WorkQueue;
+
+  constructor(
+    private readonly clock: Clock,
+    private readonly limits: AdmissionLimits,
+  ) {
+    const running = (maxRunning: number): WorkLimits => ({ ...usualWorkLimits, maxRunning });
+    const pages = Math.min(maxRunningPages, Math.max(minRunningPages, Math.floor(limits.maxBytes / bytesPerPage)));
+    this.admission = new Admission({ maxRequests: Number.POSITIVE_INFINITY, maxBytes: limits.maxBytes / 4 });
+    this.pages = new WorkQueue(clock, 'scans', running(pages));
+    this.counts = new WorkQueue(clock, 'counts', running(maxRunningCounts));
+  }
+
+  get counters(): Readonly<Record<string, number>> {
+    const [pages, counts] = [this.pages.figures, this.counts.figures];
+    return {
+      apiScansWaiting: pages.waiting + counts.waiting,
+      apiScansRefused: pages.refused + counts.refused,
+      apiScansDropped: pages.dropped + counts.dropped,
+    };
+  }
+
+  page<T>(timeoutMs: number | undefined, read: Read<T>): Promise<T> {
+    return this.inTurn(this.pages, timeoutMs ?? usualTimeoutMs, read);
+  }
+
+  /** A caller that names no time-out may wait for long, since a count has no place to resume from. */
+  count<T>(timeoutMs: number | undefined, read: Read<T>): Promise<T> {
+    return this.inTurn(this.counts, timeoutMs ?? maxTimeoutMs, read);
+  }
+
+  private inTurn<T>(queue: WorkQueue, timeoutMs: number, read: Read<T>): Promise<T> {
+    const { clock, limits, pages } = this;
+    const arrivedMs = clock.nowMs();
+    const turn: RangeTurn = {
+      leftMs: () => arrivedMs + timeoutMs - clock.nowMs(),
+      pageLeftMs: () => arrivedMs + Math.min(timeoutMs, maxPageMs) - clock.nowMs(),
+      shareBytes: () => limits.maxBytes / 2 / Math.max(1, pages.figures.running),
+    };
+    return queue.run(arrivedMs + timeoutMs, () => read(turn));
+  }
+}

@@ -1,0 +1,91 @@
+/** The limits on scans, finds, counts and reads of history. */
+import { emptyBytes, nodeId } from '../../../src/base/index.js';
+import {
+  ConsistencyLevel,
+  codeOf,
+  decodeScanPage,
+  encodeScanRequest,
+  type ScanPage,
+  type ScanRequest,
+  scanSubject,
+} from '../../../src/wire/index.js';
+import type { Request } from './node.js';
+import { type LimitCases, type Probe, times } from './probe.js';
+
+/** Sends so many requests for a page to the node's own subject, as direct clients do. */
+async function askNode({ node, bucket }: Probe, count: number, fields: Partial<ScanRequest>): Promise<ScanPage[]> {
+  const { map } = await node.client.map();
+  const payload = encodeScanRequest({
+    ...{ gte: emptyBytes, lt: emptyBytes, limit: 0, keysOnly: true, reverse: false, maxBytes: 0, withOver: false },
+    bucketId: (await node.client.bucketNamed(bucket)).id,
+    ...{ level: ConsistencyLevel.Linearizable, shards: map.shards.map(({ id }) => id), mapEpoch: map.epoch },
+    ...fields,
+  });
+  const responses = await node.sendTogether(times(count, (): Request => [scanSubject('test', nodeId('n1')), payload]));
+  return (await Promise.all(responses)).map(({ body }) => decodeScanPage(body));
+}
+
+async function putNumbered({ node, bucket }: Probe, count: number): Promise<void> {
+  const pairs = times(count, (n) => [`k${n}`, `{"n":${n}}`] as const);
+  for (let at = 0; at < count; at += 1000) await node.client.putMany(bucket, pairs.slice(at, at + 1000));
+}
+
+async function flood(p: Probe, count: number, request: Request, message: RegExp): Promise<void> {
+  await putNumbered(p, 1000);
+  const responses = await p.node.sendTogether([...times(count, () => request), [p.subject('get', 'k1')]]);
+  const answered = await Promise.all(responses);
+  p.t.equal(answered.pop()?.body.toString(), '{"n":1}', 'a point read behind them is served');
+  p.checkBusy(answered, message);
+}
+
+export const scanCases: LimitCases = {
+  'API scans and finds': {
+    run: (p) => flood(p, 4 * p.stated(512), [p.subject('scan'), { limit: 10 }], /^too many scans are waiting/),
+  },
+  'API counts and ranks': {
+    run: (p) => flood(p, 4 * p.stated(512), [p.subject('count')], /^too many counts are waiting/),
+  },
+  'time of an API scan or find': {
+    file: 'tests/unit/service/range-reads.test.ts',
+    title: 'a slow scan ends after two seconds with a place to resume from',
+  },
+  'time of an API count or rank': {
+    file: 'tests/unit/service/range-reads.test.ts',
+    title: 'a count ends at its time-out',
+  },
+  'pages being read': {
+    async run(p) {
+      await putNumbered(p, 1000);
+      const pages = await askNode(p, 4 * p.stated(512), {});
+      p.t.same([...new Set(pages.map(({ code }) => codeOf(code) ?? 'done'))].sort(), ['BUSY', 'done']);
+      const late = await askNode(p, 400, { timeoutMs: 1 });
+      p.t.ok(
+        late.some(({ code }) => codeOf(code) === 'TIMEOUT'),
+        'requests whose time-out has passed are dropped',
+      );
+    },
+  },
+  'work of one page': {
+    async run(p) {
+      const { client, cluster } = p.node;
+      await cluster.output('bucket', 'index', p.bucket, 'n', '$.n');
+      const count = p.stated(20_000) + 1000;
+      await putNumbered(p, count);
+      const last = `k${count - 1}`;
+      const found: string[] = [];
+      for await (const { key } of client.find(p.bucket, { n: {} }, { prefix: Buffer.from(last) })) found.push(`${key}`);
+      p.t.same(found, [last]);
+      p.t.equal(await client.findCount(p.bucket, { n: {} }), count);
+    },
+  },
+  'reads of history': {
+    bucket: { history: 2 },
+    async run(p) {
+      const { client } = p.node;
+      const { revision } = await client.put(p.bucket, 'k', 'first');
+      await client.put(p.bucket, 'k', Buffer.alloc(20_000));
+      const found = await Promise.all(times(3 * p.stated(1024), () => client.get(p.bucket, 'k', { revision })));
+      p.t.same([...new Set(found.map((each) => `${each?.value}`))], ['first'], 'the client repeats what is BUSY');
+    },
+  },
+};

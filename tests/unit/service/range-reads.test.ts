@@ -1,0 +1,79 @@
+/**
+ * Goal: scans and counts at the public API take turns, leave point operations their places, and end when their caller's time is over.
+ * Method: a service whose nodes give short pages slowly, on a virtual clock.
+ */
+import test from '#ava';
+import { type ServiceFixture, startServiceFixture } from '../../support/service-fixture.js';
+
+type Page = { items: { key: string }[]; more: boolean; resumeAfter?: string };
+type Options = Parameters<typeof startServiceFixture>[0];
+
+const keys = Array.from({ length: 100 }, (_, at) => `k${String(at).padStart(2, '0')}`);
+
+/** A page of a node has one key, and takes 100 ms. */
+async function slowFixture(options: Options = {}, value = 'v'): Promise<ServiceFixture> {
+  const fixture = await startServiceFixture({ nodes: 1, shards: 1, ...options });
+  const { bus, client, clock, cluster } = fixture;
+  for (const key of keys) await clock.until(client.put('default', key, value));
+  cluster.scanPagePairs = 1;
+  bus.delayMs = ({ subject }) => (subject.includes('.scan.n') ? 100 : 0);
+  return fixture;
+}
+
+const codeIn = (body: string | Buffer): string | undefined => JSON.parse(body.toString()).error?.code;
+
+test('a count ends at its time-out, and asks for no page after it', async (t) => {
+  const { ask, clock, cluster } = await slowFixture();
+  const { body } = await ask('kv.count.default', { timeoutMs: 1050 });
+  t.like(JSON.parse(body).error, { code: 'TIMEOUT', happened: 'no' });
+  await clock.advance(10_000);
+  t.is(cluster.scanRequests, 11);
+  t.is(JSON.parse((await ask('kv.count.default')).body).count, 100, 'without one it goes on while pages come');
+});
+
+test('a slow scan ends after two seconds with a place to resume from', async (t) => {
+  const { ask, clock } = await slowFixture();
+  const found: string[] = [];
+  for (let page: Page = { items: [], more: true }; page.more; ) {
+    const beganMs = clock.nowMs();
+    page = JSON.parse((await ask('kv.scan.default', { after: page.resumeAfter, timeoutMs: 60_000 })).body);
+    t.true(clock.nowMs() - beganMs <= 2000);
+    found.push(...page.items.map(({ key }) => key));
+  }
+  t.deepEqual(found, keys);
+});
+
+test('a scan that finds nothing in its time says how far it came', async (t) => {
+  const { ask, cluster } = await slowFixture();
+  cluster.scanPageEntries = 2;
+  cluster.isShownInScans = (key) => key.toString() === 'k99';
+  t.like(JSON.parse((await ask('kv.scan.default', { timeoutMs: 1050 })).body), { more: true, resumeAfter: 'k19' });
+  const last: Page = JSON.parse((await ask('kv.scan.default', { after: 'k89' })).body);
+  t.deepEqual([last.items.map(({ key }) => key), last.more], [['k99'], false]);
+});
+
+test('a crowd of scans and counts waits or gets BUSY, and refuses no point operation', async (t) => {
+  const { bus, ask, clock, cluster, service } = await slowFixture();
+  const send = (subject: string) => bus.request(subject, Buffer.from('{"timeoutMs":60000}'));
+  const crowd = Array.from({ length: 600 }, () => [send('kv.scan.default'), send('kv.count.default')]).flat();
+  await clock.advance(150);
+  t.is(cluster.scanRequests, 64 + 4);
+  t.like(service.ranges.counters, { apiScansWaiting: 2 * 512, apiScansRefused: 1200 - 68 - 2 * 512 });
+  t.is((await ask('kv.get.default.k00')).body, 'v');
+  const codes = (await clock.until(Promise.all(crowd))).map(({ payload }) => codeIn(payload));
+  t.is(codes.filter((code) => code === undefined).length, 68);
+  t.is(codes.filter((code) => code === 'BUSY').length, 1200 - 68);
+});
+
+test('pages are shorter while many share the memory', async (t) => {
+  const limits = { maxRequests: 1024, maxBytes: 2 * 1024 * 1024 };
+  const { bus, clock, cluster } = await slowFixture({ limits }, 'v'.repeat(50_000));
+  cluster.scanPagePairs = 1000;
+  const lengthsOf = async (count: number): Promise<number[]> => {
+    const scans = Array.from({ length: count }, () => bus.request('kv.scan.default', Buffer.alloc(0)));
+    const responses = await clock.until(Promise.all(scans));
+    return responses.map(({ payload }) => (JSON.parse(payload.toString()) as Page).items.length);
+  };
+  t.deepEqual(await lengthsOf(1), [20]);
+  t.is((await lengthsOf(8))[0], 3);
+});

@@ -16,6 +16,7 @@ export type {
   BatchOperation,
   BatchResult,
   BusHeaders,
+  Change,
   ClientOptions,
   ConnectOptions,
   Consistency,

@@ -75,6 +75,8 @@ export const featureLevels = {
   counterExpiry: 15,
   /** A write to a leaderless map evicts tombstones whose space it needs. */
   tombstoneEviction: 15,
+  /** One write can change many members of a leaderless set, or many fields of a map. */
+  edits: 15,
   /** A public request can name the node that executes it, and other nodes relay it there. */
   namedRequests: 15,
   /** A cluster that has lost a majority can be recovered by force, and its map has a generation. */

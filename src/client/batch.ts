@@ -1,5 +1,6 @@
 /** Operations as data: from what was asked to what travels, and from the answer to its result. */
 import type { MapBucket, Operation, OperationResult } from '../wire/index.js';
+import { encodeChanges } from './edits.js';
 import { mergingOperation, onlyLeaderless } from './merging.js';
 import { methods } from './methods.js';
 import { amountOf, readOperation, writeOperation } from './operation-builder.js';
@@ -10,6 +11,7 @@ import type { BatchOperation, BatchResult, Key, ReadOptions, WriteOptions } from
 export function valueIn(asked: BatchOperation): Key {
   const { takes } = methods[asked.op];
   if (takes === undefined) return '';
+  if (asked.op === 'edit') return encodeChanges(asked.changes);
   const {
     value,
     member,

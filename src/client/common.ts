@@ -1,4 +1,5 @@
 /** What the client over the public subjects (src/requests) has in common with this one: methods, checks, results, and when to try again. */
+export { maxEditItems } from '../wire/index.js';
 export { batchResult, valueIn } from './batch.js';
 export { isGone } from './bucket-names.js';
 export { defaultTimeoutMs } from './client.js';

@@ -4,6 +4,7 @@
  */
 import { checkedOptions, RingraftError } from '../base/index.js';
 import { batchResult, valueIn } from './batch.js';
+import { encodeChanges } from './edits.js';
 import { type Method, methods } from './methods.js';
 import { amountOf } from './operation-builder.js';
 import { noOptions, wrongField } from './options-taken.js';
@@ -12,6 +13,7 @@ import type {
   AppendResult,
   BatchOperation,
   BatchResult,
+  Change,
   ContainsResult,
   DeleteResult,
   DoneResult,
@@ -179,6 +181,16 @@ export abstract class KeyMethods {
   /** In the order of their bytes; none where there is no such key. */
   members(bucket: string, key: Key, options: ReadOptions = noOptions): Promise<MembersResult> {
     return this.ask(methods.members, bucket, key, '', options);
+  }
+
+  /** Many changes to one set or map in one write: all of them take effect, or none. Needs feature level 15. */
+  async edit(
+    bucket: string,
+    key: Key,
+    changes: readonly Change[],
+    options: WriteOptions = noOptions,
+  ): Promise<DoneResult> {
+    return this.ask(methods.edit, bucket, key, encodeChanges(changes), options);
   }
 
   /** Turns a flag on. Where others turn it off at the same time it is on. */

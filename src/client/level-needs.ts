@@ -1,6 +1,6 @@
 /**
  * What only newer nodes know. While an older one may be there, no bucket keeps versions: to purge a key is to remove it then, and nobody can
- * be asked for its history. And there are no leases.
+ * be asked for its history. And there are no leases and no edits.
  */
 import { type Clock, type Feature, levelFor, pause, RingraftError, supports } from '../base/index.js';
 import { type ClusterMap, levelOf, type Operation, OperationKind } from '../wire/index.js';
@@ -27,6 +27,7 @@ const isAboutLeases = (kind: OperationKind, options: Asked): boolean =>
 
 /** The feature that the operation needs, if any. Nobody has checked the options yet: they may be anything. */
 function neededFeature(kind: OperationKind, options: Asked): Feature | undefined {
+  if (kind === OperationKind.Edit) return 'edits';
   if (isAboutLeases(kind, options)) return 'leases';
   return isAboutVersions(kind, options) ? 'history' : undefined;
 }
@@ -34,7 +35,7 @@ function neededFeature(kind: OperationKind, options: Asked): Feature | undefined
 /** Whether the map does not say that all nodes know what is asked for. A newer one may. */
 export function wantsNewerMap(map: ClusterMap, kind: OperationKind, options: Asked): boolean {
   const level = levelOf(map);
-  if (supports(level, 'leases')) return false;
+  if (supports(level, 'edits')) return false;
   const needed = neededFeature(kind, options);
   return needed !== undefined && !supports(level, needed);
 }
@@ -63,11 +64,11 @@ export class LevelWait {
     asked: Iterable<{ readonly method: Pick<Method<unknown>, 'kind'>; readonly options?: Asked | undefined }>,
     timeoutMs: number,
   ): Promise<void> {
-    if (supports(levelOf(this.parts.routes.map), 'leases')) return;
+    if (supports(levelOf(this.parts.routes.map), 'edits')) return;
     let needed: Feature | undefined;
     for (const { method, options = noOptions } of asked) {
-      // A cluster with leases has history too.
-      if (needed !== 'leases') needed = neededFeature(method.kind, options) ?? needed;
+      const feature = neededFeature(method.kind, options);
+      if (feature !== undefined && (needed === undefined || !supports(levelFor(needed), feature))) needed = feature;
     }
     if (needed !== undefined) await this.until(needed, timeoutMs);
   }
@@ -91,6 +92,9 @@ export class LevelWait {
 /** Throws CONFIG for a question that an older node would take for another one. */
 export function prepareForLevel(operation: Operation, map: ClusterMap): void {
   const level = levelOf(map);
+  if (operation.kind === OperationKind.Edit && !supports(level, 'edits')) {
+    throw lacksLevel('to change several members or fields in one write', 'edits', level);
+  }
   if (supports(level, 'leases')) return;
   if (operation.kind >= OperationKind.GrantLease || operation.lease !== undefined)
     throw lacksLevel('for leases', 'leases', level);

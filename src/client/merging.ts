@@ -14,7 +14,7 @@ const kindsOfFields: readonly MergeKind[] = ['newest', 'counter', 'set', 'flag']
 
 const writesFor = (kind: MergeKind): string =>
   Object.values<Method<unknown>>(methods)
-    .filter(({ isRead, merges }) => !isRead && merges?.includes(kind) === true)
+    .filter(({ isRead, takes, merges }) => !isRead && takes !== 'changes' && merges?.includes(kind) === true)
     .map(({ name }) => name)
     .join(' or ');
 
@@ -34,7 +34,8 @@ function checkKind(
   if (kind !== 'map' && field.length > 0) {
     throw badRequest(`bucket ${bucket} is leaderless and merges as ${kind}: only maps have a field`);
   }
-  if (merges === undefined) return;
+  // The changes of an edit name their own fields.
+  if (merges === undefined || (kind === 'map' && merges.includes(kind))) return;
   const isMap = kind === 'map';
   if (merges.some((each) => (isMap ? kindsOfFields.includes(each) : each === kind))) {
     if (isMap && field.length === 0) {

@@ -219,7 +219,7 @@ export function checkedPair<Pair extends readonly [unknown, unknown]>(pair: Pair
 
 type InBatch = { readonly fields: KnownOptions; readonly options: TakenOptions };
 
-const takenFields = { value: 'value', amount: 'by', member: 'member' } as const;
+const takenFields = { value: 'value', amount: 'by', member: 'member', changes: 'changes' } as const;
 /** What was written is often read back with the same objects. */
 const unusedInReads = kindsOfAll(Object.values(takenFields), unused);
 

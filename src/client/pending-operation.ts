@@ -2,7 +2,7 @@
  * One operation from its call to its outcome. Hot: a plain mutable object, one shape for all.
  */
 import type { RingraftError, ShardId } from '../base/index.js';
-import { isReadKind, type Operation, OperationKind, type OperationResult } from '../wire/index.js';
+import { editIncrements, isReadKind, type Operation, OperationKind, type OperationResult } from '../wire/index.js';
 import type { NodeLink } from './node-link.js';
 
 export const OperationState = {
@@ -90,7 +90,9 @@ export class PendingOperation {
 
   /** Whether it may be sent again while an earlier attempt may have been executed, or may yet be. */
   get isRepeatable(): boolean {
-    return !this.isMerging || this.operation.kind !== OperationKind.Increment;
+    if (!this.isMerging) return true;
+    const { kind, value } = this.operation;
+    return kind === OperationKind.Edit ? !editIncrements(value) : kind !== OperationKind.Increment;
   }
 
   /** Whether an attempt may have been executed, or may yet be, without our knowing. */

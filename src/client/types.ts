@@ -131,6 +131,14 @@ export type MembersResult = Served & WithoutRevision & { readonly members: reado
 /** Of a write that has nothing else to tell. */
 export type DoneResult = WithoutRevision;
 
+/** A part of an `edit`. In a map it needs a `field`: its own, or that of the edit's options. */
+export type Change<Value = Key> = { readonly field?: Key | undefined } & (
+  | { readonly op: 'add' | 'remove'; readonly members: readonly Value[] }
+  | { readonly op: 'put'; readonly value: Value }
+  | { readonly op: 'incr'; readonly by?: number | undefined }
+  | { readonly op: 'enable' | 'disable' | 'delete' }
+);
+
 export type LeaseResult = {
   /** Of its grant: no other lease of this name has the same. */
   readonly revision: number;
@@ -171,7 +179,9 @@ type Taken<Description> = Description extends { readonly takes: 'value' }
     ? { readonly by?: number }
     : Description extends { readonly takes: 'member' }
       ? { readonly member: Key }
-      : unknown;
+      : Description extends { readonly takes: 'changes' }
+        ? { readonly changes: readonly Change[] }
+        : unknown;
 type OptionsOf<Description> = Description extends { readonly access: 'read' } ? ReadOptions : WriteOptions;
 
 /** An operation on one key as data, by the name of its method. A touch without `options.ttlMs` is for ever. */

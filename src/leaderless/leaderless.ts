@@ -8,6 +8,7 @@ import type { Bus } from '../transport/index.js';
 import type { Wal } from '../wal/index.js';
 import {
   ConditionKind,
+  decodeEdit,
   decodeMergeRequest,
   isReadKind,
   type MapBucket,
@@ -41,7 +42,8 @@ import { Reads } from './requests/reads.js';
 import { type PageRoom, type ScanAnswer, scanCopies } from './requests/scans.js';
 import { Writes } from './requests/writes.js';
 import { ByteReader } from './values/bytes.js';
-import { decodeObject, type MergeObject } from './values/merge-object.js';
+import { fieldEdits } from './values/edits.js';
+import { decodeObject } from './values/merge-object.js';
 import { GatheredCopies } from './watching/gathered-copies.js';
 import { WatchedCopies } from './watching/watched-copies.js';
 
@@ -239,17 +241,21 @@ export class Leaderless {
       return;
     }
     let request: MergeRequest;
-    let sent: MergeObject | undefined;
+    let more: Pick<Asked, 'sent' | 'edits'> | undefined;
     try {
       request = decodeMergeRequest(operation.merging);
-      if (operation.kind === OperationKind.TakeOver) sent = decodeObject(operation.value);
+      if (operation.kind === OperationKind.TakeOver) more = { sent: decodeObject(operation.value) };
+      else if (operation.kind === OperationKind.Edit) {
+        more = { edits: fieldEdits(decodeEdit(operation.value), bucket.merging.kind, request.field) };
+      }
     } catch (error) {
       if (!isRingraftError(error)) throw error;
-      answer(refusal(operation.requestId, 'BAD_REQUEST', error.message, false));
+      const code = error.code === 'TOO_LARGE' ? error.code : 'BAD_REQUEST';
+      answer(refusal(operation.requestId, code, error.message, false));
       return;
     }
     const isStrict = request.isStrict ?? bucket.merging.isStrict;
-    const asked: Asked = { operation, key: keyOf(operation), bucket, request, isStrict, answer, ...(sent && { sent }) };
+    const asked: Asked = { operation, key: keyOf(operation), bucket, request, isStrict, answer, ...more };
     if (isReadKind(operation.kind)) this.reads.take(asked);
     else this.writes.take(asked);
   }

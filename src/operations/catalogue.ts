@@ -44,7 +44,7 @@ export type OperationDescription = {
   readonly kind: OperationKind;
   readonly access: 'read' | 'write';
   /** Beside the key. An amount is 1 where it is left out. */
-  readonly takes?: 'value' | 'amount' | 'member';
+  readonly takes?: 'value' | 'amount' | 'member' | 'changes';
   /** What that is, in words. */
   readonly taken?: string;
   /** Of a write: one may be given unless this says otherwise. `absent`: there must be no such key. */
@@ -276,6 +276,17 @@ export const operations = {
     answerBody: 'members',
     tellsOfMissingKeys: true,
     merges: ['set', 'siblings'],
+    isOfLeaderless: true,
+  },
+  edit: {
+    about: 'Change many members of a set, or many fields of a map, in one write',
+    method: 'edit',
+    kind: OperationKind.Edit,
+    access: 'write',
+    takes: 'changes',
+    taken: 'a JSON list of changes',
+    tells: 'done',
+    merges: ['set', 'map'],
     isOfLeaderless: true,
   },
   enable: {

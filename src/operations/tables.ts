@@ -44,7 +44,7 @@ function requestOf(description: OperationDescription): string {
   const fields = ['`key`'];
   if (readsVersions === true) fields.push('`atRevision`');
   if (mayPurge === true) fields.push('`purge`');
-  if (takes === 'value' || takes === 'member') fields.push(`\`${takes}\``);
+  if (takes !== undefined && takes !== 'amount') fields.push(`\`${takes}\``);
   if (mayHang === true) fields.push('`lease`', '`leaseRevision`');
   if (takes === 'amount') fields.push('`by` (default 1)');
   if (isOfLease === true) return `${[...fields, ...leaseFields(description)].join(', ')}`;

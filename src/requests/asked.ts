@@ -10,10 +10,12 @@ import {
   isLeaseKind,
   isReadKind,
   type Operation,
+  OperationKind,
   type PublicKeyRequest,
   requestHeaders,
   unfitForSubject,
 } from '../wire/index.js';
+import { changesBody, publicChanges } from './changes.js';
 
 export type Asked = {
   readonly name: OperationName;
@@ -45,6 +47,7 @@ export function requestOf({ name, operation, options }: Asked, isRead: boolean, 
     return request;
   }
   if (takes === 'value') request.value = value;
+  else if (takes === 'changes') request.changes = publicChanges(value);
   else if (takes === 'amount') request.by = Number(value.toString('latin1'));
   if (options.context !== undefined) request.context = options.context;
   if (options.writeQuorum !== undefined) request.writeQuorum = options.writeQuorum;
@@ -74,7 +77,9 @@ export const mayRepeat = ({ operation: { kind }, options }: Asked): boolean =>
 /** About what it takes of a message. */
 export function bytesOf({ operation, options }: Asked): number {
   const { key, value, expectedValue } = operation;
-  return key.length + value.length + expectedValue.length + 4 * (options.requestId?.length ?? 0) + 96;
+  // A change names its operation in words there.
+  const valueBytes = operation.kind === OperationKind.Edit ? 2 * value.length : value.length;
+  return key.length + valueBytes + expectedValue.length + 4 * (options.requestId?.length ?? 0) + 96;
 }
 
 /** NATS closes the connection of who sends a line of more than 4096 bytes, and the reply subject stands in it, too. */
@@ -129,5 +134,8 @@ export function headersOf({ operation, options }: Asked, isRead: boolean, timeou
 }
 
 /** The body where the key stands in the subject: what the operation takes beside it. */
-export const bodyOf = ({ name, operation }: Asked): Buffer =>
-  takenBy(name) === undefined ? emptyBytes : operation.value;
+export function bodyOf({ name, operation }: Asked): Buffer {
+  const takes = takenBy(name);
+  if (takes === 'changes') return changesBody(operation.value);
+  return takes === undefined ? emptyBytes : operation.value;
+}

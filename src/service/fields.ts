@@ -15,6 +15,8 @@ export type Fields = {
   json(name: string): unknown;
   /** Requests within the request, each opened on its own, so that one that is wrong spoils no other. */
   list(name: string): readonly (() => Fields)[] | undefined;
+  /** A list of byte strings. Only the changes of an edit have one. */
+  byteStrings?(name: string): readonly Buffer[] | undefined;
   /** One message within the request. Only protobuf has such fields. */
   part?(name: string): Fields | undefined;
   /** Whether there is a field that nobody has asked for yet. */

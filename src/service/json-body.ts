@@ -1,7 +1,20 @@
 /** The fields of a JSON body. */
 import { isUtf8 } from 'node:buffer';
-import { messageOf } from '../base/index.js';
-import { badRequest, checkedInteger, type Fields, fromBase64, quoted } from './fields.js';
+import { isRecord } from '../base/index.js';
+import { checkEditItems } from '../wire/index.js';
+import { badRequest, checkedInteger, type Fields, fromBase64, parsedJson, quoted } from './fields.js';
+
+function parsedBody(payload: Buffer): unknown {
+  // Bytes that are no text would come out as others, and be stored as those.
+  if (!isUtf8(payload)) throw badRequest('the body is not JSON: it is not UTF-8');
+  return parsedJson(payload.toString(), 'the body');
+}
+
+function checkedText(text: string, name: string): string {
+  // Half a surrogate pair has no bytes of its own: it would be stored as another character.
+  if (!/^\P{Surrogate}*$/u.test(text)) throw badRequest(`"${name}" is not Unicode text`);
+  return text;
+}
 
 export class JsonBody implements Fields {
   private readonly asked = new Set<string>();
@@ -10,15 +23,12 @@ export class JsonBody implements Fields {
 
   /** Throws BAD_REQUEST for what is not a JSON object. */
   static parse(payload: Buffer): JsonBody {
-    // Bytes that are no text would come out as others, and be stored as those.
-    if (!isUtf8(payload)) throw badRequest('the body is not JSON: it is not UTF-8');
-    let parsed: unknown;
-    try {
-      parsed = JSON.parse(payload.toString());
-    } catch (cause) {
-      throw badRequest(`the body is not JSON: ${messageOf(cause)}`, cause);
-    }
-    return JsonBody.of(parsed, 'the body');
+    return JsonBody.of(parsedBody(payload), 'the body');
+  }
+
+  /** Throws BAD_REQUEST for what is not a JSON list. Its items are opened as those of `list` are. */
+  static parseList(payload: Buffer, name: string): readonly (() => Fields)[] | undefined {
+    return new JsonBody({ [name]: parsedBody(payload) }).list(name);
   }
 
   private static of(value: unknown, what: string): JsonBody {
@@ -41,9 +51,7 @@ export class JsonBody implements Fields {
     const value = this.take(name);
     if (value === undefined) return undefined;
     if (typeof value !== 'string') throw badRequest(`"${name}" is not a string`);
-    // Half a surrogate pair has no bytes of its own: it would be stored as another character.
-    if (!/^\P{Surrogate}*$/u.test(value)) throw badRequest(`"${name}" is not Unicode text`);
-    return value;
+    return checkedText(value, name);
   }
 
   boolean(name: string): boolean | undefined {
@@ -64,6 +72,20 @@ export class JsonBody implements Fields {
     if (text !== undefined && base64 !== undefined) throw badRequest(`"${name}" and "${name}B64" exclude each other`);
     if (base64 === undefined) return text === undefined ? undefined : Buffer.from(text);
     return fromBase64(base64, `"${name}B64"`);
+  }
+
+  /** Each is text, or `{"base64":"..."}`, as in responses. */
+  byteStrings(name: string): readonly Buffer[] | undefined {
+    const list = this.take(name);
+    if (list === undefined) return undefined;
+    if (!Array.isArray(list)) throw badRequest(`"${name}" is not an array`);
+    checkEditItems(list.length);
+    return list.map((item: unknown) => {
+      if (typeof item === 'string') return Buffer.from(checkedText(item, name));
+      const base64 = isRecord(item) && Object.keys(item).length === 1 ? item.base64 : undefined;
+      if (typeof base64 === 'string') return fromBase64(base64, `an item of "${name}"`);
+      throw badRequest(`an item of "${name}" is neither a string nor {"base64":"..."}`);
+    });
   }
 
   json(name: string): unknown {

@@ -3,6 +3,7 @@ import { RingraftError } from '../base/index.js';
 import type {
   BatchOperation,
   BatchResult,
+  Change,
   KeyFacts,
   ReadOptions,
   Results,
@@ -12,6 +13,7 @@ import type {
 import { type OperationDescription, type OperationName, operationNames, operations } from '../operations/index.js';
 import { missingKeyMessage, missingLeaseMessage } from '../wire/index.js';
 import type { AnswerFields } from './answer.js';
+import { changesIn } from './changes.js';
 import { badRequest, type Fields, requiredBytes } from './fields.js';
 import { conditions, defined, isConditional, leaseOptions, readOptions, writeOptions } from './options.js';
 import type { RawShape } from './raw-request.js';
@@ -58,10 +60,16 @@ function read({ readsVersions }: OperationDescription, fields: Fields): ReadOpti
   return revision === undefined ? readOptions(fields) : { revision, ...readOptions(fields) };
 }
 
-type TakenFields = { readonly value?: Buffer; readonly by?: number; readonly member?: Buffer };
+type TakenFields = {
+  readonly value?: Buffer;
+  readonly by?: number;
+  readonly member?: Buffer;
+  readonly changes?: readonly Change[];
+};
 
 function taken({ takes }: OperationDescription, fields: Fields): TakenFields {
   if (takes === 'value' || takes === 'member') return { [takes]: requiredBytes(fields, takes) };
+  if (takes === 'changes') return { changes: changesIn(fields) };
   return takes === 'amount' ? { by: fields.integer('by', Number.MIN_SAFE_INTEGER) ?? 1 } : {};
 }
 
@@ -154,7 +162,7 @@ function show(description: OperationDescription, answer: BatchResult, wallMs: nu
   }
 }
 
-const bodies = { value: 'value', amount: 'by', member: 'member' } as const;
+const bodies = { value: 'value', amount: 'by', member: 'member', changes: 'changes' } as const;
 
 const keyOperationOf = (description: OperationDescription): KeyOperation => ({
   isRead: description.access === 'read',

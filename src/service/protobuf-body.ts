@@ -6,6 +6,9 @@ import { badRequest, checkedInteger, type Fields, parsedJson } from './fields.js
 /** What the generated code notes beside each optional field. */
 const isBookkeeping = (name: string): boolean => name.startsWith('_');
 
+/** The decoder makes one for each repeated field that was not sent. */
+const isEmptyList = (value: unknown): boolean => Array.isArray(value) && value.length === 0;
+
 /** The decoder has seen to the types: a field of another type is an unknown one. */
 export class ProtobufBody implements Fields {
   private readonly asked = new Set<string>();
@@ -43,6 +46,11 @@ export class ProtobufBody implements Fields {
     return value === undefined ? undefined : asBuffer(value);
   }
 
+  /** Protobuf cannot tell an empty list from none. */
+  byteStrings(name: string): readonly Buffer[] {
+    return ((this.take(name) ?? []) as readonly Uint8Array[]).map(asBuffer);
+  }
+
   json(name: string): unknown {
     const text = this.string(name);
     return text === undefined ? undefined : parsedJson(text, this.nameOf(name));
@@ -59,7 +67,8 @@ export class ProtobufBody implements Fields {
   }
 
   private unasked(): string | undefined {
-    return Object.keys(this.message).find((name) => !this.asked.has(name) && !isBookkeeping(name));
+    const { message, asked } = this;
+    return Object.keys(message).find((name) => !asked.has(name) && !isBookkeeping(name) && !isEmptyList(message[name]));
   }
 
   hasMore(): boolean {

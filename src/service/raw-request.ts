@@ -2,6 +2,7 @@
 import type { BusMessage } from '../transport/index.js';
 import { requestHeaders } from '../wire/index.js';
 import { badRequest, checkedInteger, type Fields, fromBase64, parsedJson, quoted } from './fields.js';
+import { JsonBody } from './json-body.js';
 import { keyInSubject, prefixInSubject } from './subject-key.js';
 
 const headerOf = (name: string): string | undefined =>
@@ -15,7 +16,7 @@ export type RawShape = {
   /** The field behind the bucket in the subject. */
   readonly subject: 'key' | 'prefix';
   /** The field that the body is; undefined: a body means nothing here. */
-  readonly body: 'value' | 'by' | 'member' | 'where' | undefined;
+  readonly body: 'value' | 'by' | 'member' | 'changes' | 'where' | undefined;
 };
 
 export class RawRequest implements Fields {
@@ -93,8 +94,10 @@ export class RawRequest implements Fields {
     return text === undefined ? undefined : parsedJson(text, name === this.shape.body ? 'the body' : this.nameOf(name));
   }
 
-  list(): undefined {
-    return undefined;
+  list(name: string): readonly (() => Fields)[] | undefined {
+    if (name !== this.shape.body) return undefined;
+    this.isBodyTaken = true;
+    return JsonBody.parseList(this.message.payload, name);
   }
 
   /** Headers of others (tracing) pass. */

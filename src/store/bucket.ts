@@ -15,19 +15,17 @@ import {
 } from '../base/index.js';
 import type {
   AppendResult,
+  Change,
   DeleteResult,
   DoneResult,
   GetResult,
-  HistoryResult,
   IncrementResult,
   KeptVersion,
   KeyClient,
   KeyFacts,
   LookUpResult,
-  MembersResult,
   PutResult,
   ReadOptions,
-  ScanItem,
   TouchResult,
   WriteOptions,
 } from '../client/index.js';
@@ -36,7 +34,9 @@ import type { Where } from '../indexes/index.js';
 import { type Elected, elect, type Held, KeptLease, leaderKey, lock, semaphore } from '../locks/index.js';
 import type { Watcher } from '../requests/index.js';
 import { listUnlessAborted, unlessAborted } from './aborting.js';
+import { encodedChanges } from './changes.js';
 import { type Codec, Codecs } from './codecs.js';
+import type { Changed, Entry, History, ListedEntry, Members } from './entries.js';
 import { holdOptionsOf, lockPartsOf, ttlOf } from './locks.js';
 import {
   type CallOptions,
@@ -71,38 +71,6 @@ import { Replica, type ReplicaOptions } from './replica.js';
 import { allOf, listOf } from './several.js';
 import { type Coding, Transaction } from './transaction.js';
 import { Watch, watchedOf } from './watch.js';
-
-/** What is stored under a key, and how it was read. */
-export type Entry<Value, Key = string> = Omit<GetResult, 'value' | 'siblings'> & {
-  readonly key: Key;
-  readonly value: Value;
-  /** Of a leaderless bucket: all values, where several stand side by side. A `put` with the entry's `context` replaces them all. */
-  readonly siblings?: readonly Value[];
-};
-
-/** What was done to a key. */
-export type Version<Value> = Omit<KeptVersion, 'value'> & {
-  /** undefined where the key went. */
-  readonly value: Value | undefined;
-};
-
-/** What is kept of a key, the newest last. */
-export type History<Value> = Omit<HistoryResult, 'versions' | 'more'> & {
-  readonly versions: readonly Version<Value>[];
-};
-
-/** Of a set in a leaderless bucket, in the order of their bytes; or all values that stand side by side. */
-export type Members<Member> = Omit<MembersResult, 'members'> & { readonly members: readonly Member[] };
-
-export type ListedEntry<Value, Key = string> = Omit<ScanItem, 'key' | 'value' | 'siblings'> & {
-  readonly key: Key;
-  readonly value: Value;
-  /** Of a leaderless bucket: all values, where several stand side by side. */
-  readonly siblings?: readonly Value[];
-};
-
-/** What a write left. */
-export type Changed<Value, Key = string> = PutResult & { readonly key: Key; readonly value: Value };
 
 export type BucketParts<Read, Write, Key> = {
   readonly keys: KeyClient;
@@ -324,6 +292,14 @@ export class Bucket<Read, Write = Read, Key = string> {
   async members(key: Key, options?: GetOptions): Promise<Members<Read>> {
     const found = await this.read(options, (asked) => this.parts.keys.members(this.name, this.keyBytes(key), asked));
     return { ...found, members: found.members.map((member) => this.valueOf(key, member)) };
+  }
+
+  /** Many changes to one set or map in one write: all of them take effect, or none. Needs feature level 15. */
+  async edit(key: Key, changes: readonly Change<Write>[], options?: MergeOptions): Promise<DoneResult> {
+    const { keys, valueCodec } = this.parts;
+    return this.write(options, known.merge, (asked) =>
+      keys.edit(this.name, this.keyBytes(key), encodedChanges(changes, valueCodec.encode), asked),
+    );
   }
 
   /** Turns a flag on. Where others turn it off at the same time it is on. */

@@ -1,8 +1,9 @@
 export type { ResetReason } from '../requests/index.js';
 export type { BucketInfo, BucketSettings, IndexInfo, StoreAdministration } from './administration.js';
-export type { Bucket, Changed, Entry, History, ListedEntry, Members, Version } from './bucket.js';
+export type { Bucket } from './bucket.js';
 export { bytes, type Codec, json, text } from './codecs.js';
 export { connect, type StoreOptions } from './connect.js';
+export type { Changed, Entry, History, ListedEntry, Members, Version } from './entries.js';
 export type {
   CallOptions,
   ChangeOptions,

@@ -3,8 +3,15 @@
  * writes, is JSON; here it becomes the operations that bring a key there. To store a record again changes nothing: counters get the difference
  * to what they are.
  */
-import { bytesOfShown, RingraftError } from '../base/index.js';
-import type { BatchOperation, RingraftClient, Settled, WriteOptions } from '../client/index.js';
+import { bytesOfShown, isRingraftError, RingraftError } from '../base/index.js';
+import {
+  type BatchOperation,
+  type Change,
+  maxEditItems,
+  type RingraftClient,
+  type Settled,
+  type WriteOptions,
+} from '../client/index.js';
 
 /** Of the others the value is the bytes that were put. */
 export const mergedKinds = ['counter', 'set', 'flag', 'map'] as const;
@@ -38,46 +45,94 @@ function parsed(value: Buffer | undefined): unknown {
   }
 }
 
-/** `now`: what is there. */
-function operationsFor(key: Buffer, value: unknown, now: unknown, options: WriteOptions): readonly BatchOperation[] {
-  if (isNumber(value)) return [{ op: 'incr', key, by: value - (isNumber(now) ? now : 0), options }];
-  if (typeof value === 'boolean') return [{ op: value ? 'enable' : 'disable', key, options }];
-  if (Array.isArray(value)) {
-    return value.map((each) => ({ op: 'add', key, member: bytesOfShown(each) ?? unfit('a member', 'text'), options }));
-  }
-  return [
-    { op: 'put', key, value: bytesOfShown(value) ?? unfit('a field', 'text, a number, a list or true'), options },
-  ];
-}
-
 function unfit(what: string, wanted: string): never {
   throw new RingraftError('BAD_REQUEST', `${what} is ${wanted}`);
 }
 
-function operationsOf(value: unknown, now: unknown, { key, options }: MergedRecord): readonly BatchOperation[] {
-  if (!isObject(value)) return operationsFor(key, value, now, options);
+/** `now`: what is there. A set with more members than an edit takes becomes several changes. */
+function changesFor(value: unknown, now: unknown): Change[] {
+  if (isNumber(value)) return [{ op: 'incr', by: value - (isNumber(now) ? now : 0) }];
+  if (typeof value === 'boolean') return [{ op: value ? 'enable' : 'disable' }];
+  if (!Array.isArray(value)) {
+    return [{ op: 'put', value: bytesOfShown(value) ?? unfit('a field', 'text, a number, a list or true') }];
+  }
+  const members = [...new Set(value)].map((each) => bytesOfShown(each) ?? unfit('a member', 'text'));
+  return Array.from({ length: Math.ceil(members.length / maxEditItems) }, (_, at) => ({
+    op: 'add',
+    members: members.slice(at * maxEditItems, (at + 1) * maxEditItems),
+  }));
+}
+
+function changesOf(value: unknown, now: unknown): readonly Change[] {
+  if (!isObject(value)) return changesFor(value, now);
   return Object.entries(value).flatMap(([field, each]) =>
-    operationsFor(key, each, isObject(now) ? now[field] : undefined, { ...options, field }),
+    changesFor(each, isObject(now) ? now[field] : undefined).map((change) => ({ ...change, field })),
   );
 }
 
-/** The outcome of the first operation that failed, if one did. */
-export async function storeMerged(
-  client: Pick<RingraftClient, 'get' | 'batch'>,
-  bucket: string,
-  kind: MergedKind,
-  record: MergedRecord,
-  timeoutMs: number,
-): Promise<Settled<unknown>> {
-  try {
-    const value = parsed(record.value);
-    const { what, is, hasNumbers = false } = shapes[kind];
-    if (!is(value)) unfit(`a ${kind}`, `${what}, not ${record.value.toString().slice(0, 40)}`);
-    const now = hasNumbers ? await client.get(bucket, record.key, { timeoutMs }) : undefined;
-    const outcomes = await client.batch(bucket, operationsOf(value, parsed(now?.value), record));
+const itemsOf = (change: Change): number => ('members' in change ? change.members.length : 1);
+
+/** As few edits as hold the changes. */
+function asEdits(all: readonly Change[], { key, options }: MergedRecord): readonly BatchOperation[] {
+  const edits: Change[][] = [];
+  let items = Number.POSITIVE_INFINITY;
+  for (const change of all) {
+    if (items + itemsOf(change) > maxEditItems) {
+      edits.push([]);
+      items = 0;
+    }
+    edits.at(-1)?.push(change);
+    items += itemsOf(change);
+  }
+  return edits.map((changes) => ({ op: 'edit', key, changes, options }));
+}
+
+/** One operation for each member and field. Each of them costs a node as much as the whole key. */
+const oneByOne = (changes: readonly Change[], { key, options: shared }: MergedRecord): readonly BatchOperation[] =>
+  changes.flatMap(({ field, ...change }): readonly BatchOperation[] => {
+    const options = field === undefined ? shared : { ...shared, field };
+    if ('members' in change) return change.members.map((member) => ({ op: 'add', key, member, options }));
+    return [{ ...change, key, options } as BatchOperation];
+  });
+
+export class MergedStoring {
+  /** False once the cluster has refused an edit for its feature level. */
+  private takesEdits = true;
+
+  constructor(
+    private readonly client: Pick<RingraftClient, 'get' | 'batch'>,
+    private readonly bucket: string,
+    private readonly kind: MergedKind,
+    private readonly timeoutMs: number,
+  ) {}
+
+  /** The outcome of the first operation that failed, if one did. */
+  async store(record: MergedRecord): Promise<Settled<unknown>> {
+    const { client, bucket, kind, timeoutMs } = this;
+    try {
+      const value = parsed(record.value);
+      const { what, is, hasNumbers = false } = shapes[kind];
+      if (!is(value)) unfit(`a ${kind}`, `${what}, not ${record.value.toString().slice(0, 40)}`);
+      const now = hasNumbers ? await client.get(bucket, record.key, { timeoutMs }) : undefined;
+      return await this.write(changesOf(value, parsed(now?.value)), record);
+    } catch (error) {
+      if (error instanceof RingraftError) return { ok: false, error };
+      throw error;
+    }
+  }
+
+  private async write(changes: readonly Change[], record: MergedRecord): Promise<Settled<unknown>> {
+    const isSeveral = changes.length > 1 || changes.some((change) => itemsOf(change) > 1);
+    if (isSeveral && this.takesEdits) {
+      const outcome = await this.run(asEdits(changes, record));
+      if (outcome.ok || !isRingraftError(outcome.error, 'CONFIG')) return outcome;
+      this.takesEdits = false;
+    }
+    return this.run(oneByOne(changes, record));
+  }
+
+  private async run(operations: readonly BatchOperation[]): Promise<Settled<unknown>> {
+    const outcomes = await this.client.batch(this.bucket, operations);
     return outcomes.find(({ ok }) => !ok) ?? { ok: true, result: undefined };
-  } catch (error) {
-    if (error instanceof RingraftError) return { ok: false, error };
-    throw error;
   }
 }

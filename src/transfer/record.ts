@@ -18,7 +18,13 @@ export type ImportedRecord = {
   readonly mark?: string | undefined;
 };
 
-export type BadRecord = { readonly line: number; readonly source: string; readonly error: RingraftError };
+export type BadRecord = {
+  readonly line: number;
+  readonly source: string;
+  readonly error: RingraftError;
+  /** Where only the value is at fault: `--prefix` can still leave the record out. */
+  readonly key?: Buffer;
+};
 
 export type Parsed = ImportedRecord | BadRecord;
 
@@ -51,11 +57,24 @@ export const maxSourceLength = 8 * 1024 * 1024;
 /** Deeper values are no data, and most programs cannot read them. */
 export const maxDepth = 1000;
 
+export const maxSourceWords = `${maxSourceLength / 1024 / 1024} MiB`;
+/** A message may quote the file, and many of them can be in memory at once. */
+const maxMessageLength = 2000;
+
+/** A copy that shares no memory with a longer string. V8 keeps the whole of a string alive for each slice of it. */
+export const detached = (text: string): string => Buffer.from(text, 'utf16le').toString('utf16le');
+
+/** The end of a message often says what to do, so the middle goes. */
+const shortened = (what: string): string =>
+  what.length <= maxMessageLength
+    ? what
+    : detached(`${what.slice(0, maxMessageLength / 2)} ... ${what.slice(-maxMessageLength / 2)}`);
+
 export const atLine = (line: number, what: string): RingraftError =>
-  new RingraftError('BAD_REQUEST', `line ${line}: ${what}`, { fields: { line } });
+  new RingraftError('BAD_REQUEST', `line ${line}: ${shortened(what)}`, { fields: { line } });
 
 export const tooLong = (line: number): RingraftError =>
-  atLine(line, `longer than any record can be (${maxSourceLength / 1024 / 1024} MiB): does the file have line ends?`);
+  atLine(line, `longer than any record can be (${maxSourceWords}): does the file have line ends?`);
 
 export const tooDeep = (line: number): RingraftError => atLine(line, `brackets are nested more than ${maxDepth} deep`);
 
@@ -68,10 +87,11 @@ export function badRecord(line: number, source: string, error: unknown): BadReco
 const maxGroupRecords = 256;
 const maxGroupBytes = 256 * 1024;
 
+/** What a record keeps in memory. Its text can be far longer than its key and value. */
 export function bytesOf(parsed: Parsed): number {
   if (isBad(parsed)) return parsed.source.length;
-  const { key, value, siblings = [value] } = parsed;
-  return siblings.reduce((sum, { length }) => sum + length, key.length);
+  const { key, value, siblings = [value], source = '' } = parsed;
+  return siblings.reduce((sum, { length }) => sum + length, key.length + source.length);
 }
 
 /** Passes on what came before a mistake, and then the mistake. */

@@ -11,8 +11,17 @@
 import { isRingraftError, mapKey, RingraftError } from '../base/index.js';
 import type { BatchOperation, RingraftClient, Settled, WriteOptions } from '../client/index.js';
 import { sourceOf } from './export-text.js';
-import { type MergedKind, storeMerged } from './merged-values.js';
-import { atLine, type BadRecord, badRecord, bytesOf, type Groups, type ImportedRecord, isBad } from './record.js';
+import { type MergedKind, MergedStoring } from './merged-values.js';
+import {
+  atLine,
+  type BadRecord,
+  badRecord,
+  bytesOf,
+  detached,
+  type Groups,
+  type ImportedRecord,
+  isBad,
+} from './record.js';
 import { noRoom, storeSiblings } from './siblings.js';
 
 const recordsPerBatch = 512;
@@ -108,6 +117,7 @@ class Storing {
   private inFlight: readonly Sent[] = [];
   private batch: Batch | undefined;
   private readonly startedMs = performance.now();
+  private readonly merged: MergedStoring | undefined;
   private sent = 0;
   private firstFailedLine = Number.POSITIVE_INFINITY;
 
@@ -115,7 +125,9 @@ class Storing {
     private readonly client: RingraftClient,
     private readonly bucket: string,
     private readonly options: StoreOptions,
-  ) {}
+  ) {
+    this.merged = options.merge && new MergedStoring(client, bucket, options.merge, options.timeoutMs);
+  }
 
   async run(groups: Groups): Promise<Stored> {
     // A line of JSON can hold many records, so the line of the last one is done only when a later line is known to follow.
@@ -159,7 +171,14 @@ class Storing {
     this.options.putAside(bad);
   }
 
-  private add(name: string, record: ImportedRecord, uniqueValues: readonly string[]): void {
+  /** A record's text is a slice that would keep a whole chunk of the file in memory. Only a record that may be put aside needs it. */
+  private held(read: ImportedRecord): ImportedRecord {
+    if (read.source === undefined) return read;
+    return { ...read, source: this.options.putAside === undefined ? '' : detached(read.source) };
+  }
+
+  private add(name: string, read: ImportedRecord, uniqueValues: readonly string[]): void {
+    const record = this.held(read);
     const { wallMs = Date.now } = this.options;
     if (name === '' && this.options.putAside === undefined) throw withoutKey(record).error;
     if (name !== '' && record.expiresAtMs !== undefined && record.expiresAtMs <= wallMs()) {
@@ -266,18 +285,15 @@ class Storing {
   }
 
   private putValues(records: readonly ImportedRecord[]): Promise<readonly Settled<unknown>[]> {
-    const { timeoutMs, ifAbsent = false, merge, wallMs = Date.now } = this.options;
+    const { timeoutMs, ifAbsent = false, wallMs = Date.now } = this.options;
     const options = { timeoutMs, ...(ifAbsent ? { ifAbsent } : {}) };
     const nowMs = wallMs();
     const withOptions = (record: ImportedRecord) => {
       const { key, value } = record;
       return { key, value, options: this.writeOptions(record, nowMs) };
     };
-    if (merge !== undefined) {
-      const store = (record: ImportedRecord) =>
-        storeMerged(this.client, this.bucket, merge, withOptions(record), timeoutMs);
-      return Promise.all(records.map(store));
-    }
+    const { merged } = this;
+    if (merged !== undefined) return Promise.all(records.map((record) => merged.store(withOptions(record))));
     if (!records.some(({ expiresAtMs }) => expiresAtMs !== undefined)) {
       const pairs = records.map(({ key, value }) => [key, value] as const);
       return this.client.putMany(this.bucket, pairs, options);

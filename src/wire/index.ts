@@ -11,6 +11,7 @@ export * from './command-codec.js';
 export * from './commands.js';
 export * from './comparisons.js';
 export * from './disk-speed.js';
+export * from './edits.js';
 export * from './envelope-codec.js';
 export * from './expiries.js';
 export * from './failover-log.js';

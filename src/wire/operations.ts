@@ -41,7 +41,7 @@ export type ConditionKind = (typeof ConditionKind)[keyof typeof ConditionKind];
 
 /**
  * From `Add` to `Disable` they are of leaderless buckets alone, whose values merge. So is `TakeOver`: its value is what another site has of the
- * key, as nodes keep it. `Refuse` is never sent: a leader puts it in place of a write.
+ * key, as nodes keep it. So is `Edit`: see `edits.ts`. `Refuse` is never sent: a leader puts it in place of a write.
  */
 export const OperationKind = {
   Get: 1,
@@ -59,6 +59,7 @@ export const OperationKind = {
   Purge: 13,
   History: 14,
   Refuse: 15,
+  Edit: 16,
   Transaction: 20,
   Decision: 21,
   GrantLease: 30,

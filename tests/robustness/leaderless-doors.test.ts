@@ -15,6 +15,7 @@ import { connect, json, text } from '../../src/store/index.js';
 import { type Bus, connectNats } from '../../src/transport/index.js';
 import { mergeKinds } from '../../src/wire/index.js';
 import { kvctlPath, type RunResult, runProgram } from '../support/cluster.js';
+import { editChecks } from '../support/edit-checks.js';
 import { hangGuardMs } from '../support/hang-guard.js';
 import { kvctl as runKvctl } from '../support/kvctl.js';
 import { mergingChecks } from '../support/merging-checks.js';
@@ -77,7 +78,8 @@ const clients: Readonly<Record<string, () => Promise<KeyClient>>> = {
 for (const [at, [name, open]] of Object.entries(clients).entries()) {
   t.test(name, async (t) => {
     const client = await open();
-    for (const [title, check] of Object.entries(mergingChecks)) await t.resolves(check(client, `own.${at}.`), title);
+    for (const [title, check] of Object.entries({ ...mergingChecks, ...editChecks }))
+      await t.resolves(check(client, `own.${at}.`), title);
     await client.close();
   });
 }
@@ -155,6 +157,12 @@ t.test('kvctl does it all from the command line', async (t) => {
   await kvctl('-b', 'set', 'remove', 'tags', 'red');
   t.equal(await kvctl('-b', 'set', 'members', 'tags'), 'blue\n');
   t.equal((await run('-b', 'set', 'contains', 'tags', 'red')).code, 3);
+  await kvctl('-b', 'set', 'add', 'several', '007', 'a,b', 'help', '--', '-x');
+  t.equal(await kvctl('-b', 'set', 'members', 'several'), '-x\n007\na,b\nhelp\n');
+  await kvctl('-b', 'set', 'remove', 'several', 'a,b', 'help');
+  t.equal(await kvctl('-b', 'set', 'members', 'several'), '-x\n007\n');
+  await kvctl('-b', 'map', 'edit', 'edited', '[{"op":"put","fieldB64":"YQ==","value":"1"},{"op":"del","field":"b"}]');
+  t.equal(await kvctl('-b', 'map', 'get', 'edited'), '{"a":"1"}');
   await kvctl('-b', 'flag', 'enable', 'dark-mode');
   t.equal(await kvctl('-b', 'flag', 'get', 'dark-mode'), 'true');
   // A node that is slow for a moment counts as away.

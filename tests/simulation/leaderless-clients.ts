@@ -10,6 +10,9 @@ import {
   ConsistencyLevel,
   codeOf,
   decodeMergeFacts,
+  type EditPart,
+  editIncrements,
+  encodeEdit,
   encodeMergeRequest,
   type MapBucket,
   type MergeFacts,
@@ -53,7 +56,7 @@ export type Acknowledged = { readonly deed: Deed; readonly atMs: number; readonl
 type Wish = {
   readonly kind: OperationKind;
   readonly field?: string;
-  readonly value?: string;
+  readonly value?: string | Buffer;
   readonly ttlMs?: number;
   readonly context?: Buffer;
   readonly level?: ConsistencyLevel;
@@ -80,6 +83,8 @@ const mapWrites: Writes = [
   [K.Delete, 'visits'],
   [K.Delete, 'tags'],
   [K.Delete],
+  [K.Edit],
+  [K.Edit],
 ];
 /** What clients do to a bucket of each kind, the usual more often. */
 const writes: Readonly<Record<string, Writes>> = {
@@ -87,13 +92,15 @@ const writes: Readonly<Record<string, Writes>> = {
   strict: [[K.Put], [K.Put], [K.Delete]],
   newest: [[K.Put], [K.Put], [K.Put], [K.Delete], [K.Touch]],
   counter: [[K.Increment], [K.Increment], [K.Increment], [K.Increment], [K.Delete]],
-  set: [[K.Add], [K.Add], [K.Remove], [K.Add], [K.Remove], [K.Delete]],
+  set: [[K.Add], [K.Add], [K.Remove], [K.Add], [K.Remove], [K.Delete], [K.Edit], [K.Edit]],
   flag: [[K.Enable], [K.Disable], [K.Enable], [K.Disable], [K.Delete]],
   map: mapWrites,
   carts: [...mapWrites, ...Array.from({ length: 6 }, () => [K.Increment, 'visits'] as const)],
 };
 
-const takesTtl: ReadonlySet<OperationKind> = new Set([K.Put, K.Touch, K.Add, K.Enable]);
+const members = ['red', 'green', 'blue'];
+
+const takesTtl: ReadonlySet<OperationKind> = new Set([K.Put, K.Touch, K.Add, K.Enable, K.Edit]);
 
 /** What another node may do. */
 const isPassing = ({ code, maybeHappened }: OperationResult): boolean =>
@@ -167,10 +174,14 @@ export class LeaderlessClients {
     const [kind, field = ''] = this.pick(writes[bucket.name] ?? []);
     const name = `${bucket.name} ${key}`;
     const known = this.contexts.get(name);
-    const context = kind !== K.Touch && kind !== K.Increment && this.chance(0.5) ? known : undefined;
-    const mayEnd = this.options.areLasting !== true && (kind === K.Touch || (takesTtl.has(kind) && this.chance(0.3)));
+    const parts = kind === K.Edit ? this.editOf(bucket) : undefined;
+    const isTotal = parts?.some((part) => part.kind === K.Increment) ?? kind === K.Increment;
+    const context = kind !== K.Touch && !isTotal && this.chance(0.5) ? known : undefined;
+    const mayHaveTtl = takesTtl.has(kind) && !isTotal;
+    const mayEnd = this.options.areLasting !== true && (kind === K.Touch || (mayHaveTtl && this.chance(0.3)));
     const ttlMs = mayEnd ? this.pick([100, 1000, 5000, 600_000, 600_000]) : 0;
-    const wish = { kind, field, value: this.valueOf(kind), ttlMs, ...(context === undefined ? {} : { context }) };
+    const value = parts === undefined ? this.valueOf(kind) : encodeEdit(parts);
+    const wish = { kind, field, value, ttlMs, ...(context === undefined ? {} : { context }) };
     const before = this.acknowledged.length;
     const answer = await this.ask(bucket, key, wish);
     if (answer === undefined) return;
@@ -182,11 +193,12 @@ export class LeaderlessClients {
     const hasSeen = seenBy(contextFrom(bucket, key, answer.facts.context));
     const news = ledger.of(this.nameOf(bucket, key)).filter((one) => hasSeen(one) && !hadSeen(one));
     if (news.length === 0) return;
-    // Who counts has seen all that it comes to.
-    const isTotal = kind === K.Increment;
     const deed = news.filter(({ node }) => node === answer.node.id).at(-1);
-    const isIt = deed?.change.kind === kind && deed.change.field === field;
-    if ((news.length > 1 && !isTotal) || deed === undefined || !isIt) {
+    const isIt =
+      kind === K.Edit ? deed?.change.edits !== undefined : deed?.change.kind === kind && deed.change.field === field;
+    // An increment has seen all that its counter comes to.
+    const hasOthers = news.some(({ actor, number }) => actor !== deed?.actor || number !== deed.number);
+    if ((hasOthers && !isTotal) || deed === undefined || !isIt) {
       throw new Violation('answer', `${answer.node.id} answered a write of ${name} with the context of something else`);
     }
     this.acknowledged.push({ deed, atMs: world.nowMs, copies: answer.facts.copies });
@@ -207,9 +219,27 @@ export class LeaderlessClients {
     return nameOf({ bucketId, key: Buffer.from(key) });
   }
 
+  /** One change for each member of a set, and for about half of the other fields of a map. */
+  private editOf({ name, merging }: MapBucket): readonly EditPart[] {
+    const part = (kind: OperationKind, field: string, ...values: string[]): EditPart => ({
+      kind,
+      field: Buffer.from(field),
+      values: values.map((value) => Buffer.from(value)),
+    });
+    const isMap = merging?.kind === 'map';
+    const parts = members
+      .filter(() => this.chance(isMap ? 0.5 : 0.9))
+      .map((member) => part(this.pick([K.Add, K.Add, K.Remove]), isMap ? 'tags' : '', member));
+    for (const field of isMap ? ['name', 'visits', 'open'].filter(() => this.chance(0.5)) : []) {
+      const [kind] = this.pick((writes[name] ?? []).filter(([, its]) => its === field));
+      parts.push(kind === K.Put || kind === K.Increment ? part(kind, field, this.valueOf(kind)) : part(kind, field));
+    }
+    return parts;
+  }
+
   private valueOf(kind: OperationKind): string {
     if (kind === K.Increment) return this.pick(['1', '2', '10', '-1']);
-    if (kind === K.Add || kind === K.Remove) return this.pick(['red', 'green', 'blue']);
+    if (kind === K.Add || kind === K.Remove) return this.pick(members);
     if (kind !== K.Put) return '';
     return `v${++this.values}`.padEnd(this.chance(0.1) ? 1500 : 1, 'x');
   }
@@ -272,7 +302,7 @@ export class LeaderlessClients {
       }
       if (result === undefined) {
         // It may have counted.
-        if (wish.kind === K.Increment) break;
+        if (wish.kind === K.Increment || (Buffer.isBuffer(wish.value) && editIncrements(wish.value))) break;
         continue;
       }
       const code = codeOf(result.code);

@@ -17,7 +17,7 @@ import { bytesOf } from '../../src/leaderless/values/tombstones.js';
 import { type MergeKind, OperationKind, type OperationResult } from '../../src/wire/index.js';
 import { Violation } from './checks.js';
 
-/** One write. */
+/** One write, or one change of an edit: those of an edit share their event. */
 export type Deed = {
   readonly node: string;
   readonly name: string;
@@ -62,10 +62,26 @@ const maxMapBytes = 200;
 /** More than any entry takes that clients write to a map, but for their long values. */
 const maxEntryBytes = 45;
 
+/** An edit as the single writes that it stands for. */
+function singleChanges(change: Change): readonly Change[] {
+  const { Add, Remove } = OperationKind;
+  const changes = change.edits?.flatMap(({ kind, field, value, members }) => {
+    if (members === undefined) return [{ ...change, kind, field, value }];
+    return [...members].map(([member, isAdded]) => ({
+      ...change,
+      kind: isAdded ? Add : Remove,
+      field,
+      value: Buffer.from(member, 'latin1'),
+    }));
+  });
+  return changes ?? [change];
+}
+
 /** A map is too large only for what it holds. */
-function judgeExcess({ entries }: MergeObject, { value }: Change): void {
+function judgeExcess({ entries }: MergeObject, change: Change): void {
   const held = entries.filter((one) => !one.isDeleted || (isCountMark(one) && countOf(one, entries) !== undefined));
-  if (bytesOf(held) + maxEntryBytes + value.length > maxMapBytes) return;
+  const addedBytes = singleChanges(change).reduce((sum, { value }) => sum + maxEntryBytes + value.length, 0);
+  if (bytesOf(held) + addedBytes > maxMapBytes) return;
   throw new Violation('size', `a map of ${bytesOf(held)} bytes, beside its tombstones, is too large for a write`);
 }
 
@@ -194,16 +210,24 @@ export class Ledger {
   }
 
   private noteForgotten(clock: EventClock): void {
-    for (const deed of this.byEvent.values())
+    for (const deed of [...this.byKey.values()].flat())
       if (clock.has(deed.actor, deed.number)) deed.forgottenBy.add(this.running());
   }
 
   private note(written: Written): void {
-    const { node, key, merge, change, wallMs, before, after, actor, number } = written;
-    const event = eventName(actor, number);
+    const event = eventName(written.actor, written.number);
     const same = this.byEvent.get(event);
-    if (same !== undefined) throw new Violation('events', `${node} gave out event ${event}, as ${same.node} had`);
-    const entry = after.entries.find((one) => one.actor === actor && one.number === number);
+    if (same !== undefined)
+      throw new Violation('events', `${written.node} gave out event ${event}, as ${same.node} had`);
+    for (const change of singleChanges(written.change)) this.noteDeed({ ...written, change });
+  }
+
+  private noteDeed(written: Written): void {
+    const { node, key, merge, change, wallMs, before, after, actor, number } = written;
+    const isOfChange = ({ field, kind, member }: Entry): boolean =>
+      change.edits === undefined ||
+      (field === change.field && (kind !== EntryKind.Member || member === change.value.toString('latin1')));
+    const entry = after.entries.find((one) => one.actor === actor && one.number === number && isOfChange(one));
     const deed: Deed = {
       node,
       name: nameOf(key),
@@ -224,7 +248,7 @@ export class Ledger {
       const isTold = change.context?.events.has(other.actor, other.number) === true;
       if (isTold && !written.clock.has(other.actor, other.number)) other.isForetold = true;
     }
-    this.byEvent.set(event, deed);
+    this.byEvent.set(eventName(actor, number), deed);
     this.byKey.set(deed.name, earlier);
     earlier.push(deed);
     this.trace(node, describe(deed));
@@ -257,8 +281,9 @@ function isReplacedBy({ change, before, after, seen }: Written, { actor, number,
   const hadSeen = (last: number): boolean => change.context?.events.has(actor, last) ?? true;
   const isHere = before.entries.some((one) => {
     if (one.actor !== actor || one.isDeleted !== entry.isDeleted || !hadSeen(one.number)) return false;
+    if (one.field !== entry.field || one.member !== entry.member) return false;
     // A count has all that its actor counted before.
-    return one.number === number || (one.kind === EntryKind.Count && one.field === entry.field && one.number > number);
+    return one.number === number || (one.kind === EntryKind.Count && one.number > number);
   });
   if (isHere || change.context === undefined) return isHere;
   // It may come yet: the node knows that it was replaced.

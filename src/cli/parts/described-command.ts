@@ -1,10 +1,11 @@
 /** A command for an operation on one key that needs no words of its own: all it takes and tells stands in the description. */
 import type { BatchOperation, BatchResult, ContainsResult, DoneResult, MembersResult } from '../../client/index.js';
 import { type OperationDescription, type OperationName, operations } from '../../operations/index.js';
-import { exitCodes, json, write } from '../../terminal/index.js';
-import { type Arguments, type Command, optionalText, text } from '../frame/command.js';
+import { exitCodes, json, readAll, write } from '../../terminal/index.js';
+import { type Arguments, type Command, optionalText, text, texts } from '../frame/command.js';
 import type { Context } from '../frame/context.js';
 import type { Argv } from '../frame/yargs.js';
+import { changesIn } from './edit-changes.js';
 import {
   keyFields,
   readOptions,
@@ -17,6 +18,7 @@ import {
 } from './key-options.js';
 import { valueFor } from './key-writes.js';
 import { listed, typedMerging, warnIfMissed, withMergingWrites, writtenFields } from './merging-options.js';
+import { severalArguments, takingSeveral } from './several-keys.js';
 import { writeValue } from './value-output.js';
 
 /** How they are called, for the help; the bucket is any that holds such values. */
@@ -24,6 +26,7 @@ const examples: Partial<Record<OperationName, readonly (readonly [command: strin
   getdel: [['getdel job/1', 'of several who ask one gets it']],
   add: [
     ['add -b tags post/17 travel', 'a bucket whose values merge as sets'],
+    ['add -b tags post/17 travel food wine', 'several members in one write'],
     ['add -b users anna red --field colours', 'a set in a field of a map'],
   ],
   remove: [['remove -b tags post/17 travel', 'as far as the node that is asked knows of it']],
@@ -31,6 +34,11 @@ const examples: Partial<Record<OperationName, readonly (readonly [command: strin
   members: [
     ['members -b tags post/17', 'one a line'],
     ['members -b tags post/17 -o json', 'with the context of the answer'],
+  ],
+  edit: [
+    [`edit -b tags post/17 '[{"op":"add","members":["a","b"]},{"op":"remove","members":["c"]}]'`, 'a set'],
+    [`edit -b users anna '[{"op":"put","field":"city","value":"Oslo"},{"op":"del","field":"age"}]'`, 'a map'],
+    ['edit -b users anna < changes.json', 'from standard input'],
   ],
   enable: [['enable -b features dark-mode', 'where others turn it off at the same time it is on']],
   disable: [['disable -b features dark-mode', 'for all who see it']],
@@ -53,6 +61,10 @@ function withWriteOptions(parser: Argv, { hasNoTimeToLive, condition, isOfLeader
 async function taken(context: Context, args: Arguments, { takes }: OperationDescription): Promise<object> {
   if (takes === 'value') return { value: await valueFor(context, args) };
   if (takes === 'member') return { member: context.value(text(args, 'member')) };
+  if (takes === 'changes') {
+    const typed = optionalText(args, 'changes');
+    return { changes: changesIn(typed === undefined ? await readAll(context.io.in) : Buffer.from(typed)) };
+  }
   const amount = optionalText(args, 'value');
   return takes === 'amount' && amount !== undefined ? { by: Number(amount) } : {};
 }
@@ -101,27 +113,49 @@ async function tell(
   return exitCodes.ok;
 }
 
-const takenArgument = { value: ' [value]', amount: ' [value]', member: ' <member>' } as const;
+const takenArgument = { value: ' [value]', amount: ' [value]', member: ' <member>', changes: ' [changes]' } as const;
+
+function withTaken(parser: Argv, { takes, access }: OperationDescription): Argv {
+  if (takes === 'changes') {
+    return parser.positional('changes', { type: 'string', describe: 'A JSON list; default: standard input' });
+  }
+  if (takes !== 'member') return parser;
+  const withMember = parser.positional('member', { type: 'string', describe: 'The member' });
+  if (access === 'read') return withMember;
+  return takingSeveral(withMember).positional('more', { ...severalArguments, describe: 'Further members' });
+}
+
+/** An `add` or `remove` of several members is an edit. */
+async function operationOf(
+  context: Context,
+  args: Arguments,
+  description: OperationDescription,
+): Promise<{ readonly op: string; readonly changes?: readonly object[] }> {
+  const more = texts(args, 'more');
+  if (more.length === 0) return { op: description.method, ...(await taken(context, args, description)) };
+  const members = [text(args, 'member'), ...more].map((member) => context.value(member));
+  return { op: 'edit', changes: [{ op: description.method, members }] };
+}
 
 export function describedCommand(name: OperationName): Command {
   const description: OperationDescription = operations[name];
-  const { about, access, method, takes } = description;
+  const { about, access, takes } = description;
   const isRead = access === 'read';
+  const more = takes === 'member' && !isRead ? ' [more..]' : '';
   return {
-    command: `${name} <key>${takes === undefined ? '' : takenArgument[takes]}`,
+    command: `${name} <key>${takes === undefined ? '' : takenArgument[takes]}${more}`,
     describe: about,
     builder(parser) {
       const withKey = parser.positional('key', { type: 'string', describe: 'The key' });
-      const withTaken =
-        takes === 'member' ? withKey.positional('member', { type: 'string', describe: 'The member' }) : withKey;
-      const whole = isRead ? withReadOptions(withTaken) : withWriteOptions(withTaken, description);
+      const withOperands = withTaken(withKey, description);
+      const whole = isRead ? withReadOptions(withOperands) : withWriteOptions(withOperands, description);
       return (examples[name] ?? []).reduce((help, [command, what]) => help.example(`$0 ${command}`, what), whole);
     },
     typedOnly: typedMerging,
     async run(context, args) {
       const key = context.key(text(args, 'key'));
       const options = isRead ? readOptions(context, args) : writeOptions(context, args);
-      const operation = { op: method, key, ...(await taken(context, args, description)), options } as BatchOperation;
+      const operation = { ...(await operationOf(context, args, description)), key, options } as BatchOperation;
       const client = await context.connect();
       const { result } = await client.run(context.args.bucket, operation);
       if (result === undefined) return reportMissing(context, text(args, 'key'));

@@ -11,6 +11,7 @@ import {
   ConsistencyLevel,
   isLeaseKind,
   isReadKind,
+  longestInEdit,
   type MapBucket,
   maxTtlMs,
   type Operation,
@@ -31,7 +32,9 @@ import { errorResult } from './results.js';
 export const isRead = ({ kind }: Operation): boolean => isReadKind(kind);
 /** Of leaderless buckets alone. */
 const isMergeKind = (kind: OperationKind): boolean =>
-  kind === OperationKind.TakeOver || (kind >= OperationKind.Add && kind <= OperationKind.Disable);
+  kind === OperationKind.TakeOver ||
+  kind === OperationKind.Edit ||
+  (kind >= OperationKind.Add && kind <= OperationKind.Disable);
 export const isWrite = ({ kind }: Operation): boolean => commandKindOf(kind) !== undefined;
 
 /** Writes that begin a time to live where the bucket has one for all its keys. */
@@ -141,8 +144,16 @@ export class Judge {
     if (isOfTransaction(operation) || operation.kind >= OperationKind.Restore) {
       return faultOfSize({ ...operation, value: emptyBytes }, bucket, options.limits);
     }
+    if (operation.kind === OperationKind.Edit) return this.faultOfEditSize(operation, bucket);
     const isLeftToShard = isRefusedByShard(operation, bucket, maps.featureLevel);
     return faultOfSize(operation, isLeftToShard ? { ...bucket, maxValueBytes: 0 } : bucket, options.limits);
+  }
+
+  /** The limits of a value hold for each member and each value of an edit. A malformed edit is refused where it is applied. */
+  private faultOfEditSize(operation: Operation, bucket: MapBucket): string | undefined {
+    const { limits } = this.parts.options;
+    if (faultOfSize(operation, bucket, limits) === undefined) return undefined;
+    return faultOfSize({ ...operation, value: longestInEdit(operation.value) }, bucket, limits);
   }
 
   /** Why it is to be asked again later. */
@@ -160,6 +171,9 @@ export class Judge {
     }
     if (operation.kind === OperationKind.Restore && !supports(maps.featureLevel, 'backups')) {
       return `this node has not heard yet that every node restores keys (feature level ${levelFor('backups')})`;
+    }
+    if (operation.kind === OperationKind.Edit && !supports(maps.featureLevel, 'edits')) {
+      return `this node has not heard yet that every node takes edits (feature level ${levelFor('edits')})`;
     }
     if (isOfTransaction(operation) && !supports(maps.featureLevel, 'transactions')) {
       return `this node has not heard yet that every node knows transactions (feature level ${levelFor('transactions')})`;

@@ -6,10 +6,10 @@
  * event has written the same everywhere.
  */
 import type { NodeId } from '../../base/index.js';
-import { hasEntry, hasSeenAllOf, isLasting, seenBy } from '../requests/contradictions.js';
+import { hasSeenAllOf, isLasting, seenBy } from '../requests/contradictions.js';
 import type { CopyView } from '../requests/reads.js';
 import { covers, noContext } from '../values/context.js';
-import type { Entry } from '../values/entry.js';
+import { type Entry, findEntry } from '../values/entry.js';
 import { encodeObject } from '../values/merge-object.js';
 import { hashOfObject } from './stretch-hash.js';
 
@@ -26,11 +26,12 @@ const nameOfEntry = ({ actor, number, kind, field, member }: Entry): string =>
   JSON.stringify([actor, number, kind, field, member]);
 
 /** What each copy shows of one entry: how it reads, `gone` where its event was seen. Whoever has not seen that is left out. */
-function showings(name: string, { actor, number }: Entry, views: readonly CopyView[], nowMs: number): Showings {
+function showings(wanted: Entry, views: readonly CopyView[], nowMs: number): Showings {
   const found = new Map<string, CopyView[]>();
   for (const view of views) {
-    const entry = view.object.entries.find((one) => isLasting(one, nowMs) && nameOfEntry(one) === name);
-    if (entry === undefined && !covers(seenBy(view), actor, number)) continue;
+    const held = findEntry(view.object.entries, wanted);
+    const entry = held !== undefined && isLasting(held, nowMs) ? held : undefined;
+    if (entry === undefined && !covers(seenBy(view), wanted.actor, wanted.number)) continue;
     const text = entry && encodeObject({ entries: [entry], context: noContext }).toString('latin1');
     const shown = text ?? gone;
     found.set(shown, [...(found.get(shown) ?? []), view]);
@@ -64,9 +65,9 @@ export function judgeKey(
   }
   const odd = new Set<NodeId>();
   let isDamaged = false;
-  for (const [name, entry] of entries) {
-    const shown = showings(name, entry, now, nowMs);
-    if (shown.size < 2 || !isContradiction(shown, showings(name, entry, before, nowMs))) continue;
+  for (const entry of entries.values()) {
+    const shown = showings(entry, now, nowMs);
+    if (shown.size < 2 || !isContradiction(shown, showings(entry, before, nowMs))) continue;
     isDamaged = true;
     const sides = [...shown.values()].sort((one, other) => other.length - one.length);
     if (2 * (sides[0]?.length ?? 0) <= replicas) continue;
@@ -81,7 +82,7 @@ export function lateOnes(before: readonly CopyView[], now: readonly CopyView[]):
   const isLate = (view: CopyView): boolean => {
     const seen = seenBy(view);
     return entries.some(
-      ({ actor, number }) => !covers(seen, actor, number) && !hasEntry(view.object, { actor, number }),
+      (entry) => !covers(seen, entry.actor, entry.number) && findEntry(view.object.entries, entry) === undefined,
     );
   };
   return now.filter(isLate).map(({ node }) => node);

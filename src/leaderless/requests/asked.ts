@@ -13,6 +13,7 @@ import {
   type OperationResult,
 } from '../../wire/index.js';
 import type { ObjectKey } from '../copies/object-key.js';
+import type { FieldEdit } from '../values/edits.js';
 import type { MergeObject } from '../values/merge-object.js';
 import { nothingSeen } from '../values/told-context.js';
 
@@ -24,6 +25,8 @@ export type Asked = {
   readonly isStrict: boolean;
   /** Of `TakeOver`: what the other site has. */
   readonly sent?: MergeObject;
+  /** Of `Edit`. */
+  readonly edits?: readonly FieldEdit[];
   readonly answer: (result: OperationResult) => void;
 };
 

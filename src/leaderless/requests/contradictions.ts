@@ -4,7 +4,7 @@
  */
 import { beyond, type Context, covers, joined, noContext } from '../values/context.js';
 import { isRenewable } from '../values/counts.js';
-import type { Entry } from '../values/entry.js';
+import { type Entry, findEntry } from '../values/entry.js';
 import type { MergeObject } from '../values/merge-object.js';
 
 /** What a copy has of a key, and has seen beside the object's context; `isWhole`: a replica that has had all. */
@@ -22,13 +22,12 @@ export const seenBy = ({ object, seen }: Shown): Context => joined(seen, object.
 /** Whether the first has seen all that the second has. */
 export const hasSeenAllOf = (one: Shown, other: Shown): boolean => beyond(seenBy(other), seenBy(one)).size === 0;
 
-export const hasEntry = ({ entries }: MergeObject, { actor, number }: Pick<Entry, 'actor' | 'number'>): boolean =>
-  entries.some((entry) => entry.actor === actor && entry.number === number);
-
 function isContradicted(one: Shown, all: readonly Shown[], nowMs: number): boolean {
   const seen = seenBy(one);
   const isLost = (entry: Entry): boolean =>
-    isLasting(entry, nowMs) && covers(seen, entry.actor, entry.number) && !hasEntry(one.object, entry);
+    isLasting(entry, nowMs) &&
+    covers(seen, entry.actor, entry.number) &&
+    findEntry(one.object.entries, entry) === undefined;
   return all.some((other) => other.isWhole && other.object.entries.some(isLost) && hasSeenAllOf(other, one));
 }
 

@@ -344,10 +344,12 @@ function together(found: readonly Found[]): { readonly object: MergeObject; read
 }
 
 function eventsOf({ entries }: MergeObject, found: readonly Found[]): readonly number[] {
-  const complete = found.filter(({ isLasting }) => isLasting).flatMap(({ object }) => object.entries);
-  return entries.flatMap(({ actor, number }) =>
-    complete.some((entry) => entry.actor === actor && entry.number === number) ? [actor, number] : [],
-  );
+  const complete = new Set<string>();
+  for (const { isLasting, object } of found) {
+    for (const { actor, number } of isLasting ? object.entries : []) complete.add(`${actor} ${number}`);
+  }
+  // An event is listed once, however many entries it wrote.
+  return entries.flatMap(({ actor, number }) => (complete.delete(`${actor} ${number}`) ? [actor, number] : []));
 }
 
 /** What the answer speaks of: no more than that was seen. */
@@ -355,7 +357,9 @@ function contextAskedFor(object: MergeObject, seen: Context, { kind, value }: Op
   const isOfMember = kind === OperationKind.Contains;
   if (field === '' && !isOfMember) return contextOf(object, seen);
   const some = object.entries.filter((entry) => entry.field === field);
-  return contextOfPart(isOfMember ? some.filter(({ member }) => member === value.toString('latin1')) : some);
+  if (!isOfMember) return contextOfPart(some);
+  const meant = value.toString('latin1');
+  return contextOfPart(some.filter(({ member }) => member === meant));
 }
 
 const [isThere, isWhole, isLasting] = [1, 2, 4];

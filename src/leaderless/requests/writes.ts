@@ -52,12 +52,16 @@ type QuorumRead = { readonly views: readonly CopyView[]; readonly needed: number
 type Begin = (copy: HeldCopy, read?: QuorumRead) => void;
 
 /** Writes that do nothing to a value that their node has not seen. */
-const actsOnExisting: ReadonlySet<OperationKind> = new Set([
+const removals: ReadonlySet<OperationKind> = new Set([
   OperationKind.Delete,
   OperationKind.Remove,
   OperationKind.Disable,
   OperationKind.Touch,
 ]);
+
+const actsOnExisting = ({ operation, edits }: Asked): boolean =>
+  edits?.some(({ kind, members }) => removals.has(kind) || [...(members?.values() ?? [])].includes(false)) ??
+  removals.has(operation.kind);
 
 const hasRegisters = ({ bucket: { merging } }: Asked): boolean => merging.kind === 'newest' || merging.kind === 'map';
 
@@ -100,8 +104,8 @@ export class Writes {
     });
   }
 
-  protected readsQuorumFirst({ isStrict, operation }: Asked, context: ToldContext | undefined): boolean {
-    return isStrict && context === undefined && actsOnExisting.has(operation.kind);
+  protected readsQuorumFirst(asked: Asked, context: ToldContext | undefined): boolean {
+    return asked.isStrict && context === undefined && actsOnExisting(asked);
   }
 
   private lookFirst(asked: Asked, context: ToldContext | undefined, begin: Begin): void {
@@ -112,7 +116,7 @@ export class Writes {
     const overlapping = Math.max(1, places.maxQuorumOf(shardId) - writeQuorum + 1);
     const needed = needsQuorum ? Math.min(readQuorum, overlapping) : readQuorum;
     // A strict removal must see every write that met its quorum, however small the read quorum is.
-    const isRemoval = asked.isStrict && actsOnExisting.has(asked.operation.kind);
+    const isRemoval = asked.isStrict && actsOnExisting(asked);
     reads.look(asked.key, isRemoval ? Math.max(needed, overlapping) : needed, (views) =>
       // Meanwhile the copy may have gone, and another one begun.
       copies.with(shardId, (copy) => copy.do([asked.key], () => begin(copy, { views, needed }))),
@@ -208,7 +212,7 @@ export class Writes {
     if (context === undefined) return this.readsQuorumFirst(asked, context);
     if (!isStrict) return !copy.knows(key, context);
     // A refusal is only for a write that would be without effect.
-    return actsOnExisting.has(operation.kind) && !copy.reaches(key, bucket.merging.kind, operation.kind, context);
+    return actsOnExisting(asked) && !copy.reaches(key, bucket.merging.kind, operation.kind, context);
   }
 
   private writeNow(copy: HeldCopy, asked: Asked, context: ToldContext | undefined, read?: QuorumRead): void {
@@ -225,6 +229,7 @@ export class Writes {
       kind: operation.kind,
       field: request.field.toString('latin1'),
       value: operation.value,
+      edits: asked.edits,
       expiresAtMs: ttlMs > 0 ? time.ttlStartMs() + ttlMs : 0,
       context,
       maxBytes: this.parts.peers.maxBytes / maxSides,
@@ -419,4 +424,5 @@ const takesBucketsTtl = (kind: OperationKind): boolean =>
   kind === OperationKind.Put ||
   kind === OperationKind.Increment ||
   kind === OperationKind.Add ||
+  kind === OperationKind.Edit ||
   kind === OperationKind.Enable;

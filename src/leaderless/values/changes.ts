@@ -5,8 +5,9 @@
 import { emptyBytes, highest } from '../../base/index.js';
 import { type MergeKind, OperationKind } from '../../wire/index.js';
 import { type Context, covers, withEvent } from './context.js';
-import { ownerOf, totalOf } from './counts.js';
-import { compareEntries, type Entry, EntryKind } from './entry.js';
+import { findCount, ownerOf, totalOf } from './counts.js';
+import type { FieldEdit } from './edits.js';
+import { compareEntries, type Entry, EntryKind, entriesByField, startOfField } from './entry.js';
 import { isShown } from './expiry.js';
 import { misfit, misfitOfField, type Refusal, unknownOperation } from './fitting.js';
 import { type MergeObject, settled } from './merge-object.js';
@@ -18,6 +19,8 @@ export type Change = {
   /** Of a map; empty: the key itself. */
   readonly field: string;
   readonly value: Buffer;
+  /** Of an `Edit`: what it does to each field. */
+  readonly edits?: readonly FieldEdit[] | undefined;
   readonly expiresAtMs: number;
   /** What the writer had seen; undefined: all that is here. */
   readonly context: ToldContext | undefined;
@@ -89,16 +92,53 @@ export function changed(
   event: WriteEvent,
   nowMs: number,
 ): Changed | Refusal {
-  const wrong =
-    misfit(merge, change.kind, change.field) ??
-    (merge === 'map' ? misfitOfField(own.entries, change.kind, change.field, nowMs) : undefined) ??
-    aheadOf(own, change, event);
+  const { edits } = change;
+  const work = { own, known, change, event, merge, nowMs };
+  const wrong = (edits === undefined ? misfitOf(work) : undefined) ?? aheadOf(own, change, event);
   if (wrong !== undefined) return wrong;
-  const done = outcomeOf({ own, known, change, event, merge, nowMs });
-  if ('code' in done || !growing.has(change.kind)) return done;
+  const done = edits === undefined ? outcomeOf(work) : edited(work, edits);
+  if ('code' in done || !(edits?.some(({ kind }) => growing.has(kind)) ?? growing.has(change.kind))) return done;
   const mayEvict = merge === 'map' && change.evictsTombstones === true;
   const object = mayEvict ? withTombstonesEvicted(done.object, change.maxBytes) : done.object;
   return excessOf(object, merge, change.maxBytes, nowMs) ?? (object === done.object ? done : { ...done, object });
+}
+
+const misfitOf = ({ own, merge, change: { kind, field }, nowMs }: Work): Refusal | undefined =>
+  misfit(merge, kind, field) ?? (merge === 'map' ? misfitOfField(own.entries, kind, field, nowMs) : undefined);
+
+/** Each field is changed apart from the others, so the cost is the size of the object plus that of the edit. All entries get one event. */
+function edited(work: Work, edits: readonly FieldEdit[]): Changed | Refusal {
+  const { own, change } = work;
+  const told = change.context;
+  const toldCounts = entriesByField(told?.counts ?? []);
+  const fields = entriesByField(own.entries);
+  let { context } = own;
+  let [isChanged, wasThere] = [false, false];
+  for (const edit of edits) {
+    const { kind, field, value } = edit;
+    const part: Work = {
+      ...work,
+      own: { entries: fields.get(field) ?? [], context },
+      change: { ...change, kind, field, value, context: told && { ...told, counts: toldCounts.get(field) ?? [] } },
+    };
+    const done = misfitOf(part) ?? (edit.members === undefined ? outcomeOf(part) : withMembers(part, edit.members));
+    if ('code' in done) return done;
+    isChanged ||= done.object !== part.own;
+    wasThere ||= done.wasThere;
+    fields.set(field, done.object.entries as Entry[]);
+    context = done.object.context;
+  }
+  if (!isChanged) return { object: own, wasThere, total: 0 };
+  const entries = [...fields.keys()].sort().flatMap((field) => fields.get(field) ?? []);
+  return { object: { entries, context }, wasThere, total: 0 };
+}
+
+/** `members`: whether each is added or removed. */
+function withMembers(work: Work, members: ReadonlyMap<string, boolean>): Changed {
+  const { field, expiresAtMs } = work.change;
+  const added: Entry[] = [];
+  for (const [member, isAdded] of members) if (isAdded) added.push(entryOf(work, Member, { member, expiresAtMs }));
+  return replacing(work, (entry) => entry.kind === Member && entry.field === field && members.has(entry.member), added);
 }
 
 function outcomeOf(work: Work): Changed | Refusal {
@@ -115,9 +155,8 @@ function outcomeOf(work: Work): Changed | Refusal {
     case OperationKind.Touch:
       return touch(work);
     case OperationKind.Add:
-      return replacing(work, isMember, [entryOf(work, Member, { member: value.toString('latin1'), expiresAtMs })]);
     case OperationKind.Remove:
-      return replacing(work, isMember, []);
+      return withMembers(work, new Map([[value.toString('latin1'), change.kind === OperationKind.Add]]));
     case OperationKind.Enable:
       return replacing(work, isOn, [entryOf(work, On, { expiresAtMs })]);
     case OperationKind.Disable:
@@ -130,8 +169,6 @@ function outcomeOf(work: Work): Changed | Refusal {
 const isLive: IsMeant = ({ isDeleted }) => !isDeleted;
 const isOfField: IsMeant = ({ isDeleted, field }, change) => !isDeleted && field === change.field;
 const isOn: IsMeant = ({ kind, field }, change) => kind === On && field === change.field;
-const isMember: IsMeant = ({ kind, field, member }, change) =>
-  kind === Member && field === change.field && member === change.value.toString('latin1');
 
 /** Replaces those of the entries in question that the writer had seen by these. */
 function replacing(work: Work, isMeant: IsMeant, added: readonly Entry[]): Changed {
@@ -182,8 +219,9 @@ const markOf = (work: Work, entry: Entry): Entry =>
 /** Whether something of a count that the writer had seen may be left: here, or where this node has not looked yet. */
 function isLeft({ own, known }: Work, { actor, number, field }: Entry): boolean {
   const isSeen = covers(known, actor, number) || covers(own.context, actor, number);
-  const isCount = (entry: Entry): boolean => entry.kind === Count && !entry.isDeleted && entry.actor === actor;
-  return !isSeen || own.entries.some((entry) => isCount(entry) && entry.field === field && entry.edge <= number);
+  return (
+    !isSeen || findCount(own.entries, field, (count) => count.actor === actor && count.edge <= number) !== undefined
+  );
 }
 
 /** Kinds of which one write is about all that a key holds. */
@@ -208,8 +246,10 @@ export function seenWith(own: MergeObject, known: Context, merge: MergeKind, tol
 function registerOf(work: Work, field: string, more: Partial<Entry>): Entry {
   const { own, change, event } = work;
   let timeUs = Math.max(event.timeUs, (change.context?.newestUs ?? 0) + 1);
-  for (const entry of own.entries) {
-    if (entry.kind === Register && entry.field === field && entry.timeUs >= timeUs) timeUs = entry.timeUs + 1;
+  for (let at = startOfField(own.entries, field); at < own.entries.length; at++) {
+    const entry = own.entries[at] as Entry;
+    if (entry.field !== field || entry.kind > Register) break;
+    if (entry.kind === Register && entry.timeUs >= timeUs) timeUs = entry.timeUs + 1;
   }
   return entryOf(work, Register, { field, timeUs, ...more });
 }

@@ -4,7 +4,7 @@
  *
  * With a TTL each increment gives all counts of the counter the same new expiry, so that they end together. `timeUs` orders these renewals.
  */
-import { type Entry, EntryKind } from './entry.js';
+import { type Entry, EntryKind, startOfField } from './entry.js';
 
 /** Whose count it is, as a mark has it for its member. */
 export const ownerOf = ({ actor }: Entry): string => actor.toString(36);
@@ -15,15 +15,23 @@ export const isCountMark = ({ kind, isDeleted }: Entry): boolean => kind === Ent
 export const isRenewable = ({ kind, isDeleted, timeUs }: Entry): boolean =>
   kind === EntryKind.Count && !isDeleted && timeUs > 0;
 
-/** The count of which the mark says how much was deleted; undefined: it is not there. */
+/** The first count of the field that `isMeant` selects. `entries` are in order. */
+export function findCount(
+  entries: readonly Entry[],
+  field: string,
+  isMeant: (count: Entry) => boolean,
+): Entry | undefined {
+  for (let at = startOfField(entries, field); at < entries.length; at++) {
+    const entry = entries[at] as Entry;
+    if (entry.field !== field || entry.kind > EntryKind.Count) break;
+    if (entry.kind === EntryKind.Count && !entry.isDeleted && isMeant(entry)) return entry;
+  }
+  return undefined;
+}
+
+/** The count of which the mark says how much was deleted; undefined: it is not there. `entries` are in order. */
 export const countOf = (mark: Entry, entries: readonly Entry[]): Entry | undefined =>
-  entries.find(
-    (entry) =>
-      entry.kind === EntryKind.Count &&
-      !entry.isDeleted &&
-      entry.field === mark.field &&
-      ownerOf(entry) === mark.member,
-  );
+  findCount(entries, mark.field, (count) => ownerOf(count) === mark.member);
 
 /** Which of the two is needless: a mark of an earlier count, or a count that was deleted whole; undefined: none. */
 export function needlessOf(mark: Entry, count: Entry | undefined): Entry | undefined {
@@ -35,10 +43,14 @@ export function needlessOf(mark: Entry, count: Entry | undefined): Entry | undef
 /** `entries`: of one field, with their marks. */
 export function totalOf(entries: readonly Entry[]): number {
   let total = 0;
+  let owners: ReadonlySet<string> | undefined;
   for (const entry of entries) {
     if (entry.kind !== EntryKind.Count) continue;
     if (!entry.isDeleted) total += entry.count;
-    else if (countOf(entry, entries) !== undefined) total -= entry.count;
+    else {
+      owners ??= new Set(entries.filter(({ kind, isDeleted }) => kind === EntryKind.Count && !isDeleted).map(ownerOf));
+      if (owners.has(entry.member)) total -= entry.count;
+    }
   }
   return total;
 }

@@ -73,3 +73,34 @@ export function isNewer(one: Entry, other: Entry): boolean {
   if (one.kind === EntryKind.Count && one.isDeleted && one.edge !== other.edge) return one.edge > other.edge;
   return one.actor > other.actor || (one.actor === other.actor && one.number > other.number);
 }
+
+/** The position of the first entry that `isBefore` does not select. */
+function boundary(entries: readonly Entry[], isBefore: (entry: Entry) => boolean): number {
+  let [low, high] = [0, entries.length];
+  while (low < high) {
+    const middle = (low + high) >>> 1;
+    if (isBefore(entries[middle] as Entry)) low = middle + 1;
+    else high = middle;
+  }
+  return low;
+}
+
+/** The position of the first entry of the field, or of the first one after it. `entries` are in order. */
+export const startOfField = (entries: readonly Entry[], field: string): number =>
+  boundary(entries, (entry) => entry.field < field);
+
+/** The entry that the same event wrote to the same place. `entries` are in order. */
+export function findEntry(entries: readonly Entry[], wanted: Entry): Entry | undefined {
+  const found = entries[boundary(entries, (entry) => compareEntries(entry, wanted) < 0)];
+  return found !== undefined && compareEntries(found, wanted) === 0 ? found : undefined;
+}
+
+export function entriesByField(entries: readonly Entry[]): Map<string, Entry[]> {
+  const fields = new Map<string, Entry[]>();
+  for (const entry of entries) {
+    const known = fields.get(entry.field);
+    if (known === undefined) fields.set(entry.field, [entry]);
+    else known.push(entry);
+  }
+  return fields;
+}

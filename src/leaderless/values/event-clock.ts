@@ -12,6 +12,17 @@ type Stretches = number[];
 
 const leastActorBytes = 8;
 
+/** The position of the first stretch that ends at `number` or later; the length of the list if there is none. */
+function firstEndingFrom(stretches: Stretches, number: number): number {
+  let [low, high] = [0, stretches.length / 2];
+  while (low < high) {
+    const middle = (low + high) >>> 1;
+    if ((stretches[2 * middle + 1] as number) < number) low = middle + 1;
+    else high = middle;
+  }
+  return 2 * low;
+}
+
 export class EventClock {
   private readonly actors = new Map<number, Stretches>();
   private readonly bases = new Map<number, number>();
@@ -30,10 +41,8 @@ export class EventClock {
   hasAll(actor: number, first: number, last: number): boolean {
     const stretches = this.actors.get(actor);
     if (stretches === undefined) return false;
-    for (let at = stretches.length - 2; at >= 0; at -= 2) {
-      if ((stretches[at] as number) <= first) return last <= (stretches[at + 1] as number);
-    }
-    return false;
+    const at = firstEndingFrom(stretches, last);
+    return at < stretches.length && (stretches[at] as number) <= first;
   }
 
   /** Whether it is new. */
@@ -72,8 +81,7 @@ export class EventClock {
 
   private insert(actor: number, stretches: Stretches, first: number, last: number): boolean {
     // Those it touches become one with it.
-    let from = 0;
-    while (from < stretches.length && (stretches[from + 1] as number) < first - 1) from += 2;
+    const from = firstEndingFrom(stretches, first - 1);
     let to = from;
     while (to < stretches.length && (stretches[to] as number) <= last + 1) to += 2;
     const start = to > from ? Math.min(first, stretches[from] as number) : first;

@@ -48,7 +48,7 @@ export function settled(object: MergeObject): MergeObject {
     while (needless !== undefined) {
       context = withEvent(context, needless.actor, needless.number);
       if (needless === entry) break;
-      left.splice(left.indexOf(needless), 1);
+      left.splice(left.lastIndexOf(needless), 1);
       needless = needlessWith(entry, left);
     }
     if (needless === undefined) left.push(entry);
@@ -108,10 +108,12 @@ const isAll = (some: readonly Entry[], entries: readonly Entry[]): boolean =>
 export function hasSameEntries({ entries }: MergeObject, { entries: others }: MergeObject): boolean {
   return (
     entries.length === others.length &&
-    entries.every(({ actor, number, isDeleted, timeUs, expiresAtMs }, at) => {
+    entries.every((entry, at) => {
+      const { isDeleted, timeUs, expiresAtMs } = entry;
       const other = others[at] as Entry;
       const isSameState = isDeleted === other.isDeleted && timeUs === other.timeUs && expiresAtMs === other.expiresAtMs;
-      return actor === other.actor && number === other.number && isSameState;
+      // One event can write many entries.
+      return isSameState && compareEntries(entry, other) === 0;
     })
   );
 }

@@ -2,7 +2,7 @@
 import { emptyBytes, shownBytes } from '../../base/index.js';
 import type { MergeKind } from '../../wire/index.js';
 import { totalOf } from './counts.js';
-import { type Entry, EntryKind } from './entry.js';
+import { type Entry, EntryKind, entriesByField } from './entry.js';
 import { isShown, lastExpiryMs } from './expiry.js';
 import { kindOfField } from './fitting.js';
 import type { MergeObject } from './merge-object.js';
@@ -94,13 +94,7 @@ const inJson = (kind: EntryKind, entries: readonly Entry[]): unknown => {
 };
 
 function mapOf(entries: readonly Entry[], nowMs: number): Shown {
-  const fields = new Map<string, Entry[]>();
-  for (const entry of entries) {
-    const known = fields.get(entry.field);
-    if (known === undefined) fields.set(entry.field, [entry]);
-    else known.push(entry);
-  }
-  const shownFields = [...fields].flatMap(([field, all]) => {
+  const shownFields = [...entriesByField(entries)].flatMap(([field, all]) => {
     const kind = kindOfField(all, field, nowMs);
     return kind === undefined ? [] : [[bytesOf(field).toString(), inJson(kind, entriesOf(all, kind, field, nowMs))]];
   });
@@ -116,11 +110,10 @@ export function shown({ entries }: MergeObject, merge: MergeKind, field: string,
 }
 
 /** Whether a set has a member. */
-export const contains = ({ entries }: MergeObject, field: string, member: Buffer, nowMs: number): boolean =>
-  entries.some(
+export function contains({ entries }: MergeObject, field: string, bytes: Buffer, nowMs: number): boolean {
+  const member = bytes.toString('latin1');
+  return entries.some(
     (entry) =>
-      entry.kind === EntryKind.Member &&
-      entry.field === field &&
-      entry.member === member.toString('latin1') &&
-      isShown(entry, nowMs),
+      entry.kind === EntryKind.Member && entry.field === field && entry.member === member && isShown(entry, nowMs),
   );
+}

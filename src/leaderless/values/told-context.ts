@@ -47,7 +47,9 @@ export function contextOf(object: MergeObject, seen: Context): ToldContext {
 /** Of whoever read a part of it. */
 export function contextOfPart(entries: readonly Entry[]): ToldContext {
   const events = new EventClock();
-  for (const { actor, number } of entries) events.add(actor, number);
+  // In this order each event extends the end of the clock.
+  for (const { actor, number } of entries.toSorted((one, other) => one.number - other.number))
+    events.add(actor, number);
   return { events, newestUs: newestOf(entries), counts: countsAmong(entries) };
 }
 
@@ -60,11 +62,14 @@ export function contextAfter(given: ToldContext | undefined, { object, events }:
   for (let at = 0; at < events.length; at += 2) all.add(events[at] as number, events[at + 1] as number);
   const counts = given?.counts ?? noCounts;
   const newestUs = Math.max(given?.newestUs ?? 0, newestOf(object.entries));
-  const mine = object.entries.find(({ actor, number }) => actor === events[0] && number === events[1]);
-  if (mine === undefined || !isCount(mine)) return { events: all, newestUs, counts };
-  // Who counts is told the total.
-  const seen = object.entries.filter((entry) => isCount(entry) && entry.field === mine.field);
-  return { events: all, newestUs, counts: [...counts.filter(({ field }) => field !== mine.field), ...seen] };
+  const mine = object.entries.filter(
+    (entry) => entry.actor === events[0] && entry.number === events[1] && isCount(entry),
+  );
+  if (mine.length === 0) return { events: all, newestUs, counts };
+  // An increment is told the total, so its writer has seen the whole counter.
+  const fields = new Set(mine.map(({ field }) => field));
+  const seen = object.entries.filter((entry) => isCount(entry) && fields.has(entry.field));
+  return { events: all, newestUs, counts: [...counts.filter(({ field }) => !fields.has(field)), ...seen] };
 }
 
 /** `contextAfter`, encoded. Hot: most writes are one event that leaves one value. */

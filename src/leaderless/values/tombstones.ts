@@ -8,12 +8,16 @@ import { countOf, isCountMark, ownerOf } from './counts.js';
 import { type Entry, EntryKind } from './entry.js';
 import type { MergeObject } from './merge-object.js';
 
+/** About what an entry takes in its encoded form beside its field, member and value. A member has no time, count or value. */
 const entryOverheadBytes = 32;
+const memberOverheadBytes = 16;
+const expiryBytes = 8;
 
 export function bytesOf(entries: readonly Entry[]): number {
   let bytes = 0;
-  for (const { value, member, field } of entries) {
-    bytes += value.length + member.length + field.length + entryOverheadBytes;
+  for (const { kind, value, member, field, expiresAtMs } of entries) {
+    bytes += value.length + member.length + field.length;
+    bytes += kind === EntryKind.Member ? memberOverheadBytes + (expiresAtMs > 0 ? expiryBytes : 0) : entryOverheadBytes;
   }
   return bytes;
 }

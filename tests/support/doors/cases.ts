@@ -62,7 +62,7 @@ const foreignOptions: readonly Option[] = [
  */
 function isInvisible(door: Door, op: Op, option: Option): boolean {
   if (option === 'available') return !optionsOf(op).includes('maxStalenessMs');
-  if (option === 'strict') return ['add', 'remove', 'contains', 'members', 'enable', 'disable'].includes(op);
+  if (option === 'strict') return ['add', 'remove', 'contains', 'members', 'edit', 'enable', 'disable'].includes(op);
   if (option === 'consistency') return op === 'findRank' || (omitsLevel(door, op) && findOps.includes(op));
   return ['timeoutMs', 'stallTimeoutMs', 'withOver', 'onLevel', 'onMore'].includes(option);
 }
@@ -71,7 +71,7 @@ function isInvisible(door: Door, op: Op, option: Option): boolean {
 function isSeenByRefusal(op: Op, option: Option): boolean {
   if (['readQuorum', 'writeQuorum', 'maxStalenessMs'].includes(option)) return true;
   if (option === 'strict') return !adminOps.includes(op);
-  if (option === 'context') return !['put', 'del', 'remove', 'disable'].includes(op);
+  if (option === 'context') return !['put', 'del', 'remove', 'edit', 'disable'].includes(op);
   if (option === 'consistency') return ['members', 'contains'].includes(op);
   return op === 'changeBucket' && option === 'merge';
 }

@@ -17,7 +17,17 @@ import {
 } from './door.js';
 import { missingBucket } from './generator.js';
 import { ofManyKeys } from './model.js';
-import { type Call, conditions, findOps, keyOps, type Op, type Option, type Outcome, partsOf } from './vocabulary.js';
+import {
+  type Call,
+  changesOf,
+  conditions,
+  findOps,
+  keyOps,
+  type Op,
+  type Option,
+  type Outcome,
+  partsOf,
+} from './vocabulary.js';
 
 /** The adapters pass options that the types forbid, as a JavaScript program can. */
 export type Untyped = Record<string, (...args: unknown[]) => never>;
@@ -66,7 +76,8 @@ const encode: Encode = (value, type) => {
 export const settledOutcome = (settled: Settled<unknown>): Outcome =>
   settled.ok ? outcomeOf(settled.result) : failureOf(settled.error);
 
-const valueFor = ({ op, value }: Call): Readonly<Record<string, Buffer>> => {
+const valueFor = ({ op, value }: Call): Readonly<Record<string, unknown>> => {
+  if (op === 'edit') return { changes: changesOf(value, bytesOf) };
   if (['put', 'append', 'txn.put', 'txn.append'].includes(op)) return { value: bytesOf(value) };
   return ['add', 'remove', 'contains'].includes(op) ? { member: bytesOf(value) } : {};
 };

@@ -133,7 +133,7 @@ export class Generator {
     if (this.chance(10) && op !== 'grant')
       return this.pick(Object.keys(dataBuckets).filter((name) => name !== 'large'));
     if (findOps.includes(op)) return 'users';
-    if (['add', 'remove', 'contains', 'members'].includes(op)) return this.pick(['set', 'set', 'map']);
+    if (['add', 'remove', 'contains', 'members', 'edit'].includes(op)) return this.pick(['set', 'set', 'map']);
     if (op === 'enable' || op === 'disable') return this.pick(['flag', 'flag', 'map']);
     if (leaseOps.includes(op)) return this.pick(['plain', 'versions']);
     if (this.chance(30)) return this.pick([op === 'incr' ? 'counter' : 'siblings', 'newest', 'map']);
@@ -176,7 +176,7 @@ export class Generator {
       case 'hasValue':
         return this.storedValueOf(call);
       case 'ttlMs':
-        return op === 'add' || op === 'enable' ? instantMs : this.pick([1, 2, 3, 4]) * hourMs;
+        return ['add', 'edit', 'enable'].includes(op) ? instantMs : this.pick([1, 2, 3, 4]) * hourMs;
       case 'requestId':
         return `request-${++this.requests}`;
       case 'lease':
@@ -284,6 +284,6 @@ export class Generator {
     const key = this.keyFor(op);
     if (op === 'createIndex') return callOf(op, bucket, key, `$.${key}`);
     if (/append|update/.test(op)) return callOf(op, bucket, key, this.pick(['', '0', 'z', '\xfe']));
-    return callOf(op, bucket, key, /put|cas|^(add|remove|contains)$/.test(op) ? this.valueIn(bucket) : '');
+    return callOf(op, bucket, key, /put|cas|^(add|remove|contains|edit)$/.test(op) ? this.valueIn(bucket) : '');
   }
 }

@@ -16,7 +16,7 @@ import {
   spelt,
 } from './door.js';
 import { ofManyKeys } from './model.js';
-import { bodyNames, isBadAsText, isJsonValue, jsonOf } from './nats-doors.js';
+import { bodyNames, changesText, isBadAsText, isJsonValue, jsonOf } from './nats-doors.js';
 import {
   adminOps,
   type Call,
@@ -212,6 +212,7 @@ function operandsOf(call: Call, fields: Fields, value: string): [string[], reado
   const byOp: Partial<Record<Op, [string[], unknown[]]>> = {
     putIfAbsent: [['--absent'], [key, value]],
     cas: [[], [key, ...given('(value)'), value]],
+    edit: [[], [key, changesText(call.value)]],
     incr: [[], [key, ...given('(by)')]],
     touch: [call.options.ttlMs === undefined ? ['--forever'] : [], [key]],
     grant: [[], [key, ...given('(ttl)')]],

@@ -1,6 +1,6 @@
 /** The model of leaderless buckets with one copy. A context is the model's clock at the time of a read: it covers the writes until then. */
 import { type Bucket, type Cell, refuseIf, type State, skipIf } from './state.js';
-import { type Call, instantMs, type Op, type Option, type Outcome } from './vocabulary.js';
+import { type Call, changesOf, instantMs, type Op, type Option, type Outcome } from './vocabulary.js';
 
 const values = ['siblings', 'newest'];
 /** The kinds of merging that have an operation; `get`, `exists`, `ttl` and `del` go with all. */
@@ -12,6 +12,7 @@ const kindsOf: Partial<Record<Op, readonly string[]>> = {
   disable: ['flag'],
   add: ['set'],
   remove: ['set'],
+  edit: ['set'],
   contains: ['set'],
   members: ['set', 'siblings'],
   history: [],
@@ -112,6 +113,11 @@ function write(state: State, kind: string, cell: Cell, { op, value, options }: C
       return [{ items: [...others, ...added] }, {}];
     case 'remove':
       return [{ items: others }, {}];
+    case 'edit': {
+      const [adding = [], removing = []] = changesOf(value, String).map(({ members }) => members);
+      const left = cell.items.filter((item) => item.event > seen || ![...adding, ...removing].includes(item.value));
+      return [{ items: [...left, ...(ttlMs === instantMs ? [] : adding.map((each) => ({ value: each, event })))] }, {}];
+    }
     case 'enable':
       return [{ items: [...unseen, ...added] }, {}];
     default:

@@ -46,7 +46,7 @@ function once(before: State, { key, options }: Call, act: (state: State) => Outc
   return { state: after, outcome };
 }
 
-const leaderlessOps: readonly Op[] = ['add', 'remove', 'contains', 'members', 'enable', 'disable'];
+const leaderlessOps: readonly Op[] = ['add', 'remove', 'contains', 'members', 'edit', 'enable', 'disable'];
 
 function onKey(state: State, call: Call): Transition {
   const { op, bucket: name, options } = call;

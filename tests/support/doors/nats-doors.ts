@@ -1,6 +1,6 @@
 /** Plain NATS requests: the key in the subject with headers, and the bucket in the subject with JSON or protobuf, alone or in a batch. */
 import { headers, type Msg, type NatsConnection } from 'nats';
-import { type Random, randomBetween } from '../../../src/base/index.js';
+import { type Random, randomBetween, shownBytes } from '../../../src/base/index.js';
 import { sharedWithLists } from './client-doors.js';
 import {
   bytesOf,
@@ -20,6 +20,7 @@ import { ofManyKeys } from './model.js';
 import { decodeMessage, encodeMessage } from './protobuf.js';
 import {
   type Call,
+  changesOf,
   type Fields,
   findOps,
   keyOps,
@@ -154,6 +155,7 @@ function rawDoor({ application }: Logins, toss: () => boolean): Door {
     if (op === 'findCount') given['Kv-Count'] = true;
     if (op === 'findRank') given['Kv-Rank'] = key;
     let body: Uint8Array | string = takesValue(op) || takesMember(op) ? bytesOf(value) : '';
+    if (op === 'edit') body = changesText(value);
     if (findOps.includes(op)) body = JSON.stringify(whereOf(call));
     if (call.mistake === undefined && toss()) {
       // The other way to say the same: the amount as the body, and bytes in base64.
@@ -224,6 +226,7 @@ function fieldsOf(call: Call): Fields {
   if (op === 'findRank') return { where: whereOf(call), rank: bytesOf(key), ...options };
   if (findOps.includes(op)) return { where: whereOf(call), ...(op === 'find' ? {} : { count: true }), ...options };
   if (queries.includes(op)) return options;
+  if (op === 'edit') return { key: bytesOf(key), changes: changesOf(value, bytesOf), ...options };
   const taken = takesValue(op) || takesMember(op) ? { [takesValue(op) ? 'value' : 'member']: bytesOf(value) } : {};
   return { key: bytesOf(key), ...taken, ...options };
 }
@@ -242,6 +245,7 @@ function transactionBody({ parts = [] }: Call): Fields {
 
 /** Bytes as text, or in base64 under the name with `B64`. */
 function inJson(value: unknown, prefersBase64: boolean): unknown {
+  if (Buffer.isBuffer(value)) return prefersBase64 ? { base64: value.toString('base64') } : shownBytes(value);
   if (Array.isArray(value)) return value.map((each) => inJson(each, prefersBase64));
   if (typeof value !== 'object' || value === null) return value;
   const fields = Object.entries(value).map(([name, each]) => {
@@ -251,6 +255,8 @@ function inJson(value: unknown, prefersBase64: boolean): unknown {
   });
   return Object.fromEntries(fields);
 }
+
+export const changesText = (value: string): string => JSON.stringify(inJson(changesOf(value, bytesOf), false));
 
 export const jsonOf = (call: Call): string => JSON.stringify(inJson(fieldsOf(call), false));
 
@@ -318,6 +324,7 @@ function bodyDoors(
     'key',
     'value',
     'member',
+    'changes',
     ...(findOps.includes(op) ? ['where', 'count', 'rank'] : []),
     ...(op === 'txn' ? ['if', 'then', 'else'] : []),
   ];

@@ -21,6 +21,7 @@ import { ofManyKeys } from './model.js';
 import {
   adminOps,
   type Call,
+  changesOf,
   conditions,
   findOps,
   leaseOps,
@@ -91,6 +92,7 @@ class StoreAdapter {
     const verb = op.slice(op.indexOf('.') + 1);
     if (verb === 'incr') return [[by], options];
     if (verb === 'touch') return [[ttl], options];
+    if (verb === 'edit') return [[changesOf(value, String)], options];
     if (verb === 'append') return [[bytesOf(value)], options];
     if (verb === 'update') return [[(old: string) => old + value], options];
     return [['put', 'putIfAbsent', 'add', 'remove', 'contains'].includes(verb) ? [value] : [], options];

@@ -145,6 +145,7 @@ export const operationOptions = {
   remove: mergingWrite,
   contains: [...calling, ...merging, 'consistency', 'readQuorum', 'available'],
   members: [...calling, ...merging, 'consistency', 'readQuorum', 'available'],
+  edit: [...mergingWrite, 'ttlMs'],
   enable: [...mergingWrite, 'ttlMs'],
   disable: mergingWrite,
   update: [...calling, ...merging, 'ttlMs', 'initial'],
@@ -240,6 +241,14 @@ export const callOf = (op: Op, bucket: string, key = '', value = '', options: Op
   value,
   options,
 });
+
+type SetChange<Member> = { readonly op: 'add' | 'remove'; readonly members: readonly Member[] };
+
+/** What an `edit` does: it adds the value of its call and one more member, and removes two others. */
+export const changesOf = <Member>(value: string, encode: (member: string) => Member): SetChange<Member>[] => [
+  { op: 'add', members: [value, 'extra'].map((member) => encode(member)) },
+  { op: 'remove', members: [value === 'x' ? 'yz' : 'x', 'never'].map((member) => encode(member)) },
+];
 
 export const withParts = (call: Call): readonly Call[] => [call, ...(call.parts ?? [])];
 

@@ -100,6 +100,18 @@ export const featureCases: LimitCases = {
       await p.refused('BAD_REQUEST', /1024 bytes/, [p.subject('put'), { key: 'k', field: `${field}f`, value: 'v' }]);
     },
   },
+  'members and other changes of an edit': {
+    bucket: { mode: 'leaderless', merge: 'set' },
+    async run(p) {
+      const members = times(p.stated(65_536), () => 'm');
+      await p.done(p.subject('edit', 'k'), [{ op: 'add', members }]);
+      const changes = [
+        { op: 'add', members: ['n'] },
+        { op: 'add', members },
+      ];
+      await p.refused('TOO_LARGE', /at most 65536/, [p.subject('edit', 'k'), changes]);
+    },
+  },
   buckets: { file: 'tests/unit/meta/bucket-orders.test.ts', title: '1000 buckets at a time' },
   'buckets ever created': { file: 'tests/unit/meta/bucket-orders.test.ts', title: 'and 65,534 in a life' },
   shards: {
@@ -111,6 +123,7 @@ export const featureCases: LimitCases = {
   'record of an import': {
     run: (p) => importRefused(p, JSON.stringify({ key: 'b', value: 'v'.repeat(p.stated(8) * 2 ** 20) }), /8 MiB/),
   },
+  'layers of gzip': { file: 'tests/unit/transfer/record-limit.test.ts', title: 'gzip inside gzip has a limit' },
   'nesting of an imported record': {
     run(p) {
       const depth = p.stated(1000);

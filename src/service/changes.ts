@@ -1,0 +1,43 @@
+/** The changes of an `edit`, from the fields of a request. */
+import type { Change } from '../client/index.js';
+import { checkEditItems } from '../wire/index.js';
+import { badRequest, type Fields, quoted, requiredBytes } from './fields.js';
+
+function takenBy(op: string, fields: Fields): Change {
+  switch (op) {
+    case 'add':
+    case 'remove': {
+      const members = fields.byteStrings?.('members');
+      if (members === undefined) throw badRequest(`${fields.nameOf('members')} is missing`);
+      return { op, members };
+    }
+    case 'put':
+      return { op, value: requiredBytes(fields, 'value') };
+    case 'incr':
+      return { op, by: fields.integer('by', Number.MIN_SAFE_INTEGER) ?? 1 };
+    case 'del':
+      return { op: 'delete' };
+    case 'enable':
+    case 'disable':
+      return { op };
+    default:
+      throw badRequest(`unknown op ${quoted(op)} in an edit; there are add, remove, put, incr, enable, disable, del`);
+  }
+}
+
+function changeIn(fields: Fields): Change {
+  const op = fields.string('op');
+  if (op === undefined) throw badRequest(`${fields.nameOf('op')} of a change is missing`);
+  const field = fields.bytes('field');
+  const change = takenBy(op, fields);
+  fields.finish();
+  return field === undefined ? change : { ...change, field };
+}
+
+/** Throws BAD_REQUEST or TOO_LARGE. */
+export function changesIn(fields: Fields): readonly Change[] {
+  const opens = fields.list('changes');
+  if (opens === undefined) throw badRequest(`${fields.nameOf('changes')} is missing`);
+  checkEditItems(opens.length);
+  return opens.map((open) => changeIn(open()));
+}

@@ -1,0 +1,54 @@
+/** Goal: an import writes a set or a map in one operation, and member by member where the cluster is too old for that. */
+import test from '#ava';
+import { RingraftError } from '../../../src/base/index.js';
+import type { BatchOperation, BatchResult, Settled } from '../../../src/client/index.js';
+import { type MergedKind, MergedStoring } from '../../../src/transfer/merged-values.js';
+
+function storing(kind: MergedKind, takesEdits: boolean) {
+  const sent: BatchOperation[] = [];
+  const outcomeOf = ({ op }: BatchOperation): Settled<BatchResult> =>
+    op === 'edit' && !takesEdits
+      ? { ok: false, error: new RingraftError('CONFIG', 'feature level 15 is needed') }
+      : { ok: true, result: { op } as BatchResult };
+  const batch = async (_: string, operations: readonly BatchOperation[]) => {
+    sent.push(...operations);
+    return operations.map(outcomeOf);
+  };
+  const merged = new MergedStoring({ get: async () => undefined, batch }, 'bucket', kind, 1000);
+  const store = (value: unknown) =>
+    merged.store({ key: Buffer.from('k'), value: Buffer.from(JSON.stringify(value)), options: { ttlMs: 5 } });
+  return { sent, store };
+}
+
+const map = { name: 'Anna', visits: 2, tags: ['a', 'b'], open: true, none: [] };
+
+test('a set of 10,000 members is one operation, and so is a map', async (t) => {
+  const sets = storing('set', true);
+  t.true((await sets.store(Array.from({ length: 10_000 }, (_, at) => `u${at}`))).ok);
+  t.like(sets.sent, {
+    length: 1,
+    0: { op: 'edit', options: { ttlMs: 5 }, changes: { 0: { members: { length: 10_000 } } } },
+  });
+  const maps = storing('map', true);
+  await maps.store(map);
+  t.is(maps.sent.length, 1);
+  t.like(maps.sent[0], {
+    changes: [
+      { op: 'put', field: 'name', value: Buffer.from('Anna') },
+      { op: 'incr', field: 'visits', by: 2 },
+      { op: 'add', field: 'tags', members: [Buffer.from('a'), Buffer.from('b')] },
+      { op: 'enable', field: 'open' },
+    ],
+  });
+});
+
+test('below feature level 15 each member and field is a write, and an edit is tried only once', async (t) => {
+  const { sent, store } = storing('map', false);
+  t.true((await store(map)).ok);
+  t.true((await store(map)).ok);
+  const singles = ['put name', 'incr visits', 'add tags', 'add tags', 'enable open'];
+  t.deepEqual(
+    sent.map(({ op, options }) => `${op} ${options?.field ?? ''}`.trim()),
+    ['edit', ...singles, ...singles],
+  );
+});

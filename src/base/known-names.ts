@@ -20,10 +20,13 @@ function distance(a: string, b: string): number {
 
 /** The known word closest to `word`, if it is close. */
 export function closest(word: string, known: readonly string[]): string | undefined {
-  const ranked = known.map((candidate) => ({ candidate, edits: distance(word, candidate) }));
+  const maxEdits = Math.max(1, Math.floor(word.length / 3));
+  // A name in a file can have megabytes, and the distance costs the product of two lengths.
+  const near = known.filter(({ length }) => Math.abs(length - word.length) <= maxEdits);
+  const ranked = near.map((candidate) => ({ candidate, edits: distance(word, candidate) }));
   ranked.sort((a, b) => a.edits - b.edits);
   const best = ranked[0];
-  return best !== undefined && best.edits <= Math.max(1, Math.floor(word.length / 3)) ? best.candidate : undefined;
+  return best !== undefined && best.edits <= maxEdits ? best.candidate : undefined;
 }
 
 /** Shorter words stand in too many others. */

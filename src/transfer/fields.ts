@@ -97,7 +97,8 @@ function ownRows(options: ColumnOptions): RowReader {
     const plain = written.trim().toLowerCase();
     const found = [...ownFields, ...unused].find((name) => name.toLowerCase() === plain);
     if (found === undefined) throw atLine(row.line, withHint(unknownName('field', written, ownFields), row, plain));
-    names.set(written, found);
+    // A file can pad a name with blanks in endless ways.
+    if (written.length === plain.length) names.set(written, found);
     return found;
   };
   return (row) => {

@@ -53,12 +53,19 @@ const packed: readonly (readonly [bytes: readonly number[], what: string])[] = [
   [[...Buffer.from('SQLite format 3')], 'an SQLite database: export its table as CSV'],
 ];
 
+/** Each layer has buffers of its own, and a gzip file can contain itself. */
+const maxGzipLayers = 32;
+
 /** Unpacks gzip; refuses what it knows and cannot read. */
 export async function unpacked(
   chunks: AsyncIterable<Uint8Array>,
+  layers = 0,
 ): Promise<{ readonly head: Buffer; readonly all: Chunks }> {
   const found = await peeked(chunks);
-  if (startsWith(found.head, 0x1f, 0x8b)) return unpacked(gunzipped(found.all));
+  if (startsWith(found.head, 0x1f, 0x8b)) {
+    if (layers < maxGzipLayers) return unpacked(gunzipped(found.all), layers + 1);
+    throw new RingraftError('BAD_REQUEST', `the file is packed with gzip more than ${maxGzipLayers} times`);
+  }
   const known = packed.find(([bytes]) => startsWith(found.head, ...bytes));
   if (known !== undefined) throw new RingraftError('BAD_REQUEST', `the file is ${known[1]}`);
   return found;

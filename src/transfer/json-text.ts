@@ -2,7 +2,8 @@
  * JSON as text: pieces of it as they stand in the file. A number that goes through `JSON.parse` loses its last digits; a value of ours is
  * the text itself.
  */
-import { atLine, maxDepth, maxSourceLength, tooDeep, tooLong } from './record.js';
+import { atLine, detached, maxDepth, maxSourceLength, tooDeep, tooLong } from './record.js';
+import { longLength, TextWindow } from './text-window.js';
 
 const isBlank = (code: number): boolean => code === 0x20 || code === 0x0a || code === 0x0d || code === 0x09;
 const [quote, backslash, comma, colon] = [0x22, 0x5c, 0x2c, 0x3a];
@@ -152,7 +153,7 @@ export function onOneLine(text: string): string {
     const code = text.charCodeAt(at);
     if (code === quote) at = endOfString(text, at) - 1;
     else if (isBlank(code)) {
-      pieces.push(text.slice(from, at));
+      if (at > from) pieces.push(text.slice(from, at));
       from = at + 1;
     }
   }
@@ -166,20 +167,19 @@ export type JsonPiece = { readonly text: string; readonly line: number };
 export class JsonReader {
   /** Of the next character. */
   line = 1;
-  private text = '';
-  private at = 0;
-  private readonly chunks: AsyncIterator<string>;
+  private readonly window: TextWindow;
 
   constructor(chunks: AsyncIterable<string>) {
-    this.chunks = chunks[Symbol.asyncIterator]();
+    this.window = new TextWindow(chunks);
   }
 
   /** The next character that is no blank; undefined: the text is over. */
   async peek(): Promise<string | undefined> {
+    const { window } = this;
     for (;;) {
-      for (; this.at < this.text.length; this.at++) {
-        const code = this.text.charCodeAt(this.at);
-        if (!isBlank(code)) return this.text[this.at];
+      for (; window.at < window.text.length; window.at++) {
+        const code = window.text.charCodeAt(window.at);
+        if (!isBlank(code)) return window.text[window.at];
         if (code === 0x0a) this.line++;
       }
       if (!(await this.more())) return undefined;
@@ -189,24 +189,25 @@ export class JsonReader {
   /** Takes the next character if it is this one. */
   async takes(character: string): Promise<boolean> {
     if ((await this.peek()) !== character) return false;
-    this.at++;
+    this.window.at++;
     return true;
   }
 
   /** The text of the next value, which is whole but not proven to be JSON. */
   async value(): Promise<JsonPiece> {
+    const { window } = this;
     await this.peek();
     const { line } = this;
     let depth = 0;
     let isString = false;
     for (let length = 0; ; length++) {
       if (length > maxSourceLength) throw tooLong(line);
-      while (this.at + length >= this.text.length) {
+      while (window.at + length >= window.text.length) {
         if (await this.more()) continue;
         if (depth === 0 && !isString && length > 0) return this.take(length, line);
         throw atLine(line, 'the file ends in the middle of what begins here');
       }
-      const code = this.text.charCodeAt(this.at + length);
+      const code = window.text.charCodeAt(window.at + length);
       if (isString) {
         if (code === backslash) length++;
         else if (code === quote) {
@@ -230,22 +231,23 @@ export class JsonReader {
   }
 
   async close(): Promise<void> {
-    await this.chunks.return?.();
+    await this.window.close();
   }
 
   private take(length: number, line: number): JsonPiece {
-    const text = this.text.slice(this.at, this.at + length);
-    this.at += length;
+    const { window } = this;
+    const slice = window.text.slice(window.at, window.at + length);
+    // A short value after a long one must not keep the long one in memory.
+    const text = window.text.length > longLength + 2 * length ? detached(slice) : slice;
+    window.at += length;
     for (let at = text.indexOf('\n'); at >= 0; at = text.indexOf('\n', at + 1)) this.line++;
     return { text, line };
   }
 
   /** False: there is no more. Keeps what has not been taken. */
   private async more(): Promise<boolean> {
-    const next = await this.chunks.next();
-    if (next.done === true) return false;
-    this.text = this.text.slice(this.at) + next.value;
-    this.at = 0;
+    if (this.window.isLast) return false;
+    await this.window.extend();
     return true;
   }
 }

@@ -1,6 +1,7 @@
 /** The lengths and strings that an RDB file is made of. */
 import { RingraftError } from '../base/index.js';
 import type { ByteSource } from './byte-source.js';
+import { maxSourceLength, maxSourceWords } from './record.js';
 
 export const damaged = (what: string): RingraftError =>
   new RingraftError('BAD_REQUEST', `the Redis file is damaged, or of a newer Redis: ${what}`);
@@ -35,15 +36,32 @@ export class RedisBytes {
     for (let left = count; left > 0; left--) await this.length();
   }
 
+  /** A key or another name. */
   async string(): Promise<Buffer> {
+    const found = await this.stringOrLength();
+    if (typeof found !== 'number') return found;
+    throw new RingraftError(
+      'BAD_REQUEST',
+      `a key in the Redis file has ${found} bytes, more than any record can (${maxSourceWords})`,
+    );
+  }
+
+  /** A string that is longer than any record is skipped, and its length is returned. */
+  async stringOrLength(): Promise<Buffer | number> {
     const { length, isPacked } = await this.lengthOrPacking();
-    if (!isPacked) return this.take(length);
+    if (!isPacked && length > maxSourceLength) return this.skip(length).then(() => length);
+    // A view would keep its whole chunk in memory.
+    if (!isPacked) return Buffer.from(await this.take(length));
     if (length === 0) return Buffer.from(String((await this.take(1)).readInt8()));
     if (length === 1) return Buffer.from(String((await this.take(2)).readInt16LE()));
     if (length === 2) return Buffer.from(String((await this.take(4)).readInt32LE()));
     if (length !== 3) throw damaged(`no text is packed like ${length}`);
     const packedBytes = await this.length();
     const bytes = await this.length();
+    if (bytes > maxRedisStringBytes) throw damaged(`a text of ${bytes} bytes`);
+    if (bytes > maxSourceLength) return this.skip(packedBytes).then(() => bytes);
+    // At worst LZF spends a control byte on each byte.
+    if (packedBytes > 2 * bytes) throw damaged('a packed text does not unpack');
     return unpackedLzf(await this.take(packedBytes), bytes);
   }
 
@@ -68,7 +86,6 @@ export class RedisBytes {
 
 /** LZF data is a sequence of literal runs and back references. */
 function unpackedLzf(packed: Buffer, length: number): Buffer {
-  if (length > maxUnpackedBytes) throw damaged(`a text of ${length} bytes`);
   const bytes = Buffer.alloc(length);
   let [from, to] = [0, 0];
   while (from < packed.length) {
@@ -90,4 +107,4 @@ function unpackedLzf(packed: Buffer, length: number): Buffer {
 }
 
 /** The default limit of Redis on a string, `proto-max-bulk-len`. */
-const maxUnpackedBytes = 512 * 1024 * 1024;
+const maxRedisStringBytes = 512 * 1024 * 1024;

@@ -10,8 +10,8 @@ export type DumpKey = {
   readonly database: number;
   readonly key: Buffer;
   readonly type: string;
-  /** undefined: the type is not string. */
-  readonly value: Buffer | undefined;
+  /** undefined: the type is not string. A number: the length of a string that is longer than any record. */
+  readonly value: Buffer | number | undefined;
   readonly expiresAtMs: number | undefined;
 };
 
@@ -40,6 +40,7 @@ const Opcode = {
 } as const;
 
 const stringType = 0;
+const maxTemplates = 1_000_000;
 
 /** `redis-cli --rdb -` leaves the 40 hex digits that end a diskless replication transfer. Padding is no data either. */
 const harmlessEnd = /^([0-9a-f]{40})?[\0\s]*$/;
@@ -90,7 +91,7 @@ export class Dump {
     const expiresAtMs = this.expiresAtMs;
     this.expiresAtMs = undefined;
     if (type === stringType) {
-      return { database, key: await rdb.string(), type: 'string', value: await rdb.string(), expiresAtMs };
+      return { database, key: await rdb.string(), type: 'string', value: await rdb.stringOrLength(), expiresAtMs };
     }
     const other = otherTypes[this.dialect][type];
     if (other === undefined) throw this.unknown(`a value of type ${type}`);
@@ -158,6 +159,7 @@ export class Dump {
     const fields = await this.rdb.length();
     await this.rdb.skipStrings(fields);
     this.templates.set(id, fields);
+    if (this.templates.size > maxTemplates) throw damaged(`it has more than ${maxTemplates} hash templates`);
   }
 
   /** From version 5 on a dump ends with the CRC-64 of all bytes before it, or with zeros under `rdbchecksum no`. */

@@ -6,10 +6,11 @@
  *    append-only file all show only after keys that look right.
  * 2. Every key of the dump is passed on, or is reported as left out.
  */
-import { RingraftError } from '../base/index.js';
+import { isUtf8 } from 'node:buffer';
+import { emptyBytes, RingraftError } from '../base/index.js';
 import type { Chunks } from './input.js';
 import { readTwice } from './read-twice.js';
-import { type Groups, inGroups, type Parsed, type Reports } from './record.js';
+import { atLine, type BadRecord, type Groups, inGroups, maxSourceWords, type Parsed, type Reports } from './record.js';
 import { refuseAppendOnlyContent } from './redis-append-only.js';
 import { Dump, isDump } from './redis-dump.js';
 import { LeftOut } from './redis-left-out.js';
@@ -52,6 +53,13 @@ export async function* readRedis(chunks: Chunks, options: RedisOptions): Groups 
   }
 }
 
+/** The value was never read, so what is put aside has only its key and its length. */
+function oversized(key: Buffer, valueBytes: number, line: number): BadRecord {
+  const name = isUtf8(key) ? { key: key.toString() } : { keyB64: key.toString('base64') };
+  const error = atLine(line, `a value of ${valueBytes} bytes is longer than any record can be (${maxSourceWords})`);
+  return { key, line, error, source: JSON.stringify({ ...name, valueBytes }) };
+}
+
 async function* strings(dump: Dump, options: RedisOptions): AsyncGenerator<Parsed> {
   const { redisDatabase, redisLeftOut, nowMs, note } = options;
   const file = redisLeftOut === undefined ? undefined : await openWholeFile(redisLeftOut);
@@ -67,8 +75,10 @@ async function* strings(dump: Dump, options: RedisOptions): AsyncGenerator<Parse
       else if (value === undefined) await leftOut.add(found, 'type');
       else {
         // The code that stores records drops and counts the expired ones, as for every format.
-        if (expiresAtMs !== undefined && expiresAtMs <= nowMs) await leftOut.list(found, 'expired');
-        yield { key, value, expiresAtMs, line: number };
+        const isExpired = expiresAtMs !== undefined && expiresAtMs <= nowMs;
+        if (isExpired) await leftOut.list(found, 'expired');
+        if (typeof value !== 'number') yield { key, value, expiresAtMs, line: number };
+        else yield isExpired ? { key, value: emptyBytes, expiresAtMs, line: number } : oversized(key, value, number);
       }
     }
     await file?.finish();

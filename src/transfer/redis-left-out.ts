@@ -11,6 +11,8 @@ import type { DumpKey } from './redis-dump.js';
 import type { Output } from './whole-file.js';
 
 const maxShownKeys = 20;
+/** A dump can name any number of databases. */
+const maxReasons = 1000;
 const maxShownKeyBytes = 100;
 
 const shown = (key: Buffer): string =>
@@ -43,7 +45,10 @@ export class LeftOut {
 
   async add(found: DumpKey, reason: 'type' | 'database'): Promise<void> {
     const { key, database, type } = found;
-    const why = reason === 'type' ? `type ${type}` : `database ${database}, which --redis-database ${database} imports`;
+    const named =
+      reason === 'type' ? `type ${type}` : `database ${database}, which --redis-database ${database} imports`;
+    const isNamed = reason === 'type' || this.byReason.has(named) || this.byReason.size < maxReasons;
+    const why = isNamed ? named : 'further databases';
     const keys = this.byReason.get(why) ?? { count: 0, names: [] };
     this.byReason.set(why, keys);
     if (++keys.count <= maxShownKeys) keys.names.push(shown(key));

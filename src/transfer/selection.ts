@@ -1,5 +1,5 @@
 /** Which records of a file are stored, and whether the file is whole. */
-import { RingraftError } from '../base/index.js';
+import { emptyBytes, RingraftError } from '../base/index.js';
 import { counted, formatCount } from '../text/index.js';
 import type { Account } from './account.js';
 import { type Groups, type ImportedRecord, isBad, type Parsed } from './record.js';
@@ -23,7 +23,8 @@ export async function* chosen(
   account: Account,
 ): AsyncGenerator<readonly Parsed[]> {
   const isAsked = (record: Parsed): boolean => {
-    const isOutside = hasKey(record) && prefix !== undefined && !record.key.subarray(0, prefix.length).equals(prefix);
+    const { key = emptyBytes } = record;
+    const isOutside = key.length > 0 && prefix !== undefined && !key.subarray(0, prefix.length).equals(prefix);
     if (record.line < fromLine) account.leaveOut(leftOutReasons.fromLine, 1);
     else if (isOutside) account.leaveOut(leftOutReasons.prefix, 1);
     else return true;

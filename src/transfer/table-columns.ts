@@ -8,11 +8,15 @@ import { exportHeadings, withBareFormulas } from './export-text.js';
 import { type ColumnOptions, namesOwnColumns, type Row, type RowReader, rowReader } from './fields.js';
 import { atLine, type ImportedRecord, type Reports } from './record.js';
 import { hasWantedColumns, indexOfColumn, isPosition, type Layout } from './table-layout.js';
+import { maxCells } from './table-rows.js';
 
 type Cells = readonly (string | null)[];
 
 /** Key, value and encoding. A row of an export that lacks the last of them was cut off. */
 const minExportCells = 3;
+
+const maxShownColumns = 100;
+const maxShownNameLength = 200;
 
 const isKeyColumn = (name: string): boolean => /^#*\s*key(b64)?$/i.test(name);
 
@@ -52,6 +56,9 @@ export class TableColumns {
   private readonly names: readonly string[];
   /** Columns without a name in the heading. They count only in rows that have something in them. */
   private readonly unnamed = new Set<number>();
+  private readonly namedAt: readonly number[];
+  /** Empty where the columns have only numbers. */
+  private readonly headingNames: ReadonlySet<string>;
   private readonly read: RowReader;
   /** Turns the cells as they are written into those that `read` takes. */
   private readonly prepare: (cells: Cells) => Cells = (cells) => cells;
@@ -77,6 +84,8 @@ export class TableColumns {
     const [key, value] = [options.key, options.value].map((wanted) => resolved(names, wanted));
     if (key === undefined) names[0] = (names[0] ?? '').replace(/^#+\s*/, '');
     this.names = names;
+    this.namedAt = [...names.keys()].filter((at) => !this.unnamed.has(at));
+    this.headingNames = new Set(layout.names.every(isPosition) ? [] : layout.names);
     this.keyAt = indexOfColumn(names, key ?? 'key');
     const isWholeExport = this.isExport && namesOwnColumns({ key, value });
     this.read = rowReader(
@@ -90,7 +99,8 @@ export class TableColumns {
       this.prepare = (cells) => cells.map((cell, at) => (at === this.keyAt ? withoutObjectId(cell) : cell));
     }
     if (!hasWantedColumns(names, { key, value })) throw this.missingColumn();
-    const twice = names.find((name, at) => names.indexOf(name) < at);
+    const seen = new Set<string>();
+    const twice = names.find((name) => seen.size === seen.add(name).size);
     if (twice === undefined) return;
     const fix = '--header --columns a,b,c gives them other names';
     throw atLine(layout.heading?.line ?? 1, `two columns are called ${JSON.stringify(twice)}: ${fix}`);
@@ -99,10 +109,14 @@ export class TableColumns {
   /** Throws BAD_REQUEST with the line. */
   record(cells: Cells, line: number, source: string): ImportedRecord {
     // Spreadsheets end short rows early, and fill long ones with empty cells.
-    const isLong = cells.length > this.width && cells.slice(this.width).some((cell) => cell !== '');
+    const isLong = cells.length > this.width && cells.findLastIndex((cell) => cell !== '') >= this.width;
     if (isLong || cells.length < Math.min(this.width, this.isExport ? minExportCells : 2)) {
-      const columns = this.names.map((name) => JSON.stringify(name)).join(', ');
-      throw atLine(line, `${cells.length} ${cells.length === 1 ? 'cell' : 'cells'} for the columns ${columns}`);
+      const shown = this.names
+        .slice(0, maxShownColumns)
+        .map((name) => JSON.stringify(name.slice(0, maxShownNameLength)));
+      const columns = `${shown.join(', ')}${this.width > maxShownColumns ? ', ...' : ''}`;
+      const count = cells.length < maxCells ? cells.length : `at least ${maxCells}`;
+      throw atLine(line, `${count} ${count === 1 ? 'cell' : 'cells'} for the columns ${columns}`);
     }
     return this.read(this.rowOf(this.prepare(cells), line, source));
   }
@@ -113,9 +127,9 @@ export class TableColumns {
    */
   isHeading(cells: Cells, line: number): boolean {
     const { names } = this.layout;
-    if (cells.length > names.length || cells.length === 1 || names.every(isPosition)) return false;
+    if (cells.length > names.length || cells.length === 1) return false;
     const nameAt = (at: number): string => (cells[at] ?? '').trim().replace(/^"(.*)"$/, '$1');
-    if (!cells.every((_, at) => names.includes(nameAt(at)))) return false;
+    if (!cells.every((_, at) => this.headingNames.has(nameAt(at)))) return false;
     if (names.every((name, at) => name === nameAt(at))) return true;
     if (new Set(cells).size < cells.length || (cells.length < names.length && cells.includes(''))) return false;
     const fix =
@@ -124,8 +138,14 @@ export class TableColumns {
   }
 
   private rowOf(cells: Cells, line: number, source: string): TableRow {
-    const all = this.names.map((name, at) => [name, cells[at]] as const);
-    const named = this.unnamed.size === 0 ? all : all.filter(([, cell], at) => !this.unnamed.has(at) || cell?.trim());
+    const { names, unnamed, namedAt } = this;
+    const isKept = (at: number): boolean => !unnamed.has(at) || Boolean(cells[at]?.trim());
+    // A heading can end in a great many unnamed columns, which must not cost a short row anything.
+    const places =
+      unnamed.size === 0
+        ? namedAt
+        : [...names.slice(0, cells.length).keys()].filter(isKept).concat(namedAt.filter((at) => at >= cells.length));
+    const named = places.map((at) => [names[at], cells[at]] as const);
     return new TableRow(Object.fromEntries(named), line, source);
   }
 

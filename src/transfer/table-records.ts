@@ -32,6 +32,10 @@ const evidenceLookAheadLength = evidenceLength + 1024 * 1024;
 /** After a quotation that is not closed, so many rows are examined to tell whether it is a stray mark. */
 const maxRowsAfterStrayQuote = 32;
 const maxGroupRows = 1024;
+/** That of the longest heading. */
+const maxRuleLength = 1024 * 1024;
+/** The longest row, and a carriage return that may be half of its line end. */
+const maxWindowLength = maxSourceLength + 1;
 
 export async function openTable(text: AsyncIterable<string>, options: Options): Promise<Opened> {
   const window = new TextWindow(text);
@@ -104,10 +108,12 @@ class TableReader {
     try {
       while (window.length > 0 || !window.isLast) {
         const row = window.length === 0 ? undefined : rowAt(window, window.at, this.dialect);
-        if (row === undefined || group.length >= maxGroupRows) yield group.splice(0);
-        if (row === undefined && window.length <= maxSourceLength) await window.extend();
+        // The rows of a group are slices of one window, so the group is passed on before more is read.
+        const readsOn = row === undefined || row.fault !== undefined || this.needsEvidence(row);
+        if (readsOn || group.length >= maxGroupRows) yield group.splice(0);
+        if (row === undefined && window.length <= maxWindowLength) await window.extend();
         else if (row === undefined || row.fault !== undefined) group.push(await this.badRow(row));
-        else if (this.needsEvidence(row)) await this.examineQuoting();
+        else if (readsOn) await this.examineQuoting();
         else this.take(row, group);
       }
     } catch (error) {
@@ -153,6 +159,7 @@ class TableReader {
   private refuseRule(source: string, line: number): void {
     const { heading, delimiter } = this.layout;
     if (heading === undefined || line !== heading.line + heading.lines || this.columns.width === 1) return;
+    if (source.length > maxRuleLength) return;
     const dashes = source.replaceAll(delimiter, ' ');
     if (/[^ :+-]/.test(dashes) || !/--[ :+]+--/.test(dashes)) return;
     const fix = `--from-line ${line + 1} begins below it; blanks that align the cells are then stored too`;
@@ -222,9 +229,8 @@ class TableReader {
     if (firstLine !== undefined && this.wouldEncloseRows(firstLine)) return firstLine;
     for (;;) {
       const lines = balancedLines(window, window.at);
-      if (lines !== undefined || window.length > maxSourceLength) return lines;
+      if (lines !== undefined || window.length > maxWindowLength) return lines;
       await window.extend();
-      await window.lookAhead(2 * window.length);
     }
   }
 

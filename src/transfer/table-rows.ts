@@ -47,7 +47,34 @@ export function lineAt({ text, isLast }: Text, from: number, lineEnds = anyLineE
   return found[0] === '\r' && next === text.length && !isLast ? undefined : { end: found.index, next, lines: 1 };
 }
 
-const linesIn = (text: string, lineEnds = anyLineEnd): number => 1 + (text.match(lineEnds)?.length ?? 0);
+/** `pattern` is global. No list of the matches is made: a row can have millions. */
+function matchesIn(text: string, pattern: RegExp): number {
+  let count = 0;
+  for (pattern.lastIndex = 0; pattern.test(text); ) count++;
+  return count;
+}
+
+const linesIn = (text: string, lineEnds = anyLineEnd): number => 1 + matchesIn(text, lineEnds);
+
+/** More than the longest heading has columns. */
+export const maxCells = 1_250_000;
+
+/** The last possible cell stands for all further ones: it is empty or blank only if all of them are. */
+function addCell(cells: string[], cell: string): void {
+  if (cells.length < maxCells) cells.push(cell);
+  else if (cell !== '' && cells[maxCells - 1]?.trim() === '') cells[maxCells - 1] = cell;
+}
+
+function cellsIn(line: string, delimiter: string): readonly string[] {
+  if (line.length < maxCells) return line.split(delimiter);
+  const cells: string[] = [];
+  for (let at = 0; at <= line.length; ) {
+    const end = endOfCell(line, at, delimiter);
+    addCell(cells, line.slice(at, end));
+    at = end + delimiter.length;
+  }
+  return cells;
+}
 
 /** undefined: the text does not show yet where the row ends. */
 export function rowAt(source: Text, from: number, dialect: Dialect): SplitRow | undefined {
@@ -58,7 +85,7 @@ export function rowAt(source: Text, from: number, dialect: Dialect): SplitRow | 
   const text = source.text.slice(from, line.end);
   if (quoting === 'csv' && text.includes('"')) return quotedRow(source, from, delimiter, line);
   if (quoting === 'backslash' && text.includes('\\')) return escapedRow(source, from, delimiter, lineEnds);
-  return { end: line.end, next: line.next, lines: 1, cells: text.split(delimiter) };
+  return { end: line.end, next: line.next, lines: 1, cells: cellsIn(text, delimiter) };
 }
 
 /** -1: the text has none. */
@@ -68,9 +95,10 @@ function closingQuote(text: string, opening: number): number {
   return at;
 }
 
-function endOfCell(text: string, from: number, delimiter: string, line: Extent): number {
+/** `text` ends with the line, so that the search does not run on through the rest of the file. */
+function endOfCell(text: string, from: number, delimiter: string): number {
   const at = text.indexOf(delimiter, from);
-  return at < 0 || at > line.end ? line.end : at;
+  return at < 0 ? text.length : at;
 }
 
 function quotedRow(source: Text, from: number, delimiter: string, firstLine: Extent): SplitRow | undefined {
@@ -78,14 +106,15 @@ function quotedRow(source: Text, from: number, delimiter: string, firstLine: Ext
   const cells: string[] = [];
   const malformed = (what: string): SplitRow => ({ ...firstLine, cells, fault: `cell ${cells.length + 1} ${what}` });
   let line: Extent | undefined = firstLine;
+  let upToLineEnd = text.slice(0, line.end);
   let [quotedCells, hasBareQuote] = [0, false];
   for (let at = from; at <= line.end; at += delimiter.length) {
     if (text[at] !== '"') {
-      const cell = text.slice(at, endOfCell(text, at, delimiter, line));
+      const cell = text.slice(at, endOfCell(upToLineEnd, at, delimiter));
       // With `a, "b"` the quotation marks may be meant as text or as quoting.
       if (/^ +"/.test(cell)) return malformed('has a blank before its opening quotation mark');
       hasBareQuote ||= cell.includes('"');
-      cells.push(cell);
+      addCell(cells, cell);
       at += cell.length;
       continue;
     }
@@ -93,10 +122,12 @@ function quotedRow(source: Text, from: number, delimiter: string, firstLine: Ext
     if (closing < 0) return isLast ? malformed('opens a quotation that is never closed') : undefined;
     if (closing > line.end) line = lineAt(source, closing);
     if (line === undefined) return undefined;
-    if (endOfCell(text, closing + 1, delimiter, line) > closing + 1) {
+    if (upToLineEnd.length < line.end) upToLineEnd = text.slice(0, line.end);
+    if (endOfCell(upToLineEnd, closing + 1, delimiter) > closing + 1) {
       return malformed('goes on after its closing quotation mark');
     }
-    cells.push(text.slice(at + 1, closing).replaceAll('""', '"'));
+    // With a text to search for, V8 would allocate a string for each match.
+    addCell(cells, text.slice(at + 1, closing).replace(/""/g, '"'));
     quotedCells++;
     at = closing + 1;
   }
@@ -104,7 +135,9 @@ function quotedRow(source: Text, from: number, delimiter: string, firstLine: Ext
   return { end: line.end, next: line.next, lines, cells, quotedCells, hasBareQuote };
 }
 
-export const quotesIn = (text: string): number => text.split('"').length - 1;
+const quotationMark = /"/g;
+
+export const quotesIn = (text: string): number => matchesIn(text, quotationMark);
 
 /** The lines from `from` on until their quotation marks pair up, or the file ends. undefined: the text does not show that yet. */
 export function balancedLines(source: Text, from: number): Extent | undefined {
@@ -139,12 +172,12 @@ function escapedRow(source: Text, from: number, delimiter: string, lineEnds: Reg
       if (at === line.end && text[at] === '\n') line = lineAt(source, line.next, lineEnds);
       if (line === undefined) return undefined;
     } else if (text.startsWith(delimiter, at)) {
-      written.push(text.slice(cellFrom, at));
+      addCell(written, text.slice(cellFrom, at));
       cellFrom = at + delimiter.length;
       at = cellFrom - 1;
     }
   }
-  written.push(text.slice(cellFrom, line.end));
+  addCell(written, text.slice(cellFrom, line.end));
   let fault: string | undefined;
   const unescaped = (sequence: string, character: string): string => {
     const meant = character === delimiter ? character : escapes[character];

@@ -1,3 +1,8 @@
+import { maxSourceLength } from './record.js';
+
+/** From this length on the window grows in proportion, so that a long record is not searched and copied once for each chunk. */
+export const longLength = 256 * 1024;
+
 /** The part of a text that has been read and not yet consumed, for a reader that has to look ahead. */
 export class TextWindow {
   text = '';
@@ -23,10 +28,12 @@ export class TextWindow {
     this.line += lines;
   }
 
-  /** Reads one more chunk. Offsets into `text` are invalid afterwards. */
+  /** Reads at least one more chunk. Offsets into `text` are invalid afterwards. */
   async extend(): Promise<void> {
     this.throwIfUnreadable();
+    const { length } = this;
     await this.read();
+    if (length >= longLength) await this.fill(2 * length);
   }
 
   /**
@@ -34,8 +41,13 @@ export class TextWindow {
    * of the source waits until the reader needs the text behind it: the rows before it are still imported.
    */
   async lookAhead(length: number): Promise<void> {
-    if (this.length >= length) return;
-    while (this.length < 2 * length && !this.isLast && this.failure === undefined) await this.read();
+    if (this.length < length) await this.fill(2 * length);
+  }
+
+  /** Stops as soon as the window is longer than any record with its line end. */
+  private async fill(length: number): Promise<void> {
+    const wanted = Math.min(length, maxSourceLength + 2);
+    while (this.length < wanted && !this.isLast && this.failure === undefined) await this.read();
   }
 
   throwIfUnreadable(): void {
@@ -50,7 +62,8 @@ export class TextWindow {
     try {
       const next = await this.chunks.next();
       this.isLast = next.done === true;
-      this.text = this.text.slice(this.at) + (next.done === true ? '' : next.value);
+      // Without a slice V8 joins the chunks only once, when the text is next read.
+      this.text = (this.at === 0 ? this.text : this.text.slice(this.at)) + (next.done === true ? '' : next.value);
       this.at = 0;
     } catch (error) {
       this.failure = { error };

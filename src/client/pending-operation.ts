@@ -2,7 +2,7 @@
  * One operation from its call to its outcome. Hot: a plain mutable object, one shape for all.
  */
 import type { RingraftError, ShardId } from '../base/index.js';
-import { editIncrements, isReadKind, type Operation, OperationKind, type OperationResult } from '../wire/index.js';
+import { isEditRepeatable, isReadKind, type Operation, OperationKind, type OperationResult } from '../wire/index.js';
 import type { NodeLink } from './node-link.js';
 
 export const OperationState = {
@@ -92,7 +92,7 @@ export class PendingOperation {
   get isRepeatable(): boolean {
     if (!this.isMerging) return true;
     const { kind, value } = this.operation;
-    return kind === OperationKind.Edit ? !editIncrements(value) : kind !== OperationKind.Increment;
+    return kind === OperationKind.Edit ? isEditRepeatable(value) : kind !== OperationKind.Increment;
   }
 
   /** Whether an attempt may have been executed, or may yet be, without our knowing. */

@@ -279,7 +279,7 @@ export const operations = {
     isOfLeaderless: true,
   },
   edit: {
-    about: 'Change many members of a set, or many fields of a map, in one write',
+    about: 'Change many members or fields in one write',
     method: 'edit',
     kind: OperationKind.Edit,
     access: 'write',

@@ -32,8 +32,14 @@ const valueCounts: ReadonlyMap<number, number | undefined> = new Map([
 const incrementsFlag = 1;
 const lengthBytes = 4;
 
-/** Whether the encoded edit has an increment, and so must not be sent twice. */
-export const editIncrements = (encoded: Buffer): boolean => encoded[0] === incrementsFlag;
+const maxRepeatedBytes = 4096;
+
+/**
+ * Whether a client may send the encoded edit to another node after a silence. An increment would count twice. A member that two nodes
+ * added takes its space twice, so a large edit could overfill its key.
+ */
+export const isEditRepeatable = (encoded: Buffer): boolean =>
+  encoded[0] !== incrementsFlag && encoded.length <= maxRepeatedBytes;
 
 /** Throws TOO_LARGE. */
 export function checkEditItems(items: number): void {

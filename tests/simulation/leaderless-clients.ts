@@ -11,9 +11,9 @@ import {
   codeOf,
   decodeMergeFacts,
   type EditPart,
-  editIncrements,
   encodeEdit,
   encodeMergeRequest,
+  isEditRepeatable,
   type MapBucket,
   type MergeFacts,
   type Operation,
@@ -302,7 +302,7 @@ export class LeaderlessClients {
       }
       if (result === undefined) {
         // It may have counted.
-        if (wish.kind === K.Increment || (Buffer.isBuffer(wish.value) && editIncrements(wish.value))) break;
+        if (wish.kind === K.Increment || (Buffer.isBuffer(wish.value) && !isEditRepeatable(wish.value))) break;
         continue;
       }
       const code = codeOf(result.code);

@@ -35,7 +35,7 @@ export function placeOfCommand(argv: readonly string[]): number {
 }
 
 /** The arguments that are lists; of any other that was given several times the last counts. */
-const variadic = ['settings', 'keys', 'conditions', 'nodes', 'ids', 'groups', 'direction', 'more', 'words'];
+const variadic = ['settings', 'keys', 'conditions', 'nodes', 'ids', 'groups', 'direction', 'more', 'words', 'members'];
 
 export const restoreOperand = (value: unknown, operands: readonly string[]): unknown =>
   typeof value === 'string' && value.startsWith(operandMark)

@@ -120,9 +120,8 @@ function withTaken(parser: Argv, { takes, access }: OperationDescription): Argv 
     return parser.positional('changes', { type: 'string', describe: 'A JSON list; default: standard input' });
   }
   if (takes !== 'member') return parser;
-  const withMember = parser.positional('member', { type: 'string', describe: 'The member' });
-  if (access === 'read') return withMember;
-  return takingSeveral(withMember).positional('more', { ...severalArguments, describe: 'Further members' });
+  if (access === 'read') return parser.positional('member', { type: 'string', describe: 'The member' });
+  return takingSeveral(parser).positional('members', { ...severalArguments, describe: 'One member, or several' });
 }
 
 /** An `add` or `remove` of several members is an edit. */
@@ -130,10 +129,10 @@ async function operationOf(
   context: Context,
   args: Arguments,
   description: OperationDescription,
-): Promise<{ readonly op: string; readonly changes?: readonly object[] }> {
-  const more = texts(args, 'more');
-  if (more.length === 0) return { op: description.method, ...(await taken(context, args, description)) };
-  const members = [text(args, 'member'), ...more].map((member) => context.value(member));
+): Promise<{ readonly op: string; readonly [taken: string]: unknown }> {
+  const members = texts(args, 'members').map((member) => context.value(member));
+  if (members.length === 0) return { op: description.method, ...(await taken(context, args, description)) };
+  if (members.length === 1) return { op: description.method, member: members[0] };
   return { op: 'edit', changes: [{ op: description.method, members }] };
 }
 
@@ -141,9 +140,9 @@ export function describedCommand(name: OperationName): Command {
   const description: OperationDescription = operations[name];
   const { about, access, takes } = description;
   const isRead = access === 'read';
-  const more = takes === 'member' && !isRead ? ' [more..]' : '';
+  const operands = takes === 'member' && !isRead ? ' <members..>' : ((takes && takenArgument[takes]) ?? '');
   return {
-    command: `${name} <key>${takes === undefined ? '' : takenArgument[takes]}${more}`,
+    command: `${name} <key>${operands}`,
     describe: about,
     builder(parser) {
       const withKey = parser.positional('key', { type: 'string', describe: 'The key' });

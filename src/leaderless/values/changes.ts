@@ -97,11 +97,16 @@ export function changed(
   const wrong = (edits === undefined ? misfitOf(work) : undefined) ?? aheadOf(own, change, event);
   if (wrong !== undefined) return wrong;
   const done = edits === undefined ? outcomeOf(work) : edited(work, edits);
-  if ('code' in done || !(edits?.some(({ kind }) => growing.has(kind)) ?? growing.has(change.kind))) return done;
+  if ('code' in done) return done;
+  const grows = edits === undefined ? growing.has(change.kind) : hasGrown(own, done.object, edits);
+  if (!grows) return done;
   const mayEvict = merge === 'map' && change.evictsTombstones === true;
   const object = mayEvict ? withTombstonesEvicted(done.object, change.maxBytes) : done.object;
   return excessOf(object, merge, change.maxBytes, nowMs) ?? (object === done.object ? done : { ...done, object });
 }
+
+const hasGrown = (before: MergeObject, after: MergeObject, edits: readonly FieldEdit[]): boolean =>
+  edits.some(({ kind }) => growing.has(kind)) && bytesOf(after.entries) > bytesOf(before.entries);
 
 const misfitOf = ({ own, merge, change: { kind, field }, nowMs }: Work): Refusal | undefined =>
   misfit(merge, kind, field) ?? (merge === 'map' ? misfitOfField(own.entries, kind, field, nowMs) : undefined);

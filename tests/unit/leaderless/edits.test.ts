@@ -19,6 +19,7 @@ import {
   decodeEdit,
   type EditPart,
   encodeEdit,
+  isEditRepeatable,
   type MergeKind,
   maxEditItems,
   OperationKind,
@@ -154,6 +155,23 @@ test('a set of 10,000 short members fits into a key, and four such sides into a 
   t.is((key.value as unknown[]).length, 10_000);
   t.true(encodeObject(key.object).length < maxBytes);
   t.is(key.edit([part(Add, '', names(1000, 'more-'))]), 'TOO_LARGE');
+});
+
+test('a key that merged beyond its limit takes an edit that makes it smaller', (t) => {
+  const [one, other] = [new Key('set'), new Key('set', noObject, 8)];
+  one.edit([part(Add, '', names(10_000, 'a'))]);
+  other.edit([part(Add, '', names(10_000, 'b'))]);
+  one.object = merged(one.object, noContext, other.object, noContext);
+  t.is(one.edit([part(Add, '', ['new'])]), 'TOO_LARGE');
+  t.is(one.edit([part(Add, '', ['new']), part(Remove, '', ['a1', 'b1'])]), undefined);
+});
+
+test('only a small edit without an increment is sent again', (t) => {
+  const edits = [part(Add, '', ['a', 'b']), part(Increment, 'n', ['1']), part(Add, '', names(1000, 'm'))];
+  t.deepEqual(
+    edits.map((one) => isEditRepeatable(encodeEdit([one]))),
+    [true, false, false],
+  );
 });
 
 /** How often `work` reads a property of one of the object's entries. */

@@ -272,6 +272,7 @@ export class OperationPipeline {
     }
     if (result.maybeHappened) pending.maybeHappened = true;
     pending.refusal = refusal;
+    pending.refusalMessage = result.message;
     if (isCurrent) this.retry(pending, refusal, result.leaderHint);
   }
 

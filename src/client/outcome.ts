@@ -305,5 +305,6 @@ export function errorOfDeadline(pending: PendingOperation, isConnected: boolean)
     return new RingraftError('UNREACHABLE', `not connected to NATS for ${timeoutMs} ms`, { happened });
   }
   const { code, why } = lastKnown(pending);
-  return new RingraftError(code, `${why}; gave up after ${timeoutMs} ms`, { happened });
+  const cause = code === 'BUSY' && pending.refusalMessage !== '' ? ` (${pending.refusalMessage})` : '';
+  return new RingraftError(code, `${why}${cause}; gave up after ${timeoutMs} ms`, { happened });
 }

@@ -56,6 +56,8 @@ export class PendingOperation {
   /** A node said that it may have proposed the write and cannot know its fate. */
   maybeHappened = false;
   refusal: Refusal = 'none';
+  /** What the node said with its last refusal. */
+  refusalMessage = '';
 
   constructor(
     readonly operation: Operation,

@@ -41,6 +41,7 @@ import * as indexOrders from './index-orders.js';
 import { Manager } from './manager.js';
 import { parseManagerRequest, type ReceivedRequest } from './manager-requests.js';
 import type { ChangeDraft } from './map-keeper.js';
+import { mapOverflow } from './map-room.js';
 import type { NodeWatch } from './node-watch.js';
 import * as orders from './orders.js';
 import { holdsNothing } from './planning.js';
@@ -126,7 +127,7 @@ export class ManagerServer {
         onChange,
         ownMap: () => host.maps.current,
       };
-      const manager = await Manager.begin({ clock, logger, watch, onFatal }, keeping, () => this.mayFound(term));
+      const manager = await Manager.begin({ clock, logger, watch, bus, onFatal }, keeping, () => this.mayFound(term));
       if (this.stopped || this.term !== term) {
         manager.stop();
         return;
@@ -245,9 +246,16 @@ export class ManagerServer {
     while (!supports(levelOf(manager.map), needed) && isSoon()) await pause(clock, lookEveryMs);
   }
 
+  /** Throws TOO_LARGE where the map has no room for the change. */
+  private fitting(map: ClusterMap, draft: ChangeDraft | undefined): ChangeDraft | undefined {
+    const overflow = mapOverflow(map, draft, this.parts.bus.maxPayloadBytes);
+    if (overflow !== undefined) throw overflow;
+    return draft;
+  }
+
   private async execute(manager: Manager, { request, orderId }: ReceivedRequest): Promise<ManagerAnswer> {
     const change = async (draft: (map: ClusterMap) => ChangeDraft | undefined): Promise<ManagerAnswer> => {
-      const epoch = await manager.keeper.change(draft);
+      const epoch = await manager.keeper.change((map) => this.fitting(map, draft(map)));
       manager.wake();
       return { done: true, epoch };
     };
@@ -260,7 +268,7 @@ export class ManagerServer {
       const newest = await manager.keeper.change((map) => {
         // In the order's turn: its first attempt may have been under way until now.
         first = orderId === undefined ? undefined : manager.keeper.changeOf(orderId);
-        const drafted = first === undefined ? draft(map) : undefined;
+        const drafted = first === undefined ? this.fitting(map, draft(map)) : undefined;
         bucket = (first ?? drafted)?.buckets?.[0] ?? bucketOrders.bucketOf(map, name);
         return drafted === undefined || orderId === undefined ? drafted : { ...drafted, orderId };
       });

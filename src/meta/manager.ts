@@ -19,6 +19,7 @@ import {
   type Timer,
 } from '../base/index.js';
 import { allShards } from '../host/index.js';
+import type { Bus } from '../transport/index.js';
 import {
   type ClusterMap,
   type MapNode,
@@ -31,6 +32,7 @@ import { lacksIdentities } from './identities.js';
 import { followsLoad, leadersToSpreadBesideLoad } from './leader-choice.js';
 import { LeadersByLoad } from './leaders-by-load.js';
 import { type ChangeDraft, MapKeeper, type MapKeeperParts, shardsPerChange } from './map-keeper.js';
+import { mapOverflow } from './map-room.js';
 import type { NodeWatch } from './node-watch.js';
 import {
   holdsNothing,
@@ -55,6 +57,7 @@ export type ManagerParts = {
   readonly clock: Clock;
   readonly logger: Logger;
   readonly watch: NodeWatch;
+  readonly bus: Pick<Bus, 'maxPayloadBytes'>;
   /** Called when something happened that no later term can make good; the node must stop. */
   readonly onFatal: (error: unknown) => void;
 };
@@ -187,7 +190,10 @@ export class Manager {
   private async splitShards(): Promise<void> {
     await this.keeper.change((map) => splitsDone(map, this.reports));
     await this.keeper.change(growthSplits);
-    await this.keeper.change((map) => this.autoSplits.draft(map, this.parts.clock.nowMs()));
+    await this.keeper.change((map) => {
+      const draft = this.autoSplits.draft(map, this.parts.clock.nowMs());
+      return mapOverflow(map, draft, this.parts.bus.maxPayloadBytes) === undefined ? draft : undefined;
+    });
   }
 
   /** Nodes that have been gone for too long, or are back. */

@@ -25,6 +25,7 @@ import {
 import type { ChangeDraft } from './map-keeper.js';
 import { holdsNothing, homesOf, isMoving, receivers, redirected } from './planning.js';
 import { checkReplication, replicaCounts } from './replication-order.js';
+import { maxMembers } from './swim/index.js';
 
 export const tokenPattern = /^[a-z0-9][a-z0-9_-]{0,62}$/;
 
@@ -102,6 +103,7 @@ export function join(
     throw new RingraftError('CONFIG', message);
   }
   if (map.nodes.some(({ id }) => id === node.id)) return undefined;
+  if (map.nodes.length >= maxMembers) throw bad(`a cluster has at most ${maxMembers} nodes`);
   const whereabouts = whereaboutsOf(map, node.host, node.region);
   const regions = regionsOf(receivers(map));
   // One such node would end the spreading over regions for all.

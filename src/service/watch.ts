@@ -21,7 +21,7 @@ const maxUnaskedTokenInHeader = 4096;
 function beatOf(fields: Fields): string | undefined {
   const beat = fields.string('beat');
   if (beat === undefined || (/^[^\s.*>]+(\.[^\s.*>]+)*$/.test(beat) && beat.length <= maxBeatLength)) return beat;
-  throw badRequest(`${fields.nameOf('beat')} ${quoted(beat)} is no subject`);
+  throw badRequest(`${fields.nameOf('beat')} ${quoted(beat)} is no subject of at most ${maxBeatLength} characters`);
 }
 
 /** undefined: the request does not say. */

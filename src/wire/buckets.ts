@@ -204,6 +204,7 @@ export const liveBucket = (buckets: readonly MapBucket[], name: string): MapBuck
 /** Throws BAD_REQUEST. */
 export function checkNewBucketName(name: string): void {
   if (/^[a-z0-9][a-z0-9_-]{0,62}$/.test(name)) return;
-  const rule = 'a bucket is named with lower-case letters, digits, - and _, beginning with a letter or digit';
+  const rule =
+    'a bucket is named with lower-case letters, digits, - and _, beginning with a letter or digit, at most 63';
   throw new RingraftError('BAD_REQUEST', rule);
 }

@@ -55,3 +55,25 @@ t.test('64 KiB a message are enough for a cluster', async (t) => {
   await until('n3 has two snapshots', () => cluster.logOf('n3').split('"msg":"installed a snapshot"').length > 2);
   for (const id of cluster.nodeIds) t.ok(cluster.pidOf(id), `${id} runs`);
 });
+
+t.test('an order that would make the cluster map larger than a message is refused', async (t) => {
+  const cluster = await TestCluster.start({ nodes: 1, shards: 2, natsConfig: 'max_payload: 32768' });
+  t.teardown(() => cluster.stop());
+  const client = await cluster.client(120_000);
+  const refusal = { code: 'TOO_LARGE', happened: 'no', message: /the cluster map would take \d+ bytes/ };
+  await t.rejects(client.manage({ op: 'settings', set: { minShards: 400 } }), refusal);
+
+  const nameOf = (at: number): string => `b${at}`.padEnd(63, '-');
+  const createAll = async (): Promise<void> => {
+    for (let at = 0; at < 200; at++) await client.manage({ op: 'createBucket', name: nameOf(at) });
+  };
+  await t.rejects(createAll(), refusal);
+  const index = { op: 'createIndex', name: 'default', index: 'i'.repeat(63), on: '$.'.padEnd(200, 'f') } as const;
+  await t.rejects(client.manage(index), refusal);
+
+  const newcomer = await cluster.client(120_000);
+  t.ok(JSON.stringify(await newcomer.map()).length > 30_000, 'a new client reads the map, which is nearly full');
+  await newcomer.manage({ op: 'removeBucket', name: nameOf(0) });
+  await newcomer.manage({ op: 'createBucket', name: 'small' });
+  await newcomer.put('small', 'k', 'v');
+});

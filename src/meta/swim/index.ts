@@ -3,3 +3,4 @@ export { FailureDetector, type FailureDetectorParts } from './failure-detector.j
 export type { Member } from './members.js';
 export { defaultSuspicionMs, type FailureDetectorOptions } from './options.js';
 export { type MemberState, memberStates } from './record.js';
+export { maxMembers } from './roster.js';

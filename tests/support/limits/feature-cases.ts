@@ -38,6 +38,30 @@ export const featureCases: LimitCases = {
   },
   'leases of a shard': { file: 'tests/unit/kv/leases.test.ts', title: 'a shard has a limit of leases' },
   'leased keys of a shard': { file: 'tests/unit/kv/leases.test.ts', title: 'a shard has a limit of leased keys' },
+  'watch token in a header': { file: 'tests/unit/watch/lineage.test.ts', title: 'too long for a header' },
+  'leaders that a token can fall behind': {
+    file: 'tests/unit/watch/lineage.test.ts',
+    title: 'a token older than all spans',
+  },
+  'removed buckets that a cluster remembers': {
+    file: 'tests/unit/watch/lineage.test.ts',
+    title: 'a removed bucket is replaced as long as',
+  },
+  'key in the subject of an announcement': {
+    bucket: { announce: true },
+    async run(p) {
+      const key = 'k'.repeat(p.stated(900));
+      const root = `kv-changed.${p.bucket}`;
+      for (const [written, subject] of [
+        [key, `${root}.${key}`],
+        [`${key}k`, root],
+      ] as const) {
+        const heard = p.node.nats.subscribe(subject, { max: 1 });
+        await p.done(p.subject('put', written), 'v');
+        for await (const message of heard) p.t.match(message.json(), { op: 'put', key: new RegExp(`^${written}$`) });
+      }
+    },
+  },
   'indexes of a bucket': {
     async run(p) {
       const count = p.stated(16);
@@ -119,6 +143,33 @@ export const featureCases: LimitCases = {
       const set = { minShards: p.stated(4096) + 1 };
       await p.refused('BAD_REQUEST', /4096/, () => p.node.client.manage({ op: 'settings', set }));
     },
+  },
+  nodes: { file: 'tests/unit/meta/orders.test.ts', title: 'no more nodes than its failure detector can watch' },
+  'name of a bucket, index or node': {
+    async run(p) {
+      const { client } = p.node;
+      const name = 'n'.repeat(p.stated(63) + 1);
+      await createIndex(p, name.slice(1), '$');
+      await p.refused('BAD_REQUEST', /at most 63/, () => createIndex(p, name, '$'));
+      await p.refused('BAD_REQUEST', /at most 63/, () => client.manage({ op: 'createBucket', name }));
+      await p.refused('BAD_REQUEST', /at most 63/, () =>
+        client.manage({ op: 'join', node: { id: name, zone: 'z', weight: 1 } }),
+      );
+    },
+  },
+  'cluster map': {
+    file: 'tests/robustness/small-messages.test.ts',
+    title: 'make the cluster map larger than a message',
+  },
+  'incremental backups on a full one': {
+    file: 'tests/unit/backup/damage.test.ts',
+    title: 'a chain ends after 30 increments',
+  },
+  'chain of mirrors': { file: 'tests/unit/mirror/topology.test.ts', title: 'a mirror remembers 16 sources' },
+  'request body of the console': { file: 'tests/unit/console/server.test.ts', title: 'a body of more than 6 MiB' },
+  'keys that the console follows': {
+    file: 'tests/unit/console/key-changes.test.ts',
+    title: 'begins with too many keys',
   },
   'record of an import': {
     run: (p) => importRefused(p, JSON.stringify({ key: 'b', value: 'v'.repeat(p.stated(8) * 2 ** 20) }), /8 MiB/),

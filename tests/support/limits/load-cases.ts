@@ -1,4 +1,5 @@
 /** The limits on a node's load. */
+import { until } from '../until.js';
 import { maxInflightOperations, patienceMs, type Request } from './node.js';
 import { type LimitCases, type Probe, times } from './probe.js';
 
@@ -32,11 +33,24 @@ export const loadCases: LimitCases = {
   'operations in progress': {
     run: (p) => appendAll(p, 2 * maxInflightOperations, Buffer.from('v')),
   },
+  'unacknowledged writes of a direct client': { file: 'tests/unit/kv/sessions.test.ts', title: 'too many answers' },
+  'requests under one [pass](api.md#during-a-partition)': {
+    file: 'tests/unit/service/named-requests.test.ts',
+    title: 'a pass expires',
+  },
   'large responses waiting to be sent': {
     async run(p) {
       await p.done(p.subject('put', 'k'), largeValue);
-      const get: Request = [p.subject('get', 'k'), '', { 'Kv-Timeout': `${patienceMs}` }];
-      const responses = await Promise.all(await p.node.sendTogether(times(1000, () => get)));
+      // The node repeats a read whose turn has not come, until its time-out. A slow machine needs a longer one to get that far.
+      let timeoutMs = 200;
+      const responses = await until('a read is BUSY', async () => {
+        timeoutMs *= 2;
+        const get: Request = [p.subject('get', 'k'), '', { 'Kv-Timeout': `${timeoutMs}` }];
+        const all = await Promise.all(await p.node.sendTogether(times(1000, () => get)));
+        const inTime = all.filter(({ error }) => error?.code !== 'TIMEOUT');
+        const isRefused = inTime.some(({ error }) => error?.message.includes('too much waits'));
+        return isRefused && inTime.some(({ error }) => error === undefined) && inTime;
+      });
       p.checkBusy(responses, /too much waits to be sent/);
       p.t.ok(responses.every(({ error, body }) => error !== undefined || body.equals(largeValue)));
     },

@@ -44,6 +44,13 @@ export const requestCases: LimitCases = {
       await p.refused('BAD_REQUEST', /256 characters/, [p.subject('incr'), { key: 'k', requestId: `${requestId}r` }]);
     },
   },
+  '`beat` subject of a watch': {
+    async run(p) {
+      const beat = 'b'.repeat(p.stated(200));
+      await p.done(p.subject('watch'), { beat });
+      await p.refused('BAD_REQUEST', /at most 200 characters/, [p.subject('watch'), { beat: `${beat}b` }]);
+    },
+  },
   'time-out': {
     async run(p) {
       for (const timeoutMs of [p.stated(600_000) + 1, 2 ** 31, Number.MAX_SAFE_INTEGER]) {

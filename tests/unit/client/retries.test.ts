@@ -80,8 +80,9 @@ test('BUSY is met with pauses and the same node', async (t) => {
 
 test('BUSY until the time is out is BUSY and did not happen', async (t) => {
   const { clock, cluster, client } = await oneShard({ timeoutMs: 500 });
-  cluster.script = ({ requestId }) => refusal(requestId, 'BUSY');
+  cluster.script = ({ requestId }) => refusal(requestId, 'BUSY', { message: 'its memory is full' });
   const error = (await rejection(clock, client.put('default', 'k', 'v'))) as RingraftError;
+  t.is(error.message, 'the leader of the key is overloaded (its memory is full); gave up after 500 ms');
   t.is(error.code, 'BUSY');
   t.is(error.happened, 'no');
 });

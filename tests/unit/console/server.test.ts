@@ -184,3 +184,10 @@ test.serial('so is such a query parameter, also of an event stream', async (t) =
   t.is(await (await get(`file?${key}&value=0`)).text(), 'v');
   t.is((await get(`file?${key}&value=1`)).status, 404, 'no other sibling is sent in its place');
 });
+
+test.serial('a body of more than 6 MiB is refused', async (t) => {
+  const calls = client.calls.length;
+  const refused = await post('put', { name: 'large', text: 'x'.repeat(6 * 2 ** 20), revision: 0 });
+  t.like(await errorOf(refused), { code: 'TOO_LARGE', happened: 'no' });
+  t.is(client.calls.length, calls);
+});

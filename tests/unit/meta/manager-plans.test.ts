@@ -28,7 +28,13 @@ async function begin(clock: VirtualClock): Promise<Manager> {
   });
   const system = { read: async () => new Map<string, string>(), write: async () => {} };
   const watch = { sightOf: () => ({ state: 'alive', forMs: 1e9, lastHeardAgoMs: 0, facts: undefined }) };
-  const parts = { clock, logger: silentLogger, watch, onFatal: (error: unknown) => Promise.reject(error) };
+  const parts = {
+    clock,
+    logger: silentLogger,
+    watch,
+    bus: { maxPayloadBytes: 2 ** 20 },
+    onFatal: (error: unknown) => Promise.reject(error),
+  };
   const keeping = { clock, system, term: 1, onChange: () => {} };
   return Manager.begin(parts as never, keeping as never, async () => founding);
 }

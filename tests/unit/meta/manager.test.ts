@@ -37,7 +37,13 @@ class Fixture {
   /** Another manager, over what the last one left. */
   async begin(founding?: ClusterMap): Promise<void> {
     const { clock, watch, system } = this;
-    const parts = { clock, logger: silentLogger, watch, onFatal: (error: unknown) => void this.fatal.push(error) };
+    const parts = {
+      clock,
+      logger: silentLogger,
+      watch,
+      bus: { maxPayloadBytes: 2 ** 20 },
+      onFatal: (error: unknown) => void this.fatal.push(error),
+    };
     const onChange = (change: MapChange): void => void this.changes.push(change);
     const keeping = { clock, random: seededRandom(1), system: system.shard, term: system.leaderTerm, onChange };
     this.manager = await clock.until(Manager.begin(parts, keeping, async () => founding));

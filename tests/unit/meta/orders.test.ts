@@ -80,6 +80,15 @@ test('join: names, zones and weights that cannot be are refused', (t) => {
     );
 });
 
+test('join: a cluster has no more nodes than its failure detector can watch', (t) => {
+  let full = four;
+  while (full.nodes.length < 1023)
+    full = { ...full, nodes: [...full.nodes, ...(orders.join(full, joining(`m${full.nodes.length}`))?.nodes ?? [])] };
+  full = after(full, orders.join(full, joining('last')));
+  t.is(orders.join(full, joining('last')), undefined);
+  t.throws(() => orders.join(full, joining('n5')), { code: 'BAD_REQUEST', message: /at most 1024 nodes/ });
+});
+
 test('drain: the node is draining; said again, nothing', (t) => {
   const drained = after(four, orders.drain(four, 'n2'));
   t.is(nodeIn(drained, n2)?.condition, 'draining');

@@ -3,6 +3,7 @@ import test from '#ava';
 import { levelFor, type ShardId } from '../../../src/base/index.js';
 import { applyChange } from '../../../src/meta/map-changes.js';
 import type { ChangeDraft } from '../../../src/meta/map-keeper.js';
+import { mapOverflow } from '../../../src/meta/map-room.js';
 import { AutoSplits, growthSplits, split, splitCalmMs, splitsDone } from '../../../src/meta/splits.js';
 import {
   type ClusterMap,
@@ -110,4 +111,19 @@ test('bursts, an even load and one hot key split nothing', (t) => {
     splitAfter(longMs, () => ({ operationsPerSecond: 9000, hottestShare: 0.8 })),
     undefined,
   );
+});
+
+test('an order for more shards is refused if their map would not fit into a message, and taken if it clearly does', (t) => {
+  const start = mapOf(3);
+  const order: ChangeDraft = { kind: 'settingsChanged', summary: '', settings: { ...start.settings, minShards: 200 } };
+  let map = after(start, order);
+  for (let draft = growthSplits(map); draft !== undefined; draft = growthSplits(map)) map = settled(after(map, draft));
+  const bytes = JSON.stringify({ map, leaders: map.shards.map(() => n1) }).length;
+  t.is(mapOverflow(start, order, bytes + 2000)?.code, 'TOO_LARGE');
+  t.is(mapOverflow(start, order, 1.15 * bytes), undefined);
+
+  const change = (set: Partial<ClusterSettings>): ChangeDraft => ({ ...order, settings: { ...map.settings, ...set } });
+  t.is(mapOverflow(map, change({ replication: 5 }), 1.2 * bytes)?.code, 'TOO_LARGE');
+  t.is(mapOverflow(map, change({ autoSplit: false }), bytes + 100), undefined, 'a small change may use the reserve');
+  t.is(mapOverflow(map, change({ minShards: 0 }), 1000), undefined, 'one that adds nothing is never refused');
 });

@@ -95,10 +95,16 @@ class Cluster {
       },
       client: { getMany: async () => [], scan: async function* () {} },
     });
-    return (since?: string, hasLineage = true) => {
+    return (since?: string, hasLineage = true, limits: { readonly maxTokenLength?: number } = {}) => {
       const asked = { bucket: current.buckets[0] as MapBucket, selection: { prefix: Buffer.alloc(0), isExact: false } };
       return clock.until(
-        watches.answer({ ...asked, since, timeoutMs: 3000, isFresh: false, pages: pagesOf(9, hasLineage) }),
+        watches.answer({
+          ...asked,
+          since,
+          timeoutMs: 3000,
+          isFresh: false,
+          pages: { ...pagesOf(9, hasLineage), ...limits },
+        }),
       );
     };
   }
@@ -202,6 +208,15 @@ test('a removed bucket is replaced as long as the map has a record of it', async
   cluster.managed = madeAgain(map);
   t.is(cluster.managed.lineage?.removed.length, maxRemovedIdentities);
   t.is((await cluster.start(cluster.managed)(since)).resetReason, 'diverged');
+});
+
+test('a token that is too long for a header names no history, and still goes on', async (t) => {
+  const ask = new Cluster().start();
+  const { since } = await ask();
+  t.is((await ask(undefined, true, { maxTokenLength: since.length })).since, since);
+  const short = (await ask(undefined, true, { maxTokenLength: since.length - 1 })).since;
+  t.true(short.length < since.length);
+  t.like(await ask(short), { isReset: false, since });
 });
 
 const identity = { cluster: 'c'.repeat(16), bucket: 'b'.repeat(16) };

@@ -35,7 +35,7 @@ import type { TransactionTable } from './shards/transaction-table.js';
 import { pendingLimits, WritePipeline } from './shards/write-pipeline.js';
 import { type SnapshotSource, snapshotOf } from './snapshots/snapshot-source.js';
 import { StateReplacer } from './snapshots/state-replacer.js';
-import { Splitter } from './splits/splitter.js';
+import { Splitter, type SplitterParts } from './splits/splitter.js';
 import type { StoreOptions, StoreStatistics } from './store-options.js';
 import { Transactions } from './transactions/transactions.js';
 import { Compactor } from './upkeep/compactor.js';
@@ -143,7 +143,7 @@ export class Store {
     const onBarrier: FixedCopies['take'] = (shard, barrier) => copies.take(shard, barrier);
     const applier = new Applier(pipeline, reader, writer, onSlotOver, onDigest, onBarrier, transactions);
     const sync = (): Promise<void> => this.syncApplied();
-    const open = (shardId: ShardId): Promise<ShardState> => this.openShard(shardId).then(() => this.shard(shardId));
+    const open: SplitterParts['open'] = (id, leases) => this.openShard(id, leases).then(() => this.shard(id));
     this.splitter = new Splitter({ engine, clock, pipeline, applier, damage, removals, sync, open, onFailure });
     this.entries = new EntryQueue(engine, reader, applier, damage, this.splitter);
     const { knownIndexes: known } = this;
@@ -232,15 +232,15 @@ export class Store {
   /**
    * Loads a shard; finishes an installation that a crash interrupted. `appliedIndex` 0: there is nothing of it here.
    * `needsSnapshot`: an installation was interrupted and its staged bytes are gone, or what the shard keeps beside its data does not
-   * read (`damage`).
+   * read (`damage`). `leases`: see `loadShard`.
    */
-  async openShard(shardId: ShardId): Promise<ShardPosition> {
+  async openShard(shardId: ShardId, leases?: LeaseTable): Promise<ShardPosition> {
     const shard = this.putNewShard(shardId);
     shard.isLeaving = true;
     const isWhole = await this.replacer.resume(shard);
     this.buckets.noteOpened(shardId);
     try {
-      await this.load(shard);
+      await this.load(shard, leases);
       shard.needsSnapshot = !isWhole;
       shard.isLeaving = false;
       this.indexes.adopt(shard);
@@ -254,8 +254,8 @@ export class Store {
     }
   }
 
-  private async load(shard: ShardState): Promise<void> {
-    if (!(await loadShard(this.engine, shard, this.knownIndexes))) return;
+  private async load(shard: ShardState, leases?: LeaseTable): Promise<void> {
+    if (!(await loadShard(this.engine, shard, this.knownIndexes, leases))) return;
     this.pipeline.noteWritten(shard.position);
     for (const id of this.buckets.noteLoaded(shard)) this.cleaner.removeBucket(shard, id);
   }

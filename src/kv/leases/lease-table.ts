@@ -235,15 +235,28 @@ export class LeaseTable implements Iterable<Lease> {
     this.legacyLeases.delete(lease);
   }
 
-  /** Those of these names are another shard's from now on, with the keys that hang on them: both have the same {tag}. */
-  giveAway(records: Records, isGiven: (name: Buffer) => boolean, to: ShardId): void {
-    const theirs = new LeaseTable(to);
-    for (const lease of [...this.leases.values()]) {
+  /** The records that another shard needs for the leases of these names, and for their keys: both have the same {tag}. */
+  *recordsFor(to: ShardId, isGiven: (name: Buffer) => boolean): Generator<EnginePair> {
+    for (const lease of this.leases.values()) {
       if (!isGiven(lease.name)) continue;
-      records.put(theirs.recordKey(lease), encodeLeaseRecord(lease));
-      for (const key of lease.keys) records.put(theirs.keyRecordKey(key), encodeHangingKey(lease, key));
-      this.forget(records, lease);
+      yield [systemKey(to, SystemKind.Leases, lease.revision), encodeLeaseRecord(lease)];
+      for (const key of lease.keys) yield [hangingRecordKey(to, key), encodeHangingKey(lease, key)];
     }
+  }
+
+  /** Moves those leases to the table of that shard, which it returns. The caller has written `recordsFor`. */
+  giveAway(records: Records, isGiven: (name: Buffer) => boolean, to: ShardId): LeaseTable {
+    const theirs = new LeaseTable(to);
+    for (const lease of this.leases.values()) {
+      if (!isGiven(lease.name)) continue;
+      const keys = [...lease.keys];
+      const isOrphan = this.orphans.size > 0 && this.orphans.get(tagOf(lease.bucketId, lease.name))?.has(lease);
+      this.forget(records, lease);
+      theirs.add(lease);
+      if (isOrphan) theirs.addOrphan(lease);
+      for (const key of keys) theirs.addKey(key as Hanging);
+    }
+    return theirs;
   }
 
   private forget(records: Records, lease: Held): void {

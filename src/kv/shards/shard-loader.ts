@@ -7,6 +7,7 @@ import { decodeRemovalsFrom, removalKey } from '../changes/removals.js';
 import type { KnownIndexes } from '../indexes/known-indexes.js';
 import { ShardIndexes } from '../indexes/shard-indexes.js';
 import { UniqueFields } from '../indexes/unique-fields.js';
+import type { LeaseTable } from '../leases/lease-table.js';
 import { SystemKind, systemKey, systemRange } from '../records/keys.js';
 import { readAll } from '../records/ranges.js';
 import { readAllSoundly } from '../records/sound-reads.js';
@@ -15,8 +16,16 @@ import { replayOutcomes } from '../sessions/outcome-record.js';
 import { decodeDroppedBuckets, decodeKeptArc } from './shard-records.js';
 import type { ShardState } from './shard-state.js';
 
-/** `shard` is a new one, and stays so where this gives false: there is nothing of it here. Rejects with CORRUPT. */
-export async function loadShard(engine: Engine, shard: ShardState, known: KnownIndexes): Promise<boolean> {
+/**
+ * `shard` is a new one, and stays so where this gives false: there is nothing of it here. Rejects with CORRUPT. `leases`: memory has them
+ * already, as after a split.
+ */
+export async function loadShard(
+  engine: Engine,
+  shard: ShardState,
+  known: KnownIndexes,
+  leases?: LeaseTable,
+): Promise<boolean> {
   const { shardId } = shard;
   const kinds = [
     SystemKind.Position,
@@ -44,9 +53,8 @@ export async function loadShard(engine: Engine, shard: ShardState, known: KnownI
     shard.sessionTableIndex = table.readUIntBE(0, 6);
     shard.sessions.decode(table.subarray(6));
   }
-  const leases = await readAll(engine, systemRange(shardId, SystemKind.Leases));
-  const leasedKeys = await readAll(engine, systemRange(shardId, SystemKind.LeasedKeys));
-  shard.leases.load(leases, leasedKeys, (bucketId) => shard.hasDropped(bucketId));
+  if (leases === undefined) await loadLeases(engine, shard);
+  else shard.leases = leases;
   for (const [key, record] of await readAll(engine, systemRange(shardId, SystemKind.Outcomes))) {
     const index = key.readUIntBE(4, 6);
     if (index > shard.sessionTableIndex) replayOutcomes(shard.sessions, record);
@@ -54,6 +62,12 @@ export async function loadShard(engine: Engine, shard: ShardState, known: KnownI
   }
   if (shardId !== systemShardId) await loadTransactions(engine, shard);
   return true;
+}
+
+async function loadLeases(engine: Engine, shard: ShardState): Promise<void> {
+  const leases = await readAll(engine, systemRange(shard.shardId, SystemKind.Leases));
+  const leasedKeys = await readAll(engine, systemRange(shard.shardId, SystemKind.LeasedKeys));
+  shard.leases.load(leases, leasedKeys, (bucketId) => shard.hasDropped(bucketId));
 }
 
 async function loadTransactions(engine: Engine, { arc, transactions }: ShardState): Promise<void> {

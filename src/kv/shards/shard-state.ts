@@ -115,7 +115,7 @@ export class ShardState {
   cuts = new RememberedCuts();
   /** Its state is being loaded, or going to be replaced or removed: nobody else writes anything of it. */
   isLeaving = false;
-  readonly leases: LeaseTable;
+  leases: LeaseTable;
   readonly transactions = new TransactionTable();
   /** Work of one apply that waits for old values; the next ones queue behind it. */
   readonly queue: (() => void)[] = [];

@@ -9,7 +9,7 @@
  * 4. Removal records decide nothing, so they are copied afterwards, while both halves serve (`RemovalKeeper`).
  */
 import { BackgroundWork, type Clock, messageOf, type ShardId } from '../../base/index.js';
-import type { Engine } from '../../engine/index.js';
+import type { Engine, EngineBatch } from '../../engine/index.js';
 import type { Configuration } from '../../raft/index.js';
 import { ringHash } from '../../ring/index.js';
 import { FailoverLog, type SplitOrder } from '../../wire/index.js';
@@ -19,12 +19,15 @@ import type { AppliedEntry, Applier } from '../commands/apply.js';
 import { nothingKnown } from '../commands/look-ups.js';
 import type { PreparedEntry } from '../commands/prepared-entry.js';
 import { encodeShardIndexes } from '../indexes/shard-indexes.js';
+import type { LeaseTable } from '../leases/lease-table.js';
 import { type Arc, isOnArc, SystemKind, systemKey, systemRange } from '../records/keys.js';
 import { writeU16 } from '../records/numbers.js';
 import { PairCheck } from '../records/pair-check.js';
 import { clearRange, pages, writeBatch } from '../records/ranges.js';
+import { slotOf } from '../records/remembered-keys.js';
 import { isUnreadable } from '../records/sound-reads.js';
 import { encodeSessionRecord } from '../sessions/sessions.js';
+import { slotsThatCount } from '../sessions/write-memory.js';
 import type { DamagedShards } from '../shards/damaged-shards.js';
 import type { PendingWrites } from '../shards/pending-writes.js';
 import { PipelineWaits } from '../shards/pipeline-waits.js';
@@ -32,7 +35,14 @@ import { encodeDroppedBuckets, encodeKeptArc, encodePosition, type PositionRecor
 import type { ShardState } from '../shards/shard-state.js';
 import type { WritePipeline } from '../shards/write-pipeline.js';
 
-const recordsPerBatch = 1024;
+/** Each batch waits for the disk, and the shard waits for all of them. */
+const recordsPerBatch = 4096;
+const readAheadBytes = 256 * 1024;
+
+const isNameOn =
+  (arc: Arc) =>
+  (name: Buffer): boolean =>
+    isOnArc(ringHash(name), arc);
 
 /** Whoever keeps the logs of the shards. */
 export type SplitFollower = {
@@ -54,7 +64,7 @@ export type SplitterParts = {
   readonly removals: { inherit(whole: ShardState, half: ShardState): void };
   /** Makes everything applied durable. */
   readonly sync: () => Promise<void>;
-  readonly open: (shardId: ShardId) => Promise<ShardState>;
+  readonly open: (shardId: ShardId, leases: LeaseTable) => Promise<ShardState>;
   readonly onFailure: (error: Error) => void;
 };
 
@@ -113,13 +123,15 @@ export class Splitter {
     if (!(await this.follower.prepare(shardId, order, shard.configuration.voters)) || this.stopped) return undefined;
     await this.waits.written(shard);
     if (this.stopped) return undefined;
-    await this.copyParkedSessions(shardId, order.into);
+    await this.clearHalf(order.into);
+    await this.copyParkedSessions(shard, order.into);
+    await this.copyLeases(shard, order.into, half);
     const applied = applier.apply(shard, [entry], nothingKnown);
     const { lastChange } = shard;
-    this.cut(shard, order.into, half);
+    const leases = this.cut(shard, order.into, half);
     this.follower.onCut(shardId, order);
     await sync();
-    const opened = await open(order.into);
+    const opened = await open(order.into, leases);
     // What memory has of the last changes of the whole is of both halves.
     opened.lastChange = lastChange;
     removals.inherit(shard, opened);
@@ -128,17 +140,25 @@ export class Splitter {
     return applied;
   }
 
-  /** The old half keeps all of them: a session is of no key. */
-  private async copyParkedSessions(from: ShardId, to: ShardId): Promise<void> {
+  /** Removes what an interrupted split has left. One range for all kinds: each iterator may walk over the marks of deleted keys behind it. */
+  private clearHalf(shardId: ShardId): Promise<void> {
     const { engine, clock } = this.parts;
-    // One range for all kinds: each iterator may walk over the marks of everything that was deleted behind it.
-    const all = { gte: systemKey(to, SystemKind.Position), lt: systemKey(to, 0xff as SystemKind) };
-    await clearRange(engine, all, { work: new BackgroundWork(clock), onCleared: () => {} });
+    const range = { gte: systemKey(shardId, SystemKind.Position), lt: systemKey(shardId, 0xff as SystemKind) };
+    return clearRange(engine, range, { work: new BackgroundWork(clock), onCleared: () => {} });
+  }
+
+  /** The old half keeps all of them: a session is of no key. */
+  private async copyParkedSessions({ shardId, slot }: ShardState, to: ShardId): Promise<void> {
+    const { engine } = this.parts;
+    const range = { ...systemRange(shardId, SystemKind.ParkedSession), readAheadBytes };
+    const slots = slotsThatCount(slot);
     const check = new PairCheck(engine);
-    for await (const pairs of pages(engine, systemRange(from, SystemKind.ParkedSession), recordsPerBatch)) {
-      await check.check(pairs);
+    for await (const pairs of pages(engine, range, recordsPerBatch)) {
+      const counting = pairs.filter(([key]) => slots.includes(slotOf(key)));
+      if (counting.length === 0) continue;
+      await check.check(counting);
       const batch = engine.batch();
-      for (const [key, record] of pairs) {
+      for (const [key, record] of counting) {
         const copy = Buffer.from(key);
         writeU16(copy, to, 1);
         batch.put(copy, record);
@@ -147,7 +167,22 @@ export class Splitter {
     }
   }
 
-  private cut(shard: ShardState, into: ShardId, half: Arc): void {
+  /** In several batches, so that other shards get their turns. */
+  private async copyLeases({ leases }: ShardState, to: ShardId, half: Arc): Promise<void> {
+    const { engine } = this.parts;
+    let batch: EngineBatch | undefined;
+    for (const [key, record] of leases.recordsFor(to, isNameOn(half))) {
+      batch ??= engine.batch();
+      batch.put(key, record);
+      if (batch.size < recordsPerBatch) continue;
+      await writeBatch(batch, false);
+      batch = undefined;
+    }
+    if (batch !== undefined) await writeBatch(batch, false);
+  }
+
+  /** Returns the leases of the new half. */
+  private cut(shard: ShardState, into: ShardId, half: Arc): LeaseTable {
     const { pipeline } = this.parts;
     const pending = pipeline.pendingOf(shard);
     const put = (kind: SystemKind, record: Buffer): void => pending.put(systemKey(into, kind), record);
@@ -160,7 +195,7 @@ export class Splitter {
     if (shard.failoverLog !== FailoverLog.initial) put(SystemKind.FailoverLog, shard.failoverLog.bytes);
     if (!uniqueFields.isEmpty) put(SystemKind.UniqueFields, uniqueFields.encode());
     if (indexes !== undefined) put(SystemKind.FieldIndexes, encodeShardIndexes(indexes.giveAway(half.start)));
-    shard.leases.giveAway(pending, (name) => isOnArc(ringHash(name), half), into);
+    const leases = shard.leases.giveAway(pending, isNameOn(half), into);
     shard.transactions.giveAway(half);
     // The next backup has all of both halves.
     shard.cuts = new RememberedCuts();
@@ -169,6 +204,7 @@ export class Splitter {
     shard.keptArc = { start: shard.arc.start, end: half.start, keepsOutcomesUntilMs };
     pending.put(systemKey(shard.shardId, SystemKind.Arc), encodeKeptArc(shard.keptArc));
     pipeline.touch(shard);
+    return leases;
   }
 
   /** Learners stay with the old half: each is about to follow one replica of it. */

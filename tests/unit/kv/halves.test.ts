@@ -6,6 +6,7 @@ import { ringHash } from '../../../src/ring/index.js';
 import { CommandKind, encodeSplitOrder } from '../../../src/wire/index.js';
 import { indexOn } from '../../support/index-fixture.js';
 import { type CommandSpec, entryAt, StoreFixture, theShard } from '../../support/store-fixture.js';
+import { until } from '../../support/until.js';
 
 const half = shardId(2);
 const middle = 2 ** 31;
@@ -42,8 +43,8 @@ test('an index that is made while a half opens does not count as built there', a
   const builtParts: (number | undefined)[] = [];
   store.indexes.use([index], 10);
   while (store.indexes.builtPartOf(theShard, index) !== 1) await new Promise((resolve) => setImmediate(resolve));
-  store.openShard = (id) => {
-    const opened = openShard(id);
+  store.openShard = (id, leases) => {
+    const opened = openShard(id, leases);
     store.indexes.use([index], 11);
     builtParts.push(store.indexes.builtPartOf(half, index));
     return opened;
@@ -100,9 +101,43 @@ test('a split gives away leased keys, legacy records and orphans as they are', a
   const replaced = { drop: true, key: '', value: 'keeps leases', bucketId: 2 } as const;
   await fixture.apply({ featureLevel, commands: [put('new'), { ...grant, bucketId: 2 }, replaced] });
   await split(fixture);
-  const leases = fixture.store.leasesOf(half);
-  const held = [...leases].map((lease) => [...lease.keys].map(({ key, isLegacy }) => `${key} ${isLegacy}`));
-  t.deepEqual(held, [[`${tag}/old true`, `${tag}/new false`], []]);
-  t.is([...leases.orphansBeside(bucketId(2), Buffer.from(tag))].length, 1);
-  t.is(fixture.store.leasesOf(theShard).size, 0);
+  for (const source of ['memory', 'the engine']) {
+    const leases = fixture.store.leasesOf(half);
+    const held = [...leases].map((lease) => [...lease.keys].map(({ key, isLegacy }) => `${key} ${isLegacy}`));
+    t.deepEqual(held, [[`${tag}/old true`, `${tag}/new false`], []], source);
+    t.deepEqual([leases.legacy.leases.size, leases.legacy.keys.size], [1, 1], source);
+    t.is([...leases.orphansBeside(bucketId(2), Buffer.from(tag))].length, 1, source);
+    t.like(fixture.store.leasesOf(theShard), { size: 0, keyCount: 0, bytes: 0 }, source);
+    await fixture.restart();
+    await fixture.store.openShard(half);
+  }
+});
+
+test('a split reads no value, version, index entry, request id or lease while it holds its shard', async (t) => {
+  const fixture = await StoreFixture.start();
+  const { store, engine } = fixture;
+  store.indexes.use([indexOn(1, '$')], 10);
+  const commands = keys.flatMap((key): CommandSpec[] => [
+    { kind: CommandKind.GrantLease, key: `{${key}}`, expiresAtMs: 6000 },
+    { key: `{${key}}/leased`, value: '1', lease: [`{${key}}`, 0] },
+    { key, value: '2', maxVersions: 3 },
+    { key, value: '3', maxVersions: 3, sequence: 1 },
+  ]);
+  await fixture.apply({ featureLevel, client: 'request1', commands });
+  await until('the index is built', () => store.indexes.builtPartOf(theShard, indexOn(1, '$')) === 1);
+  const { iterate } = engine;
+  let records = 0;
+  engine.iterate = (range) => {
+    const iterator = iterate(range);
+    const next = iterator.next.bind(iterator);
+    iterator.next = (count, callback) =>
+      next(count, (error, pairs) => {
+        records += pairs.length;
+        callback(error, pairs);
+      });
+    return iterator;
+  };
+  await split(fixture);
+  t.true(records <= 2, `${records} records were read; the search for buckets reads the first key of each`);
+  t.is(store.leasesOf(half).keyCount, keys.filter(isInHalf).length);
 });

@@ -4,6 +4,7 @@
  * Invariant: once it is counted it is exact after every call that applies entries. It is what the engine held at one moment, and what
  * entries changed since.
  */
+import { ringHash } from '../../ring/index.js';
 import type { Arc } from '../records/keys.js';
 import { type StoredValue, valueIn, versionsIn } from '../records/stored-values.js';
 import { isRemoved } from '../records/versions.js';
@@ -31,14 +32,40 @@ export class BucketTally {
   /** `waiting`: changes are not counted yet, since the engine is going to show them. `over`: it is kept no more. */
   state: 'waiting' | 'counting' | 'counted' | 'over' = 'waiting';
   follower: TallyFollower | undefined;
+  /** The same of the upper half of the arc, so that writes need not wait for a count after a split in the middle. */
+  upper: BucketTally | undefined;
 
   constructor(readonly arc: Arc) {}
+
+  /** Gives it a new tally of the upper half of its arc, which the caller has to count. */
+  renewUpper(): BucketTally {
+    const { start, end } = this.arc;
+    this.upper = new BucketTally({ start: Math.floor((start + end) / 2), end });
+    return this.upper;
+  }
+
+  /** The tallies of both halves of a split; undefined where they have to be counted. */
+  halvesAt(position: number): readonly [lower: BucketTally, upper: BucketTally] | undefined {
+    const { upper } = this;
+    if (this.state !== 'counted' || upper?.state !== 'counted' || upper.arc.start !== position) return undefined;
+    const lower = new BucketTally({ start: this.arc.start, end: position });
+    lower.state = 'counted';
+    for (const sum of ['bytes', 'keys', 'removedBytes', 'removedKeys'] as const) lower[sum] = this[sum] - upper[sum];
+    this.upper = undefined;
+    return [lower, upper];
+  }
+
+  end(): void {
+    this.state = 'over';
+    this.upper?.end();
+  }
 
   /** undefined: there was no such key, or there is none. */
   noteChange(key: Buffer, before: StoredValue | undefined, after: StoredValue | undefined): void {
     const bytes = countedBytes(key, after);
     const bytesBefore = countedBytes(key, before);
     if (this.state === 'waiting' || (before?.revision === after?.revision && bytes === bytesBefore)) return;
+    if (this.upper !== undefined && ringHash(key) >= this.upper.arc.start) this.upper.noteChange(key, before, after);
     if (before !== undefined) this.count(bytesBefore, isRemoved(before), -1);
     if (after === undefined) this.follower?.noteGone(key);
     else {

@@ -19,7 +19,6 @@ import type { AppliedEntry, Applier } from '../commands/apply.js';
 import { nothingKnown } from '../commands/look-ups.js';
 import type { PreparedEntry } from '../commands/prepared-entry.js';
 import { encodeShardIndexes } from '../indexes/shard-indexes.js';
-import type { LeaseTable } from '../leases/lease-table.js';
 import { type Arc, isOnArc, SystemKind, systemKey, systemRange } from '../records/keys.js';
 import { writeU16 } from '../records/numbers.js';
 import { PairCheck } from '../records/pair-check.js';
@@ -44,6 +43,19 @@ const isNameOn =
   (name: Buffer): boolean =>
     isOnArc(ringHash(name), arc);
 
+/** Leaves the shard the tallies of its lower half, and returns those of the upper one. The others are counted anew. */
+function partTallies(shard: ShardState, position: number): ShardState['tallies'] {
+  let given: ShardState['tallies'];
+  for (const [bucketId, tally] of shard.tallies ?? []) {
+    const halves = tally.halvesAt(position);
+    tally.end();
+    if (halves === undefined) continue;
+    shard.tallies?.set(bucketId, halves[0]);
+    given = (given ?? new Map()).set(bucketId, halves[1]);
+  }
+  return given;
+}
+
 /** Whoever keeps the logs of the shards. */
 export type SplitFollower = {
   /** Resolves once the split may be made; false: the replica has gone. `voters`: those of both halves. */
@@ -64,7 +76,7 @@ export type SplitterParts = {
   readonly removals: { inherit(whole: ShardState, half: ShardState): void };
   /** Makes everything applied durable. */
   readonly sync: () => Promise<void>;
-  readonly open: (shardId: ShardId, leases: LeaseTable) => Promise<ShardState>;
+  readonly open: (shardId: ShardId, leases: ShardState['leases']) => Promise<ShardState>;
   readonly onFailure: (error: Error) => void;
 };
 
@@ -129,11 +141,13 @@ export class Splitter {
     const applied = applier.apply(shard, [entry], nothingKnown);
     const { lastChange } = shard;
     const leases = this.cut(shard, order.into, half);
+    const tallies = partTallies(shard, order.at);
     this.follower.onCut(shardId, order);
     await sync();
     const opened = await open(order.into, leases);
     // What memory has of the last changes of the whole is of both halves.
     opened.lastChange = lastChange;
+    opened.tallies = tallies;
     removals.inherit(shard, opened);
     const reason = damage.reasonOf(shardId);
     if (reason !== undefined) damage.note(order.into, reason);
@@ -182,7 +196,7 @@ export class Splitter {
   }
 
   /** Returns the leases of the new half. */
-  private cut(shard: ShardState, into: ShardId, half: Arc): LeaseTable {
+  private cut(shard: ShardState, into: ShardId, half: Arc): ShardState['leases'] {
     const { pipeline } = this.parts;
     const pending = pipeline.pendingOf(shard);
     const put = (kind: SystemKind, record: Buffer): void => pending.put(systemKey(into, kind), record);

@@ -2,7 +2,7 @@
 import { BackgroundWork, type BucketId, type Clock, keyBehind, pause, type ShardId } from '../../base/index.js';
 import type { Engine, EngineRange } from '../../engine/index.js';
 import { type KeyOrder, memoryOfKey, type SizedKey } from '../eviction/key-order.js';
-import { dataRange, userKeyOfDataKey } from '../records/keys.js';
+import { dataRange, ringOfDataKey, userKeyOfDataKey } from '../records/keys.js';
 import { pagesOf } from '../records/ranges.js';
 import { decodeValue, isWellFormed } from '../records/stored-values.js';
 import { isRemoved } from '../records/versions.js';
@@ -27,14 +27,15 @@ export type TallyKeeperParts = {
 /** `next`: where the next search goes on; undefined: at the beginning of the arc. */
 export type ColdKeys = { readonly keys: readonly SizedKey[]; readonly next: Buffer | undefined };
 
-type FoundKey = SizedKey & { readonly isRemoved: boolean };
+type FoundKey = SizedKey & { readonly ring: number; readonly isRemoved: boolean };
 
 /** Damage is for reads and comparisons to find. Here it counts for what it takes. */
 function sized(dataKey: Buffer, encoded: Buffer): FoundKey {
   const key = userKeyOfDataKey(dataKey);
-  if (!isWellFormed(encoded)) return { key, revision: 0, bytes: key.length + encoded.length, isRemoved: false };
+  const ring = ringOfDataKey(dataKey);
+  if (!isWellFormed(encoded)) return { key, ring, revision: 0, bytes: key.length + encoded.length, isRemoved: false };
   const stored = decodeValue(encoded);
-  return { key, revision: stored.revision, bytes: countedBytes(key, stored), isRemoved: isRemoved(stored) };
+  return { key, ring, revision: stored.revision, bytes: countedBytes(key, stored), isRemoved: isRemoved(stored) };
 }
 
 export class TallyKeeper {
@@ -53,15 +54,25 @@ export class TallyKeeper {
     if (shard === undefined || !this.isCountable(shard)) return undefined;
     const { arc } = shard;
     const known = shard.tallies?.get(bucketId);
-    if (known?.arc.start === arc.start && known.arc.end === arc.end && known.state !== 'over') return known;
-    if (known !== undefined) known.state = 'over';
+    if (known?.arc.start === arc.start && known.arc.end === arc.end && known.state !== 'over') {
+      // A tally that came of a split has yet to learn its own upper half.
+      const lacksUpper = known.state === 'counted' && (known.upper?.state ?? 'over') === 'over';
+      if (lacksUpper) this.beginInTurn(shard, bucketId, known.renewUpper());
+      return known;
+    }
+    known?.end();
     const tally = new BucketTally(arc);
+    tally.renewUpper();
     shard.tallies ??= new Map();
     shard.tallies.set(bucketId, tally);
+    this.beginInTurn(shard, bucketId, tally);
+    return tally;
+  }
+
+  private beginInTurn(shard: ShardState, bucketId: BucketId, tally: BucketTally): void {
     // Entries that wait for old values have not asked for those of this bucket.
     if (shard.isApplying) shard.queue.push(() => this.begin(shard, bucketId, tally));
     else this.begin(shard, bucketId, tally);
-    return tally;
   }
 
   /** Ends the tallies of all other buckets. */
@@ -69,7 +80,7 @@ export class TallyKeeper {
     for (const shard of this.parts.shards.values()) {
       for (const [bucketId, tally] of shard.tallies ?? []) {
         if (buckets.has(bucketId)) continue;
-        tally.state = 'over';
+        tally.end();
         shard.tallies?.delete(bucketId);
       }
       if (shard.tallies?.size === 0) shard.tallies = undefined;
@@ -83,16 +94,19 @@ export class TallyKeeper {
 
   private begin(shard: ShardState, bucketId: BucketId, tally: BucketTally): void {
     if (tally.state === 'over' || !this.isCountable(shard)) {
-      tally.state = 'over';
+      tally.end();
       return;
     }
     tally.state = 'counting';
+    if (tally.upper !== undefined) tally.upper.state = 'counting';
     this.parts.pipeline.whenWrittenAlone(shard, () => void this.count(shard, bucketId, tally));
   }
 
   private async count(shard: ShardState, bucketId: BucketId, tally: BucketTally): Promise<void> {
+    const { upper } = tally;
     const take = (found: FoundKey): boolean => {
       tally.count(found.bytes, found.isRemoved);
+      if (upper !== undefined && found.ring >= upper.arc.start) upper.count(found.bytes, found.isRemoved);
       return tally.state === 'counting' && this.isCountable(shard);
     };
     try {
@@ -102,6 +116,7 @@ export class TallyKeeper {
       if (!this.isStopped) await pause(this.parts.clock, retryMs);
       tally.state = 'over';
     }
+    if (upper !== undefined) upper.state = tally.state;
   }
 
   /** Keys that the order does not know, from a place on and as many as it has room for. Rejects with CORRUPT. */

@@ -1,10 +1,10 @@
 /** Goal: a shard knows exactly what it holds of a bucket, and evicts only what was chosen. Method: entries applied to a store. */
 import { setImmediate } from 'node:timers/promises';
 import test from '#ava';
-import { levelFor } from '../../../src/base/index.js';
+import { levelFor, type ShardId, shardId } from '../../../src/base/index.js';
 import type { BucketTally } from '../../../src/kv/index.js';
 import { ringHash, ringSize } from '../../../src/ring/index.js';
-import { CommandKind } from '../../../src/wire/index.js';
+import { CommandKind, encodeSplitOrder } from '../../../src/wire/index.js';
 import { bucket, type CommandSpec, StoreFixture, theShard } from '../../support/store-fixture.js';
 
 const apply = (fixture: StoreFixture, ...commands: CommandSpec[]) =>
@@ -54,6 +54,37 @@ test('a shard is counted anew when its arc is another one, and after a snapshot'
   const left = keys.filter((key) => ringHash(Buffer.from(key)) < ringSize / 2).length;
   t.like(await counted(fixture), { bytes: 10 * left, keys: left });
   t.is(whole.state, 'over');
+});
+
+test('the halves of a split in the middle know at once what they hold, and others are counted', async (t) => {
+  const fixture = await filled();
+  const { tallies } = fixture.store;
+  await counted(fixture);
+  const [deleted, left] = [keys.slice(0, 100), keys.slice(100)];
+  await apply(fixture, ...deleted.map((key) => ({ key, maxVersions: 2 })));
+  const expected = (start: number, end: number) => {
+    const isThere = (key: string): boolean => ringHash(Buffer.from(key)) >= start && ringHash(Buffer.from(key)) < end;
+    const [removedKeys, live] = [deleted.filter(isThere).length, left.filter(isThere).length];
+    const removedBytes = 34 * removedKeys;
+    return { state: 'counted', keys: live + removedKeys, bytes: 10 * live + removedBytes, removedKeys, removedBytes };
+  };
+  const split = (at: number, into: ShardId) => {
+    const value = encodeSplitOrder({ at, into }).toString('latin1');
+    return apply(fixture, { kind: CommandKind.Split, bucketId: 0, key: '', value });
+  };
+  for (const [at, into] of [
+    [ringSize / 2, shardId(2)],
+    [ringSize / 4, shardId(3)],
+  ] as const) {
+    await split(at, into);
+    const lower = tallies.of(theShard, bucket);
+    t.like(lower, expected(0, at));
+    t.like(tallies.of(into, bucket), expected(at, 2 * at));
+    while (lower?.upper?.state !== 'counted') await setImmediate();
+  }
+  await split(ringSize / 16, shardId(4));
+  t.is(tallies.of(theShard, bucket)?.state, 'counting');
+  t.like(await counted(fixture), expected(0, ringSize / 16));
 });
 
 test('an eviction spares a key that was written since it was chosen, and one on a lease', async (t) => {

@@ -1,16 +1,17 @@
 /** Goal: no replica keeps an expiry hint for ever. Method: a scripted scenario in which the new leader began from a snapshot. */
 import test from '#ava';
 import type { MapShard } from '../../src/wire/index.js';
-import { boundScenario } from './bound-load.js';
+import { boundScenario, createBucket } from './bound-load.js';
 import { clusterScenario } from './cluster-scenario.js';
 
 test(
-  'followers remove the hints of deleted keys that their leader never had, and keep those of other keys',
+  'followers remove the hints of a removed bucket that their leader never had, and keep those of other keys',
   clusterScenario({ ...boundScenario, shards: 1, seeds: [1] }, async (t, s) => {
     await s.begin();
     const { raw } = s.client;
-    await s.wait(raw.put('default', 'deleted', 'v', { ttlMs: 15_000 }));
-    await s.wait(raw.delete('default', 'deleted'));
+    await createBucket(s, 'removed', {});
+    await s.wait(raw.put('removed', 'deleted', 'v', { ttlMs: 15_000 }));
+    await s.ask({ op: 'removeBucket', name: 'removed' });
     await s.wait(raw.put('default', 'lasting', 'v', { ttlMs: 3_600_000 }));
     await s.fill(60, 1000);
     s.node('n4').start();

@@ -11,10 +11,11 @@
 import { BackgroundWork, type BucketId, type Clock, type ShardId } from '../../base/index.js';
 import type { Engine } from '../../engine/index.js';
 import type { MapBucket } from '../../wire/index.js';
+import { isIntact } from '../records/checksums.js';
 import { decodeExpiryKey, type ExpiredKey, expiryKey, expiryRange, storedKeyOf } from '../records/keys.js';
 import { pages } from '../records/ranges.js';
-import { readAllSoundly } from '../records/sound-reads.js';
-import type { StoredValue } from '../records/stored-values.js';
+import { readAllSoundly, unreadable } from '../records/sound-reads.js';
+import { decodeValue, type StoredValue } from '../records/stored-values.js';
 import { endedAtMs, isRemoved } from '../records/versions.js';
 import { PipelineWaits } from '../shards/pipeline-waits.js';
 import type { ShardState } from '../shards/shard-state.js';
@@ -70,9 +71,7 @@ export class ExpiryHints {
 
   /** The hints whose keys are gone or have another expiry. A key that cannot be read keeps its hint. */
   async staleAmong(hints: readonly ExpiredKey[]): Promise<readonly ExpiredKey[]> {
-    const values = await new Promise<readonly (StoredValue | undefined)[] | undefined>((resolve) =>
-      this.parts.reader.fetch(hints.map(storedKeyOf), (error, found) => resolve(error ? undefined : found)),
-    );
+    const values = await this.valuesOf(hints).catch(() => undefined);
     if (values === undefined) return [];
     const stale: ExpiredKey[] = [];
     const ofRemovedKeys: { readonly hint: ExpiredKey; readonly proper: Buffer }[] = [];
@@ -90,6 +89,20 @@ export class ExpiryHints {
     const keys = ofRemovedKeys.map(({ proper }) => proper);
     const found = await readAllSoundly(this.parts.engine, keys).catch(() => []);
     return [...stale, ...ofRemovedKeys.filter((_, at) => found[at] !== undefined).map(({ hint }) => hint)];
+  }
+
+  /** Past the cache, where they would displace values that clients read. Rejects with CORRUPT. */
+  private async valuesOf(hints: readonly ExpiredKey[]): Promise<readonly (StoredValue | undefined)[]> {
+    const { engine, reader } = this.parts;
+    const stored = await readAllSoundly(engine, hints.map(storedKeyOf));
+    return hints.map((hint, at) => {
+      const known = reader.peek(hint.bucketId, hint.key);
+      if (known !== undefined) return known ?? undefined;
+      const encoded = stored[at];
+      if (encoded !== undefined && !isIntact(storedKeyOf(hint), encoded))
+        throw unreadable('a value does not match its checksum');
+      return encoded && decodeValue(encoded);
+    });
   }
 
   /** Removes hints that no leader will ask this node to remove. */

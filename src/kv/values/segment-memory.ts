@@ -5,6 +5,8 @@
  * Invariants:
  * 1. The slabs together are no larger than the cache was when the last one was allocated.
  * 2. A piece comes from the oldest slab that has a free one. So the newer slabs drain when fewer pieces are needed, and are released.
+ * 3. No new slab takes the place of smaller allocations. The C library keeps their memory when they are freed, in gaps that hold a
+ *    segment but not a slab.
  */
 
 export const usualSegmentBytes = 256 * 1024;
@@ -20,23 +22,31 @@ export class SegmentMemory {
   private slabPieces = 0;
   private freePieces = 0;
   private readonly spare: Buffer[] = [];
+  /** Of the segments that are smaller than the usual size: now, and at most. */
+  private smallerBytes = 0;
+  private peakSmallerBytes = 0;
 
   /** Allocated, and in no segment. */
   get spareBytes(): number {
     return (this.freePieces + this.spare.length) * usualSegmentBytes;
   }
 
-  /** For a segment of the usual size, in a cache of so many bytes. */
-  takeUsual(cacheBytes: number): Buffer {
-    if (this.freePieces === 0) this.addSlab(cacheBytes);
+  /** For a segment of so many bytes, in a cache of `cacheBytes`. */
+  take(bytes: number, cacheBytes: number): Buffer {
+    if (bytes < usualSegmentBytes) {
+      this.smallerBytes += bytes;
+      this.peakSmallerBytes = Math.max(this.peakSmallerBytes, this.smallerBytes);
+    }
+    if (bytes !== usualSegmentBytes) return Buffer.allocUnsafeSlow(bytes);
+    if (this.freePieces === 0) this.addSlab(cacheBytes - this.peakSmallerBytes);
     const piece = this.freePieces === 0 ? undefined : this.slabs.find(({ free }) => free.length > 0)?.free.pop();
     if (piece === undefined) return this.spare.pop() ?? Buffer.allocUnsafeSlow(usualSegmentBytes);
     this.freePieces--;
     return piece;
   }
 
-  /** Of any segment. */
   giveBack(bytes: Buffer): void {
+    if (bytes.length < usualSegmentBytes) this.smallerBytes -= bytes.length;
     if (bytes.length !== usualSegmentBytes) return;
     const slab = this.slabs.find(({ memory }) => memory === bytes.buffer);
     if (slab === undefined) {
@@ -48,8 +58,8 @@ export class SegmentMemory {
     if (this.freePieces > maxSpare) this.releaseEmptySlab();
   }
 
-  private addSlab(cacheBytes: number): void {
-    const bytes = Math.min(slabBytes, cacheBytes - this.slabPieces * usualSegmentBytes);
+  private addSlab(maxBytesOfSlabs: number): void {
+    const bytes = Math.min(slabBytes, maxBytesOfSlabs - this.slabPieces * usualSegmentBytes);
     const pieces = Math.floor(bytes / usualSegmentBytes);
     if (pieces < 1) return;
     const whole = Buffer.allocUnsafeSlow(pieces * usualSegmentBytes);

@@ -350,9 +350,7 @@ export class ValueArena {
 
   private newSegment(part: Part, size: number, isLarge: boolean): Segment {
     const number = this.freeNumbers.pop() ?? this.segments.length;
-    const isUsual = !isLarge && size === usualSegmentBytes;
-    const bytes = isUsual ? this.memory.takeUsual(this.cacheBytes) : Buffer.allocUnsafeSlow(size);
-    const segment = new Segment(number, bytes, isLarge);
+    const segment = new Segment(number, this.memory.take(size, this.cacheBytes), isLarge);
     this.segments[number] = segment;
     part.push(segment);
     return segment;

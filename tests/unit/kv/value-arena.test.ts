@@ -90,3 +90,10 @@ test('what the engine has not got stays beyond the cache, in memory that is give
     t.true(arena.spareBytes <= 9 * MiB, 'one slab and four segments');
   }
 });
+
+test('small values that follow large ones get no slabs, which would not fit into the memory that those leave', (t) => {
+  const { add, inUse } = fixture(8 * MiB);
+  for (let large = 0; large < 50; large++) add(200_000, false);
+  for (let small = 0; small < 400; small++) add(30_000, false);
+  t.deepEqual(new Set([...memoriesOf(inUse())].map(({ byteLength }) => byteLength)), new Set([MiB / 4]));
+});

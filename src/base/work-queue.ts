@@ -28,12 +28,14 @@ export const usualWorkLimits: WorkLimits = {
   maxWaiting: 512,
   maxWaitMs: 1200,
   maxTurnMs: 100,
-  maxSharedTurnMs: 2,
+  maxSharedTurnMs: 1,
 };
 
 export type WorkTurn = {
   /** The turn's time is used up, or the deadline has passed: the job should stop at the next place it can resume from. */
   readonly isSpent: boolean;
+  /** Other jobs wait for their turn. */
+  readonly isShared: boolean;
   /** Frees the slot. Further calls do nothing. */
   end(): void;
 };
@@ -50,8 +52,10 @@ export type QueuedJob = {
 type Waiting = { readonly job: QueuedJob; readonly sinceMs: number };
 
 const sweepMs = 50;
-/** A slot rests this many times as long as its turn took. */
-const restTimes = 3;
+/** Of the time, what all turns together take while slots rest. */
+const workShare = 1 / 4;
+/** Point operations count as arriving for this long after the last one. */
+const demandMs = 1000;
 /** A turn that waited for the disk is no reason to rest for long. */
 const maxRestMs = 20;
 
@@ -62,6 +66,7 @@ export class WorkQueue {
   private isStarting = false;
   private sweeper: Timer | undefined;
   private lastDemand = 0;
+  private lastDemandMs = Number.NEGATIVE_INFINITY;
   private refused = 0;
   private dropped = 0;
 
@@ -124,15 +129,19 @@ export class WorkQueue {
   private openTurn(job: QueuedJob): WorkTurn {
     this.taken++;
     const beganMs = this.clock.nowMs();
+    const isShared = (): boolean => this.waiting.length > 0;
     const isSpent = (): boolean => {
       const { maxTurnMs, maxSharedTurnMs } = this.limits;
-      const turnMs = this.waiting.length > 0 ? maxSharedTurnMs : maxTurnMs;
+      const turnMs = isShared() ? maxSharedTurnMs : maxTurnMs;
       return this.clock.nowMs() - beganMs >= turnMs || this.isAbandoned(job);
     };
     let hasEnded = false;
     return {
       get isSpent() {
         return isSpent();
+      },
+      get isShared() {
+        return isShared();
       },
       end: () => {
         if (!hasEnded) this.release(this.clock.nowMs() - beganMs);
@@ -146,11 +155,16 @@ export class WorkQueue {
       this.taken--;
       this.startWaiting();
     };
-    const demand = this.demand();
-    const mustRest = this.waiting.length > 0 && demand !== this.lastDemand && tookMs > 0;
-    this.lastDemand = demand;
-    if (mustRest) this.clock.after(Math.min(maxRestMs, restTimes * tookMs), free);
+    const restMs = Math.min(maxRestMs, tookMs * (this.limits.maxRunning / workShare - 1));
+    if (this.isInDemand() && this.waiting.length > 0 && restMs > 0) this.clock.after(restMs, free);
     else free();
+  }
+
+  private isInDemand(): boolean {
+    const [demand, nowMs] = [this.demand(), this.clock.nowMs()];
+    if (demand !== this.lastDemand) this.lastDemandMs = nowMs;
+    this.lastDemand = demand;
+    return nowMs - this.lastDemandMs < demandMs;
   }
 
   private sweepSoon(): void {

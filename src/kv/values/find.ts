@@ -14,7 +14,6 @@ import { isRemoved } from '../records/versions.js';
 import {
   type Candidate,
   checkNames,
-  maxSliceKeys,
   type Names,
   type PageQuery,
   readPage,
@@ -59,7 +58,7 @@ export function find(
     return;
   }
   const range = { gte: fieldKey(index, gte), lt: fieldKey(index, lt) };
-  const { sliceKeys, readAheadBytes } = slicesFor(query.counts ? { limit: maxSliceKeys, share: 1 } : query);
+  const { sliceKeys, readAheadBytes } = slicesFor(query.counts ? { ...query, limit: Number.POSITIVE_INFINITY } : query);
   const iterator = parts.engine.iterate({ ...range, reverse, readAheadBytes });
   const names = new PlaceNames(iterator, changed(changes, range, reverse), query, sliceKeys);
   if (query.counts) count(parts, names, query, callback);

@@ -1,4 +1,10 @@
 /** How much work one page of a scan or find may do, however little it finds. */
+import type { WorkTurn } from '../../base/index.js';
+
+/** Names that are worked on before the event loop gets a turn. */
+export const maxSliceKeys = 256;
+/** The same while other pages wait: every point operation then waits for a slice. */
+const maxSharedSliceKeys = 64;
 
 export type PageLimits = {
   /** Entries of an index that are looked at, wanted or not. */
@@ -17,8 +23,12 @@ export class PageBudget {
   /** `turn` says when the page's time is over. */
   constructor(
     private readonly limits: PageLimits = usualPageLimits,
-    private readonly turn?: { readonly isSpent: boolean },
+    private readonly turn?: Pick<WorkTurn, 'isSpent' | 'isShared'>,
   ) {}
+
+  get sliceKeys(): number {
+    return this.turn?.isShared === true ? maxSharedSliceKeys : maxSliceKeys;
+  }
 
   noteEntries(count: number): void {
     this.entries += count;

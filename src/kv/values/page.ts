@@ -17,7 +17,7 @@ import { dataKey } from '../records/keys.js';
 import { checkKey } from '../records/pair-check.js';
 import { isLive, type StoredValue, valueIn } from '../records/stored-values.js';
 import { maxUnsizedValues } from './head-reads.js';
-import type { PageBudget } from './page-budget.js';
+import { maxSliceKeys, type PageBudget } from './page-budget.js';
 import type { Reader } from './reader.js';
 
 /** `revision` is that of the write that attached the key. */
@@ -77,8 +77,6 @@ export type Names = {
   holds(name: Buffer, value: StoredValue): boolean;
 };
 
-/** Names that are worked on before the event loop gets a turn. */
-export const maxSliceKeys = 256;
 const maxSliceBytes = 256 * 1024;
 /** A larger value would push many small ones out of the cache, for a reader that has moved on. */
 const maxCachedBytes = 16 * 1024;

@@ -8,15 +8,8 @@ import type { EnginePair } from '../../engine/index.js';
 import { decodeIndexEntry } from '../records/index-entries.js';
 import { indexKey, indexRange, userKeyOfIndexKey } from '../records/keys.js';
 import { AddedCursor, type AddedKeys } from './added-keys.js';
-import {
-  type Candidate,
-  maxSliceKeys,
-  type Names,
-  type PageQuery,
-  readPage,
-  type ScanCallback,
-  type ScanParts,
-} from './page.js';
+import { type Candidate, type Names, type PageQuery, readPage, type ScanCallback, type ScanParts } from './page.js';
+import { maxSliceKeys } from './page-budget.js';
 
 export type ScanQuery = PageQuery & {
   readonly gte: Buffer;
@@ -33,13 +26,13 @@ const minSliceKeys = 16;
 /** Of a key of an index, by and large. */
 const usualKeyBytes = 32;
 
-/** How many names a query reads at first, and about how many bytes that are. Some are of shards that are not asked for. */
-export function slicesFor({ limit, share }: Pick<ScanQuery, 'limit' | 'share'>): {
+/** How many names a query reads at a time, and about how many bytes that are. Some are of shards that are not asked for. */
+export function slicesFor({ limit, share, budget }: Pick<ScanQuery, 'limit' | 'share' | 'budget'>): {
   readonly sliceKeys: number;
   readonly readAheadBytes: number;
 } {
   // One more says whether there are more.
-  const sliceKeys = Math.min(maxSliceKeys, Math.max(minSliceKeys, Math.ceil((limit + 1) / share)));
+  const sliceKeys = Math.min(budget?.sliceKeys ?? maxSliceKeys, Math.max(minSliceKeys, Math.ceil((limit + 1) / share)));
   return { sliceKeys, readAheadBytes: sliceKeys * usualKeyBytes };
 }
 

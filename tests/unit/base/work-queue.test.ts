@@ -74,12 +74,12 @@ test('a slot rests after a turn only while jobs wait and point operations arrive
   let operations = 0;
   const { clock, log, turns, add } = setUp(() => operations);
   for (const name of 'abcd') add(name);
-  await clock.advance(4);
+  await clock.advance(2);
   turns.get('a')?.end();
   t.deepEqual(log, ['a', 'b', 'c']);
   operations++;
   turns.get('b')?.end();
-  await clock.advance(11);
+  await clock.advance(13);
   t.deepEqual(log, ['a', 'b', 'c']);
   await clock.advance(1);
   t.deepEqual(log, ['a', 'b', 'c', 'd']);

@@ -192,8 +192,11 @@ for (const reverse of [false, true]) {
   });
 }
 
-test('a page whose time is over ends after one slice', async (t) => {
+test('a page whose time is over ends after one slice, which is short while other pages wait', async (t) => {
   const { fixture } = await coldStore(commandsOf(1000));
-  const page = await fixture.scan({ budget: new PageBudget(undefined, { isSpent: true }) });
-  t.deepEqual([page.pairs.length, page.more, page.resumeAfter.toString()], [256, true, keyOf(255)]);
+  for (const isShared of [false, true]) {
+    const page = await fixture.scan({ budget: new PageBudget(undefined, { isSpent: true, isShared }) });
+    const length = isShared ? 64 : 256;
+    t.deepEqual([page.pairs.length, page.more, page.resumeAfter.toString()], [length, true, keyOf(length - 1)]);
+  }
 });

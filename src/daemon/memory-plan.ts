@@ -135,8 +135,8 @@ export function memoryPlan(
       maxPendingWriteBytes,
       restoringLogBytes: share(15, usual.limits.restoringLogBytes),
       maxHeldAnswerBytes: underWayBytes,
-      maxLeaseBytes: share(20, freeBytes),
       maxPageReadBytes: share(1, usualPageLimits.maxReadBytes),
+      maxLeaseBytes: share(30, freeBytes),
     },
     service: {
       limits: { ...usualLimits, maxBytes: underWayBytes },

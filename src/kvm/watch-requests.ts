@@ -2,7 +2,7 @@
  * The requests of one watch, and which node gets them. The program's connection only lets this client make requests, so it hears no beats:
  * a request that waits for a change has a short time-out, and a missing response shows that its node is silent.
  */
-import { lineageHeader, maxTokenInHeader, requestHeaders } from '../wire/index.js';
+import { lineageHeader, maxTokenInHeader, requestHeaders, updatesOnlyHeader } from '../wire/index.js';
 import { type Ask, textOf } from './asking.js';
 import type { Change } from './changes.js';
 import { isDenied } from './errors.js';
@@ -43,12 +43,13 @@ export class WatchRequests {
     private readonly liveNode: () => Promise<string | undefined>,
   ) {}
 
-  async pageAfter(since: string | undefined): Promise<Page> {
+  /** `isUpdatesOnly`: without a token, the existing keys are not wanted. A node of release 0.2 sends them all the same. */
+  async pageAfter(since: string | undefined, isUpdatesOnly = false): Promise<Page> {
     if (this.hasFailed) this.nodes = this.withAny(this.mayName ? [await this.liveNode()] : []);
     this.hasFailed = true;
     const timeoutMs = this.isCaughtUp ? waitMs : readMs;
     this.isCaughtUp = false;
-    const { node, page } = await best(this.nodes.map((one) => this.askAt(one, since, timeoutMs)));
+    const { node, page } = await best(this.nodes.map((one) => this.askAt(one, since, timeoutMs, isUpdatesOnly)));
     this.hasFailed = false;
     this.isCaughtUp = page.caughtUp;
     this.namedRequests = this.nodes.length === 1 && node !== undefined ? this.namedRequests + 1 : 0;
@@ -61,7 +62,12 @@ export class WatchRequests {
     return [...new Set([...nodes, undefined])];
   }
 
-  private async askAt(node: string | undefined, since: string | undefined, timeoutMs: number): Promise<Response> {
+  private async askAt(
+    node: string | undefined,
+    since: string | undefined,
+    timeoutMs: number,
+    isUpdatesOnly: boolean,
+  ): Promise<Response> {
     const { prefix, isOneKey } = this.filter;
     const exact = isOneKey ? true : undefined;
     const question =
@@ -69,7 +75,12 @@ export class WatchRequests {
         ? { key: undefined, payload: JSON.stringify({ prefix, exact, since, timeoutMs }) }
         : {
             key: isOneKey ? prefix : `${prefix}>`,
-            options: { [requestHeaders.exact]: exact, [requestHeaders.since]: since, [lineageHeader]: true },
+            options: {
+              [requestHeaders.exact]: exact,
+              [requestHeaders.since]: since,
+              [lineageHeader]: true,
+              [updatesOnlyHeader]: isUpdatesOnly && since === undefined ? true : undefined,
+            },
           };
     const operation = node === undefined ? 'watch' : 'watch-at';
     try {

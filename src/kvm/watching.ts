@@ -88,10 +88,10 @@ export type Beginning = {
 };
 
 /** The first node may hear no leader, or be silent: the second request goes to more than one. A node that is busy with other watchers is waited for. */
-async function openingPage(requests: WatchRequests, since: string | undefined): Promise<Page> {
+async function openingPage(requests: WatchRequests, since: string | undefined, isUpdatesOnly = false): Promise<Page> {
   for (let failures = 0; ; failures++) {
     try {
-      return await requests.pageAfter(since);
+      return await requests.pageAfter(since, isUpdatesOnly);
     } catch (error) {
       if (isClosed(error) || isFinal(error) || failures >= (isStoreError(error, 'BUSY') ? maxBusyRetries : 1))
         throw error;
@@ -102,7 +102,7 @@ async function openingPage(requests: WatchRequests, since: string | undefined): 
 
 /** Once it resolves nothing is missed, however late somebody reads. */
 export async function beginWatch(requests: WatchRequests, isUpdatesOnly: boolean): Promise<Beginning> {
-  let page = await openingPage(requests, undefined);
+  let page = await openingPage(requests, undefined, isUpdatesOnly);
   if (!isUpdatesOnly) return { since: page.since, first: page };
   while (!page.caughtUp) page = await openingPage(requests, page.since);
   return { since: page.since, first: undefined };

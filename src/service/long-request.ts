@@ -28,7 +28,7 @@ export class LongRequest implements Asker<Answer> {
   constructor(
     private readonly received: Received,
     private readonly ticket: Ticket,
-    private readonly onSettled: (received: Received, ticket: Ticket, answer: Promise<Answer>) => void,
+    private readonly onSettled: (received: Received, ticket: Ticket, answer: Promise<Answer>) => Promise<void>,
   ) {}
 
   /** Nodes say that they have it, until it is answered. */
@@ -36,16 +36,16 @@ export class LongRequest implements Asker<Answer> {
     this.beat = beat;
   }
 
-  answer(message: Answer): void {
-    this.settle(Promise.resolve(message));
+  answer(message: Answer): Promise<void> {
+    return this.settle(Promise.resolve(message));
   }
 
   fail(reason: unknown): void {
-    this.settle(Promise.reject(reason));
+    void this.settle(Promise.reject(reason));
   }
 
-  private settle(answer: Promise<Answer>): void {
+  private settle(answer: Promise<Answer>): Promise<void> {
     this.beat?.release();
-    this.onSettled(this.received, this.ticket, answer);
+    return this.onSettled(this.received, this.ticket, answer);
   }
 }

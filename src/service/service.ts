@@ -221,7 +221,7 @@ class KvService implements Service {
     } catch (error) {
       answer = Promise.reject(error);
     }
-    this.onSettled(received, ticket, answer);
+    void this.onSettled(received, ticket, answer);
   }
 
   private admissionOf({ waits, readsRange }: Endpoint): Admission {
@@ -230,8 +230,11 @@ class KvService implements Service {
   }
 
   /** What is no operating error is not caught here: it stops the node. */
-  private readonly onSettled = (received: Received, ticket: Ticket | undefined, answer: Promise<Answer>): void =>
-    void this.end(received, ticket, answer);
+  private readonly onSettled = (
+    received: Received,
+    ticket: Ticket | undefined,
+    answer: Promise<Answer>,
+  ): Promise<void> => this.end(received, ticket, answer);
 
   private async end(
     { served, replyTo, form, beganMs, traced }: Received,

@@ -2,7 +2,13 @@
 import { emptyBytes } from '../base/index.js';
 import type { BusMessage } from '../transport/index.js';
 import { type EventSink, hasIdentity, type Pages, type WatchAnswer, type WatchEvent } from '../watch/index.js';
-import { encodePublicAnswer, lineageHeader, maxTokenInHeader, strictLineage } from '../wire/index.js';
+import {
+  encodePublicAnswer,
+  lineageHeader,
+  maxTokenInHeader,
+  strictLineage,
+  updatesOnlyHeader,
+} from '../wire/index.js';
 import { type Answer, bytesField, type Form, headersOf, shownList } from './answer.js';
 import { surroundingBytes } from './answer-room.js';
 import { descriptionWork } from './description.js';
@@ -36,6 +42,14 @@ function lineageOf(fields: Fields, headers: BusMessage['headers']): boolean | un
   return header !== 'false';
 }
 
+function isFromNowIn(headers: BusMessage['headers'], since: string | undefined): boolean {
+  const header = headers?.[updatesOnlyHeader] ?? 'false';
+  if (header !== 'true' && header !== 'false') throw badRequest(`header ${updatesOnlyHeader} is not true or false`);
+  if (header === 'true' && since !== undefined)
+    throw badRequest(`header ${updatesOnlyHeader} is for a request without a token`);
+  return header === 'true';
+}
+
 export function prepareWatch(
   fields: Fields,
   bucketName: string,
@@ -55,6 +69,7 @@ export function prepareWatch(
   const since = fields.string('since');
   const timeoutMs = timeoutOf(fields) ?? usualTimeoutMs;
   const isFresh = fields.boolean('fresh') === true;
+  const isFromNow = isFromNowIn(headers, since);
   const isForSite = fields.boolean('forSite') === true;
   const settled = fields.string('settled');
   const beat = beatOf(fields);
@@ -74,6 +89,7 @@ export function prepareWatch(
       since,
       timeoutMs,
       isFresh,
+      isFromNow,
       isStrict,
       hasBeat: beat !== undefined,
       isForSite,

@@ -17,7 +17,8 @@ export type Woken = ReadonlyMap<ShardFeed, number>;
 
 /** Who is told the answer, or why there is none: one of the two, once. */
 export type Asker<Message = unknown> = {
-  answer(message: Message): void;
+  /** May return a promise that resolves when the message has left the node, or was refused. */
+  answer(message: Message): unknown;
   fail(reason: unknown): void;
 };
 

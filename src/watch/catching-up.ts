@@ -78,7 +78,8 @@ export class CatchingUp {
     const { isNew, isReset, question, patience, parts, leftMs } = this.standing;
     if (patience.lacksLeader) return leftMs > 0;
     const isBusy = isRingraftError(error, 'BUSY');
-    if (question.events.count === 0 && (isBusy || (leftMs === 0 && isNew && !isReset))) throw error;
+    const isLast = leftMs === 0 && isNew && !isReset && !isRingraftError(error, 'TIMEOUT');
+    if (question.events.count === 0 && (isBusy || isLast)) throw error;
     return !isBusy && leftMs > 0 && parts.clock.nowMs() < giveUpMs;
   }
 

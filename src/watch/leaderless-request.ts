@@ -133,6 +133,9 @@ export class LeaderlessRequest {
   ) {
     const { selection, since, timeoutMs, isFresh } = question;
     if (isFresh) throw new RingraftError('BAD_REQUEST', 'in a leaderless bucket nobody knows the newest state');
+    if (question.isFromNow === true) {
+      throw new RingraftError('BAD_REQUEST', 'a watch of a leaderless bucket cannot skip the existing keys');
+    }
     const { clock, shards, shardAt } = parts;
     this.endsMs = clock.nowMs() + timeoutMs;
     this.shards = selection.isExact ? [shardAt(ringHash(selection.prefix))] : shards;
@@ -200,9 +203,9 @@ export class LeaderlessRequest {
         if (this.last.length > 0 && turns.isSpent()) return this.told(turns.cut());
         continue;
       }
-      turns.release();
       if (events.count > 0 || this.isReset || !this.isTold) return this.told(true);
       if (this.leftMs === 0) return this.told(true);
+      turns.release();
       const isHere = this.missing.size === 0 && this.shards.every((shardId) => this.parts.copies.isHere(shardId));
       await this.parts.listener.change(isHere ? this.leftMs : Math.min(askEveryMs, this.leftMs));
     }

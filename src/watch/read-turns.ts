@@ -5,13 +5,14 @@
  * is then refused with BUSY. A watcher that is still there asks again.
  *
  * Invariants:
- * 1. A request holds no turn while it waits for a change or for a shard to get a leader.
+ * 1. A request that has nothing to tell holds no turn while it waits for a change or for a shard to get a leader.
  * 2. A request that waits for a backfill holds no other turn, so turns cannot wait for each other in a cycle.
+ * 3. A turn ends when the response has left the node. Otherwise pages would be made faster than they leave, and be refused.
  */
 import { type Clock, RingraftError, type WorkLimits, WorkQueue, type WorkTurn } from '../base/index.js';
 import type { Selection } from './waiting.js';
 
-const shared = { maxWaiting: 20_000, maxWaitMs: 2500, maxTurnMs: 1000, maxSharedTurnMs: 100 };
+const shared = { maxWaiting: 20_000, maxWaitMs: 3000, maxTurnMs: 1000, maxSharedTurnMs: 100 };
 
 /** Each kind has its own queue, so a lock's waiter or a live change does not wait behind backfills. */
 export const readLimits = {
@@ -107,8 +108,10 @@ export class ReadTurns {
     for (const turn of held?.values() ?? []) turn.end();
   }
 
-  close(): void {
+  /** `sending`: what the askers returned for the response. */
+  close(sending: readonly unknown[] = []): void {
+    if (this.isClosed) return;
     this.isClosed = true;
-    this.release();
+    if (this.held !== undefined) void Promise.all(sending).finally(() => this.release());
   }
 }

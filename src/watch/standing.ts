@@ -80,6 +80,8 @@ export type WatchQuestion<Message = unknown> = {
   readonly timeoutMs: number;
   /** What was committed when it was asked is in the answer before it says `isCaughtUp`. */
   readonly isFresh: boolean;
+  /** Without `since`: the watcher wants no existing key, only later changes. */
+  readonly isFromNow?: boolean | undefined;
   /** The watcher may hold the last copy: it gets no response but NO_LEADER until every shard has judged its token. */
   readonly isStrict?: boolean | undefined;
   /** The watcher asks again by itself, so even a request that has no token yet may be given up before its time-out. */

@@ -72,6 +72,7 @@ export class WatchRequest {
     if (needsProof && !proof.isComplete && !(await this.prove(true))) throw this.noLeader(proof.unproven);
     if (unsure.length > 0 && !(await this.standing.reachNow(unsure))) throw this.noLeader(unsure);
     if (this.standing.isNew && !(await this.catchingUp.begin())) throw this.noLeader();
+    if (question.isFromNow === true) await this.skipExisting();
     const { patience } = this.standing;
     // From here on there is a token to answer with.
     patience.mayGiveUp = true;
@@ -95,6 +96,15 @@ export class WatchRequest {
       if (answer === 'wait') return undefined;
       if (answer !== 'look again') return answer;
     }
+  }
+
+  /** The watch begins after everything that was committed when the request came. */
+  private async skipExisting(): Promise<void> {
+    const { standing } = this;
+    if (!(await standing.reachNow())) throw this.noLeader();
+    standing.since = [...standing.ahead];
+    standing.reading = undefined;
+    standing.isNew = false;
   }
 
   /** A token of another history begins anew. False: some of its claims are still open. */
@@ -129,7 +139,7 @@ export class WatchRequest {
   /** Tells what is new. */
   private async live(): Promise<WatchAnswer | Next> {
     const { feed } = this.standing.parts.watch;
-    const { turns } = this.standing.question;
+    const { events, turns } = this.standing.question;
     const { answers } = feed;
     const news = await this.news();
     if (news === undefined) {
@@ -140,7 +150,7 @@ export class WatchRequest {
     const isWhole = await this.tell(news);
     if (!isWhole) return this.standing.told(false);
     if (this.hasMore) return this.standing.told(false);
-    turns.release();
+    if (events.count === 0) turns.release();
     return this.conclude(answers);
   }
 

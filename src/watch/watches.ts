@@ -165,25 +165,28 @@ export class Watches {
       const hasLineage = pages.hasLineage === true && question.isForSite !== true;
       const identity = hasLineage ? identityIn(this.parts.map.current, bucket.id) : undefined;
       this.answerLeaderless({ ...question, bucket, events, turns, identity, foreign })
-        .finally(() => turns.close())
         .then((answer) => events.finish(this.withOtherNodes(this.counted(answer))))
         .then(
-          (message) => asker.answer(message),
-          (error) => asker.fail(error),
+          (message) => turns.close([asker.answer(message)]),
+          (error) => {
+            turns.close();
+            asker.fail(error);
+          },
         );
       return;
     }
     const { clock } = this.parts;
     const endsMs = clock.nowMs() + timeoutMs;
-    const { since, isFresh, isStrict, hasBeat } = question;
+    const { since, isFresh, isFromNow, isStrict, hasBeat } = question;
     const audience = new Audience(selection, pages, [{ endsMs, asker: asker as Asker }]);
-    const asked = { since, isFresh, isStrict, foreign, hasBeat };
+    const asked = { since, isFresh, isFromNow, isStrict, foreign, hasBeat };
     const parts = this.partsOf(bucket);
     const turns = new ReadTurns(this.reads, endsMs);
     const serve = (): Promise<void> =>
       this.serve(parts, audience, { ...asked, turns, timeoutMs: Math.max(0, endsMs - clock.nowMs()) });
     // A request without a token is a backfill. In the queue it takes much less memory than once it has begun.
-    if (since === undefined) turns.take(backfillKind(selection)).then(serve, (error) => asker.fail(error));
+    if (since === undefined && isFromNow !== true)
+      turns.take(backfillKind(selection)).then(serve, (error) => asker.fail(error));
     else void serve();
   }
 
@@ -191,11 +194,14 @@ export class Watches {
   private async serve(
     parts: WatchRequestParts,
     audience: Audience,
-    asked: Pick<AnsweredQuestion, 'since' | 'timeoutMs' | 'isFresh' | 'isStrict' | 'foreign' | 'hasBeat' | 'turns'>,
+    asked: Pick<
+      AnsweredQuestion,
+      'since' | 'timeoutMs' | 'isFresh' | 'isFromNow' | 'isStrict' | 'foreign' | 'hasBeat' | 'turns'
+    >,
     woken?: Woken,
   ): Promise<void> {
     const { watch, clock } = parts;
-    const { since, timeoutMs, isFresh, isStrict, foreign, hasBeat, turns } = asked;
+    const { since, timeoutMs, isFresh, isFromNow, isStrict, foreign, hasBeat, turns } = asked;
     const { selection, pages, waiters } = audience;
     const events = pages.begin();
     const beganMs = clock.nowMs();
@@ -208,6 +214,7 @@ export class Watches {
         since,
         timeoutMs,
         isFresh,
+        isFromNow,
         isStrict,
         hasBeat,
         events,
@@ -222,7 +229,7 @@ export class Watches {
       const answer = await request.answer();
       if (answer === undefined) return;
       const message = events.finish(this.withOtherNodes(this.counted(answer, waiters.length)));
-      for (const { asker } of waiters) asker.answer(message);
+      turns.close(waiters.map(({ asker }) => asker.answer(message)));
     } catch (error) {
       const leftMs = timeoutMs - (clock.nowMs() - beganMs);
       // Nothing was told yet, and the shards are others now, or have another history.

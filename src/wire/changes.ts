@@ -6,6 +6,9 @@ import { messages } from '../proto/index.js';
 import type { KeyChange } from './key-change.js';
 import { codec, decode, encode } from './message-codec.js';
 
+/** `true` on a watch request without a token: the existing keys are not sent. Release 0.2 ignores it, and sends them. */
+export const updatesOnlyHeader = 'Ringraft-Updates-Only';
+
 export type ChangesRequest = {
   shards: number[];
   /** In the order of `shards`, one more than the revision up to which all is known. 0: the newest is asked for, and no changes. */

@@ -39,6 +39,7 @@ export async function startWatchers(options: WaitingOptions): Promise<WaitingWat
     const inbox = bus.newInbox();
     const beat = hasBeat ? { beat: `${inbox}.beat` } : {};
     const known = new Set<number>();
+    const tokens = new Map<number, string>();
     const ask = (watcher: number, since?: string): void => {
       const request = { prefix: prefixOf(watcher), since, timeoutMs, ...beat };
       const replyTo = `${inbox}.${watcher}`;
@@ -55,9 +56,12 @@ export async function startWatchers(options: WaitingOptions): Promise<WaitingWat
       const watcher = Number(token);
       const { events, since } = JSON.parse(text) as Heard;
       if (since === undefined) {
-        fail(new Error(`a watch was refused: ${text}`));
+        // A burst of first requests may wait for longer than a node keeps them in its queue.
+        if (text.includes('watchers are catching up')) ask(watcher, tokens.get(watcher));
+        else fail(new Error(`a watch was refused: ${text}`));
         return;
       }
+      tokens.set(watcher, since);
       ask(watcher, since);
       if (known.has(watcher)) {
         if (events.length > 0)

@@ -1,5 +1,6 @@
 /** The limits of watches, leases, indexes, leaderless buckets, the cluster and imports. */
 import { until } from '../until.js';
+import { patienceMs, type Request, type Response } from './node.js';
 import { type LimitCases, type Probe, times } from './probe.js';
 
 const dayMs = 86_400_000;
@@ -28,6 +29,49 @@ export const featureCases: LimitCases = {
   'bytes of those removals': {
     file: 'tests/unit/kv/removal-limits.test.ts',
     title: 'removal records stay within their bytes',
+  },
+  'watch requests that read': {
+    async run(p) {
+      for (let at = 0; at < 20; at++) await p.done(p.subject('put', `${at}`), Buffer.alloc(400_000, 'v'));
+      const backfill = (timeoutMs: number): Request => [p.subject('watch'), { timeoutMs }];
+      const requests = [backfill(patienceMs), ...times(1000, () => backfill(200))];
+      p.checkBusy(await Promise.all(await p.node.sendTogether(requests)), /too many watchers are catching up/);
+      const updates = await p.json<object>(p.subject('watch'), {}, { 'Ringraft-Updates-Only': 'true' });
+      p.t.match(updates, { events: { length: 0 }, caughtUp: true }, 'a watch of updates needs no backfill');
+    },
+  },
+  'work for one page of a watch': {
+    file: 'tests/unit/watch/limits.test.ts',
+    title: 'catching up through keys that have not changed takes pages of bounded work',
+  },
+  'changes that a leader sends at once': {
+    file: 'tests/unit/host/change-costs.test.ts',
+    title: 'a response has a bounded number of changes',
+  },
+  'requests for changes that wait at a leader': {
+    file: 'tests/unit/host/change-costs.test.ts',
+    title: 'only so many requests wait at a leader',
+  },
+  'reads of removals at a leader': {
+    file: 'tests/unit/host/change-costs.test.ts',
+    title: 'reads of removals take turns',
+  },
+  "memory of a node's leases": {
+    async run(p) {
+      const nameOf = (at: number): string => `{${at}}`.padEnd(4000, '.');
+      const grant = (at: number): Request => [p.subject('grant'), { key: nameOf(at), ttlMs: dayMs }];
+      const isFull = ({ error }: Response): boolean => error?.message.startsWith('leases and leased keys') === true;
+      let [asked, granted] = [0, 0];
+      for (let responses: Response[] = []; !responses.some(isFull) && asked < 20_000; asked += 100) {
+        responses = await Promise.all(times(100, (at) => p.node.ask(...grant(asked + at))));
+        granted += responses.filter(({ error }) => error === undefined).length;
+      }
+      await p.refused('BUSY', /^leases and leased keys fill/, grant(asked));
+      await p.done(p.subject('renew'), { key: nameOf(0) });
+      await p.node.client.put(p.bucket, 'plain', 'v');
+      const { id } = await p.node.client.bucketNamed(p.bucket);
+      p.t.equal((await p.node.client.leases('n1', id)).leases.length, granted, `all ${granted} leases are listed`);
+    },
   },
   'TTL of a lease': {
     async run(p) {

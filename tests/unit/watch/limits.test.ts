@@ -95,9 +95,21 @@ class Node {
     else this.clock.after(waitMs, answer);
   }
 
-  request(since?: string, prefix = '', { isExact = false, timeoutMs = 120_000, events = 1000 } = {}) {
+  request(
+    since?: string,
+    prefix = '',
+    { isExact = false, timeoutMs = 120_000, events = 1000, isFromNow = false } = {},
+  ) {
     const selection = { prefix: Buffer.from(prefix), isExact };
-    return this.watches.answer({ bucket, selection, since, timeoutMs, isFresh: false, pages: pagesOf(events) });
+    return this.watches.answer({
+      bucket,
+      selection,
+      since,
+      timeoutMs,
+      isFresh: false,
+      isFromNow,
+      pages: pagesOf(events),
+    });
   }
 
   /** All pages up to `caughtUp`, and the most that one of them has read. */
@@ -181,6 +193,18 @@ test('more expired keys than fit into a page are each reported once, also to the
   t.deepEqual((await node.catchUp(tokens[1], nameOf(3), one)).events, [`expire ${nameOf(3)}`]);
 });
 
+test('a watch of updates only reads no key, and misses no later change', async (t) => {
+  const node = new Node();
+  node.put('a');
+  await node.token();
+  node.put('b');
+  const { since, events, records } = await node.catchUp(undefined, '', { isFromNow: true });
+  t.deepEqual([events, records], [[], 0]);
+  node.put('c');
+  node.restart();
+  t.deepEqual((await node.catchUp(since)).events, ['put c']);
+});
+
 test('of 2,000 backfills few run at a time, the rest get BUSY, and one key is served meanwhile', async (t) => {
   const node = new Node();
   node.put('a');
@@ -191,10 +215,25 @@ test('of 2,000 backfills few run at a time, the rest get BUSY, and one key is se
   t.true((await node.clock.until(node.request(undefined, 'a', { isExact: true }))).isCaughtUp);
   t.is(node.clock.nowMs(), askedMs);
   const all = await node.clock.until(codes);
-  t.true(node.clock.nowMs() - askedMs < 3000);
+  t.true(node.clock.nowMs() - askedMs < 3100);
   t.deepEqual(new Set(all), new Set(['ok', 'BUSY']));
   t.is(node.counts.maxScanning, readLimits.backfills.maxRunning);
   t.is(node.counts.scans + node.limits.watchReadsRefused, 2000);
+});
+
+test('no further page is made while the previous ones wait to be sent', async (t) => {
+  const node = new Node();
+  node.put('a');
+  const sent: (() => void)[] = [];
+  const asker = { answer: () => new Promise<void>((resolve) => sent.push(resolve)), fail: () => {} };
+  const selection = { prefix: Buffer.alloc(0), isExact: false };
+  const question = { bucket, selection, since: undefined, timeoutMs: 9000, isFresh: false, pages: pagesOf(9) };
+  for (let at = 0; at < 20; at++) node.watches.ask(question, asker);
+  await node.clock.advance(100);
+  t.is(node.counts.scans, readLimits.backfills.maxRunning);
+  sent[0]?.();
+  await node.clock.advance(100);
+  t.is(node.counts.scans, readLimits.backfills.maxRunning + 1);
 });
 
 test('a backfill whose time-out passes in the queue reads nothing', async (t) => {

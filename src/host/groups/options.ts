@@ -10,7 +10,7 @@ export type HostLimits = {
   readonly maxPendingWriteBytes: number;
   /** Of large answers that wait for their turn; beyond it reads get BUSY. Absent: the usual bound. */
   readonly maxHeldAnswerBytes?: number;
-  /** Of the leases and leased keys of all replicas; beyond it new ones get BUSY. Absent: only their number in a shard is limited. */
+  /** Of the leases and leased keys of all replicas; beyond it new ones get TOO_LARGE. Absent: only their number in a shard is limited. */
   readonly maxLeaseBytes?: number;
   /** Of the values that one page of a scan or find reads. Absent: the usual bound. */
   readonly maxPageReadBytes?: number;

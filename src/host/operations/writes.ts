@@ -82,9 +82,12 @@ export class Writes implements Proposer, AppliedFollower, RoleFollower {
     // A lease counts by the monotonic clock.
     if (operation.ttlMs > 0 && operation.kind !== OperationKind.GrantLease)
       operation.ttlMs += this.parts.clock.disputedMs ?? 0;
-    const why =
-      (bucket && this.leaseRules.whyWaits(group.shardId, operation, bucket)) ??
-      this.leaseMemory.whyRefused(group.shardId, operation);
+    const whyFull = this.leaseMemory.whyRefused(group.shardId, operation);
+    if (whyFull !== undefined) {
+      answers.answer(pending, errorResult(operation.requestId, 'TOO_LARGE', whyFull));
+      return;
+    }
+    const why = bucket && this.leaseRules.whyWaits(group.shardId, operation, bucket);
     const isHeld = this.leaseRules.isHeldBack(operation, this.parts.maps.current, wallMs);
     if (why !== undefined || isHeld) {
       answers.answer(pending, errorResult(operation.requestId, 'BUSY', why ?? locksHeldWords));

@@ -60,13 +60,13 @@ export const featureCases: LimitCases = {
     async run(p) {
       const nameOf = (at: number): string => `{${at}}`.padEnd(4000, '.');
       const grant = (at: number): Request => [p.subject('grant'), { key: nameOf(at), ttlMs: dayMs }];
-      const isFull = ({ error }: Response): boolean => error?.message.startsWith('leases and leased keys') === true;
+      const isFull = ({ error }: Response): boolean => error?.code === 'TOO_LARGE';
       let [asked, granted] = [0, 0];
       for (let responses: Response[] = []; !responses.some(isFull) && asked < 20_000; asked += 100) {
         responses = await Promise.all(times(100, (at) => p.node.ask(...grant(asked + at))));
         granted += responses.filter(({ error }) => error === undefined).length;
       }
-      await p.refused('BUSY', /^leases and leased keys fill/, grant(asked));
+      await p.refused('TOO_LARGE', /leases and leased keys fill/, grant(asked));
       await p.done(p.subject('renew'), { key: nameOf(0) });
       await p.node.client.put(p.bucket, 'plain', 'v');
       const { id } = await p.node.client.bucketNamed(p.bucket);

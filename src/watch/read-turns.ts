@@ -6,7 +6,7 @@
  *
  * Invariants:
  * 1. A request that has nothing to tell holds no turn while it waits for a change or for a shard to get a leader.
- * 2. A request that waits for a backfill holds no other turn, so turns cannot wait for each other in a cycle.
+ * 2. A request that waits for `backfills` or `changes` holds no other turn, so turns cannot wait for each other in a cycle.
  * 3. A turn ends when the response has left the node. Otherwise pages would be made faster than they leave, and be refused.
  */
 import { type Clock, RingraftError, type WorkLimits, WorkQueue, type WorkTurn } from '../base/index.js';
@@ -78,7 +78,7 @@ export class ReadTurns {
   /** Rejects with BUSY. */
   async take(kind: ReadKind): Promise<void> {
     if (this.held?.has(kind) === true || this.held?.has('backfills') === true) return;
-    if (kind === 'backfills') this.release();
+    if (kind === 'backfills' || kind === 'changes') this.release();
     const turn = await this.queues.admit(kind, Math.max(this.endsMs, this.queues.clock.nowMs() + minMs));
     this.held = (this.held ?? new Map()).set(kind, turn);
     if (this.isClosed) this.release();

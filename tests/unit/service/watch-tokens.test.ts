@@ -3,7 +3,7 @@ import test from '#ava';
 import { Forms } from '../../../src/requests/forms.js';
 import { WatchQuestion } from '../../../src/requests/watch-question.js';
 import type { Pages } from '../../../src/watch/index.js';
-import { lineageHeader } from '../../../src/wire/index.js';
+import { lineageHeader, updatesOnlyHeader } from '../../../src/wire/index.js';
 import { startServiceFixture } from '../../support/service-fixture.js';
 
 async function pagesFor(subject: string, body: string | object, headers?: Record<string, string>) {
@@ -16,6 +16,16 @@ async function pagesFor(subject: string, body: string | object, headers?: Record
 test('a request in the subject form gets tokens of more than 4096 characters only if it asks for lineage', async (t) => {
   t.deepEqual(await pagesFor('kv.watch.default.web.>', ''), [[true, 4096]]);
   t.deepEqual(await pagesFor('kv.watch.default.web.>', '', { 'Ringraft-Lineage': 'true' }), [[true, 7592]]);
+});
+
+test('a watch skips the existing keys only if it asks to, and has no token', async (t) => {
+  const asked: unknown[] = [];
+  const { ask } = await startServiceFixture({ onWatch: ({ isFromNow }) => asked.push(isFromNow) });
+  await ask('kv.watch.default', {});
+  await ask('kv.watch.default', {}, { [updatesOnlyHeader]: 'true' });
+  await ask('kv.watch.default', {}, { [updatesOnlyHeader]: 'yes' });
+  await ask('kv.watch.default', { since: 'AQ' }, { [updatesOnlyHeader]: 'true' });
+  t.deepEqual(asked, [false, true]);
 });
 
 test('a request with a beat, as from a released mirror, gets lineage only if it asks', async (t) => {

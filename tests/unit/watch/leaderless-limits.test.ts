@@ -1,0 +1,43 @@
+/** Goal: a page of a leaderless watch has a budget too. Method: copies in memory that have nothing but deleted keys. */
+import test from '#ava';
+import type { ShardId } from '../../../src/base/index.js';
+import type { Found } from '../../../src/leaderless/index.js';
+import { initHash } from '../../../src/ring/index.js';
+import { LeaderlessRequest } from '../../../src/watch/leaderless-request.js';
+import { Listener } from '../../../src/watch/listeners.js';
+import { maxRecordsAPage, ReadQueues, ReadTurns } from '../../../src/watch/read-turns.js';
+import { pagesOf } from '../../simulation/watch-load.js';
+import { VirtualClock } from '../../support/virtual-clock.js';
+
+const shardId = 1 as ShardId;
+const shards = [{ shardId, seen: new Map(), isForgotten: false }];
+const deleted = { key: Buffer.from('k'), object: { entries: [], context: new Map() } };
+
+test('a backfill through deleted keys ends its page at the budget, and the next page goes on from there', async (t) => {
+  await initHash();
+  const clock = new VirtualClock();
+  const pagesRead: number[] = [];
+  const find = async ({ after }: { readonly after: Buffer | undefined }): Promise<Found> => {
+    if (after === undefined) return { keys: [], shards, last: undefined };
+    const page = Number(after.toString()) + 1;
+    pagesRead.push(page);
+    return { keys: Array(1000).fill(deleted), shards, last: page < 30 ? Buffer.from(`${page}`) : undefined };
+  };
+  const ask = (since: string | undefined) =>
+    new LeaderlessRequest(
+      {
+        ...{ clock, shardAt: () => shardId, shards: [shardId], selectionNumber: 1, listener: new Listener(clock) },
+        copies: { find, isHere: () => true, hasLost: async () => false, wallMs: () => 0 },
+      },
+      {
+        bucket: { id: 1, merging: { kind: 'siblings' } } as never,
+        selection: { prefix: Buffer.alloc(0), isExact: false },
+        ...{ since, timeoutMs: 1000, isFresh: false, events: pagesOf(10).begin() },
+        turns: new ReadTurns(new ReadQueues(clock), 1000),
+      },
+    ).answer();
+  const first = await ask(undefined);
+  t.deepEqual([first.isCaughtUp, 1000 * pagesRead.length], [false, maxRecordsAPage]);
+  t.true((await ask(first.since)).isCaughtUp);
+  t.deepEqual([pagesRead.length, pagesRead.at(-1)], [30, 30]);
+});

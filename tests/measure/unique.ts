@@ -15,12 +15,14 @@ import { type Measurement, main, operationTimeoutMs, type Program, type Stage } 
 const specs = {
   shards: { default: 16, least: 1, describe: 'of the cluster' },
   'at-once': { defaults: [1, 200], least: 1, describe: 'writes in flight' },
-  turns: { default: 4, least: 1, describe: 'of each kind of write, after one to warm up' },
-  'turn-ms': { default: 800, least: 1, describe: 'how long a turn starts new writes' },
+  turns: { default: 3, least: 1, describe: 'of each kind of write' },
+  'turn-ms': { default: 700, least: 1, describe: 'how long a turn starts new writes' },
+  'warm-up': { default: 8000, least: 0, describe: 'writes to each bucket before the turns, half through each door' },
   'request-ids': { default: 0, least: 0, describe: '1: every write has a request id' },
 };
 type Options = OptionValues<typeof specs>;
 
+const warmUpAtOnce = 200;
 const buckets = ['plain', 'indexed', 'unique'] as const;
 type Put = (bucket: string, key: string, value: string, options: { readonly requestId?: string }) => Promise<unknown>;
 
@@ -52,6 +54,15 @@ class Load {
     await Promise.all(Array.from({ length: atOnce }, work));
     const after = { ...this.processorTimes(), ...(await this.counts()) };
     return figuresFrom((name) => after[name] - before[name]);
+  }
+
+  /** Until the code is compiled. */
+  async warmUp(put: Put, bucket: string, count: number): Promise<void> {
+    const end = this.writes + count;
+    const work = async (): Promise<void> => {
+      while (this.writes < end) await this.write(put, bucket);
+    };
+    await Promise.all(Array.from({ length: warmUpAtOnce }, work));
   }
 
   private async write(put: Put, bucket: string): Promise<void> {
@@ -99,10 +110,10 @@ const timeOf = ({ nodes, client, nats, writes }: Figures): number => (nodes + cl
 
 async function compare(load: Load, turns: number, door: string, put: Put, atOnce: number): Promise<Row[]> {
   const seen = buckets.map((): Figures[] => []);
-  for (let turn = 0; turn <= turns; turn++) {
+  for (let turn = 0; turn < turns; turn++) {
     for (const [at, bucket] of buckets.entries()) seen[at]?.push(await load.turn(put, bucket, atOnce));
   }
-  const totals = seen.map((all) => figuresFrom((name) => sum(all.slice(1).map((figures) => figures[name]))));
+  const totals = seen.map((all) => figuresFrom((name) => sum(all.map((figures) => figures[name]))));
   const plainTime = timeOf(totals[0] as Figures);
   return totals.map((total, at) => ({
     ...total,
@@ -138,8 +149,10 @@ async function measure(stage: Stage<Options>): Promise<Measurement> {
   const load = new Load(stage, client);
   const rows: Row[] = [];
   try {
-    // The most writes first: they warm up the code for the others.
-    for (const atOnce of [...options['at-once']].sort((one, other) => other - one)) {
+    say('warming up');
+    for (const bucket of buckets)
+      for (const put of Object.values(doors)) await load.warmUp(put, bucket, options['warm-up'] / 2);
+    for (const atOnce of options['at-once']) {
       for (const [door, put] of Object.entries(doors)) {
         say(`${door}, ${atOnce} at once`);
         rows.push(...(await compare(load, options.turns, door, put, atOnce)));

@@ -41,6 +41,6 @@ export function bindSteps(parts: BoundStepsParts): BoundSteps {
   });
   const coordinator = new Coordinator({ clock, random, routes, submit, newIdentity });
   const checks = new UniqueChecks({ routes, lookUps: new ValueLookUps({ clock, routes, scans, submit }), submit });
-  const unique = new UniqueWrites({ clock, random, maps, routes, checks, coordinator, checkHistory, checkOpen });
+  const unique = new UniqueWrites({ clock, random, maps, checks, coordinator, checkHistory, checkOpen });
   return { submit, coordinator, unique };
 }

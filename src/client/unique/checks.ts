@@ -4,10 +4,11 @@
  * Invariant: gates are read before values are looked for. Whoever brings in the same value later, or has just done so, has passed its gate
  * meanwhile: then the comparisons with what was read do not hold, and all is looked at again.
  */
-import { emptyBytes, mapKey, RingraftError } from '../../base/index.js';
+import { type BucketId, emptyBytes, mapKey, RingraftError } from '../../base/index.js';
 import { type Indexed, maxElements, parseSource, type Source, uniqueValuesOf } from '../../indexes/index.js';
 import {
   type BucketIndex,
+  type ClusterMap,
   ComparedPart,
   type Comparison,
   ComparisonOperator,
@@ -85,7 +86,7 @@ const neededRevision = (name: KeyName, revision: number): Comparison => ({
 });
 
 export class UniqueChecks {
-  private readonly rules = new WeakMap<MapBucket, Rules>();
+  private readonly rules = new WeakMap<ClusterMap, ReadonlyMap<BucketId, Rules>>();
 
   constructor(private readonly parts: UniqueChecksParts) {}
 
@@ -112,15 +113,12 @@ export class UniqueChecks {
     };
   }
 
-  private rulesOf({ bucketId }: KeyName): Rules | undefined {
-    const bucket = this.parts.routes.map.buckets.find(({ id }) => id === bucketId);
-    if (bucket?.indexes === undefined) return undefined;
-    const known = this.rules.get(bucket);
-    if (known !== undefined) return known;
-    const indexes = bucket.indexes.filter(isKeptUnique);
-    const rules = { bucket, indexes, sources: indexes.map(({ on }) => parseSource(on)), ids: encodeIndexIds(indexes) };
-    this.rules.set(bucket, rules);
-    return rules;
+  /** undefined: in this client's map the key's bucket has no unique index. */
+  rulesOf({ bucketId }: KeyName): Rules | undefined {
+    const { map } = this.parts.routes;
+    const known = this.rules.get(map) ?? rulesIn(map);
+    this.rules.set(map, known);
+    return known.get(bucketId);
   }
 
   private async broughtBy(
@@ -130,7 +128,7 @@ export class UniqueChecks {
     { timeoutMs, mayBeStale }: CheckOptions,
   ): Promise<Brought> {
     const rules = isValued(operation) ? this.rulesOf(operation) : undefined;
-    if (rules === undefined || rules.indexes.length === 0) return { operation, values: [] };
+    if (rules === undefined) return { operation, values: [] };
     const { bucket, indexes, sources } = rules;
     const isPut = operation.kind === OperationKind.Put;
     const value = isPut ? operation.value : await this.valueAfter(operation, needed, timeoutMs);
@@ -153,6 +151,17 @@ export class UniqueChecks {
     if (operation.kind === OperationKind.Append) return Buffer.concat([value, operation.value]);
     return Buffer.from(String(Number(value.toString()) + Number(operation.value.toString())));
   }
+}
+
+function rulesIn({ buckets }: ClusterMap): ReadonlyMap<BucketId, Rules> {
+  const rules = new Map<BucketId, Rules>();
+  for (const bucket of buckets) {
+    const indexes = (bucket.indexes ?? []).filter(isKeptUnique);
+    if (indexes.length === 0) continue;
+    const sources = indexes.map(({ on }) => parseSource(on));
+    rules.set(bucket.id, { bucket, indexes, sources, ids: encodeIndexIds(indexes) });
+  }
+  return rules;
 }
 
 /** Two look-ups may have read one gate. The earlier read counts, since it precedes both. */

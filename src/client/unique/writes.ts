@@ -16,7 +16,6 @@ import {
   ConditionKind,
   codeNumber,
   codeOf,
-  isKeptUnique,
   type Operation,
   OperationKind,
   type OperationOutcome,
@@ -30,7 +29,6 @@ import type { MapSource } from '../map-source.js';
 import type { OperationPipeline } from '../operation-pipeline.js';
 import { conflictAt } from '../outcome.js';
 import type { PendingOperation } from '../pending-operation.js';
-import type { RoutingTable } from '../routing-table.js';
 import type { Coordinator } from '../transactions/coordinator.js';
 import type { RefusableTransaction } from '../transactions/recorded-refusals.js';
 import type { KnownTransaction } from '../transactions/request.js';
@@ -46,7 +44,6 @@ export type UniqueWritesParts = {
   readonly clock: Clock;
   readonly random: Random;
   readonly maps: MapSource;
-  readonly routes: RoutingTable;
   readonly checks: UniqueChecks;
   readonly coordinator: Pick<Coordinator, 'run'>;
   /** Throws once the client has a map of another history. */
@@ -116,8 +113,7 @@ export class UniqueWrites {
   }
 
   private knowsUniqueIndex({ thenDo, elseDo }: KnownTransaction): boolean {
-    const written = new Set([...thenDo, ...elseDo].map(({ bucketId }) => bucketId));
-    return this.parts.routes.map.buckets.some(({ id, indexes = [] }) => written.has(id) && indexes.some(isKeptUnique));
+    return [...thenDo, ...elseDo].some((name) => this.parts.checks.rulesOf(name) !== undefined);
   }
 
   /** The same as the operation, which was refused: a put, an increment or an append. */

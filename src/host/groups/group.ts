@@ -27,7 +27,7 @@ export class Group {
   readonly proposals: PendingProposal[] = [];
   readonly waitingReads: WaitingReads[] = [];
   /** Applied without effect while a transaction had their keys (`locked-writes.ts`). */
-  lockedWrites: readonly LockedWrite[] = [];
+  lockedWrites: LockedWrite[] = [];
   /** The log on disk was let go up to here, at least. */
   releasedIndex = 0;
   /** Part of the next turn. */

@@ -3,7 +3,7 @@
  */
 import type { Moment } from '../../base/index.js';
 import type { ReplyTo } from '../../transport/index.js';
-import type { ConsistencyLevel, Operation, SessionReference } from '../../wire/index.js';
+import type { ConsistencyLevel, KeyName, Operation, SessionReference } from '../../wire/index.js';
 
 export type PendingOperation = {
   readonly operation: Operation;
@@ -40,6 +40,8 @@ export type LockedWrite = {
   readonly pending: PendingOperation;
   /** Whose it is, as its entry said. */
   readonly session: SessionReference;
+  /** It is proposed again once none of these is locked. */
+  readonly keys: readonly KeyName[];
   readonly givenUpMs: number;
 };
 

@@ -5,15 +5,7 @@
  */
 import type { Clock } from '../../base/index.js';
 import type { Store } from '../../kv/index.js';
-import type { Entry } from '../../raft/index.js';
-import {
-  decodeCommandBatch,
-  decodeStep,
-  keysOfStep,
-  type Operation,
-  OperationKind,
-  type SessionReference,
-} from '../../wire/index.js';
+import { type CommandBatch, decodeStep, keysOfStep, OperationKind, type SessionReference } from '../../wire/index.js';
 import type { Group } from '../groups/group.js';
 import type { LockedWrite, PendingOperation } from '../groups/pending.js';
 
@@ -22,28 +14,26 @@ const maxWaitMs = 1000;
 
 const nobody: SessionReference = { clientId: '', ackedBelow: 0 };
 
-export function lockedWrite(pending: PendingOperation, entry: Entry, at: number, clock: Clock): LockedWrite {
-  const { sessions, commands } = decodeCommandBatch(entry.data);
-  const session = sessions[(commands[at]?.session ?? 0) - 1] ?? nobody;
-  return { pending, session, givenUpMs: clock.nowMs() + maxWaitMs };
+/** `batch`: of the entry, in which the write is command number `at`. */
+export function lockedWrite(pending: PendingOperation, batch: CommandBatch, at: number, clock: Clock): LockedWrite {
+  const { operation } = pending;
+  const session = batch.sessions[(batch.commands[at]?.session ?? 0) - 1] ?? nobody;
+  const keys = operation.kind === OperationKind.Transaction ? keysOfStep(decodeStep(operation.value)) : [operation];
+  return { pending, session, keys, givenUpMs: clock.nowMs() + maxWaitMs };
+}
+
+function take(group: Group, isTaken: (write: LockedWrite) => boolean): readonly LockedWrite[] {
+  const taken = group.lockedWrites.filter(isTaken);
+  if (taken.length > 0) group.lockedWrites = group.lockedWrites.filter((write) => !isTaken(write));
+  return taken;
 }
 
 /** Takes those out of the group's line whose keys no transaction has. */
 export function takeFree(group: Group, store: Pick<Store, 'transactionsIn'>): readonly LockedWrite[] {
   const table = store.transactionsIn(group.shardId);
-  const isFree = (operation: Operation): boolean => {
-    if (operation.kind !== OperationKind.Transaction) return table.lockOf(operation) === undefined;
-    for (const name of keysOfStep(decodeStep(operation.value))) if (table.lockOf(name) !== undefined) return false;
-    return true;
-  };
-  const free = group.lockedWrites.filter(({ pending }) => isFree(pending.operation));
-  if (free.length > 0) group.lockedWrites = group.lockedWrites.filter((write) => !free.includes(write));
-  return free;
+  return take(group, ({ keys }) => keys.every((name) => table.lockOf(name) === undefined));
 }
 
 /** Takes those out that have waited for too long. */
-export function takeGivenUp(group: Group, nowMs: number): readonly LockedWrite[] {
-  const overdue = group.lockedWrites.filter(({ givenUpMs }) => givenUpMs <= nowMs);
-  if (overdue.length > 0) group.lockedWrites = group.lockedWrites.filter((write) => !overdue.includes(write));
-  return overdue;
-}
+export const takeGivenUp = (group: Group, nowMs: number): readonly LockedWrite[] =>
+  take(group, ({ givenUpMs }) => givenUpMs <= nowMs);

@@ -15,6 +15,8 @@ import { type Clock, emptyBytes, momentOf } from '../../base/index.js';
 import { type AppliedEntry, lockedOutcome, type Outcome, reusedIdOutcome, type Store } from '../../kv/index.js';
 import type { Entry } from '../../raft/index.js';
 import {
+  type CommandBatch,
+  decodeCommandBatch,
   locksHeldWords,
   type MapBucket,
   type OperationBatch,
@@ -197,12 +199,14 @@ export class Writes implements Proposer, AppliedFollower, RoleFollower {
     entry: Entry,
   ): void {
     const { index } = entry;
+    let batch: CommandBatch | undefined;
     for (let at = 0; at < operations.length; at++) {
       const pending = operations[at] as PendingOperation;
       const outcome = outcomes[at];
       if (outcome === undefined) continue;
       if (outcome === lockedOutcome) {
-        group.lockedWrites = [...group.lockedWrites, lockedWrite(pending, entry, at, this.parts.clock)];
+        batch ??= decodeCommandBatch(entry.data);
+        group.lockedWrites.push(lockedWrite(pending, batch, at, this.parts.clock));
         this.mayHaveLockedWrites = true;
         continue;
       }

@@ -8,7 +8,7 @@
  * 3. Time is counted here from when a lock was first seen: no clock of another node, and none that jumps, ends a transaction.
  */
 import { type Clock, type Logger, mapKey, messageOf } from '../../base/index.js';
-import type { KnownDecision, LockedKey, Store } from '../../kv/index.js';
+import type { KnownDecision, Store } from '../../kv/index.js';
 import { Branch, type KeyLock, StepKind } from '../../wire/index.js';
 import type { Group } from '../groups/group.js';
 import type { Groups } from '../groups/groups.js';
@@ -107,14 +107,10 @@ export class Settling {
 
   /** Does here what was decided; whether that is done. */
   private async finish(group: Group, { attempt }: KeyLock, branch: Branch): Promise<boolean> {
-    const keys = this.lockedBy(group, attempt);
+    const keys = this.parts.store.transactionsIn(group.shardId).keysLockedBy(attempt);
     const [first] = keys;
     if (first === undefined) return true;
     return proposeStep(this.parts, group, first, { kind: StepKind.Finish, attempt, keys, branch });
-  }
-
-  private lockedBy({ shardId }: Group, attempt: Buffer): readonly LockedKey[] {
-    return [...this.parts.store.transactionsIn(shardId).locks].filter(({ lock }) => lock.attempt.equals(attempt));
   }
 
   /** Looks for what a coordinator has left. */

@@ -5,7 +5,7 @@
  *
  * Invariant: what is in the engine, or in a batch on its way there, is marked so, and is deleted there once it is over.
  */
-import { assert, lowest, mapKey } from '../../base/index.js';
+import { assert, mapKey } from '../../base/index.js';
 import type { EngineBatch } from '../../engine/index.js';
 import { ringHash } from '../../ring/index.js';
 import {
@@ -29,6 +29,8 @@ export type GivenUp = { readonly key: Buffer; readonly atMs: number };
 
 export class TransactionTable {
   private readonly locked = new KeyMap<LockedKey & { readonly isInEngine: boolean }>();
+  /** Made when it is asked for, and dropped by the next lock. It may name keys that were unlocked since. */
+  private byAttempt: Map<string, KeyName[]> | undefined;
   private readonly decided = new Map<string, KnownDecision>();
   /** Of these, what the engine does not have. */
   private readonly newDecisions = new Set<string>();
@@ -36,8 +38,10 @@ export class TransactionTable {
   private over: Buffer[] = [];
 
   /** Messages about them may be on their way. */
-  private readonly givenUp = new Map<string, GivenUp>();
-  private firstGivenUpMs = Number.POSITIVE_INFINITY;
+  private givenUp = new Map<string, GivenUp>();
+  /** The greatest time among them, and whether they stand in the order of their times. A start loads them in another order. */
+  private lastGivenUpMs = 0;
+  private isGivenUpInOrder = true;
 
   /** Whether nothing is under way. */
   get isEmpty(): boolean {
@@ -54,15 +58,29 @@ export class TransactionTable {
 
   /** The one that has locked a key is the only one until it lets go. Bytes may be views of an entry, until the engine has the lock. */
   lock({ bucketId, key }: KeyName, lock: KeyLock): void {
+    this.byAttempt = undefined;
     this.locked.set(bucketId, key, { bucketId, key, lock, isInEngine: false });
   }
 
   unlock(name: KeyName): void {
     if (this.locked.delete(name.bucketId, name.key)?.isInEngine === true) this.over.push(lockKey(name));
+    if (this.locked.isEmpty) this.byAttempt = undefined;
   }
 
   get locks(): IterableIterator<LockedKey> {
     return this.locked.values();
+  }
+
+  /** One pass over the locks serves all attempts that a dead client has left. */
+  keysLockedBy(attempt: Buffer): readonly KeyName[] {
+    if (this.byAttempt === undefined) {
+      this.byAttempt = new Map();
+      for (const locked of this.locks) {
+        const name = mapKey(locked.lock.attempt);
+        if (this.byAttempt.get(name)?.push(locked) === undefined) this.byAttempt.set(name, [locked]);
+      }
+    }
+    return (this.byAttempt.get(mapKey(attempt)) ?? []).filter((name) => this.lockOf(name) !== undefined);
   }
 
   decisionFor(attempt: Buffer): KnownDecision | undefined {
@@ -86,6 +104,7 @@ export class TransactionTable {
 
   /** The engine had this record of a lock. */
   loadLock({ bucketId, key }: KeyName, record: Buffer): void {
+    this.byAttempt = undefined;
     this.locked.set(bucketId, key, { bucketId, key, lock: decodeKeyLock(record), isInEngine: true });
   }
 
@@ -131,16 +150,22 @@ export class TransactionTable {
 
   giveUp(attempt: Buffer, record: GivenUp): void {
     this.givenUp.set(mapKey(attempt), record);
-    this.firstGivenUpMs = Math.min(this.firstGivenUpMs, record.atMs);
+    if (record.atMs < this.lastGivenUpMs) this.isGivenUpInOrder = false;
+    else this.lastGivenUpMs = record.atMs;
   }
 
   /** Forgets those that were given up before; gives the keys of their records. */
   forgetGivenUp(beforeMs: number): readonly Buffer[] {
-    if (this.firstGivenUpMs >= beforeMs) return [];
-    const gone = [...this.givenUp].filter(([, { atMs }]) => atMs < beforeMs);
-    for (const [attempt] of gone) this.givenUp.delete(attempt);
-    this.firstGivenUpMs = lowest(Array.from(this.givenUp.values(), ({ atMs }) => atMs));
-    return gone.map(([, { key }]) => key);
+    if (!this.isGivenUpInOrder)
+      this.givenUp = new Map([...this.givenUp].sort(([, one], [, other]) => one.atMs - other.atMs));
+    this.isGivenUpInOrder = true;
+    const keys: Buffer[] = [];
+    for (const [attempt, { key, atMs }] of this.givenUp) {
+      if (atMs >= beforeMs) break;
+      this.givenUp.delete(attempt);
+      keys.push(key);
+    }
+    return keys;
   }
 
   get decisions(): IterableIterator<KnownDecision> {

@@ -52,6 +52,8 @@ export class IndexKeeper {
   private running: Promise<void> | undefined;
   /** Their shards are going to be replaced. */
   private readonly unreadable = new WeakSet<ShardIndex>();
+  /** What was left to build at the last search; the next one is at the end. */
+  private readonly due: Building[] = [];
   private stopped = false;
 
   constructor(private readonly parts: IndexKeeperParts) {
@@ -171,14 +173,23 @@ export class IndexKeeper {
     return undefined;
   }
 
+  /** All shards and indexes are searched only when the last search is used up, not for every step of a build. */
   private get next(): Building | undefined {
-    for (const shard of this.parts.shards.values()) {
-      if (shard.isLeaving || shard.isStuck) continue;
-      for (const building of shard.indexes?.all() ?? []) {
-        if (building.upTo !== undefined && !this.unreadable.has(building)) return { shard, building };
-      }
+    const { shards } = this.parts;
+    const isDue = ({ shard, building }: Building): boolean =>
+      building.upTo !== undefined && !shard.isLeaving && !shard.isStuck && !this.unreadable.has(building);
+    while (this.due.length > 0) {
+      const last = this.due.at(-1) as Building;
+      const { shard, building } = last;
+      if (isDue(last) && shards.get(shard.shardId) === shard && shard.indexes?.find(building.index) === building)
+        return last;
+      this.due.pop();
     }
-    return undefined;
+    for (const shard of shards.values()) {
+      for (const building of shard.indexes?.all() ?? [])
+        if (isDue({ shard, building })) this.due.push({ shard, building });
+    }
+    return this.due.reverse().at(-1);
   }
 
   private async begin(index: FieldIndex): Promise<void> {

@@ -133,6 +133,19 @@ export const featureCases: LimitCases = {
       p.t.match(await countFound(p, { i: count }), { count: 0 });
     },
   },
+  'elements of a list in a unique index': {
+    async run(p) {
+      const count = p.stated(256);
+      await p.node.cluster.output('bucket', 'index', p.bucket, 'i', '$.list', '--unique');
+      await p.done(p.subject('put', 'k'), { list: times(count, (at) => at) });
+      const longer = { list: times(count + 1, (at) => at) };
+      await p.refused('TOO_LARGE', /more than 256 different elements .* index i/, [p.subject('put', 'k'), longer]);
+    },
+  },
+  'values in one look-up of unique writes': {
+    file: 'tests/unit/kv/find-entries.test.ts',
+    title: 'a query names at most 1,024 entries',
+  },
   'text in a range or prefix query': {
     async run(p) {
       const text = 't'.repeat(p.stated(512) + 1);

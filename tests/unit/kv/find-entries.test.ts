@@ -5,11 +5,13 @@
 import test from '#ava';
 import { emptyBytes, keyBehind, mapKey, randomBetween, seededRandom } from '../../../src/base/index.js';
 import { type Engine, engineTypes, openEngine } from '../../../src/engine/index.js';
+import { IndexQueries, type IndexQueriesParts } from '../../../src/host/operations/index-queries.js';
 import { entryOf } from '../../../src/indexes/entries.js';
 import { fieldKey } from '../../../src/kv/indexes/field-keys.js';
 import { IndexChanges } from '../../../src/kv/indexes/index-changes.js';
 import { writeBatch } from '../../../src/kv/records/ranges.js';
 import { type EntryQuery, findEntries } from '../../../src/kv/values/find-entries.js';
+import type { ScanRequest } from '../../../src/wire/index.js';
 import { indexOn } from '../../support/index-fixture.js';
 import { testSeed } from '../../support/seed.js';
 import { inDirectory } from '../../support/temporary-directory.js';
@@ -81,3 +83,12 @@ for (const type of engineTypes) {
       await engine.close();
     }));
 }
+
+test('a query names at most 1,024 entries', (t) => {
+  const bucket = { id: index.bucketId, isRemoved: false, indexes: [index] };
+  const queries = new IndexQueries({ maps: { bucket: () => bucket } } as unknown as IndexQueriesParts);
+  const ask = (count: number) =>
+    queries.asked({ query: { indexId: index.id, entries: new Array(count).fill(popular) } } as unknown as ScanRequest);
+  t.is(ask(1024)?.index.id, index.id);
+  t.throws(() => ask(1025), { code: 'BAD_REQUEST', message: /at most 1024 entries/ });
+});

@@ -84,3 +84,50 @@ test('a key that is locked again meanwhile stays locked', (t) => {
   shard.write();
   t.not(shard.loaded().lockOf(name('a')), undefined);
 });
+
+const attemptNumber = (at: number): Buffer => Buffer.from(String(at).padStart(8, '0'));
+
+test('settling many attempts passes over the locks once', (t) => {
+  const table = new TransactionTable();
+  let looks = 0;
+  const lock = (key: string, at: number): void =>
+    table.lock(name(key), {
+      get attempt() {
+        looks++;
+        return attemptNumber(at);
+      },
+      ...{ home, sinceMs: 5, thenPlan: plan, elsePlan: null },
+    });
+  const keysOf = (at: number): string =>
+    table
+      .keysLockedBy(attemptNumber(at))
+      .map(({ key }) => key.toString())
+      .join();
+  for (let at = 0; at < 100; at++) for (const key of [`a${at}`, `b${at}`]) lock(key, at);
+  for (let at = 0; at < 100; at++) t.is(keysOf(at), `a${at},b${at}`);
+  t.is(looks, 200);
+  table.unlock(name('a7'));
+  t.is(keysOf(7), 'b7');
+  lock('a7', 8);
+  t.deepEqual([keysOf(7), keysOf(8).split(',').sort()], ['b7', ['a7', 'a8', 'b8']]);
+});
+
+test('forgetting an old attempt does not pass over the younger ones, in whatever order they were loaded', (t) => {
+  const table = new TransactionTable();
+  let looks = 0;
+  for (let at = 0; at < 100; at++) {
+    const atMs = (at * 37) % 100;
+    table.giveUp(attemptNumber(atMs), {
+      key: attemptNumber(atMs),
+      get atMs() {
+        looks++;
+        return atMs;
+      },
+    });
+  }
+  t.deepEqual(table.forgetGivenUp(2), [attemptNumber(0), attemptNumber(1)]);
+  looks = 0;
+  t.deepEqual(table.forgetGivenUp(3), [attemptNumber(2)]);
+  t.is(looks, 2);
+  t.deepEqual([table.isGivenUp(attemptNumber(2)), table.isGivenUp(attemptNumber(3))], [false, true]);
+});

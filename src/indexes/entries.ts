@@ -134,6 +134,9 @@ export const isCompared = (entry: Buffer): boolean => entry[0] !== Kind.Null;
 export const uniqueValuesOf = (sources: readonly Source[], key: Buffer, value: Buffer): readonly Indexed[] =>
   indexedOf(sources, key, value).map(({ entries, isCut }) => ({ entries: entries.filter(isCompared), isCut }));
 
+export const tooManyElementsWords = ({ name, on }: { readonly name: string; readonly on: string }): string =>
+  `the value has more than ${maxElements} different elements at ${on}, and unique index ${name} holds at most ${maxElements} of one key; nothing was changed`;
+
 /** Where the entry ends in a place. */
 function endOfEntry(place: Buffer): number {
   if (place[0] === Kind.Number) return numberBytes;

@@ -18,6 +18,7 @@ export {
   type Places,
   placesOfEntry,
   type Scalar,
+  tooManyElementsWords,
   uniqueValuesOf,
 } from './entries.js';
 export { parseSource, type Source } from './source.js';

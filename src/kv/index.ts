@@ -9,7 +9,7 @@ export type { Digests, KnownDigests, ShardDigest } from './digests/digests.js';
 export { HashTree } from './digests/hash-tree.js';
 export { KeyOrder, type SizedKey } from './eviction/key-order.js';
 export type { FieldIndex } from './indexes/field-keys.js';
-export { gatesOfValue } from './indexes/unique-fields.js';
+export { faultOfLists, gatesOfValue } from './indexes/unique-fields.js';
 export { leaderlessPart, rangesOfPart } from './leaderless-part.js';
 export type { HangingKey, Lease, LeaseTable } from './leases/lease-table.js';
 export { type FirstStart, firstLogMarkOf, logMarksPerLife, NodeNotebook } from './node-notebook.js';

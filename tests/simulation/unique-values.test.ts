@@ -39,12 +39,17 @@ async function addUniqueIndex(s: ClusterScenario, index: string): Promise<void> 
   await order(s, { op: 'setUnique', name, index, unique: 'checking' });
 }
 
-async function connect(s: ClusterScenario): Promise<RingraftClient> {
+async function connect(s: ClusterScenario, name = 'c2'): Promise<RingraftClient> {
   const { world, cluster } = s;
-  const parts = { world, network: cluster.network, name: 'c2', number: 2, timeoutMs: 20_000, nextStamp: () => 0 };
+  const parts = { world, network: cluster.network, name, number: 2, timeoutMs: 20_000, nextStamp: () => 0 };
   const client = new ScenarioClient(parts);
   await s.wait(client.connect());
   return client.raw;
+}
+
+/** After these the client checks the values of a put before it sends it. */
+async function putNewValues(s: ClusterScenario, prefix: string, client = s.client.raw): Promise<void> {
+  for (const at of numbers(8)) await put(s, `${prefix}${at}`, user(`${prefix}${at}`), client);
 }
 
 type Counts = { readonly commands: number; readonly lookUps: number; readonly reads: number };
@@ -67,9 +72,16 @@ async function costOf(s: ClusterScenario, work: () => Promise<unknown>): Promise
 async function asRelease02<T>(work: () => Promise<T>): Promise<T> {
   const { check } = UniqueChecks.prototype;
   const strip = ({ checkedIndexes: _, ...operation }: TransactionOperation): TransactionOperation => operation;
-  UniqueChecks.prototype.check = async function (this: UniqueChecks, ...asked) {
-    const checked = await check.apply(this, asked);
-    return { ...checked, thenDo: checked.thenDo.map(strip) };
+  const first256 = (_: string, part: unknown): unknown => (Array.isArray(part) ? part.slice(0, 256) : part);
+  const cut = (one: TransactionOperation): TransactionOperation => ({
+    ...one,
+    value: Buffer.from(JSON.stringify(JSON.parse(one.value.toString(), first256))),
+  });
+  UniqueChecks.prototype.check = async function (this: UniqueChecks, asked, options) {
+    // It checks only what the index holds of a list.
+    const checked = await check.call(this, { ...asked, thenDo: asked.thenDo.map(cut) }, options);
+    const givenAs = ({ place }: TransactionOperation) => asked.thenDo.find((one) => one.place === place);
+    return { ...checked, thenDo: checked.thenDo.map((one) => ({ ...strip(one), value: (givenAs(one) ?? one).value })) };
   };
   try {
     return await work();
@@ -83,7 +95,7 @@ test(
   clusterScenario(options, async (t, s) => {
     await s.begin();
     await addUniqueIndex(s, 'email');
-    await put(s, 'first', user('first'));
+    await putNewValues(s, 'first');
     const putAll = (phone: number) =>
       s.wait(Promise.all(numbers(200).map((at) => s.client.raw.put(name, `k${at}`, user(at, phone)))));
     const added = await costOf(s, () => putAll(1));
@@ -93,6 +105,10 @@ test(
     t.is((await costOf(s, () => putAll(2))).commands, 200);
     t.deepEqual(await costOf(s, () => putAll(3)), { commands: 200, lookUps: 0, reads: 0 });
     t.is((await costOf(s, () => put(s, 'list', user(numbers(256, 1000))))).lookUps, 1);
+    const inTurns = async (): Promise<void> => {
+      for (const at of numbers(6)) for (const phone of [1, 2]) await put(s, `mixed${at}`, user(`mixed${at}`, phone));
+    };
+    t.is((await costOf(s, inTurns)).lookUps, 6);
   }),
 );
 
@@ -106,7 +122,7 @@ for (const level of [levelFor('valueFiles'), levelFor('entryQueries')]) {
       await addUniqueIndex(s, 'email');
       t.is(s.map.level, level);
       const clients = [s.client.raw, await connect(s)];
-      for (const [at, client] of clients.entries()) await put(s, `first${at}`, user(`first${at}`), client);
+      for (const [at, client] of clients.entries()) await putNewValues(s, `first${at}/`, client);
       const compete = (value: number) =>
         Promise.all(
           numbers(4).map((at) =>
@@ -117,8 +133,9 @@ for (const level of [levelFor('valueFiles'), levelFor('entryQueries')]) {
       const countOf = (start: string) => outcomes.map((some) => some.filter((one) => one.startsWith(start)).length);
       t.deepEqual(countOf('ok'), [0, 1, 1, 1, 1, 1, 1, 1, 1, 1]);
       t.deepEqual(countOf('NOT_UNIQUE'), [4, 3, 3, 3, 3, 3, 3, 3, 3, 3]);
-      await put(s, 'last', user('last'));
-      t.is(await put(s, 'old0', user(0, 'kept')), 'ok');
+      const fresh = await connect(s, 'c3');
+      await putNewValues(s, 'last', fresh);
+      t.is(await put(s, 'old0', user(0, 'kept'), fresh), 'ok');
     }),
   );
 }
@@ -168,6 +185,7 @@ test(
       await s.wait(outcomeOf(client.transact(name, { do: [{ op: 'put', key: 'long', value: longer }] }))),
       refusal,
     );
+    t.regex(await asRelease02(() => put(s, 'long', longer)), refusal);
     await put(s, 'half', user(numbers(257, 2000)).slice(0, -1));
     t.regex(await s.wait(outcomeOf(client.append(name, 'half', '}'))), refusal);
     t.is(await put(s, 'repeating', user(numbers(1000).map((at) => 3000 + (at % 256)))), 'ok');

@@ -5,7 +5,7 @@
  * meanwhile: then the comparisons with what was read do not hold, and all is looked at again.
  */
 import { type BucketId, emptyBytes, mapKey, RingraftError } from '../../base/index.js';
-import { type Indexed, maxElements, parseSource, type Source, uniqueValuesOf } from '../../indexes/index.js';
+import { type Indexed, parseSource, type Source, tooManyElementsWords, uniqueValuesOf } from '../../indexes/index.js';
 import {
   type BucketIndex,
   type ClusterMap,
@@ -238,9 +238,5 @@ const notUnique = ({ name, on }: BucketIndex): RingraftError =>
     },
   );
 
-const tooManyElements = ({ name, on }: BucketIndex): RingraftError =>
-  new RingraftError(
-    'TOO_LARGE',
-    `the value has more than ${maxElements} different elements at ${on}, and unique index ${name} holds at most ${maxElements} of one key; nothing was changed`,
-    { fields: { index: name } },
-  );
+const tooManyElements = (index: BucketIndex): RingraftError =>
+  new RingraftError('TOO_LARGE', tooManyElementsWords(index), { fields: { index: index.name } });

@@ -1,13 +1,5 @@
 /** Writes that a shard refused, because they bring in a value which may exist once: done as transactions that look for it first. */
-import {
-  type BucketId,
-  type Clock,
-  emptyBytes,
-  GrowingRest,
-  isRingraftError,
-  type Random,
-  RingraftError,
-} from '../../base/index.js';
+import { type Clock, emptyBytes, GrowingRest, isRingraftError, type Random, RingraftError } from '../../base/index.js';
 import {
   Branch,
   blankResult,
@@ -34,6 +26,7 @@ import type { RefusableTransaction } from '../transactions/recorded-refusals.js'
 import type { KnownTransaction } from '../transactions/request.js';
 import type { Identity } from '../transactions/steps.js';
 import { type CheckedTransaction, type CheckOptions, revisionIs, type UniqueChecks } from './checks.js';
+import { NewValueForecast } from './forecast.js';
 import { nextIdentity } from './identity.js';
 
 const refusedCode = codeNumber('NOT_UNIQUE');
@@ -60,8 +53,7 @@ export const isUnlookedForIn = ({ status, outcomes }: TransactionAnswer): boolea
   status === TransactionStatus.Impossible && outcomes[0]?.code === refusedCode;
 
 export class UniqueWrites {
-  /** Buckets whose last checked put had a new value. The next put there is likely to have one too. */
-  private readonly growing = new Set<BucketId>();
+  private readonly forecast = new NewValueForecast();
 
   constructor(private readonly parts: UniqueWritesParts) {}
 
@@ -125,7 +117,7 @@ export class UniqueWrites {
     }
     const identity = clientId.length === 0 ? undefined : { clientId, sequence };
     const result = resultOf(await this.run(transactionOf(operation), identity, deadlineMs - this.parts.clock.nowMs()));
-    if (kind === OperationKind.Put) this.growing.add(bucketId);
+    if (kind === OperationKind.Put) this.forecast.noteNewValue(bucketId);
     return result;
   }
 
@@ -134,9 +126,9 @@ export class UniqueWrites {
    * first response of that id by starting there. Hot: every operation is asked about.
    */
   expectsRefusal(operation: Operation): boolean {
-    if (this.growing.size === 0 || operation.kind !== OperationKind.Put) return false;
+    if (this.forecast.isEmpty || operation.kind !== OperationKind.Put) return false;
     const { bucketId, clientId, lease, trace } = operation;
-    return this.growing.has(bucketId) && clientId.length === 0 && lease === undefined && trace === undefined;
+    return this.forecast.notePut(bucketId) && clientId.length === 0 && lease === undefined && trace === undefined;
   }
 
   /** Does a put with a new value without waiting for its shard to refuse it. Any other put goes to the pipeline after all. Never rejects. */
@@ -167,7 +159,7 @@ export class UniqueWrites {
       if (!isRingraftError(error) || error.happened !== 'no' || leftMs() <= 0) throw error;
     }
     if (answer?.status === TransactionStatus.Done) return resultOf(answer);
-    if (answer?.status !== TransactionStatus.Outdated) this.growing.delete(operation.bucketId);
+    if (answer?.status !== TransactionStatus.Outdated) this.forecast.noteMiss(operation.bucketId);
     return undefined;
   }
 }

@@ -4,7 +4,7 @@
  * Invariant: as with other writes, what the state machine could not take is refused here.
  */
 import { emptyBytes, mapKey, messageOf, type ShardId, systemBucketId } from '../../base/index.js';
-import { gatesOfValue, isWriteInTransaction, numberIn, type Store } from '../../kv/index.js';
+import { faultOfLists, gatesOfValue, isWriteInTransaction, numberIn, type Store } from '../../kv/index.js';
 import { ringHash } from '../../ring/index.js';
 import {
   Branch,
@@ -93,6 +93,13 @@ const inForce = (bucket: MapBucket): MapBucket =>
 const isCheckedAtSource = ({ kind }: TransactionOperation, { mirror, indexes }: MapBucket): boolean =>
   mirror !== undefined && kind === OperationKind.Put && indexes?.some(isKeptUnique) === true;
 
+/** A client of release 0.2 checks the elements that an index holds, and takes no notice of further ones. */
+function faultOfOldCheck(operation: TransactionOperation, { indexes = [] }: MapBucket): string | undefined {
+  const { kind, key, value, isUnique, checkedIndexes = emptyBytes } = operation;
+  if (isUnique !== true || checkedIndexes.length > 0 || kind !== OperationKind.Put) return undefined;
+  return faultOfLists(indexes.filter(isKeptUnique), key, value);
+}
+
 function markChecked(operation: Own<TransactionOperation>, indexes: readonly BucketIndex[]): void {
   operation.isUnique = true;
   operation.checkedIndexes = encodeIndexIds(indexes);
@@ -122,7 +129,9 @@ export class StepJudge {
     for (const one of [...step.thenDo, ...step.elseDo]) {
       const { bucketId, key, value, ttlMs, kind } = one;
       const bucket = inForce(this.parts.maps.bucket(bucketId) as MapBucket);
-      const size = faultOfSize({ key, value, expectedValue: emptyBytes }, bucket, this.parts.options.limits);
+      const size =
+        faultOfSize({ key, value, expectedValue: emptyBytes }, bucket, this.parts.options.limits) ??
+        faultOfOldCheck(one, bucket);
       if (size !== undefined) return errorResult(requestId, 'TOO_LARGE', size);
       if (bucket.mirror !== undefined && kind !== OperationKind.Get && !this.isOfMirror(step)) {
         return errorResult(requestId, 'BAD_REQUEST', followsWords(bucket));

@@ -1,22 +1,12 @@
 /** Whether a single write brings in a value that may exist once: nobody has looked for it in other shards. */
 import { emptyBytes, supports } from '../../base/index.js';
-import {
-  type Command,
-  CommandKind,
-  codeNumber,
-  type KeyName,
-  okCode,
-  type TransactionOperation,
-} from '../../wire/index.js';
+import { type Command, CommandKind, type KeyName, type TransactionOperation } from '../../wire/index.js';
 import { heldIn } from '../indexes/field-entries.js';
 import type { StoredValue } from '../records/stored-values.js';
 import type { ShardState } from '../shards/shard-state.js';
 import { append } from './append.js';
 import { increment } from './increment.js';
 import { plannedChange } from './planned-change.js';
-
-const notUnique = codeNumber('NOT_UNIQUE');
-const tooLarge = codeNumber('TOO_LARGE');
 
 /** undefined: the key gets no value. */
 export function valueAfter(
@@ -40,24 +30,24 @@ export function bringsUnlookedFor(
 ): boolean {
   if (!shard.uniqueFields.has(command.bucketId)) return false;
   const value = valueAfter(shard, command, held, current);
-  return value !== undefined && uniqueRefusalOf(shard, command, held, value) !== okCode;
+  return value !== undefined && isUnlookedFor(shard, command, held, value);
 }
 
 /**
- * The code with which the unique indexes refuse that a key gets the value; `okCode`: they do not. NOT_UNIQUE sends the coordinator to check
- * the value, and a coordinator that names the indexes it has checked refuses too long a list itself.
+ * Whether a write adds something to a unique index that its coordinator has not checked. A coordinator that names the indexes refuses too
+ * long a list itself. The refusal is NOT_UNIQUE in every case: a single write of release 0.2 takes any other one of its step for success.
  */
-export function uniqueRefusalOf(
+export function isUnlookedFor(
   { uniqueFields, featureLevel }: ShardState,
   write: KeyName & Pick<TransactionOperation, 'isUnique' | 'checkedIndexes'>,
   held: StoredValue | undefined,
   value: Buffer,
-): number {
-  if (!uniqueFields.has(write.bucketId)) return okCode;
+): boolean {
+  if (!uniqueFields.has(write.bucketId)) return false;
   const { isUnique = false, checkedIndexes = emptyBytes } = write;
   if (!supports(featureLevel, 'checkedIndexes'))
-    return !isUnique && uniqueFields.additionsOf(write, heldIn(held), value).hasNewValue ? notUnique : okCode;
+    return !isUnique && uniqueFields.additionsOf(write, heldIn(held), value).hasNewValue;
   const { hasNewValue, isTooLong } = uniqueFields.additionsOf(write, heldIn(held), value, checkedIndexes);
-  if (isUnique && checkedIndexes.length === 0) return isTooLong ? tooLarge : okCode;
-  return hasNewValue || isTooLong ? notUnique : okCode;
+  const isCheckedForAll = isUnique && checkedIndexes.length === 0;
+  return isTooLong || (hasNewValue && !isCheckedForAll);
 }

@@ -3,8 +3,8 @@
  * bring in such a value unlooked for. Whether another key has it only other shards know, and whoever writes asks them (`src/client/unique`).
  */
 import { type BucketId, emptyBytes, mapKey } from '../../base/index.js';
-import { elementsOf, parseSource, type Source, uniqueValuesOf } from '../../indexes/index.js';
-import { gateOf, hasIndexId, type KeyName, type UniqueRule } from '../../wire/index.js';
+import { elementsOf, parseSource, type Source, tooManyElementsWords, uniqueValuesOf } from '../../indexes/index.js';
+import { type BucketIndex, gateOf, hasIndexId, type KeyName, type UniqueRule } from '../../wire/index.js';
 import type { Held } from './field-entries.js';
 
 type Known = UniqueRule & {
@@ -105,4 +105,11 @@ export function gatesOfValue(indexes: UniqueRule['indexes'], key: Buffer, value:
   const sources = indexes.map(({ on }) => parseSource(on));
   const values = uniqueValuesOf(sources, key, value);
   return indexes.flatMap(({ id }, at) => values[at]?.entries.map((entry) => gateOf(id, entry)) ?? []);
+}
+
+/** Why one of these unique indexes cannot take the value; undefined: all can. */
+export function faultOfLists(indexes: readonly BucketIndex[], key: Buffer, value: Buffer): string | undefined {
+  const sources = indexes.map(({ on }) => parseSource(on));
+  const index = indexes[uniqueValuesOf(sources, key, value).findIndex(({ isCut }) => isCut)];
+  return index && tooManyElementsWords(index);
 }

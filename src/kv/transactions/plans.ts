@@ -25,7 +25,7 @@ import { dependsOnOld } from '../commands/look-ups.js';
 import { plannedChange } from '../commands/planned-change.js';
 import { plainPut } from '../commands/put.js';
 import { touch } from '../commands/touch.js';
-import { uniqueRefusalOf } from '../commands/unlooked-for.js';
+import { isUnlookedFor } from '../commands/unlooked-for.js';
 import { isLive, type StoredValue, valueIn } from '../records/stored-values.js';
 import type { ShardState } from '../shards/shard-state.js';
 
@@ -50,6 +50,7 @@ export type BranchPlan = {
   readonly endMs: number;
 };
 
+const notUnique = codeNumber('NOT_UNIQUE');
 const bucketFull = codeNumber('BUCKET_FULL');
 
 const effects: Readonly<Partial<Record<OperationKind, KeyEffect>>> = {
@@ -108,11 +109,11 @@ export function planBranch(
     const effect = effects[kind];
     if (effect === undefined) return readOutcome(place, current);
     const { outcome, plan } = plannedChange(effect, shard, writeOf(shard, operation), held, current);
-    const uniqueCode = plan?.isRemoved === false ? uniqueRefusalOf(shard, operation, held, plan.value) : okCode;
+    const isDuplicate = plan?.isRemoved === false && isUnlookedFor(shard, operation, held, plan.value);
     const isFull =
       plan?.isRemoved === false && isFullFor(command, bucketId) && addsBytes(shard, plan, before(operation));
-    const isRefused = isFull || uniqueCode !== okCode;
-    const { code, found, revision, number } = isRefused ? refused(isFull ? bucketFull : uniqueCode, current) : outcome;
+    const isRefused = isFull || isDuplicate;
+    const { code, found, revision, number } = isRefused ? refused(isFull ? bucketFull : notUnique, current) : outcome;
     const told: PlannedOutcome = { place, code, found, value: emptyBytes, revision, expiresAtMs: 0 };
     if (number !== undefined) Object.assign(told, { number });
     if (plan !== undefined && !isRefused) changes.push({ bucketId, key, plan, held, outcome: told });

@@ -106,6 +106,6 @@ test('from level 15 on a key gets no new element in a list that is longer than t
   const value = encodeStep({ kind: StepKind.Transact, thenDo: [put] }).toString('latin1');
   const command = { kind: CommandKind.Transaction, key: 'anna', value, sequence: 1, maxOldValueBytes: 1000 };
   const [outcome] = await fixture.apply({ featureLevel, client: 'asker--1', ackedBelow: 0, commands: [command] });
-  t.like(decodeTransactionAnswer(outcome?.oldValue as Buffer).outcomes, [{ code: codeNumber('TOO_LARGE') }]);
+  t.like(decodeTransactionAnswer(outcome?.oldValue as Buffer).outcomes, [{ code: notUnique }]);
   t.is(await fixture.text('anna'), list(256));
 });

@@ -4,7 +4,7 @@
  *
  * Invariants:
  * 1. A job is either run or refused, once. It is never started after its deadline.
- * 2. At most `maxRunning` turns are open and at most `maxWaiting` jobs wait, none much longer than `maxWaitMs`.
+ * 2. At most `maxRunning` turns are open, or `maxRunningShort` while there is no backlog, and at most `maxWaiting` jobs wait, none much longer than `maxWaitMs`.
  * 3. While jobs wait and point operations arrive, a slot rests after each turn, so a backlog cannot take the whole processor.
  * 4. There is no timer while no job waits and no slot rests.
  */
@@ -13,6 +13,8 @@ import { RingraftError } from './errors.js';
 
 export type WorkLimits = {
   readonly maxRunning: number;
+  /** So many may run if the further ones are short and no job waits. Absent: `maxRunning`. */
+  readonly maxRunningShort?: number;
   readonly maxWaiting: number;
   /** A job that has waited this long is refused, so that its caller hears BUSY instead of nothing. */
   readonly maxWaitMs: number;
@@ -43,6 +45,8 @@ export type WorkTurn = {
 export type QueuedJob = {
   /** When the caller stops waiting, on the scale of `Clock.nowMs`; Infinity if unknown. */
   readonly deadlineMs: number;
+  /** It costs about as much as a batch of point reads. */
+  readonly isShort?: boolean;
   /** May be called before `add` returns. Must end the turn, whatever happens. */
   run(turn: WorkTurn): void;
   /** The job did not run. The error is BUSY, or TIMEOUT once the deadline has passed. */
@@ -84,6 +88,11 @@ export class WorkQueue {
   }
 
   add(job: QueuedJob): void {
+    const { maxRunningShort = 0 } = this.limits;
+    if (job.isShort === true && this.waiting.length === 0 && this.taken < maxRunningShort && !this.isAbandoned(job)) {
+      job.run(this.openTurn(job));
+      return;
+    }
     if (this.waiting.length >= this.limits.maxWaiting && this.taken >= this.limits.maxRunning) {
       this.refuse(job);
       return;
@@ -101,6 +110,12 @@ export class WorkQueue {
     } finally {
       turn.end();
     }
+  }
+
+  /** For a node that stops: every waiting job gets BUSY, and its caller asks elsewhere. */
+  refuseWaiting(): void {
+    for (const { job } of this.waiting.splice(0)) this.refuse(job);
+    this.startWaiting();
   }
 
   /** Whether the job's caller has stopped waiting. */

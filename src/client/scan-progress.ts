@@ -7,6 +7,8 @@ import { attemptTimeoutMs } from './retry-policy.js';
 
 /** A page is more work than an operation: more patience. */
 const patienceMs = (silences: number): number => 4 * attemptTimeoutMs(silences);
+/** A node keeps no request for a page waiting this long, so it need not be told of a longer time-out. */
+export const usualPatienceMs = patienceMs(0);
 /** Of the time for a page, what its first request may take at most: a message can be lost. */
 const firstShare = 1 / 3;
 

@@ -32,7 +32,7 @@ import { backOffMs, downMs, maxHops } from './retry-policy.js';
 import type { NodeShards, RoutingTable, ShardRoute } from './routing-table.js';
 import { boundsAfter, type ScanBounds } from './scan-bounds.js';
 import { outOfTime } from './scan-hooks.js';
-import { PageWait, type ScanProgress } from './scan-progress.js';
+import { PageWait, type ScanProgress, usualPatienceMs } from './scan-progress.js';
 
 export type ScanContext = {
   readonly cluster: string;
@@ -279,7 +279,7 @@ class PageAttempt {
 
   /** The page, or undefined when the request should go elsewhere or again. Throws what no retry can better. */
   async ask(link: NodeLink): Promise<ScanPage | undefined> {
-    const { inbox, clock, cluster } = this.context;
+    const { inbox, clock, cluster, progress } = this.context;
     const requestMs = this.wait.requestMs;
     const sentMs = clock.nowMs();
     try {
@@ -292,6 +292,8 @@ class PageAttempt {
         page.message || `the node answered code ${page.code}`,
       );
     } catch (error) {
+      // The caller's time ran out while pages were coming: that says nothing about the node. A timer may fire a little early.
+      if (isRingraftError(error, 'TIMEOUT') && progress.hasBegun && progress.leftMs < 1) return undefined;
       if (isRingraftError(error, 'TIMEOUT')) this.wait.noteSilence(requestMs, clock.nowMs() - sentMs);
       this.onFailure(link, error);
       if (isRingraftError(error, 'TIMEOUT') && seeksReachable(this.context)) await this.context.presence.pingAll();
@@ -316,7 +318,7 @@ class PageAttempt {
       mapBranches: this.context.routes.branches,
       shardCount: this.context.routes.shards.length,
       withOver,
-      timeoutMs: Math.ceil(requestMs),
+      timeoutMs: requestMs < usualPatienceMs ? Math.ceil(requestMs) : 0,
       ...(query === undefined ? {} : { query }),
     };
   }

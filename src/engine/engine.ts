@@ -92,6 +92,9 @@ export type ValuesApart = {
   figures(): ValueFileFigures;
 };
 
+/** Lets a look-up leave out a value that is larger than `maxBytes`. It gives undefined for it, after calling `onSkipped` with about its size. */
+export type Skipping = { readonly maxBytes: number; readonly onSkipped: (at: number, bytes: number) => void };
+
 export type Engine = {
   readonly name: string;
   open(): Promise<void>;
@@ -102,8 +105,12 @@ export type Engine = {
    * and `close` might never return. Absent: the engine retries nothing.
    */
   readonly recover?: (maxMs: number) => Promise<boolean>;
-  /** Values in the keys' order, undefined where there is none. */
-  getMany(keys: readonly Buffer[], callback: EngineCallback<readonly (Buffer | undefined)[]>): void;
+  /** Values in the keys' order, undefined where there is none. Only values in value files are skipped: the tree tells no sizes. */
+  getMany(
+    keys: readonly Buffer[],
+    callback: EngineCallback<readonly (Buffer | undefined)[]>,
+    skipping?: Skipping,
+  ): void;
   batch(): EngineBatch;
   iterate(range: EngineRange): EngineIterator;
   /** Of now; what is listed may be gone a moment later. */

@@ -153,7 +153,7 @@ export class WaitingEngine implements Engine {
     return this.engine.close();
   }
 
-  getMany: Engine['getMany'] = (keys, callback) => this.engine.getMany(keys, callback);
+  getMany: Engine['getMany'] = (keys, callback, skipping) => this.engine.getMany(keys, callback, skipping);
   iterate: Engine['iterate'] = (range) => this.engine.iterate(range);
   tables: Engine['tables'] = () => this.engine.tables();
   compactRange: Engine['compactRange'] = (gte, lt) => this.engine.compactRange(gte, lt);

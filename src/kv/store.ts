@@ -46,7 +46,7 @@ import { RemovalKeeper } from './upkeep/removal-keeper.js';
 import { ShardCleaner } from './upkeep/shard-cleaner.js';
 import { TallyKeeper } from './upkeep/tally-keeper.js';
 import type { ScanCallback, ScanParts } from './values/page.js';
-import { type FoundNow, Reader, type ReadKey, type ReadValue } from './values/reader.js';
+import { type FoundNow, Reader } from './values/reader.js';
 import { type ScanQuery, scan } from './values/scan.js';
 import { type FoundStretch, readStretch, type StretchQuery } from './values/shard-stretch.js';
 import { ValueTable } from './values/value-table.js';
@@ -302,13 +302,7 @@ export class Store {
     return this.reader.getNow({ bucketId, key }, nowMs, maxBytes);
   }
 
-  getMany(
-    keys: readonly ReadKey[],
-    nowMs: number,
-    callback: (error: Error | undefined, values: readonly ReadValue[], damaged: ReadonlyMap<number, Error>) => void,
-  ): void {
-    this.reader.getMany(keys, nowMs, callback);
-  }
+  readonly getMany: Reader['getMany'] = (...asked) => this.reader.getMany(...asked);
 
   /** One page of a bucket's keys in order. */
   scan(bucketId: BucketId, query: ScanQuery, callback: ScanCallback): void {

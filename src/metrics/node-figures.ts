@@ -68,7 +68,6 @@ const amounts: ReadonlySet<string> = new Set([
   'apiScansWaiting',
   'cachedBytes',
   'clockErrorMs',
-  'historyReadsWaiting',
   'inflightOperations',
   'leaderlessCopies',
   'leaderlessDiffering',

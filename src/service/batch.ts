@@ -21,13 +21,19 @@ import { defined, timeoutOf } from './options.js';
 
 /** Any outcome without its key, its value and its error's message. */
 const shortFormBytes = 256;
-/** Gets that run at once with everything else; each further round is twice as large. */
+/** Reads of values that run at once with everything else; each further round is twice as large. */
 const firstRoundGets = 64;
 
 type Item = { readonly operation: KeyOperation; readonly asked: BatchOperation };
 type Outcome = AnswerFields | RingraftError;
 
 const tellsOldValue = (item: Item | RingraftError): boolean => !isRingraftError(item) && item.operation.tellsOldValue;
+
+const readsValues = ({ op }: BatchOperation): boolean => op === 'get' || op === 'history';
+
+/** Of the values that were read. No encoding of them is shorter. */
+const valueBytesOf = ({ value, versions = [] }: AnswerFields): number =>
+  versions.reduce((sum, version) => sum + version.value.length, value?.length ?? 0);
 
 const noRoom = new RingraftError('TOO_LARGE', 'no room is left in the answer; ask for it alone');
 /** Of a write with a long context, or with an old value that was remembered for a request with more room. */
@@ -73,7 +79,8 @@ export function prepareBatch(fields: Fields, bucket: string, form: Form): Work {
 class BatchRun {
   private readonly pieces: Buffer[] = [];
   private room: number;
-  private isFull = false;
+  /** Operations of which a result has found no room. Those of later rounds are not read. */
+  private readonly overflowed = new Set<BatchOperation['op']>();
   /** Of each write that tells an old value. */
   private readonly keptRoom: number;
 
@@ -99,12 +106,12 @@ class BatchRun {
     let gets = 0;
     for (const [at, item] of this.items.entries()) {
       if (isRingraftError(item)) this.settle(at, item);
-      else if (item.asked.op === 'get' && ++gets > firstRoundGets) later.push(at);
+      else if (readsValues(item.asked) && ++gets > firstRoundGets) later.push(at);
       else first.push(at);
     }
     this.settleAll(first, await this.ask(first));
     for (let begin = 0, size = 2 * firstRoundGets; begin < later.length; begin += size, size *= 2) {
-      await this.readOn(later.slice(begin, begin + size));
+      await Promise.all(later.slice(begin, begin + size).map((at) => this.readOn(at)));
     }
     return this.answer();
   }
@@ -118,13 +125,16 @@ class BatchRun {
     return client.batch(this.bucket, asked);
   }
 
-  /** A round that fails as a whole must not take the outcomes of writes with it. */
-  private async readOn(places: readonly number[]): Promise<void> {
-    const skipped = this.isFull ? noRoom : undefined;
-    const results = skipped ?? (await this.ask(places).catch((error: unknown) => error));
-    if (Array.isArray(results)) this.settleAll(places, results);
-    else if (isRingraftError(results)) for (const at of places) this.settle(at, results);
-    else throw results;
+  /** The result is settled as it comes, so that a large round holds no values. A failure must not take the outcomes of writes with it. */
+  private async readOn(at: number): Promise<void> {
+    const { asked } = this.items[at] as Item;
+    try {
+      if (this.overflowed.has(asked.op)) throw noRoom;
+      this.settle(at, this.outcome(at, { ok: true, result: await this.serving.client.run(this.bucket, asked) }));
+    } catch (error) {
+      if (!isRingraftError(error)) throw error;
+      this.settle(at, error);
+    }
   }
 
   private settleAll(places: readonly number[], results: readonly Settled<BatchResult>[]): void {
@@ -145,16 +155,17 @@ class BatchRun {
   }
 
   private settle(at: number, outcome: Outcome): void {
-    const isTold = tellsOldValue(this.items[at] as Item | RingraftError);
-    if (isTold) this.room += this.keptRoom;
-    const whole = this.encode(outcome);
-    const more = Math.max(0, whole.length - shortFormBytes);
-    if (more <= this.room) {
+    const item = this.items[at] as Item | RingraftError;
+    if (tellsOldValue(item)) this.room += this.keptRoom;
+    const valueBytes = isRingraftError(outcome) ? 0 : valueBytesOf(outcome);
+    const whole = valueBytes - shortFormBytes > this.room ? undefined : this.encode(outcome);
+    const more = Math.max(0, (whole?.length ?? valueBytes) - shortFormBytes);
+    if (whole !== undefined && more <= this.room) {
       this.room -= more;
       this.pieces[at] = whole;
     } else {
-      this.isFull ||= !isRingraftError(outcome) && outcome.value !== undefined;
-      const piece = this.shortened(this.items[at] as Item | RingraftError, outcome);
+      if (valueBytes > 0 && !isRingraftError(item)) this.overflowed.add(item.asked.op);
+      const piece = this.shortened(item, outcome);
       this.room -= Math.max(0, piece.length - shortFormBytes);
       this.pieces[at] = piece;
     }
@@ -163,7 +174,10 @@ class BatchRun {
   /** An outcome without its key or its error's message; if even that is too large, an error that says whether it happened. */
   private shortened(item: Item | RingraftError, outcome: Outcome): Buffer {
     const isRead = isRingraftError(item) || item.operation.isRead;
-    const isValueRead = isRead && !isRingraftError(outcome) && outcome.value !== undefined;
+    const isValueRead =
+      isRead &&
+      !isRingraftError(outcome) &&
+      (outcome.value !== undefined || valueBytesOf(outcome) > this.room + shortFormBytes);
     const short = isValueRead ? undefined : this.encode(outcome, true);
     if (short !== undefined && short.length - shortFormBytes <= this.room) return short;
     if (!isRingraftError(outcome)) return this.encode(isRead ? noRoom : doneWithoutRoom);

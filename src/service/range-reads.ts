@@ -8,7 +8,8 @@ import { maxTimeoutMs } from './options.js';
 
 export const maxRunningCounts = 4;
 export const maxRunningPages = 64;
-const minRunningPages = 8;
+/** More than a node reads at once, so that it sees the backlog and paces it. */
+const minRunningPages = 24;
 /** The time-out of a scan or find that names none. */
 const usualTimeoutMs = 5000;
 /** From a request's arrival. Nothing tells a node that a caller has left, so it works no longer than this on what can be resumed. */

@@ -42,11 +42,14 @@ const restForTime = 4;
 /** Whoever got a small answer in this time is likely to ask again. */
 const recentMs = 2000;
 
+/** For an answer that is not at hand when its turn comes. It counts as under way from `hold` on, and the function that it returns says that it was sent. */
+export type AnswerTurn = { hold(): () => void };
+
 export type LargeAnswer = {
   readonly bytes: number;
   /** What it keeps in memory while it waits. */
   readonly heldBytes: number;
-  send(): void;
+  send(turn: AnswerTurn): void;
   /** Absent: it must not be refused, for it tells what became of writes. */
   refuse?(): void;
 };
@@ -131,7 +134,17 @@ export class LargeAnswers {
     const { bytes } = answer;
     this.underWayBytes += bytes;
     asker.underWayBytes += bytes;
-    answer.send();
+    let isHeld = false;
+    const onSent = (): void => this.awaitArrival(asker, bytes);
+    const hold = (): (() => void) => {
+      isHeld = true;
+      return onSent;
+    };
+    answer.send({ hold });
+    if (!isHeld) onSent();
+  }
+
+  private awaitArrival(asker: Asker, bytes: number): void {
     const sentMs = this.clock.nowMs();
     const release = (): void => {
       asker.underWayBytes -= bytes;

@@ -14,7 +14,8 @@ export const readingAlone: Compression = { compress: undefined, decompress: (byt
 /** No element of Snappy makes more of a byte: a damaged length must not fill the memory. */
 const maxGrowth = 64;
 
-function claimedBytes(bytes: Buffer): number {
+/** What a Snappy block says that it holds. */
+export function claimedBytes(bytes: Buffer): number {
   let total = 0;
   for (const [at, byte] of bytes.subarray(0, 5).entries()) {
     total += (byte & 0x7f) * 128 ** at;

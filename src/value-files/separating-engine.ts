@@ -141,7 +141,7 @@ export class SeparatingEngine implements Engine {
     );
   };
 
-  getMany: Engine['getMany'] = (keys, callback) => this.reads.getMany(keys, callback);
+  getMany: Engine['getMany'] = (keys, callback, skipping) => this.reads.getMany(keys, callback, skipping);
   iterate: Engine['iterate'] = (range) => this.reads.iterate(range);
   tables: Engine['tables'] = () => this.parts.tree.tables();
   compactRange: Engine['compactRange'] = (gte, lt) => this.parts.tree.compactRange(gte, lt);

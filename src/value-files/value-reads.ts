@@ -5,7 +5,8 @@
  * it reads ahead of its user, into ranges that are none of his business.
  */
 import { isMissing, messageOf } from '../base/index.js';
-import type { EngineCallback, EngineIterator, EnginePair, EngineRange } from '../engine/index.js';
+import type { EngineCallback, EngineIterator, EnginePair, EngineRange, Skipping } from '../engine/index.js';
+import { claimedBytes } from './compression.js';
 import type { FileTable } from './file-table.js';
 import { decodePointer, nameOfFile, type Pointer, sealOf } from './format.js';
 import type { OpenFiles } from './open-files.js';
@@ -19,6 +20,8 @@ const usualGrowth = 4;
 const maxValueBytes = 256 * 1024 * 1024;
 
 const isDamage = (error: unknown): boolean => isMissing(error) || (error as NodeJS.ErrnoException).code === 'EIO';
+
+type Read = Buffer | number | undefined;
 
 export class ValueReads {
   private readonly underWay = new Set<Promise<unknown>>();
@@ -34,12 +37,15 @@ export class ValueReads {
     return pointer !== undefined && this.parts.rules.isInRanges(key) ? pointer : undefined;
   }
 
-  /** undefined: the file does not have it as it was written. */
-  private async read({ file, offset, bytes, isCompressed, seal }: Pointer): Promise<Buffer | undefined> {
+  /** undefined: the file does not have it as it was written. A number: about the size of a value that is larger than `maxBytes`. */
+  private async read({ file, offset, bytes, isCompressed, seal }: Pointer, maxBytes: number): Promise<Read> {
     if (bytes > maxValueBytes) return undefined;
+    if (bytes > maxBytes) return bytes * (isCompressed ? usualGrowth : 1);
     try {
       const stored = await this.disk.read(file, offset, bytes);
       if (stored.length < bytes) return undefined;
+      const wholeBytes = isCompressed ? Math.min(claimedBytes(stored), maxValueBytes) : bytes;
+      if (wholeBytes > maxBytes) return wholeBytes;
       const value = isCompressed ? this.parts.compression.decompress(stored) : stored;
       return value !== undefined && value.length >= 4 && sealOf(value) === seal ? value : undefined;
     } catch (cause) {
@@ -49,15 +55,21 @@ export class ValueReads {
   }
 
   /** Calls back once all reads have ended, also where one has failed. */
-  private readAll(pointers: readonly (Pointer | undefined)[], callback: EngineCallback<(Buffer | undefined)[]>): void {
+  private readAll(
+    pointers: readonly (Pointer | undefined)[],
+    maxBytes: number,
+    callback: EngineCallback<Read[]>,
+  ): void {
     let failure: Error | undefined;
     const note = (error: Error): undefined => {
       failure ??= error;
     };
-    const reading = Promise.all(pointers.map((pointer) => pointer && this.read(pointer).catch(note))).then((values) => {
-      this.underWay.delete(reading);
-      callback(failure, values);
-    });
+    const reading = Promise.all(pointers.map((pointer) => pointer && this.read(pointer, maxBytes).catch(note))).then(
+      (values) => {
+        this.underWay.delete(reading);
+        callback(failure, values);
+      },
+    );
     this.underWay.add(reading);
   }
 
@@ -65,7 +77,11 @@ export class ValueReads {
     while (this.underWay.size > 0) await Promise.allSettled(this.underWay);
   }
 
-  getMany(keys: readonly Buffer[], callback: EngineCallback<readonly (Buffer | undefined)[]>): void {
+  getMany(
+    keys: readonly Buffer[],
+    callback: EngineCallback<readonly (Buffer | undefined)[]>,
+    skipping?: Skipping,
+  ): void {
     const reader = this.table.beginReading(false);
     const end: typeof callback = (error, values) => {
       this.table.endReading(reader);
@@ -75,14 +91,15 @@ export class ValueReads {
       const pointerAt = (value: Buffer | undefined, at: number) => this.pointerIn(keys[at] as Buffer, value);
       if (error !== undefined || !found.some(pointerAt)) return end(error, found);
       const pointers = found.map(pointerAt);
-      this.readAll(pointers, (failure, values) => {
+      const givenAt = (value: Read, at: number): Buffer | undefined => {
+        if (typeof value !== 'number') return value ?? found[at];
+        skipping?.onSkipped(at, value);
+        return undefined;
+      };
+      this.readAll(pointers, skipping?.maxBytes ?? Number.POSITIVE_INFINITY, (failure, values) => {
         const damaged = pointers.find((pointer, at) => pointer !== undefined && values[at] === undefined);
         if (failure !== undefined) end(failure, []);
-        else if (damaged === undefined)
-          end(
-            undefined,
-            values.map((value, at) => value ?? found[at]),
-          );
+        else if (damaged === undefined) end(undefined, values.map(givenAt));
         else end(new Error(`Corruption: ${nameOfFile(damaged.file)} lacks the value at byte ${damaged.offset}`), []);
       });
     });
@@ -99,8 +116,11 @@ export class ValueReads {
       const page = pointers.length === pairs.length ? pairs : pairs.slice(0, pointers.length);
       held = pairs.slice(page.length);
       if (pointers.every((pointer) => pointer === undefined)) return callback(undefined, page);
-      this.readAll(pointers, (error, values) =>
-        callback(error, error === undefined ? page.map(([key, shown], at) => [key, values[at] ?? shown]) : []),
+      this.readAll(pointers, Number.POSITIVE_INFINITY, (error, values) =>
+        callback(
+          error,
+          error === undefined ? page.map(([key, shown], at) => [key, (values[at] as Buffer | undefined) ?? shown]) : [],
+        ),
       );
     };
     return {

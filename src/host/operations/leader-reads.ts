@@ -2,20 +2,20 @@
  * Reads that their leader has vouched for, served once a turn: from memory at once, the rest with look-ups of the engine.
  *
  * Invariant: what one turn copies is bounded, however many large values are asked for at once. Copying a hundred megabytes would keep
- * everybody waiting for seconds, other leaders' heartbeats too. So a large value is read when it is its turn to be sent.
+ * everybody waiting for seconds, other leaders' heartbeats too. So a large value, or a large record of versions, is read when it is its
+ * turn to be sent, whether memory has it or a value file.
  */
 import { type Clock, emptyBytes, momentOf } from '../../base/index.js';
 import type { ReadKey, ReadValue, Store } from '../../kv/index.js';
-import type { LargeAnswers } from '../../transport/index.js';
+import type { AnswerTurn, Bus, LargeAnswers } from '../../transport/index.js';
 import { type ConsistencyLevel, OperationKind } from '../../wire/index.js';
 import type { BucketBounds } from '../bounds/bucket-bounds.js';
 import type { Group } from '../groups/group.js';
 import type { Groups } from '../groups/groups.js';
 import type { PendingOperation, ReadSteps } from '../groups/pending.js';
 import type { Answers } from './answers.js';
-import type { HistoryReads } from './history-reads.js';
 import { largeValueBytes } from './result-outbox.js';
-import { busyResult, elsewhereResult, okResult, readNow, readResult } from './results.js';
+import { busyResult, elsewhereResult, okResult, readKeyOf, readNow, readResult } from './results.js';
 
 export type ServableRead = {
   readonly pending: PendingOperation;
@@ -24,7 +24,7 @@ export type ServableRead = {
 };
 
 export type LeaderReadsParts = {
-  readonly histories: Pick<HistoryReads, 'read'>;
+  readonly bus: Pick<Bus, 'maxPayloadBytes'>;
   readonly clock: Clock;
   readonly store: Store;
   readonly largeAnswers: LargeAnswers;
@@ -70,7 +70,6 @@ export class LeaderReads {
       const hit = readNow(store, operation, wallMs, largeValueBytes);
       if (typeof hit === 'number') this.serveInTurn(read, hit);
       else if (hit !== undefined) this.answer(read, hit.value);
-      else if (operation.kind === OperationKind.History) this.lookUpVersions(read);
       else (operation.kind === OperationKind.Exists ? missedHeads : missed).push(read);
     }
     if (missed.length > 0) this.lookUp(missed);
@@ -108,10 +107,10 @@ export class LeaderReads {
     const { operation, replyTo } = pending;
     pending.steps = { ...(pending.steps as ReadSteps), foundAt: momentOf(clock.nowMs()) };
     const refuse = (): void => answers.answer(pending, busyResult(operation.requestId), true);
-    const send = (): void => {
-      const hit = group.isReadable ? store.getNow(operation.bucketId, operation.key, clock.wallMs()) : undefined;
+    const send = (turn: AnswerTurn): void => {
+      const hit = group.isReadable ? readNow(store, operation, clock.wallMs(), undefined) : undefined;
       if (typeof hit === 'object') this.answer(read, hit.value, true);
-      else if (group.isReadable) this.lookUp([read]);
+      else if (group.isReadable) this.lookUpInTurn(read, turn.hold());
       else refuse();
     };
     largeAnswers.add(replyTo, { bytes, heldBytes: 0, send, refuse });
@@ -121,33 +120,47 @@ export class LeaderReads {
     const { store, clock } = this.parts;
     const count = Math.max(1, Math.floor(lookUpBytes / this.usualBytes));
     const now = reads.slice(0, count);
-    store.getMany(keysOf(now), clock.wallMs(), (_, values, damaged) => {
-      const bytes = values.reduce((sum, value) => sum + (value?.value.length ?? 0), 0);
-      for (const [at, read] of now.entries()) this.answerLookedUp(read, damaged.get(at), values[at]);
+    const large = new Map<number, number>();
+    const onFound: Parameters<Store['getMany']>[2] = (_, values, damaged) => {
+      let bytes = 0;
+      now.forEach((read, at) => {
+        const largeBytes = large.get(at);
+        bytes += values[at]?.value.length ?? 0;
+        if (largeBytes === undefined) this.answerLookedUp(read, damaged.get(at), values[at]);
+        else this.serveInTurn(read, largeBytes);
+      });
       this.usualBytes += (bytes / now.length - this.usualBytes) * newestWeight;
       if (reads.length > count) this.lookUp(reads.slice(count));
+    };
+    const onSkipped = (at: number, bytes: number): void => void large.set(at, bytes);
+    store.getMany(this.keysOf(now), clock.wallMs(), onFound, { maxBytes: largeValueBytes, onSkipped });
+  }
+
+  private lookUpInTurn(read: ServableRead, onSent: () => void): void {
+    const { store, clock } = this.parts;
+    store.getMany(this.keysOf([read]), clock.wallMs(), (damage, [value]) => {
+      this.answerLookedUp(read, damage, value, true);
+      onSent();
     });
   }
 
   private lookUpHeads(reads: readonly ServableRead[]): void {
     const { store, clock } = this.parts;
-    store.reader.getHeads(keysOf(reads), clock.wallMs(), (_, values, damaged) => {
+    store.reader.getHeads(this.keysOf(reads), clock.wallMs(), (_, values, damaged) => {
       for (const [at, read] of reads.entries()) this.answerLookedUp(read, damaged.get(at), values[at]);
     });
   }
 
-  private lookUpVersions(read: ServableRead): void {
-    this.parts.histories.read(read.group, read.pending, (damage, value) => this.answerLookedUp(read, damage, value));
+  private keysOf(reads: readonly ServableRead[]): readonly ReadKey[] {
+    return reads.map(({ pending }) => readKeyOf(pending.operation, this.parts.bus.maxPayloadBytes));
   }
 
-  private answerLookedUp(read: ServableRead, damage: Error | undefined, value: ReadValue): void {
+  private answerLookedUp(read: ServableRead, damage: Error | undefined, value: ReadValue, isInTurn = false): void {
     const { answers, groups } = this.parts;
     const { pending, group } = read;
-    if (damage === undefined) this.answer(read, value);
+    if (damage === undefined) this.answer(read, value, isInTurn);
     else answers.answer(pending, answers.unreadable(pending.operation.requestId, group, damage.message));
     // This answer is made outside a turn.
     groups.schedule();
   }
 }
-
-const keysOf = (reads: readonly ServableRead[]): readonly ReadKey[] => reads.map(({ pending }) => pending.operation);

@@ -19,7 +19,6 @@ import type { LocalMap } from '../map/local-map.js';
 import { mayHide, type Settling } from '../transactions/settling.js';
 import type { AppliedFollower, ReadAsker, TurnEnder } from '../turn/subscribers.js';
 import type { Answers } from './answers.js';
-import { HistoryReads } from './history-reads.js';
 import { LeaderReads, type ServableRead } from './leader-reads.js';
 import { ReplicaReads } from './replica-reads.js';
 import { errorResult } from './results.js';
@@ -50,23 +49,15 @@ function confirmedSteps(reads: readonly PendingOperation[], confirmedAt: Moment)
 }
 
 export class Reads implements ReadAsker, AppliedFollower, TurnEnder {
-  private gets = 0;
-  private readonly histories: HistoryReads;
+  readonly counters = { gets: 0 };
   private readonly replicaReads: ReplicaReads;
   private readonly leaderReads: LeaderReads;
   /** How often home was asked for a read: what was decided before it came shows after that. */
   private readonly informed = new WeakMap<PendingOperation, number>();
 
   constructor(private readonly parts: ReadsParts) {
-    const histories = new HistoryReads(parts);
-    const waitsForTransaction = (read: ServableRead): boolean => this.waitsForTransaction(read);
-    this.histories = histories;
-    this.replicaReads = new ReplicaReads({ ...parts, histories });
-    this.leaderReads = new LeaderReads({ ...parts, histories, waitsForTransaction });
-  }
-
-  get counters(): Readonly<Record<string, number>> {
-    return { gets: this.gets, ...this.histories.counters };
+    this.replicaReads = new ReplicaReads(parts);
+    this.leaderReads = new LeaderReads({ ...parts, waitsForTransaction: (read) => this.waitsForTransaction(read) });
   }
 
   /** A read of a level that does not need its leader; false: this one does. */
@@ -75,7 +66,7 @@ export class Reads implements ReadAsker, AppliedFollower, TurnEnder {
     // It may be answered before the call returns.
     answers.inflight++;
     if (this.replicaReads.serve(group, pending)) {
-      this.gets++;
+      this.counters.gets++;
       return true;
     }
     answers.inflight--;
@@ -85,7 +76,7 @@ export class Reads implements ReadAsker, AppliedFollower, TurnEnder {
   /** A read of a group that is led here. */
   take(group: Group, pending: PendingOperation): void {
     this.parts.answers.inflight++;
-    this.gets++;
+    this.counters.gets++;
     if (pending.operation.level === ConsistencyLevel.Lease) group.newLeaseReads.push(pending);
     else group.newReads.push(pending);
   }

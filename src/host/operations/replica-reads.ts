@@ -13,7 +13,7 @@
 import { type Clock, mapKey } from '../../base/index.js';
 import type { ReadValue, Store } from '../../kv/index.js';
 import { type Entry, EntryType } from '../../raft/index.js';
-import type { LargeAnswers } from '../../transport/index.js';
+import type { AnswerTurn, Bus, LargeAnswers } from '../../transport/index.js';
 import {
   type Command,
   CommandKind,
@@ -32,12 +32,11 @@ import type { Groups } from '../groups/groups.js';
 import type { PendingOperation } from '../groups/pending.js';
 import { mayHide } from '../transactions/settling.js';
 import type { Answers } from './answers.js';
-import type { HistoryReads } from './history-reads.js';
 import { largeValueBytes } from './result-outbox.js';
-import { busyResult, elsewhereResult, errorResult, readNow, readResult } from './results.js';
+import { busyResult, elsewhereResult, errorResult, readKeyOf, readNow, readResult } from './results.js';
 
 export type ReplicaReadsParts = {
-  readonly histories: Pick<HistoryReads, 'read'>;
+  readonly bus: Pick<Bus, 'maxPayloadBytes'>;
   readonly clock: Clock;
   readonly store: Store;
   readonly largeAnswers: LargeAnswers;
@@ -59,7 +58,8 @@ export class ReplicaReads {
   constructor(private readonly parts: ReplicaReadsParts) {}
 
   /** Whether the operation was answered, or will be; false: its leader has to vouch for it. */
-  serve(group: Group, pending: PendingOperation, isInTurn = false): boolean {
+  serve(group: Group, pending: PendingOperation, turn?: AnswerTurn): boolean {
+    const isInTurn = turn !== undefined;
     const { clock, store, answers } = this.parts;
     const { operation } = pending;
     const { requestId, level } = operation;
@@ -104,12 +104,16 @@ export class ReplicaReads {
       answers.answer(pending, { ...readResult(operation, hit.value, level, appliedIndex), ...facts }, isInTurn);
       return true;
     }
-    this.lookUp(group, pending, (error, value) => {
+    this.lookUp(group, pending, turn, (error, value) => {
       if (store.places.hasLost(group.shardId, operation.key)) answers.answer(pending, elsewhereResult(requestId));
       else if (error === undefined) {
         this.parts.bounds?.noteRead(group, operation, value);
         const shownIndex = group.raft.appliedIndex;
-        answers.answer(pending, { ...readResult(operation, value, level, appliedIndex), ...facts, shownIndex });
+        answers.answer(
+          pending,
+          { ...readResult(operation, value, level, appliedIndex), ...facts, shownIndex },
+          isInTurn,
+        );
       } else answers.answer(pending, errorResult(requestId, group.hasStandIn ? 'BUSY' : 'CORRUPT', error.message));
       // This answer is made outside a turn.
       this.parts.groups.schedule();
@@ -117,24 +121,40 @@ export class ReplicaReads {
     return true;
   }
 
+  /** Outside its turn, a read of a large value is not `done`: it is served anew when its turn comes. */
   private lookUp(
     group: Group,
     pending: PendingOperation,
+    turn: AnswerTurn | undefined,
     done: (damage: Error | undefined, value: ReadValue) => void,
   ): void {
-    const { clock, store, histories } = this.parts;
-    const { operation } = pending;
-    const onFound = (damage: Error | undefined, [value]: readonly ReadValue[]): void => done(damage, value);
-    if (operation.kind === OperationKind.History) histories.read(group, pending, done);
-    else if (operation.kind === OperationKind.Exists) store.reader.getHeads([operation], clock.wallMs(), onFound);
-    else store.getMany([operation], clock.wallMs(), onFound);
+    const { bus, clock, store } = this.parts;
+    const keys = [readKeyOf(pending.operation, bus.maxPayloadBytes)];
+    const onSent = turn?.hold();
+    let largeBytes: number | undefined;
+    const onSkipped = (_: number, bytes: number): void => {
+      largeBytes = bytes;
+    };
+    const onFound = (damage: Error | undefined, [value]: readonly ReadValue[]): void => {
+      if (largeBytes === undefined) done(damage, value);
+      else this.serveInTurn(group, pending, largeBytes);
+      onSent?.();
+    };
+    if (pending.operation.kind === OperationKind.Exists) store.reader.getHeads(keys, clock.wallMs(), onFound);
+    else
+      store.getMany(
+        keys,
+        clock.wallMs(),
+        onFound,
+        turn === undefined ? { maxBytes: largeValueBytes, onSkipped } : undefined,
+      );
   }
 
   /** As `LeaderReads` does it. */
   private serveInTurn(group: Group, pending: PendingOperation, bytes: number): void {
     const refuse = (): void => this.parts.answers.answer(pending, busyResult(pending.operation.requestId), true);
-    const send = (): void => {
-      if (!this.serve(group, pending, true)) refuse();
+    const send = (turn: AnswerTurn): void => {
+      if (!this.serve(group, pending, turn)) refuse();
     };
     this.parts.largeAnswers.add(pending.replyTo, { bytes, heldBytes: 0, send, refuse });
   }

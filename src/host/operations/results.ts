@@ -45,9 +45,10 @@ export function readNow(
   return store.getNow(bucketId, key, nowMs, maxBytes);
 }
 
-/** What the store is asked for a read of versions. */
-export function versionsKeyOf(operation: Operation, maxPayloadBytes: number): ReadKey {
-  const { bucketId, key, condition, expectedRevision } = operation;
+/** What the store is asked for a read. */
+export function readKeyOf(operation: Operation, maxPayloadBytes: number): ReadKey {
+  const { kind, bucketId, key, condition, expectedRevision } = operation;
+  if (kind !== OperationKind.History) return operation;
   const isOne = condition === ConditionKind.Revision;
   const versions = isOne
     ? { revision: expectedRevision }

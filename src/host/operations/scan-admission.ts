@@ -6,6 +6,10 @@ import type { ScanRequest } from '../../wire/index.js';
 /** Of the requests that wait. Their bounds may be as long as a message. */
 export const maxWaitingScanBytes = 4 * 1024 * 1024;
 
+/** Short pages mostly wait for the engine: two at a time would leave the node idle. */
+const pageQueueLimits: WorkLimits = { ...usualWorkLimits, maxRunningShort: 16 };
+const maxShortPageKeys = 128;
+
 /** Look-ups of unique values are steps of writes, and mostly wait for the engine. They have a queue of their own, which never rests. */
 const lookUpLimits: WorkLimits = { ...usualWorkLimits, maxRunning: 16 };
 
@@ -32,7 +36,7 @@ export class ScanAdmission {
   private pagesCut = 0;
 
   constructor(private readonly parts: ScanAdmissionParts) {
-    this.pages = new WorkQueue(parts.clock, 'scans', usualWorkLimits, parts.demand);
+    this.pages = new WorkQueue(parts.clock, 'scans', pageQueueLimits, parts.demand);
     this.lookUps = new WorkQueue(parts.clock, 'look-ups of unique values', lookUpLimits);
     this.pageLimits = { ...usualPageLimits, maxReadBytes: parts.maxPageReadBytes ?? usualPageLimits.maxReadBytes };
   }
@@ -47,9 +51,14 @@ export class ScanAdmission {
     };
   }
 
-  /** Of a request that has just arrived. Released clients tell no time-out: the queue refuses their requests before they give up. */
+  /** Of a request that has just arrived. Clients that wait 1.6 s or more, as released ones do, tell no time-out: they get BUSY before that. */
   deadlineOf({ timeoutMs = 0 }: ScanRequest): number {
     return timeoutMs > 0 ? this.parts.clock.nowMs() + timeoutMs : Number.POSITIVE_INFINITY;
+  }
+
+  stop(): void {
+    this.pages.refuseWaiting();
+    this.lookUps.refuseWaiting();
   }
 
   add(deadlineMs: number, requestBytes: number, job: PageJob): void {
@@ -59,9 +68,11 @@ export class ScanAdmission {
       return;
     }
     this.waitingBytes += requestBytes;
-    const queue = (job.request.query?.entries?.length ?? 0) > 0 ? this.lookUps : this.pages;
+    const { query, limit } = job.request;
+    const queue = (query?.entries?.length ?? 0) > 0 ? this.lookUps : this.pages;
     queue.add({
       deadlineMs,
+      isShort: limit > 0 && limit <= maxShortPageKeys && (query?.prefix.length ?? 0) === 0,
       refuse: (error) => {
         this.waitingBytes -= requestBytes;
         job.refuse(error);

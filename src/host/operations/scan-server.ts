@@ -96,6 +96,7 @@ export class ScanServer {
 
   stop(): void {
     this.subscription?.unsubscribe();
+    this.admission.stop();
   }
 
   private receive(message: BusMessage): void {

@@ -3,7 +3,7 @@
  * damaged block; the others are good, and whoever asked for them gets them.
  */
 import { isRingraftError, messageOf, RingraftError } from '../../base/index.js';
-import type { Engine } from '../../engine/index.js';
+import type { Engine, Skipping } from '../../engine/index.js';
 
 /** `damaged`: what is wrong, by the place of the key; those values are undefined. */
 export type SoundReads = {
@@ -13,12 +13,22 @@ export type SoundReads = {
 
 export const noDamage: ReadonlyMap<number, Error> = new Map();
 
-export function readSoundly(engine: Engine, keys: readonly Buffer[], callback: (found: SoundReads) => void): void {
-  engine.getMany(keys, (error, values) => {
+export function readSoundly(
+  engine: Engine,
+  keys: readonly Buffer[],
+  callback: (found: SoundReads) => void,
+  skipping?: Skipping,
+): void {
+  const onFound: Parameters<Engine['getMany']>[1] = (error, values) => {
     if (error === undefined) callback({ values, damaged: noDamage });
-    else new Search(engine, keys, callback).halve(0, keys.length, error);
-  });
+    else new Search(engine, keys, callback, skipping).halve(0, keys.length, error);
+  };
+  engine.getMany(keys, onFound, skipping);
 }
+
+/** For a look-up of some of the keys: `placeOf` gives a key's place among all. */
+export const skippingAt = (skipping: Skipping | undefined, placeOf: (at: number) => number): Skipping | undefined =>
+  skipping && { maxBytes: skipping.maxBytes, onSkipped: (at, bytes) => skipping.onSkipped(placeOf(at), bytes) };
 
 /** Finds out by halves: those that read are many, those that do not are few. */
 class Search {
@@ -30,6 +40,7 @@ class Search {
     private readonly engine: Engine,
     private readonly keys: readonly Buffer[],
     private readonly callback: (found: SoundReads) => void,
+    private readonly skipping: Skipping | undefined,
   ) {
     this.values = new Array<Buffer | undefined>(keys.length).fill(undefined);
   }
@@ -45,7 +56,7 @@ class Search {
 
   private ask(start: number, end: number): void {
     this.open++;
-    this.engine.getMany(this.keys.slice(start, end), (error, values) => {
+    const onFound: Parameters<Engine['getMany']>[1] = (error, values) => {
       this.open--;
       if (error !== undefined) {
         this.halve(start, end, error);
@@ -53,7 +64,12 @@ class Search {
       }
       for (const [at, value] of values.entries()) this.values[start + at] = value;
       if (this.open === 0) this.callback({ values: this.values, damaged: this.damaged });
-    });
+    };
+    this.engine.getMany(
+      this.keys.slice(start, end),
+      onFound,
+      skippingAt(this.skipping, (at) => start + at),
+    );
   }
 }
 

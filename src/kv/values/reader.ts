@@ -7,11 +7,11 @@
  *    read that memory answers is not: that would cost more than 2 % of it.
  */
 import { type BucketId, emptyBytes, mapKey } from '../../base/index.js';
-import type { Engine } from '../../engine/index.js';
+import type { Engine, Skipping } from '../../engine/index.js';
 import { ringHash } from '../../ring/index.js';
 import { isIntact } from '../records/checksums.js';
 import { dataKey, dataName } from '../records/keys.js';
-import { noDamage, readSoundly, unreadable } from '../records/sound-reads.js';
+import { noDamage, readSoundly, type SoundReads, skippingAt, unreadable } from '../records/sound-reads.js';
 import { decodeValue, isLive, type Known, type StoredValue, valueIn } from '../records/stored-values.js';
 import { type BucketKey, HeadReads } from './head-reads.js';
 import type { ValueTable } from './value-table.js';
@@ -113,10 +113,16 @@ export class Reader {
     return this.values.isIntact(reference) ? this.values.stored(reference) : undefined;
   }
 
-  /** What memory knows, for a reader: the key stays longer. */
-  private use(key: Buffer): Known {
-    const reference = this.values.findDataKey(key);
-    if (reference !== 0) this.values.use(reference);
+  /** What memory knows, for a reader: the key stays longer. A skipped value counts as absent. */
+  private use(key: Buffer, at: number, skipping: Skipping | undefined): Known {
+    const { values } = this;
+    const reference = values.findDataKey(key);
+    if (reference === 0) return undefined;
+    values.use(reference);
+    if (skipping !== undefined && !values.isDeleted(reference) && values.storedBytes(reference) > skipping.maxBytes) {
+      skipping.onSkipped(at, values.storedBytes(reference));
+      return null;
+    }
     return this.known(reference);
   }
 
@@ -145,12 +151,6 @@ export class Reader {
     return { value: withoutValue(this.heads.peek(bucketId, key), nowMs) };
   }
 
-  /** The size of the key's value with its older versions. undefined: memory does not know the key. */
-  storedBytesNow({ bucketId, key }: BucketKey): number | undefined {
-    const head = this.heads.peek(bucketId, key);
-    return head === null ? 0 : head?.bytes;
-  }
-
   /** `getMany` with empty values in place of the keys'. */
   getHeads(keys: readonly BucketKey[], nowMs: number, callback: Callback<ReadValue>): void {
     this.heads.read(keys, (found) => {
@@ -165,15 +165,16 @@ export class Reader {
   }
 
   /** Values in the keys' order; those memory does not know in one look-up of the engine. */
-  getMany(keys: readonly ReadKey[], nowMs: number, callback: Callback<ReadValue>): void {
+  getMany(keys: readonly ReadKey[], nowMs: number, callback: Callback<ReadValue>, skipping?: Skipping): void {
     const dataKeys = keys.map(({ bucketId, key }) => dataKey(bucketId, ringHash(key), key));
-    this.fetch(dataKeys, (error, found, damaged) => {
+    const show: Callback<StoredValue | undefined> = (error, found, damaged) => {
       const values = found.map((stored, at) => {
         const versions = keys[at]?.versions;
         return versions === undefined ? visible(stored, nowMs) : shownVersions(stored, nowMs, versions);
       });
       callback(error, values, damaged);
-    });
+    };
+    this.fetch(dataKeys, show, Number.POSITIVE_INFINITY, skipping);
   }
 
   /** Stored values by data key, expired ones too. Those larger than `maxCachedBytes` do not enter memory. */
@@ -181,15 +182,16 @@ export class Reader {
     dataKeys: readonly Buffer[],
     callback: Callback<StoredValue | undefined>,
     maxCachedBytes = Number.POSITIVE_INFINITY,
+    skipping?: Skipping,
   ): void {
-    const results = dataKeys.map((key) => this.use(key));
+    const results = dataKeys.map((key, at) => this.use(key, at, skipping));
     const missing: number[] = [];
     results.forEach((known, at) => {
       if (known === undefined) missing.push(at);
     });
     const missed = missing.map((at) => dataKeys[at] as Buffer);
     for (const key of missed) this.beginFill(key);
-    readSoundly(this.engine, missed, ({ values, damaged: unread }) => {
+    const onFound = ({ values, damaged: unread }: SoundReads): void => {
       const stored = results.map((known) => known ?? undefined);
       let damaged: Map<number, Error> | undefined;
       missing.forEach((at, position) => {
@@ -207,7 +209,13 @@ export class Reader {
         }
       });
       callback(damaged?.values().next().value, stored, damaged ?? noDamage);
-    });
+    };
+    readSoundly(
+      this.engine,
+      missed,
+      onFound,
+      skippingAt(skipping, (at) => missing[at] as number),
+    );
   }
 
   /** Reads what will be peeked at soon. Also that a key is absent is known then, for a while. */

@@ -1,4 +1,5 @@
 /** The limits on scans, finds, counts and reads of history. */
+import { createHash } from 'node:crypto';
 import { emptyBytes, nodeId } from '../../../src/base/index.js';
 import {
   ConsistencyLevel,
@@ -9,7 +10,7 @@ import {
   type ScanRequest,
   scanSubject,
 } from '../../../src/wire/index.js';
-import type { Request } from './node.js';
+import { type Failure, patienceMs, type Request } from './node.js';
 import { type LimitCases, type Probe, times } from './probe.js';
 
 /** Sends so many requests for a page to the node's own subject, as direct clients do. */
@@ -78,14 +79,25 @@ export const scanCases: LimitCases = {
       p.t.equal(await client.findCount(p.bucket, { n: {} }), count);
     },
   },
-  'reads of history': {
+  'reads of history and of large values': {
     bucket: { history: 2 },
     async run(p) {
-      const { client } = p.node;
-      const { revision } = await client.put(p.bucket, 'k', 'first');
-      await client.put(p.bucket, 'k', Buffer.alloc(20_000));
-      const found = await Promise.all(times(3 * p.stated(1024), () => client.get(p.bucket, 'k', { revision })));
-      p.t.same([...new Set(found.map((each) => `${each?.value}`))], ['first'], 'the client repeats what is BUSY');
+      const { node, bucket, t } = p;
+      const value = createHash('shake128', { outputLength: 400_000 }).digest();
+      const keys = times(200, String);
+      for (const key of keys) await node.client.put(bucket, key, value);
+      const isRight = (found: { readonly value: Buffer } | undefined): boolean => found?.value.equals(value) === true;
+      const reads = keys.flatMap((key) => [
+        node.client.get(bucket, key).then(isRight),
+        node.client.get(bucket, key, { consistency: 'one' }).then(isRight),
+        node.client.history(bucket, key).then((found) => isRight(found?.versions[0])),
+      ]);
+      t.notOk((await Promise.all(reads)).includes(false), 'the client repeats what is BUSY');
+      for (const op of ['get', 'history']) {
+        const batch = { ops: keys.map((key) => ({ op, key })), timeoutMs: patienceMs };
+        const { results } = await p.json<{ results: { error?: Failure }[] }>(p.subject('batch'), batch);
+        t.same([...new Set(results.map(({ error }) => error?.code))], [undefined, 'TOO_LARGE'], `a batch of ${op}`);
+      }
     },
   },
 };

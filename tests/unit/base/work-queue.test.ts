@@ -95,3 +95,14 @@ test('an asynchronous job frees its slot when it fails', async (t) => {
     { code: 'TIMEOUT' },
   );
 });
+
+test('more short jobs run at once, until there is a backlog', (t) => {
+  const queue = new WorkQueue(new VirtualClock(), 'scans', { ...limits, maxRunningShort: 4 });
+  const turns: WorkTurn[] = [];
+  const job = { deadlineMs: 1000, isShort: true, run: (turn: WorkTurn) => turns.push(turn), refuse: () => t.fail() };
+  for (let at = 0; at < 5; at++) queue.add(job);
+  t.like(queue.figures, { running: 4, waiting: 1 });
+  for (const turn of turns.slice(0, 2)) turn.end();
+  queue.add(job);
+  t.like(queue.figures, { running: 2, waiting: 2 });
+});

@@ -6,7 +6,7 @@ import test from '#ava';
 import { type ReplicaId, replicaId } from '../../../src/base/index.js';
 import type { Group } from '../../../src/host/groups/group.js';
 import { LeaderReads, type LeaderReadsParts, type ServableRead } from '../../../src/host/operations/leader-reads.js';
-import { LargeAnswers } from '../../../src/transport/index.js';
+import { type LargeAnswer, LargeAnswers } from '../../../src/transport/index.js';
 import { ConsistencyLevel, codeNumber, type OperationResult } from '../../../src/wire/index.js';
 import { groupsOf } from '../../support/groups.js';
 import { VirtualClock } from '../../support/virtual-clock.js';
@@ -210,4 +210,19 @@ test('a replica that is being replaced when it is the turn of a large value tell
     answered.map(({ code, value }) => [code, value.length]),
     [[codeNumber('BUSY'), 0]],
   );
+});
+
+test('an answer that has to be read first keeps its room until it was sent and has arrived', async (t) => {
+  const line = new Line(undefined, { ...limits, underWayBytesOfAsker: 100 });
+  let onSent = (): void => {};
+  const send: LargeAnswer['send'] = (turn) => {
+    onSent = turn.hold();
+  };
+  line.answers.add('_INBOX.a.cold', { bytes: 100, heldBytes: 0, send });
+  line.add('a', 'next');
+  await line.arrive();
+  t.deepEqual(line.take(), []);
+  onSent();
+  await line.arrive();
+  t.deepEqual(line.take(), ['next']);
 });

@@ -6,7 +6,7 @@ import test from '#ava';
 import { nodeId, shardId, silentLogger } from '../../../src/base/index.js';
 import { ScanServer } from '../../../src/host/operations/scan-server.js';
 import { LargeAnswers } from '../../../src/transport/index.js';
-import { ConsistencyLevel, decodeScanPage, encodeScanRequest, type ScanPage } from '../../../src/wire/index.js';
+import { ConsistencyLevel, codeOf, decodeScanPage, encodeScanRequest, type ScanPage } from '../../../src/wire/index.js';
 import { groupsOf } from '../../support/groups.js';
 import { LocalBus } from '../../support/local-bus.js';
 import { VirtualClock } from '../../support/virtual-clock.js';
@@ -29,7 +29,7 @@ function fixture() {
     scan: (_bucket: number, { share }: { share: number }, done: (error: undefined, found: unknown) => void) =>
       void reads.push({ share, done: () => done(undefined, { ...page, resumeAfter: Buffer.alloc(0) }) }),
   };
-  new ScanServer({
+  const server = new ScanServer({
     bus,
     clock,
     logger: silentLogger,
@@ -47,12 +47,13 @@ function fixture() {
     readIndexes: { confirm: (_, done) => void confirmations.push(done) },
     leaderless: () => undefined,
     demand: () => 0,
-  }).start();
-  const ask = async (level: ConsistencyLevel): Promise<{ page?: ScanPage }> => {
+  });
+  server.start();
+  const ask = async (level: ConsistencyLevel, timeoutMs = 0): Promise<{ page?: ScanPage }> => {
     const none = Buffer.alloc(0);
     const request = encodeScanRequest({
-      ...{ bucketId: 1 as never, gte: none, lt: none, limit: 10, keysOnly: false, reverse: false, level },
-      ...{ shards, maxBytes: 0, mapEpoch: 0, withOver: false },
+      ...{ bucketId: 1 as never, gte: none, lt: none, limit: 1000, keysOnly: false, reverse: false, level },
+      ...{ shards, maxBytes: 0, mapEpoch: 0, withOver: false, timeoutMs },
     });
     const answered: { page?: ScanPage } = {};
     void bus.request('_kv.test.scan.n1', request).then(({ payload }) => {
@@ -61,7 +62,7 @@ function fixture() {
     await clock.advance(5);
     return answered;
   };
-  return { clock, groups, damage, raft, confirmations, reads, ask };
+  return { clock, groups, damage, raft, confirmations, reads, ask, server };
 }
 
 type Moment = 'before it was asked' | 'before it was read' | 'while it was read';
@@ -135,3 +136,21 @@ for (const level of levels) {
     }
   });
 }
+
+test('two pages are read at a time; one that waits is dropped at its time-out, and refused when the node stops', async (t) => {
+  const { clock, reads, ask, server } = fixture();
+  const answers = [];
+  for (const timeoutMs of [0, 0, 100, 0, 0]) answers.push(await ask(ConsistencyLevel.One, timeoutMs));
+  await clock.advance(200);
+  t.is(reads.length, 2);
+  reads[0]?.done();
+  t.is(reads.length, 3);
+  server.stop();
+  for (const { done } of reads.slice(1)) done();
+  await clock.advance(5);
+  t.deepEqual(
+    answers.map(({ page }) => page?.pairs.length || codeOf(page?.code ?? 0)),
+    [1, 1, 'TIMEOUT', 1, 'BUSY'],
+  );
+  t.like(server.counters, { scans: 5, scansWaiting: 0, scansDropped: 1, scansRefused: 1 });
+});

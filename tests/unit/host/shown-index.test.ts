@@ -69,7 +69,7 @@ for (const level of [ConsistencyLevel.One, ConsistencyLevel.Quorum]) {
     const answers: OperationResult[] = [];
     const bus = new LocalBus(clock);
     const reads = new ReplicaReads({
-      ...{ clock, store, groups: groupsOf(), histories: { read: () => t.fail('no history is read') } },
+      ...{ bus, clock, store, groups: groupsOf() },
       largeAnswers: new LargeAnswers(bus, clock),
       answers: { answer: (_, result) => answers.push(result) },
     });

@@ -266,3 +266,28 @@ for (const [what, damage, problem] of [
       });
     }));
 }
+
+test('a look-up can skip large values, compressed or not, and tells their sizes', (t) =>
+  inDirectory('values', (directory) =>
+    opened(valueEngine(directory), async (engine) => {
+      const values = [noise(20_000), 'x'.repeat(50_000), noise(1000), json(8000)];
+      await writeChanges(
+        engine,
+        keys(4).map((key, at) => [key, values[at]]),
+      );
+      const skipped: number[][] = [];
+      const skipping = { maxBytes: 16_384, onSkipped: (at: number, bytes: number) => skipped.push([at, bytes]) };
+      const asked = keys(4).map((key) => Buffer.from(key));
+      const found = await new Promise<readonly (Buffer | undefined)[]>((resolve) =>
+        engine.getMany(asked, (_, some) => resolve(some), skipping),
+      );
+      t.deepEqual(
+        found.map((value) => value?.toString('latin1')),
+        [undefined, undefined, values[2], values[3]],
+      );
+      t.deepEqual(skipped, [
+        [0, 20_000],
+        [1, 50_000],
+      ]);
+    }),
+  ));

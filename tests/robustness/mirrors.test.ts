@@ -97,18 +97,23 @@ t.test("the mirror's own rules neither change nor stop it, and a forced promotio
   await source.grant('seats', '{c}/lease', 600_000);
   await source.put('seats', '{c}', 'x', { lease: '{c}/lease' });
   await untilKeys('seats', 'a,b');
+  await source.put('seats', 'long', JSON.stringify({ seat: Array.from({ length: 257 }, (_, at) => at + 2) }));
+  await untilKeys('seats', 'a,b,long');
   await oslo.output('bucket', 'set', 'seats', '--max-value', '0');
 
-  t.match(await oslo.kvctl(['mirror', 'promote', 'seats']), { code: 4, stderr: /a, b\. The bucket is still a mirror/ });
+  t.match(await oslo.kvctl(['mirror', 'promote', 'seats']), {
+    code: 4,
+    stderr: /a, b; .*: long\. The bucket is still a mirror/,
+  });
   const { duplicates } = JSON.parse(await oslo.output('mirror', 'promote', 'seats', '--force', '-o', 'json'));
-  t.same(duplicates, [{ index: 'seat', count: 1, keys: [['a', 'b']] }]);
+  t.same(duplicates, [{ index: 'seat', count: 1, keys: [['a', 'b']], longLists: ['long'] }]);
   t.match((await bucketOf(target, 'seats')).indexes, { length: 1, 0: { name: 'seat', unique: 'checking' } });
   t.equal(await codeOf(target.put('seats', 'c', '{"seat":1}')), 'NOT_UNIQUE');
 
   const backups = t.testdir();
   await oslo.output('backup', 'create', backups);
   const restored = await oslo.kvctl(['backup', 'restore', backups, 'seats', '--as', 'restored']);
-  t.match(`${restored.stdout}${restored.stderr}`, /^restored: 2 keys; index seat has duplicates/m);
+  t.match(`${restored.stdout}${restored.stderr}`, /^restored: 3 keys; index seat has duplicates/m);
   t.equal(await codeOf(target.put('restored', 'c', '{"seat":1}')), 'NOT_UNIQUE');
 });
 

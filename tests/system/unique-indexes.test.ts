@@ -2,6 +2,7 @@
  * Goal: a value of a unique index is that of one key, whoever writes and through whichever door, while nodes die; and existing equal values are
  * named. Method: a cluster of real nodes; what is left is compared with what was answered.
  */
+import { join } from 'node:path';
 import t from 'tap';
 import { json, text } from '../../src/store/codecs.js';
 import { connect } from '../../src/store/index.js';
@@ -150,6 +151,23 @@ t.test('many want the same few values, while nodes die', async (t) => {
     t.notOk(holders.has(value.email), `${key} and ${holders.get(value.email)} have ${value.email}`);
     holders.set(value.email, key);
   }
+});
+
+t.test('a restore keeps a list that is too long for its unique index, and says so', async (t) => {
+  const long = JSON.stringify(Array.from({ length: 257 }, (_, at) => at));
+  await kvctl('bucket', 'create', 'lists');
+  await kvctl('put', '-b', 'lists', 'old', long);
+  // As release 0.2 left it: the index was made unique without regard to the list.
+  const client = await cluster.client();
+  const names = { name: 'lists', index: 'all' };
+  await client.manage({ op: 'createIndex', ...names, on: '$', unique: true });
+  for (const unique of ['checking', 'kept'] as const) await client.manage({ op: 'setUnique', ...names, unique });
+  const backups = join(cluster.directory, 'backups');
+  await kvctl('backup', 'create', backups);
+  const { stdout, stderr } = await cluster.kvctl(['backup', 'restore', backups, 'lists', '--as', 'copy']);
+  t.match(`${stdout}${stderr}`, /copy: 1 key; index all has lists too long to compare, and refuses new ones/);
+  const refused = await cluster.kvctl(['bucket', 'index', 'copy', 'all', '$', '--unique']);
+  t.match(refused, { code: 4, stderr: /more than 256 different elements, which cannot all be compared: old/ });
 });
 
 t.test('without the index everything is as it was', async (t) => {

@@ -128,7 +128,7 @@ async function measure(stage: Stage<Options>): Promise<Measurement> {
     return { name, without, meanwhile, p99Ratio: meanwhile.p99 / without.p99 };
   });
   for (const wrong of crowd.wrong) violations.add(wrong);
-  if (crowd.completed === 0) violations.add('no call of the crowd was completed');
+  if (crowd.items === 0) violations.add('the crowd read nothing');
   if (peakMebibytes > options.memory) violations.add(`the node had ${peakMebibytes} MiB resident`);
   if (!(idleMs <= maxIdleMs)) violations.add(`the node was not idle within ${maxIdleMs} ms`);
   for (const { name, p99Ratio } of rows.filter(({ p99Ratio }) => p99Ratio > maxP99Ratio))

@@ -3,6 +3,8 @@
  * Method: a service whose nodes give short pages slowly, on a virtual clock.
  */
 import test from '#ava';
+import { pause } from '../../../src/base/index.js';
+import { type FindOptions, onPassed, outOfTime } from '../../../src/client/index.js';
 import { type ServiceFixture, startServiceFixture } from '../../support/service-fixture.js';
 
 type Page = { items: { key: string }[]; more: boolean; resumeAfter?: string };
@@ -76,4 +78,21 @@ test('pages are shorter while many share the memory', async (t) => {
   };
   t.deepEqual(await lengthsOf(1), [20]);
   t.is((await lengthsOf(8))[0], 3);
+});
+
+test('a find with a key prefix in the subject tells no place of another key', async (t) => {
+  const { ask, client, clock } = await startServiceFixture();
+  const place = Buffer.from('the indexed value and key of another user');
+  const find = (_bucket: string, _where: unknown, options: FindOptions): AsyncIterable<never> => {
+    const next = async (): Promise<never> => {
+      options[onPassed]?.(place);
+      await pause(clock, 5000);
+      throw outOfTime();
+    };
+    return { [Symbol.asyncIterator]: () => ({ next }) };
+  };
+  Object.assign(client, { find });
+  const whole = await ask('kv.find.default', { where: { age: {} }, prefix: 'eu.' });
+  t.like(JSON.parse(whole.body), { more: true, resumeAfter: place.toString('base64url') });
+  t.is(codeIn((await ask('kv.find.default.eu.>', { age: {} })).body), 'TIMEOUT');
 });

@@ -38,6 +38,7 @@ import { Telling } from './repair/telling.js';
 import { Upkeep } from './repair/upkeep.js';
 import { Waiting } from './repair/waiting.js';
 import { type Asked, keyOf, refusal } from './requests/asked.js';
+import { LargeObjects } from './requests/large-objects.js';
 import { Reads } from './requests/reads.js';
 import { type PageRoom, type ScanAnswer, scanCopies } from './requests/scans.js';
 import { Writes } from './requests/writes.js';
@@ -82,6 +83,9 @@ function misfitOf(
   return clientId.length > 0 ? `${why} a request id could not keep one from taking effect twice` : undefined;
 }
 
+/** No client waits longer for one attempt. */
+const maxWaitMs = 3200;
+
 export class Leaderless {
   private readonly peers: Peers;
   private readonly places: Places;
@@ -125,8 +129,9 @@ export class Leaderless {
       maps.current.buckets.filter((bucket) => isLeaderless(bucket) && !bucket.isRemoved);
     const poll = new ClockPoll({ ...parts, time: clock, peers, places });
     const shared = { ...parts, onFatal, journal, copies, peers, places, time: clock, times, poll };
-    const reads = new Reads(shared);
-    const writes = new Writes({ ...shared, reads });
+    const large = new LargeObjects(clock, store);
+    const reads = new Reads({ ...shared, large });
+    const writes = new Writes({ ...shared, large, reads });
     const exchange: ClockExchange = new ClockExchange({
       ...shared,
       onBehind: (copy, node) => catchingUp.begin(copy, node),
@@ -190,7 +195,7 @@ export class Leaderless {
     this.gathered = new GatheredCopies(shared);
     this.sites = sites;
     this.living = [peers, poll, journal, exchange, catchingUp, upkeep, comparing, marks, sites];
-    this.counting = [waiting, peers, poll, reads, writes, catchingUp, upkeep, comparing, marks, sites];
+    this.counting = [waiting, peers, poll, large, reads, writes, catchingUp, upkeep, comparing, marks, sites];
   }
 
   static async start(parts: LeaderlessParts, options: LeaderlessOptions): Promise<Leaderless> {
@@ -233,8 +238,13 @@ export class Leaderless {
     return Object.assign({}, ...this.counting.map(({ counters }) => counters));
   }
 
-  /** Answers once, whatever happens. */
-  take(operation: Operation, bucket: LeaderlessBucket, answer: (result: OperationResult) => void): void {
+  /** Answers once, whatever happens. `leftMs`: how long the caller waits, if it says so. */
+  take(
+    operation: Operation,
+    bucket: LeaderlessBucket,
+    answer: (result: OperationResult) => void,
+    leftMs = maxWaitMs,
+  ): void {
     const wrong = misfitOf(operation, bucket);
     if (wrong !== undefined) {
       answer(refusal(operation.requestId, 'BAD_REQUEST', wrong, false));
@@ -255,7 +265,8 @@ export class Leaderless {
       return;
     }
     const isStrict = request.isStrict ?? bucket.merging.isStrict;
-    const asked: Asked = { operation, key: keyOf(operation), bucket, request, isStrict, answer, ...more };
+    const deadlineMs = this.parts.clock.nowMs() + Math.min(leftMs, maxWaitMs);
+    const asked: Asked = { operation, key: keyOf(operation), bucket, request, isStrict, deadlineMs, answer, ...more };
     if (isReadKind(operation.kind)) this.reads.take(asked);
     else this.writes.take(asked);
   }

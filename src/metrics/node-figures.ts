@@ -75,6 +75,7 @@ const amounts: ReadonlySet<string> = new Set([
   'leaderlessGuestsWaitMs',
   'leaderlessIncomplete',
   'leaderlessIncompleteWaitMs',
+  'leaderlessWaiting',
   'memoryBoundBytes',
   'memoryFull',
   'scansWaiting',

@@ -5,6 +5,7 @@
 import { Copy, isRefusal } from '../../src/leaderless/copies/copy.js';
 import { nameOf, type ObjectKey } from '../../src/leaderless/copies/object-key.js';
 import type { Asked } from '../../src/leaderless/requests/asked.js';
+import { LargeObjects } from '../../src/leaderless/requests/large-objects.js';
 import { Reads } from '../../src/leaderless/requests/reads.js';
 import type { Change } from '../../src/leaderless/values/changes.js';
 import { type Context, covers, joined, noContext, withEvent } from '../../src/leaderless/values/context.js';
@@ -109,6 +110,13 @@ Copy.prototype.write = function (this: Copy, key, merge, asked, nowMs, timeUs, u
   });
   return written;
 };
+
+/** In a run, the long values and the fuller sets and maps count as large, so that their requests take turns. */
+const isLarge = Reflect.get(LargeObjects.prototype, 'isLarge') as (bytes: number, entries: number) => boolean;
+Object.defineProperty(LargeObjects.prototype, 'isLarge', {
+  value: (bytes: number, entries: number) =>
+    onWrite === undefined ? isLarge(bytes, entries) : bytes > 1000 || entries > 2,
+});
 
 /** A copy lost some of its objects, and begins to count anew. Its other objects are as all events before made them. */
 let onDoubt: ((clock: EventClock) => void) | undefined;

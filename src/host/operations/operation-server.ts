@@ -12,6 +12,7 @@ import {
   nodeSubject,
   type OperationBatch,
   OperationKind,
+  type OperationResult,
 } from '../../wire/index.js';
 import type { BucketBounds } from '../bounds/bucket-bounds.js';
 import type { Groups } from '../groups/groups.js';
@@ -115,11 +116,11 @@ export class OperationServer {
     groups.schedule();
   }
 
-  /** Every node takes every one of them. */
-  private acceptLeaderless(pending: PendingOperation, bucket: LeaderlessBucket, isLate: boolean): void {
+  /** Every node takes every one of them. `leftMs`: until the client gives the attempt up. */
+  private acceptLeaderless(pending: PendingOperation, bucket: LeaderlessBucket, leftMs: number): void {
     const { operation, replyTo } = pending;
     const { groups, maps, answers, judge, leaderless, room } = this.parts;
-    if (isLate && !isRead(operation)) {
+    if (leftMs < 0 && !isRead(operation)) {
       answers.refuse(replyTo, tooLate(operation.requestId));
       return;
     }
@@ -134,10 +135,12 @@ export class OperationServer {
     }
     answers.begin(pending);
     pending.steps = 'leaderless';
-    here.take(operation, bucket, (result) => {
+    const answer = (result: OperationResult): void => {
       answers.answer(pending, result);
       groups.schedule();
-    });
+    };
+    // A read that seems late on arrival may come from a client whose clock is wrong.
+    here.take(operation, bucket, answer, leftMs < 0 ? undefined : leftMs);
   }
 
   private accept(pending: PendingOperation, batch: OperationBatch, wallMs: number): void {
@@ -151,7 +154,11 @@ export class OperationServer {
     }
     if (bucket?.merging !== undefined && !isOfTransaction(operation)) {
       const { notAfterMs = 0 } = batch;
-      this.acceptLeaderless(pending, bucket as LeaderlessBucket, notAfterMs > 0 && wallMs > notAfterMs);
+      this.acceptLeaderless(
+        pending,
+        bucket as LeaderlessBucket,
+        notAfterMs > 0 ? notAfterMs - wallMs : Number.POSITIVE_INFINITY,
+      );
       return;
     }
     // A step of a transaction may name a bucket that is gone.

@@ -22,6 +22,9 @@ export const largeValueBytes = 16 * 1024;
 /** What was read has the level it was read at. */
 const notRead = ConsistencyLevel.Default;
 
+/** A leaderless result has its siblings or members, and its context, beside the value. */
+const valueBytesOf = ({ value, merged }: OperationResult): number => value.length + merged.length;
+
 type Mailbox = { readonly replyTo: ReplyTo; readonly isLarge: boolean; results: OperationResult[]; bytes: number };
 
 export class ResultOutbox {
@@ -47,10 +50,10 @@ export class ResultOutbox {
   add(replyTo: ReplyTo, outcome: OperationResult): void {
     const { maxPayloadBytes } = this.bus;
     const result = this.sendable(outcome, maxPayloadBytes);
-    const isLarge = result.value.length > largeValueBytes;
+    const isLarge = valueBytesOf(result) > largeValueBytes;
     const isLast = this.last?.replyTo === replyTo && this.last.isLarge === isLarge;
     const mailbox = isLast && this.last !== undefined ? this.last : this.mailboxOf(replyTo, isLarge);
-    const bytes = result.value.length + result.message.length + result.leaderHint.length + resultOverheadBytes;
+    const bytes = valueBytesOf(result) + result.message.length + result.leaderHint.length + resultOverheadBytes;
     if (mailbox.bytes + bytes > maxPayloadBytes && mailbox.results.length > 0) this.send(mailbox);
     mailbox.results.push(result);
     mailbox.bytes += bytes;
@@ -85,8 +88,8 @@ export class ResultOutbox {
 
   /** A value can have grown, by appending, beyond what a message of this server carries. */
   private sendable(result: OperationResult, maxPayloadBytes: number): OperationResult {
-    if (result.value.length + 2 * resultOverheadBytes <= maxPayloadBytes) return result;
-    const message = `the value has ${result.value.length} bytes; a message of this NATS server carries ${maxPayloadBytes} (max_payload)`;
+    if (valueBytesOf(result) + 2 * resultOverheadBytes <= maxPayloadBytes) return result;
+    const message = `the value has ${valueBytesOf(result)} bytes; a message of this NATS server carries ${maxPayloadBytes} (max_payload)`;
     return errorResult(result.requestId, 'TOO_LARGE', message, { maybeHappened: result.servedLevel === notRead });
   }
 

@@ -8,15 +8,16 @@
  * 3. What the log may not have kept is told to nobody: `afterDurable`.
  */
 import { assert, type BucketId, type Clock, type IdRanges, type Random, type ShardId } from '../../base/index.js';
-import { copyEventsKey, copyKey, type DirectShard, type ReadValue, type Store } from '../../kv/index.js';
+import { copyEventsKey, copyKey, type DirectShard, type Store } from '../../kv/index.js';
 import { ByteReader, ByteWriter } from '../values/bytes.js';
 import type { Entry } from '../values/entry.js';
 import type { EventClock } from '../values/event-clock.js';
 import { beforeAnyExpiryMs, nextExpiryMs } from '../values/expiry.js';
-import { decodeObject, encodeObject, type MergeObject, noObject } from '../values/merge-object.js';
+import { encodeObject, type MergeObject, objectIn } from '../values/merge-object.js';
 import { newActor } from './actors.js';
 import { Copy } from './copy.js';
 import { type CopyRecord, decodeCopyRecord, encodeCopyRecord } from './copy-record.js';
+import { type Caller, CopyTasks } from './copy-tasks.js';
 import { EventChunk, EventLog, type IsKnownToAll } from './event-log.js';
 import type { Hurry, Journal } from './journal.js';
 import { KeptWords } from './kept-words.js';
@@ -26,21 +27,14 @@ import { encodeParcel, inPortions, type Parcel, parcelFormat, readParcel } from 
 import type { SharedBuckets } from './shared.js';
 
 type Leaving = { readonly key: ObjectKey; readonly events: number[]; object: MergeObject };
-type Task = { readonly keys: readonly ObjectKey[]; readonly run: () => void };
-
-/** Thrown where memory does not know what a key holds. It has nothing to tell, and is cheap. */
-const unknownKey = Object.freeze({ isUnknownKey: true });
 
 /** Chunks of events read back at a time. */
 const trimmedTogether = 16;
-/** Looked up at a time. */
-const maxTasksTogether = 512;
 const loggedParcelBytes = 1024 * 1024;
 /** The log of a copy has parcels, as they travel, and entries of these kinds. */
 const entryKinds = { clock: 2, stretch: 3, doubt: 4, mark: 5 } as const;
 
 const scratch = new ByteWriter();
-const nothingLookedUp: ReadonlyMap<string, ReadValue> = new Map();
 
 export type HeldCopyParts = {
   readonly store: Store;
@@ -66,12 +60,9 @@ export class HeldCopy {
   /** Something did not read meanwhile: clocks that the log has speak of what was there. */
   private isReplayDamaged = false;
   private readonly direct: DirectShard;
-  private waiting: Task[] = [];
-  private isLooking = false;
-  private isHeld = false;
+  private readonly tasks: CopyTasks;
   private isTrimming = false;
   private lastCommit = 0;
-  private lookedUp = nothingLookedUp;
   readonly kept = new KeptWords();
   /** Keys with marks of what was deleted, by name. */
   readonly marked = new Map<string, ObjectKey>();
@@ -90,6 +81,7 @@ export class HeldCopy {
     const { store, random, clock } = parts;
     this.sinceMs = clock.nowMs();
     this.direct = store.direct(shardId);
+    this.tasks = new CopyTasks(parts, this);
     const objects = {
       find: (key: ObjectKey) => this.objectOf(key),
       keep: (key: ObjectKey, object: MergeObject): MergeObject => this.keep(key, object),
@@ -129,67 +121,22 @@ export class HeldCopy {
 
   /** Nothing waits to be done to it, or to leave it. */
   get isIdle(): boolean {
-    return !this.isLooking && this.waiting.length === 0 && this.leaving.size === 0;
+    return this.tasks.isIdle && this.leaving.size === 0;
   }
 
-  /** `run` finds all its keys before it changes anything, and may be called a second time where one was not known. */
-  do(keys: readonly ObjectKey[], run: () => void): void {
-    if (this.isGone) return;
-    if (this.isLooking || this.waiting.length > 0) {
-      this.waiting.push({ keys, run });
-      return;
-    }
-    try {
-      run();
-    } catch (error) {
-      if (error !== unknownKey) throw error;
-      this.waiting.push({ keys, run });
-      this.lookUp();
-    }
+  /** See `CopyTasks.do`. */
+  do(keys: readonly ObjectKey[], run: () => void, caller?: Caller): void {
+    this.tasks.do(keys, run, caller);
   }
 
-  private lookUp(): void {
-    let tasks: readonly Task[] = [];
-    // Those that memory knows as well: it may have let go of them when the others are there.
-    const wanted = new Map<string, ObjectKey>();
-    const keysNow = (): readonly ObjectKey[] => {
-      tasks = this.waiting.splice(0, maxTasksTogether);
-      for (const { keys } of tasks) for (const key of keys) wanted.set(nameOf(key), key);
-      return [...wanted.values()];
-    };
-    this.isLooking = true;
-    this.parts.lookUps.find(keysNow, (values) => {
-      this.lookedUp = new Map([...wanted.keys()].map((name, at) => [name, values[at]]));
-      this.runAll(tasks);
-      this.lookedUp = nothingLookedUp;
-      if (!this.isHeld) this.release();
-    });
-  }
-
-  private runAll(tasks: readonly Task[]): void {
-    for (const [at, { run }] of tasks.entries()) {
-      if (this.isGone) return;
-      if (this.isHeld) {
-        this.waiting = [...tasks.slice(at), ...this.waiting];
-        return;
-      }
-      run();
-    }
-  }
-
-  /** What memory, or the look-up of this task, says; throws `unknownKey`. */
-  private valueOf(key: ObjectKey): ReadValue {
-    const found = this.parts.store.getNow(key.bucketId, key.key, 0);
-    if (typeof found === 'object') return found.value;
-    const name = nameOf(key);
-    if (!this.lookedUp.has(name)) throw unknownKey;
-    return this.lookedUp.get(name);
+  /** The encoded object. Within `do`, of one of its keys. */
+  storedOf(key: ObjectKey): Buffer | undefined {
+    return this.tasks.storedValueOf(key)?.value;
   }
 
   /** Within `do`, of one of its keys. */
   objectOf(key: ObjectKey): MergeObject {
-    const value = this.valueOf(key);
-    return value === undefined ? noObject : decodeObject(value.value);
+    return objectIn(this.storedOf(key));
   }
 
   private keep(key: ObjectKey, asked: MergeObject): MergeObject {
@@ -211,67 +158,36 @@ export class HeldCopy {
     if (!isShared && object.entries.some(({ isDeleted }) => isDeleted)) this.marked.set(nameOf(key), key);
     else if (this.marked.size > 0) this.marked.delete(nameOf(key));
     if (object.entries.length > 0 || object.context.size > 0) {
-      const before = this.lookedUp.size === 0 ? undefined : this.lookedUp.get(nameOf(key));
+      const before = this.tasks.lookedUp.size === 0 ? undefined : this.tasks.lookedUp.get(nameOf(key));
       this.direct.put(key, encodeObject(object), nextExpiryMs(object), before ?? null);
       return;
     }
     // Memory may have let go of it since `find`. To begin again by now would find half of the change done.
     const found = this.parts.store.getNow(key.bucketId, key.key, 0);
-    const before = typeof found === 'object' ? found.value : this.lookedUp.get(nameOf(key));
+    const before = typeof found === 'object' ? found.value : this.tasks.lookedUp.get(nameOf(key));
     if (before !== undefined || typeof found !== 'object') this.direct.remove(key, before?.expiresAtMs ?? 0);
   }
 
   /** What the key holds by now, for a reader: nothing is waited for that changes the copy. */
   look(key: ObjectKey, done: (object: MergeObject) => void): void {
+    this.peek(key, (stored) => done(objectIn(stored)));
+  }
+
+  /** The same, encoded. */
+  peek(key: ObjectKey, done: (stored: Buffer | undefined) => void, caller?: Caller): void {
     const found = this.parts.store.getNow(key.bucketId, key.key, 0);
-    if (typeof found === 'object') {
-      done(found.value === undefined ? noObject : decodeObject(found.value.value));
-      return;
-    }
+    if (typeof found === 'object') done(found.value?.value);
     // In its turn: what the clock says must be of the same moment.
-    this.do([key], () => done(this.objectOf(key)));
+    else this.do([key], () => done(this.storedOf(key)), caller);
   }
 
-  /**
-   * Resolves once nothing is under way. Until `release` is called nothing changes the copy but what is done within `alone`; everything else
-   * waits.
-   */
+  /** See `CopyTasks.hold`. */
   hold(): Promise<void> {
-    if (this.isGone) return Promise.resolve();
-    return new Promise((resolve) => {
-      this.waiting.push({
-        keys: [],
-        run: () => {
-          this.isHeld = true;
-          resolve();
-        },
-      });
-      if (!this.isLooking) this.lookUp();
-    });
-  }
-
-  alone(keys: readonly ObjectKey[], run: () => void): Promise<void> {
-    return new Promise((resolve, reject) => {
-      const names = keys.map(nameOf);
-      const keysNow = (): readonly ObjectKey[] => keys;
-      this.parts.lookUps.find(keysNow, (values) => {
-        this.lookedUp = new Map(names.map((name, at) => [name, values[at]]));
-        try {
-          if (!this.isGone) run();
-          resolve();
-        } catch (bug) {
-          reject(bug as Error);
-        } finally {
-          this.lookedUp = nothingLookedUp;
-        }
-      });
-    });
+    return this.tasks.hold();
   }
 
   release(): void {
-    this.isHeld = false;
-    this.isLooking = false;
-    if (this.waiting.length > 0 && !this.isGone) this.lookUp();
+    this.tasks.release();
   }
 
   /** An object that changed here is going to be sent. */
@@ -333,8 +249,8 @@ export class HeldCopy {
 
   /** See `Copy.receiveStretch`: `own` are keys of the stretch that are here and not in the parcel. Only while it is held. */
   receiveStretch(parcel: Parcel, own: readonly ObjectKey[]): Promise<void> {
-    assert(this.isHeld, 'nobody writes to a stretch that is being replaced');
-    return this.alone([...parcel.items.map(({ key }) => key), ...own], () => {
+    assert(this.tasks.isHeld, 'nobody writes to a stretch that is being replaced');
+    return this.tasks.alone([...parcel.items.map(({ key }) => key), ...own], () => {
       const differing = this.copy.receiveStretch(parcel.seen, parcel.items, own);
       const encoded = encodeParcel(parcel);
       scratch.begin().piece(encoded);
@@ -414,7 +330,7 @@ export class HeldCopy {
     const keys = [...parcel.items.map(({ key }) => key), ...own];
     return new Promise((resolve) => {
       this.do(keys, () => {
-        for (const key of keys) this.valueOf(key);
+        for (const key of keys) this.storedOf(key);
         if (own.length === 0) this.copy.receive(parcel);
         else this.copy.receiveStretch(parcel.seen, parcel.items, own);
         resolve();

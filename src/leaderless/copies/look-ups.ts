@@ -1,18 +1,26 @@
 /**
  * What copies ask the engine for, gathered: a call costs as much as dozens of keys, and in a turn many copies ask for a key or two each. One call
  * at a time is under way, and meanwhile the next one gathers.
+ *
+ * A value's size is known only once it is read. So a call takes as many keys as would fit into `maxCallBytes` if all were as large as the
+ * largest of the call before, and that number grows only step by step.
  */
 import type { Clock } from '../../base/index.js';
 import type { ReadValue, Store } from '../../kv/index.js';
 import type { ObjectKey } from './object-key.js';
 
 type Asked = {
-  /** Told when the engine is about to be asked: more of them may have come by then. */
-  readonly keysNow: () => readonly ObjectKey[];
+  /** Told when the engine is about to be asked: more of them may have come by then. Only a single task may exceed `maxKeys`. */
+  readonly keysNow: (maxKeys: number) => readonly ObjectKey[];
   readonly done: (values: readonly ReadValue[]) => void;
 };
 
+const maxCallBytes = 2 * 1024 * 1024;
+const minCallKeys = 4;
+const maxCallKeys = 128;
+
 export class LookUps {
+  private maxKeys = 2 * minCallKeys;
   private waiting: Asked[] = [];
   private isDue = false;
 
@@ -26,11 +34,22 @@ export class LookUps {
     this.parts.clock.defer(() => this.look());
   }
 
+  private adapt(values: readonly ReadValue[]): void {
+    const largest = values.reduce((bytes, found) => Math.max(bytes, found?.value.length ?? 0), 1);
+    const grown = values.length >= this.maxKeys ? 2 * this.maxKeys : this.maxKeys;
+    this.maxKeys = Math.max(minCallKeys, Math.min(maxCallKeys, grown, Math.floor(maxCallBytes / largest)));
+  }
+
   private look(): void {
-    const asked = this.waiting;
-    this.waiting = [];
-    const keys = asked.map(({ keysNow }) => keysNow());
+    const keys: (readonly ObjectKey[])[] = [];
+    for (let left = this.maxKeys; left > 0 && keys.length < this.waiting.length; ) {
+      const some = (this.waiting[keys.length] as Asked).keysNow(left);
+      keys.push(some);
+      left -= some.length;
+    }
+    const asked = this.waiting.splice(0, keys.length);
     this.parts.store.getMany(keys.flat(), 0, (_, values) => {
+      this.adapt(values);
       if (this.waiting.length > 0) this.look();
       else this.isDue = false;
       let from = 0;

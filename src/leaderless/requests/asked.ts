@@ -27,6 +27,10 @@ export type Asked = {
   readonly sent?: MergeObject;
   /** Of `Edit`. */
   readonly edits?: readonly FieldEdit[];
+  /** When the caller stops waiting, on the scale of `Clock.nowMs`. */
+  readonly deadlineMs: number;
+  /** Present once the request has its turn among those for large objects. To be called when it reaches its copy. */
+  readonly leaveQueue?: () => void;
   readonly answer: (result: OperationResult) => void;
 };
 

@@ -9,6 +9,7 @@
 import { type Clock, emptyBytes, type NodeId, type ShardId } from '../../base/index.js';
 import { ConsistencyLevel, type Operation, OperationKind, type OperationResult } from '../../wire/index.js';
 import type { Copies } from '../copies/copies.js';
+import type { HeldCopy } from '../copies/held-copy.js';
 import type { ObjectKey } from '../copies/object-key.js';
 import { encodeParcel, type Parcel } from '../copies/parcel.js';
 import type { ClusterTime } from '../nodes/cluster-time.js';
@@ -18,11 +19,20 @@ import type { Places } from '../nodes/places.js';
 import type { ByteReader, ByteWriter } from '../values/bytes.js';
 import { type Context, joined, noContext, readContext, writeContext } from '../values/context.js';
 import { misfit } from '../values/fitting.js';
-import { hasSameEntries, type MergeObject, merged, noObject, readObject, writeObject } from '../values/merge-object.js';
+import {
+  hasSameEntries,
+  type MergeObject,
+  merged,
+  noObject,
+  objectIn,
+  readObject,
+  writeObject,
+} from '../values/merge-object.js';
 import { contains, shown } from '../values/shown.js';
 import { contextOf, contextOfPart, encodeToldContext, type ToldContext } from '../values/told-context.js';
 import { type Asked, nothingInReach, okAnswer, refusal } from './asked.js';
 import { believable } from './contradictions.js';
+import type { LargeObjects } from './large-objects.js';
 
 export type ReadsParts = {
   readonly clock: Clock;
@@ -31,6 +41,7 @@ export type ReadsParts = {
   readonly copies: Copies;
   readonly peers: Peers;
   readonly places: Places;
+  readonly large: LargeObjects;
 };
 
 /** What a copy has of a key. */
@@ -51,6 +62,10 @@ type Reading = {
   readonly shardId: ReturnType<Places['shardOf']>;
   readonly wanted: number;
   readonly done: (reading: Reading) => void;
+  /** After this no node is asked again for what found no space in its response. */
+  readonly deadlineMs: number;
+  /** Of a client's read, which waits its turn for a large object, and is dropped at its deadline. */
+  readonly asked: Asked | undefined;
   found: CopyView[];
   open: number;
   /** Who may be asked yet, replicas first. */
@@ -59,6 +74,8 @@ type Reading = {
 };
 
 const maxQuestionKeys = 256;
+/** For a read before a write, or for a comparison. */
+const maxLookMs = 1000;
 /** Repairs under way: anti-entropy finds what is left out. */
 const maxRepairs = 64;
 
@@ -75,7 +92,7 @@ export class Reads {
   }
 
   take(asked: Asked): void {
-    this.counters.leaderlessReads++;
+    if (asked.leaveQueue === undefined) this.counters.leaderlessReads++;
     const { operation, bucket, request, key } = asked;
     const { requestId } = operation;
     const wrong = misfit(bucket.merging.kind, operation.kind, request.field.toString('latin1'));
@@ -91,7 +108,7 @@ export class Reads {
       asked.answer(refusal(requestId, 'BAD_REQUEST', message, false));
       return;
     }
-    this.read(key, wanted, (reading) => asked.answer(this.answerTo(asked, reading)));
+    this.read(key, wanted, (reading) => asked.answer(this.answerTo(asked, reading)), asked);
   }
 
   /** Brings what `wanted` replicas have of the key into the copy here. `done` is given what the whole replicas that answered had. */
@@ -114,8 +131,8 @@ export class Reads {
     );
   }
 
-  private read(key: ObjectKey, wanted: number, done: (reading: Reading) => void): void {
-    const { places, copies, peers } = this.parts;
+  private read(key: ObjectKey, wanted: number, done: (reading: Reading) => void, asked?: Asked): void {
+    const { places, copies, peers, clock } = this.parts;
     const shardId = places.shardOf(key);
     const replicas = places.replicasOf(shardId).filter((node) => node !== places.nodeId);
     const there = replicas.filter((node) => !peers.isAway(node));
@@ -125,6 +142,8 @@ export class Reads {
       shardId,
       wanted,
       done,
+      deadlineMs: asked?.deadlineMs ?? clock.nowMs() + maxLookMs,
+      asked,
       found: [],
       open: 0,
       others: others.filter((node) => node !== places.nodeId && !peers.isAway(node)),
@@ -135,34 +154,49 @@ export class Reads {
       return;
     }
     reading.open++;
-    this.find(key, (found) => {
-      reading.open--;
-      if (found !== undefined) reading.found.push({ ...found, node: places.nodeId });
-      this.goOn(reading);
-    });
+    copies.with(shardId, (copy) => this.readOwn(copy, reading));
     // Not after the own copy was looked at: the disk may be asked for it.
     if (reading.open > 0 || !reading.isDone) this.goOn(reading);
   }
 
-  /** undefined: there is no copy of the shard here. A replica that nothing ever came to has one that is empty, and says so. */
-  private find(key: ObjectKey, done: (found: Found | undefined) => void): void {
-    const { copies, places } = this.parts;
-    const shardId = places.shardOf(key);
-    const isReplica = places.isReplica(shardId);
-    if (!isReplica && copies.get(shardId) === undefined) {
-      done(undefined);
-      return;
-    }
-    copies.with(shardId, (copy) =>
-      copy.look(key, (object) =>
-        done({
-          object,
-          seen: copy.copy.seenOf(key),
-          isWhole: copy.isWhole && isReplica,
-          isLasting: copy.isDurable && copy.copy.hasEventsOf(key, object),
-        }),
-      ),
-    );
+  private readOwn(copy: HeldCopy, reading: Reading): void {
+    const { key, asked } = reading;
+    const onStored = (stored: Buffer | undefined): void => {
+      reading.open--;
+      if (reading.isDone) return;
+      // In its turn the read begins anew.
+      reading.isDone = asked !== undefined && this.parts.large.defers(asked, stored, this.retry);
+      if (reading.isDone) return;
+      reading.found.push({ ...this.foundIn(copy, key, stored), node: this.parts.places.nodeId });
+      this.goOn(reading);
+    };
+    copy.peek(key, onStored, asked && { instead: () => this.insteadOfReading(reading, asked) });
+  }
+
+  private insteadOfReading(reading: Reading, asked: Asked): (() => void) | undefined {
+    if (reading.isDone) return () => {};
+    const instead = this.parts.large.insteadOfReading(asked, this.retry);
+    if (instead !== undefined) reading.isDone = true;
+    return instead;
+  }
+
+  private readonly retry = (admitted: Asked): void => this.take(admitted);
+
+  private drop(reading: Reading, asked: Asked): void {
+    if (reading.isDone) return;
+    reading.isDone = true;
+    this.parts.large.drop(asked);
+  }
+
+  /** At the moment when `stored` was read. */
+  private foundIn({ copy, shardId, isWhole, isDurable }: HeldCopy, key: ObjectKey, stored: Buffer | undefined): Found {
+    const object = objectIn(stored);
+    return {
+      object,
+      seen: copy.seenOf(key),
+      isWhole: isWhole && this.parts.places.isReplica(shardId),
+      isLasting: isDurable && copy.hasEventsOf(key, object),
+    };
   }
 
   private goOn(reading: Reading): void {
@@ -192,20 +226,24 @@ export class Reads {
     this.isFlushDue = false;
     const { outgoing } = this;
     this.outgoing = new Map();
-    for (const [node, readings] of outgoing) {
+    for (const [node, all] of outgoing) {
+      const readings = all.filter(({ isDone }) => !isDone);
       for (let from = 0; from < readings.length; from += maxQuestionKeys) {
         this.send(node, readings.slice(from, from + maxQuestionKeys));
       }
     }
   }
 
-  private send(node: NodeId, readings: readonly Reading[]): void {
-    const take = (answer: ByteReader): void => {
-      for (const reading of readings) {
-        const found = answer.hasMore ? readFound(answer) : undefined;
-        // Whoever was answered is told nothing more.
+  /** `later`: readings for the same node that are sent once these are answered. */
+  private send(node: NodeId, readings: readonly Reading[], later: readonly Reading[] = []): void {
+    /** Returns how many the response has. */
+    const take = (answer: ByteReader): number => {
+      let count = 0;
+      for (; count < readings.length && answer.hasMore; count++) {
+        const [reading, found] = [readings[count] as Reading, readFound(answer)];
         if (found !== undefined && !reading.isDone) reading.found.push({ ...found, node });
       }
+      return count;
     };
     this.parts.peers.ask(
       node,
@@ -218,9 +256,11 @@ export class Reads {
         }
       },
       (answer) => {
-        for (const reading of readings) reading.open--;
-        if (typeof answer !== 'string') take(answer);
-        for (const reading of readings) this.goOn(reading);
+        const count = typeof answer === 'string' ? 0 : take(answer);
+        const all = later.length === 0 ? readings : [...readings, ...later];
+        const isCut = count > 0 && count < all.length;
+        this.endAsking(isCut ? all.slice(0, count) : all);
+        if (isCut) this.askAgain(node, all.slice(count), 2 * count);
       },
       undefined,
       (answer) => {
@@ -230,18 +270,50 @@ export class Reads {
     );
   }
 
+  private endAsking(readings: readonly Reading[]): void {
+    for (const reading of readings) reading.open--;
+    for (const reading of readings) this.goOn(reading);
+  }
+
+  /** For objects that found no space in a response. They are asked for `maxKeys` at a time, one response after the other. */
+  private askAgain(node: NodeId, readings: readonly Reading[], maxKeys: number): void {
+    const nowMs = this.parts.clock.nowMs();
+    const late = readings.filter(({ deadlineMs }) => nowMs >= deadlineMs);
+    for (const reading of late) if (reading.asked !== undefined) this.drop(reading, reading.asked);
+    this.endAsking(late);
+    const left = readings.filter(({ isDone, deadlineMs }) => !isDone && nowMs < deadlineMs);
+    if (left.length > 0) this.send(node, left.slice(0, maxKeys), left.slice(maxKeys));
+  }
+
+  /** Decodes only about as much as a response holds, and always the first key. */
   private onAsked(question: ByteReader, answer: (write: (writer: ByteWriter) => void) => void): void {
+    const { copies, places, peers } = this.parts;
     const keys: ObjectKey[] = [];
     for (let left = question.countOf(2); left > 0; left--) {
       keys.push({ bucketId: question.count() as ObjectKey['bucketId'], key: question.piece() });
     }
     const all: (Found | undefined)[] = new Array(keys.length);
-    let open = keys.length;
+    let [open, count, bytes] = [keys.length, keys.length, 0];
+    const finishOne = (): void => {
+      if (--open === 0) answer((writer) => writeAll(writer, all.slice(0, count), peers.maxBytes));
+    };
+    const note = (at: number, copy: HeldCopy, stored: Buffer | undefined): void => {
+      if (at > 0 && stored !== undefined && bytes > peers.maxBytes / 2) count = Math.min(count, at);
+      if (at < count) {
+        bytes += stored?.length ?? 0;
+        all[at] = this.foundIn(copy, keys[at] as ObjectKey, stored);
+      }
+      finishOne();
+    };
     for (const [at, key] of keys.entries()) {
-      this.find(key, (found) => {
-        all[at] = found;
-        if (--open === 0) answer((writer) => writeAll(writer, all, this.parts.peers.maxBytes));
-      });
+      const shardId = places.shardOf(key);
+      // A replica that nothing ever came to has a copy that is empty, and says so.
+      if (!places.isReplica(shardId) && copies.get(shardId) === undefined) finishOne();
+      else {
+        // A key behind the end of the response is not read.
+        const caller = { instead: () => (at < count ? undefined : finishOne) };
+        copies.with(shardId, (copy) => copy.peek(key, (stored) => note(at, copy, stored), caller));
+      }
     }
   }
 
@@ -261,7 +333,7 @@ export class Reads {
     const field = request.field.toString('latin1');
     const { merging } = bucket;
     const isContained = kind === OperationKind.Contains && contains(object, field, value, nowMs);
-    const view = shown(object, merging.kind, field, nowMs);
+    const view = shown(object, merging.kind, field, nowMs, kind !== OperationKind.Get);
     const replicas = this.parts.places.maxQuorumOf(reading.shardId);
     const isOverlapping = merging.isStrict && real + merging.writeQuorum > replicas;
     const result = okAnswer(requestId, {
@@ -364,7 +436,7 @@ function contextAskedFor(object: MergeObject, seen: Context, { kind, value }: Op
 
 const [isThere, isWhole, isLasting] = [1, 2, 4];
 
-/** As many as fit; the others count as not answered. */
+/** As many as fit. The other node asks again for the rest; one of release 0.2 counts them as not answered. */
 function writeAll(writer: ByteWriter, all: readonly (Found | undefined)[], maxBytes: number): void {
   for (const found of all) {
     if (writer.length > maxBytes / 2 && found !== undefined && found.object.entries.length > 0) return;

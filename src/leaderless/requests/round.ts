@@ -1,12 +1,13 @@
 /** Counts the copies of writes that leave together, and answers each write once it has its quorum or cannot get it. */
 import { OperationKind, type OperationResult } from '../../wire/index.js';
-import type { Written } from '../copies/copy.js';
 import { type Asked, okAnswer, refusal } from './asked.js';
 
 /** A write that is done here and not answered yet. */
 export type Waiting = {
   readonly asked: Asked;
-  readonly written: Written;
+  /** Of its outcome. The decoded object, which can take megabytes, is not kept. */
+  readonly wasThere: boolean;
+  readonly total: number;
   /** Of the answer. */
   readonly context: Buffer;
   readonly wanted: number;
@@ -67,7 +68,7 @@ export class Round {
     }
   }
 
-  private ok({ asked, written, context, wanted, isPartial }: Waiting, copies: number): OperationResult {
+  private ok({ asked, wasThere, total, context, wanted, isPartial }: Waiting, copies: number): OperationResult {
     const { requestId, kind } = asked.operation;
     const result = okAnswer(requestId, {
       context,
@@ -76,8 +77,8 @@ export class Round {
       isQuorumMissed: isPartial || this.real < wanted,
       isOverlapping: false,
     });
-    result.found = kind === OperationKind.Put || written.wasThere;
-    result.number = written.total;
+    result.found = kind === OperationKind.Put || wasThere;
+    result.number = total;
     return result;
   }
 

@@ -62,7 +62,7 @@ export function scanCopies(
     },
     (error, found) => {
       const pairs = found.pairs.flatMap(({ key, value }): ScanPair[] => {
-        const view = shown(decodeObject(value), merging.kind, '', nowMs);
+        const view = shown(decodeObject(value), merging.kind, '', nowMs, request.keysOnly);
         if (!view.found) return [];
         const { expiresAtMs, values } = view;
         if (request.keysOnly) return [{ key, value: emptyBytes, revision: 0, expiresAtMs }];

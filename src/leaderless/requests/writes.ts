@@ -32,6 +32,7 @@ import {
   type ToldContext,
 } from '../values/told-context.js';
 import { type Asked, refusal } from './asked.js';
+import type { LargeObjects } from './large-objects.js';
 import type { CopyView, Reads } from './reads.js';
 import { Round, type Waiting } from './round.js';
 
@@ -45,6 +46,7 @@ export type WritesParts = {
   readonly time: ClusterTime;
   readonly poll: ClockPoll;
   readonly reads: Pick<Reads, 'look'>;
+  readonly large: LargeObjects;
 };
 
 /** The replicas that answered the read before a write, and how many make its quorum. */
@@ -63,6 +65,10 @@ const actsOnExisting = ({ operation, edits }: Asked): boolean =>
   edits?.some(({ kind, members }) => removals.has(kind) || [...(members?.values() ?? [])].includes(false)) ??
   removals.has(operation.kind);
 
+/** As a rule such a write need not read what its key holds. */
+const isOverwrite = ({ operation, bucket }: Asked, context: ToldContext | undefined): boolean =>
+  operation.kind === OperationKind.Put && context === undefined && bucket.merging.kind !== 'map';
+
 const hasRegisters = ({ bucket: { merging } }: Asked): boolean => merging.kind === 'newest' || merging.kind === 'map';
 
 /** For a copy to write to. */
@@ -76,7 +82,7 @@ export class Writes {
   constructor(private readonly parts: WritesParts) {}
 
   take(asked: Asked): void {
-    const { copies, places, poll, time } = this.parts;
+    const { copies, places, poll, time, large } = this.parts;
     if (!poll.check() && this.dependsOnTime(asked)) {
       poll.afterPoll(() => this.take(asked));
       return;
@@ -91,18 +97,30 @@ export class Writes {
     if (given === undefined) return;
     const { context } = given;
     const begin = this.beginning(asked, context);
-    copies.with(shardId, (copy) => {
+    const isReplica = places.isReplica(shardId);
+    const run = (copy: HeldCopy): void => {
+      // A node that is no replica asks others first, and gets only a few large objects at a time from them.
+      if (
+        isReplica &&
+        large.defers(asked, isOverwrite(asked, context) ? undefined : copy.storedOf(asked.key), this.retry)
+      )
+        return;
       // A write replaces what its context says, or what its node knows: where that is not all here, others are asked.
-      copy.do([asked.key], () => {
-        const isHere =
-          context === undefined ? places.isReplica(shardId) && copy.isWhole : copy.copy.knows(asked.key, context);
-        // With a clock that no peer has confirmed, only having seen the current value makes a write newer than it.
-        const isBlind = !time.isConfirmed && hasRegisters(asked);
-        if (isHere && !isBlind && !this.readsQuorumFirst(asked, context)) begin(copy);
-        else this.lookFirst(asked, context, begin);
-      });
-    });
+      const isHere =
+        context === undefined ? places.isReplica(shardId) && copy.isWhole : copy.copy.knows(asked.key, context);
+      // With a clock that no peer has confirmed, only having seen the current value makes a write newer than it.
+      const isBlind = !time.isConfirmed && hasRegisters(asked);
+      if (isHere && !isBlind && !this.readsQuorumFirst(asked, context)) begin(copy);
+      else this.lookFirst(asked, context, begin);
+    };
+    // On other nodes `beginning` limits the wait.
+    const caller = isReplica
+      ? { instead: () => large.insteadOfReading(asked, isOverwrite(asked, context) ? undefined : this.retry) }
+      : undefined;
+    copies.with(shardId, (copy) => copy.do([asked.key], () => run(copy), caller));
   }
+
+  private readonly retry = (admitted: Asked): void => this.take(admitted);
 
   protected readsQuorumFirst(asked: Asked, context: ToldContext | undefined): boolean {
     return asked.isStrict && context === undefined && actsOnExisting(asked);
@@ -252,7 +270,8 @@ export class Writes {
       this.repeatRemoval(copy, asked, written.object, read);
     const waiting = {
       asked,
-      written,
+      wasThere: written.wasThere,
+      total: written.total,
       context: encodeContextAfter(context, written, key),
       wanted: this.wantedBy(asked),
       isPartial,

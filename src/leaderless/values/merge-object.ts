@@ -211,3 +211,17 @@ export function decodeObject(bytes: Buffer): MergeObject {
   if (reader.hasMore) reader.refuse('there is more than a value');
   return object;
 }
+
+/** Of a key that may be absent. Throws CORRUPT. */
+export const objectIn = (stored: Buffer | undefined): MergeObject =>
+  stored === undefined ? noObject : decodeObject(stored);
+
+/** Without decoding the entries. Throws CORRUPT. */
+export function entryCountOf(encoded: Buffer): number {
+  const reader = new ByteReader(encoded, 1);
+  for (let actors = reader.count(); actors > 0; actors--) {
+    reader.long();
+    reader.count();
+  }
+  return reader.count();
+}

@@ -101,8 +101,17 @@ function mapOf(entries: readonly Entry[], nowMs: number): Shown {
   return shownFields.length === 0 ? nothing : found(json(Object.fromEntries(shownFields)));
 }
 
-/** What a read of the key, or of a field of it, finds. */
-export function shown({ entries }: MergeObject, merge: MergeKind, field: string, nowMs: number): Shown {
+/** What a read of the key, or of a field of it, finds. `isValueUnused`: a set or map is not rendered, and its value is empty. */
+export function shown(
+  { entries }: MergeObject,
+  merge: MergeKind,
+  field: string,
+  nowMs: number,
+  isValueUnused = false,
+): Shown {
+  if (isValueUnused && field === '' && (merge === 'map' || merge === 'set')) {
+    return entries.some((entry) => isShown(entry, nowMs)) ? found(emptyBytes) : nothing;
+  }
   if (merge === 'map' && field === '') return mapOf(entries, nowMs);
   const kind = merge === 'map' ? kindOfField(entries, field, nowMs) : topKinds[merge];
   const view = kind === undefined ? nothing : ofKind(kind, entriesOf(entries, kind, field, nowMs));

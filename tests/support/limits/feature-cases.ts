@@ -193,6 +193,19 @@ export const featureCases: LimitCases = {
       await p.refused('TOO_LARGE', /at most 65536/, [p.subject('edit', 'k'), changes]);
     },
   },
+  'requests for large leaderless keys': {
+    bucket: { mode: 'leaderless', merge: 'set' },
+    async run(p) {
+      await p.done(p.subject('edit', 'k'), [{ op: 'add', members: times(10_000, (at) => `m${at}`) }]);
+      const asking = times(2 * p.stated(2048), () => p.node.client.contains(p.bucket, 'k', 'm1', { timeoutMs: 2000 }));
+      const outcomes = await Promise.allSettled(asking);
+      const wrong = outcomes.filter((one) =>
+        one.status === 'fulfilled' ? !one.value.found : !['BUSY', 'TIMEOUT'].includes(one.reason.code),
+      );
+      p.t.same(wrong.slice(0, 3), [], 'every request is done, BUSY or timed out');
+      p.t.equal(await p.done(p.subject('contains', 'k'), Buffer.from('m1')), 'true');
+    },
+  },
   buckets: { file: 'tests/unit/meta/bucket-orders.test.ts', title: '1000 buckets at a time' },
   'buckets ever created': { file: 'tests/unit/meta/bucket-orders.test.ts', title: 'and 65,534 in a life' },
   shards: {

@@ -29,3 +29,22 @@ test('issue: a value that grew beyond a message by appending stopped the node th
     ],
   );
 });
+
+test('the members and siblings of leaderless results count towards their message', (t) => {
+  const clock = new VirtualClock();
+  const bus = new LocalBus(clock, { maxPayloadBytes: 4096 });
+  const outbox = new ResultOutbox(
+    bus,
+    () => 1,
+    new LargeAnswers(bus, clock),
+    { schedule: () => {} },
+    () => 0,
+  );
+  for (const id of [1, 2, 3])
+    outbox.add('to', { ...okResult(id, 1, true, Buffer.alloc(10), 1), merged: Buffer.alloc(1800) });
+  outbox.flush();
+  t.deepEqual(
+    bus.published.map(({ payload }) => decodeResultBatch(payload).results.length),
+    [2, 1],
+  );
+});

@@ -1,0 +1,163 @@
+/**
+ * Admission for reads and writes of large objects. A request of a few bytes can cost as much as its key holds, so such requests take
+ * turns, while those for small objects pass at once.
+ *
+ * Invariants:
+ * 1. A request is admitted before its object is decoded. A request that waits holds no value.
+ * 2. Requests for one key keep their order: while one waits, later ones wait behind it, whatever the key holds by then.
+ * 3. A size is known only once the object is read. So while large objects turn up in a bucket, its keys are read from the engine only in
+ *    a turn.
+ * 4. One pass of the event loop starts about `maxPassCost` of work, or a single request.
+ */
+import { type BucketId, type Clock, WorkQueue, type WorkTurn } from '../../base/index.js';
+import type { Store } from '../../kv/index.js';
+import { nameOf } from '../copies/object-key.js';
+import { entryCountOf } from '../values/merge-object.js';
+import { type Asked, refusal } from './asked.js';
+
+const maxSmallBytes = 16 * 1024;
+const maxSmallEntries = 64;
+/** An entry costs about as much to decode, change and encode as this many bytes of a value. */
+const entryCost = 256;
+const maxPassCost = 1024 * 1024;
+
+/** A turn lasts until the response. A client tries another node after 400 ms of silence, so BUSY comes before that. */
+export const largeObjectLimits = { maxRunning: 16, maxWaiting: 2048, maxWaitMs: 300 } as const;
+/** A request whose copy is removed from this node gets no response, and must not keep its turn. */
+const maxTurnMs = 5000;
+
+/** For so long after a large object was met, a key of its bucket that is not in memory counts as large. */
+const suspectMs = 500;
+
+type Retry = (admitted: Asked) => void;
+type Start = { readonly cost: number; readonly start: () => void };
+
+export class LargeObjects {
+  private readonly queue: WorkQueue;
+  /** For each key, how many of its requests wait or have not reached their copy yet. */
+  private readonly queued = new Map<string, number>();
+  /** Admitted, and waiting for a pass of the event loop. */
+  private readonly starts: Start[] = [];
+  private readonly suspectUntilMs = new Map<BucketId, number>();
+  private passCost = 0;
+  private smallRequests = 0;
+  private lateRequests = 0;
+
+  constructor(
+    private readonly clock: Clock,
+    private readonly store: Pick<Store, 'reader'>,
+  ) {
+    const limits = { ...largeObjectLimits, maxTurnMs, maxSharedTurnMs: maxTurnMs };
+    this.queue = new WorkQueue(clock, 'requests for large leaderless keys', limits, () => this.smallRequests);
+  }
+
+  get counters(): Readonly<Record<string, number>> {
+    const { waiting, refused, dropped } = this.queue.figures;
+    return { leaderlessWaiting: waiting, leaderlessRefused: refused, leaderlessDropped: dropped + this.lateRequests };
+  }
+
+  /** Answers a request that was still waiting at its deadline. */
+  drop({ operation, answer }: Asked): void {
+    this.lateRequests++;
+    answer(refusal(operation.requestId, 'BUSY', 'the request waited on this node until its deadline', false));
+  }
+
+  /**
+   * False: the request goes on now. True: `retry` is called with it in its turn, or it is answered with BUSY.
+   * `stored` is the encoded object that the request has to decode, if any.
+   */
+  defers(asked: Asked, stored: Buffer | undefined, retry: Retry): boolean {
+    const entries = stored === undefined ? 0 : entryCountOf(stored);
+    const bytes = stored?.length ?? 0;
+    const isLarge = this.isLarge(bytes, entries);
+    if (isLarge) this.suspectUntilMs.set(asked.key.bucketId, this.clock.nowMs() + suspectMs);
+    if (asked.leaveQueue !== undefined) {
+      asked.leaveQueue();
+      return false;
+    }
+    const isBehindOthers = this.queued.size > 0 && this.queued.has(nameOf(asked.key));
+    if (!isBehindOthers && !isLarge) {
+      this.smallRequests++;
+      return false;
+    }
+    this.enqueue(asked, bytes + entryCost * entries, retry);
+    return true;
+  }
+
+  /** For a request that is next at its copy: what to do in place of reading its key, if anything. Without `retry` it needs no turn. */
+  insteadOfReading(asked: Asked, retry: Retry | undefined): (() => void) | undefined {
+    const nowMs = this.clock.nowMs();
+    if (nowMs >= asked.deadlineMs) return () => this.drop(asked);
+    const isSuspect = nowMs < (this.suspectUntilMs.get(asked.key.bucketId) ?? 0);
+    if (!isSuspect || retry === undefined || asked.leaveQueue !== undefined) return undefined;
+    if (this.store.reader.storedBytesNow(asked.key) !== undefined) return undefined;
+    return () => this.enqueue(asked, maxSmallBytes, retry);
+  }
+
+  protected isLarge(bytes: number, entries: number): boolean {
+    return bytes > maxSmallBytes || entries > maxSmallEntries;
+  }
+
+  private enqueue(asked: Asked, cost: number, retry: Retry): void {
+    const leaveQueue = this.noteQueued(nameOf(asked.key));
+    this.queue.add({
+      deadlineMs: asked.deadlineMs,
+      run: (turn) => {
+        const admitted = this.withTurn(asked, turn, leaveQueue);
+        const start = (): void => (this.clock.nowMs() < asked.deadlineMs ? retry(admitted) : this.drop(admitted));
+        this.starts.push({ cost, start });
+        this.startSome();
+      },
+      // Never TIMEOUT: the deadline is that of one attempt, and the client may make another.
+      refuse: ({ message }) => {
+        leaveQueue();
+        asked.answer(refusal(asked.operation.requestId, 'BUSY', message, false));
+      },
+    });
+  }
+
+  /** Returns the function that undoes it, and that may be called several times. */
+  private noteQueued(name: string): () => void {
+    this.queued.set(name, (this.queued.get(name) ?? 0) + 1);
+    let hasLeft = false;
+    return () => {
+      if (hasLeft) return;
+      hasLeft = true;
+      const others = (this.queued.get(name) ?? 1) - 1;
+      if (others > 0) this.queued.set(name, others);
+      else this.queued.delete(name);
+    };
+  }
+
+  private withTurn(asked: Asked, turn: WorkTurn, leaveQueue: () => void): Asked {
+    const end = (): void => {
+      timer.cancel();
+      leaveQueue();
+      turn.end();
+    };
+    const timer = this.clock.after(maxTurnMs, end);
+    return {
+      ...asked,
+      leaveQueue,
+      answer: (result) => {
+        asked.answer(result);
+        end();
+      },
+    };
+  }
+
+  private startSome(): void {
+    while (this.passCost < maxPassCost) {
+      const next = this.starts.shift();
+      if (next === undefined) return;
+      if (this.passCost === 0) this.clock.defer(() => this.beginPass());
+      this.passCost += Math.max(1, next.cost);
+      next.start();
+    }
+  }
+
+  private beginPass(): void {
+    this.passCost = 0;
+    this.startSome();
+  }
+}

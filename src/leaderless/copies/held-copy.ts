@@ -13,7 +13,7 @@ import { ByteReader, ByteWriter } from '../values/bytes.js';
 import type { Entry } from '../values/entry.js';
 import type { EventClock } from '../values/event-clock.js';
 import { beforeAnyExpiryMs, nextExpiryMs } from '../values/expiry.js';
-import { encodeObject, type MergeObject, objectIn } from '../values/merge-object.js';
+import { encodeObject, type MergeObject, noteStored, objectIn } from '../values/merge-object.js';
 import { newActor } from './actors.js';
 import { Copy } from './copy.js';
 import { type CopyRecord, decodeCopyRecord, encodeCopyRecord } from './copy-record.js';
@@ -146,7 +146,7 @@ export class HeldCopy {
       if (item !== undefined) item.object = object;
     }
     this.store(key, object);
-    return object;
+    return noteStored(object);
   }
 
   private store(key: ObjectKey, object: MergeObject): void {

@@ -19,6 +19,7 @@ const maxSmallBytes = 16 * 1024;
 const maxSmallEntries = 64;
 /** An entry costs about as much to decode, change and encode as this many bytes of a value. */
 const entryCost = 256;
+const minEntryBytes = 16;
 const maxPassCost = 1024 * 1024;
 
 /** A turn lasts until the response. A client tries another node after 400 ms of silence, so BUSY comes before that. */
@@ -81,6 +82,16 @@ export class LargeObjects {
       return false;
     }
     this.enqueue(asked, bytes + entryCost * entries, retry);
+    return true;
+  }
+
+  /** As `defers`, for an object that memory knows to be large. To read it would copy it, also for a request that is then refused. */
+  defersUnread(asked: Asked, retry: Retry): boolean {
+    if (asked.leaveQueue !== undefined) return false;
+    const bytes = this.store.reader.storedBytesNow(asked.key) ?? 0;
+    if (bytes <= maxSmallBytes) return false;
+    const { kind } = asked.bucket.merging;
+    this.enqueue(asked, kind === 'set' || kind === 'map' ? (bytes * entryCost) / minEntryBytes : bytes, retry);
     return true;
   }
 

@@ -108,6 +108,7 @@ export class Reads {
       asked.answer(refusal(requestId, 'BAD_REQUEST', message, false));
       return;
     }
+    if (this.parts.large.defersUnread(asked, this.retry)) return;
     this.read(key, wanted, (reading) => asked.answer(this.answerTo(asked, reading)), asked);
   }
 

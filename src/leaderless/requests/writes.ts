@@ -100,11 +100,7 @@ export class Writes {
     const isReplica = places.isReplica(shardId);
     const run = (copy: HeldCopy): void => {
       // A node that is no replica asks others first, and gets only a few large objects at a time from them.
-      if (
-        isReplica &&
-        large.defers(asked, isOverwrite(asked, context) ? undefined : copy.storedOf(asked.key), this.retry)
-      )
-        return;
+      if (isReplica && this.waitsForTurn(copy, asked, context)) return;
       // A write replaces what its context says, or what its node knows: where that is not all here, others are asked.
       const isHere =
         context === undefined ? places.isReplica(shardId) && copy.isWhole : copy.copy.knows(asked.key, context);
@@ -118,6 +114,12 @@ export class Writes {
       ? { instead: () => large.insteadOfReading(asked, isOverwrite(asked, context) ? undefined : this.retry) }
       : undefined;
     copies.with(shardId, (copy) => copy.do([asked.key], () => run(copy), caller));
+  }
+
+  private waitsForTurn(copy: HeldCopy, asked: Asked, context: ToldContext | undefined): boolean {
+    const { large } = this.parts;
+    if (isOverwrite(asked, context)) return large.defers(asked, undefined, this.retry);
+    return large.defersUnread(asked, this.retry) || large.defers(asked, copy.storedOf(asked.key), this.retry);
   }
 
   private readonly retry = (admitted: Asked): void => this.take(admitted);

@@ -212,9 +212,22 @@ export function decodeObject(bytes: Buffer): MergeObject {
   return object;
 }
 
+/** The last object of many entries that was stored or read. A busy set is then decoded once, and not for each request. */
+let lastLarge = noObject;
+const minLargeEntries = 256;
+
+/** `object` has its encoded form. */
+export function noteStored(object: MergeObject): MergeObject {
+  if (object.entries.length >= minLargeEntries) lastLarge = object;
+  return object;
+}
+
 /** Of a key that may be absent. Throws CORRUPT. */
-export const objectIn = (stored: Buffer | undefined): MergeObject =>
-  stored === undefined ? noObject : decodeObject(stored);
+export function objectIn(stored: Buffer | undefined): MergeObject {
+  if (stored === undefined) return noObject;
+  const { encoded } = lastLarge;
+  return encoded?.length === stored.length && encoded.equals(stored) ? lastLarge : noteStored(decodeObject(stored));
+}
 
 /** Without decoding the entries. Throws CORRUPT. */
 export function entryCountOf(encoded: Buffer): number {

@@ -38,7 +38,7 @@ import { Telling } from './repair/telling.js';
 import { Upkeep } from './repair/upkeep.js';
 import { Waiting } from './repair/waiting.js';
 import { type Asked, keyOf, refusal } from './requests/asked.js';
-import { LargeObjects } from './requests/large-objects.js';
+import { LargeObjects, type LargeObjectsParts } from './requests/large-objects.js';
 import { Reads } from './requests/reads.js';
 import { type PageRoom, type ScanAnswer, scanCopies } from './requests/scans.js';
 import { Writes } from './requests/writes.js';
@@ -58,10 +58,15 @@ export type LeaderlessParts = {
   /** Of its own: no Raft group writes to it. */
   readonly store: Store;
   readonly maps: Maps;
+  readonly memory?: LargeObjectsParts['memory'];
   readonly onFatal: (error: unknown) => void;
 };
 
-export type LeaderlessOptions = { readonly cluster: string; readonly nodeId: NodeId };
+export type LeaderlessOptions = {
+  readonly cluster: string;
+  readonly nodeId: NodeId;
+  readonly limits: Pick<LargeObjectsParts, 'maxPendingWriteBytes'>;
+};
 
 export type LeaderlessBucket = MapBucket & { readonly merging: Merging };
 export const isLeaderless = (bucket: MapBucket): bucket is LeaderlessBucket => bucket.merging !== undefined;
@@ -129,7 +134,7 @@ export class Leaderless {
       maps.current.buckets.filter((bucket) => isLeaderless(bucket) && !bucket.isRemoved);
     const poll = new ClockPoll({ ...parts, time: clock, peers, places });
     const shared = { ...parts, onFatal, journal, copies, peers, places, time: clock, times, poll };
-    const large = new LargeObjects(clock, store);
+    const large = new LargeObjects({ ...parts, maxPendingWriteBytes: options.limits.maxPendingWriteBytes });
     const reads = new Reads({ ...shared, large });
     const writes = new Writes({ ...shared, large, reads });
     const exchange: ClockExchange = new ClockExchange({

@@ -151,6 +151,12 @@ export class Reader {
     return { value: withoutValue(this.heads.peek(bucketId, key), nowMs) };
   }
 
+  /** The size of the key's stored value, 0 if it was deleted. undefined: memory does not know the key. */
+  storedBytesNow({ bucketId, key }: BucketKey): number | undefined {
+    const head = this.heads.peek(bucketId, key);
+    return head === null ? 0 : head?.bytes;
+  }
+
   /** `getMany` with empty values in place of the keys'. */
   getHeads(keys: readonly BucketKey[], nowMs: number, callback: Callback<ReadValue>): void {
     this.heads.read(keys, (found) => {

@@ -11,6 +11,7 @@
  */
 import { type BucketId, type Clock, WorkQueue, type WorkTurn } from '../../base/index.js';
 import type { Store } from '../../kv/index.js';
+import { OperationKind } from '../../wire/index.js';
 import { nameOf } from '../copies/object-key.js';
 import { entryCountOf } from '../values/merge-object.js';
 import { type Asked, refusal } from './asked.js';
@@ -23,12 +24,20 @@ const minEntryBytes = 16;
 const maxPassCost = 1024 * 1024;
 
 /** A turn lasts until the response. A client tries another node after 400 ms of silence, so BUSY comes before that. */
-export const largeObjectLimits = { maxRunning: 16, maxWaiting: 2048, maxWaitMs: 300 } as const;
+export const largeObjectLimits = { maxRunning: 8, maxWaiting: 2048, maxWaitMs: 300 } as const;
 /** A request whose copy is removed from this node gets no response, and must not keep its turn. */
 const maxTurnMs = 5000;
 
 /** For so long after a large object was met, a key of its bucket that is not in memory counts as large. */
 const suspectMs = 500;
+
+export type LargeObjectsParts = {
+  readonly clock: Clock;
+  readonly store: Pick<Store, 'reader' | 'pendingWriteBytes'>;
+  readonly maxPendingWriteBytes: number;
+  /** Absent: the node has no bound on its memory. */
+  readonly memory?: { refusalOf(bytes: number, inflightBytes: number): string | undefined } | undefined;
+};
 
 type Retry = (admitted: Asked) => void;
 type Start = { readonly cost: number; readonly start: () => void };
@@ -39,22 +48,30 @@ export class LargeObjects {
   private readonly queued = new Map<string, number>();
   /** Admitted, and waiting for a pass of the event loop. */
   private readonly starts: Start[] = [];
-  private readonly suspectUntilMs = new Map<BucketId, number>();
+  /** The last large object that was met in each bucket. */
+  private readonly lastLarge = new Map<BucketId, { readonly atMs: number; readonly bytes: number }>();
   private passCost = 0;
   private smallRequests = 0;
   private lateRequests = 0;
 
-  constructor(
-    private readonly clock: Clock,
-    private readonly store: Pick<Store, 'reader'>,
-  ) {
+  constructor(private readonly parts: LargeObjectsParts) {
     const limits = { ...largeObjectLimits, maxTurnMs, maxSharedTurnMs: maxTurnMs };
-    this.queue = new WorkQueue(clock, 'requests for large leaderless keys', limits, () => this.smallRequests);
+    this.queue = new WorkQueue(parts.clock, 'requests for large leaderless keys', limits, () => this.smallRequests);
   }
 
   get counters(): Readonly<Record<string, number>> {
     const { waiting, refused, dropped } = this.queue.figures;
     return { leaderlessWaiting: waiting, leaderlessRefused: refused, leaderlessDropped: dropped + this.lateRequests };
+  }
+
+  /** Why a write gets BUSY. On arrival the node knew only the size of the request, but the whole object is written. */
+  delayOf({ operation, key, leaveQueue }: Asked): string | undefined {
+    const { store, memory, maxPendingWriteBytes } = this.parts;
+    if (store.pendingWriteBytes > maxPendingWriteBytes) return 'the store is behind with its writes';
+    if (leaveQueue === undefined || operation.kind === OperationKind.Delete) return undefined;
+    const bytes = store.reader.storedBytesNow(key) ?? this.lastLarge.get(key.bucketId)?.bytes ?? 0;
+    // The number of turns already limits how many such writes are in flight.
+    return memory?.refusalOf(bytes, 0);
   }
 
   /** Answers a request that was still waiting at its deadline. */
@@ -71,7 +88,7 @@ export class LargeObjects {
     const entries = stored === undefined ? 0 : entryCountOf(stored);
     const bytes = stored?.length ?? 0;
     const isLarge = this.isLarge(bytes, entries);
-    if (isLarge) this.suspectUntilMs.set(asked.key.bucketId, this.clock.nowMs() + suspectMs);
+    if (isLarge) this.lastLarge.set(asked.key.bucketId, { atMs: this.parts.clock.nowMs(), bytes });
     if (asked.leaveQueue !== undefined) {
       asked.leaveQueue();
       return false;
@@ -88,7 +105,7 @@ export class LargeObjects {
   /** As `defers`, for an object that memory knows to be large. To read it would copy it, also for a request that is then refused. */
   defersUnread(asked: Asked, retry: Retry): boolean {
     if (asked.leaveQueue !== undefined) return false;
-    const bytes = this.store.reader.storedBytesNow(asked.key) ?? 0;
+    const bytes = this.parts.store.reader.storedBytesNow(asked.key) ?? 0;
     if (bytes <= maxSmallBytes) return false;
     const { kind } = asked.bucket.merging;
     this.enqueue(asked, kind === 'set' || kind === 'map' ? (bytes * entryCost) / minEntryBytes : bytes, retry);
@@ -97,12 +114,13 @@ export class LargeObjects {
 
   /** For a request that is next at its copy: what to do in place of reading its key, if anything. Without `retry` it needs no turn. */
   insteadOfReading(asked: Asked, retry: Retry | undefined): (() => void) | undefined {
-    const nowMs = this.clock.nowMs();
+    const nowMs = this.parts.clock.nowMs();
     if (nowMs >= asked.deadlineMs) return () => this.drop(asked);
-    const isSuspect = nowMs < (this.suspectUntilMs.get(asked.key.bucketId) ?? 0);
+    const last = this.lastLarge.get(asked.key.bucketId);
+    const isSuspect = last !== undefined && nowMs < last.atMs + suspectMs;
     if (!isSuspect || retry === undefined || asked.leaveQueue !== undefined) return undefined;
-    if (this.store.reader.storedBytesNow(asked.key) !== undefined) return undefined;
-    return () => this.enqueue(asked, maxSmallBytes, retry);
+    if (this.parts.store.reader.storedBytesNow(asked.key) !== undefined) return undefined;
+    return () => this.enqueue(asked, last.bytes, retry);
   }
 
   protected isLarge(bytes: number, entries: number): boolean {
@@ -115,7 +133,7 @@ export class LargeObjects {
       deadlineMs: asked.deadlineMs,
       run: (turn) => {
         const admitted = this.withTurn(asked, turn, leaveQueue);
-        const start = (): void => (this.clock.nowMs() < asked.deadlineMs ? retry(admitted) : this.drop(admitted));
+        const start = (): void => (this.parts.clock.nowMs() < asked.deadlineMs ? retry(admitted) : this.drop(admitted));
         this.starts.push({ cost, start });
         this.startSome();
       },
@@ -146,7 +164,7 @@ export class LargeObjects {
       leaveQueue();
       turn.end();
     };
-    const timer = this.clock.after(maxTurnMs, end);
+    const timer = this.parts.clock.after(maxTurnMs, end);
     return {
       ...asked,
       leaveQueue,
@@ -161,7 +179,7 @@ export class LargeObjects {
     while (this.passCost < maxPassCost) {
       const next = this.starts.shift();
       if (next === undefined) return;
-      if (this.passCost === 0) this.clock.defer(() => this.beginPass());
+      if (this.passCost === 0) this.parts.clock.defer(() => this.beginPass());
       this.passCost += Math.max(1, next.cost);
       next.start();
     }

@@ -409,8 +409,8 @@ export class Reads {
 function together(found: readonly Found[]): { readonly object: MergeObject; readonly seen: Context } {
   let object = noObject;
   let seen = noContext;
-  for (const one of found) {
-    object = merged(object, seen, one.object, one.seen);
+  for (const [at, one] of found.entries()) {
+    object = at === 0 ? one.object : merged(object, seen, one.object, one.seen);
     seen = joined(seen, one.seen);
   }
   return { object, seen };
@@ -429,10 +429,10 @@ function eventsOf({ entries }: MergeObject, found: readonly Found[]): readonly n
 function contextAskedFor(object: MergeObject, seen: Context, { kind, value }: Operation, field: string): ToldContext {
   const isOfMember = kind === OperationKind.Contains;
   if (field === '' && !isOfMember) return contextOf(object, seen);
-  const some = object.entries.filter((entry) => entry.field === field);
-  if (!isOfMember) return contextOfPart(some);
-  const meant = value.toString('latin1');
-  return contextOfPart(some.filter(({ member }) => member === meant));
+  const member = value.toString('latin1');
+  return contextOfPart(
+    object.entries.filter((entry) => entry.field === field && (!isOfMember || entry.member === member)),
+  );
 }
 
 const [isThere, isWhole, isLasting] = [1, 2, 4];

@@ -201,6 +201,8 @@ export class Writes {
       const message = `the clock of node ${places.nodeId} is behind its own data, and no other node has told it the time`;
       return refusal(requestId, 'BUSY', message, false);
     }
+    const delay = this.parts.large.delayOf(asked);
+    if (delay !== undefined) return refusal(requestId, 'BUSY', delay, false);
     if (!isStrict) return undefined;
     const there = replicas.filter((node) => node === places.nodeId || !peers.isAway(node)).length;
     if (there >= wanted) return undefined;

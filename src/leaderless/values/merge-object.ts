@@ -106,6 +106,7 @@ const isAll = (some: readonly Entry[], entries: readonly Entry[]): boolean =>
 
 /** Whether both show the same; their contexts may differ. */
 export function hasSameEntries({ entries }: MergeObject, { entries: others }: MergeObject): boolean {
+  if (entries === others) return true;
   return (
     entries.length === others.length &&
     entries.every((entry, at) => {

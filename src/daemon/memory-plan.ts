@@ -136,7 +136,7 @@ export function memoryPlan(
       restoringLogBytes: share(15, usual.limits.restoringLogBytes),
       maxHeldAnswerBytes: underWayBytes,
       maxPageReadBytes: share(1, usualPageLimits.maxReadBytes),
-      maxLeaseBytes: share(30, freeBytes),
+      maxLeaseBytes: share(10, freeBytes),
     },
     service: {
       limits: { ...usualLimits, maxBytes: underWayBytes },

@@ -1,6 +1,6 @@
 /** The limits of watches, leases, indexes, leaderless buckets, the cluster and imports. */
 import { until } from '../until.js';
-import { patienceMs, type Request, type Response } from './node.js';
+import { patienceMs, type Request } from './node.js';
 import { type LimitCases, type Probe, times } from './probe.js';
 
 const dayMs = 86_400_000;
@@ -60,10 +60,9 @@ export const featureCases: LimitCases = {
     async run(p) {
       const nameOf = (at: number): string => `{${at}}`.padEnd(4000, '.');
       const grant = (at: number): Request => [p.subject('grant'), { key: nameOf(at), ttlMs: dayMs }];
-      const isFull = ({ error }: Response): boolean => error?.code === 'TOO_LARGE';
       let [asked, granted] = [0, 0];
-      for (let responses: Response[] = []; !responses.some(isFull) && asked < 20_000; asked += 100) {
-        responses = await Promise.all(times(100, (at) => p.node.ask(...grant(asked + at))));
+      for (; granted === asked && asked < 20_000; asked += 100) {
+        const responses = await Promise.all(times(100, (at) => p.node.ask(...grant(asked + at))));
         granted += responses.filter(({ error }) => error === undefined).length;
       }
       await p.refused('TOO_LARGE', /leases and leased keys fill/, grant(asked));

@@ -1,6 +1,8 @@
 /** Goal: an edit does what its changes would do one by one, as a whole, at a cost in proportion to its size. Method: the rules alone, without a node. */
 import test from '#ava';
-import { emptyBytes } from '../../../src/base/index.js';
+import { type BucketId, emptyBytes } from '../../../src/base/index.js';
+import { prepareForLevel } from '../../../src/client/level-needs.js';
+import { Copy } from '../../../src/leaderless/copies/copy.js';
 import { believable } from '../../../src/leaderless/requests/contradictions.js';
 import { type Change, changed } from '../../../src/leaderless/values/changes.js';
 import { noContext } from '../../../src/leaderless/values/context.js';
@@ -16,6 +18,7 @@ import {
 import { shown } from '../../../src/leaderless/values/shown.js';
 import { contextOf, type ToldContext } from '../../../src/leaderless/values/told-context.js';
 import {
+  type ClusterMap,
   decodeEdit,
   type EditPart,
   encodeEdit,
@@ -25,10 +28,13 @@ import {
   OperationKind,
 } from '../../../src/wire/index.js';
 import { fc } from '../../support/fast-check.js';
+import { putOperation } from '../../support/put-operation.js';
 
 const { Put, Delete, Increment, Add, Remove, Enable, Disable, Edit } = OperationKind;
 /** Of a key, with the default `max_payload`. */
 const maxBytes = 261_888;
+
+const bucketId = 1 as BucketId;
 
 const part = (kind: OperationKind, field: string, values: readonly string[] = []): EditPart => ({
   kind,
@@ -174,6 +180,12 @@ test('only a small edit without an increment is sent again', (t) => {
   );
 });
 
+test('a client refuses an edit below feature level 15', (t) => {
+  const prepareAt = (level: number) => () => prepareForLevel(putOperation({ kind: Edit }), { level } as ClusterMap);
+  t.throws(prepareAt(14), { code: 'CONFIG', message: /feature level 15 is needed .* the cluster has 14/ });
+  t.notThrows(prepareAt(15));
+});
+
 /** How often `work` reads a property of one of the object's entries. */
 function entryReads({ entries, context }: MergeObject, work: (object: MergeObject) => void): number {
   let reads = 0;
@@ -194,6 +206,19 @@ const largeWork: Readonly<Record<string, (object: MergeObject, fields: readonly 
   'the deletion of the map': (object) => new Key('map', object, 8).write({ kind: Delete }),
   'the deletion with a context': (object) =>
     new Key('map', object, 8).write({ kind: Delete, context: contextOf(object, noContext) }),
+  'the merge of a mirror': (object) => {
+    const shared = new Map([[bucketId, 'always' as const]]);
+    const copy = new Copy(
+      { find: () => object, keep: (_, kept) => kept, shared },
+      { note: () => {}, clear: () => {} },
+      8,
+    );
+    copy.takeOver(
+      { bucketId, key: Buffer.from('k') },
+      { entries: object.entries.slice(1), context: new Map([[7, 1]]) },
+      1,
+    );
+  },
   'a read': (object) => new Key('map', object).value,
   'the search for contradictions': (object) => {
     const view = { object, seen: new Map([[7, 1]]), isWhole: true };

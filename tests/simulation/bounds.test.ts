@@ -1,6 +1,7 @@
 /** Goal: a bucket with a bound does what docs/caches.md says. Method: stories in the simulated world, with one shard. */
 import test from '#ava';
 import { isRingraftError, shardId } from '../../src/base/index.js';
+import { ringHash } from '../../src/ring/index.js';
 import { type BucketUse, KeyChange } from '../../src/wire/index.js';
 import { createBucket } from './bound-load.js';
 import { type ClusterScenario, clusterScenario } from './cluster-scenario.js';
@@ -209,6 +210,32 @@ test(
       await put(s, bucket, 'abc');
       t.is(await keysOf(s, bucket), 'abc', bucket);
     }
+  }),
+);
+
+test(
+  'the history of removed keys also gives way to a write that has waited for a transaction',
+  clusterScenario({ ...options, shards: 2 }, async (t, s) => {
+    await s.begin();
+    const { raw } = s.client;
+    const { id } = await createBucket(s, 'notes', { maxBytes: 2000, history: 2 });
+    const keys = [...'abcdefghijklmnop'];
+    const [key, removed] = keys.filter((name) => ringHash(Buffer.from(name)) < 2 ** 31) as [string, string];
+    const other = keys.find((name) => ringHash(Buffer.from(name)) >= 2 ** 31) as string;
+    const lockOf = () =>
+      leaderOf(s)
+        .store?.transactionsIn(shard)
+        .lockOf({ bucketId: id, key: Buffer.from(key) });
+    const waiting = () => leaderOf(s).host?.groups.get(shard)?.lockedWrites.length;
+    await s.wait(raw.put('notes', removed, 'x'.repeat(500)));
+    await s.wait(raw.delete('notes', removed));
+    const both = raw.transact('notes', { do: [other, key].map((name) => ({ op: 'put', key: name, value })) });
+    await s.until(() => lockOf() !== undefined, 1000, 'the transaction has the key');
+    // It fits beside the locked value, but not beside that value with the head of its versions.
+    const write = raw.put('notes', key, 'x'.repeat(322));
+    await s.until(() => waiting() === 1, 1000, 'the write waits');
+    t.is(await outcomeOf(s, Promise.all([both, write])), 'done');
+    t.is(await versionsOf(s, removed), 0);
   }),
 );
 

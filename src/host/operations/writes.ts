@@ -49,7 +49,7 @@ export type WritesParts = {
   readonly groups: Groups;
   readonly maps: LocalMap;
   readonly answers: Answers;
-  readonly bounds?: Pick<BucketBounds, 'admit' | 'makeRoom' | 'onProposed'>;
+  readonly bounds?: Pick<BucketBounds, 'delayOf' | 'admit' | 'makeRoom' | 'onProposed'>;
 };
 
 export class Writes implements Proposer, AppliedFollower, RoleFollower {
@@ -112,12 +112,15 @@ export class Writes implements Proposer, AppliedFollower, RoleFollower {
 
   /** Proposes again what did nothing while a transaction had its key, where that has gone. */
   private retryFree(group: Group): void {
-    const { clock, maps, store, groups } = this.parts;
+    const { clock, maps, store, groups, bounds } = this.parts;
     if (group.lockedWrites.length === 0) return;
     const free = takeFree(group, store);
     for (const { pending, session } of free) {
       pending.freeAt = momentOf(clock.nowMs());
-      this.gather(group, pending, session, maps.bucket(pending.operation.bucketId), clock.wallMs());
+      // Other writes may have taken its space while it waited.
+      const delay = bounds?.delayOf(group, pending.operation);
+      if (delay !== undefined) this.refuse([pending], group, (id) => errorResult(id, 'BUSY', delay));
+      else this.gather(group, pending, session, maps.bucket(pending.operation.bucketId), clock.wallMs());
     }
     if (free.length > 0) groups.mark(group);
   }

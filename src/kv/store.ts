@@ -12,7 +12,7 @@ import { ringHash } from '../ring/index.js';
 import type { CommandBatch, MapBucket } from '../wire/index.js';
 import { FixedCopies } from './backups/fixed-copies.js';
 import { type Change, type ChangedKey, type ChangeFilter, ChangeRing } from './changes/change-ring.js';
-import { type Removal, readRemovals } from './changes/removals.js';
+import type { Removal } from './changes/removals.js';
 import { type AppliedEntry, Applier } from './commands/apply.js';
 import { CopyRecords, DirectShard } from './commands/direct-shard.js';
 import { EntryQueue } from './commands/entry-queue.js';
@@ -371,11 +371,7 @@ export class Store {
    * forgotten.
    */
   async removalsSince(shardId: ShardId, revision: number, count: number): Promise<readonly Removal[] | undefined> {
-    const shard = this.shard(shardId);
-    await shard.removals.inheriting;
-    await this.written(shard);
-    const removals = await readRemovals(this.engine, shardId, revision, count);
-    return revision < shard.removalsFrom ? undefined : removals;
+    return this.removals.since(this.shard(shardId), revision, count);
   }
 
   /** Keys of a bucket that were written after a revision, and whose time is over at `wallMs`: still there, and shown to nobody. */

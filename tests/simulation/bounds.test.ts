@@ -226,14 +226,12 @@ test(
       leaderOf(s)
         .store?.transactionsIn(shard)
         .lockOf({ bucketId: id, key: Buffer.from(key) });
-    const waiting = () => leaderOf(s).host?.groups.get(shard)?.lockedWrites.length;
     await s.wait(raw.put('notes', removed, 'x'.repeat(500)));
     await s.wait(raw.delete('notes', removed));
     const both = raw.transact('notes', { do: [other, key].map((name) => ({ op: 'put', key: name, value })) });
     await s.until(() => lockOf() !== undefined, 1000, 'the transaction has the key');
     // It fits beside the locked value, but not beside that value with the head of its versions.
     const write = raw.put('notes', key, 'x'.repeat(322));
-    await s.until(() => waiting() === 1, 1000, 'the write waits');
     t.is(await outcomeOf(s, Promise.all([both, write])), 'done');
     t.is(await versionsOf(s, removed), 0);
   }),

@@ -43,6 +43,8 @@ export class ExpirySweeper {
   /** Commands of this round whose fate is open. */
   private open = 0;
   private roundEndsMs = 0;
+  /** One check at a time reads values. A later round finds the overdue hints again. */
+  private isCheckingHints = false;
   /** Where the next round begins; behind what others lead and have not come to yet. */
   private after: Buffer | undefined;
   readonly counters = { expiredReclaimed: 0 };
@@ -100,17 +102,18 @@ export class ExpirySweeper {
       else known.push(command);
     }
     if (strays.length > 0) store.hints.drop(strays);
-    if (overdue.length > 0) void this.dropStale(overdue);
+    if (overdue.length > 0 && !this.isCheckingHints) void this.dropStale(overdue);
     this.roundEndsMs = clock.nowMs() + patienceMs;
     for (const [group, some] of commands) this.propose(group, some);
   }
 
   private async dropStale(hints: readonly ExpiredKey[]): Promise<void> {
     const { store, groups, maps } = this.parts;
-    const stale = await store.hints.staleAmong(hints);
     // A snapshot that is being installed may bring the key back.
     const isSettled = ({ key }: ExpiredKey): boolean => groups.get(maps.shardAt(ringHash(key)))?.installing !== true;
-    if (!this.stopped) store.hints.drop(stale.filter(isSettled));
+    this.isCheckingHints = true;
+    await store.hints.dropStale(hints, isSettled);
+    this.isCheckingHints = false;
   }
 
   private propose(group: Group, commands: Command[]): void {

@@ -14,7 +14,7 @@ import type { MapBucket } from '../../wire/index.js';
 import { isIntact } from '../records/checksums.js';
 import { decodeExpiryKey, type ExpiredKey, expiryKey, expiryRange, storedKeyOf } from '../records/keys.js';
 import { pages } from '../records/ranges.js';
-import { readAllSoundly, unreadable } from '../records/sound-reads.js';
+import { readAllSoundly } from '../records/sound-reads.js';
 import { decodeValue, type StoredValue } from '../records/stored-values.js';
 import { endedAtMs, isRemoved } from '../records/versions.js';
 import { PipelineWaits } from '../shards/pipeline-waits.js';
@@ -31,7 +31,11 @@ const minStaleSamples = 2;
 /** Of the values that are read at a time, going by the largest so far. */
 const maxReadBytes = 4 * 1024 * 1024;
 const maxReadValues = 128;
+const firstReadValues = 16;
 const lastTimeMs = 2 ** 48 - 2;
+
+/** undefined: one of them does not read. */
+type FoundValues = readonly (StoredValue | undefined)[] | undefined;
 
 export type ExpiryHintsParts = {
   readonly engine: Engine;
@@ -49,7 +53,6 @@ export class ExpiryHints {
   /** Hints that were added since the last pass began, less those that were removed. */
   private growth = 0;
   private passes = 0;
-  private largestValueBytes = 1;
   private running: Promise<void> | undefined;
   private readonly waits: PipelineWaits;
   /** Stale hints that passes removed. */
@@ -69,15 +72,31 @@ export class ExpiryHints {
     return expiredKeys(this.parts.engine, nowMs, after, count);
   }
 
-  /** The hints whose keys are gone or have another expiry. A key that cannot be read keeps its hint. */
-  async staleAmong(hints: readonly ExpiredKey[]): Promise<readonly ExpiredKey[]> {
-    const values = await this.valuesOf(hints).catch(() => undefined);
+  /** Removes the stale ones of these hints, reading a few values at a time. Returns how many it removed. */
+  async dropStale(hints: readonly ExpiredKey[], mayDrop: (hint: ExpiredKey) => boolean = () => true): Promise<number> {
+    let dropped = 0;
+    let largestBytes = 1;
+    for (let at = 0, count = firstReadValues; at < hints.length && !this.waits.isStopped && !this.isStateReplaced; ) {
+      const some = hints.slice(at, at + count);
+      const values = await this.valuesOf(some);
+      const stale = (await this.staleAmong(some, values)).filter(mayDrop);
+      if (this.waits.isStopped || this.isStateReplaced) break;
+      this.drop(stale);
+      dropped += stale.length;
+      at += count;
+      for (const value of values ?? []) largestBytes = Math.max(largestBytes, value?.encoded.length ?? 0);
+      count = Math.max(1, Math.min(maxReadValues, Math.floor(maxReadBytes / largestBytes)));
+    }
+    return dropped;
+  }
+
+  /** The hints whose keys are gone or have another expiry. Keys that cannot be read keep their hints. */
+  private async staleAmong(hints: readonly ExpiredKey[], values: FoundValues): Promise<readonly ExpiredKey[]> {
     if (values === undefined) return [];
     const stale: ExpiredKey[] = [];
     const ofRemovedKeys: { readonly hint: ExpiredKey; readonly proper: Buffer }[] = [];
     for (const [at, hint] of hints.entries()) {
       const value = values[at];
-      this.largestValueBytes = Math.max(this.largestValueBytes, value?.encoded.length ?? 0);
       if (value === undefined || (!isRemoved(value) && value.expiresAtMs !== hint.expiresAtMs)) stale.push(hint);
       const ttlMs = this.bucketTtlsMs.get(hint.bucketId);
       if (value === undefined || !isRemoved(value) || ttlMs === undefined) continue;
@@ -91,17 +110,16 @@ export class ExpiryHints {
     return [...stale, ...ofRemovedKeys.filter((_, at) => found[at] !== undefined).map(({ hint }) => hint)];
   }
 
-  /** Past the cache, where they would displace values that clients read. Rejects with CORRUPT. */
-  private async valuesOf(hints: readonly ExpiredKey[]): Promise<readonly (StoredValue | undefined)[]> {
+  /** Past the cache, where they would displace values that clients read. */
+  private async valuesOf(hints: readonly ExpiredKey[]): Promise<FoundValues> {
     const { engine, reader } = this.parts;
-    const stored = await readAllSoundly(engine, hints.map(storedKeyOf));
+    const keys = hints.map(storedKeyOf);
+    const stored = await readAllSoundly(engine, keys).catch(() => undefined);
+    if (stored?.every((encoded, at) => encoded === undefined || isIntact(keys[at] as Buffer, encoded)) !== true) return;
     return hints.map((hint, at) => {
       const known = reader.peek(hint.bucketId, hint.key);
-      if (known !== undefined) return known ?? undefined;
       const encoded = stored[at];
-      if (encoded !== undefined && !isIntact(storedKeyOf(hint), encoded))
-        throw unreadable('a value does not match its checksum');
-      return encoded && decodeValue(encoded);
+      return known === undefined ? encoded && decodeValue(encoded) : (known ?? undefined);
     });
   }
 
@@ -148,7 +166,6 @@ export class ExpiryHints {
   private async pass(): Promise<void> {
     const { engine, clock } = this.parts;
     this.growth = 0;
-    this.largestValueBytes = 1;
     this.passes++;
     await this.flush('applied');
     if (this.waits.isStopped) return;
@@ -168,17 +185,9 @@ export class ExpiryHints {
   /** Returns how many of the hints it removed. */
   private async prune(page: readonly Buffer[]): Promise<number> {
     const stride = Math.ceil(page.length / samplesPerPage);
-    const samples = page.filter((_, at) => (at + this.passes) % stride === 0);
-    if ((await this.staleAmong(samples.map(decodeExpiryKey))).length < minStaleSamples) return 0;
-    let pruned = 0;
-    for (let at = 0; at < page.length && !this.waits.isStopped && !this.isStateReplaced; ) {
-      const count = Math.max(1, Math.min(maxReadValues, Math.floor(maxReadBytes / this.largestValueBytes)));
-      const stale = await this.staleAmong(page.slice(at, at + count).map(decodeExpiryKey));
-      if (this.isStateReplaced) break;
-      this.drop(stale);
-      pruned += stale.length;
-      at += count;
-    }
+    const samples = page.filter((_, at) => (at + this.passes) % stride === 0).map(decodeExpiryKey);
+    if ((await this.staleAmong(samples, await this.valuesOf(samples))).length < minStaleSamples) return 0;
+    const pruned = await this.dropStale(page.map(decodeExpiryKey));
     this.prunedHints += pruned;
     if (pruned > 0) await this.flush('written');
     return pruned;

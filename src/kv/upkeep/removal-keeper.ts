@@ -7,7 +7,7 @@
  *    reset at most, and never an event.
  * 2. Changes go through the shard's pending writes, and none is made to a state that is being replaced. So they are ordered with snapshots.
  */
-import { BackgroundWork, type Clock, messageOf, type ShardId } from '../../base/index.js';
+import { BackgroundWork, type Clock, messageOf, RingraftError, type ShardId } from '../../base/index.js';
 import type { Engine, EnginePair, EngineRange } from '../../engine/index.js';
 import { ringHash } from '../../ring/index.js';
 import {
@@ -15,6 +15,8 @@ import {
   decodeRemovalsFrom,
   encodeRemovalsFrom,
   isForgotten,
+  type Removal,
+  readRemovals,
   removalKey,
   removalRange,
   revisionOfRemoval,
@@ -82,6 +84,16 @@ export class RemovalKeeper {
       });
     half.removals.inheriting = copying;
     this.copying.add(copying);
+  }
+
+  /** See `Store.removalsSince`. Rejects where the state is replaced or removed meanwhile: the engine then lacks records that it had. */
+  async since(shard: ShardState, revision: number, count: number): Promise<readonly Removal[] | undefined> {
+    await shard.removals.inheriting;
+    await this.waits.written(shard);
+    const removals = await readRemovals(this.parts.engine, shard.shardId, revision, count);
+    if (!this.isOpen(shard))
+      throw new RingraftError('WRONG_SHARD', `shard ${shard.shardId} was closed while its removals were read`);
+    return revision < shard.removalsFrom ? undefined : removals;
   }
 
   /** Resolves once no copy and no trim is under way. */

@@ -162,6 +162,24 @@ test('a half whose copy was interrupted says that it does not know the removals 
   t.deepEqual(await told(fixture.store, half, 200), []);
 });
 
+test('a read of removals fails where the shard has left this node meanwhile', async (t) => {
+  const fixture = await StoreFixture.start();
+  const { store } = fixture;
+  await churn(fixture, names(100));
+  const { iterate } = fixture.engine;
+  const release = holdRemovalReads(fixture);
+  await apply(fixture, splitAt(2 ** 31, half));
+  const [key] = above(names(100), 2 ** 31) as [string];
+  const entry = entryAt(fixture.nextIndex, { featureLevel, commands: [{ key, value: 'x' }, { key }] });
+  await new Promise((resolve) => store.apply(half, [entry], resolve));
+  const asked = told(store, half, 200);
+  // Only the copy stays held back.
+  fixture.engine.iterate = iterate;
+  await store.removeShard(half);
+  release();
+  await t.throwsAsync(asked, { code: 'WRONG_SHARD' });
+});
+
 test('records that were trimmed under a reader cost its check one look', async (t) => {
   const fixture = await StoreFixture.start();
   await churn(fixture, names(100));
@@ -219,6 +237,25 @@ test('the hints of values that were overwritten unseen do not pile up, and every
     left.map(({ key, expiresAtMs }) => `${key} ${expiresAtMs}`).sort(),
     keys.map((key) => `${key} ${dayMs + 12}`).sort(),
   );
+});
+
+test('a check of many hints reads a few large values at a time', async (t) => {
+  const fixture = await StoreFixture.start();
+  const { engine, store } = fixture;
+  const value = 'x'.repeat(256 * 1024);
+  await apply(
+    fixture,
+    names(64).map((key) => ({ key, value, expiresAtMs: dayMs })),
+  );
+  await fixture.sync();
+  const { getMany } = engine;
+  const reads: number[] = [];
+  engine.getMany = (keys, callback) => {
+    reads.push(keys.length);
+    getMany(keys, callback);
+  };
+  t.is(await store.hints.dropStale(await store.hints.due(dayMs, undefined, 512)), 0);
+  t.deepEqual(reads, [16, 15, 15, 15, 3]);
 });
 
 test('the hints of a removed bucket go before they are due', async (t) => {

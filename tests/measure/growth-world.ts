@@ -88,9 +88,9 @@ export class World {
     await this.attend();
   }
 
-  private putAll(name: string, from: number, to: number, valueOf: (at: number) => string): Promise<void> {
+  private putAll(name: string, from: number, to: number, valueAt: (at: number) => string): Promise<void> {
     return inPieces({ count: to - from, perPiece: name === 'large' ? 2 : 200, atOnce: 2 }, async (first, end) => {
-      await this.bucket(name).putMany(numbers(from + first, from + end).map((at) => [keyOf(at), valueOf(at)]));
+      await this.bucket(name).putMany(numbers(from + first, from + end).map((at) => [keyOf(at), valueAt(at)]));
     });
   }
 

@@ -349,8 +349,7 @@ export class Client extends AdministeredClient implements RingraftClient {
         else end(error);
       };
       const pending = this.pending(operation, timeoutMs, new SingleSink(convert, resolve, fail), 0, isMerging);
-      if (this.steps.unique.expectsRefusal(operation)) void this.steps.unique.sendAhead(pending, this.pipeline);
-      else this.pipeline.submit(pending);
+      this.steps.unique.submit(pending, this.pipeline);
     });
   }
 

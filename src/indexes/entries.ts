@@ -123,9 +123,12 @@ function indexedOf(sources: readonly Source[], key: Buffer, value: Buffer): read
 export const entriesOf = (sources: readonly Source[], key: Buffer, value: Buffer): readonly (readonly Buffer[])[] =>
   indexedOf(sources, key, value).map(({ entries }) => entries);
 
-/** All different elements that the path selects, including those that an index lacks. */
-export const elementsOf = (source: Source, value: Buffer): ReadonlySet<Scalar> =>
-  new Set(source.type === 'value' ? scalarsIn(parsed(value, true), source.steps) : []);
+/** Whether the path selects no element of `after` that `before` lacks. Elements beyond `maxElements` count too. */
+export function addsNoElement(source: Source, before: Buffer, after: Buffer): boolean {
+  if (source.type !== 'value') return true;
+  const known = new Set(scalarsIn(parsed(before, true), source.steps));
+  return [...scalarsIn(parsed(after, true), source.steps)].every((element) => known.has(element));
+}
 
 /** A field that is null has no value. */
 export const isCompared = (entry: Buffer): boolean => entry[0] !== Kind.Null;

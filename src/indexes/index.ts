@@ -8,7 +8,7 @@ export {
   type Where,
 } from './conditions.js';
 export {
-  elementsOf,
+  addsNoElement,
   entriesOf,
   type Indexed,
   isCompared,

@@ -191,3 +191,49 @@ test(
     t.is(await put(s, 'repeating', user(numbers(1000).map((at) => 3000 + (at % 256)))), 'ok');
   }),
 );
+
+test(
+  'a key that has too long a list keeps it, or a part of it, in writes that bring in other values',
+  clusterScenario(options, async (t, s) => {
+    await s.begin();
+    const { raw: client } = s.client;
+    const list = numbers(300);
+    await put(s, 'long', user(list, 1));
+    await addUniqueIndex(s, 'email');
+    await addUniqueIndex(s, 'phone');
+    t.is(await put(s, 'long', user(list, 2)), 'ok');
+    t.is(await asRelease02(() => put(s, 'long', user(list, 3))), 'ok');
+    const both = [
+      { op: 'put', key: 'other', value: user(257, 4) },
+      { op: 'put', key: 'long', value: user(list, 3) },
+    ] as const;
+    t.is(await s.wait(outcomeOf(client.transact(name, { do: both }))), 'ok');
+    // Each removal brings a further element into the index.
+    t.is(await put(s, 'long', user(list.slice(1), 3)), 'ok');
+    t.regex(await put(s, 'long', user(list.slice(2), 3)), /^NOT_UNIQUE: another key has the same email/);
+    for (const key of ['long', 'new']) {
+      const putLonger = () => put(s, key, user([...numbers(299, 1000), 0], 5));
+      t.regex(await putLonger(), /^TOO_LARGE/);
+      t.regex(await asRelease02(putLonger), /^TOO_LARGE/);
+    }
+    t.regex(await put(s, 'long', user([...list.slice(1), 0], 5)), /^TOO_LARGE/);
+  }),
+);
+
+test(
+  'a put that keeps its values is not overtaken by the next operation on its key',
+  clusterScenario(options, async (t, s) => {
+    await s.begin();
+    const { raw: client } = s.client;
+    await addUniqueIndex(s, 'email');
+    await putNewValues(s, 'a');
+    await s.wait(Promise.all([client.put(name, 'a0', user('a0', 1)), client.delete(name, 'a0')]));
+    t.is(await s.wait(client.get(name, 'a0')), undefined);
+    await putNewValues(s, 'b');
+    const last = user('b0', 2);
+    await s.wait(
+      Promise.all([client.put(name, 'b0', user('b0', 1)), client.put(name, 'b0', last, { requestId: 'r' })]),
+    );
+    t.is((await s.wait(client.get(name, 'b0')))?.value.toString(), last);
+  }),
+);

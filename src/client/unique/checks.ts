@@ -5,7 +5,14 @@
  * meanwhile: then the comparisons with what was read do not hold, and all is looked at again.
  */
 import { type BucketId, emptyBytes, mapKey, RingraftError } from '../../base/index.js';
-import { type Indexed, parseSource, type Source, tooManyElementsWords, uniqueValuesOf } from '../../indexes/index.js';
+import {
+  addsNoElement,
+  type Indexed,
+  parseSource,
+  type Source,
+  tooManyElementsWords,
+  uniqueValuesOf,
+} from '../../indexes/index.js';
 import {
   type BucketIndex,
   type ClusterMap,
@@ -131,10 +138,15 @@ export class UniqueChecks {
     if (rules === undefined) return { operation, values: [] };
     const { bucket, indexes, sources } = rules;
     const isPut = operation.kind === OperationKind.Put;
-    const value = isPut ? operation.value : await this.valueAfter(operation, needed, timeoutMs);
+    let before = isPut ? undefined : await this.heldBy(operation, needed, timeoutMs);
+    const value = before === undefined ? operation.value : valueAfter(operation, before);
     const indexed = uniqueValuesOf(sources, operation.key, value);
-    const overfilled = indexes[indexed.findIndex(({ isCut }) => isCut)];
-    if (overfilled !== undefined) return { operation, values: [], overfilled };
+    for (const [at, index] of indexes.entries()) {
+      if (indexed[at]?.isCut !== true) continue;
+      // A key that got too long a list before that was refused may keep it.
+      before ??= await this.heldBy(operation, needed, timeoutMs);
+      if (!addsNoElement(sources[at] as Source, before, value)) return { operation, values: [], overfilled: index };
+    }
     const values = indexes.map(async (index, at) => {
       const { entries } = indexed[at] as Indexed;
       const found = await this.parts.lookUps.lookUp({ bucket, index, entries, maxHolders, mayBeStale, timeoutMs });
@@ -143,14 +155,19 @@ export class UniqueChecks {
     return { operation, rules, values: (await Promise.all(values)).flat() };
   }
 
-  /** Of an append or an increment. The result holds for as long as the key keeps its revision. */
-  private async valueAfter(operation: TransactionOperation, needed: Comparison[], timeoutMs: number): Promise<Buffer> {
-    const read = readOperation(operation.bucketId, operation.key, { consistency: 'linearizable' });
+  /** The key's value. The transaction then needs the key to keep its revision. */
+  private async heldBy(name: KeyName, needed: Comparison[], timeoutMs: number): Promise<Buffer> {
+    const read = readOperation(name.bucketId, name.key, { consistency: 'linearizable' });
     const { value, revision } = await this.parts.submit(read, timeoutMs);
-    needed.push(neededRevision(operation, revision));
-    if (operation.kind === OperationKind.Append) return Buffer.concat([value, operation.value]);
-    return Buffer.from(String(Number(value.toString()) + Number(operation.value.toString())));
+    needed.push(neededRevision(name, revision));
+    return value;
   }
+}
+
+/** Of an append or an increment. */
+function valueAfter({ kind, value }: TransactionOperation, before: Buffer): Buffer {
+  if (kind === OperationKind.Append) return Buffer.concat([before, value]);
+  return Buffer.from(String(Number(before.toString()) + Number(value.toString())));
 }
 
 function rulesIn({ buckets }: ClusterMap): ReadonlyMap<BucketId, Rules> {

@@ -8,6 +8,7 @@ import {
   ConditionKind,
   codeNumber,
   codeOf,
+  nameOf,
   type Operation,
   OperationKind,
   type OperationOutcome,
@@ -52,8 +53,12 @@ export const isUnlookedFor = (error: unknown): error is RingraftError =>
 export const isUnlookedForIn = ({ status, outcomes }: TransactionAnswer): boolean =>
   status === TransactionStatus.Impossible && outcomes[0]?.code === refusedCode;
 
+type Pipeline = Pick<OperationPipeline, 'submit'>;
+
 export class UniqueWrites {
   private readonly forecast = new NewValueForecast();
+  /** The puts that are being checked ahead, by the names of their keys. */
+  private readonly checking = new Map<string, PendingOperation>();
 
   constructor(private readonly parts: UniqueWritesParts) {}
 
@@ -121,20 +126,44 @@ export class UniqueWrites {
     return result;
   }
 
+  /** Hot: every single operation of a client comes here. */
+  submit(pending: PendingOperation, pipeline: Pipeline): void {
+    if (this.checking.size > 0) this.sendEarlierPut(nameOf(pending.operation), pipeline);
+    if (this.expectsRefusal(pending.operation)) void this.sendAhead(pending, pipeline);
+    else pipeline.submit(pending);
+  }
+
+  /** A put that is being checked may need no check, and then the next operation on its key must not overtake it. */
+  private sendEarlierPut(name: string, pipeline: Pipeline): void {
+    const earlier = this.checking.get(name);
+    if (earlier === undefined) return;
+    this.checking.delete(name);
+    pipeline.submit(earlier);
+  }
+
   /**
    * Whether a write is worth `sendAhead`. One with a request id never is: its shard must see it first, because every client finds the
-   * first response of that id by starting there. Hot: every operation is asked about.
+   * first response of that id by starting there.
    */
-  expectsRefusal(operation: Operation): boolean {
+  private expectsRefusal(operation: Operation): boolean {
     if (this.forecast.isEmpty || operation.kind !== OperationKind.Put) return false;
     const { bucketId, clientId, lease, trace } = operation;
     return this.forecast.notePut(bucketId) && clientId.length === 0 && lease === undefined && trace === undefined;
   }
 
   /** Does a put with a new value without waiting for its shard to refuse it. Any other put goes to the pipeline after all. Never rejects. */
-  async sendAhead(pending: PendingOperation, pipeline: Pick<OperationPipeline, 'submit'>): Promise<void> {
+  private async sendAhead(pending: PendingOperation, pipeline: Pipeline): Promise<void> {
+    const { operation, deadlineMs } = pending;
+    const name = nameOf(operation);
+    this.checking.set(name, pending);
+    const options = { timeoutMs: aheadPart * (deadlineMs - this.parts.clock.nowMs()), mayBeStale: true };
+    // A check changes nothing. If the put needs one, a lasting failure shows in the next.
+    const checked = await this.parts.checks.check(transactionOf(operation), options).catch(() => undefined);
+    if (checked?.hasNewValues !== true) this.forecast.noteMiss(operation.bucketId);
+    if (this.checking.get(name) !== pending) return;
+    this.checking.delete(name);
     try {
-      const result = await this.writeAhead(pending.operation, pending.deadlineMs);
+      const result = checked?.hasNewValues === true ? await this.writeAhead(checked, deadlineMs) : undefined;
       if (result !== undefined) return pending.sink.succeed(pending, result);
       this.parts.checkOpen();
       this.parts.checkHistory();
@@ -145,21 +174,17 @@ export class UniqueWrites {
   }
 
   /** undefined: nothing has happened. */
-  private async writeAhead(operation: Operation, deadlineMs: number): Promise<OperationResult | undefined> {
-    const { clock, checks, coordinator } = this.parts;
+  private async writeAhead(checked: CheckedTransaction, deadlineMs: number): Promise<OperationResult | undefined> {
+    const { clock, coordinator } = this.parts;
     const leftMs = (): number => deadlineMs - clock.nowMs();
     let answer: TransactionAnswer | undefined;
     try {
-      const checked = await checks.check(transactionOf(operation), {
-        timeoutMs: aheadPart * leftMs(),
-        mayBeStale: true,
-      });
-      if (checked.hasNewValues) answer = await coordinator.run(checked, undefined, leftMs());
+      answer = await coordinator.run(checked, undefined, leftMs());
     } catch (error) {
       if (!isRingraftError(error) || error.happened !== 'no' || leftMs() <= 0) throw error;
     }
     if (answer?.status === TransactionStatus.Done) return resultOf(answer);
-    if (answer?.status !== TransactionStatus.Outdated) this.forecast.noteMiss(operation.bucketId);
+    if (answer?.status !== TransactionStatus.Outdated) this.forecast.noteMiss(checked.home.bucketId);
     return undefined;
   }
 }

@@ -79,7 +79,7 @@ export type StepJudgeParts = {
   readonly clock: { readonly disputedMs: number };
   readonly options: { readonly limits: HostLimits };
   readonly maps: LocalMap;
-  readonly store: Pick<Store, 'isDropped'>;
+  readonly store: Pick<Store, 'isDropped' | 'getNow'>;
 };
 
 /** What the decoder makes is ours. */
@@ -92,13 +92,6 @@ const inForce = (bucket: MapBucket): MapBucket =>
 /** A unique index does not hold up a mirror. Changes arrive one by one, so two keys may share a value for a moment. */
 const isCheckedAtSource = ({ kind }: TransactionOperation, { mirror, indexes }: MapBucket): boolean =>
   mirror !== undefined && kind === OperationKind.Put && indexes?.some(isKeptUnique) === true;
-
-/** A client of release 0.2 checks the elements that an index holds, and takes no notice of further ones. */
-function faultOfOldCheck(operation: TransactionOperation, { indexes = [] }: MapBucket): string | undefined {
-  const { kind, key, value, isUnique, checkedIndexes = emptyBytes } = operation;
-  if (isUnique !== true || checkedIndexes.length > 0 || kind !== OperationKind.Put) return undefined;
-  return faultOfLists(indexes.filter(isKeptUnique), key, value);
-}
 
 function markChecked(operation: Own<TransactionOperation>, indexes: readonly BucketIndex[]): void {
   operation.isUnique = true;
@@ -131,7 +124,7 @@ export class StepJudge {
       const bucket = inForce(this.parts.maps.bucket(bucketId) as MapBucket);
       const size =
         faultOfSize({ key, value, expectedValue: emptyBytes }, bucket, this.parts.options.limits) ??
-        faultOfOldCheck(one, bucket);
+        this.faultOfOldCheck(one, bucket);
       if (size !== undefined) return errorResult(requestId, 'TOO_LARGE', size);
       if (bucket.mirror !== undefined && kind !== OperationKind.Get && !this.isOfMirror(step)) {
         return errorResult(requestId, 'BAD_REQUEST', followsWords(bucket));
@@ -153,6 +146,19 @@ export class StepJudge {
     // Nearly never.
     if (isChanged) operation.value = encodeStep(step);
     return undefined;
+  }
+
+  /**
+   * A client of release 0.2 checks the elements that an index holds, and takes no notice of further ones. The key may keep a list that it
+   * has: the shard has just read that value into memory, to refuse the client's first attempt.
+   */
+  private faultOfOldCheck(operation: TransactionOperation, { indexes = [] }: MapBucket): string | undefined {
+    const { kind, bucketId, key, value, isUnique, checkedIndexes = emptyBytes } = operation;
+    if (isUnique !== true || checkedIndexes.length > 0 || kind !== OperationKind.Put) return undefined;
+    return faultOfLists(indexes.filter(isKeptUnique), key, value, () => {
+      const found = this.parts.store.getNow(bucketId, key, 0);
+      return typeof found === 'object' ? found.value?.value : undefined;
+    });
   }
 
   /**

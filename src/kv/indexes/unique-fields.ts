@@ -3,7 +3,7 @@
  * bring in such a value unlooked for. Whether another key has it only other shards know, and whoever writes asks them (`src/client/unique`).
  */
 import { type BucketId, emptyBytes, mapKey } from '../../base/index.js';
-import { elementsOf, parseSource, type Source, tooManyElementsWords, uniqueValuesOf } from '../../indexes/index.js';
+import { addsNoElement, parseSource, type Source, tooManyElementsWords, uniqueValuesOf } from '../../indexes/index.js';
 import { type BucketIndex, gateOf, hasIndexId, type KeyName, type UniqueRule } from '../../wire/index.js';
 import type { Held } from './field-entries.js';
 
@@ -73,7 +73,7 @@ export class UniqueFields {
     const values = uniqueValuesOf(sources, key, value);
     return {
       hasNewValue: values.some(({ entries }, at) => hasNew(entries, known?.[at]?.entries ?? [])),
-      isTooLong: values.some(({ isCut }, at) => isCut && !isKept(sources[at] as Source, before, value)),
+      isTooLong: values.some(({ isCut }, at) => isCut && !isKept(sources[at] as Source, before?.value, value)),
     };
   }
 }
@@ -94,11 +94,8 @@ function hasNew(entries: readonly Buffer[], known: readonly Buffer[]): boolean {
 }
 
 /** A key that got too long a list before that was refused may keep it. */
-function isKept(source: Source, before: Held | undefined, value: Buffer): boolean {
-  if (before === undefined) return false;
-  const known = elementsOf(source, before.value);
-  return [...elementsOf(source, value)].every((element) => known.has(element));
-}
+const isKept = (source: Source, before: Buffer | undefined, value: Buffer): boolean =>
+  before !== undefined && addsNoElement(source, before, value);
 
 /** The gates that a put of this value passes. */
 export function gatesOfValue(indexes: UniqueRule['indexes'], key: Buffer, value: Buffer): readonly Buffer[] {
@@ -107,9 +104,15 @@ export function gatesOfValue(indexes: UniqueRule['indexes'], key: Buffer, value:
   return indexes.flatMap(({ id }, at) => values[at]?.entries.map((entry) => gateOf(id, entry)) ?? []);
 }
 
-/** Why one of these unique indexes cannot take the value; undefined: all can. */
-export function faultOfLists(indexes: readonly BucketIndex[], key: Buffer, value: Buffer): string | undefined {
+/** Why one of these unique indexes cannot take the value; undefined: all can. `before` gives what the key holds, if that is known. */
+export function faultOfLists(
+  indexes: readonly BucketIndex[],
+  key: Buffer,
+  value: Buffer,
+  before: () => Buffer | undefined,
+): string | undefined {
   const sources = indexes.map(({ on }) => parseSource(on));
-  const index = indexes[uniqueValuesOf(sources, key, value).findIndex(({ isCut }) => isCut)];
+  const values = uniqueValuesOf(sources, key, value);
+  const index = indexes.find((_, at) => values[at]?.isCut === true && !isKept(sources[at] as Source, before(), value));
   return index && tooManyElementsWords(index);
 }

@@ -13,7 +13,7 @@ import { placementBytes, ringHash } from '../ring/index.js';
 import { KeyChange, type ShardChange } from '../wire/index.js';
 import { changeOf, type ShardFeed } from './bucket-feed.js';
 import { isPassing } from './bucket-watch.js';
-import { backfillKind } from './read-turns.js';
+import { backfillKind, minReadMs } from './read-turns.js';
 import type { FoundValue } from './shared-values.js';
 import type { Standing } from './standing.js';
 import type { Reading } from './token.js';
@@ -62,6 +62,7 @@ export class CatchingUp {
     const giveUpMs = parts.clock.nowMs() + maxReadMs;
     while (!turns.isClosed) {
       await turns.take(backfillKind(selection));
+      if (turns.isClosed) break;
       try {
         return (await this.readRemovals(this.standing.reading as Reading)) && (await this.readKeys());
       } catch (error) {
@@ -148,7 +149,7 @@ export class CatchingUp {
   }
 
   private get scanOptions() {
-    const timeoutMs = Math.max(1, Math.min(maxReadMs, this.standing.leftMs));
+    const timeoutMs = Math.max(minReadMs, Math.min(maxReadMs, this.standing.leftMs));
     return { consistency: 'linearizable', available: false, timeoutMs } as const;
   }
 

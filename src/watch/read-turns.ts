@@ -33,7 +33,7 @@ export const backfillKind = ({ isExact }: Selection): ReadKind => (isExact ? 'va
 /** Keys and removals that one request looks at, whether or not it has anything to tell of them. */
 export const maxRecordsAPage = 20_000;
 /** A request with a very short time-out still gets so long, or it would never get anywhere. */
-const minMs = 100;
+export const minReadMs = 100;
 
 export type LimitCounter = (name: 'watchReadsRefused' | 'watchPagesCut') => void;
 
@@ -58,6 +58,10 @@ export class ReadQueues {
     });
   }
 
+  refuseWaiting(): void {
+    for (const queue of this.queues.values()) queue.refuseWaiting();
+  }
+
   running(kind: ReadKind): number {
     return this.queues.get(kind)?.figures.running ?? 0;
   }
@@ -67,6 +71,7 @@ export class ReadQueues {
 export class ReadTurns {
   private held: Map<ReadKind, WorkTurn> | undefined;
   private records = 0;
+  private reading: Promise<unknown> | undefined;
   /** The request was answered. Reads that are still under way must stop. */
   isClosed = false;
 
@@ -79,9 +84,16 @@ export class ReadTurns {
   async take(kind: ReadKind): Promise<void> {
     if (this.held?.has(kind) === true || this.held?.has('backfills') === true) return;
     if (kind === 'backfills' || kind === 'changes') this.release();
-    const turn = await this.queues.admit(kind, Math.max(this.endsMs, this.queues.clock.nowMs() + minMs));
+    const turn = await this.queues.admit(kind, Math.max(this.endsMs, this.queues.clock.nowMs() + minReadMs));
+    // A request that starts over after a split may have been in the queue twice.
+    this.held?.get(kind)?.end();
     this.held = (this.held ?? new Map()).set(kind, turn);
     if (this.isClosed) this.release();
+  }
+
+  /** Closing gives no turn back before this read has ended. */
+  keepFor(read: Promise<unknown>): void {
+    this.reading = read.catch(() => {});
   }
 
   /** Counts records that were looked at. */
@@ -112,6 +124,6 @@ export class ReadTurns {
   close(sending: readonly unknown[] = []): void {
     if (this.isClosed) return;
     this.isClosed = true;
-    if (this.held !== undefined) void Promise.all(sending).finally(() => this.release());
+    if (this.held !== undefined) void Promise.all([...sending, this.reading]).finally(() => this.release());
   }
 }

@@ -84,10 +84,7 @@ export class WatchRequest {
     }
     for (;;) {
       if (!proof.isComplete) await this.prove(this.standing.reading !== undefined);
-      if (
-        this.standing.reading !== undefined &&
-        !(proof.isComplete && (await patience.unlessGivenUp(this.catchingUp.read())))
-      ) {
+      if (this.standing.reading !== undefined && !(proof.isComplete && (await this.catchUp()))) {
         return this.standing.told(false);
       }
       // What there is to tell of other shards does not wait for a leader.
@@ -96,6 +93,15 @@ export class WatchRequest {
       if (answer === 'wait') return undefined;
       if (answer !== 'look again') return answer;
     }
+  }
+
+  /** False: there is more to read, or the request was given up. */
+  private async catchUp(): Promise<boolean> {
+    const { question, patience } = this.standing;
+    const read = this.catchingUp.read();
+    // A scan loads the shards that have leaders even after it was given up. The read of one key only waits, and must not hold up other keys.
+    if (!question.selection.isExact) question.turns.keepFor(read);
+    return (await patience.unlessGivenUp(read)) === true;
   }
 
   /** The watch begins after everything that was committed when the request came. */
@@ -241,6 +247,7 @@ export class WatchRequest {
     const open = new Map(places.map((at) => [at, this.standing.since[at] as number]));
     const found = new Map(places.map((at): [number, Change[]] => [at, []]));
     await this.standing.question.turns.take('changes');
+    const heard = this.standing.shards.map(({ revision }) => revision);
     while (open.size > 0) {
       const told = await this.standing.changesAfter(open);
       for (const [at, revision] of [...open]) {
@@ -255,7 +262,8 @@ export class WatchRequest {
         );
         if (one.revision < (this.standing.ahead[at] as number)) open.set(at, one.revision);
         else {
-          this.hasMore ||= one.hasMore === true;
+          // A leader of release 0.2 does not say that it has cut its response short.
+          this.hasMore ||= one.hasMore === true || (one.revision > revision && one.revision < (heard[at] as number));
           all[at] = { revision: one.revision, changes };
         }
       }

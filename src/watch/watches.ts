@@ -363,6 +363,7 @@ export class Watches {
   stop(): void {
     this.isStopped = true;
     this.timer?.cancel();
+    this.reads.refuseWaiting();
     for (const [id, { watch }] of this.buckets) this.end(id, watch);
     this.listeners.release();
     this.questions.close();

@@ -320,11 +320,11 @@ export class ChangeServer {
     const { store } = this.parts;
     const { bucketId, prefix = emptyBytes, isExact = false } = request;
     const revision = store.revisionOf(shard);
-    const filter = { prefix, isExact, maxCount: maxChangesATime };
+    const maxCount = heedsHasMore(request) ? maxChangesATime : Number.POSITIVE_INFINITY;
+    const filter = { prefix, isExact, maxCount };
     const changes = known < 0 ? [] : store.changesSince(shard, known, bucketId as BucketId, filter);
     if (changes === undefined) return { shard, revision, isForgotten: true, changes: [] };
-    const rest =
-      changes.length < maxChangesATime ? {} : { revision: (changes.at(-1) as Change).revision, hasMore: true };
+    const rest = changes.length < maxCount ? {} : { revision: (changes.at(-1) as Change).revision, hasMore: true };
     const head = { shard, revision, isForgotten: false, ...rest };
     return fitting(head, this.ownOf(shard, changes), (change) => this.told(change), room);
   }
@@ -377,6 +377,10 @@ export class ChangeServer {
     }
   }
 }
+
+/** A node of release 0.2 sends neither field. It takes a response for all there is, and tells its watchers that they have caught up. */
+const heedsHasMore = ({ maxBytes = 0, failoverNumbers = [] }: ChangesRequest): boolean =>
+  maxBytes > 0 || failoverNumbers.length > 0;
 
 const questionOf = (request: ChangesRequest, dueMs: number, done: Done): Question => ({
   ...{ request, dueMs, done, bucketId: request.bucketId as BucketId },

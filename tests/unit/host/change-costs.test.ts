@@ -70,7 +70,7 @@ test('a write is looked at once, however many other buckets are watched, and the
 test('a response has a bounded number of changes, and only those that were asked for', (t) => {
   const { ask, write, told } = started();
   for (let at = 1; at <= maxChangesATime + 100; at++) write(1, `k${at}`);
-  ask({});
+  ask({ maxBytes: 1_000_000 });
   ask({ since: [maxChangesATime + 1] });
   ask({ prefix: Buffer.from('k40') });
   ask({ prefix: Buffer.from('k40'), isExact: true });
@@ -83,6 +83,13 @@ test('a response has a bounded number of changes, and only those that were asked
       [1, 100, false],
     ],
   );
+});
+
+test('a node of release 0.2, which takes a response for all there is, gets as many changes as fit', (t) => {
+  const { ask, write, told } = started();
+  for (let at = 1; at <= maxChangesATime + 100; at++) write(1, `k${at}`);
+  ask({});
+  t.is(told()[0]?.changes.length, maxChangesATime + 100);
 });
 
 test('values are read only as far as the response has room', (t) => {

@@ -8,7 +8,7 @@ import type { ScanOptions } from '../../../src/client/index.js';
 import { initHash } from '../../../src/ring/index.js';
 import { Audience, Audiences } from '../../../src/watch/audiences.js';
 import { Watches } from '../../../src/watch/index.js';
-import { maxRecordsAPage, readLimits } from '../../../src/watch/read-turns.js';
+import { maxRecordsAPage, ReadQueues, ReadTurns, readLimits } from '../../../src/watch/read-turns.js';
 import { maxKeptBytes, SharedValues } from '../../../src/watch/shared-values.js';
 import { type ChangesAnswer, type ChangesRequest, KeyChange, wholeBucket } from '../../../src/wire/index.js';
 import { pagesOf } from '../../simulation/watch-load.js';
@@ -33,6 +33,9 @@ class Node {
   revision = 0;
   scanMs = 0;
   isBusy = false;
+  hasLeader = true;
+  /** The leader remembers every put, and sends so many at a time without saying that there are more, as release 0.2 does. */
+  oldLeaderSends = 0;
   watches = this.restart();
 
   put(key: string, value = small, expiresAtMs = 0): void {
@@ -63,12 +66,13 @@ class Node {
     return { ok: true, result } as const;
   }
 
-  private async *scan({ prefix, gte, lt, limit = Number.POSITIVE_INFINITY }: ScanOptions = {}) {
+  private async *scan({ prefix, gte, lt, limit = Number.POSITIVE_INFINITY, timeoutMs = 0 }: ScanOptions = {}) {
     const { counts } = this;
     counts.scans++;
     counts.maxScanning = Math.max(counts.maxScanning, ++counts.scanning);
     if (this.scanMs > 0) await new Promise<void>((resolve) => this.clock.after(this.scanMs, resolve));
     counts.scanning--;
+    if (this.scanMs > timeoutMs) throw new RingraftError('TIMEOUT', 'no page in time');
     if (this.isBusy) throw new RingraftError('BUSY', 'too many scans');
     const [start, from, to] = [prefix ?? '', gte ?? '', lt ?? '~'].map(String) as [string, string, string];
     let left = limit;
@@ -81,6 +85,14 @@ class Node {
   }
 
   private ask({ since: [since = 0], removals, waitMs }: ChangesRequest, done: (answer: ChangesAnswer) => void): void {
+    if (!this.hasLeader) {
+      done({ shards: [], notLed: [1], leaders: [''] });
+      return;
+    }
+    if (this.oldLeaderSends > 0 && since > 0 && since <= this.revision) {
+      done({ shards: [this.putsFrom(since)], notLed: [], leaders: [] });
+      return;
+    }
     const page = removals ? this.removals.filter(({ revision }) => revision >= since).slice(0, 1000) : [];
     this.counts.records += page.length;
     const changes = page.map(({ key, revision }) => ({
@@ -93,6 +105,14 @@ class Node {
       done({ shards: [{ shard: 1, revision, isForgotten, changes }], notLed: [], leaders: [] });
     if (waitMs === 0) answer();
     else this.clock.after(waitMs, answer);
+  }
+
+  private putsFrom(since: number) {
+    const changes = [...this.keys]
+      .filter(([, { revision }]) => revision >= since)
+      .slice(0, this.oldLeaderSends)
+      .map(([key, put]) => ({ ...put, key: Buffer.from(key), kind: KeyChange.Put, bucketId: 1, lacksValue: false }));
+    return { shard: 1, revision: changes.at(-1)?.revision ?? this.revision, isForgotten: false, changes };
   }
 
   request(
@@ -251,6 +271,56 @@ test('a backfill whose scan is refused is not repeated for a watcher that may ha
   t.is(await node.clock.until(codeOf(node.request())), 'BUSY');
   await node.clock.advance(10_000);
   t.is(node.counts.scans, 1);
+});
+
+test('backfills that are given up while a shard has no leader do not scan outside their turns', async (t) => {
+  const node = new Node();
+  for (const key of 'ab') node.put(key);
+  const { since } = await node.clock.until(node.request(undefined, '', { events: 1 }));
+  Object.assign(node, { hasLeader: false, scanMs: 700 });
+  await node.clock.advance(5000);
+  const pages = await node.clock.until(Promise.all(Array.from({ length: 100 }, () => node.request(since))));
+  t.true(pages.every(({ lacksLeader }) => lacksLeader));
+  await node.clock.advance(5000);
+  t.is(node.counts.maxScanning, readLimits.backfills.maxRunning);
+  t.is(node.counts.scans, 1 + readLimits.backfills.maxRunning);
+  Object.assign(node, { hasLeader: true, scanMs: 0 });
+  t.deepEqual((await node.catchUp(since)).events, ['put b']);
+});
+
+test('a backfill that begins just before its time-out has time for a page', async (t) => {
+  const node = new Node();
+  node.put('a');
+  node.scanMs = 50;
+  t.is((await node.clock.until(node.request(undefined, '', { timeoutMs: 10 }))).events.length, 1);
+});
+
+test('a node that stops refuses the backfills that wait for a turn', async (t) => {
+  const node = new Node();
+  node.scanMs = 50;
+  const codes = Promise.all(Array.from({ length: 100 }, () => codeOf(node.request())));
+  await node.clock.advance(10);
+  node.watches.stop();
+  await node.clock.until(codes);
+  t.is(node.counts.scans, readLimits.backfills.maxRunning);
+});
+
+test('a request that is admitted twice gives both turns back', async (t) => {
+  const queues = new ReadQueues(new VirtualClock());
+  const turns = new ReadTurns(queues, 1000);
+  await Promise.all([turns.take('backfills'), turns.take('backfills')]);
+  turns.release();
+  t.is(queues.running('backfills'), 0);
+});
+
+test('a watcher is not caught up by a response that a leader of release 0.2 has cut short', async (t) => {
+  const node = new Node();
+  node.put('a');
+  const since = await node.token();
+  for (const key of 'bcd') node.put(key);
+  node.oldLeaderSends = 2;
+  node.restart();
+  t.deepEqual((await node.catchUp(since)).events, ['put b', 'put c', 'put d']);
 });
 
 test('values that were read for watchers are shared, and kept within a bound', async (t) => {

@@ -4,11 +4,11 @@
 // Each is a few files instead of some 300, most of them of libraries; finding and linking so many takes half of the time that kvctl
 // needs for a command, and a third of a second of every start of a node. The code is not minified, so that a stack trace has our names,
 // and comes without source maps, which take memory and time in every node.
-import { chmodSync, cpSync, readFileSync, rmSync, writeFileSync } from 'node:fs';
+import { chmodSync, cpSync, readdirSync, readFileSync, rmSync, writeFileSync } from 'node:fs';
 import { createRequire } from 'node:module';
 import { dirname, join } from 'node:path';
 import { fileURLToPath } from 'node:url';
-import { build } from 'esbuild';
+import { build, transform } from 'esbuild';
 import { licencesOf } from './bundled-licences.mjs';
 import { hideRegexSymbols } from './hide-regex-symbols.mjs';
 
@@ -103,6 +103,17 @@ async function bundle(name, entryPoints, external, options = {}) {
   return target;
 }
 
+/** The part that makes certificates is nearly all libraries. It loses its layout, and keeps its names. */
+async function compactCertificates(programs) {
+  const parts = join(programs, 'parts');
+  const path = join(
+    parts,
+    readdirSync(parts).find((name) => name.startsWith('certificates-')),
+  );
+  const { code } = await transform(readFileSync(path, 'utf8'), { minifyWhitespace: true, minifySyntax: true });
+  writeFileSync(path, code);
+}
+
 /** The pages of the web console, for browsers. */
 async function bundlePages() {
   const target = join(root, 'dist', 'console');
@@ -134,6 +145,7 @@ const programs = await bundle(
   ['classic-level', 'pino', 'pino-pretty', 'snappy'],
 );
 for (const name of ['kvctl', 'kvd']) chmodSync(join(programs, `${name}.js`), 0o755);
+await compactCertificates(programs);
 await bundle('lib', { index: 'dist/src/index.js', kv: 'dist/src/kvm/index.js' }, ['nats']);
 // Of the SDK's ES modules, unlike its CommonJS files, the unused operations can be left out. Only its code for browsers
 // imports bowser. It has none of our names, so it is minified.

@@ -195,14 +195,16 @@ export class ScanSource {
     const { context } = this;
     this.remaining = part.routes;
     const { progress, onWeaker } = context;
-    const { limitMs, leftMs } = progress;
-    if (leftMs <= 0) throw outOfTime();
+    const { limitMs } = progress;
+    if (progress.leftMs <= 0) throw outOfTime();
     if (onWeaker === undefined || context.level === ConsistencyLevel.One) return this.fetchWithin(part, limitMs);
-    const forLeadersMs = Math.min(leadersShare * Math.min(limitMs, leftMs), maxForLeadersMs);
+    const forLeadersMs = Math.min(leadersShare * limitMs, maxForLeadersMs);
     try {
       return await this.fetchWithin(part, forLeadersMs);
     } catch (error) {
       if (!isRingraftError(error, 'NO_LEADER') && !isRingraftError(error, 'TIMEOUT')) throw error;
+      // That the caller's time is over says nothing about the leaders.
+      if (progress.leftMs <= 0) throw error;
       if ((context.level as ConsistencyLevel) !== ConsistencyLevel.One) onWeaker();
       context.level = ConsistencyLevel.One;
     }

@@ -14,6 +14,11 @@ const minRunningPages = 24;
 const usualTimeoutMs = 5000;
 /** From a request's arrival. Nothing tells a node that a caller has left, so it works no longer than this on what can be resumed. */
 export const maxPageMs = 2000;
+/**
+ * How long a running count may outlast its time-out while pages come. Release 0.2 applied the time-out to each page, so its callers may
+ * still be waiting.
+ */
+const countGraceMs = 3000;
 /** What a running request is taken to hold: a page from a node, and its own response. */
 const bytesPerPage = 512 * 1024;
 
@@ -56,21 +61,20 @@ export class RangeReads {
   }
 
   page<T>(timeoutMs: number | undefined, read: Read<T>): Promise<T> {
-    return this.inTurn(this.pages, timeoutMs ?? usualTimeoutMs, read);
+    return this.inTurn(this.pages, timeoutMs ?? usualTimeoutMs, 0, read);
   }
 
   /** A caller that names no time-out may wait for long, since a count has no place to resume from. */
   count<T>(timeoutMs: number | undefined, read: Read<T>): Promise<T> {
-    return this.inTurn(this.counts, timeoutMs ?? maxTimeoutMs, read);
+    return this.inTurn(this.counts, timeoutMs ?? maxTimeoutMs, countGraceMs, read);
   }
 
-  private inTurn<T>(queue: WorkQueue, timeoutMs: number, read: Read<T>): Promise<T> {
-    const { clock, limits, pages } = this;
-    const arrivedMs = clock.nowMs();
+  private inTurn<T>(queue: WorkQueue, timeoutMs: number, graceMs: number, read: Read<T>): Promise<T> {
+    const arrivedMs = this.clock.nowMs();
     const turn: RangeTurn = {
-      leftMs: () => arrivedMs + timeoutMs - clock.nowMs(),
-      pageLeftMs: () => arrivedMs + Math.min(timeoutMs, maxPageMs) - clock.nowMs(),
-      shareBytes: () => limits.maxBytes / 2 / Math.max(1, pages.figures.running),
+      leftMs: () => arrivedMs + timeoutMs + graceMs - this.clock.nowMs(),
+      pageLeftMs: () => arrivedMs + Math.min(timeoutMs, maxPageMs) - this.clock.nowMs(),
+      shareBytes: () => this.limits.maxBytes / 2 / Math.max(1, this.pages.figures.running),
     };
     return queue.run(arrivedMs + timeoutMs, () => read(turn));
   }

@@ -42,12 +42,11 @@ export class HeadReads {
 
   /** What memory knows, without a copy of the value. null: the key was deleted. undefined: only the engine can tell. */
   peek(bucketId: BucketId, key: Buffer): ValueHead | null | undefined {
-    const { values } = this;
-    const reference = values.find(bucketId, key);
+    const reference = this.values.find(bucketId, key);
     if (reference === 0) return undefined;
-    if (values.isDeleted(reference)) return null;
-    const bytes = values.storedBytes(reference);
-    return { revision: values.revision(reference), expiresAtMs: values.expiresAtMs(reference), bytes };
+    if (this.values.isDeleted(reference)) return null;
+    const bytes = this.values.storedBytes(reference);
+    return { revision: this.values.revision(reference), expiresAtMs: this.values.expiresAtMs(reference), bytes };
   }
 
   /** For keys that `peek` did not know in this turn. A key without an entry counts as small: a look-up of its value decides. */

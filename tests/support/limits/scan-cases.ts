@@ -52,7 +52,7 @@ export const scanCases: LimitCases = {
   },
   'time of an API count or rank': {
     file: 'tests/unit/service/range-reads.test.ts',
-    title: 'a count ends at its time-out',
+    title: 'a count ends 3 s after its time-out',
   },
   'pages being read': {
     async run(p) {

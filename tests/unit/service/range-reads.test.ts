@@ -24,13 +24,34 @@ async function slowFixture(options: Options = {}, value = 'v'): Promise<ServiceF
 
 const codeIn = (body: string | Buffer): string | undefined => JSON.parse(body.toString()).error?.code;
 
-test('a count ends at its time-out, and asks for no page after it', async (t) => {
+test('a count ends 3 s after its time-out, and asks for no further page', async (t) => {
   const { ask, clock, cluster } = await slowFixture();
   const { body } = await ask('kv.count.default', { timeoutMs: 1050 });
   t.like(JSON.parse(body).error, { code: 'TIMEOUT', happened: 'no' });
   await clock.advance(10_000);
-  t.is(cluster.scanRequests, 11);
+  t.is(cluster.scanRequests, 41);
   t.is(JSON.parse((await ask('kv.count.default')).body).count, 100, 'without one it goes on while pages come');
+});
+
+test('a count whose pages keep coming may outlast its time-out, as in release 0.2', async (t) => {
+  const { ask } = await slowFixture();
+  t.like(JSON.parse((await ask('kv.count.default', { lt: 'k30', timeoutMs: 500 })).body), { count: 30 });
+});
+
+test('a count that waits for its turn is dropped at its time-out', async (t) => {
+  const { bus, ask, clock, service } = await slowFixture();
+  const running = Array.from({ length: 4 }, () => bus.request('kv.count.default', Buffer.alloc(0)));
+  t.is(codeIn((await ask('kv.count.default', { timeoutMs: 500 })).body), 'TIMEOUT');
+  t.like(service.ranges.counters, { apiScansDropped: 1 });
+  await clock.until(Promise.all(running));
+});
+
+test('a scan that may be stale stays linearizable when its page runs out of time while leaders answer', async (t) => {
+  const { ask } = await slowFixture();
+  for (const timeoutMs of [1050, 60_000]) {
+    const page = JSON.parse((await ask('kv.scan.default', { available: true, timeoutMs })).body);
+    t.like(page, { more: true, consistency: 'linearizable', stale: false });
+  }
 });
 
 test('a slow scan ends after two seconds with a place to resume from', async (t) => {

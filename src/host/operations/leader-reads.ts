@@ -15,7 +15,7 @@ import type { Groups } from '../groups/groups.js';
 import type { PendingOperation, ReadSteps } from '../groups/pending.js';
 import type { Answers } from './answers.js';
 import { largeValueBytes } from './result-outbox.js';
-import { busyResult, elsewhereResult, okResult, readKeyOf, readNow, readResult } from './results.js';
+import { busyResult, elsewhereResult, okResult, readKeyOf, readNow, readResult, replacedResult } from './results.js';
 
 export type ServableRead = {
   readonly pending: PendingOperation;
@@ -144,10 +144,18 @@ export class LeaderReads {
     });
   }
 
+  /** A head may take several look-ups, and a snapshot may clear the replica between them. */
   private lookUpHeads(reads: readonly ServableRead[]): void {
-    const { store, clock } = this.parts;
+    const { store, clock, answers, groups } = this.parts;
+    const installations = reads.map(({ group }) => group.installations);
     store.reader.getHeads(this.keysOf(reads), clock.wallMs(), (_, values, damaged) => {
-      for (const [at, read] of reads.entries()) this.answerLookedUp(read, damaged.get(at), values[at]);
+      for (const [at, read] of reads.entries()) {
+        const { pending, group } = read;
+        const isWhole = group.isReadable && group.installations === installations[at];
+        if (isWhole || damaged.has(at)) this.answerLookedUp(read, damaged.get(at), values[at]);
+        else answers.answer(pending, replacedResult(pending.operation.requestId));
+      }
+      groups.schedule();
     });
   }
 

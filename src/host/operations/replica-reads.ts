@@ -33,7 +33,7 @@ import type { PendingOperation } from '../groups/pending.js';
 import { mayHide } from '../transactions/settling.js';
 import type { Answers } from './answers.js';
 import { largeValueBytes } from './result-outbox.js';
-import { busyResult, elsewhereResult, errorResult, readKeyOf, readNow, readResult } from './results.js';
+import { busyResult, elsewhereResult, errorResult, readKeyOf, readNow, readResult, replacedResult } from './results.js';
 
 export type ReplicaReadsParts = {
   readonly bus: Pick<Bus, 'maxPayloadBytes'>;
@@ -104,9 +104,12 @@ export class ReplicaReads {
       answers.answer(pending, { ...readResult(operation, hit.value, level, appliedIndex), ...facts }, isInTurn);
       return true;
     }
+    const { installations } = group;
     this.lookUp(group, pending, turn, (error, value) => {
       if (store.places.hasLost(group.shardId, operation.key)) answers.answer(pending, elsewhereResult(requestId));
-      else if (error === undefined) {
+      else if (error === undefined && (!group.isReadable || group.installations !== installations)) {
+        answers.answer(pending, replacedResult(requestId), isInTurn);
+      } else if (error === undefined) {
         this.parts.bounds?.noteRead(group, operation, value);
         const shownIndex = group.raft.appliedIndex;
         answers.answer(

@@ -107,6 +107,9 @@ export const errorResult = (
 export const busyResult = (requestId: number, maybeHappened = false): OperationResult =>
   errorResult(requestId, 'BUSY', 'too much waits to be sent from this node', { maybeHappened });
 
+export const replacedResult = (requestId: number): OperationResult =>
+  errorResult(requestId, 'BUSY', 'the replica was replaced or found damaged while it was read');
+
 export const reusedIdWords =
   'nothing was written: the request id was used for another kind of write on this key; give each write an id of its own';
 

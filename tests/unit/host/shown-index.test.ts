@@ -7,12 +7,19 @@ import test from '#ava';
 import { emptyBytes, replicaId, shardId } from '../../../src/base/index.js';
 import type { Group } from '../../../src/host/groups/group.js';
 import type { PendingOperation } from '../../../src/host/groups/pending.js';
+import { LeaderReads, type LeaderReadsParts } from '../../../src/host/operations/leader-reads.js';
 import { Reads, type ReadsParts } from '../../../src/host/operations/reads.js';
 import { ReplicaReads } from '../../../src/host/operations/replica-reads.js';
 import type { ReadValue } from '../../../src/kv/index.js';
 import { TransactionTable } from '../../../src/kv/shards/transaction-table.js';
 import { LargeAnswers } from '../../../src/transport/index.js';
-import { ConsistencyLevel, type Operation, OperationKind, type OperationResult } from '../../../src/wire/index.js';
+import {
+  ConsistencyLevel,
+  codeOf,
+  type Operation,
+  OperationKind,
+  type OperationResult,
+} from '../../../src/wire/index.js';
 import { groupsOf } from '../../support/groups.js';
 import { LocalBus } from '../../support/local-bus.js';
 import { VirtualClock } from '../../support/virtual-clock.js';
@@ -95,3 +102,30 @@ test('a linearizable read names what was applied when it was served, not when it
   served.flush();
   t.like(answers[0], { appliedIndex: 12, revision: 5 });
 });
+
+for (const change of [{ isReadable: false }, { installations: 1 }]) {
+  test(`exists does not call a key absent that a snapshot cleared between its look-ups: ${Object.keys(change)}`, (t) => {
+    const { clock, group, store } = surroundings();
+    const getHeads: typeof store.reader.getHeads = (_keys, _nowMs, done) => {
+      Object.assign(group, change);
+      done(undefined, [undefined], new Map());
+    };
+    Object.assign(store, { reader: { getHeadNow: () => undefined, getHeads } });
+    const results: OperationResult[] = [];
+    const answers = { answer: (_: PendingOperation, result: OperationResult) => results.push(result) };
+    const bus = new LocalBus(clock);
+    const parts = { bus, clock, store, answers, groups: groupsOf(), largeAnswers: new LargeAnswers(bus, clock) };
+    const read = aRead(ConsistencyLevel.One);
+    const pending = { ...read, operation: { ...read.operation, kind: OperationKind.Exists } };
+    Object.assign(group, { isReadable: true, installations: 0 });
+    new ReplicaReads(parts).serve(group, pending);
+    Object.assign(group, { isReadable: true, installations: 0 });
+    const leaderReads = new LeaderReads({ ...parts, waitsForTransaction: () => false } as unknown as LeaderReadsParts);
+    leaderReads.add({ pending, level: ConsistencyLevel.Linearizable, group });
+    leaderReads.serve();
+    t.deepEqual(
+      results.map(({ code }) => codeOf(code)),
+      ['BUSY', 'BUSY'],
+    );
+  });
+}

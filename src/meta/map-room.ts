@@ -3,12 +3,16 @@
  * and no node could join or catch up.
  */
 import { RingraftError } from '../base/index.js';
-import type { ChangeKind, ClusterMap } from '../wire/index.js';
+import { type ChangeKind, type ClusterMap, maxKeptBranches } from '../wire/index.js';
 import { applyChange } from './map-changes.js';
 import type { ChangeDraft } from './map-keeper.js';
 
-/** For what the cluster adds by itself: moves, the state of nodes, lineage. A joining node and small changes of settings may use it. */
+/** For what the cluster adds by itself: moves and the state of nodes. A joining node and small changes of settings may use it. */
 const reserveBytes = 2048;
+/** Of the reserve, what small changes of buckets leave. Their number has no limit, and a failed node must still be replaceable. */
+const nodeReserveBytes = 1024;
+/** The record of one more manager's term, with an epoch of six digits. */
+const branchBytes = '[999999,4294967295],'.length;
 const smallChangeBytes = 32;
 /** What the record of a new half has beside that of the whole: where it was split from, and longer numbers. */
 const splitBytes = 40;
@@ -41,6 +45,13 @@ function eventualBytes(map: ClusterMap): number {
   );
 }
 
+/** The space that a change must leave free. Every new manager adds a branch, and nothing can refuse that. */
+function bytesToLeave({ branches = [] }: ClusterMap, kind: ChangeKind, addedBytes: number): number {
+  const isSmall = addedBytes <= smallChangeBytes;
+  if (kind === 'nodeJoined' || (isSmall && kind === 'settingsChanged')) return 0;
+  return (isSmall ? nodeReserveBytes : reserveBytes) + (maxKeptBranches - branches.length) * branchBytes;
+}
+
 /** Why the map has no room for the change; undefined: it has. A change that does not grow the map is never refused. */
 export function mapOverflow(
   map: ClusterMap,
@@ -49,10 +60,9 @@ export function mapOverflow(
 ): RingraftError | undefined {
   if (draft === undefined || !growing.has(draft.kind)) return undefined;
   const bytes = eventualBytes(applyChange(map, { ...draft, epoch: map.epoch + 1, atMs: 0 }));
-  if (bytes <= maxPayloadBytes - reserveBytes) return undefined;
+  if (bytes <= maxPayloadBytes - reserveBytes - maxKeptBranches * branchBytes) return undefined;
   const addedBytes = bytes - eventualBytes({ ...map, epoch: map.epoch + 1 });
-  const mayUseReserve = draft.kind === 'nodeJoined' || addedBytes <= smallChangeBytes;
-  const limitBytes = maxPayloadBytes - (mayUseReserve ? 0 : reserveBytes);
+  const limitBytes = maxPayloadBytes - bytesToLeave(map, draft.kind, addedBytes);
   if (bytes <= limitBytes || addedBytes <= 0) return undefined;
   const size = `the cluster map would take ${bytes} bytes, and a message of this NATS server has room for ${limitBytes}`;
   const message = `${size}: raise its max_payload, or remove buckets or indexes`;

@@ -6,7 +6,7 @@
  */
 import type { ClusterMap, MapBranch } from './cluster-map.js';
 
-const maxKeptBranches = 64;
+export const maxKeptBranches = 64;
 /** A node that lags by more cannot check a request, and refuses it. */
 const maxSentBranches = 3;
 const branchBytes = 8;

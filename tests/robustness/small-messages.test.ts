@@ -72,7 +72,7 @@ t.test('an order that would make the cluster map larger than a message is refuse
   await t.rejects(client.manage(index), refusal);
 
   const newcomer = await cluster.client(120_000);
-  t.ok(JSON.stringify(await newcomer.map()).length > 30_000, 'a new client reads the map, which is nearly full');
+  t.ok(JSON.stringify(await newcomer.map()).length > 29_000, 'a new client reads the map, which is nearly full');
   await newcomer.manage({ op: 'removeBucket', name: nameOf(0) });
   await newcomer.manage({ op: 'createBucket', name: 'small' });
   await newcomer.put('small', 'k', 'v');

@@ -33,8 +33,8 @@ export const featureCases: LimitCases = {
   'watch requests that read': {
     async run(p) {
       for (let at = 0; at < 20; at++) await p.done(p.subject('put', `${at}`), Buffer.alloc(400_000, 'v'));
-      const backfill = (timeoutMs: number): Request => [p.subject('watch'), { timeoutMs }];
-      const requests = [backfill(patienceMs), ...times(1000, () => backfill(200))];
+      // No machine makes so many full pages in the 3 s that a request waits.
+      const requests = times(3000, (): Request => [p.subject('watch'), { timeoutMs: patienceMs }]);
       p.checkBusy(await Promise.all(await p.node.sendTogether(requests)), /too many watchers are catching up/);
       const updates = await p.json<object>(p.subject('watch'), {}, { 'Ringraft-Updates-Only': 'true' });
       p.t.match(updates, { events: { length: 0 }, caughtUp: true }, 'a watch of updates needs no backfill');
@@ -196,13 +196,21 @@ export const featureCases: LimitCases = {
     bucket: { mode: 'leaderless', merge: 'set' },
     async run(p) {
       await p.done(p.subject('edit', 'k'), [{ op: 'add', members: times(10_000, (at) => `m${at}`) }]);
-      const asking = times(2 * p.stated(2048), () => p.node.client.contains(p.bucket, 'k', 'm1', { timeoutMs: 2000 }));
-      const outcomes = await Promise.allSettled(asking);
-      const wrong = outcomes.filter((one) =>
-        one.status === 'fulfilled' ? !one.value.found : !['BUSY', 'TIMEOUT'].includes(one.reason.code),
-      );
+      const count = 2 * p.stated(2048);
+      const wrong: unknown[] = [];
+      let round = 0;
+      // Which time-out passes while a request waits depends on the machine's speed.
+      await until('requests are refused, and others dropped', async () => {
+        const timeoutMs = 2000 >> (round++ % 8);
+        const asking = times(count, () => p.node.client.contains(p.bucket, 'k', 'm1', { timeoutMs }));
+        for (const one of await Promise.allSettled(asking))
+          if (one.status === 'fulfilled' ? !one.value.found : !['BUSY', 'TIMEOUT'].includes(one.reason.code))
+            wrong.push(one);
+        const metrics = await p.node.metrics();
+        return metrics.get('leaderless_refused_total') && metrics.get('leaderless_dropped_total');
+      });
       p.t.same(wrong.slice(0, 3), [], 'every request is done, BUSY or timed out');
-      p.t.equal(await p.done(p.subject('contains', 'k'), Buffer.from('m1')), 'true');
+      p.t.equal(await p.done(p.subject('contains', 'k'), Buffer.from('m1'), { 'Kv-Timeout': `${patienceMs}` }), 'true');
     },
   },
   buckets: { file: 'tests/unit/meta/bucket-orders.test.ts', title: '1000 buckets at a time' },

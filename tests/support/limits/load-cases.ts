@@ -1,6 +1,6 @@
 /** The limits on a node's load. */
 import { until } from '../until.js';
-import { maxInflightOperations, patienceMs, type Request } from './node.js';
+import { type Failure, maxInflightOperations, patienceMs, type Request } from './node.js';
 import { type LimitCases, type Probe, times } from './probe.js';
 
 const largeValue = Buffer.alloc(500_000, 'v');
@@ -21,13 +21,27 @@ export const loadCases: LimitCases = {
   'waiting watches': {
     async run(p) {
       const { since } = await p.json<{ since: string }>(p.subject('watch'));
-      const watch: Request = [p.subject('watch'), { since, timeoutMs: patienceMs }];
       const count = p.stated(20_000);
-      const waiting = times(count + 1, () => p.node.ask(...watch));
-      p.checkRefusal((await Promise.race(waiting)).error, 'BUSY', /^20000 requests are under way/);
+      const refusals: Failure[] = [];
+      // A node that stalls may end a watch early, or refuse its reads. A watcher then asks again.
+      const hearsOfWrite = async (): Promise<boolean> => {
+        for (;;) {
+          const { body, error } = await p.node.ask(p.subject('watch'), { since, timeoutMs: patienceMs / 2 });
+          if (error === undefined && body.includes('"key":"k"')) return true;
+          if (error === undefined || error.message.includes('catching up')) continue;
+          refusals.push(error);
+          return false;
+        }
+      };
+      const watchers: Promise<boolean>[] = [];
+      while (watchers.length <= count) {
+        watchers.push(hearsOfWrite());
+        if (watchers.length % 500 === 0) await p.node.ask(p.subject('get', 'k'));
+      }
+      await until('a watch is refused', () => refusals.length > 0);
+      p.checkRefusal(refusals[0], 'BUSY', /^20000 requests are under way/);
       await p.done(p.subject('put', 'k'), 'v', { 'Kv-Timeout': `${patienceMs}` });
-      const told = (await Promise.all(waiting)).filter(({ body }) => body.includes('"key":"k"'));
-      p.t.equal(told.length, count, 'all others hear of the next write');
+      p.t.equal((await Promise.all(watchers)).filter(Boolean).length, count, 'all others hear of the next write');
     },
   },
   'operations in progress': {

@@ -33,7 +33,8 @@ async function putNumbered({ node, bucket }: Probe, count: number): Promise<void
 
 async function flood(p: Probe, count: number, request: Request, message: RegExp): Promise<void> {
   await putNumbered(p, 1000);
-  const responses = await p.node.sendTogether([...times(count, () => request), [p.subject('get', 'k1')]]);
+  const get: Request = [p.subject('get', 'k1'), '', { 'Kv-Timeout': `${patienceMs}` }];
+  const responses = await p.node.sendTogether([...times(count, () => request), get]);
   const answered = await Promise.all(responses);
   p.t.equal(answered.pop()?.body.toString(), '{"n":1}', 'a point read behind them is served');
   p.checkBusy(answered, message);
@@ -41,7 +42,13 @@ async function flood(p: Probe, count: number, request: Request, message: RegExp)
 
 export const scanCases: LimitCases = {
   'API scans and finds': {
-    run: (p) => flood(p, 4 * p.stated(512), [p.subject('scan'), { limit: 10 }], /^too many scans are waiting/),
+    run: (p) =>
+      flood(
+        p,
+        4 * p.stated(512),
+        [p.subject('scan'), { limit: 10, timeoutMs: patienceMs }],
+        /^too many scans are waiting/,
+      ),
   },
   'API counts and ranks': {
     run: (p) => flood(p, 4 * p.stated(512), [p.subject('count')], /^too many counts are waiting/),

@@ -18,7 +18,7 @@ export type MemoryBound = {
   readonly boundBytes: number;
   /** What is above it is for what was taken already, and for what other leaders send. */
   readonly markBytes: number;
-  /** Held by a node with full caches and little under way. */
+  /** Held by a node with full caches and little under way, without the overhead of the value cache. */
   readonly restingBytes: number;
   /** Of writes that were taken and are not answered. Each is in memory several times: as message, as entry, and for each follower. */
   readonly maxInflightBytes: number;
@@ -28,10 +28,10 @@ export type MemoryBound = {
   readonly maxPendingWriteBytes: number;
 };
 
-/** Where entries pile up in a follower whose disk is slower than the majority's. */
+/** Where entries pile up in a follower whose disk is slower than the majority's, and what the value cache holds beside its size. */
 export type Backlog = {
   readonly wal: { readonly writingSinceMs: number | undefined };
-  readonly store: { readonly pendingWriteBytes: number };
+  readonly store: { readonly pendingWriteBytes: number; readonly cacheOverheadBytes: number };
 };
 
 export type MemoryGauge = {
@@ -155,7 +155,9 @@ export class MemoryGuard implements MemoryRoom {
     const { gauge } = this.parts;
     const { markBytes, boundBytes, restingBytes } = this.bound;
     const residentBytes = gauge.residentBytes();
-    if (residentBytes < markBytes || gauge.heldBytes() <= restingBytes) return 'roomy';
+    if (residentBytes < markBytes) return 'roomy';
+    // The overhead does not fall while writes are refused.
+    if (gauge.heldBytes() <= restingBytes + (this.backlog?.store.cacheOverheadBytes ?? 0)) return 'roomy';
     return residentBytes < (markBytes + boundBytes) / 2 ? 'full' : 'tight';
   }
 

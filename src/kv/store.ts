@@ -204,6 +204,11 @@ export class Store {
     return this.pipeline.pendingBytes;
   }
 
+  /** What the value cache holds beside its size. */
+  get cacheOverheadBytes(): number {
+    return this.values.overheadBytes;
+  }
+
   get statistics(): StoreStatistics {
     return {
       unwrittenEntries: this.values.unwritten,

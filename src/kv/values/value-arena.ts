@@ -177,8 +177,10 @@ class Part {
     return Math.min(usualSegmentBytes, Math.max(minSegmentBytes, bytes)) & ~3;
   }
 
+  /** The records of `newest` count once it is full. Otherwise `trim` would evict between two segments, and it gives no second chance. */
   get isOverfull(): boolean {
-    return this.bytes > this.capacity || this.bytes + this.overheadBytes > this.maxFootprint;
+    const overheadBytes = this.overheadBytes - (this.newest?.records ?? 0) * slotBytesOfRecord;
+    return this.bytes > this.capacity || this.bytes + overheadBytes > this.maxFootprint;
   }
 
   push(segment: Segment): void {

@@ -18,6 +18,7 @@
 import { assert, type BucketId, emptyBytes } from '../../base/index.js';
 import type { EngineBatch } from '../../engine/index.js';
 import type { EvictionPolicy } from '../../wire/index.js';
+import { itemOverheadBytes } from '../eviction/policies.js';
 import { hasChecksum, isRecordIntact, writeChecksum } from '../records/checksums.js';
 import { indexEntryOf, minHeadedBytes } from '../records/index-entries.js';
 import {
@@ -120,6 +121,12 @@ export class ValueTable {
     readonly policyItems: number;
   } {
     return { spareBytes: this.arena.spareBytes, tableBytes: this.keys.tableBytes, policyItems: this.kept?.size ?? 0 };
+  }
+
+  /** All of `overhead`, in bytes. */
+  get overheadBytes(): number {
+    const { spareBytes, tableBytes, policyItems } = this.overhead;
+    return tableBytes.reduce((sum, bytes) => sum + bytes, spareBytes + policyItems * itemOverheadBytes);
   }
 
   get longestProbe(): number {

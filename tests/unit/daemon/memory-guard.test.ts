@@ -52,6 +52,16 @@ test('writes are refused at the bound, and taken again though the C library keep
   t.is(guard.refusalOf(10, 0), undefined);
 });
 
+test('the slots and policies of a full cache do not keep writes out', async (t) => {
+  const { guard, set } = fixture();
+  const store = { pendingWriteBytes: 0, cacheOverheadBytes: 30 * mebibyte };
+  guard.backlog = { wal: { writingSinceMs: undefined }, store };
+  await set({ resident: 210, alive: 120 });
+  t.is(guard.refusalOf(10, 0), undefined);
+  await set({ alive: 121 });
+  t.regex(guard.refusalOf(10, 0) ?? '', /at the bound/);
+});
+
 test('writes in flight are limited, but one alone always fits', (t) => {
   const { guard } = fixture();
   t.is(guard.refusalOf(5000, 0), undefined);
@@ -72,7 +82,10 @@ test('close to the bound replicas take small appends, and a large one now and th
 
 test('entries do not pile up behind a slow log or a slow engine', (t) => {
   const { guard } = fixture();
-  const backlog = { wal: { writingSinceMs: 1 as number | undefined }, store: { pendingWriteBytes: 0 } };
+  const backlog = {
+    wal: { writingSinceMs: 1 as number | undefined },
+    store: { pendingWriteBytes: 0, cacheOverheadBytes: 0 },
+  };
   guard.backlog = backlog;
   const taken = () => [large, large, large].map((entries) => guard.takesEntries(entries));
   t.deepEqual(taken(), [true, true, false]);

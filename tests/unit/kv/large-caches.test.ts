@@ -99,6 +99,20 @@ test('tiny values do not outgrow the cache by their slots, and the slots go with
   t.true(sum(table.overhead.tableBytes) <= 64 * 1024);
 });
 
+test('tiny values that are read often stay in a cache that their slots fill', (t) => {
+  for (const valueBytes of [0, 8, 24, 56]) {
+    const table = newTable(2 * mebibyte);
+    fill(table, one, 0, 1, valueBytes);
+    for (let from = 1; from < 70_000; from += 300) {
+      fill(table, one, from, 300, valueBytes);
+      table.onWritten([]);
+      const reference = table.find(one, keyOf(0));
+      if (reference !== 0) table.use(reference);
+    }
+    t.not(table.find(one, keyOf(0)), 0, `values of ${valueBytes} bytes`);
+  }
+});
+
 test('in tiny parts the heap of each value counts against the cache', (t) => {
   for (const hasPolicy of [false, true]) {
     const table = newTable(mebibyte);
@@ -141,6 +155,7 @@ test('the policies of all buckets together keep no more items than their share o
     table.usePolicies(new Map(ids.map((id) => [id, name])));
     for (const id of ids) fill(table, id, 0, 2000, 10);
     t.deepEqual([table.overhead.policyItems, table.size], [900, 4000], name);
+    t.is(table.overheadBytes, heldBytes(table) - table.bytes + 900 * 256);
   }
 });
 

@@ -1,10 +1,13 @@
 /** The lengths and strings that an RDB file is made of. */
 import { RingraftError } from '../base/index.js';
 import type { ByteSource } from './byte-source.js';
-import { maxSourceLength, maxSourceWords } from './record.js';
+import { maxSourceLength } from './record.js';
 
 export const damaged = (what: string): RingraftError =>
   new RingraftError('BAD_REQUEST', `the Redis file is damaged, or of a newer Redis: ${what}`);
+
+/** With `fullLength`, `bytes` is only the start of the string. */
+export type RedisString = { readonly bytes: Buffer; readonly fullLength?: number };
 
 export class RedisBytes {
   constructor(private readonly bytes: ByteSource) {}
@@ -36,33 +39,34 @@ export class RedisBytes {
     for (let left = count; left > 0; left--) await this.length();
   }
 
-  /** A key or another name. */
-  async string(): Promise<Buffer> {
-    const found = await this.stringOrLength();
-    if (typeof found !== 'number') return found;
-    throw new RingraftError(
-      'BAD_REQUEST',
-      `a key in the Redis file has ${found} bytes, more than any record can (${maxSourceWords})`,
-    );
-  }
-
-  /** A string that is longer than any record is skipped, and its length is returned. */
-  async stringOrLength(): Promise<Buffer | number> {
+  /** Of a string that is longer than any record, only the first `headBytes` are kept. */
+  async string(headBytes = 0): Promise<RedisString> {
     const { length, isPacked } = await this.lengthOrPacking();
-    if (!isPacked && length > maxSourceLength) return this.skip(length).then(() => length);
+    if (!isPacked && length > maxSourceLength)
+      return { bytes: await this.startOf(length, headBytes), fullLength: length };
     // A view would keep its whole chunk in memory.
-    if (!isPacked) return Buffer.from(await this.take(length));
-    if (length === 0) return Buffer.from(String((await this.take(1)).readInt8()));
-    if (length === 1) return Buffer.from(String((await this.take(2)).readInt16LE()));
-    if (length === 2) return Buffer.from(String((await this.take(4)).readInt32LE()));
+    if (!isPacked) return { bytes: Buffer.from(await this.take(length)) };
+    if (length === 0) return { bytes: Buffer.from(String((await this.take(1)).readInt8())) };
+    if (length === 1) return { bytes: Buffer.from(String((await this.take(2)).readInt16LE())) };
+    if (length === 2) return { bytes: Buffer.from(String((await this.take(4)).readInt32LE())) };
     if (length !== 3) throw damaged(`no text is packed like ${length}`);
     const packedBytes = await this.length();
     const bytes = await this.length();
     if (bytes > maxRedisStringBytes) throw damaged(`a text of ${bytes} bytes`);
-    if (bytes > maxSourceLength) return this.skip(packedBytes).then(() => bytes);
     // At worst LZF spends a control byte on each byte.
+    if (bytes > maxSourceLength) {
+      const start = await this.startOf(packedBytes, 2 * headBytes + maxLzfRunBytes);
+      return { bytes: unpackedLzf(start, headBytes, true), fullLength: bytes };
+    }
     if (packedBytes > 2 * bytes) throw damaged('a packed text does not unpack');
-    return unpackedLzf(await this.take(packedBytes), bytes);
+    return { bytes: unpackedLzf(await this.take(packedBytes), bytes) };
+  }
+
+  /** Reads `length` bytes, and keeps the first `maxKept`. */
+  private async startOf(length: number, maxKept: number): Promise<Buffer> {
+    const start = Buffer.from(await this.take(Math.min(length, maxKept)));
+    await this.skip(length - start.length);
+    return start;
   }
 
   async skipString(): Promise<void> {
@@ -84,11 +88,14 @@ export class RedisBytes {
   }
 }
 
-/** LZF data is a sequence of literal runs and back references. */
-function unpackedLzf(packed: Buffer, length: number): Buffer {
-  const bytes = Buffer.alloc(length);
+/** The most that one literal run or back reference of LZF yields. */
+const maxLzfRunBytes = 264;
+
+/** LZF data is a sequence of literal runs and back references. `isHead`: the text goes on after `length` bytes. */
+function unpackedLzf(packed: Buffer, length: number, isHead = false): Buffer {
+  const bytes = Buffer.alloc(isHead ? length + maxLzfRunBytes : length);
   let [from, to] = [0, 0];
-  while (from < packed.length) {
+  while (from < packed.length && !(isHead && to >= length)) {
     const control = packed[from++] as number;
     if (control < 32) {
       to += packed.copy(bytes, to, from, from + control + 1);
@@ -98,12 +105,12 @@ function unpackedLzf(packed: Buffer, length: number): Buffer {
     let count = (control >> 5) + 2;
     if (count === 9) count += packed[from++] as number;
     let back = to - ((control & 31) << 8) - (packed[from++] as number) - 1;
-    if (back < 0 || to + count > length) throw damaged('a packed text does not unpack');
+    if (back < 0 || to + count > bytes.length) throw damaged('a packed text does not unpack');
     // A copy may overlap what it writes.
     for (; count > 0; count--) bytes[to++] = bytes[back++] as number;
   }
-  if (to !== length) throw damaged('a packed text does not unpack');
-  return bytes;
+  if (to < length) throw damaged('a packed text does not unpack');
+  return isHead ? bytes.subarray(0, length) : bytes;
 }
 
 /** The default limit of Redis on a string, `proto-max-bulk-len`. */

@@ -9,6 +9,8 @@ import { type Dialect, otherTypes, skipModuleParts } from './redis-values.js';
 export type DumpKey = {
   readonly database: number;
   readonly key: Buffer;
+  /** Of a key that is longer than any record. `key` is then only its start. */
+  readonly keyBytes: number | undefined;
   readonly type: string;
   /** undefined: the type is not string. A number: the length of a string that is longer than any record. */
   readonly value: Buffer | number | undefined;
@@ -40,6 +42,8 @@ const Opcode = {
 } as const;
 
 const stringType = 0;
+/** More than any key of a bucket has. */
+const keyHeadBytes = 65_536;
 const maxTemplates = 1_000_000;
 
 /** `redis-cli --rdb -` leaves the 40 hex digits that end a diskless replication transfer. Padding is no data either. */
@@ -91,14 +95,16 @@ export class Dump {
     const expiresAtMs = this.expiresAtMs;
     this.expiresAtMs = undefined;
     if (type === stringType) {
-      return { database, key: await rdb.string(), type: 'string', value: await rdb.stringOrLength(), expiresAtMs };
+      const { bytes: key, fullLength: keyBytes } = await rdb.string(keyHeadBytes);
+      const { bytes, fullLength } = await rdb.string();
+      return { database, key, keyBytes, type: 'string', value: fullLength ?? bytes, expiresAtMs };
     }
     const other = otherTypes[this.dialect][type];
     if (other === undefined) throw this.unknown(`a value of type ${type}`);
     const [name, skip] = other;
-    const key = await rdb.string();
+    const { bytes: key, fullLength: keyBytes } = await rdb.string(keyHeadBytes);
     await skip(rdb, this.templates);
-    return { database, key, type: name, value: undefined, expiresAtMs };
+    return { database, key, keyBytes, type: name, value: undefined, expiresAtMs };
   }
 
   private async readOpcode(opcode: number): Promise<void> {
@@ -138,8 +144,8 @@ export class Dump {
   }
 
   private async readAuxiliaryField(): Promise<void> {
-    const name = (await this.rdb.string()).toString();
-    if (name === 'aof-base') this.isAppendOnlyBase = (await this.rdb.string()).toString() === '1';
+    const name = (await this.rdb.string()).bytes.toString();
+    if (name === 'aof-base') this.isAppendOnlyBase = (await this.rdb.string()).bytes.toString() === '1';
     else await this.rdb.skipString();
   }
 

@@ -12,7 +12,7 @@ import type { Chunks } from './input.js';
 import { readTwice } from './read-twice.js';
 import { atLine, type BadRecord, type Groups, inGroups, maxSourceWords, type Parsed, type Reports } from './record.js';
 import { refuseAppendOnlyContent } from './redis-append-only.js';
-import { Dump, isDump } from './redis-dump.js';
+import { Dump, type DumpKey, isDump } from './redis-dump.js';
 import { LeftOut } from './redis-left-out.js';
 import { openWholeFile } from './whole-file.js';
 
@@ -53,11 +53,13 @@ export async function* readRedis(chunks: Chunks, options: RedisOptions): Groups 
   }
 }
 
-/** The value was never read, so what is put aside has only its key and its length. */
-function oversized(key: Buffer, valueBytes: number, line: number): BadRecord {
+/** The record was not read whole, so what is put aside has only its key, or the start of that, and the lengths. */
+function oversized({ key, keyBytes, value }: DumpKey, line: number): BadRecord {
+  const valueBytes = typeof value === 'number' ? value : value?.length;
+  const what = keyBytes === undefined ? `a value of ${valueBytes}` : `a key of ${keyBytes}`;
   const name = isUtf8(key) ? { key: key.toString() } : { keyB64: key.toString('base64') };
-  const error = atLine(line, `a value of ${valueBytes} bytes is longer than any record can be (${maxSourceWords})`);
-  return { key, line, error, source: JSON.stringify({ ...name, valueBytes }) };
+  const error = atLine(line, `${what} bytes is longer than any record can be (${maxSourceWords})`);
+  return { key, line, error, source: JSON.stringify({ ...name, keyBytes, valueBytes }) };
 }
 
 async function* strings(dump: Dump, options: RedisOptions): AsyncGenerator<Parsed> {
@@ -77,8 +79,8 @@ async function* strings(dump: Dump, options: RedisOptions): AsyncGenerator<Parse
         // The code that stores records drops and counts the expired ones, as for every format.
         const isExpired = expiresAtMs !== undefined && expiresAtMs <= nowMs;
         if (isExpired) await leftOut.list(found, 'expired');
-        if (typeof value !== 'number') yield { key, value, expiresAtMs, line: number };
-        else yield isExpired ? { key, value: emptyBytes, expiresAtMs, line: number } : oversized(key, value, number);
+        if (typeof value !== 'number' && found.keyBytes === undefined) yield { key, value, expiresAtMs, line: number };
+        else yield isExpired ? { key, value: emptyBytes, expiresAtMs, line: number } : oversized(found, number);
       }
     }
     await file?.finish();

@@ -57,9 +57,9 @@ export class LeftOut {
   }
 
   /** Writes a key to the file without counting it. */
-  async list({ key, database, type }: DumpKey, reason: 'type' | 'database' | 'expired'): Promise<void> {
+  async list({ key, keyBytes, database, type }: DumpKey, reason: 'type' | 'database' | 'expired'): Promise<void> {
     const name = isUtf8(key) ? { key: key.toString() } : { keyB64: key.toString('base64') };
-    await this.file?.write(`${JSON.stringify({ ...name, database, type, reason })}\n`);
+    await this.file?.write(`${JSON.stringify({ ...name, keyBytes, database, type, reason })}\n`);
   }
 
   notes(): readonly string[] {

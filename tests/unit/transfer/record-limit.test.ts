@@ -116,6 +116,24 @@ test('a Redis string beyond the limit is neither read nor unpacked, and --prefix
   t.like(small, { value: Buffer.from('v') });
   const { code, err } = await kvctl(['import', '--prefix', 's'], { client: new FakeClient(), input: [dump] });
   t.is(code, 0, err);
-  const longKey = dumpOf(['k'.repeat(maxSourceLength + 1), stringOf('v')]);
-  await t.throwsAsync(recordsOf(inChunks(longKey)), { message: /a key in the Redis file .*8 MiB/ });
+});
+
+test('a Redis key beyond the limit is a bad record, and ends no import that leaves it out', async (t) => {
+  const runs = 40_000;
+  // One literal byte, and back references that each repeat it 264 times.
+  const lzf = Buffer.concat([Buffer.of(0, 0x6b), Buffer.alloc(3 * runs, Buffer.of(0xe0, 255, 0))]);
+  const packed = Buffer.concat([Buffer.of(0xc3), lengthOf(lzf.length), lengthOf(1 + 264 * runs), lzf]);
+  const [string, list, database] = [Buffer.of(0), Buffer.of(1), (id: number) => Buffer.of(254, id)];
+  for (const key of [stringOf('k'.repeat(1 + 264 * runs)), packed]) {
+    const dump = Buffer.concat([
+      ...[Buffer.from('REDIS0004'), string, key, stringOf('v'), list, key, Buffer.of(1), stringOf('item')],
+      ...[string, stringOf('small'), stringOf('v'), database(1), string, key, stringOf('v'), Buffer.of(255)],
+    ]);
+    const [long, ...others] = await recordsOf(inChunks(dump));
+    t.like(long, { source: JSON.stringify({ key: 'k'.repeat(65_536), keyBytes: 10_560_001, valueBytes: 1 }) });
+    t.regex(long !== undefined && isBad(long) ? long.error.message : '', /a key of 10560001 bytes .*8 MiB/);
+    t.like(others, { length: 1, 0: { key: Buffer.from('small') } });
+    const { code, err } = await kvctl(['import', '--prefix', 's'], { client: new FakeClient(), input: [dump] });
+    t.is(code, 0, err);
+  }
 });

@@ -108,12 +108,13 @@ export class MergedStoring {
 
   /** The outcome of the first operation that failed, if one did. */
   async store(record: MergedRecord): Promise<Settled<unknown>> {
-    const { client, bucket, kind, timeoutMs } = this;
     try {
       const value = parsed(record.value);
-      const { what, is, hasNumbers = false } = shapes[kind];
-      if (!is(value)) unfit(`a ${kind}`, `${what}, not ${record.value.toString().slice(0, 40)}`);
-      const now = hasNumbers ? await client.get(bucket, record.key, { timeoutMs }) : undefined;
+      const { what, is, hasNumbers = false } = shapes[this.kind];
+      if (!is(value)) unfit(`a ${this.kind}`, `${what}, not ${record.value.toString().slice(0, 40)}`);
+      const now = hasNumbers
+        ? await this.client.get(this.bucket, record.key, { timeoutMs: this.timeoutMs })
+        : undefined;
       return await this.write(changesOf(value, parsed(now?.value)), record);
     } catch (error) {
       if (error instanceof RingraftError) return { ok: false, error };
@@ -124,11 +125,24 @@ export class MergedStoring {
   private async write(changes: readonly Change[], record: MergedRecord): Promise<Settled<unknown>> {
     const isSeveral = changes.length > 1 || changes.some((change) => itemsOf(change) > 1);
     if (isSeveral && this.takesEdits) {
-      const outcome = await this.run(asEdits(changes, record));
+      const outcome = await this.edit(changes, record);
       if (outcome.ok || !isRingraftError(outcome.error, 'CONFIG')) return outcome;
       this.takesEdits = false;
     }
     return this.run(oneByOne(changes, record));
+  }
+
+  /**
+   * The client does not repeat a large edit, so the loss of one node would end the import. Without increments a second attempt leaves the
+   * same value. If that fails too, the first outcome stands, since it may have happened.
+   */
+  private async edit(changes: readonly Change[], record: MergedRecord): Promise<Settled<unknown>> {
+    const edits = asEdits(changes, record);
+    const first = await this.run(edits);
+    const isUnknown = !first.ok && isRingraftError(first.error) && first.error.happened === 'unknown';
+    if (!isUnknown || changes.some(({ op }) => op === 'incr')) return first;
+    const second = await this.run(edits);
+    return second.ok ? second : first;
   }
 
   private async run(operations: readonly BatchOperation[]): Promise<Settled<unknown>> {

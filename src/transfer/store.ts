@@ -292,7 +292,7 @@ class Storing {
       const { key, value } = record;
       return { key, value, options: this.writeOptions(record, nowMs) };
     };
-    const { merged } = this;
+    const merged = this.merged;
     if (merged !== undefined) return Promise.all(records.map((record) => merged.store(withOptions(record))));
     if (!records.some(({ expiresAtMs }) => expiresAtMs !== undefined)) {
       const pairs = records.map(({ key, value }) => [key, value] as const);

@@ -138,13 +138,15 @@ export class TableColumns {
   }
 
   private rowOf(cells: Cells, line: number, source: string): TableRow {
-    const { names, unnamed, namedAt } = this;
+    const { names, unnamed } = this;
     const isKept = (at: number): boolean => !unnamed.has(at) || Boolean(cells[at]?.trim());
     // A heading can end in a great many unnamed columns, which must not cost a short row anything.
     const places =
       unnamed.size === 0
-        ? namedAt
-        : [...names.slice(0, cells.length).keys()].filter(isKept).concat(namedAt.filter((at) => at >= cells.length));
+        ? this.namedAt
+        : [...names.slice(0, cells.length).keys()]
+            .filter(isKept)
+            .concat(this.namedAt.filter((at) => at >= cells.length));
     const named = places.map((at) => [names[at], cells[at]] as const);
     return new TableRow(Object.fromEntries(named), line, source);
   }

@@ -52,3 +52,27 @@ test('below feature level 15 each member and field is a write, and an edit is tr
     ['edit', ...singles, ...singles],
   );
 });
+
+test('an edit whose outcome is unknown is sent once more, unless it increments', async (t) => {
+  const lost = new RingraftError('TIMEOUT', 'no response', { happened: 'unknown' });
+  const refused = new RingraftError('BUSY', 'too many requests');
+  const storeAfter = async (value: unknown, errors: RingraftError[]) => {
+    let attempts = 0;
+    const batch = async (): Promise<Settled<BatchResult>[]> => {
+      const error = errors[attempts++];
+      return [error === undefined ? { ok: true, result: { op: 'edit' } as BatchResult } : { ok: false, error }];
+    };
+    const merged = new MergedStoring({ get: async () => undefined, batch }, 'bucket', 'map', 1000);
+    const outcome = await merged.store({
+      key: Buffer.from('k'),
+      value: Buffer.from(JSON.stringify(value)),
+      options: {},
+    });
+    return [attempts, outcome.ok ? 'ok' : outcome.error];
+  };
+  const { visits: _, ...withoutCounter } = map;
+  t.deepEqual(await storeAfter(withoutCounter, [lost]), [2, 'ok']);
+  t.deepEqual(await storeAfter(withoutCounter, [lost, refused]), [2, lost]);
+  t.deepEqual(await storeAfter(withoutCounter, [refused]), [1, refused]);
+  t.deepEqual(await storeAfter(map, [lost]), [1, lost]);
+});

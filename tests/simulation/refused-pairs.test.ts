@@ -54,6 +54,9 @@ test(
       'leaderless bucket + request id': () => client.put('merging', 'k', 'v', { requestId: 'r' }),
       'leaderless bucket + lease or lock': () => client.grant('merging', '{a}', 5000),
       'leaderless bucket + `mirror resync`': async () => checkResync({ ...merging, mirror } as MirroredBucket),
+      '`edit` + bucket with leaders': () => client.edit('default', 'k', [{ op: 'add', members: ['a'] }]),
+      '`edit` + leaderless bucket that is no `set` or `map`': () =>
+        client.edit('merging', 'k', [{ op: 'add', members: ['a'] }]),
       'lease + value of a unique index': () => client.put('default', '{a}1', '{"email":"a@x"}', { lease: '{a}' }),
       'lease + transaction': () => client.transact('default', { do: [leased] }),
       'mirror with leaders + write, lease or lock': () => client.grant('mirror', '{a}', 5000),

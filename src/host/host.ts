@@ -484,6 +484,7 @@ function storeCounters({ store, objects }: Pick<HostParts, 'store' | 'objects'>)
     cachedBytes: cachedBytes + (other?.cachedBytes ?? 0),
     removalsDropped: store.removals.droppedRecords,
     expiryHintsPruned: store.hints.prunedHints,
+    entriesAppliedAlone: store.oldValues.counters.entriesAppliedAlone,
     valueFileBytes: valueFiles?.bytes ?? 0,
     valueFileLiveBytes: valueFiles?.liveBytes ?? 0,
     valueFileWrittenBytes: valueFiles?.writtenBytes ?? 0,

@@ -3,6 +3,7 @@ export type { Removal } from './changes/removals.js';
 export type { AppliedEntry } from './commands/apply.js';
 export { copyEventsKey, copyKey, type DirectKey, type DirectShard } from './commands/direct-shard.js';
 export { numberIn } from './commands/increment.js';
+export { maxEntryOldBytes } from './commands/old-values.js';
 export { prepare as prepareEntry } from './commands/prepared-entry.js';
 export { splitOrderOf } from './commands/split.js';
 export type { Digests, KnownDigests, ShardDigest } from './digests/digests.js';

@@ -17,7 +17,7 @@ import { type AppliedEntry, Applier } from './commands/apply.js';
 import { CopyRecords, DirectShard } from './commands/direct-shard.js';
 import { EntryQueue } from './commands/entry-queue.js';
 import { KeyWriter } from './commands/key-writer.js';
-import { foresee } from './commands/look-ups.js';
+import { OldValues } from './commands/old-values.js';
 import { Digests } from './digests/digests.js';
 import { KnownIndexes } from './indexes/known-indexes.js';
 import type { LeaseTable } from './leases/lease-table.js';
@@ -67,6 +67,7 @@ export class Store {
   private readonly pipeline: WritePipeline;
   readonly reader: Reader;
   private readonly entries: EntryQueue;
+  readonly oldValues: OldValues;
   readonly splitter: Splitter;
   private entryCount = 0;
   private readonly writer: KeyWriter;
@@ -145,7 +146,8 @@ export class Store {
     const sync = (): Promise<void> => this.syncApplied();
     const open: SplitterParts['open'] = (id, leases) => this.openShard(id, leases).then(() => this.shard(id));
     this.splitter = new Splitter({ engine, clock, pipeline, applier, damage, removals, sync, open, onFailure });
-    this.entries = new EntryQueue(engine, reader, applier, damage, this.splitter);
+    this.oldValues = new OldValues(shards, reader, pipeline);
+    this.entries = new EntryQueue(engine, reader, applier, damage, this.splitter, this.oldValues);
     const { knownIndexes: known } = this;
     this.replacer = new StateReplacer({ engine, clock, files, reader, buckets, indexes: known });
     this.indexes = new IndexKeeper({ engine, clock, pipeline, damage, shards, known, sync, onFailure });
@@ -284,7 +286,7 @@ export class Store {
   /** The leader has proposed these commands: what decides about them is read into memory while others write them to their logs. */
   foresee(shardId: ShardId, batch: CommandBatch): void {
     const shard = this.shards.get(shardId);
-    if (shard !== undefined) foresee(shard, batch, this.reader);
+    if (shard !== undefined) this.oldValues.foresee(shard, batch);
   }
 
   /** The shard, which is open, for whoever keeps its log: nothing is applied to it otherwise. */
@@ -470,6 +472,7 @@ export class Store {
 
   /** Writes what was applied. The engine stays open. */
   async close(): Promise<void> {
+    this.oldValues.isStopped = true;
     await this.splitter.stop();
     await this.removals.stop();
     await this.hints.stop();

@@ -1,10 +1,11 @@
 /**
  * Gathers the writes that one group receives in one turn into as few log entries as their size allows.
  *
- * Invariants: 1. commands keep the order of arrival. 2. An entry exceeds `maxEntryBytes` only when a single command
- * does. 3. `operations[i]` of a taken entry is where `commands[i]` came from.
+ * Invariants: 1. commands keep the order of arrival. 2. An entry exceeds `maxEntryBytes`, or `maxEntryOldBytes` of old values, only
+ * when a single command does. 3. `operations[i]` of a taken entry is where `commands[i]` came from.
  */
 import { assert, mapKey } from '../../base/index.js';
+import { maxEntryOldBytes } from '../../kv/index.js';
 import {
   type Command,
   type CommandBatch,
@@ -49,6 +50,8 @@ type Building = {
   sessions: Map<string, number> | undefined;
   readonly operations: PendingOperation[];
   bytes: number;
+  /** Of the old values that its commands need whole. */
+  oldBytes: number;
 };
 
 export type BuiltEntry = {
@@ -77,6 +80,8 @@ function sessionIn(building: Building, clientId: string, ackedBelow: number): nu
 
 export class CommandBuilder {
   private building: Building[] = [];
+  /** See `OldValues.bytesFor`. */
+  oldBytesOf: ((command: Command) => number) | undefined;
 
   constructor(private readonly maxEntryBytes: number) {}
 
@@ -104,18 +109,6 @@ export class CommandBuilder {
     const ackedBelow = isItsOwn ? 0 : batch.ackedBelow;
     const { key, value, expectedValue, lease } = operation;
     const bytes = key.length + value.length + expectedValue.length + (lease?.length ?? 0) + commandOverheadBytes;
-    let current = this.building[this.building.length - 1];
-    if (current === undefined || current.bytes + bytes > this.maxEntryBytes) {
-      current = {
-        batch: { timeStampMs: nowMs, featureLevel: 0, sessions: [], commands: [] },
-        session: 0,
-        sessions: undefined,
-        operations: [],
-        bytes: 0,
-      };
-      this.building.push(current);
-    }
-    const session = operation.sequence > 0 ? sessionIn(current, clientId, ackedBelow) : 0;
     const command: Command = {
       kind,
       bucketId: operation.bucketId,
@@ -124,8 +117,8 @@ export class CommandBuilder {
       condition: operation.condition,
       expectedRevision: operation.expectedRevision,
       expectedValue: operation.expectedValue,
-      expiresAtMs: operation.ttlMs > 0 ? current.batch.timeStampMs + operation.ttlMs : 0,
-      session,
+      expiresAtMs: 0,
+      session: 0,
       sequence: operation.sequence,
       maxValueBytes: operation.kind === OperationKind.Append ? maxValueBytes : 0,
       maxOldValueBytes: operation.maxOldValueBytes,
@@ -134,9 +127,29 @@ export class CommandBuilder {
     };
     if (lease !== undefined) command.lease = lease;
     if (fullBuckets !== undefined) command.fullBuckets = fullBuckets;
+    const oldBytes = this.oldBytesOf?.(command) ?? 0;
+    let current = this.building[this.building.length - 1];
+    if (
+      current === undefined ||
+      current.bytes + bytes > this.maxEntryBytes ||
+      current.oldBytes + oldBytes > maxEntryOldBytes
+    ) {
+      current = {
+        batch: { timeStampMs: nowMs, featureLevel: 0, sessions: [], commands: [] },
+        session: 0,
+        sessions: undefined,
+        operations: [],
+        bytes: 0,
+        oldBytes: 0,
+      };
+      this.building.push(current);
+    }
+    if (operation.sequence > 0) command.session = sessionIn(current, clientId, ackedBelow);
+    if (operation.ttlMs > 0) command.expiresAtMs = current.batch.timeStampMs + operation.ttlMs;
     current.batch.commands.push(command);
     current.operations.push(pending);
     current.bytes += bytes;
+    current.oldBytes += oldBytes;
   }
 
   /** Commands may have waited for the disk or for a backup's hold. Their TTLs count from now, so that none begins before its request. */

@@ -47,7 +47,7 @@ const maxShownBytes = 64 * 1024;
 
 export type LeaseKeeperParts = {
   readonly clock: Clock;
-  readonly store: Pick<Store, 'leasesOf' | 'places'>;
+  readonly store: Pick<Store, 'oldValues' | 'leasesOf' | 'places'>;
   readonly maps: LocalMap;
   readonly groups: Groups;
   readonly answers: Answers;
@@ -123,7 +123,7 @@ export class LeaseKeeper implements AppliedFollower, RoleFollower {
   }
 
   private propose(group: Group, led: LedLeases, due: readonly Lease[]): void {
-    const { maps } = this.parts;
+    const { maps, store } = this.parts;
     const commands: Command[] = [];
     const ending: Lease[] = [];
     for (const lease of due) {
@@ -141,8 +141,11 @@ export class LeaseKeeper implements AppliedFollower, RoleFollower {
         commands.push(ownCommand(CommandKind.ExpireLeased, bucketId, key, { ...kept, expectedRevision: revision }));
       }
     }
+    // The next look finds what does not fit into this entry.
+    const [entry = []] = store.oldValues.divide(group.shardId, commands);
+    ending.length = entry.filter(({ kind }) => kind === CommandKind.EndLease).length;
     // It is looked at again soon, and a renewal may come before.
-    if (!this.proposeCommands(group, led, commands)) return;
+    if (!this.proposeCommands(group, led, entry)) return;
     for (const lease of ending) led.end(lease);
     this.counters.leasesEnded += ending.length;
   }

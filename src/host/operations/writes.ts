@@ -45,7 +45,7 @@ export type WritesParts = {
   /** For `disputedMs` see `ClusterTime`. */
   readonly clock: Clock & { readonly disputedMs?: number };
   readonly options: Pick<HostOptions, 'limits'>;
-  readonly store: Pick<Store, 'foresee' | 'transactionsIn' | 'leasesOf' | 'droppedBuckets'>;
+  readonly store: Pick<Store, 'foresee' | 'oldValues' | 'transactionsIn' | 'leasesOf' | 'droppedBuckets'>;
   readonly groups: Groups;
   readonly maps: LocalMap;
   readonly answers: Answers;
@@ -107,7 +107,12 @@ export class Writes implements Proposer, AppliedFollower, RoleFollower {
   ): void {
     const maxValueBytes = bucket?.maxValueBytes || this.parts.options.limits.maxValueBytes;
     const fullBuckets = this.parts.bounds?.admit(group, pending.operation);
+    if (group.builder.oldBytesOf === undefined) this.weighOldValues(group);
     group.builder.add(pending, session, wallMs, maxValueBytes, bucket?.history, fullBuckets);
+  }
+
+  private weighOldValues({ builder, shardId }: Group): void {
+    builder.oldBytesOf = (command) => this.parts.store.oldValues.bytesFor(shardId, command);
   }
 
   /** Proposes again what did nothing while a transaction had its key, where that has gone. */

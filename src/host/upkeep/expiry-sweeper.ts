@@ -104,7 +104,9 @@ export class ExpirySweeper {
     if (strays.length > 0) store.hints.drop(strays);
     if (overdue.length > 0 && !this.isCheckingHints) void this.dropStale(overdue);
     this.roundEndsMs = clock.nowMs() + patienceMs;
-    for (const [group, some] of commands) this.propose(group, some);
+    for (const [group, some] of commands) {
+      for (const entry of store.oldValues.divide(group.shardId, some)) this.propose(group, entry);
+    }
   }
 
   private async dropStale(hints: readonly ExpiredKey[]): Promise<void> {

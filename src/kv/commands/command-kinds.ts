@@ -64,6 +64,25 @@ export const needsOldValue = ({ kind, condition, maxOldValueBytes, maxVersions, 
   maxVersions > 1 ||
   fullBuckets !== undefined;
 
+/** Whether a command reads the bytes of the old value, in a bucket without indexes. Others need its revision, expiry time and size. */
+export function needsOldBytes({ kind, condition, maxOldValueBytes, maxVersions, fullBuckets }: Command): boolean {
+  if (condition === ConditionKind.Value || maxOldValueBytes > 0) return true;
+  switch (kind) {
+    case CommandKind.Purge:
+    case CommandKind.Evict:
+    case CommandKind.Refuse:
+      return false;
+    case CommandKind.Delete:
+    case CommandKind.Reclaim:
+    case CommandKind.ExpireLeased:
+      return maxVersions > 1;
+    case CommandKind.Put:
+      return maxVersions > 1 || fullBuckets !== undefined;
+    default:
+      return true;
+  }
+}
+
 /** Whether it is about one key. */
 export const hasKey = ({ kind }: Command): boolean =>
   kind === CommandKind.Restore || (kind !== CommandKind.Transaction && kind < CommandKind.DropBucket);

@@ -13,11 +13,12 @@ import type { DamagedShards } from '../shards/damaged-shards.js';
 import type { ShardState } from '../shards/shard-state.js';
 import type { Reader } from '../values/reader.js';
 import type { AppliedEntry, Applier } from './apply.js';
-import { LookUps, needsLookUps, nothingKnown } from './look-ups.js';
+import { LookUps, maxReadBytes, needsLookUps, nothingKnown } from './look-ups.js';
+import type { OldValues } from './old-values.js';
 import { type PreparedEntry, prepare } from './prepared-entry.js';
 import { splitOrderIn } from './split.js';
 
-/** Told once the effects of the entries are visible to reads; of those before, at and after a split apart. */
+/** Told once the effects of the entries are visible to reads; in several calls around a split, and where their old values are large. */
 type Done = (applied: readonly AppliedEntry[]) => void;
 
 /** See `Splitter`. */
@@ -37,6 +38,7 @@ export class EntryQueue {
     private readonly applier: Applier,
     private readonly damage: DamagedShards,
     private readonly splitter: SplitApplier,
+    private readonly oldValues: OldValues,
   ) {}
 
   /** `done` runs before this returns unless something has to be looked up. */
@@ -75,19 +77,76 @@ export class EntryQueue {
       return;
     }
     const lookUps = new LookUps(shard, prepared, this.reader);
-    if (lookUps.isComplete) {
+    const { heldBytes, wantedCount } = lookUps;
+    if (lookUps.isComplete && this.oldValues.admits(heldBytes)) {
       done(this.applyKnown(shard, prepared, lookUps));
       return;
     }
     shard.isApplying = true;
+    const guess = wantedCount === 0 ? heldBytes : this.oldValues.guess(heldBytes, wantedCount);
+    if (heldBytes > maxReadBytes) this.applyApart(shard, prepared, done);
+    else if (guess !== undefined) this.applySized(shard, prepared, lookUps, guess, done);
+    else
+      lookUps.measure(this.reader, (sizes) => {
+        const bytes = sizes.reduce((sum, size) => sum + size, heldBytes);
+        if (this.oldValues.isStopped) shard.giveUpApplying();
+        else this.applySized(shard, prepared, lookUps, bytes, done);
+      });
+  }
+
+  /** With one read of all old values, if the budget has `bytes` for them. */
+  private applySized(
+    shard: ShardState,
+    prepared: readonly PreparedEntry[],
+    lookUps: LookUps,
+    bytes: number,
+    done: Done,
+  ): void {
+    if (!this.oldValues.admits(bytes)) {
+      this.applyApart(shard, prepared, done);
+      return;
+    }
+    this.oldValues.reserve(bytes);
     lookUps.fetch(this.engine, this.reader, (error) => {
-      if (error !== undefined) {
-        this.damage.note(shard.shardId, messageOf(error));
-        shard.giveUpApplying();
-        return;
-      }
-      goOn(shard, this.applyKnown(shard, prepared, lookUps), done);
+      this.oldValues.release(bytes);
+      if (error === undefined) goOn(shard, this.applyKnown(shard, prepared, lookUps), done);
+      else this.giveUp(shard, error);
     });
+  }
+
+  /** Entry by entry. A single entry that exceeds the budget waits for the node's turn. */
+  private applyApart(shard: ShardState, prepared: readonly PreparedEntry[], done: Done): void {
+    if (prepared.length === 1) {
+      this.oldValues.inTurn(() => this.applyAlone(shard, prepared, done));
+      return;
+    }
+    for (const entry of [...prepared].reverse()) shard.queue.unshift(() => this.applyNow(shard, [entry], done));
+    resume(shard);
+  }
+
+  private applyAlone(shard: ShardState, prepared: readonly PreparedEntry[], done: Done): void {
+    const { engine, reader, oldValues } = this;
+    const lookUps = new LookUps(shard, prepared, reader, true);
+    const end = (error?: Error): void => {
+      const applied =
+        error === undefined && !oldValues.isStopped ? this.applyKnown(shard, prepared, lookUps) : undefined;
+      oldValues.endTurn(shard);
+      if (applied === undefined) this.giveUp(shard, error);
+      else goOn(shard, applied, done);
+    };
+    const readOn = (sizes: number[], error?: Error): void => {
+      if (error !== undefined || oldValues.isStopped) end(error);
+      else if (lookUps.wantedCount === 0) lookUps.fetch(engine, reader, end);
+      else lookUps.fetchPortion(reader, sizes, (failure) => readOn(sizes, failure));
+    };
+    if (oldValues.isStopped) end();
+    else lookUps.measure(reader, (sizes) => readOn([...sizes]));
+  }
+
+  /** Without an error the store is closing, and the entries stay in the log. */
+  private giveUp(shard: ShardState, error: Error | undefined): void {
+    if (error !== undefined) this.damage.note(shard.shardId, messageOf(error));
+    shard.giveUpApplying();
   }
 
   private applyKnown(shard: ShardState, prepared: readonly PreparedEntry[], lookUps: LookUps): readonly AppliedEntry[] {
@@ -100,6 +159,10 @@ export class EntryQueue {
 /** What others have waited for is applied. */
 function goOn(shard: ShardState, applied: readonly AppliedEntry[], done: Done): void {
   done(applied);
+  resume(shard);
+}
+
+function resume(shard: ShardState): void {
   shard.isApplying = false;
   while (!shard.isApplying && shard.queue.length > 0) shard.queue.shift()?.();
 }

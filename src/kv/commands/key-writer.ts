@@ -10,7 +10,7 @@ import { encodeRemoval, encodeRemovalsFrom, forgottenKey, removalKey } from '../
 import { type Held, heldIn } from '../indexes/field-entries.js';
 import type { Lease } from '../leases/lease-table.js';
 import { dataKey, expiryKey, indexValue, SystemKind, systemKey } from '../records/keys.js';
-import { type StoredValue, valueIn, versionsIn } from '../records/stored-values.js';
+import { type StoredValue, storedBytesOf, valueIn, versionsIn } from '../records/stored-values.js';
 import { isRemoved, removedAtMs } from '../records/versions.js';
 import type { HeldBuckets } from '../shards/held-buckets.js';
 import { encodeDroppedBuckets } from '../shards/shard-records.js';
@@ -57,7 +57,7 @@ export class KeyWriter {
     const pending = pipeline.pendingOf(shard);
     const { hasChecksums } = shard;
     const { values: into } = pending;
-    const oldBytes = before?.encoded?.length;
+    const oldBytes = before && storedBytesOf(before);
     values.put(into, reference, bucketId, key, revision, expiresAtMs, value, isAdded, hasChecksums, versions, oldBytes);
     buckets.noteWritten(bucketId);
     if (isAdded) pipeline.noteAdded(bucketId, key);

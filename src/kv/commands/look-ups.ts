@@ -12,6 +12,7 @@ import {
   type Command,
   type CommandBatch,
   CommandKind,
+  ComparedPart,
   type KeyName,
   type KeyPlan,
   nameOf,
@@ -20,14 +21,15 @@ import {
   type TransactionOperation,
   type TransactionStep,
 } from '../../wire/index.js';
+import { minHeadedBytes } from '../records/index-entries.js';
 import { KeyMap } from '../records/key-map.js';
 import { dataKey } from '../records/keys.js';
 import { parkedKey, requestKey } from '../records/remembered-keys.js';
-import type { StoredValue } from '../records/stored-values.js';
+import { type StoredValue, ValueOutline } from '../records/stored-values.js';
 import { isRequest, slotsThatCount } from '../sessions/write-memory.js';
 import type { ShardState } from '../shards/shard-state.js';
 import type { Reader } from '../values/reader.js';
-import { hasKey, needsOldValue } from './command-kinds.js';
+import { hasKey, needsOldBytes, needsOldValue } from './command-kinds.js';
 import type { KnownRecords } from './entry-memory.js';
 import { type PreparedEntry, stepsIn } from './prepared-entry.js';
 
@@ -40,26 +42,40 @@ export type LookedUp = {
 
 export const nothingKnown: LookedUp = { values: new KeyMap<undefined>(), records: new Map() };
 
-const dataKeyOf = ({ bucketId, key }: KeyName): Buffer => dataKey(bucketId, ringHash(key), key);
+/** Old values are read in portions of this size. */
+export const maxReadBytes = 8 * 1024 * 1024;
+/** What a value of unknown size counts as: the default of `maxValueBytes`. */
+export const unsizedBytes = 512 * 1024;
+
+export const dataKeyOf = ({ bucketId, key }: KeyName): Buffer => dataKey(bucketId, ringHash(key), key);
 
 /** Says whether a put in a bucket has to know what its key held. */
 type KnowsNeeds = Pick<ShardState, 'needsBefore'>;
 
-const needsAll: KnowsNeeds = { needsBefore: () => true };
+/** `needsBytes`: an index reads the old values of the bucket. */
+type Needs = KnowsNeeds & { needsBytes(bucketId: BucketId): boolean };
+
+/** Told of a key whose old value is needed. `needsBytes`: more than its `ValueOutline`. */
+type Note = (name: KeyName, needsBytes: boolean) => void;
+
+const needsAll: Needs = { needsBefore: () => true, needsBytes: () => true };
 
 /** A tally needs to know what every write replaces. */
 const isLookedAt = (shard: ShardState, bucketId: BucketId): boolean =>
   shard.needsBefore(bucketId) || shard.tallies?.has(bucketId) === true;
 
 /** Also where one of these entries is what says so: all replicas have to know the same, however many entries each applies at once. */
-function needsIn(shard: ShardState, prepared: readonly PreparedEntry[]): KnowsNeeds {
+function needsIn(shard: ShardState, prepared: readonly PreparedEntry[]): Needs {
   const told = new Set<BucketId>();
   for (const { commands } of prepared) {
     for (const { kind, bucketId } of commands) {
       if (kind === CommandKind.UniqueFields) told.add(bucketId);
     }
   }
-  return { needsBefore: (bucketId) => isLookedAt(shard, bucketId) || told.has(bucketId) };
+  return {
+    needsBefore: (bucketId) => isLookedAt(shard, bucketId) || told.has(bucketId),
+    needsBytes: (bucketId) => shard.needsBefore(bucketId) || told.has(bucketId),
+  };
 }
 
 const needsOldValues = (shard: ShardState, commands: readonly Command[]): boolean => {
@@ -91,55 +107,77 @@ export const dependsOnOld = (
 export const planDependsOnOld = (shard: KnowsNeeds, { bucketId }: KeyName, plan: KeyPlan | null): boolean =>
   plan !== null && (plan.isRemoved || plan.maxVersions > 1 || shard.needsBefore(bucketId));
 
+const operationNeedsBytes = (needs: Needs, { kind, bucketId, maxVersions }: TransactionOperation): boolean =>
+  (kind !== OperationKind.Put && kind !== OperationKind.Delete) || maxVersions > 1 || needs.needsBytes(bucketId);
+
+const keepsVersions = (plan: KeyPlan | null | undefined): boolean => (plan?.maxVersions ?? 0) > 1;
+
 /** Tells every key whose old value a step needs. */
-function lookAt(
-  { transactions }: ShardState,
-  needs: KnowsNeeds,
-  step: TransactionStep,
-  note: (name: KeyName) => void,
-): void {
-  for (const comparison of step.comparisons) note(comparison);
-  for (const operation of step.thenDo) if (dependsOnOld(needs, operation)) note(operation);
-  for (const operation of step.elseDo) if (dependsOnOld(needs, operation)) note(operation);
+function lookAt({ transactions }: ShardState, needs: Needs, step: TransactionStep, note: Note): void {
+  for (const comparison of step.comparisons) note(comparison, comparison.part !== ComparedPart.Revision);
+  for (const operation of step.thenDo)
+    if (dependsOnOld(needs, operation)) note(operation, operationNeedsBytes(needs, operation));
+  for (const operation of step.elseDo)
+    if (dependsOnOld(needs, operation)) note(operation, operationNeedsBytes(needs, operation));
   if (step.kind !== StepKind.Finish) return;
   for (const name of step.keys) {
     const lock = transactions.lockOf(name);
-    // It may be locked by an entry that is applied together with this one.
+    // It may be locked by an entry that is applied together with this one. The step that locks it has then asked for the bytes.
     if (
       lock === undefined ||
       planDependsOnOld(needs, name, lock.thenPlan) ||
       planDependsOnOld(needs, name, lock.elsePlan)
     )
-      note(name);
+      note(name, needs.needsBytes(name.bucketId) || keepsVersions(lock?.thenPlan) || keepsVersions(lock?.elsePlan));
   }
 }
 
 /** The same of all commands of an entry. */
 function lookAtAll(
   shard: ShardState,
-  needs: KnowsNeeds,
+  needs: Needs,
   { commands, steps = [] }: Pick<PreparedEntry, 'commands' | 'steps'>,
-  note: (name: KeyName) => void,
+  note: Note,
 ): void {
   for (const command of commands) {
     const isNeeded = needsOldValue(command) || needs.needsBefore(command.bucketId);
-    if (isNeeded && hasKey(command)) note(command);
+    if (isNeeded && hasKey(command)) note(command, needsOldBytes(command) || needs.needsBytes(command.bucketId));
   }
   for (const [at, step] of steps.entries()) {
     if (step !== undefined) lookAt(shard, commands[at]?.fullBuckets === undefined ? needs : needsAll, step, note);
   }
 }
 
-/** Reads into memory what is going to decide about commands that are not applied yet. */
-export function foresee(shard: ShardState, { commands }: CommandBatch, reader: Reader): void {
-  if (!needsOldValues(shard, commands)) return;
-  const wanted = new Map<string, Buffer>();
+const noNames: readonly KeyName[] = [];
+
+/** The keys whose old values commands need, and that memory does not know. */
+export function unknownKeysOf(shard: ShardState, { commands }: CommandBatch, reader: Reader): readonly KeyName[] {
+  if (!needsOldValues(shard, commands)) return noNames;
+  const wanted = new Map<string, KeyName>();
   const note = (name: KeyName): void => {
-    if (reader.knows(name.bucketId, name.key)) return;
-    wanted.set(nameOf(name), dataKeyOf(name));
+    if (!reader.knows(name.bucketId, name.key)) wanted.set(nameOf(name), name);
   };
   lookAtAll(shard, needsIn(shard, []), { commands, steps: stepsIn(commands) }, note);
-  if (wanted.size > 0) reader.foresee([...wanted.values()]);
+  return [...wanted.values()];
+}
+
+const likelyBytesOf = (name: KeyName, reader: Reader): number =>
+  reader.storedBytesNow(name) ?? (reader.knows(name.bucketId, name.key) ? 0 : unsizedBytes);
+
+/** The size of the old values that a command needs whole. Hot: it allocates nothing for a plain put. */
+export function keptBytesOf(shard: ShardState, command: Command, reader: Reader): number {
+  if (command.kind === CommandKind.Transaction) return keptBytesOfStep(shard, command, reader);
+  const needsBytes = (needsOldValue(command) && needsOldBytes(command)) || shard.needsBefore(command.bucketId);
+  return needsBytes && hasKey(command) ? likelyBytesOf(command, reader) : 0;
+}
+
+function keptBytesOfStep(shard: ShardState, command: Command, reader: Reader): number {
+  let bytes = 0;
+  const commands = [command];
+  lookAtAll(shard, needsIn(shard, []), { commands, steps: stepsIn(commands) }, (name, needsBytes) => {
+    if (needsBytes) bytes += likelyBytesOf(name, reader);
+  });
+  return bytes;
 }
 
 export class LookUps implements LookedUp {
@@ -151,12 +189,19 @@ export class LookUps implements LookedUp {
   /** Every key that the entries may change in a bucket with a tally. */
   private tallied: Map<string, KeyName> | undefined;
 
-  constructor(shard: ShardState, prepared: readonly PreparedEntry[], reader: Reader) {
+  /** Only for `fetchPortion`: the wanted values whose bytes are needed. */
+  private readonly wantedWhole: Set<string> | undefined;
+  /** Of the values that were copied from memory. Copying ends once it exceeds `maxReadBytes`. */
+  heldBytes = 0;
+
+  /** `isInPortions`: nothing is copied from memory before `fetchPortion`. */
+  constructor(shard: ShardState, prepared: readonly PreparedEntry[], reader: Reader, isInPortions = false) {
+    this.wantedWhole = isInPortions ? new Set() : undefined;
     let { featureLevel } = shard;
     const needs = needsIn(shard, prepared);
     for (const entry of prepared) {
       featureLevel = Math.max(featureLevel, entry.featureLevel);
-      lookAtAll(shard, needs, entry, (name) => this.noteValue(shard, name, reader));
+      lookAtAll(shard, needs, entry, (name, needsBytes) => this.noteValue(shard, name, needsBytes, reader));
       if (supports(featureLevel, 'durableOutcomes')) this.noteRecords(shard, entry);
     }
   }
@@ -164,6 +209,11 @@ export class LookUps implements LookedUp {
   /** Whether everything is known. */
   get isComplete(): boolean {
     return this.wantedValues.size === 0 && this.wantedRecords.size === 0;
+  }
+
+  /** The number of values that are still to be read. */
+  get wantedCount(): number {
+    return this.wantedValues.size;
   }
 
   /** Right after the entries were applied: memory has every key that they changed. */
@@ -176,13 +226,16 @@ export class LookUps implements LookedUp {
     }
   }
 
-  private noteValue(shard: ShardState, about: KeyName, reader: Reader): void {
+  private noteValue(shard: ShardState, about: KeyName, needsBytes: boolean, reader: Reader): void {
     const { bucketId, key } = about;
     if (shard.tallies?.has(bucketId) === true && !shard.hasLost(key))
       this.tallied = (this.tallied ?? new Map()).set(nameOf(about), about);
-    const known = reader.peek(bucketId, key);
+    if (needsBytes) this.wantedWhole?.add(nameOf(about));
+    const mayCopy = this.wantedWhole === undefined && this.heldBytes <= maxReadBytes;
+    const known = mayCopy ? reader.peek(bucketId, key) : undefined;
     if (known === undefined) this.wantedValues.set(nameOf(about), about);
     else this.values.set(bucketId, key, known ?? undefined);
+    this.heldBytes += known?.encoded.length ?? 0;
   }
 
   private noteRecords(shard: ShardState, { sessions, commands, steps }: PreparedEntry): void {
@@ -211,6 +264,42 @@ export class LookUps implements LookedUp {
     const known = shard.recall(name);
     if (known === undefined) this.wantedRecords.set(name, key);
     else this.records.set(name, known);
+  }
+
+  /** Estimates the size of each wanted value, from memory or the ordered index. A small value counts as 0. */
+  measure(reader: Reader, done: (sizes: readonly number[]) => void): void {
+    const names = [...this.wantedValues.values()];
+    const inMemory = names.map((name) => reader.storedBytesNow(name));
+    reader.heads.entries(names, (entries) => {
+      const sizes = entries.map((entry) => {
+        if (typeof entry === 'object') return entry.bytes;
+        return entry === 'small' ? 0 : unsizedBytes;
+      });
+      done(sizes.map((bytes, at) => inMemory[at] ?? bytes));
+    });
+  }
+
+  /** Reads the first wanted values, up to `maxReadBytes`, and keeps only the outline of those whose bytes no command needs. */
+  fetchPortion(reader: Reader, sizes: number[], done: (error: Error | undefined) => void): void {
+    const portion: [string, KeyName][] = [];
+    let bytes = 0;
+    for (const wanted of this.wantedValues) {
+      bytes += sizes[portion.length] ?? 0;
+      if (bytes > maxReadBytes && portion.length > 0) break;
+      portion.push(wanted);
+    }
+    sizes.splice(0, portion.length);
+    const keep: Parameters<Reader['fetch']>[1] = (error, stored) => {
+      for (const [at, [name, { bucketId, key }]] of portion.entries()) {
+        const value = stored[at];
+        const isWhole = value === undefined || this.wantedWhole?.has(name) !== false;
+        this.values.set(bucketId, key, isWhole ? value : new ValueOutline(value));
+        this.wantedValues.delete(name);
+      }
+      done(error);
+    };
+    const dataKeys = portion.map(([, name]) => dataKeyOf(name));
+    reader.fetch(dataKeys, keep, minHeadedBytes - 1);
   }
 
   /** Asks the engine for what is not known. */

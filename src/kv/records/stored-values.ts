@@ -3,7 +3,7 @@
  *
  *   value = flags:u8 revision:u48 [expires:u48] [length of versions:u32] bytes [versions] [crc:u32]
  */
-import { emptyBytes } from '../../base/index.js';
+import { assert, emptyBytes } from '../../base/index.js';
 import { u32At, u48At, writeU32, writeU48 } from './numbers.js';
 
 /** A value with what the state machine knows of it. */
@@ -110,3 +110,30 @@ export function versionsIn({ encoded }: StoredValue): Buffer {
 
 export const isLive = (stored: Pick<StoredValue, 'expiresAtMs'>, nowMs: number): boolean =>
   stored.expiresAtMs === 0 || stored.expiresAtMs > nowMs;
+
+/** The user's bytes and the older versions together. */
+export const contentBytesOf = (stored: StoredValue): number =>
+  stored instanceof ValueOutline ? stored.contentBytes : valueIn(stored).length + versionsIn(stored).length;
+
+export const storedBytesOf = (stored: Partial<StoredValue>): number | undefined =>
+  stored instanceof ValueOutline ? stored.storedBytes : stored.encoded?.length;
+
+/** A stored value without its bytes, for commands that do not need them. A command that reads them stops the node: it must not guess. */
+export class ValueOutline implements StoredValue {
+  readonly revision: number;
+  readonly expiresAtMs: number;
+  readonly storedBytes: number;
+  readonly contentBytes: number;
+
+  constructor(whole: StoredValue) {
+    this.revision = whole.revision;
+    this.expiresAtMs = whole.expiresAtMs;
+    this.storedBytes = whole.encoded.length;
+    this.contentBytes = contentBytesOf(whole);
+  }
+
+  get encoded(): Buffer {
+    assert(false, 'a command reads an old value whose bytes were not kept');
+    return emptyBytes;
+  }
+}

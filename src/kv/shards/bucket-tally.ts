@@ -6,12 +6,12 @@
  */
 import { ringHash } from '../../ring/index.js';
 import type { Arc } from '../records/keys.js';
-import { type StoredValue, valueIn, versionsIn } from '../records/stored-values.js';
+import { contentBytesOf, type StoredValue } from '../records/stored-values.js';
 import { isRemoved } from '../records/versions.js';
 
 /** What a key counts for: its bytes, those of its value, and its older versions as they are stored. */
 export const countedBytes = (key: Buffer, stored: StoredValue | undefined): number =>
-  stored === undefined ? 0 : key.length + valueIn(stored).length + versionsIn(stored).length;
+  stored === undefined ? 0 : key.length + contentBytesOf(stored);
 
 /** Told of each key that entries changed. */
 export type TallyFollower = {

@@ -112,6 +112,16 @@ export class WritePipeline {
     return this.waitingBytes + this.writingBytes;
   }
 
+  /** Whether several batches more wait than the limits intend. */
+  get isBehind(): boolean {
+    return this.pendingBytes > this.limits.bytes + 4 * bytesOfShard;
+  }
+
+  /** Whether the shard has enough for a batch that is not in the engine yet. */
+  hasFullBatch({ pending, writing }: ShardState): boolean {
+    return writing.reduce((sum, { countedBytes }) => sum + countedBytes, pending?.countedBytes ?? 0) >= bytesOfShard;
+  }
+
   /** What the ordered index may not show yet. */
   get addedKeys(): readonly AddedKeys[] {
     return [this.newer, this.older];

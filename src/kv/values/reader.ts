@@ -12,7 +12,7 @@ import { ringHash } from '../../ring/index.js';
 import { isIntact } from '../records/checksums.js';
 import { dataKey, dataName } from '../records/keys.js';
 import { noDamage, readSoundly, type SoundReads, skippingAt, unreadable } from '../records/sound-reads.js';
-import { decodeValue, isLive, type Known, type StoredValue, valueIn } from '../records/stored-values.js';
+import { decodeValue, isLive, type Known, type StoredValue, ValueOutline, valueIn } from '../records/stored-values.js';
 import { type BucketKey, HeadReads } from './head-reads.js';
 import type { ValueTable } from './value-table.js';
 import { type AskedVersions, shownVersions } from './version-reads.js';
@@ -93,7 +93,8 @@ export class Reader {
   /** What memory knows, for whoever is going to mutate the key: to look is no use of it. `held`: what it had earlier, and may still have. */
   peek(bucketId: BucketId, key: Buffer, held?: StoredValue): Known {
     const reference = this.values.find(bucketId, key);
-    if (held !== undefined && reference !== 0 && this.values.isStill(reference, held)) return held;
+    const isWhole = held !== undefined && !(held instanceof ValueOutline);
+    if (isWhole && reference !== 0 && this.values.isStill(reference, held)) return held;
     const known = this.known(reference);
     return known === undefined && this.isAbsent(bucketId, key) ? null : known;
   }
@@ -225,7 +226,7 @@ export class Reader {
   }
 
   /** Reads what will be peeked at soon. Also that a key is absent is known then, for a while. */
-  foresee(dataKeys: readonly Buffer[]): void {
+  foresee(dataKeys: readonly Buffer[], done?: () => void): void {
     // From here on a mutation is noticed.
     for (const key of dataKeys) this.beginFill(key);
     this.fetch(dataKeys, (_, stored, damaged) => {
@@ -239,6 +240,7 @@ export class Reader {
         if (this.absent.size <= maxAbsent) break;
         this.forgetAbsent(name);
       }
+      done?.();
     });
   }
 

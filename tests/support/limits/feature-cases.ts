@@ -30,6 +30,14 @@ export const featureCases: LimitCases = {
     file: 'tests/unit/kv/removal-limits.test.ts',
     title: 'removal records stay within their bytes',
   },
+  'old values read at once': {
+    file: 'tests/unit/kv/large-old-values.test.ts',
+    title: 'removals read large values in portions, and keep none of their bytes',
+  },
+  'old values that one entry keeps': {
+    file: 'tests/unit/kv/large-old-values.test.ts',
+    title: 'a leader divides commands among entries by the old values that they keep',
+  },
   'watch requests that read': {
     async run(p) {
       for (let at = 0; at < 20; at++) await p.done(p.subject('put', `${at}`), Buffer.alloc(400_000, 'v'));

@@ -25,7 +25,7 @@ import { VirtualClock } from '../../support/virtual-clock.js';
 
 const name = '{jobs}/w1';
 
-async function started() {
+async function started(history = 0) {
   const clock = new VirtualClock();
   const fixture = await StoreFixture.start();
   const proposed: Buffer[] = [];
@@ -53,14 +53,18 @@ async function started() {
   });
   const groups = { isParting: false, mark: () => {}, [Symbol.iterator]: () => [group][Symbol.iterator]() };
   const buckets = [
-    { id: 1, ttlMs: 2000, replaces: [3] },
+    { id: 1, ttlMs: 2000, replaces: [3], history },
     { id: 2, ttlMs: 0 },
   ];
   const bucket = (wanted: number) => buckets.find(({ id }) => id === wanted);
   const maps = { featureLevel: newestFeatureLevel as number, bucket, current: { buckets } };
   const keeper = new LeaseKeeper({
     clock,
-    store: { leasesOf: (id) => fixture.store.leasesOf(id), places: fixture.store.places },
+    store: {
+      leasesOf: (id) => fixture.store.leasesOf(id),
+      places: fixture.store.places,
+      oldValues: fixture.store.oldValues,
+    },
     maps: maps as never,
     groups: groups as never,
     answers,
@@ -297,4 +301,13 @@ test('restored keys with the revisions of other leased keys leave those on their
   await fixture.sync();
   await fixture.restart();
   t.deepEqual(attached(fixture), [`1 {jobs}/a ${name} 2`, `2 {jobs}/a ${name} 2`, `2 {jobs}/b ${name} 2`]);
+});
+
+test('the keys of a lease go in several entries where their values become versions', async (t) => {
+  const { apply, pass, commit, fixture } = await started(3);
+  const keys = Array.from({ length: 40 }, (_, at) => `key-${at}`);
+  await apply(grant(), ...keys.map((key) => ({ ...put(key), value: 'x'.repeat(500_000) })));
+  await pass(5200);
+  t.is(await commit(), 2);
+  t.is(fixture.store.leasesOf(theShard).keyCount, 0);
 });

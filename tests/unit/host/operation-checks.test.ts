@@ -55,7 +55,7 @@ async function outcomeOf(
     clock,
     largeAnswers,
     options: { cluster: 'test', nodeId: nodeId('n1'), limits },
-    store: { pendingWriteBytes: 0, isDropped: () => false },
+    store: { pendingWriteBytes: 0, isDropped: () => false, oldValues: { bytesFor: () => 0 } },
     maps: {
       current: {},
       bucket: () => ({ id: 1, name: 'default', maxValueBytes: 0, merging }),

@@ -32,7 +32,11 @@ function fixture() {
     times: { note: () => {}, flush: () => {} },
   });
   const writes = new Writes({
-    ...{ clock: systemClock, store: { foresee: () => {} } as never, groups: [] as never },
+    ...{
+      clock: systemClock,
+      store: { foresee: () => {}, oldValues: { bytesFor: () => 0 } } as never,
+      groups: [] as never,
+    },
     options: { limits: { maxValueBytes: 100 } } as never,
     maps: { featureLevel: 0, current: {} } as never,
     answers,

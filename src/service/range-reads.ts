@@ -14,10 +14,7 @@ const minRunningPages = 24;
 const usualTimeoutMs = 5000;
 /** From a request's arrival. Nothing tells a node that a caller has left, so it works no longer than this on what can be resumed. */
 export const maxPageMs = 2000;
-/**
- * How long a running count may outlast its time-out while pages come. Release 0.2 applied the time-out to each page, so its callers may
- * still be waiting.
- */
+/** How long a running count may outlast its time-out once other counts have had to wait. */
 const countGraceMs = 3000;
 /** What a running request is taken to hold: a page from a node, and its own response. */
 const bytesPerPage = 512 * 1024;
@@ -39,6 +36,8 @@ export class RangeReads {
   readonly admission: Admission;
   private readonly pages: WorkQueue;
   private readonly counts: WorkQueue;
+  /** When a count last found all places taken. */
+  private crowdedMs = Number.NEGATIVE_INFINITY;
 
   constructor(
     private readonly clock: Clock,
@@ -61,18 +60,25 @@ export class RangeReads {
   }
 
   page<T>(timeoutMs: number | undefined, read: Read<T>): Promise<T> {
-    return this.inTurn(this.pages, timeoutMs ?? usualTimeoutMs, 0, read);
+    return this.inTurn(this.pages, timeoutMs ?? usualTimeoutMs, () => 0, read);
   }
 
-  /** A caller that names no time-out may wait for long, since a count has no place to resume from. */
+  /**
+   * A count has no place to resume from, and release 0.2 applied its time-out to each page. So its caller may still be waiting, and it goes
+   * on while pages come, unless other counts need its place.
+   */
   count<T>(timeoutMs: number | undefined, read: Read<T>): Promise<T> {
-    return this.inTurn(this.counts, timeoutMs ?? maxTimeoutMs, countGraceMs, read);
+    const arrivedMs = this.clock.nowMs();
+    const namedMs = timeoutMs ?? maxTimeoutMs;
+    if (this.counts.figures.running >= maxRunningCounts) this.crowdedMs = arrivedMs;
+    const graceMs = (): number => (this.crowdedMs >= arrivedMs ? countGraceMs : maxTimeoutMs - namedMs);
+    return this.inTurn(this.counts, namedMs, graceMs, read);
   }
 
-  private inTurn<T>(queue: WorkQueue, timeoutMs: number, graceMs: number, read: Read<T>): Promise<T> {
+  private inTurn<T>(queue: WorkQueue, timeoutMs: number, graceMs: () => number, read: Read<T>): Promise<T> {
     const arrivedMs = this.clock.nowMs();
     const turn: RangeTurn = {
-      leftMs: () => arrivedMs + timeoutMs + graceMs - this.clock.nowMs(),
+      leftMs: () => arrivedMs + timeoutMs + graceMs() - this.clock.nowMs(),
       pageLeftMs: () => arrivedMs + Math.min(timeoutMs, maxPageMs) - this.clock.nowMs(),
       shareBytes: () => this.limits.maxBytes / 2 / Math.max(1, this.pages.figures.running),
     };

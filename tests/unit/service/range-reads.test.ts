@@ -24,18 +24,20 @@ async function slowFixture(options: Options = {}, value = 'v'): Promise<ServiceF
 
 const codeIn = (body: string | Buffer): string | undefined => JSON.parse(body.toString()).error?.code;
 
-test('a count ends 3 s after its time-out, and asks for no further page', async (t) => {
-  const { ask, clock, cluster } = await slowFixture();
-  const { body } = await ask('kv.count.default', { timeoutMs: 1050 });
-  t.like(JSON.parse(body).error, { code: 'TIMEOUT', happened: 'no' });
+test('a count ends 3 s after its time-out if others had to wait, and asks for no further page', async (t) => {
+  const { bus, ask, clock, cluster } = await slowFixture();
+  const body = Buffer.from(JSON.stringify({ timeoutMs: 1050 }));
+  const counts = Array.from({ length: 5 }, () => bus.request('kv.count.default', body));
+  const codes = (await clock.until(Promise.all(counts))).map(({ payload }) => codeIn(payload));
+  t.deepEqual(codes, new Array(5).fill('TIMEOUT'));
   await clock.advance(10_000);
-  t.is(cluster.scanRequests, 41);
+  t.is(cluster.scanRequests, 4 * 41);
   t.is(JSON.parse((await ask('kv.count.default')).body).count, 100, 'without one it goes on while pages come');
 });
 
 test('a count whose pages keep coming may outlast its time-out, as in release 0.2', async (t) => {
   const { ask } = await slowFixture();
-  t.like(JSON.parse((await ask('kv.count.default', { lt: 'k30', timeoutMs: 500 })).body), { count: 30 });
+  t.like(JSON.parse((await ask('kv.count.default', { timeoutMs: 500 })).body), { count: 100 });
 });
 
 test('a count that waits for its turn is dropped at its time-out', async (t) => {

@@ -90,6 +90,7 @@ class PlaceNames implements Names {
         callback(error, { wanted, entries: 0, last: undefined });
         return;
       }
+      const firstChange = this.nextChange;
       for (const [key, record] of page) {
         const name = mapKey(key);
         this.takeBefore(name, wanted);
@@ -98,7 +99,8 @@ class PlaceNames implements Names {
         else this.consider(key, record, wanted);
       }
       if (page.length === 0) this.takeBefore(undefined, wanted);
-      callback(undefined, { wanted, entries: page.length, last: page.at(-1)?.[0].subarray(placeAt) });
+      const entries = page.length + this.nextChange - firstChange;
+      callback(undefined, { wanted, entries, last: page.at(-1)?.[0].subarray(placeAt) });
     });
   }
 

@@ -200,3 +200,14 @@ test('a page whose time is over ends after one slice, which is short while other
     t.deepEqual([page.pairs.length, page.more, page.resumeAfter.toString()], [length, true, keyOf(length - 1)]);
   }
 });
+
+test('index entries that the engine does not show yet count against the budget of a find', async (t) => {
+  const { write, read, find } = await coldStore(commandsOf(100));
+  await write(commandsOf(600).slice(100));
+  for (const counts of [false, true]) {
+    read.entries = 0;
+    const budget = new PageBudget({ maxEntries: 600, maxReadBytes: 1e6 });
+    await find({ accept: () => false, counts, budget });
+    t.deepEqual([read.entries, budget.isSpent()], [100, true]);
+  }
+});

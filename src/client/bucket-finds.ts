@@ -8,6 +8,7 @@ import {
   type Places,
   parseSource,
   placesIn,
+  placesOfEntry,
   type Where,
 } from '../indexes/index.js';
 import type { BucketIndex, IndexQuery, MapBucket, ScanPair } from '../wire/index.js';
@@ -27,7 +28,13 @@ export type BucketFindsParts = {
 };
 
 /** An index as the map has it, and what is asked of it; `places` undefined: nothing can be there. */
-type Found = { readonly bucket: MapBucket; readonly index: BucketIndex; readonly places: Places | undefined };
+type Found = {
+  readonly bucket: MapBucket;
+  readonly index: BucketIndex;
+  readonly places: Places | undefined;
+  /** All places have the same entry, so they are in key order. */
+  readonly isOneValue: boolean;
+};
 
 const toFoundItem = (pair: ScanPair): FoundItem => ({
   ...toScanItem({ ...pair, key: keyOfPlace(pair.key) }),
@@ -110,7 +117,7 @@ export class BucketFinds {
     const entry = met.at(options.reverse === true ? -1 : 0);
     if (entry === undefined) return undefined;
     const place = Buffer.concat([entry, bytes]);
-    const { gte, lt } = restOf(places, options);
+    const { gte, lt } = restOf(withKeyPrefix(places, found.isOneValue, options), options);
     if (place.compare(gte) < 0 || place.compare(lt) >= 0) return undefined;
     const before = options.reverse === true ? { gte: keyBehind(place), lt } : { gte, lt: place };
     const rank = await this.countIn(found, options, before);
@@ -126,7 +133,7 @@ export class BucketFinds {
 
   /** `part`: of the places that are asked for; absent: all, or what `after` leaves of them. */
   private async *read<T>(
-    { bucket, index, places }: Found,
+    { bucket, index, places, isOneValue }: Found,
     options: FindOptions,
     limit: number,
     show: (pair: ScanPair) => T,
@@ -142,7 +149,8 @@ export class BucketFinds {
       counts,
       everyPlace,
     };
-    yield* this.parts.scans.read(bucket, part ?? restOf(places, options), limit, others, show, query);
+    const bounds = part ?? restOf(withKeyPrefix(places, isOneValue, options), options);
+    yield* this.parts.scans.read(bucket, bounds, limit, others, show, query);
   }
 
   /** Ids of indexes recur in another history. */
@@ -167,7 +175,8 @@ export class BucketFinds {
     const isMeant = (each: MapBucket): boolean => each.merging !== undefined || indexIn(each) !== undefined;
     const bucket = await this.parts.buckets.find(name, isMeant);
     const index = indexIn(bucket);
-    if (index !== undefined) return { bucket, index, places: placesIn(parseSource(index.on), conditions) };
+    const isOneValue = conditions.eq !== undefined;
+    if (index !== undefined) return { bucket, index, places: placesIn(parseSource(index.on), conditions), isOneValue };
     if (bucket.merging !== undefined) {
       throw new RingraftError('BAD_REQUEST', `bucket ${name} is leaderless, and has no indexes`);
     }
@@ -179,6 +188,11 @@ export class BucketFinds {
 
 /** A place in an index as text. */
 const tokenOf = (place: Buffer): string => place.toString('base64url');
+
+/** The keys of one value that have the prefix are neighbours. In a range of values they are not, and the nodes filter them. */
+function withKeyPrefix(places: Places, isOneValue: boolean, { prefix }: FindOptions): Places {
+  return isOneValue && prefix != null ? placesOfEntry(Buffer.concat([places.gte, asBuffer(prefix)])) : places;
+}
 
 function restOf({ gte, lt }: Places, { after, reverse }: FindOptions): Places {
   if (after === undefined) return { gte, lt };

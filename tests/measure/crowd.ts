@@ -42,6 +42,8 @@ const idleWindowMs = 500;
 async function fill({ measured }: Stage<Options>, client: RingraftClient, { name, keys }: CrowdBucket, bytes: number) {
   await measured.cluster.output('bucket', 'create', name);
   await measured.cluster.output('bucket', 'index', name, 'n', '$.n');
+  // This waits until the index is built, which would otherwise go on beside the measurement.
+  await client.findCount(name, { n: {} });
   const text = randomBytes(bytes).toString('base64').slice(0, bytes);
   const atOnce = Math.max(2, Math.min(500, Math.floor(mebibyte / bytes)));
   await inPieces({ count: keys, perPiece: 1, atOnce }, async (n) => {

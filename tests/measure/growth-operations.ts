@@ -18,7 +18,7 @@ import {
 export type Operation = {
   readonly name: string;
   readonly job: readonly Dimension[];
-  /** It cannot be run a second time, so it gets no warm-up. */
+  /** It cannot be run a second time, so its first run counts. */
   readonly isOnce?: boolean;
   run(world: World): Promise<unknown>;
 };
@@ -88,7 +88,8 @@ const ofRanges = [
   calls('scan of 20 keys', ['shards'], ['small', 100], (b, at) =>
     expectItems(b.scan({ gte: keyOf(at), limit: 20 }), 20),
   ),
-  calls('scan of removed keys', ['shards'], ['small', 20], (b, _, { sizes }) =>
+  // Until the range is compacted, the engine steps over a tombstone for each removed key.
+  calls('scan of removed keys', ['keys', 'shards'], ['small', 20], (b, _, { sizes }) =>
     expectItems(b.scan({ gte: keyOf(sizes.keys), lt: 'key0' }), 0),
   ),
   calls('scan', ['keys'], ['small', 2], (b, _, { sizes }) => expectItems(b.scan({ prefix }), sizes.keys)),
@@ -214,7 +215,8 @@ const ofOperators = [
   }),
   once('shard check', [...allData, 'indexes'], (world) => world.kvctl(['shard', 'check'])),
   once('backup', allData, (world) => world.kvctl(['backup', 'create', backups(world)])),
-  once('restore', ['keys', 'shards'], (world) =>
+  // Buckets share the files of a backup, and a restore verifies each file that it needs.
+  once('restore', ['keys', 'value-bytes', 'shards'], (world) =>
     world.kvctl(['backup', 'restore', backups(world), 'small', '--as', 'back']),
   ),
   once('split', ['watchers'], (world) => world.kvctl(['shard', 'split', '1'])),

@@ -23,6 +23,8 @@ const idleMs = 2000;
 const maxIdleRounds = 10;
 /** An operation may leave work behind, such as applying on followers. */
 const afterwardsMs = 50;
+/** One garbage collection can multiply the cost of an operation this short, so it is run once more. */
+const shortMs = 150;
 
 const specs = {
   ...usualSizes,
@@ -107,8 +109,11 @@ async function costsAt(
     costs.set(idle.name, resting);
     for (const { name, run, isOnce } of operations) {
       try {
-        if (isOnce !== true) await run(world);
-        costs.set(name, await costOf(pids, resting.processorMs / idleMs, () => run(world)));
+        const measureRun = (): Promise<Cost> => costOf(pids, resting.processorMs / idleMs, () => run(world));
+        let cost = await measureRun();
+        for (let runs = 1; isOnce !== true && runs < (cost.processorMs < shortMs ? 3 : 2); runs++)
+          cost = lessTimeOf(cost, await measureRun());
+        costs.set(name, cost);
       } catch (error) {
         violations.add(`${name} failed: ${messageOf(error)}`);
       }
@@ -119,6 +124,12 @@ async function costsAt(
   }
   return costs.set(restart, await costOfRestart(measured));
 }
+
+/** Of two runs of one operation. The second may reuse the memory that the first one added. */
+const lessTimeOf = (one: Cost, other: Cost): Cost => ({
+  processorMs: Math.min(one.processorMs, other.processorMs),
+  addedMebibytes: Math.max(one.addedMebibytes, other.addedMebibytes),
+});
 
 function leastOf(one: Cost | undefined, other: Cost | undefined): Cost | undefined {
   if (one === undefined || other === undefined) return undefined;

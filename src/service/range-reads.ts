@@ -31,6 +31,9 @@ export type RangeTurn = {
 
 type Read<T> = (turn: RangeTurn) => Promise<T>;
 
+/** `graceMs` is how long the request may run beyond its time-out. */
+type Timing = { readonly arrivedMs: number; readonly timeoutMs: number; readonly graceMs?: () => number };
+
 export class RangeReads {
   /** Bounds the bytes of the requests that run or wait. The queues bound their number. */
   readonly admission: Admission;
@@ -60,7 +63,7 @@ export class RangeReads {
   }
 
   page<T>(timeoutMs: number | undefined, read: Read<T>): Promise<T> {
-    return this.inTurn(this.pages, timeoutMs ?? usualTimeoutMs, () => 0, read);
+    return this.inTurn(this.pages, { arrivedMs: this.clock.nowMs(), timeoutMs: timeoutMs ?? usualTimeoutMs }, read);
   }
 
   /**
@@ -72,13 +75,12 @@ export class RangeReads {
     const namedMs = timeoutMs ?? maxTimeoutMs;
     if (this.counts.figures.running >= maxRunningCounts) this.crowdedMs = arrivedMs;
     const graceMs = (): number => (this.crowdedMs >= arrivedMs ? countGraceMs : maxTimeoutMs - namedMs);
-    return this.inTurn(this.counts, namedMs, graceMs, read);
+    return this.inTurn(this.counts, { arrivedMs, timeoutMs: namedMs, graceMs }, read);
   }
 
-  private inTurn<T>(queue: WorkQueue, timeoutMs: number, graceMs: () => number, read: Read<T>): Promise<T> {
-    const arrivedMs = this.clock.nowMs();
+  private inTurn<T>(queue: WorkQueue, { arrivedMs, timeoutMs, graceMs }: Timing, read: Read<T>): Promise<T> {
     const turn: RangeTurn = {
-      leftMs: () => arrivedMs + timeoutMs + graceMs() - this.clock.nowMs(),
+      leftMs: () => arrivedMs + timeoutMs + (graceMs?.() ?? 0) - this.clock.nowMs(),
       pageLeftMs: () => arrivedMs + Math.min(timeoutMs, maxPageMs) - this.clock.nowMs(),
       shareBytes: () => this.limits.maxBytes / 2 / Math.max(1, this.pages.figures.running),
     };

@@ -1,5 +1,5 @@
 /** Lines of a backup's files, and what a client makes of them again. */
-import { RingraftError } from '../base/index.js';
+import { type MemberExpiries, RingraftError } from '../base/index.js';
 import { changeOfWord, KeyChange, type RestoredKey, type Version } from '../wire/index.js';
 
 type VersionLine = {
@@ -27,6 +27,8 @@ export type Line = VersionLine & {
   readonly gone?: boolean;
   /** Of a leaderless bucket: all values, where several stand side by side. */
   readonly siblings?: readonly { readonly value?: string; readonly valueB64?: string }[];
+  /** Of a leaderless set or map whose members or fields do not all expire together. */
+  readonly memberExpiries?: MemberExpiries;
 };
 
 const bytesOf = (text: string | undefined, base64: string | undefined): Buffer | undefined => {

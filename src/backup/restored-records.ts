@@ -1,7 +1,7 @@
 /** Keys of a backup as new writes: they get new revisions, and whoever watches the bucket is told. */
 import { afterEffect, type Clock, RingraftError } from '../base/index.js';
 import type { RingraftClient } from '../client/index.js';
-import { type ImportedRecord, mergedKinds, storeRecords } from '../transfer/index.js';
+import { expiriesIn, type ImportedRecord, mergedKinds, storeRecords } from '../transfer/index.js';
 import type { MergeKind } from '../wire/index.js';
 import { keyIn, type Line, leaseIn, valueIn } from './records.js';
 
@@ -24,9 +24,11 @@ const writeMs = 30_000;
 function recordIn(line: Line, number: number): ImportedRecord | undefined {
   const key = keyIn(line);
   if (key === undefined || line.gone === true || line.op !== undefined || leaseIn(line) !== undefined) return undefined;
-  const { siblings, expiresAtMs } = line;
+  const { siblings, expiresAtMs, memberExpiries } = line;
+  const value = valueIn(line);
+  if (memberExpiries !== undefined) return { key, value, line: number, ...expiriesIn(memberExpiries, value, number) };
   const several = siblings === undefined ? {} : { siblings: siblings.map(valueIn) };
-  return { key, value: valueIn(line), line: number, ...several, ...(expiresAtMs === undefined ? {} : { expiresAtMs }) };
+  return { key, value, line: number, ...several, ...(expiresAtMs === undefined ? {} : { expiresAtMs }) };
 }
 
 /** Gives how many were written. */

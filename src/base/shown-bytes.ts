@@ -12,3 +12,8 @@ export function bytesOfShown(shown: unknown): Buffer | undefined {
   if (typeof shown !== 'object' || shown === null || !('base64' in shown)) return undefined;
   return typeof shown.base64 === 'string' ? Buffer.from(shown.base64, 'base64') : undefined;
 }
+
+/** In milliseconds since 1970: one time for all members, or one for each in the order of the set, with null for never. */
+export type SetExpiries = number | readonly (number | null)[];
+/** When the parts of a leaderless set or map expire. The object of a map leaves out the fields that never do. */
+export type MemberExpiries = SetExpiries | Readonly<Record<string, SetExpiries>>;

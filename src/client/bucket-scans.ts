@@ -128,6 +128,7 @@ export class BucketScans {
         keysOnly: options.keysOnly ?? false,
         reverse: options.reverse ?? false,
         withOver: options.withOver ?? false,
+        withMemberExpiries: isMerging && options.withExpiry === true,
         pageItems: Math.min(limit, pageItems),
         pageBytes,
         progress: new ScanProgress(clock, { timeoutMs, stallTimeoutMs, leftMs: options[timeLeft] }),

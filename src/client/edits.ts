@@ -11,7 +11,7 @@ import {
   wrongOption,
 } from '../base/index.js';
 import { checkEditItems, type EditPart, encodeEdit, OperationKind } from '../wire/index.js';
-import { amountOf, toBytes } from './operation-builder.js';
+import { amountOf, checkedTtlMs, toBytes } from './operation-builder.js';
 import { checkList } from './options-taken.js';
 import type { Change, Key } from './types.js';
 
@@ -23,13 +23,14 @@ const taking = (kind: OperationKind, fields = {}): { readonly kind: OperationKin
 });
 
 const changeKinds = new Map<string, ReturnType<typeof taking>>([
-  ['add', taking(OperationKind.Add, { members: anything })],
+  ['add', taking(OperationKind.Add, { members: anything, ttlMs: number })],
   ['remove', taking(OperationKind.Remove, { members: anything })],
-  ['put', taking(OperationKind.Put, { value: anything })],
-  ['incr', taking(OperationKind.Increment, { by: number })],
-  ['enable', taking(OperationKind.Enable)],
+  ['put', taking(OperationKind.Put, { value: anything, ttlMs: number })],
+  ['incr', taking(OperationKind.Increment, { by: number, ttlMs: number })],
+  ['enable', taking(OperationKind.Enable, { ttlMs: number })],
   ['disable', taking(OperationKind.Disable)],
   ['delete', taking(OperationKind.Delete)],
+  ['del', taking(OperationKind.Delete)],
 ]);
 
 function valuesOf(change: Change): readonly Buffer[] {
@@ -63,7 +64,8 @@ function partOf(change: Change): EditPart {
   if (change.field !== undefined && field.length === 0) {
     throw new RingraftError('BAD_REQUEST', 'the name of a field has at least one byte');
   }
-  return { kind: known.kind, field, values: valuesOf(change) };
+  const ttlMs = checkedTtlMs('ttlMs' in change ? change.ttlMs : undefined);
+  return { kind: known.kind, field, values: valuesOf(change), ttlMs };
 }
 
 /** Throws BAD_REQUEST or TOO_LARGE. */

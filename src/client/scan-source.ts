@@ -48,6 +48,7 @@ export type ScanContext = {
   readonly keysOnly: boolean;
   readonly reverse: boolean;
   readonly withOver: boolean;
+  readonly withMemberExpiries?: boolean;
   /** Most items of one page. */
   readonly pageItems: number;
   readonly pageBytes: number;
@@ -320,6 +321,7 @@ class PageAttempt {
       mapBranches: this.context.routes.branches,
       shardCount: this.context.routes.shards.length,
       withOver,
+      ...(this.context.withMemberExpiries === true && { withMemberExpiries: true }),
       timeoutMs: requestMs < usualPatienceMs ? Math.ceil(requestMs) : 0,
       ...(query === undefined ? {} : { query }),
     };

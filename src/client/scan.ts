@@ -53,9 +53,10 @@ export async function* mergedScan<T>(
 }
 
 /** What was decoded has fields of its own that say nothing to users. */
-export function toScanItem({ key, value, revision, expiresAtMs, beside, lease }: ScanPair): ScanItem {
+export function toScanItem({ key, value, revision, expiresAtMs, beside, lease, memberExpiries }: ScanPair): ScanItem {
   const item = expiresAtMs === 0 ? { key, value, revision } : { key, value, revision, expiresAtMs };
   if (lease != null) return { ...item, lease: decodeLease(lease) };
+  if (memberExpiries != null) return { ...item, memberExpiries: JSON.parse(memberExpiries) };
   return beside == null ? item : { ...item, siblings: [value, ...beside.values] };
 }
 

@@ -1,5 +1,5 @@
 /** The public surface of the TypeScript client. */
-import type { ExactOptionsOf } from '../base/index.js';
+import type { ExactOptionsOf, MemberExpiries } from '../base/index.js';
 import type { Where } from '../indexes/index.js';
 import type { OperationName, operations } from '../operations/index.js';
 import type { BusHeaders } from '../transport/index.js';
@@ -131,12 +131,14 @@ export type MembersResult = Served & WithoutRevision & { readonly members: reado
 /** Of a write that has nothing else to tell. */
 export type DoneResult = WithoutRevision;
 
-/** A part of an `edit`. In a map it needs a `field`: its own, or that of the edit's options. */
+/** A part of an `edit`. In a map it needs a `field`: its own, or that of the edit's options. Its `ttlMs` overrides the edit's. */
 export type Change<Value = Key> = { readonly field?: Key | undefined } & (
-  | { readonly op: 'add' | 'remove'; readonly members: readonly Value[] }
-  | { readonly op: 'put'; readonly value: Value }
-  | { readonly op: 'incr'; readonly by?: number | undefined }
-  | { readonly op: 'enable' | 'disable' | 'delete' }
+  | { readonly op: 'add'; readonly members: readonly Value[]; readonly ttlMs?: number | undefined }
+  | { readonly op: 'remove'; readonly members: readonly Value[] }
+  | { readonly op: 'put'; readonly value: Value; readonly ttlMs?: number | undefined }
+  | { readonly op: 'incr'; readonly by?: number | undefined; readonly ttlMs?: number | undefined }
+  | { readonly op: 'enable'; readonly ttlMs?: number | undefined }
+  | { readonly op: 'disable' | 'delete' | 'del' }
 );
 
 export type LeaseResult = {
@@ -215,6 +217,8 @@ export type ScanItem = {
   readonly siblings?: readonly Buffer[];
   /** Milliseconds since 1970; absent: the key has no time to live. */
   readonly expiresAtMs?: number;
+  /** Of a leaderless set or map, in the direct client's scans `withExpiry`. Absent: none of its members or fields has a TTL. */
+  readonly memberExpiries?: MemberExpiries;
   /** The lease that the key is attached to, with the revision of its grant. Only the direct client's scans report it. */
   readonly lease?: { readonly name: Buffer; readonly revision: number };
 };

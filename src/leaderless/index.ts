@@ -12,6 +12,7 @@ export type { SiteEvents, Sites } from './repair/sites.js';
 export { tooLate } from './requests/asked.js';
 export { ByteReader, ByteWriter } from './values/bytes.js';
 export { beyond, type Context, joined, noContext, readContext, writeContext } from './values/context.js';
+export { memberExpiries } from './values/member-expiries.js';
 export { encodeObject } from './values/merge-object.js';
 export { shown } from './values/shown.js';
 export type { Found, FoundKey, WatchedCopies } from './watching/watched-copies.js';

@@ -16,7 +16,7 @@ function takenBy(op: string, fields: Fields): Change {
     case 'incr':
       return { op, by: fields.integer('by', Number.MIN_SAFE_INTEGER) ?? 1 };
     case 'del':
-      return { op: 'delete' };
+    case 'delete':
     case 'enable':
     case 'disable':
       return { op };
@@ -25,13 +25,16 @@ function takenBy(op: string, fields: Fields): Change {
   }
 }
 
+const takingTtl: ReadonlySet<string> = new Set(['add', 'put', 'incr', 'enable']);
+
 function changeIn(fields: Fields): Change {
   const op = fields.string('op');
   if (op === undefined) throw badRequest(`${fields.nameOf('op')} of a change is missing`);
   const field = fields.bytes('field');
   const change = takenBy(op, fields);
+  const ttlMs = takingTtl.has(op) ? fields.integer('ttlMs', 1) : undefined;
   fields.finish();
-  return field === undefined ? change : { ...change, field };
+  return { ...change, ...(field !== undefined && { field }), ...(ttlMs !== undefined && { ttlMs }) };
 }
 
 /** Throws BAD_REQUEST or TOO_LARGE. */

@@ -362,7 +362,7 @@ export class Bucket<Read, Write = Read, Key = string> {
   /** Entries by the bytes of their keys. Each page of them is read at its own moment. */
   async *scan(options: EntryListOptions<Key> = {}): AsyncGenerator<ListedEntry<Read, Key>> {
     const asked = scanOptionsOf(options, known.scan, this.parts.keyCodec.encode);
-    for await (const { siblings, lease: _, ...item } of listUnlessAborted(
+    for await (const { siblings, lease: _, memberExpiries: _expiries, ...item } of listUnlessAborted(
       this.parts.keys.scan(this.name, asked),
       options.signal,
     )) {

@@ -23,7 +23,7 @@ export type History<Value> = Omit<HistoryResult, 'versions' | 'more'> & {
 /** Of a set in a leaderless bucket, in the order of their bytes; or all values that stand side by side. */
 export type Members<Member> = Omit<MembersResult, 'members'> & { readonly members: readonly Member[] };
 
-export type ListedEntry<Value, Key = string> = Omit<ScanItem, 'key' | 'value' | 'siblings'> & {
+export type ListedEntry<Value, Key = string> = Omit<ScanItem, 'key' | 'value' | 'siblings' | 'memberExpiries'> & {
   readonly key: Key;
   readonly value: Value;
   /** Of a leaderless bucket: all values, where several stand side by side. */

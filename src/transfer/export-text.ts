@@ -4,10 +4,11 @@
  */
 import { isUtf8 } from 'node:buffer';
 import { stringify } from 'csv-stringify/sync';
-import { RingraftError, shownBytes } from '../base/index.js';
+import { type MemberExpiries, RingraftError, shownBytes } from '../base/index.js';
 import type { Encoding } from '../text/index.js';
 import { exportMark } from './fields.js';
 import { isFormula } from './formulas.js';
+import { expiriesText } from './member-expiries.js';
 import type { ImportedRecord } from './record.js';
 import { siblingsText } from './siblings.js';
 
@@ -20,6 +21,8 @@ export type ExportedRecord = {
   readonly revision: number;
   readonly siblings?: readonly Buffer[] | undefined;
   readonly expiresAtMs?: number | undefined;
+  /** Written in the place of `expiresAtMs`, so that a table has the same columns with and without them. */
+  readonly memberExpiries?: MemberExpiries | undefined;
 };
 
 export type ExportOptions = {
@@ -91,7 +94,8 @@ export function sourceOf({ key, keyInFile = key, value, siblings, expiresAtMs, s
 }
 
 function lineOf(record: ExportedRecord, place: Place, options: ExportOptions): string {
-  const { key, value, siblings, revision, expiresAtMs } = record;
+  const { key, value, siblings, revision } = record;
+  const expiresAtMs = record.memberExpiries ?? record.expiresAtMs;
   const encodings = [options.keyEncoding, options.valueEncoding];
   const mark = markOf(place);
   const fields = {
@@ -107,7 +111,7 @@ function lineOf(record: ExportedRecord, place: Place, options: ExportOptions): s
 }
 
 function rowOf(record: ExportedRecord, place: Place, options: ExportOptions): string {
-  const { key, value, siblings, revision, expiresAtMs } = record;
+  const { key, value, siblings, revision, expiresAtMs, memberExpiries } = record;
   const { keyEncoding, valueEncoding, withRevisions, withSiblings, format } = options;
   if (siblings !== undefined && !withSiblings) {
     throw new RingraftError('BUSY', 'nobody could say that the bucket holds several values a key: export it again');
@@ -123,7 +127,7 @@ function rowOf(record: ExportedRecord, place: Place, options: ExportOptions): st
     valueCell,
     ofKey === ofValue ? ofKey : `${ofKey}/${ofValue}`,
     ...(withSiblings ? [siblings === undefined ? '' : siblingsText(siblings, mayBeText)] : []),
-    String(expiresAtMs ?? ''),
+    memberExpiries === undefined ? String(expiresAtMs ?? '') : expiriesText(memberExpiries),
     ...(withRevisions ? [String(revision)] : []),
     markOf(place),
   ];

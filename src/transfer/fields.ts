@@ -5,6 +5,7 @@
  */
 import { described, messageOf, RingraftError, unknownName } from '../base/index.js';
 import { decodeText, type Encoding, encodings, parseDuration } from '../text/index.js';
+import { expiriesIn, parsedJson } from './member-expiries.js';
 import { atLine, type ImportedRecord } from './record.js';
 import { siblingsIn } from './siblings.js';
 
@@ -148,16 +149,17 @@ function ownRecord(found: Found, row: Row, options: ColumnOptions): ImportedReco
   const key = bytesOf(found, 'key', keyEncoding, line);
   const value = bytesOf(found, 'value', valueEncoding, line);
   const { [exportMark]: mark } = row.fields;
-  const expiresAtMs = expiryOf(found, options.nowMs, line);
+  const expiry = expiryOf(found, options.nowMs, line);
   const record = {
     key,
     value,
-    expiresAtMs,
+    expiresAtMs: typeof expiry === 'string' ? undefined : expiry,
     line,
     source,
     mark: typeof mark === 'string' && mark !== '' ? mark : undefined,
   };
-  return found.siblings ? { ...record, siblings: siblingsIn(found.siblings, value, line) } : record;
+  const timed = typeof expiry === 'string' ? { ...record, ...expiriesIn(parsedJson(expiry), value, line) } : record;
+  return found.siblings ? { ...timed, siblings: siblingsIn(found.siblings, value, line) } : timed;
 }
 
 type Encodings = Pick<ColumnOptions, 'keyEncoding' | 'valueEncoding'>;
@@ -174,14 +176,18 @@ function encodingsOf(text: string | undefined, options: ColumnOptions, line: num
 
 const fieldsOfExpiry = ['expiresAtMs', 'ttlMs', 'ttl'] as const;
 
-/** A time to live counts from the import on; only a time of day says when a key ends that was written long ago. */
-function expiryOf(found: Found, nowMs: number, line: number): number | undefined {
+/**
+ * A time to live counts from the import on; only a time of day says when a key ends that was written long ago.
+ * Text is the JSON with the times of a set's members or a map's fields.
+ */
+function expiryOf(found: Found, nowMs: number, line: number): number | string | undefined {
   if (!fieldsOfExpiry.some((name) => found[name] !== undefined)) return undefined;
   const given = fieldsOfExpiry.filter((name) => (found[name] ?? '') !== '');
   const [name] = given;
   if (name === undefined) return undefined;
   if (given.length > 1) throw atLine(line, `${given.join(' and ')}: one of them says how long the key lives`);
   const text = found[name] as string;
+  if (name === 'expiresAtMs' && /^[[{]/.test(text)) return text;
   // As Redis and our own API say that there is none.
   if (name !== 'expiresAtMs' && text === '-1') return undefined;
   if (name === 'ttl') {

@@ -3,7 +3,7 @@
  * writes, is JSON; here it becomes the operations that bring a key there. To store a record again changes nothing: counters get the difference
  * to what they are.
  */
-import { bytesOfShown, isRingraftError, RingraftError } from '../base/index.js';
+import { bytesOfShown, isRingraftError, type MemberExpiries, RingraftError, type SetExpiries } from '../base/index.js';
 import {
   type BatchOperation,
   type Change,
@@ -12,12 +12,19 @@ import {
   type Settled,
   type WriteOptions,
 } from '../client/index.js';
+import { parsedJson } from './member-expiries.js';
 
 /** Of the others the value is the bytes that were put. */
 export const mergedKinds = ['counter', 'set', 'flag', 'map'] as const;
 export type MergedKind = (typeof mergedKinds)[number];
 
-export type MergedRecord = { readonly key: Buffer; readonly value: Buffer; readonly options: WriteOptions };
+export type MergedRecord = {
+  readonly key: Buffer;
+  readonly value: Buffer;
+  readonly options: WriteOptions;
+  /** `times` match the value. Their TTLs count from `nowMs`. */
+  readonly expiries?: { readonly times: MemberExpiries; readonly nowMs: number };
+};
 
 const isObject = (value: unknown): value is Readonly<Record<string, unknown>> =>
   typeof value === 'object' && value !== null && !Array.isArray(value);
@@ -37,37 +44,55 @@ const shapes: Readonly<Record<MergedKind, Shape>> = {
   map: { what: 'a JSON object', is: isObject, hasNumbers: true },
 };
 
-function parsed(value: Buffer | undefined): unknown {
-  try {
-    return value === undefined ? undefined : JSON.parse(value.toString());
-  } catch {
-    return undefined;
-  }
-}
-
 function unfit(what: string, wanted: string): never {
   throw new RingraftError('BAD_REQUEST', `${what} is ${wanted}`);
 }
 
-/** `now`: what is there. A set with more members than an edit takes becomes several changes. */
-function changesFor(value: unknown, now: unknown): Change[] {
-  if (isNumber(value)) return [{ op: 'incr', by: value - (isNumber(now) ? now : 0) }];
-  if (typeof value === 'boolean') return [{ op: value ? 'enable' : 'disable' }];
-  if (!Array.isArray(value)) {
-    return [{ op: 'put', value: bytesOfShown(value) ?? unfit('a field', 'text, a number, a list or true') }];
-  }
-  const members = [...new Set(value)].map((each) => bytesOfShown(each) ?? unfit('a member', 'text'));
-  return Array.from({ length: Math.ceil(members.length / maxEditItems) }, (_, at) => ({
-    op: 'add',
-    members: members.slice(at * maxEditItems, (at + 1) * maxEditItems),
-  }));
+/** A change without `ttlMs` has the TTL of the record. undefined: the time is over. */
+function lifeOf(time: number | null | undefined, nowMs: number): { readonly ttlMs?: number } | undefined {
+  if (time === null || time === undefined) return {};
+  return time > nowMs ? { ttlMs: Math.ceil(time - nowMs) } : undefined;
 }
 
-function changesOf(value: unknown, now: unknown): readonly Change[] {
-  if (!isObject(value)) return changesFor(value, now);
-  return Object.entries(value).flatMap(([field, each]) =>
-    changesFor(each, isObject(now) ? now[field] : undefined).map((change) => ({ ...change, field })),
-  );
+/** Members that expire together become one change, or several if they are more than an edit takes. */
+function additions(value: readonly unknown[], times: SetExpiries | undefined, nowMs: number): Change[] {
+  const groups = new Map<number | null | undefined, Set<unknown>>();
+  for (const [at, member] of value.entries()) {
+    const time = typeof times === 'object' ? times?.[at] : times;
+    groups.set(time, (groups.get(time) ?? new Set()).add(member));
+  }
+  return [...groups].flatMap(([time, group]) => {
+    const members = [...group].map((each) => bytesOfShown(each) ?? unfit('a member', 'text'));
+    const life = lifeOf(time, nowMs);
+    return Array.from(
+      { length: life === undefined ? 0 : Math.ceil(members.length / maxEditItems) },
+      (_, at): Change => ({
+        op: 'add',
+        members: members.slice(at * maxEditItems, (at + 1) * maxEditItems),
+        ...life,
+      }),
+    );
+  });
+}
+
+/** `now`: what is there. */
+function changesFor(value: unknown, now: unknown, times: SetExpiries | undefined, nowMs: number): Change[] {
+  if (Array.isArray(value)) return additions(value, times, nowMs);
+  const life = lifeOf(times as number | undefined, nowMs);
+  if (life === undefined) return [];
+  if (isNumber(value)) return [{ op: 'incr', by: value - (isNumber(now) ? now : 0), ...life }];
+  if (typeof value === 'boolean') return [value ? { op: 'enable', ...life } : { op: 'disable' }];
+  return [{ op: 'put', value: bytesOfShown(value) ?? unfit('a field', 'text, a number, a list or true'), ...life }];
+}
+
+function changesOf(value: unknown, now: unknown, { expiries }: MergedRecord): readonly Change[] {
+  const { times, nowMs = 0 } = expiries ?? {};
+  if (!isObject(value)) return changesFor(value, now, times as SetExpiries | undefined, nowMs);
+  const timesOfFields = new Map<string, SetExpiries>(Object.entries(times ?? {}));
+  return Object.entries(value).flatMap(([field, each]) => {
+    const changes = changesFor(each, isObject(now) ? now[field] : undefined, timesOfFields.get(field), nowMs);
+    return changes.map((change) => ({ ...change, field }));
+  });
 }
 
 const itemsOf = (change: Change): number => ('members' in change ? change.members.length : 1);
@@ -89,8 +114,9 @@ function asEdits(all: readonly Change[], { key, options }: MergedRecord): readon
 
 /** One operation for each member and field. Each of them costs a node as much as the whole key. */
 const oneByOne = (changes: readonly Change[], { key, options: shared }: MergedRecord): readonly BatchOperation[] =>
-  changes.flatMap(({ field, ...change }): readonly BatchOperation[] => {
-    const options = field === undefined ? shared : { ...shared, field };
+  changes.flatMap((whole): readonly BatchOperation[] => {
+    const { field, ttlMs, ...change } = { ttlMs: undefined, ...whole };
+    const options = { ...shared, ...(field !== undefined && { field }), ...(ttlMs !== undefined && { ttlMs }) };
     if ('members' in change) return change.members.map((member) => ({ op: 'add', key, member, options }));
     return [{ ...change, key, options } as BatchOperation];
   });
@@ -109,13 +135,13 @@ export class MergedStoring {
   /** The outcome of the first operation that failed, if one did. */
   async store(record: MergedRecord): Promise<Settled<unknown>> {
     try {
-      const value = parsed(record.value);
+      const value = parsedJson(record.value);
       const { what, is, hasNumbers = false } = shapes[this.kind];
       if (!is(value)) unfit(`a ${this.kind}`, `${what}, not ${record.value.toString().slice(0, 40)}`);
       const now = hasNumbers
         ? await this.client.get(this.bucket, record.key, { timeoutMs: this.timeoutMs })
         : undefined;
-      return await this.write(changesOf(value, parsed(now?.value)), record);
+      return await this.write(changesOf(value, parsedJson(now?.value), record), record);
     } catch (error) {
       if (error instanceof RingraftError) return { ok: false, error };
       throw error;

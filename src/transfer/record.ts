@@ -1,5 +1,5 @@
 /** What an import reads: records, and places where none could be read. */
-import { RingraftError } from '../base/index.js';
+import { type MemberExpiries, RingraftError } from '../base/index.js';
 
 export type ImportedRecord = {
   readonly key: Buffer;
@@ -10,6 +10,8 @@ export type ImportedRecord = {
   readonly siblings?: readonly Buffer[] | undefined;
   /** Milliseconds since 1970; undefined: for ever. */
   readonly expiresAtMs?: number | undefined;
+  /** Of a set or map whose parts have times of their own. `expiresAtMs` is then the last of them. */
+  readonly memberExpiries?: MemberExpiries | undefined;
   /** Where it begins; in a file without lines its number. */
   readonly line: number;
   /** As it stands in the file, so that it can be put aside and read again; undefined: the file is no text. */

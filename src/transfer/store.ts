@@ -11,6 +11,7 @@
 import { isRingraftError, mapKey, RingraftError } from '../base/index.js';
 import type { BatchOperation, RingraftClient, Settled, WriteOptions } from '../client/index.js';
 import { sourceOf } from './export-text.js';
+import { noMemberExpiries } from './member-expiries.js';
 import { type MergedKind, MergedStoring } from './merged-values.js';
 import {
   atLine,
@@ -258,22 +259,27 @@ class Storing {
   }
 
   private async put(records: readonly ImportedRecord[]): Promise<readonly Settled<unknown>[]> {
-    if (!records.some(({ siblings }) => siblings !== undefined)) return this.putValues(records);
-    const plain = records.filter(({ siblings }) => siblings === undefined);
+    if (records.every((record) => this.isPlain(record))) return this.putValues(records);
+    const plain = records.filter((record) => this.isPlain(record));
     const [settled, several] = await Promise.all([
       plain.length === 0 ? [] : this.putValues(plain),
-      Promise.all(records.map((record) => this.putSiblings(record))),
+      Promise.all(records.map((record) => (this.isPlain(record) ? undefined : this.putSeveral(record)))),
     ]);
     let next = 0;
     return several.map((outcome) => outcome ?? (settled[next++] as Settled<unknown>));
   }
 
-  /** undefined: the record has one value. */
-  private async putSiblings(record: ImportedRecord): Promise<Settled<unknown> | undefined> {
+  /** Whether the record has one value, and no times of members that the bucket cannot hold. */
+  private isPlain({ siblings, memberExpiries }: ImportedRecord): boolean {
+    return siblings === undefined && (memberExpiries === undefined || this.merged !== undefined);
+  }
+
+  private async putSeveral(record: ImportedRecord): Promise<Settled<unknown>> {
     const { client, bucket } = this;
     const { timeoutMs, holdsSiblings = false } = this.options;
     const { key, siblings } = record;
-    if (siblings === undefined) return undefined;
+    if (siblings === undefined || record.memberExpiries !== undefined)
+      return { ok: false, error: noMemberExpiries(bucket) };
     if (!holdsSiblings) return { ok: false, error: noRoom(bucket, siblings) };
     return storeSiblings(client, bucket, { key, siblings, options: this.writeOptions(record) }, timeoutMs);
   }
@@ -293,7 +299,11 @@ class Storing {
       return { key, value, options: this.writeOptions(record, nowMs) };
     };
     const merged = this.merged;
-    if (merged !== undefined) return Promise.all(records.map((record) => merged.store(withOptions(record))));
+    if (merged !== undefined) {
+      const timed = ({ memberExpiries: times }: ImportedRecord) =>
+        times === undefined ? {} : { expiries: { times, nowMs } };
+      return Promise.all(records.map((record) => merged.store({ ...withOptions(record), ...timed(record) })));
+    }
     if (!records.some(({ expiresAtMs }) => expiresAtMs !== undefined)) {
       const pairs = records.map(({ key, value }) => [key, value] as const);
       return this.client.putMany(this.bucket, pairs, options);

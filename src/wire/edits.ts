@@ -3,6 +3,7 @@
  * what they count, so that a node refuses an oversized edit before it allocates memory for it.
  */
 import { emptyBytes, isRingraftError, RingraftError } from '../base/index.js';
+import { maxTtlMs } from './buckets.js';
 import { OperationKind } from './operations.js';
 
 export type EditPart = {
@@ -11,6 +12,8 @@ export type EditPart = {
   readonly field: Buffer;
   /** The members of an `Add` or `Remove`, the value of a `Put`, the amount of an `Increment` as decimal text. Otherwise empty. */
   readonly values: readonly Buffer[];
+  /** 0 or absent: the TTL of the operation. */
+  readonly ttlMs?: number;
 };
 
 /** Each member counts as one item, and so does each other change. */
@@ -30,7 +33,10 @@ const valueCounts: ReadonlyMap<number, number | undefined> = new Map([
 ]);
 
 const incrementsFlag = 1;
+/** In the kind of a part. */
+const ttlFlag = 0x80;
 const lengthBytes = 4;
+const ttlBytes = 6;
 
 const maxRepeatedBytes = 4096;
 
@@ -47,11 +53,16 @@ export function checkEditItems(items: number): void {
   throw new RingraftError('TOO_LARGE', `an edit has at most ${maxEditItems} members and other changes`);
 }
 
-/** Throws TOO_LARGE. */
+function checkedTtl(ttlMs: number): number {
+  if (ttlMs <= maxTtlMs) return ttlMs;
+  throw new RingraftError('BAD_REQUEST', 'a time to live is at most ten years');
+}
+
+/** Throws BAD_REQUEST or TOO_LARGE. */
 export function encodeEdit(parts: readonly EditPart[]): Buffer {
   let [size, items] = [1 + lengthBytes, 0];
-  for (const { field, values } of parts) {
-    size += 1 + 2 * lengthBytes + field.length;
+  for (const { field, values, ttlMs } of parts) {
+    size += 1 + (ttlMs ? ttlBytes : 0) + 2 * lengthBytes + field.length;
     for (const value of values) size += lengthBytes + value.length;
     items += Math.max(1, values.length);
   }
@@ -63,8 +74,9 @@ export function encodeEdit(parts: readonly EditPart[]): Buffer {
     at += piece.copy(bytes, at);
   };
   at = bytes.writeUInt32BE(parts.length, at);
-  for (const { kind, field, values } of parts) {
-    at = bytes.writeUInt8(kind, at);
+  for (const { kind, field, values, ttlMs } of parts) {
+    at = bytes.writeUInt8(ttlMs ? kind | ttlFlag : kind, at);
+    if (ttlMs) at = bytes.writeUIntBE(checkedTtl(ttlMs), at, ttlBytes);
     writePiece(field);
     at = bytes.writeUInt32BE(values.length, at);
     for (const value of values) writePiece(value);
@@ -87,13 +99,15 @@ export function decodeEdit(bytes: Buffer): readonly EditPart[] {
   const parts: EditPart[] = [];
   let items = 0;
   for (let left = readLength(); left > 0; left--) {
-    const kind = bytes.readUInt8(skip(1)) as OperationKind;
+    const head = bytes.readUInt8(skip(1));
+    const kind = (head & ~ttlFlag) as OperationKind;
+    const ttlMs = head === kind ? 0 : checkedTtl(bytes.readUIntBE(skip(ttlBytes), ttlBytes));
     const field = readPiece();
     const count = readLength();
     if (!valueCounts.has(kind) || (valueCounts.get(kind) ?? count) !== count) throw malformed();
     items += Math.max(1, count);
     checkEditItems(items);
-    parts.push({ kind, field, values: Array.from({ length: count }, readPiece) });
+    parts.push({ kind, field, values: Array.from({ length: count }, readPiece), ttlMs });
   }
   if (at < bytes.length) throw malformed();
   return parts;

@@ -257,6 +257,7 @@ export type ScanRequest = {
   mapBranches?: Buffer;
   /** Keys whose time is over are asked for, too. */
   withOver: boolean;
+  withMemberExpiries?: boolean;
   /** How long the sender waits for the page. 0 or absent: not told. */
   timeoutMs?: number;
   query?: IndexQuery | null;
@@ -278,6 +279,8 @@ export type ScanPair = {
   beside?: { readonly values: readonly Buffer[] } | null;
   /** The lease that the key is attached to, as `leases.ts` writes it. */
   lease?: Buffer | null;
+  /** `MemberExpiries` as JSON, if the request asks for them. */
+  memberExpiries?: string | null;
   /** Keys up to this place that are counted. */
   count?: number;
 };

@@ -95,3 +95,88 @@ t.test('what is no value of the kind is refused with its line, or put aside', as
   await kvctl('import', '-b', 'counter', path, '--skip-errors', aside);
   t.equal((await kvctl('get', '-b', 'counter', 'k1')).trim(), '3');
 });
+
+t.test('members and fields keep their TTLs through an export and through a backup', async (t) => {
+  const client = await cluster.client();
+  const [hour, day] = [3_600_000, 86_400_000];
+  const all = { writeQuorum: 3 };
+  for (const merge of ['set', 'map'] as const)
+    await store.admin.createBucket(`${merge}s`, { mode: 'leaderless', merge });
+  const startMs = Date.now();
+  await client.add('sets', 'mixed', 'a', { ...all, ttlMs: hour });
+  await client.add('sets', 'mixed', 'b', all);
+  await client.add('sets', 'mixed', 'c', { ...all, ttlMs: day });
+  await client.edit('sets', 'alike', [{ op: 'add', members: ['a', 'b'] }], { ...all, ttlMs: hour });
+  await client.add('sets', 'lasting', 'a', all);
+  await client.put('maps', 'k', 'Anna', { ...all, field: 'name' });
+  await client.put('maps', 'k', 'x', { ...all, field: 'code,=1', ttlMs: hour });
+  await client.incr('maps', 'k', 2, { ...all, field: 'visits', ttlMs: day });
+  await client.enable('maps', 'k', { ...all, field: 'open', ttlMs: 2 * day });
+  await client.add('maps', 'k', 'a', { ...all, field: 'tags' });
+  await client.add('maps', 'k', 'b', { ...all, field: 'tags', ttlMs: hour });
+  const wanted = {
+    sets: [
+      { key: 'alike', value: '["a","b"]', expiresAtMs: 1, export: 'begin' },
+      { key: 'lasting', value: '["a"]' },
+      { key: 'mixed', value: '["a","b","c"]', expiresAtMs: [1, null, 24], export: 'end 3' },
+    ],
+    maps: [
+      {
+        key: 'k',
+        value: '{"code,=1":"x","name":"Anna","open":true,"tags":["a","b"],"visits":2}',
+        expiresAtMs: { 'code,=1': 1, open: 48, tags: [null, 1], visits: 24 },
+        export: 'begin, end 1',
+      },
+    ],
+  };
+  const inHours = (_: string, value: unknown) =>
+    typeof value === 'number' ? Math.round((value - startMs) / hour) : value;
+  const check = async (bucket: string, records: readonly object[]): Promise<void> => {
+    let found: readonly { readonly value: string }[] = [];
+    // An export shows one copy, which may get a write a moment after its answer.
+    const hasValues = async (): Promise<boolean> => {
+      const lines = (await kvctl('export', '-b', bucket, '-')).split('\n').slice(0, -1);
+      found = lines.map((line) => JSON.parse(line, inHours));
+      return found.length === records.length;
+    };
+    await until('the export has the keys', hasValues);
+    t.strictSame(found, records, bucket);
+  };
+  const backups = join(cluster.directory, 'backups');
+  await kvctl('backup', 'create', backups);
+  for (const [bucket, merge, format] of [['sets', 'set', 'ndjson'] as const, ['maps', 'map', 'csv'] as const]) {
+    const path = join(cluster.directory, `${bucket}.${format}`);
+    await kvctl('export', '-b', bucket, path);
+    await store.admin.createBucket(`imported-${bucket}`, { mode: 'leaderless', merge });
+    await kvctl('import', '-b', `imported-${bucket}`, path);
+    await check(`imported-${bucket}`, wanted[bucket]);
+    await kvctl('backup', 'restore', backups, bucket, '--as', `restored-${bucket}`);
+    await check(`restored-${bucket}`, wanted[bucket]);
+  }
+});
+
+t.test('a bucket without sets or maps refuses members that expire at different times', async (t) => {
+  const { stderr } = await cluster.kvctl(['import', '-b', 'newest', join(cluster.directory, 'maps.csv')]);
+  t.match(stderr, /line 2: the members or fields of the key expire at different times/);
+});
+
+t.test('a change of an edit has a TTL of its own, and a field is removed by del or delete', async (t) => {
+  const client = await cluster.client();
+  const maps = store.bucket('maps');
+  // The second key fits no subject, so its edit travels as protobuf.
+  for (const key of ['short', 'x'.repeat(4000)]) {
+    const fields = ['a', 'b', 'c', 'd'].map((field) => ({ op: 'put', field, value: '1' }) as const);
+    await maps.edit(key, fields, { writeQuorum: 3 });
+    const changes = [
+      { op: 'del', field: 'a' },
+      { op: 'delete', field: 'b' },
+      { op: 'put', field: 'c', value: '2', ttlMs: 3_600_000 },
+      { op: 'put', field: 'd', value: '2' },
+    ] as const;
+    await maps.edit(key, changes, { ttl: '2h', writeQuorum: 3 });
+    t.equal((await client.get('maps', key))?.value.toString(), '{"c":"2","d":"2"}');
+    const [c, d] = await Promise.all(['c', 'd'].map((field) => client.get('maps', key, { field })));
+    t.equal(Number(d?.expiresAtMs) - Number(c?.expiresAtMs), 3_600_000);
+  }
+  await t.rejects(client.edit('maps', 'k', [{ op: 'enable', field: 'e', ttlMs: 2 ** 50 }]), /at most ten years/);
+});

@@ -26,7 +26,6 @@ const memberOf = (member: unknown): unknown =>
 function changeOf(given: unknown): unknown {
   if (!isRecord(given)) return given;
   const fields = Object.entries(given).map(([name, value]) => {
-    if (name === 'op') return [name, value === 'del' ? 'delete' : value];
     if (name === 'members' && Array.isArray(value)) return [name, value.map(memberOf)];
     if (name !== 'fieldB64' && name !== 'valueB64') return [name, checkedText(value)];
     const plain = name.slice(0, -'B64'.length);

@@ -1,7 +1,7 @@
 /** Keys of a leaderless bucket as lines of a backup, merged from the copies of all nodes. */
 import { isUtf8 } from 'node:buffer';
 import { RingraftError } from '../../base/index.js';
-import { isLeaderless, type Leaderless, shown } from '../../leaderless/index.js';
+import { isLeaderless, type Leaderless, memberExpiries, shown } from '../../leaderless/index.js';
 import type { BackupRequest, MapBucket, MergeKind } from '../../wire/index.js';
 
 type Question = Extract<BackupRequest, { readonly op: 'mergedKeys' }>;
@@ -35,12 +35,15 @@ export async function mergedLines(
     if (!found) continue;
     // The members of a set come as several values, too: they are in its value.
     const hasSiblings = bucket.merging.kind === 'siblings' && values.length > 1;
+    const expiries = memberExpiries(object, bucket.merging.kind as MergeKind, nowMs);
     const line = JSON.stringify({
       bucket: bucket.id,
       ...bytesField('key', key),
       ...bytesField('value', value),
       ...(hasSiblings ? { siblings: values.map((one) => bytesField('value', one)) } : {}),
       ...(expiresAtMs > 0 ? { expiresAtMs } : {}),
+      // The restore of release 0.2 keeps a time that all members share, and passes over the other field.
+      [typeof expiries === 'number' ? 'expiresAtMs' : 'memberExpiries']: expiries,
     });
     bytes += line.length + 1;
     if (told !== undefined && bytes > maxBytes) return { lines, next: told.toString('base64'), silent };

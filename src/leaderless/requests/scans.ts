@@ -4,6 +4,7 @@ import type { PageBudget, Store } from '../../kv/index.js';
 import type { MapBucket, Merging, ScanPage, ScanPair, ScanRequest } from '../../wire/index.js';
 import type { Copies } from '../copies/copies.js';
 import type { Places } from '../nodes/places.js';
+import { memberExpiries } from '../values/member-expiries.js';
 import { decodeObject } from '../values/merge-object.js';
 import { shown } from '../values/shown.js';
 
@@ -62,11 +63,14 @@ export function scanCopies(
     },
     (error, found) => {
       const pairs = found.pairs.flatMap(({ key, value }): ScanPair[] => {
-        const view = shown(decodeObject(value), merging.kind, '', nowMs, request.keysOnly);
+        const object = decodeObject(value);
+        const view = shown(object, merging.kind, '', nowMs, request.keysOnly);
         if (!view.found) return [];
         const { expiresAtMs, values } = view;
         if (request.keysOnly) return [{ key, value: emptyBytes, revision: 0, expiresAtMs }];
         const pair = { key, value: view.value, revision: 0, expiresAtMs };
+        const expiries = request.withMemberExpiries === true ? memberExpiries(object, merging.kind, nowMs) : undefined;
+        if (expiries !== undefined) return [{ ...pair, memberExpiries: JSON.stringify(expiries) }];
         // The members of a set come as several values, too: they are in its value.
         const hasSiblings = merging.kind === 'siblings' && values.length > 1;
         return [hasSiblings ? { ...pair, beside: { values: values.slice(1) } } : pair];

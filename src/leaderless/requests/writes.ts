@@ -154,6 +154,7 @@ export class Writes {
   }
 
   private dependsOnTime(asked: Asked): boolean {
+    if (asked.edits?.some(({ ttlsMs }) => ttlsMs !== undefined)) return true;
     return asked.sent === undefined && (hasRegisters(asked) || this.ttlOf(asked) > 0);
   }
 
@@ -247,12 +248,14 @@ export class Writes {
       return;
     }
     const ttlMs = this.ttlOf(asked);
+    const ttlStartMs = ttlMs > 0 || asked.edits !== undefined ? time.ttlStartMs() : 0;
     const change = {
       kind: operation.kind,
       field: request.field.toString('latin1'),
       value: operation.value,
       edits: asked.edits,
-      expiresAtMs: ttlMs > 0 ? time.ttlStartMs() + ttlMs : 0,
+      ttlStartMs,
+      expiresAtMs: ttlMs > 0 ? ttlStartMs + ttlMs : 0,
       context,
       maxBytes: this.parts.peers.maxBytes / maxSides,
       evictsTombstones: this.evictsTombstones(),

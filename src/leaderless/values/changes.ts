@@ -21,6 +21,8 @@ export type Change = {
   readonly value: Buffer;
   /** Of an `Edit`: what it does to each field. */
   readonly edits?: readonly FieldEdit[] | undefined;
+  /** Of an `Edit`: the time from which the TTLs of its parts count. */
+  readonly ttlStartMs?: number;
   readonly expiresAtMs: number;
   /** What the writer had seen; undefined: all that is here. */
   readonly context: ToldContext | undefined;
@@ -121,12 +123,18 @@ function edited(work: Work, edits: readonly FieldEdit[]): Changed | Refusal {
   let [isChanged, wasThere] = [false, false];
   for (const edit of edits) {
     const { kind, field, value } = edit;
+    const expiryOf = (member: string): number => {
+      const ttlMs = edit.ttlsMs?.get(member);
+      return ttlMs === undefined ? change.expiresAtMs : (change.ttlStartMs ?? work.nowMs) + ttlMs;
+    };
+    const toldOfField = told && { ...told, counts: toldCounts.get(field) ?? [] };
     const part: Work = {
       ...work,
       own: { entries: fields.get(field) ?? [], context },
-      change: { ...change, kind, field, value, context: told && { ...told, counts: toldCounts.get(field) ?? [] } },
+      change: { ...change, kind, field, value, expiresAtMs: expiryOf(''), context: toldOfField },
     };
-    const done = misfitOf(part) ?? (edit.members === undefined ? outcomeOf(part) : withMembers(part, edit.members));
+    const done =
+      misfitOf(part) ?? (edit.members === undefined ? outcomeOf(part) : withMembers(part, edit.members, expiryOf));
     if ('code' in done) return done;
     isChanged ||= done.object !== part.own;
     wasThere ||= done.wasThere;
@@ -139,10 +147,11 @@ function edited(work: Work, edits: readonly FieldEdit[]): Changed | Refusal {
 }
 
 /** `members`: whether each is added or removed. */
-function withMembers(work: Work, members: ReadonlyMap<string, boolean>): Changed {
-  const { field, expiresAtMs } = work.change;
+function withMembers(work: Work, members: ReadonlyMap<string, boolean>, expiryOf: (member: string) => number): Changed {
+  const { field } = work.change;
   const added: Entry[] = [];
-  for (const [member, isAdded] of members) if (isAdded) added.push(entryOf(work, Member, { member, expiresAtMs }));
+  for (const [member, isAdded] of members)
+    if (isAdded) added.push(entryOf(work, Member, { member, expiresAtMs: expiryOf(member) }));
   return replacing(work, (entry) => entry.kind === Member && entry.field === field && members.has(entry.member), added);
 }
 
@@ -161,7 +170,11 @@ function outcomeOf(work: Work): Changed | Refusal {
       return touch(work);
     case OperationKind.Add:
     case OperationKind.Remove:
-      return withMembers(work, new Map([[value.toString('latin1'), change.kind === OperationKind.Add]]));
+      return withMembers(
+        work,
+        new Map([[value.toString('latin1'), change.kind === OperationKind.Add]]),
+        () => expiresAtMs,
+      );
     case OperationKind.Enable:
       return replacing(work, isOn, [entryOf(work, On, { expiresAtMs })]);
     case OperationKind.Disable:

@@ -10,6 +10,8 @@ export type FieldEdit = {
   readonly value: Buffer;
   /** Of a set: true for each member that is added, false for each that is removed. */
   readonly members: Map<string, boolean> | undefined;
+  /** The TTLs that parts give, by member; under the empty name for a field that is no set. */
+  readonly ttlsMs: Map<string, number> | undefined;
 };
 
 const { Add, Remove, Increment } = OperationKind;
@@ -18,7 +20,7 @@ const badRequest = (message: string): RingraftError => new RingraftError('BAD_RE
 const quoted = (name: string): string => JSON.stringify(Buffer.from(name.slice(0, 80), 'latin1').toString());
 const isAmount = (text: string): boolean => /^-?\d{1,16}$/.test(text) && Number.isSafeInteger(Number(text));
 
-function withPart(before: FieldEdit | undefined, field: string, { kind, values }: EditPart): FieldEdit {
+function withPart(before: FieldEdit | undefined, field: string, { kind, values, ttlMs }: EditPart): FieldEdit {
   const isOfSet = kind === Add || kind === Remove;
   if (before !== undefined && (!isOfSet || before.members === undefined)) {
     throw badRequest(`the edit changes field ${quoted(field)} twice`);
@@ -28,17 +30,20 @@ function withPart(before: FieldEdit | undefined, field: string, { kind, values }
     if (kind === Increment && !isAmount(value.toString('latin1'))) {
       throw badRequest('an amount is a whole number within 2^53');
     }
-    return { kind, field, value, members: undefined };
+    return { kind, field, value, members: undefined, ttlsMs: ttlMs ? new Map([['', ttlMs]]) : undefined };
   }
   const members = before?.members ?? new Map<string, boolean>();
+  const ttlsMs = before?.ttlsMs ?? (ttlMs ? new Map<string, number>() : undefined);
   const isAdded = kind === Add;
   for (const value of values) {
     const member = value.toString('latin1');
     if (members.get(member) === !isAdded) throw badRequest(`the edit both adds and removes member ${quoted(member)}`);
     members.set(member, isAdded);
+    if (ttlMs) ttlsMs?.set(member, ttlMs);
+    else ttlsMs?.delete(member);
   }
   const grows = before?.kind === Add || (isAdded && values.length > 0);
-  return { kind: grows ? Add : Remove, field, value: emptyBytes, members };
+  return { kind: grows ? Add : Remove, field, value: emptyBytes, members, ttlsMs };
 }
 
 /** `usualField`: of the parts that name none. Throws BAD_REQUEST. */

@@ -129,7 +129,7 @@ async function service({ doors: { raw, json }, logins }: Opened): Promise<Compar
       isOneWay: true,
     },
     message('KvRequest', [...keyOps, 'txn.put'], 'op key value member changes'),
-    message('KvChange', [], 'op field members value by'),
+    message('KvChange', [], 'op field members value by ttlMs'),
     message('KvBatchRequest', [], 'ops timeoutMs'),
     message('KvScanRequest', ['scan'], ''),
     message('KvFindRequest', ['find'], 'where count rank'),

@@ -1,7 +1,9 @@
 /** Goal: an import writes a set or a map in one operation, and member by member where the cluster is too old for that. */
 import test from '#ava';
-import { RingraftError } from '../../../src/base/index.js';
+import { type MemberExpiries, RingraftError } from '../../../src/base/index.js';
 import type { BatchOperation, BatchResult, Settled } from '../../../src/client/index.js';
+import { isFormula } from '../../../src/transfer/formulas.js';
+import { expiriesIn, expiriesText } from '../../../src/transfer/member-expiries.js';
 import { type MergedKind, MergedStoring } from '../../../src/transfer/merged-values.js';
 
 function storing(kind: MergedKind, takesEdits: boolean) {
@@ -17,7 +19,7 @@ function storing(kind: MergedKind, takesEdits: boolean) {
   const merged = new MergedStoring({ get: async () => undefined, batch }, 'bucket', kind, 1000);
   const store = (value: unknown) =>
     merged.store({ key: Buffer.from('k'), value: Buffer.from(JSON.stringify(value)), options: { ttlMs: 5 } });
-  return { sent, store };
+  return { sent, store, merged };
 }
 
 const map = { name: 'Anna', visits: 2, tags: ['a', 'b'], open: true, none: [] };
@@ -75,4 +77,51 @@ test('an edit whose outcome is unknown is sent once more, unless it increments',
   t.deepEqual(await storeAfter(withoutCounter, [lost, refused]), [2, lost]);
   t.deepEqual(await storeAfter(withoutCounter, [refused]), [1, refused]);
   t.deepEqual(await storeAfter(map, [lost]), [1, lost]);
+});
+
+const timed = (value: unknown, times: MemberExpiries) => ({
+  key: Buffer.from('k'),
+  value: Buffer.from(JSON.stringify(value)),
+  options: {},
+  expiries: { times, nowMs: 1000 },
+});
+
+test('10,000 members with as many expiry times are one operation, without the expired ones', async (t) => {
+  const { sent, merged } = storing('set', true);
+  const times = Array.from({ length: 10_000 }, (_, at) => at);
+  t.true((await merged.store(timed(times.map(String), times))).ok);
+  t.like(sent, { length: 1, 0: { changes: { length: 8999, 0: { members: [Buffer.from('1001')], ttlMs: 1 } } } });
+});
+
+test('below feature level 15 each write has the TTL of its member or field', async (t) => {
+  const { sent, merged } = storing('map', false);
+  await merged.store(timed(map, { name: 1500, visits: 1000, tags: [null, 1700] }));
+  t.deepEqual(
+    sent.slice(1).map(({ op, options }) => [op, options]),
+    [
+      ['put', { field: 'name', ttlMs: 500 }],
+      ['add', { field: 'tags' }],
+      ['add', { field: 'tags', ttlMs: 700 }],
+      ['enable', { field: 'open' }],
+    ],
+  );
+});
+
+test('a key expires with its last member or field, and times that do not match the value are refused', (t) => {
+  const lastOf = (value: unknown, times: unknown) =>
+    expiriesIn(times, Buffer.from(JSON.stringify(value)), 3).expiresAtMs;
+  t.is(lastOf(['a', 'b'], [7, 5]), 7);
+  t.is(lastOf(['a', 'b'], [7, null]), undefined);
+  t.is(lastOf({ name: 'x', tags: ['a', 'b'] }, { name: 4, tags: [9, 5] }), 9);
+  t.is(lastOf({ constructor: 'x', name: 'y' }, { name: 4 }), undefined);
+  for (const times of [undefined, [7], [7, '5'], [7, -1], [7, [5]], { name: 4 }]) {
+    t.throws(() => lastOf(['a', 'b'], times), { message: /^line 3: expiresAtMs is/ });
+  }
+  for (const times of [[7], { other: 4 }, { name: [4] }]) t.throws(() => lastOf({ name: 'x' }, times));
+});
+
+test('the times of a map are no formula in a spreadsheet', (t) => {
+  const times = { 'a,=1': 5, 'b;@c': [6, null] };
+  t.false(isFormula(expiriesText(times)));
+  t.deepEqual(JSON.parse(expiriesText(times)), times);
 });

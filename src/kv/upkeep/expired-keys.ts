@@ -5,9 +5,10 @@ import { KeyChange } from '../../wire/index.js';
 import type { Removal } from '../changes/removals.js';
 import { decodeExpiryKey, type ExpiredKey, expiryRange, storedKeyOf } from '../records/keys.js';
 import { pages } from '../records/ranges.js';
-import { isLive, type StoredValue } from '../records/stored-values.js';
+import { isLive } from '../records/stored-values.js';
 import { isRemoved } from '../records/versions.js';
 import { isOfShard, type ShardState } from '../shards/shard-state.js';
+import type { FoundHead } from '../values/head-reads.js';
 import type { Reader } from '../values/reader.js';
 
 const maxOverdueHints = 100_000;
@@ -27,7 +28,7 @@ export async function expiredKeys(
   return keys.slice(0, count);
 }
 
-/** Keys of a bucket that were written after a revision, and whose time is over: still there, and shown to nobody. */
+/** Keys of a bucket that were written after a revision, and whose time is over: still there, and shown to nobody. Reads only their heads. */
 export async function keysOver(
   { engine, reader }: { readonly engine: Engine; readonly reader: Reader },
   shard: ShardState,
@@ -40,11 +41,10 @@ export async function keysOver(
   for await (const pairs of pages(engine, { ...expiryRange(nowMs, undefined), keysOnly: true })) {
     const hints = pairs.map(([hint]) => decodeExpiryKey(hint));
     const keys = hints.filter((hint) => hint.bucketId === bucketId && isOfShard(mapKey(storedKeyOf(hint)), shard));
-    const found = await new Promise<readonly (StoredValue | undefined)[]>((resolve, reject) =>
-      reader.fetch(keys.map(storedKeyOf), (error, values) => (error === undefined ? resolve(values) : reject(error))),
-    );
+    const found = await new Promise<readonly FoundHead[]>((resolve) => reader.heads.read(keys, resolve));
     for (const [at, { key }] of keys.entries()) {
       const value = found[at];
+      if (value instanceof Error) throw value;
       if (value === undefined || value.revision <= revision || isLive(value, nowMs)) continue;
       // In a bucket with history, a deleted key leaves a record that looks expired. Its removal is reported with its true kind.
       if (!isRemoved(value)) over.push({ revision: value.revision, kind: KeyChange.Expire, bucketId, key });

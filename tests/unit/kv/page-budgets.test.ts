@@ -93,6 +93,12 @@ test('keys, finds of keys and exists read no large value', async (t) => {
   t.is(read.valueBytes, 0);
 });
 
+test('the search for expired keys that a watcher has missed reads no large value', async (t) => {
+  const { fixture, read } = await coldStore(commandsOf(40, largeBytes).map((each) => ({ ...each, expiresAtMs: 2000 })));
+  const over = await fixture.store.overSince(theShard, bucket, 38, 2000);
+  t.deepEqual([over.map(({ key }) => key.toString()), read.valueBytes], [[keyOf(38), keyOf(39)], 0]);
+});
+
 test('the head in the index follows every write, and comes with a snapshot', async (t) => {
   const { fixture, read, write, cool, exist } = await coldStore(commandsOf(5, largeBytes));
   await fixture.read(keyOf(1));

@@ -38,8 +38,8 @@ export type WorkTurn = {
   readonly isSpent: boolean;
   /** Other jobs wait for their turn. */
   readonly isShared: boolean;
-  /** Frees the slot. Further calls do nothing. */
-  end(): void;
+  /** Frees the slot. Further calls do nothing. `workMs`: about how long the job worked, if it spent its turn mostly waiting for other nodes. */
+  end(workMs?: number): void;
 };
 
 export type QueuedJob = {
@@ -158,8 +158,8 @@ export class WorkQueue {
       get isShared() {
         return isShared();
       },
-      end: () => {
-        if (!hasEnded) this.release(this.clock.nowMs() - beganMs);
+      end: (workMs = Number.POSITIVE_INFINITY) => {
+        if (!hasEnded) this.release(Math.min(workMs, this.clock.nowMs() - beganMs));
         hasEnded = true;
       },
     };

@@ -135,3 +135,32 @@ test(
     t.deepEqual(new Set(results.map((result) => `${outcomeOf(result)} ${result.found}`)), new Set(['done true']));
   }),
 );
+
+test(
+  'a turn for a set that is barely large is followed by a rest as short as its work',
+  scenario(options, async (t, s) => {
+    const [node] = s.nodes as [SimNode];
+    await askAll(s, node, [[K.Edit, 'set', 'large', members]]);
+    const burst = times(300, (): Request => [K.Contains, 'set', 'large', 'm1']);
+    t.is(countOf(await askAll(s, node, [[K.Add, 'set', 'small', 'm'], ...burst]), 'done'), 301);
+  }),
+);
+
+test(
+  'a busy large key does not make the new keys of its bucket wait',
+  scenario(options, async (t, s) => {
+    const [node] = s.nodes as [SimNode];
+    await askAll(s, node, [[K.Edit, 'set', 'large', members]]);
+    await askAll(
+      s,
+      node,
+      times(20, () => [K.Contains, 'set', 'large', 'm1']),
+    );
+    const results = await askAll(
+      s,
+      node,
+      times(900, (at) => [K.Add, 'set', `new${at}`, 'm']),
+    );
+    t.is(countOf(results, 'done'), 900);
+  }),
+);

@@ -5,11 +5,11 @@
  * Invariants:
  * 1. A request is admitted before its object is decoded. A request that waits holds no value.
  * 2. Requests for one key keep their order: while one waits, later ones wait behind it, whatever the key holds by then.
- * 3. A size is known only once the object is read. So while large objects turn up in a bucket, its keys are read from the engine only in
- *    a turn.
+ * 3. A size is known only once the object is read. So while the engine gives one large object of a bucket after the other, the
+ *    bucket's keys are read from it only in a turn.
  * 4. One pass of the event loop starts about `maxPassCost` of work, or a single request.
  */
-import { type BucketId, type Clock, WorkQueue, type WorkTurn } from '../../base/index.js';
+import { type BucketId, type Clock, WorkQueue } from '../../base/index.js';
 import type { Store } from '../../kv/index.js';
 import { OperationKind } from '../../wire/index.js';
 import { nameOf } from '../copies/object-key.js';
@@ -22,13 +22,15 @@ const maxSmallEntries = 64;
 const entryCost = 256;
 const minEntryBytes = 16;
 const maxPassCost = 1024 * 1024;
+const costPerMs = 256 * 1024;
 
 /** A turn lasts until the response. A client tries another node after 400 ms of silence, so BUSY comes before that. */
 export const largeObjectLimits = { maxRunning: 8, maxWaiting: 2048, maxWaitMs: 300 } as const;
 /** A request whose copy is removed from this node gets no response, and must not keep its turn. */
 const maxTurnMs = 5000;
 
-/** For so long after a large object was met, a key of its bucket that is not in memory counts as large. */
+/** After so many large objects in a row from the engine, and for so long, a key of their bucket that is not in memory counts as large. */
+const minSuspectRun = 8;
 const suspectMs = 500;
 
 export type LargeObjectsParts = {
@@ -48,8 +50,13 @@ export class LargeObjects {
   private readonly queued = new Map<string, number>();
   /** Admitted, and waiting for a pass of the event loop. */
   private readonly starts: Start[] = [];
-  /** The last large object that was met in each bucket. */
-  private readonly lastLarge = new Map<BucketId, { readonly atMs: number; readonly bytes: number }>();
+  /** For each bucket, the last object from the engine if it was large, and how many large ones came in a row. */
+  private readonly lastLarge = new Map<
+    BucketId,
+    { readonly atMs: number; readonly bytes: number; readonly run: number }
+  >();
+  /** Requests whose keys are being read from the engine. */
+  private readonly cold = new WeakSet<Asked>();
   private passCost = 0;
   private smallRequests = 0;
   private lateRequests = 0;
@@ -88,7 +95,7 @@ export class LargeObjects {
     const entries = stored === undefined ? 0 : entryCountOf(stored);
     const bytes = stored?.length ?? 0;
     const isLarge = this.isLarge(bytes, entries);
-    if (isLarge) this.lastLarge.set(asked.key.bucketId, { atMs: this.parts.clock.nowMs(), bytes });
+    this.noteSize(asked, bytes);
     if (asked.leaveQueue !== undefined) {
       asked.leaveQueue();
       return false;
@@ -107,6 +114,7 @@ export class LargeObjects {
     if (asked.leaveQueue !== undefined) return false;
     const bytes = this.parts.store.reader.storedBytesNow(asked.key) ?? 0;
     if (bytes <= maxSmallBytes) return false;
+    this.noteSize(asked, bytes);
     const { kind } = asked.bucket.merging;
     this.enqueue(asked, kind === 'set' || kind === 'map' ? (bytes * entryCost) / minEntryBytes : bytes, retry);
     return true;
@@ -116,11 +124,20 @@ export class LargeObjects {
   insteadOfReading(asked: Asked, retry: Retry | undefined): (() => void) | undefined {
     const nowMs = this.parts.clock.nowMs();
     if (nowMs >= asked.deadlineMs) return () => this.drop(asked);
+    if (retry === undefined || this.parts.store.reader.storedBytesNow(asked.key) !== undefined) return undefined;
     const last = this.lastLarge.get(asked.key.bucketId);
-    const isSuspect = last !== undefined && nowMs < last.atMs + suspectMs;
-    if (!isSuspect || retry === undefined || asked.leaveQueue !== undefined) return undefined;
-    if (this.parts.store.reader.storedBytesNow(asked.key) !== undefined) return undefined;
-    return () => this.enqueue(asked, last.bytes, retry);
+    const isSuspect = last !== undefined && last.run >= minSuspectRun && nowMs < last.atMs + suspectMs;
+    if (isSuspect && asked.leaveQueue === undefined) return () => this.enqueue(asked, last.bytes, retry);
+    this.cold.add(asked);
+    return undefined;
+  }
+
+  private noteSize(asked: Asked, bytes: number): void {
+    if (!this.cold.delete(asked)) return;
+    const { bucketId } = asked.key;
+    const run = (this.lastLarge.get(bucketId)?.run ?? 0) + 1;
+    if (bytes > maxSmallBytes) this.lastLarge.set(bucketId, { atMs: this.parts.clock.nowMs(), bytes, run });
+    else this.lastLarge.delete(bucketId);
   }
 
   protected isLarge(bytes: number, entries: number): boolean {
@@ -132,7 +149,7 @@ export class LargeObjects {
     this.queue.add({
       deadlineMs: asked.deadlineMs,
       run: (turn) => {
-        const admitted = this.withTurn(asked, turn, leaveQueue);
+        const admitted = this.withTurn(asked, () => turn.end(cost / costPerMs), leaveQueue);
         const start = (): void => (this.parts.clock.nowMs() < asked.deadlineMs ? retry(admitted) : this.drop(admitted));
         this.starts.push({ cost, start });
         this.startSome();
@@ -158,11 +175,11 @@ export class LargeObjects {
     };
   }
 
-  private withTurn(asked: Asked, turn: WorkTurn, leaveQueue: () => void): Asked {
+  private withTurn(asked: Asked, endTurn: () => void, leaveQueue: () => void): Asked {
     const end = (): void => {
       timer.cancel();
       leaveQueue();
-      turn.end();
+      endTurn();
     };
     const timer = this.parts.clock.after(maxTurnMs, end);
     return {

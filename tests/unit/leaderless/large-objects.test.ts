@@ -61,3 +61,22 @@ test('a small write to a large key is refused while memory is full, a delete is 
   store.pendingWriteBytes = 11;
   t.deepEqual(delays(), Array(2).fill('the store is behind with its writes'));
 });
+
+test('keys that are not in memory wait for a turn only while the engine gives one large object after the other', (t) => {
+  const store = { pendingWriteBytes: 0, reader: { storedBytesNow: () => undefined } as unknown as Store['reader'] };
+  const large = new LargeObjects({ clock: new VirtualClock(), store, maxPendingWriteBytes: 10 });
+  const request = (more?: Partial<Asked>) =>
+    ({ key: keyOf(1), deadlineMs: Number.POSITIVE_INFINITY, ...more }) as Asked;
+  const waits = (asked = request()): boolean => large.insteadOfReading(asked, () => {}) !== undefined;
+  const read = (bytes: number): void => {
+    const admitted = request({ leaveQueue: () => {} });
+    waits(admitted);
+    large.defers(admitted, Buffer.alloc(bytes), () => {});
+  };
+  for (let count = 0; count < 7; count++) read(20_000);
+  t.false(waits());
+  read(20_000);
+  t.true(waits());
+  read(100);
+  t.false(waits());
+});

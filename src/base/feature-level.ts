@@ -91,6 +91,8 @@ export const featureLevels = {
   checkedIndexes: 15,
   /** The ordered index has the size of each value, and the revision and expiry time of a large one. */
   valueHeads: 15,
+  /** The head of a leaderless object says until when its key is visible, and a read that returns no value gets outlines from other nodes. */
+  objectHeads: 15,
 } as const;
 
 export type Feature = keyof typeof featureLevels;

@@ -123,6 +123,7 @@ export class Leaderless {
       isNew: (shardId, firstEpoch) => places.isNew(shardId, firstEpoch),
       isReplica: (shardId) => places.isReplica(shardId),
       shared: () => places.shared,
+      supportsHeads: () => places.supports('objectHeads'),
     });
     const peers = new Peers({ bus, clock, ...options });
     const times = new HybridClock(clock);

@@ -9,6 +9,7 @@ import { SystemKind, systemKey, systemRange } from '../records/keys.js';
 import { PairCheck } from '../records/pair-check.js';
 import { pages, writeBatch } from '../records/ranges.js';
 import { readAllSoundly } from '../records/sound-reads.js';
+import { revisionFieldOf } from '../records/visibility.js';
 import type { ShardState } from '../shards/shard-state.js';
 import type { WritePipeline } from '../shards/write-pipeline.js';
 import type { KeyWriter } from './key-writer.js';
@@ -67,7 +68,7 @@ export class DirectShard {
     private readonly writer: KeyWriter,
     private readonly pipeline: WritePipeline,
   ) {
-    // No log entry names a level here, and the cluster may be held below the newest one. The records stay as release 0.2 writes them.
+    // No log entry names a level here, and the cluster may be held below the newest one. The records are those of release 0.2 until `put` is told more.
     shard.raiseFeatureLevel(levelFor('valueFiles'));
   }
 
@@ -75,9 +76,20 @@ export class DirectShard {
     return this.shard.appliedIndex;
   }
 
-  /** `before`: what the engine said of the key, where memory does not know it; null: that it is not there. */
-  put(key: DirectKey, value: Buffer, expiresAtMs: number, before: { readonly expiresAtMs: number } | null): void {
-    this.writer.put(this.shard, key, expiresAtMs, value, before ?? undefined);
+  /**
+   * `before`: what the engine said of the key, where memory does not know it; null: that it is not there.
+   * `visibleUntilMs` may be given once the cluster supports `objectHeads`, and raises the shard to that level.
+   */
+  put(
+    key: DirectKey,
+    value: Buffer,
+    expiresAtMs: number,
+    before: { readonly expiresAtMs: number } | null,
+    visibleUntilMs?: number,
+  ): void {
+    const revisionField = visibleUntilMs === undefined ? undefined : revisionFieldOf(visibleUntilMs);
+    if (revisionField !== undefined) this.shard.raiseFeatureLevel(levelFor('objectHeads'));
+    this.writer.put(this.shard, key, expiresAtMs, value, before ?? undefined, revisionField);
   }
 
   remove(key: DirectKey, expiredAtMs: number): void {

@@ -44,8 +44,8 @@ export type KeyWriterParts = {
 export class KeyWriter {
   constructor(private readonly parts: KeyWriterParts) {}
 
-  /** Gives the revision. `before` is what the engine was asked for, if it was: memory need not know the key. */
-  put(shard: ShardState, of: KeyOf, expiresAtMs: number, value: Buffer, before?: Known): number {
+  /** Gives the revision. `before` is what the engine was asked for, if it was: memory need not know the key. `field` is stored in place of the revision. */
+  put(shard: ShardState, of: KeyOf, expiresAtMs: number, value: Buffer, before?: Known, field?: number): number {
     const { values, pipeline, reader, buckets, changes } = this.parts;
     const { bucketId, key } = of;
     const reference = values.find(bucketId, key);
@@ -58,7 +58,8 @@ export class KeyWriter {
     const { hasChecksums } = shard;
     const { values: into } = pending;
     const oldBytes = before && storedBytesOf(before);
-    values.put(into, reference, bucketId, key, revision, expiresAtMs, value, isAdded, hasChecksums, versions, oldBytes);
+    const stored = field ?? revision;
+    values.put(into, reference, bucketId, key, stored, expiresAtMs, value, isAdded, hasChecksums, versions, oldBytes);
     buckets.noteWritten(bucketId);
     if (isAdded) pipeline.noteAdded(bucketId, key);
     if (expiredAtMs > removedAtMs && expiredAtMs !== expiresAtMs) this.removeHint(shard, of, expiredAtMs);

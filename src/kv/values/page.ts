@@ -26,6 +26,8 @@ type Holding = { readonly revision: number; readonly lease: LeaseReference } | u
 /** What a page is to hold, whatever its names are. */
 export type PageQuery = {
   readonly keysOnly: boolean;
+  /** With `keysOnly`: whether a key of this revision is given with its value all the same. */
+  readonly needsValue?: (revision: number) => boolean;
   readonly limit: number;
   readonly maxBytes: number;
   readonly nowMs: number;
@@ -199,7 +201,11 @@ class Page {
     if (entry === 'small') return minHeadedBytes;
     if (entry === 'unknown') return maxSliceBytes / maxUnsizedValues;
     if (!isLive(entry, this.query.nowMs)) return 0;
-    return this.query.keysOnly && !this.names.mayHaveMoved(key, entry.revision) ? 0 : entry.bytes;
+    return !this.givesValue(entry) && !this.names.mayHaveMoved(key, entry.revision) ? 0 : entry.bytes;
+  }
+
+  private givesValue({ revision }: Pick<ValueHead, 'revision'>): boolean {
+    return !this.query.keysOnly || this.query.needsValue?.(revision) === true;
   }
 
   private read(): void {
@@ -268,9 +274,8 @@ class Page {
   }
 
   private addValue(item: Item, value: StoredValue | undefined): boolean {
-    const { keysOnly, nowMs } = this.query;
-    if (value === undefined || !isLive(value, nowMs) || !this.names.holds(item.name, value)) return true;
-    return this.add(item, value, keysOnly ? emptyBytes : valueIn(value));
+    if (value === undefined || !isLive(value, this.query.nowMs) || !this.names.holds(item.name, value)) return true;
+    return this.add(item, value, this.givesValue(value) ? valueIn(value) : emptyBytes);
   }
 
   private addHead(item: Item): boolean {

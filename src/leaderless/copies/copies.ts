@@ -21,6 +21,8 @@ export type CopiesParts = {
   readonly isReplica: (shardId: ShardId) => boolean;
   /** Buckets that another site writes as well, by the map of now. */
   readonly shared: () => SharedBuckets;
+  /** Whether the cluster's feature level has `objectHeads`. */
+  readonly supportsHeads: () => boolean;
   readonly onFatal: (error: unknown) => void;
 };
 

@@ -12,7 +12,7 @@ import { copyEventsKey, copyKey, type DirectShard, type Store } from '../../kv/i
 import { ByteReader, ByteWriter } from '../values/bytes.js';
 import type { Entry } from '../values/entry.js';
 import type { EventClock } from '../values/event-clock.js';
-import { beforeAnyExpiryMs, nextExpiryMs } from '../values/expiry.js';
+import { beforeAnyExpiryMs, lastExpiryMs, nextExpiryMs } from '../values/expiry.js';
 import { encodeObject, type MergeObject, noteStored, objectIn } from '../values/merge-object.js';
 import { newActor } from './actors.js';
 import { Copy } from './copy.js';
@@ -36,6 +36,14 @@ const entryKinds = { clock: 2, stretch: 3, doubt: 4, mark: 5 } as const;
 
 const scratch = new ByteWriter();
 
+const longAgoMs = 1;
+
+/** When readers see the last entry of the object no more; 0: never. */
+function visibleUntilMs({ entries }: MergeObject): number {
+  const live = entries.some(({ isDeleted }) => isDeleted) ? entries.filter(({ isDeleted }) => !isDeleted) : entries;
+  return live.length === 0 ? longAgoMs : lastExpiryMs(live);
+}
+
 export type HeldCopyParts = {
   readonly store: Store;
   readonly lookUps: LookUps;
@@ -43,6 +51,7 @@ export type HeldCopyParts = {
   readonly clock: Clock;
   readonly random: Random;
   readonly shared: () => SharedBuckets;
+  readonly supportsHeads: () => boolean;
   /** A value cannot be read: the copy has to be filled anew. */
   readonly onDamage: (shardId: ShardId, error: Error) => void;
 };
@@ -159,7 +168,8 @@ export class HeldCopy {
     else if (this.marked.size > 0) this.marked.delete(nameOf(key));
     if (object.entries.length > 0 || object.context.size > 0) {
       const before = this.tasks.lookedUp.size === 0 ? undefined : this.tasks.lookedUp.get(nameOf(key));
-      this.direct.put(key, encodeObject(object), nextExpiryMs(object), before ?? null);
+      const untilMs = this.parts.supportsHeads() ? visibleUntilMs(object) : undefined;
+      this.direct.put(key, encodeObject(object), nextExpiryMs(object), before ?? null, untilMs);
       return;
     }
     // Memory may have let go of it since `find`. To begin again by now would find half of the change done.

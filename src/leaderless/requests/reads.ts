@@ -17,22 +17,24 @@ import type { HybridClock } from '../nodes/hybrid-clock.js';
 import { type Peers, Question } from '../nodes/peers.js';
 import type { Places } from '../nodes/places.js';
 import type { ByteReader, ByteWriter } from '../values/bytes.js';
-import { type Context, joined, noContext, readContext, writeContext } from '../values/context.js';
+import { type Context, joined, noContext } from '../values/context.js';
 import { misfit } from '../values/fitting.js';
-import {
-  hasSameEntries,
-  type MergeObject,
-  merged,
-  noObject,
-  objectIn,
-  readObject,
-  writeObject,
-} from '../values/merge-object.js';
+import { hasSameEntries, type MergeObject, merged, noObject, objectIn } from '../values/merge-object.js';
 import { contains, shown } from '../values/shown.js';
 import { contextOf, contextOfPart, encodeToldContext, type ToldContext } from '../values/told-context.js';
 import { type Asked, nothingInReach, okAnswer, refusal } from './asked.js';
 import { believable } from './contradictions.js';
 import type { LargeObjects } from './large-objects.js';
+import {
+  digestOf,
+  type Found,
+  outlineOf,
+  readFound,
+  readWanted,
+  type WantedKey,
+  writeAllFound,
+  writeWanted,
+} from './read-messages.js';
 
 export type ReadsParts = {
   readonly clock: Clock;
@@ -44,17 +46,7 @@ export type ReadsParts = {
   readonly large: LargeObjects;
 };
 
-/** What a copy has of a key. */
-type Found = {
-  readonly object: MergeObject;
-  readonly seen: Context;
-  /** A replica that has had all: that it has nothing counts. */
-  readonly isWhole: boolean;
-  /** It is on the disk, with its events: others may be given it. What a crash may take back would be theirs alone then. */
-  readonly isLasting: boolean;
-};
-
-/** The same, and whose. */
+/** What a node's copy has of a key. */
 export type CopyView = Found & { readonly node: NodeId };
 
 type Reading = {
@@ -66,6 +58,10 @@ type Reading = {
   readonly deadlineMs: number;
   /** Of a client's read, which waits its turn for a large object, and is dropped at its deadline. */
   readonly asked: Asked | undefined;
+  /** The read returns no value, so other nodes send outlines of large objects. */
+  readonly wantsOutlines: boolean;
+  /** What the copy here has, once it is read. */
+  own: MergeObject | undefined;
   found: CopyView[];
   open: number;
   /** Who may be asked yet, replicas first. */
@@ -145,6 +141,9 @@ export class Reads {
       done,
       deadlineMs: asked?.deadlineMs ?? clock.nowMs() + maxLookMs,
       asked,
+      wantsOutlines:
+        asked !== undefined && asked.operation.kind !== OperationKind.Get && places.supports('objectHeads'),
+      own: undefined,
       found: [],
       open: 0,
       others: others.filter((node) => node !== places.nodeId && !peers.isAway(node)),
@@ -156,8 +155,9 @@ export class Reads {
     }
     reading.open++;
     copies.with(shardId, (copy) => this.readOwn(copy, reading));
-    // Not after the own copy was looked at: the disk may be asked for it.
-    if (reading.open > 0 || !reading.isDone) this.goOn(reading);
+    // Other nodes are asked while the disk is read, unless the digest of the own copy can spare them all members or fields.
+    const kind = asked?.bucket.merging.kind;
+    if (!reading.wantsOutlines || (kind !== 'set' && kind !== 'map')) this.goOn(reading);
   }
 
   private readOwn(copy: HeldCopy, reading: Reading): void {
@@ -168,7 +168,9 @@ export class Reads {
       // In its turn the read begins anew.
       reading.isDone = asked !== undefined && this.parts.large.defers(asked, stored, this.retry);
       if (reading.isDone) return;
-      reading.found.push({ ...this.foundIn(copy, key, stored), node: this.parts.places.nodeId });
+      const found = this.foundIn(copy, key, stored);
+      reading.own = found.object;
+      reading.found.push({ ...found, node: this.parts.places.nodeId });
       this.goOn(reading);
     };
     copy.peek(key, onStored, asked && { instead: () => this.insteadOfReading(reading, asked) });
@@ -241,7 +243,8 @@ export class Reads {
     const take = (answer: ByteReader): number => {
       let count = 0;
       for (; count < readings.length && answer.hasMore; count++) {
-        const [reading, found] = [readings[count] as Reading, readFound(answer)];
+        const reading = readings[count] as Reading;
+        const found = readFound(answer, reading.own);
         if (found !== undefined && !reading.isDone) reading.found.push({ ...found, node });
       }
       return count;
@@ -249,13 +252,7 @@ export class Reads {
     this.parts.peers.ask(
       node,
       Question.Read,
-      (writer) => {
-        writer.count(readings.length);
-        for (const { key } of readings) {
-          writer.count(key.bucketId);
-          writer.piece(key.key);
-        }
-      },
+      (writer) => writeWanted(writer, readings.map(wantedBy)),
       (answer) => {
         const count = typeof answer === 'string' ? 0 : take(answer);
         const all = later.length === 0 ? readings : [...readings, ...later];
@@ -289,24 +286,23 @@ export class Reads {
   /** Decodes only about as much as a response holds, and always the first key. */
   private onAsked(question: ByteReader, answer: (write: (writer: ByteWriter) => void) => void): void {
     const { copies, places, peers } = this.parts;
-    const keys: ObjectKey[] = [];
-    for (let left = question.countOf(2); left > 0; left--) {
-      keys.push({ bucketId: question.count() as ObjectKey['bucketId'], key: question.piece() });
-    }
+    const keys = readWanted(question);
     const all: (Found | undefined)[] = new Array(keys.length);
     let [open, count, bytes] = [keys.length, keys.length, 0];
     const finishOne = (): void => {
-      if (--open === 0) answer((writer) => writeAll(writer, all.slice(0, count), peers.maxBytes));
+      if (--open === 0) answer((writer) => writeAllFound(writer, all.slice(0, count), peers.maxBytes));
     };
     const note = (at: number, copy: HeldCopy, stored: Buffer | undefined): void => {
       if (at > 0 && stored !== undefined && bytes > peers.maxBytes / 2) count = Math.min(count, at);
       if (at < count) {
         bytes += stored?.length ?? 0;
-        all[at] = this.foundIn(copy, keys[at] as ObjectKey, stored);
+        const { key, digest } = keys[at] as WantedKey;
+        const outline = outlineOf(stored, digest);
+        all[at] = outline ? { ...this.foundIn(copy, key, undefined), ...outline } : this.foundIn(copy, key, stored);
       }
       finishOne();
     };
-    for (const [at, key] of keys.entries()) {
+    for (const [at, { key }] of keys.entries()) {
       const shardId = places.shardOf(key);
       // A replica that nothing ever came to has a copy that is empty, and says so.
       if (!places.isReplica(shardId) && copies.get(shardId) === undefined) finishOne();
@@ -406,6 +402,11 @@ export class Reads {
   }
 }
 
+const wantedBy = ({ key, wantsOutlines, own }: Reading): WantedKey => ({
+  key,
+  digest: wantsOutlines ? digestOf(own) : undefined,
+});
+
 function together(found: readonly Found[]): { readonly object: MergeObject; readonly seen: Context } {
   let object = noObject;
   let seen = noContext;
@@ -433,25 +434,4 @@ function contextAskedFor(object: MergeObject, seen: Context, { kind, value }: Op
   return contextOfPart(
     object.entries.filter((entry) => entry.field === field && (!isOfMember || entry.member === member)),
   );
-}
-
-const [isThere, isWhole, isLasting] = [1, 2, 4];
-
-/** As many as fit. The other node asks again for the rest; one of release 0.2 counts them as not answered. */
-function writeAll(writer: ByteWriter, all: readonly (Found | undefined)[], maxBytes: number): void {
-  for (const found of all) {
-    if (writer.length > maxBytes / 2 && found !== undefined && found.object.entries.length > 0) return;
-    writer.u8(found === undefined ? 0 : isThere | (found.isWhole ? isWhole : 0) | (found.isLasting ? isLasting : 0));
-    if (found === undefined) continue;
-    writeContext(writer, found.seen);
-    writeObject(writer, found.object);
-  }
-}
-
-function readFound(reader: ByteReader): Found | undefined {
-  const flags = reader.u8();
-  if (flags === 0) return undefined;
-  const seen = readContext(reader);
-  const object = readObject(reader);
-  return { isWhole: (flags & isWhole) !== 0, isLasting: (flags & isLasting) !== 0, seen, object };
 }

@@ -1,6 +1,6 @@
 /** Pages of keys of a leaderless bucket, from the copies on this node. A page shows what this node has: possibly stale. */
 import { emptyBytes, type ShardId } from '../../base/index.js';
-import type { PageBudget, Store } from '../../kv/index.js';
+import { type PageBudget, type Store, visibleUntilIn } from '../../kv/index.js';
 import type { MapBucket, Merging, ScanPage, ScanPair, ScanRequest } from '../../wire/index.js';
 import type { Copies } from '../copies/copies.js';
 import type { Places } from '../nodes/places.js';
@@ -52,8 +52,8 @@ export function scanCopies(
       gte: request.gte,
       lt: request.lt.length === 0 ? undefined : request.lt,
       reverse: request.reverse,
-      // Whether there is a value the object alone can tell.
-      keysOnly: false,
+      keysOnly: request.keysOnly,
+      needsValue: (revision) => visibleUntilIn(revision) === undefined,
       limit: Math.min(request.limit || maxPageKeys, maxPageKeys),
       maxBytes: request.maxBytes > 0 ? Math.min(request.maxBytes, maxBytes) : maxBytes,
       accept: (key) => shards.has(places.shardOf({ key })),
@@ -62,7 +62,14 @@ export function scanCopies(
       budget,
     },
     (error, found) => {
-      const pairs = found.pairs.flatMap(({ key, value }): ScanPair[] => {
+      const pairs = found.pairs.flatMap(({ key, value, revision }): ScanPair[] => {
+        const untilMs = visibleUntilIn(revision);
+        if (request.keysOnly && untilMs !== undefined) {
+          if (untilMs !== 0 && untilMs <= nowMs) return [];
+          // Members and fields expire one by one, and their key tells no time.
+          const hasParts = merging.kind === 'set' || merging.kind === 'map';
+          return [{ key, value: emptyBytes, revision: 0, expiresAtMs: hasParts ? 0 : untilMs }];
+        }
         const object = decodeObject(value);
         const view = shown(object, merging.kind, '', nowMs, request.keysOnly);
         if (!view.found) return [];

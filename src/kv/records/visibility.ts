@@ -1,0 +1,12 @@
+/**
+ * Leaderless keys have no revisions. From the level of `objectHeads` on, the revision field of a stored object has this bit and the time
+ * until which its key is visible, so that the head in the ordered index is enough to list the key. On disk.
+ */
+const visibilityBit = 2 ** 47;
+
+export const revisionFieldOf = (visibleUntilMs: number): number =>
+  visibilityBit + Math.min(visibleUntilMs, visibilityBit - 1);
+
+/** 0: the key does not expire. undefined: only the object can tell. */
+export const visibleUntilIn = (revisionField: number): number | undefined =>
+  revisionField < visibilityBit ? undefined : revisionField - visibilityBit;

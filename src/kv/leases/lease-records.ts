@@ -20,8 +20,11 @@ const overFlag = 1;
 const currentFlag = 2;
 
 export function hangingRecordKey(shardId: ShardId, { revision, bucketId, key, isLegacy }: HangingKey): Buffer {
-  const start = systemKey(shardId, SystemKind.LeasedKeys, revision);
-  return isLegacy ? start : Buffer.concat([start, Buffer.of(bucketId >> 8, bucketId & 0xff), key]);
+  const bytes = systemKey(shardId, SystemKind.LeasedKeys, revision, isLegacy ? 0 : 2 + key.length);
+  if (isLegacy) return bytes;
+  writeU16(bytes, bucketId, legacyKeyBytes);
+  copyBytes(key, bytes, legacyKeyBytes + 2);
+  return bytes;
 }
 
 export function encodeLeaseRecord({ ttlMs, isOver, isLegacy, bucketId, name }: Omit<Lease, 'keys'>): Buffer {

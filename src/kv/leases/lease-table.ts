@@ -9,8 +9,8 @@
  */
 import type { BucketId, ShardId } from '../../base/index.js';
 import type { EnginePair } from '../../engine/index.js';
-import { placementBytes } from '../../ring/index.js';
-import { SystemKind, systemKey } from '../records/keys.js';
+import { placementBytes, ringHash } from '../../ring/index.js';
+import { type Arc, isOnArc, SystemKind, systemKey } from '../records/keys.js';
 import {
   decodeHangingKey,
   decodeLeaseRecord,
@@ -48,7 +48,8 @@ export type HangingKey = {
   readonly isLegacy: boolean;
 };
 
-type Held = Lease & { isOver: boolean; isLegacy: boolean; readonly keys: Set<HangingKey> };
+/** `ring`: the position of its name, and so of its keys, which have the same {tag}. */
+type Held = Lease & { isOver: boolean; isLegacy: boolean; readonly keys: Set<HangingKey>; readonly ring: number };
 type Hanging = HangingKey & { readonly lease: Held };
 /** What goes to the engine with the rest of what the shard applies. */
 type Records = { put(key: Buffer, value: Buffer): void; delete(key: Buffer): void };
@@ -63,6 +64,21 @@ function copyOf(bytes: Buffer): Buffer {
 }
 
 const tagOf = (bucketId: BucketId, key: Buffer): string => nameOf(bucketId, placementBytes(key));
+
+function heldOf({ bucketId, name, revision, ttlMs, isLegacy }: Omit<Lease, 'isOver' | 'keys'>, isOver: boolean): Held {
+  return { bucketId, name: copyOf(name), revision, ttlMs, isOver, isLegacy, keys: new Set(), ring: ringHash(name) };
+}
+
+const bytesOfLease = ({ name }: Lease): number => leaseBytes + 2 * name.length;
+const bytesOfKey = ({ key }: HangingKey): number => keyBytes + 2 * key.length;
+
+function move<Key, Value>(from: Map<Key, Value>, to: Map<Key, Value>, isMoved: (value: Value) => boolean): void {
+  from.forEach((value, key) => {
+    if (!isMoved(value)) return;
+    from.delete(key);
+    to.set(key, value);
+  });
+}
 
 export class LeaseTable implements Iterable<Lease> {
   /** By the revision of their grants. */
@@ -143,7 +159,7 @@ export class LeaseTable implements Iterable<Lease> {
 
   /** Nobody has the name. */
   grant(records: Records, granted: Omit<Lease, 'isOver' | 'keys'>): void {
-    const lease = { ...granted, name: copyOf(granted.name), isOver: false, keys: new Set<HangingKey>() };
+    const lease = heldOf(granted, false);
     this.add(lease);
     records.put(this.recordKey(lease), encodeLeaseRecord(lease));
   }
@@ -151,7 +167,7 @@ export class LeaseTable implements Iterable<Lease> {
   private add(lease: Held): void {
     this.leases.set(lease.revision, lease);
     this.changed?.add(lease);
-    this.bytes += leaseBytes + 2 * lease.name.length;
+    this.bytes += bytesOfLease(lease);
     if (lease.isLegacy) this.legacyLeases.add(lease);
     if (!lease.isOver) this.byName.set(nameOf(lease.bucketId, lease.name), lease);
   }
@@ -167,7 +183,7 @@ export class LeaseTable implements Iterable<Lease> {
   }
 
   private remove(records: Records, lease: Lease): void {
-    if (this.leases.delete(lease.revision)) this.bytes -= leaseBytes + 2 * lease.name.length;
+    if (this.leases.delete(lease.revision)) this.bytes -= bytesOfLease(lease);
     this.changed?.delete(lease);
     this.legacyLeases.delete(lease);
     records.delete(this.recordKey(lease));
@@ -186,17 +202,17 @@ export class LeaseTable implements Iterable<Lease> {
   }
 
   /** The key, which hangs on nothing, was written with this lease. */
-  hang(records: Records, { revision: of }: Lease, key: HangingKey): void {
+  hang(records: Records, { revision: of }: Lease, { bucketId, key, revision, isLegacy }: HangingKey): void {
     const lease = this.leases.get(of);
     if (lease === undefined) return;
-    const hanging = { ...key, key: copyOf(key.key), lease };
+    const hanging = { bucketId, key: copyOf(key), revision, isLegacy, lease };
     this.addKey(hanging);
     records.put(this.keyRecordKey(hanging), encodeHangingKey(lease, hanging));
   }
 
   private addKey(hanging: Hanging): void {
     this.hanging.set(nameOf(hanging.bucketId, hanging.key), hanging);
-    this.bytes += keyBytes + 2 * hanging.key.length;
+    this.bytes += bytesOfKey(hanging);
     hanging.lease.keys.add(hanging);
     if (hanging.isLegacy) this.legacyKeys.add(hanging);
   }
@@ -208,7 +224,7 @@ export class LeaseTable implements Iterable<Lease> {
     if (hanging === undefined) return;
     const { lease } = hanging;
     this.hanging.delete(name);
-    this.bytes -= keyBytes + 2 * key.length;
+    this.bytes -= bytesOfKey(hanging);
     lease.keys.delete(hanging);
     this.legacyKeys.delete(hanging);
     records.delete(this.keyRecordKey(hanging));
@@ -235,27 +251,33 @@ export class LeaseTable implements Iterable<Lease> {
     this.legacyLeases.delete(lease);
   }
 
-  /** The records that another shard needs for the leases of these names, and for their keys: both have the same {tag}. */
-  *recordsFor(to: ShardId, isGiven: (name: Buffer) => boolean): Generator<EnginePair> {
+  /** The records of the leases on an arc, and of their keys, as this shard has them. */
+  *recordsOn(arc: Arc): Generator<EnginePair> {
     for (const lease of this.leases.values()) {
-      if (!isGiven(lease.name)) continue;
-      yield [systemKey(to, SystemKind.Leases, lease.revision), encodeLeaseRecord(lease)];
-      for (const key of lease.keys) yield [hangingRecordKey(to, key), encodeHangingKey(lease, key)];
+      if (!isOnArc(lease.ring, arc)) continue;
+      yield [this.recordKey(lease), encodeLeaseRecord(lease)];
+      for (const key of lease.keys) yield [this.keyRecordKey(key), encodeHangingKey(lease, key)];
     }
   }
 
-  /** Moves those leases to the table of that shard, which it returns. The caller has written `recordsFor`. */
-  giveAway(records: Records, isGiven: (name: Buffer) => boolean, to: ShardId): LeaseTable {
+  /** Moves the leases on an arc to a new table of another shard, which it returns. The caller moves their records (`recordsOn`). */
+  giveAway(arc: Arc, to: ShardId): LeaseTable {
     const theirs = new LeaseTable(to);
-    for (const lease of this.leases.values()) {
-      if (!isGiven(lease.name)) continue;
-      const keys = [...lease.keys];
-      const isOrphan = this.orphans.size > 0 && this.orphans.get(tagOf(lease.bucketId, lease.name))?.has(lease);
-      this.forget(records, lease);
-      theirs.add(lease);
-      if (isOrphan) theirs.addOrphan(lease);
-      for (const key of keys) theirs.addKey(key as Hanging);
+    const isGiven = (lease: Lease): boolean => isOnArc((lease as Held).ring, arc);
+    move(this.leases, theirs.leases, isGiven);
+    move(this.byName, theirs.byName, isGiven);
+    move(this.hanging, theirs.hanging, ({ lease }) => isGiven(lease));
+    move(this.orphans, theirs.orphans, ([first]) => isGiven(first as Lease));
+    for (const lease of theirs.leases.values()) {
+      theirs.bytes += bytesOfLease(lease);
+      this.changed?.delete(lease);
+      if (lease.isLegacy && this.legacyLeases.delete(lease)) theirs.legacyLeases.add(lease);
     }
+    for (const key of theirs.hanging.values()) {
+      theirs.bytes += bytesOfKey(key);
+      if (key.isLegacy && this.legacyKeys.delete(key)) theirs.legacyKeys.add(key);
+    }
+    this.bytes -= theirs.bytes;
     return theirs;
   }
 
@@ -267,7 +289,10 @@ export class LeaseTable implements Iterable<Lease> {
 
   /** Once, into an empty table: all records of both kinds. */
   load(leases: readonly EnginePair[], keys: readonly EnginePair[], isDropped: (bucketId: BucketId) => boolean): void {
-    for (const [key, record] of leases) this.add({ ...decodeLeaseRecord(key, record), keys: new Set() });
+    for (const [key, record] of leases) {
+      const lease = decodeLeaseRecord(key, record);
+      this.add(heldOf(lease, lease.isOver));
+    }
     for (const lease of this.leases.values()) if (isDropped(lease.bucketId)) this.addOrphan(lease);
     for (const [key, record] of keys) {
       const { leaseRevision, ...hanging } = decodeHangingKey(key, record);

@@ -197,8 +197,9 @@ export const indexRange = (bucketId: BucketId, gte: Buffer, lt: Buffer | undefin
   lt: lt === undefined ? tagged(indexTag, bucketId + 1) : indexKey(bucketId, lt),
 });
 
-export function systemKey(shardId: ShardId, kind: SystemKind, index?: number): Buffer {
-  const bytes = Buffer.allocUnsafe(index === undefined ? 4 : 10);
+/** The caller fills the last `moreBytes`. */
+export function systemKey(shardId: ShardId, kind: SystemKind, index?: number, moreBytes = 0): Buffer {
+  const bytes = Buffer.allocUnsafe((index === undefined ? 4 : 10) + moreBytes);
   bytes[0] = systemTag;
   writeU16(bytes, shardId, 1);
   bytes[3] = kind;

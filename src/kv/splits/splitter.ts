@@ -9,9 +9,8 @@
  * 4. Removal records decide nothing, so they are copied afterwards, while both halves serve (`RemovalKeeper`).
  */
 import { BackgroundWork, type Clock, messageOf, type ShardId } from '../../base/index.js';
-import type { Engine, EngineBatch } from '../../engine/index.js';
+import type { Engine } from '../../engine/index.js';
 import type { Configuration } from '../../raft/index.js';
-import { ringHash } from '../../ring/index.js';
 import { FailoverLog, type SplitOrder } from '../../wire/index.js';
 import { RememberedCuts } from '../changes/remembered-cuts.js';
 import { encodeRemovalsFrom, removalKey } from '../changes/removals.js';
@@ -19,10 +18,9 @@ import type { AppliedEntry, Applier } from '../commands/apply.js';
 import { nothingKnown } from '../commands/look-ups.js';
 import type { PreparedEntry } from '../commands/prepared-entry.js';
 import { encodeShardIndexes } from '../indexes/shard-indexes.js';
-import { type Arc, isOnArc, SystemKind, systemKey, systemRange } from '../records/keys.js';
-import { writeU16 } from '../records/numbers.js';
+import { type Arc, SystemKind, systemKey, systemRange } from '../records/keys.js';
 import { PairCheck } from '../records/pair-check.js';
-import { clearRange, pages, writeBatch } from '../records/ranges.js';
+import { clearRange, pages } from '../records/ranges.js';
 import { slotOf } from '../records/remembered-keys.js';
 import { isUnreadable } from '../records/sound-reads.js';
 import { encodeSessionRecord } from '../sessions/sessions.js';
@@ -33,15 +31,10 @@ import { PipelineWaits } from '../shards/pipeline-waits.js';
 import { encodeDroppedBuckets, encodeKeptArc, encodePosition, type PositionRecord } from '../shards/shard-records.js';
 import type { ShardState } from '../shards/shard-state.js';
 import type { WritePipeline } from '../shards/write-pipeline.js';
+import { RecordCopies } from './record-copies.js';
 
-/** Each batch waits for the disk, and the shard waits for all of them. */
-const recordsPerBatch = 4096;
+const recordsPerPage = 4096;
 const readAheadBytes = 256 * 1024;
-
-const isNameOn =
-  (arc: Arc) =>
-  (name: Buffer): boolean =>
-    isOnArc(ringHash(name), arc);
 
 /** Leaves the shard the tallies of its lower half, and returns those of the upper one. The others are counted anew. */
 function partTallies(shard: ShardState, position: number): ShardState['tallies'] {
@@ -129,18 +122,20 @@ export class Splitter {
     entry: PreparedEntry,
     order: SplitOrder,
   ): Promise<readonly AppliedEntry[] | undefined> {
-    const { applier, damage, removals, sync, open } = this.parts;
+    const { engine, applier, damage, removals, sync, open } = this.parts;
     const { shardId } = shard;
     const half = { start: order.at, end: shard.arc.end };
     if (!(await this.follower.prepare(shardId, order, shard.configuration.voters)) || this.stopped) return undefined;
     await this.waits.written(shard);
     if (this.stopped) return undefined;
     await this.clearHalf(order.into);
-    await this.copyParkedSessions(shard, order.into);
-    await this.copyLeases(shard, order.into, half);
+    const copies = new RecordCopies(engine, order.into);
+    await this.copyParkedSessions(shard, copies);
+    const leaseRecords = await this.copyLeases(shard, half, copies);
+    await copies.finish();
     const applied = applier.apply(shard, [entry], nothingKnown);
     const { lastChange } = shard;
-    const leases = this.cut(shard, order.into, half);
+    const leases = this.cut(shard, order.into, half, leaseRecords);
     const tallies = partTallies(shard, order.at);
     this.follower.onCut(shardId, order);
     await sync();
@@ -162,41 +157,30 @@ export class Splitter {
   }
 
   /** The old half keeps all of them: a session is of no key. */
-  private async copyParkedSessions({ shardId, slot }: ShardState, to: ShardId): Promise<void> {
+  private async copyParkedSessions({ shardId, slot }: ShardState, copies: RecordCopies): Promise<void> {
     const { engine } = this.parts;
     const range = { ...systemRange(shardId, SystemKind.ParkedSession), readAheadBytes };
     const slots = slotsThatCount(slot);
     const check = new PairCheck(engine);
-    for await (const pairs of pages(engine, range, recordsPerBatch)) {
+    for await (const pairs of pages(engine, range, recordsPerPage)) {
       const counting = pairs.filter(([key]) => slots.includes(slotOf(key)));
-      if (counting.length === 0) continue;
       await check.check(counting);
-      const batch = engine.batch();
-      for (const [key, record] of counting) {
-        const copy = Buffer.from(key);
-        writeU16(copy, to, 1);
-        batch.put(copy, record);
-      }
-      await writeBatch(batch, false);
+      for (const [key, record] of counting) if (copies.add(key, record)) await copies.flush();
     }
   }
 
-  /** In several batches, so that other shards get their turns. */
-  private async copyLeases({ leases }: ShardState, to: ShardId, half: Arc): Promise<void> {
-    const { engine } = this.parts;
-    let batch: EngineBatch | undefined;
-    for (const [key, record] of leases.recordsFor(to, isNameOn(half))) {
-      batch ??= engine.batch();
-      batch.put(key, record);
-      if (batch.size < recordsPerBatch) continue;
-      await writeBatch(batch, false);
-      batch = undefined;
+  /** Returns the keys of the records in the old half. */
+  private async copyLeases({ leases }: ShardState, half: Arc, copies: RecordCopies): Promise<readonly Buffer[]> {
+    const keys: Buffer[] = [];
+    for (const [key, record] of leases.recordsOn(half)) {
+      keys.push(key);
+      if (copies.add(key, record)) await copies.flush();
     }
-    if (batch !== undefined) await writeBatch(batch, false);
+    return keys;
   }
 
   /** Returns the leases of the new half. */
-  private cut(shard: ShardState, into: ShardId, half: Arc): ShardState['leases'] {
+  private cut(shard: ShardState, into: ShardId, half: Arc, leaseRecords: readonly Buffer[]): ShardState['leases'] {
     const { pipeline } = this.parts;
     const pending = pipeline.pendingOf(shard);
     const put = (kind: SystemKind, record: Buffer): void => pending.put(systemKey(into, kind), record);
@@ -209,7 +193,8 @@ export class Splitter {
     if (shard.failoverLog !== FailoverLog.initial) put(SystemKind.FailoverLog, shard.failoverLog.bytes);
     if (!uniqueFields.isEmpty) put(SystemKind.UniqueFields, uniqueFields.encode());
     if (indexes !== undefined) put(SystemKind.FieldIndexes, encodeShardIndexes(indexes.giveAway(half.start)));
-    const leases = shard.leases.giveAway(pending, isNameOn(half), into);
+    for (const key of leaseRecords) pending.delete(key);
+    const leases = shard.leases.giveAway(half, into);
     shard.transactions.giveAway(half);
     // The next backup has all of both halves.
     shard.cuts = new RememberedCuts();

@@ -5,12 +5,15 @@ import { leasePage } from '../../../src/host/leases/lease-list.js';
 import { LedLeases } from '../../../src/host/leases/led-leases.js';
 import { LeaseMemory } from '../../../src/host/operations/lease-memory.js';
 import { type Lease, LeaseTable } from '../../../src/kv/leases/lease-table.js';
+import { initHash } from '../../../src/ring/index.js';
 import { encodeLease, type ListedLeases, OperationKind } from '../../../src/wire/index.js';
 import { putOperation } from '../../support/put-operation.js';
 import { testSeed } from '../../support/seed.js';
 
 const bucketId = 1 as BucketId;
 const shardId = 1 as ShardId;
+await initHash();
+
 const records = { put: () => {}, delete: () => {} };
 
 class CountingTable extends LeaseTable {

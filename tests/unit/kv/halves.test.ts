@@ -1,11 +1,11 @@
 /** Goal: the halves of a split keep out of each other's way in one store. Method: the engine in memory. */
 import test from '#ava';
 import { bucketId, levelFor, newestFeatureLevel, type ShardId, shardId } from '../../../src/base/index.js';
-import { reusedIdOutcome } from '../../../src/kv/index.js';
+import { type AppliedEntry, reusedIdOutcome } from '../../../src/kv/index.js';
 import { ringHash } from '../../../src/ring/index.js';
 import { CommandKind, encodeSplitOrder } from '../../../src/wire/index.js';
 import { indexOn } from '../../support/index-fixture.js';
-import { type CommandSpec, entryAt, StoreFixture, theShard } from '../../support/store-fixture.js';
+import { type CommandSpec, type EntrySpec, entryAt, StoreFixture, theShard } from '../../support/store-fixture.js';
 import { until } from '../../support/until.js';
 
 const half = shardId(2);
@@ -140,4 +140,70 @@ test('a split reads no value, version, index entry, request id or lease while it
   await split(fixture);
   t.true(records <= 2, `${records} records were read; the search for buckets reads the first key of each`);
   t.is(store.leasesOf(half).keyCount, keys.filter(isInHalf).length);
+});
+
+test('a split neither hashes nor decodes the names of leases and their keys again', async (t) => {
+  const fixture = await StoreFixture.start();
+  const { store } = fixture;
+  const commands = keys.flatMap((key): CommandSpec[] => [
+    { kind: CommandKind.GrantLease, key: `{${key}}`, expiresAtMs: 6000 },
+    { key: `{${key}}/leased`, value: '1', lease: [`{${key}}`, 0] },
+  ]);
+  await fixture.apply({ featureLevel, commands });
+  const { bytes } = store.leasesOf(theShard);
+  let uses = 0;
+  const names = [...store.leasesOf(theShard)].flatMap(({ name, keys }) => [name, ...[...keys].map(({ key }) => key)]);
+  for (const name of names) {
+    for (const method of ['indexOf', 'toString']) {
+      Reflect.set(name, method, (...args: unknown[]) => {
+        uses++;
+        return Reflect.apply(Buffer.prototype[method], name, args);
+      });
+    }
+  }
+  await split(fixture);
+  t.is(uses, 0);
+  t.is(store.leasesOf(theShard).bytes + store.leasesOf(half).bytes, bytes);
+  for (const source of ['memory', 'the engine']) {
+    for (const id of [theShard, half]) {
+      const leases = fixture.store.leasesOf(id);
+      const own = keys.filter((key) => isInHalf(key) === (id === half));
+      const named = keys.filter((key) => leases.find(bucketId(1), Buffer.from(`{${key}}`)));
+      const holding = keys.filter((key) => leases.holding(bucketId(1), Buffer.from(`{${key}}/leased`)));
+      t.deepEqual([named, holding, leases.size], [own, own, own.length], source);
+    }
+    await fixture.restart();
+    await fixture.store.openShard(half);
+  }
+});
+
+test('a split gathers parked sessions into few batches, however short the pages of the engine are', async (t) => {
+  const fixture = await StoreFixture.start({ sessions: { maxSessions: 1, maxOutcomes: 10, idleMs: 3_600_000 } });
+  const { engine, store } = fixture;
+  const write = (at: number): EntrySpec => ({
+    ...{ featureLevel, client: String(at).padStart(8, '0'), ackedBelow: 1 },
+    commands: [{ key: keys.find(isInHalf) as string, value: 'x', sequence: 1 }],
+  });
+  for (let at = 1; at <= 50; at++) await fixture.apply(write(at));
+  await fixture.sync();
+  const { iterate, batch } = engine;
+  engine.iterate = (range) => {
+    const iterator = iterate(range);
+    const next = iterator.next.bind(iterator);
+    iterator.next = (_, callback) => next(2, callback);
+    return iterator;
+  };
+  let batches = 0;
+  engine.batch = () => {
+    batches++;
+    return batch();
+  };
+  await split(fixture);
+  t.true(batches <= 4, `${batches} batches`);
+  const retries = Array.from({ length: 50 }, (_, at) => entryAt(fixture.nextIndex + at, write(at + 1)));
+  const applied = await new Promise<readonly AppliedEntry[]>((resolve) => store.apply(half, retries, resolve));
+  t.deepEqual(
+    applied.map(({ outcomes }) => outcomes[0]?.revision),
+    retries.map((_, at) => at + 1),
+  );
 });

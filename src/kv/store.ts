@@ -417,6 +417,7 @@ export class Store {
   async installSnapshot(shardId: ShardId, path: string, expected: SnapshotMetadata): Promise<void> {
     const shard = this.shard(shardId);
     shard.isLeaving = true;
+    this.pipeline.keepStrays();
     try {
       await shard.untilApplied(this.options.clock);
       await this.written(shard);

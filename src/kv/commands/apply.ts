@@ -95,7 +95,8 @@ export class Applier {
     return applied;
   }
 
-  private applyEntry(shard: ShardState, prepared: PreparedEntry, lookedUp: LookedUp): AppliedEntry {
+  /** The caller touches the shard afterwards: that may begin a batch with the new position. */
+  applyEntry(shard: ShardState, prepared: PreparedEntry, lookedUp: LookedUp): AppliedEntry {
     const { entry, sessions } = prepared;
     const revisionBefore = shard.revision;
     assert(entry.index === shard.appliedIndex + 1, () => `${entry.index} is applied after ${shard.appliedIndex}`);

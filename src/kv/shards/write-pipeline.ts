@@ -147,6 +147,11 @@ export class WritePipeline {
     this.schedule();
   }
 
+  /** Cancels the deletions of `deleteStray` that are in no batch yet: a snapshot may bring those keys again. */
+  keepStrays(): void {
+    this.strays = [];
+  }
+
   /** The shard applied something: its position goes with it. */
   touch(shard: ShardState): void {
     if (this.count(this.pendingOf(shard)) >= this.limits.bytesOfShard) this.hurried.add(shard);
@@ -250,7 +255,7 @@ export class WritePipeline {
     const pending = this.pendingOf(shard);
     pending.actions.push(action);
     this.count(pending);
-    const batch = this.engine.batch();
+    const batch = this.newBatch();
     this.takeOut(shard);
     this.alone.push({ batch, part: this.close(shard, batch) });
     this.pump();
@@ -309,9 +314,15 @@ export class WritePipeline {
     return { shard, position: shard.position, pending };
   }
 
-  private write(): void {
+  /** Strays go first: what a shard has applied since may put the same key again. */
+  private newBatch(): EngineBatch {
     const batch = this.engine.batch();
     for (const key of this.strays.splice(0)) batch.delete(key);
+    return batch;
+  }
+
+  private write(): void {
+    const batch = this.newBatch();
     const parts = this.takeShards().map((shard) => this.close(shard, batch));
     const syncs = this.syncs.filter(({ waitsFor }) => waitsFor.size === 0);
     this.syncs = this.syncs.filter(({ waitsFor }) => waitsFor.size > 0);

@@ -133,7 +133,7 @@ export class Splitter {
     await this.copyParkedSessions(shard, copies);
     const leaseRecords = await this.copyLeases(shard, half, copies);
     await copies.finish();
-    const applied = applier.apply(shard, [entry], nothingKnown);
+    const applied = [applier.applyEntry(shard, entry, nothingKnown)];
     const { lastChange } = shard;
     const leases = this.cut(shard, order.into, half, leaseRecords);
     const tallies = partTallies(shard, order.at);

@@ -2,6 +2,9 @@
 import test from '#ava';
 import { bucketId, levelFor, newestFeatureLevel, type ShardId, shardId } from '../../../src/base/index.js';
 import { type AppliedEntry, reusedIdOutcome } from '../../../src/kv/index.js';
+import { SystemKind, systemKey } from '../../../src/kv/records/keys.js';
+import { decodePosition } from '../../../src/kv/shards/shard-records.js';
+import { pendingLimits } from '../../../src/kv/shards/write-pipeline.js';
 import { ringHash } from '../../../src/ring/index.js';
 import { CommandKind, encodeSplitOrder } from '../../../src/wire/index.js';
 import { indexOn } from '../../support/index-fixture.js';
@@ -206,4 +209,31 @@ test('a split gathers parked sessions into few batches, however short the pages 
     applied.map(({ outcomes }) => outcomes[0]?.revision),
     retries.map((_, at) => at + 1),
   );
+});
+
+test('no batch has the position after a split without the new half, whatever the entry itself writes', async (t) => {
+  const fixture = await StoreFixture.start({ pending: { ...pendingLimits(0), bytesOfShard: 1 } });
+  const { engine } = fixture;
+  // The 512th entry writes the session table, which makes a batch due.
+  const entries = Array.from({ length: 511 }, () => entryAt(fixture.nextIndex++, { featureLevel, commands: [] }));
+  await fixture.applyEntries(entries);
+  await fixture.sync();
+  const positionOf = (id: ShardId): number | undefined => {
+    const record = engine.dump().find(([key]) => key.equals(systemKey(id, SystemKind.Position)));
+    return record && decodePosition(id, record[1]).appliedIndex;
+  };
+  const seen = new Set<string>();
+  const { batch } = engine;
+  engine.batch = () => {
+    const made = batch();
+    const { write } = made;
+    made.write = (sync, callback) => {
+      write(sync, callback);
+      seen.add(`${positionOf(theShard)} ${positionOf(half)}`);
+    };
+    return made;
+  };
+  await split(fixture);
+  seen.delete('511 undefined');
+  t.deepEqual([...seen], ['512 512']);
 });

@@ -286,3 +286,33 @@ test('a key that was deleted many times keeps one hint for its versions', async 
     [1030 + dayMs],
   );
 });
+
+test('a hint that was found stale stays if a later write needs it, also where a digest hurries that write', async (t) => {
+  const fixture = await StoreFixture.start();
+  const { hints } = fixture.store;
+  const put = { key: 'a', value: 'x', expiresAtMs: dayMs };
+  await apply(fixture, [put]);
+  await fixture.sync();
+  const found = await hints.due(dayMs, undefined, 10);
+  await apply(fixture, [{ ...put, expiresAtMs: 0 }]);
+  t.is(await hints.dropStale(found), 1);
+  await apply(fixture, [put, { kind: CommandKind.Digest, bucketId: 0, key: '' }]);
+  await fixture.sync();
+  t.is(fixture.expiryHints, 1);
+});
+
+test('a hint that was found stale stays if a snapshot brings its key back', async (t) => {
+  const put = { key: 'a', value: 'x', expiresAtMs: dayMs };
+  const [source, fixture] = [await StoreFixture.start(), await StoreFixture.start()];
+  for (const each of [source, fixture]) await apply(each, [put]);
+  await fixture.sync();
+  const found = await fixture.store.hints.due(dayMs, undefined, 10);
+  for (const each of [source, fixture]) await apply(each, [{ ...put, expiresAtMs: 0 }]);
+  await apply(source, [put]);
+  const { path, metadata } = await source.stageSnapshot(fixture.files);
+  await fixture.sync();
+  t.is(await fixture.store.hints.dropStale(found), 1);
+  await fixture.store.installSnapshot(theShard, path, metadata);
+  await fixture.sync();
+  t.is(fixture.expiryHints, 1);
+});

@@ -45,7 +45,8 @@ export type ErrorDetails = {
 type KnownFields = {
   /** The revision found; 0: the key is not there. Of a leaderless bucket, which has none: what was found, as the next write names it. */
   readonly CONFLICT: { readonly revision?: number; readonly context?: string };
-  readonly TOO_LARGE: { readonly bytes?: number; readonly limitBytes?: number };
+  readonly TOO_LARGE: { readonly bytes?: number; readonly limitBytes?: number; readonly index?: string };
+  readonly NOT_UNIQUE: { readonly index?: string };
   readonly NOT_LEADER: { readonly leader?: string | null };
   readonly UNREACHABLE: { readonly subject?: string; readonly nodeId?: string };
   readonly TIMEOUT: { readonly subject?: string };

@@ -44,11 +44,16 @@ export function decodeAnswer<Name extends PublicAnswerName>(
 
 const isErrorCode = (code: unknown): code is ErrorCode => errorCodes.includes(code as ErrorCode);
 
+/** The public errors have no field for the unique index that refused a write, but their messages name it. */
+const namesIndex = /another key has the same (\S+) \(|, and unique index (\S+) holds at most \d+ of one key; /;
+
 export function errorOf({ code, message, happened, revision, context }: PublicError, bucket: string): RingraftError {
   const said = message || `the node answered ${code}`;
   if (code === 'CONFLICT' && context == null && happened !== 'unknown') return new ConflictError(said, revision ?? 0);
   const option = code === 'BAD_REQUEST' ? optionRefusedIn(said) : undefined;
+  const named = code === 'NOT_UNIQUE' || code === 'TOO_LARGE' ? namesIndex.exec(said) : null;
   const fields = {
+    ...(named !== null && { index: named[1] ?? named[2] }),
     ...(option !== undefined && { option }),
     ...(code === 'NOT_FOUND' && { bucket }),
     ...(code === 'CONFLICT' && context != null && { context }),

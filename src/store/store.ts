@@ -36,6 +36,12 @@ const codec = optionKind<Codec<never>>(
   (value) => hasFunction(value, 'encode') || hasFunction(value, 'decode'),
 );
 
+/** A bucket passes `encode` on as a function, and the methods of a user's class need their `this`. */
+const bound = (given: Codec<unknown>): Codec<unknown> => ({
+  encode: (value) => given.encode(value),
+  decode: (stored) => given.decode(stored),
+});
+
 export const bucketOptions = knownOptions({ codec, keys: codec });
 
 export class Store {
@@ -63,8 +69,8 @@ export class Store {
       bucketOptions,
     );
     const { keys, watcher, timeoutMs } = this.parts;
-    const valueCodec = given.codec ?? (bytes as Codec<unknown>);
-    const keyCodec = given.keys ?? (text as Codec<unknown>);
+    const valueCodec = bound(given.codec ?? (bytes as Codec<unknown>));
+    const keyCodec = bound(given.keys ?? (text as Codec<unknown>));
     return new Bucket(name, { keys, watcher, timeoutMs, valueCodec, keyCodec });
   }
 

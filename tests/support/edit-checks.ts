@@ -54,12 +54,30 @@ export const editChecks: Readonly<Record<string, MergingCheck>> = {
     assert.deepEqual(await shown(), { photo, visits: -1, tags: ['b'] });
   },
 
+  async 'a change has a TTL of its own, and a field is removed by del or delete'(client, root) {
+    const key = `${root}timed`;
+    const fields = ['a', 'b', 'c', 'd'].map((field): Change => ({ op: 'put', field, value: '1' }));
+    const { context = '' } = await client.edit('map', key, fields);
+    const changes: Change[] = [
+      { op: 'del', field: 'a' },
+      { op: 'delete', field: 'b' },
+      { op: 'put', field: 'c', value: '2', ttlMs: 3_600_000 },
+      { op: 'put', field: 'd', value: '2' },
+    ];
+    await client.edit('map', key, changes, { ttlMs: 7_200_000, context });
+    assert.equal(String((await client.get('map', key))?.value), '{"c":"2","d":"2"}');
+    const [c, d] = await Promise.all(['c', 'd'].map((field) => client.get('map', key, { field })));
+    assert.equal(Number(d?.expiresAtMs) - Number(c?.expiresAtMs), 3_600_000);
+  },
+
   async 'a wrong edit is refused with the reason'(client, root) {
     const wrong: readonly (readonly [string, unknown, RegExp])[] = [
       ['set', [{ op: 'add', member: 'x' }], /member/],
       ['set', [{ op: 'add', members: 'xy' }], /members are a list/],
       ['set', [{ op: 'append' }], /unknown change append/],
       ['map', [{ op: 'put', value: 'v' }], /needs a field/],
+      ['map', [{ op: 'enable', field: 'e', ttlMs: 2 ** 50 }], /at most ten years/],
+      ['map', [{ op: 'del', field: 'e', ttlMs: 5 }], /ttlMs/],
       ['counter', [{ op: 'incr' }], /use incr/],
       ['default', [], /leaderless/],
     ];

@@ -5,6 +5,7 @@
 import { writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { isDeepStrictEqual } from 'node:util';
+import { connect as connectToNats } from 'nats';
 import t from 'tap';
 import { connect } from '../../src/store/index.js';
 import { TestCluster } from '../support/cluster.js';
@@ -160,23 +161,12 @@ t.test('a bucket without sets or maps refuses members that expire at different t
   t.match(stderr, /line 2: the members or fields of the key expire at different times/);
 });
 
-t.test('a change of an edit has a TTL of its own, and a field is removed by del or delete', async (t) => {
-  const client = await cluster.client();
-  const maps = store.bucket('maps');
-  // The second key fits no subject, so its edit travels as protobuf.
-  for (const key of ['short', 'x'.repeat(4000)]) {
-    const fields = ['a', 'b', 'c', 'd'].map((field) => ({ op: 'put', field, value: '1' }) as const);
-    await maps.edit(key, fields, { writeQuorum: 3 });
-    const changes = [
-      { op: 'del', field: 'a' },
-      { op: 'delete', field: 'b' },
-      { op: 'put', field: 'c', value: '2', ttlMs: 3_600_000 },
-      { op: 'put', field: 'd', value: '2' },
-    ] as const;
-    await maps.edit(key, changes, { ttl: '2h', writeQuorum: 3 });
-    t.equal((await client.get('maps', key))?.value.toString(), '{"c":"2","d":"2"}');
-    const [c, d] = await Promise.all(['c', 'd'].map((field) => client.get('maps', key, { field })));
-    t.equal(Number(d?.expiresAtMs) - Number(c?.expiresAtMs), 3_600_000);
+t.test('the NATS API removes a field by del or by delete', async (t) => {
+  const nats = await connectToNats({ servers: cluster.nats.url });
+  t.teardown(() => nats.close());
+  for (const op of ['del', 'delete']) {
+    const options = { timeout: hangGuardMs };
+    const { headers } = await nats.request('kv.edit.maps.other', JSON.stringify([{ op, field: 'a' }]), options);
+    t.notOk(headers?.get('Nats-Service-Error'), op);
   }
-  await t.rejects(client.edit('maps', 'k', [{ op: 'enable', field: 'e', ttlMs: 2 ** 50 }]), /at most ten years/);
 });

@@ -4,6 +4,7 @@
  */
 import { join } from 'node:path';
 import t from 'tap';
+import { connectRequests } from '../../src/requests/index.js';
 import { json, text } from '../../src/store/codecs.js';
 import { connect } from '../../src/store/index.js';
 import { connectNats } from '../../src/transport/index.js';
@@ -43,6 +44,18 @@ t.test('equal values are named, and the index stays a plain one until there are 
   await users.deleteMany(['bertha', 'emil']);
   t.match(await kvctl('bucket', 'index', 'users', 'email', '$.email', '--unique'), /is unique/);
   t.match(await kvctl('bucket', 'info', 'users'), /email over \$\.email, built, unique/);
+  const application = connectRequests(await connectNats({ servers: [cluster.nats.url], name: 'app' }, ['client']), {
+    prefix: 'kv',
+    ownsBus: true,
+    timeoutMs: hangGuardMs,
+  });
+  t.teardown(() => application.close());
+  const long = Array.from({ length: 257 }, (_, at) => at);
+  for (const client of [await cluster.client(), application]) {
+    const put = (email: unknown) => client.put('users', 'eve', JSON.stringify({ email }));
+    await t.rejects(put('a@x'), { ...taken, fields: { index: 'email' } });
+    await t.rejects(put(long), { code: 'TOO_LARGE', fields: { index: 'email' } });
+  }
 });
 
 t.test('nobody gets the value of another key, through any door', async (t) => {

@@ -156,3 +156,28 @@ test('a numeric id names a lock or an election, as its digits do', (t) => {
   t.is(leaderKey(wrong(42n)), leaderKey('42'));
   t.throws(() => leaderKey(wrong(Number.NaN)), { message: /the name is text, not NaN/ });
 });
+
+test('a codec that uses `this` encodes the changes of an edit, the bounds of a scan and a condition', async (t) => {
+  class Tagged {
+    private readonly tag = '#';
+    encode(value: string): string {
+      return this.tag + value;
+    }
+    decode(bytes: Buffer): string {
+      return bytes.toString().slice(this.tag.length);
+    }
+  }
+  const sent: unknown[] = [];
+  const keys = {
+    edit: async (_bucket: string, _key: string, changes: unknown) => sent.push(changes),
+    count: async (_bucket: string, { prefix }: { prefix: Buffer }) => sent.push(String(prefix)),
+    put: async (_bucket: string, _key: string, _value: string, { ifValue }: { ifValue: string }) =>
+      sent.push(String(ifValue)),
+  };
+  const store = new Store(wrong({ cluster: 'test', keys, timeoutMs: 5000 }));
+  const bucket = store.bucket('tags', { codec: new Tagged(), keys: new Tagged() });
+  await bucket.edit('k', [{ op: 'add', members: ['a'] }]);
+  await bucket.count({ prefix: 'p' });
+  await bucket.put('k', 'new', { ifValue: 'old' });
+  t.deepEqual(sent, [[{ op: 'add', members: ['#a'] }], '#p', '#old']);
+});

@@ -4,10 +4,12 @@
  */
 import test from '#ava';
 import { newestFeatureLevel, type ShardId, shardId } from '../../../src/base/index.js';
+import { isKnownSince, removalKey } from '../../../src/kv/changes/removals.js';
 import type { Store, StoreOptions } from '../../../src/kv/index.js';
-import { SystemKind } from '../../../src/kv/records/keys.js';
+import { isDataKey, SystemKind } from '../../../src/kv/records/keys.js';
 import { PairCheck } from '../../../src/kv/records/pair-check.js';
 import { writeBatch } from '../../../src/kv/records/ranges.js';
+import { readAllSoundly } from '../../../src/kv/records/sound-reads.js';
 import { ringHash } from '../../../src/ring/index.js';
 import { CommandKind, encodeBarrier, encodeSplitOrder } from '../../../src/wire/index.js';
 import { bucket, type CommandSpec, entryAt, StoreFixture, theShard } from '../../support/store-fixture.js';
@@ -315,4 +317,54 @@ test('a hint that was found stale stays if a snapshot brings its key back', asyn
   await fixture.store.installSnapshot(theShard, path, metadata);
   await fixture.sync();
   t.is(fixture.expiryHints, 1);
+});
+
+test('a key that is missing while a snapshot is installed keeps its hint', async (t) => {
+  const fixture = await StoreFixture.start();
+  const { store, files, engine } = fixture;
+  await apply(fixture, [{ key: 'a', value: 'x', expiresAtMs: dayMs }]);
+  const { path, metadata } = await fixture.stageSnapshot();
+  const found = await store.hints.due(dayMs, undefined, 10);
+  const read = files.read.bind(files);
+  const dropped: number[] = [];
+  files.read = async (path) => {
+    if (!engine.dump().some(([key]) => isDataKey(key))) dropped.push(await store.hints.dropStale(found));
+    return read(path);
+  };
+  await store.installSnapshot(theShard, path, metadata);
+  t.deepEqual(dropped, [0]);
+});
+
+test('a removed key keeps its only hint, whatever time that has', async (t) => {
+  const fixture = await StoreFixture.start();
+  const { hints } = fixture.store;
+  hints.useBuckets([{ id: bucket, ttlMs: dayMs }]);
+  const of = { key: 'a', maxVersions: 3, versionsTtlMs: dayMs };
+  await apply(fixture, [{ ...of, value: 'x' }, of]);
+  await fixture.sync();
+  const found = await hints.due(2 * dayMs, undefined, 10);
+  t.deepEqual([found.length, await hints.dropStale(found)], [1, 0]);
+});
+
+test('no backup builds on a cut after a record of versions that were forgotten at its revision is dropped', async (t) => {
+  const fixture = await StoreFixture.start(limits(1));
+  const keys = names(11).map((key) => ({ key, maxVersions: 2 }));
+  await apply(
+    fixture,
+    keys.flatMap((of) => [{ ...of, value: 'x' }, of]),
+  );
+  const value = encodeBarrier({ cut: 'weekly', replicaId: 9 }).toString('latin1');
+  await apply(fixture, [{ kind: CommandKind.Barrier, bucketId: 0, key: '', value }]);
+  const isKnownAfterForgetting = async (some: typeof keys): Promise<boolean> => {
+    await apply(
+      fixture,
+      some.map(({ key }) => ({ key, kind: CommandKind.Reclaim })),
+    );
+    await fixture.trimRemovals();
+    await fixture.sync();
+    const [first] = await readAllSoundly(fixture.engine, [removalKey(theShard, 0)]);
+    return isKnownSince(first as Buffer, 22);
+  };
+  t.true(await isKnownAfterForgetting(keys.slice(0, 10)));
+  t.false(await isKnownAfterForgetting(keys.slice(10)));
 });

@@ -4,8 +4,14 @@ import test from '#ava';
 import { levelFor, type ShardId, shardId } from '../../../src/base/index.js';
 import type { BucketTally } from '../../../src/kv/index.js';
 import { ringHash, ringSize } from '../../../src/ring/index.js';
-import { CommandKind, encodeSplitOrder } from '../../../src/wire/index.js';
-import { bucket, type CommandSpec, StoreFixture, theShard } from '../../support/store-fixture.js';
+import {
+  CommandKind,
+  codeNumber,
+  encodeCommandBatch,
+  encodeFullBuckets,
+  encodeSplitOrder,
+} from '../../../src/wire/index.js';
+import { bucket, type CommandSpec, command, entryAt, StoreFixture, theShard } from '../../support/store-fixture.js';
 
 const apply = (fixture: StoreFixture, ...commands: CommandSpec[]) =>
   fixture.apply({ featureLevel: levelFor('caches'), commands });
@@ -102,4 +108,18 @@ test('an eviction spares a key that was written since it was chosen, and one on 
   const [leased] = await apply(fixture, { key: 'l', value: 'mine', lease: ['l', 0] });
   t.false(await evict('l', leased?.revision));
   t.is(await fixture.text('l'), 'mine');
+});
+
+test('a full bucket refuses every write with versions below the level of exact quotas, as release 0.2 does', async (t) => {
+  const put = { key: 'a', value: 'x', maxVersions: 2 };
+  const commands = [{ ...command(put), fullBuckets: encodeFullBuckets([bucket]) }];
+  const codes: (number | undefined)[] = [];
+  for (const featureLevel of [levelFor('exactQuotas') - 1, levelFor('exactQuotas')]) {
+    const fixture = await StoreFixture.start();
+    await fixture.apply({ featureLevel, commands: [put, put, put] });
+    const data = encodeCommandBatch({ timeStampMs: 1000, featureLevel, sessions: [], commands });
+    const [applied] = await fixture.applyEntries([{ ...entryAt(fixture.nextIndex, { commands: [] }), data }]);
+    codes.push(applied?.outcomes[0]?.code);
+  }
+  t.deepEqual(codes, [codeNumber('BUCKET_FULL'), 0]);
 });

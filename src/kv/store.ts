@@ -360,7 +360,7 @@ export class Store {
   }
 
   /** What the shard applied after a revision, in order, or that of one bucket; undefined: memory has forgotten some of it. */
-  changesSince(shardId: ShardId, since: number, of?: BucketId, filter?: ChangeFilter): readonly Change[] | undefined {
+  changesSince(shardId: ShardId, since: number, of?: BucketId, filter?: ChangeFilter): Iterable<Change> | undefined {
     return this.changes.since(this.shard(shardId), since, of, filter);
   }
 

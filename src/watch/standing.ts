@@ -134,6 +134,8 @@ export class Standing {
   /** By the place of a shard among these: see `Place`. */
   since: number[];
   ahead: number[];
+  /** The watcher may have changes up to `ahead`, as a mirror that was interrupted within a page does. */
+  readonly mayHaveAhead: boolean;
   reading: Reading | undefined;
   /** He knows that he has everything up to `since`. */
   isTold: boolean;
@@ -174,6 +176,7 @@ export class Standing {
       parts.minShards,
     );
     this.unsure = unsure;
+    this.mayHaveAhead = given?.ahead !== undefined && given.isAheadUnsent !== true;
     const isSame = place?.bucketId === bucket.id && place.since.length === this.shards.length;
     this.isNew = woken === undefined && !isSame;
     this.isReset = since !== undefined && this.isNew;
@@ -289,6 +292,7 @@ export class Standing {
     const place = {
       ...{ bucketId: this.question.bucket.id, selection: this.question.selectionNumber, since, reading },
       ahead: isAhead ? ahead : undefined,
+      isAheadUnsent: isAhead && !this.mayHaveAhead,
       isTold: isCaughtUp,
       identity,
     };

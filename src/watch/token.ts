@@ -7,7 +7,8 @@
  *   vector   = a count for each shard, in the order of the ring
  *   numbers  = a u32 for each shard: the number in its failover log of the greatest revision that the token has of it
  *
- * Release 0.2 knows neither identity nor numbers. A token of a leaderless bucket has the same identity, and its own form behind that.
+ * Release 0.2 ignores and drops the flag `isAheadUnsent`.
+ * It knows neither identity nor numbers. A token of a leaderless bucket has the same identity, and its own form behind that.
  * As text it is base64 for addresses, without padding. Numbers are counts: seven bits a byte, the lowest first.
  */
 import { crc32 } from 'node:zlib';
@@ -17,7 +18,7 @@ import type { Selection } from './waiting.js';
 const version = 1;
 /** The first byte of a token that has clocks instead of revisions. */
 export const leaderlessVersion = 2;
-const Flag = { isTold: 1, hasAhead: 2, isReading: 4, hasLast: 8, hasNumbers: 16 } as const;
+const Flag = { isTold: 1, hasAhead: 2, isReading: 4, hasLast: 8, hasNumbers: 16, isAheadUnsent: 32 } as const;
 /** The first two bytes of an identity, in hexadecimal. */
 const identityMark = '0300';
 /** In characters. Its 18 bytes fill them exactly, so the rest of the token is appended as text. */
@@ -51,6 +52,8 @@ export type Place = {
   readonly since: Revisions;
   /** Keys that changed again were passed over: nothing is whole before it has reached this. */
   readonly ahead: Revisions | undefined;
+  /** The watcher was sent no change between `since` and `ahead`. Otherwise it may have one, and must get nothing older of that key. */
+  readonly isAheadUnsent?: boolean | undefined;
   /** The watcher knows that it has everything up to `since`. */
   readonly isTold: boolean;
   readonly reading: Reading | undefined;
@@ -116,12 +119,14 @@ class Writer {
   }
 }
 
-export function encodePlace({ bucketId, selection, since, ahead, isTold, reading, identity, numbers }: Place): string {
+export function encodePlace(place: Place): string {
+  const { bucketId, selection, since, ahead, isAheadUnsent, isTold, reading, identity, numbers } = place;
   const writer = new Writer();
   writer.count(version);
   writer.count(
     (isTold ? Flag.isTold : 0) |
       (ahead === undefined ? 0 : Flag.hasAhead) |
+      (isAheadUnsent === true ? Flag.isAheadUnsent : 0) |
       (reading === undefined ? 0 : Flag.isReading) |
       (reading?.last === undefined ? 0 : Flag.hasLast) |
       (numbers === undefined ? 0 : Flag.hasNumbers),
@@ -218,7 +223,8 @@ export function decodePlace(text: string): Place | undefined {
   const numbers = has(Flag.hasNumbers) ? since.map(() => reader.u32()) : undefined;
   reader.finish();
   const lineage = { ...(identity && { identity }), ...(numbers && { numbers }) };
-  return { bucketId, selection, since, ahead, isTold: has(Flag.isTold), reading, ...lineage };
+  const unsent = has(Flag.isAheadUnsent) && { isAheadUnsent: true };
+  return { bucketId, selection, since, ahead, ...unsent, isTold: has(Flag.isTold), reading, ...lineage };
 }
 
 function readingIn(reader: Reader, shards: number, hasLast: boolean): Reading {
@@ -255,6 +261,7 @@ export function joinedTokens(since: string, told: string): string {
   return encodePlace({
     ...first,
     ahead,
+    isAheadUnsent: false,
     identity,
     numbers: numbers.every((number) => number !== undefined) ? numbers : undefined,
   });

@@ -4,7 +4,7 @@
  * Invariants:
  * 1. What a token says is known was told, in this answer or before: every change up to `since`, but for keys that changed again up to `ahead`.
  * 2. Of a key nothing is told that is older than what was told before: an answer is made of the newest change that this node knows of each
- *    key, and only once it knows at least as much as the token.
+ *    key, and only once it knows every change that the watcher may have.
  * 3. `isCaughtUp` is said only where nothing is missing up to `since`, and nothing newer was told: the watcher then has the state of each
  *    shard as it was at one moment.
  */
@@ -260,7 +260,9 @@ export class WatchRequest {
           changes,
           this.selected(one.changes).map((change) => this.kept(change)),
         );
-        if (one.revision < (this.standing.ahead[at] as number)) open.set(at, one.revision);
+        // For other watchers one response is enough: otherwise each page would cost as much as the whole lag.
+        if (this.standing.mayHaveAhead && one.revision < (this.standing.ahead[at] as number))
+          open.set(at, one.revision);
         else {
           // A leader of release 0.2 does not say that it has cut its response short.
           this.hasMore ||= one.hasMore === true || (one.revision > revision && one.revision < (heard[at] as number));

@@ -3,6 +3,7 @@ import test from '#ava';
 import { isRingraftError, shardId } from '../../src/base/index.js';
 import { ringHash } from '../../src/ring/index.js';
 import { type BucketUse, KeyChange } from '../../src/wire/index.js';
+import { listOf } from '../support/list-of.js';
 import { createBucket } from './bound-load.js';
 import { type ClusterScenario, clusterScenario } from './cluster-scenario.js';
 import type { SimNode } from './sim-node.js';
@@ -52,9 +53,7 @@ test(
       const revision = leaderOf(s).store?.revisionOf(shard) ?? 0;
       await put(s, evict, 'd');
       t.is(await keysOf(s, evict), left);
-      const kinds = leaderOf(s)
-        .store?.changesSince(shard, revision, id)
-        ?.map(({ kind }) => kind);
+      const kinds = listOf(leaderOf(s).store?.changesSince(shard, revision, id))?.map(({ kind }) => kind);
       t.deepEqual(kinds, [KeyChange.Delete, KeyChange.Put]);
       await put(s, evict, 'd');
       t.is(await keysOf(s, evict), left, 'a value that replaces one of its size needs no room');
@@ -164,7 +163,7 @@ test(
     const revision = leaderOf(s).store?.revisionOf(shard) ?? 0;
     await put(s, 'notes', 'f');
     t.deepEqual([await versionsOf(s, 'c'), await versionsOf(s, 'a'), await versionsOf(s, 'b')], [0, 2, 2]);
-    t.is(leaderOf(s).store?.changesSince(shard, revision, id)?.length, 1, 'watchers hear of the put alone');
+    t.is(listOf(leaderOf(s).store?.changesSince(shard, revision, id))?.length, 1, 'watchers hear of the put alone');
     t.like(leaderOf(s).host?.status.counters, { droppedHistories: 1, evictedKeys: 0 });
     await s.wait(raw.delete('notes', 'f'));
     await put(s, 'notes', 'gh');

@@ -63,7 +63,7 @@ function expiryWithoutRevision(): void {
 function ringKeptOverSnapshot(): void {
   const { since } = ChangeRing.prototype;
   ChangeRing.prototype.since = function (this: ChangeRing, head, revision, ...wanted) {
-    let known: readonly Change[] | undefined;
+    let known: Iterable<Change> | undefined;
     for (let from = revision; known === undefined; from++) known = since.call(this, head, from, ...wanted);
     return known;
   };

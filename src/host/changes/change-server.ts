@@ -178,9 +178,9 @@ export class ChangeServer {
   }
 
   /** Both halves of a split remember what changed in the whole. */
-  private ownOf<Kind extends { readonly key: Buffer }>(shardId: ShardId, changes: readonly Kind[]): readonly Kind[] {
+  private *ownOf<Kind extends { readonly key: Buffer }>(shardId: ShardId, changes: Iterable<Kind>): Generator<Kind> {
     const { maps } = this.parts;
-    return maps.hasSplits ? changes.filter(({ key }) => maps.shardAt(ringHash(key)) === shardId) : changes;
+    for (const change of changes) if (!maps.hasSplits || maps.shardAt(ringHash(change.key)) === shardId) yield change;
   }
 
   /**
@@ -321,12 +321,10 @@ export class ChangeServer {
     const { bucketId, prefix = emptyBytes, isExact = false } = request;
     const revision = store.revisionOf(shard);
     const maxCount = heedsHasMore(request) ? maxChangesATime : Number.POSITIVE_INFINITY;
-    const filter = { prefix, isExact, maxCount };
-    const changes = known < 0 ? [] : store.changesSince(shard, known, bucketId as BucketId, filter);
+    const changes = known < 0 ? [] : store.changesSince(shard, known, bucketId as BucketId, { prefix, isExact });
     if (changes === undefined) return { shard, revision, isForgotten: true, changes: [] };
-    const rest = changes.length < maxCount ? {} : { revision: (changes.at(-1) as Change).revision, hasMore: true };
-    const head = { shard, revision, isForgotten: false, ...rest };
-    return fitting(head, this.ownOf(shard, changes), (change) => this.told(change), room);
+    const head = { shard, revision, isForgotten: false };
+    return fitting(head, this.ownOf(shard, changes), (change) => this.told(change), room, maxCount);
   }
 
   /** What memory of changes has no room for is in that of values, unless the key has changed again: then that is told, too. */
@@ -367,7 +365,7 @@ export class ChangeServer {
       }
       const last = removals?.at(-1)?.revision ?? newest;
       const revision = (removals?.length ?? 0) < maxRemovalsATime ? Math.max(newest, last) : last;
-      const wanted = this.ownOf(shardId, removals ?? []).filter((removal) => removal.bucketId === bucketId);
+      const wanted = [...this.ownOf(shardId, removals ?? [])].filter((removal) => removal.bucketId === bucketId);
       const head = { shard: shardId, revision, isForgotten: removals === undefined };
       done({ shards: [fitting(head, wanted, toldRemoval, this.roomFor(request))], notLed: [], leaders: [] });
     } catch (error) {
@@ -397,9 +395,10 @@ const bytesOf = (changes: readonly ShardChange[]): number => {
 /** As many changes as fit into `room`, and one at least. The values of the others are not read. */
 function fitting<Kind>(
   head: Omit<ShardChanges, 'changes'>,
-  all: readonly Kind[],
+  all: Iterable<Kind>,
   told: (change: Kind) => ShardChange,
   room: number,
+  maxCount = Number.POSITIVE_INFINITY,
 ): ShardChanges {
   const changes: ShardChange[] = [];
   let bytes = 0;
@@ -407,7 +406,8 @@ function fitting<Kind>(
     const change = told(one);
     const last = changes.at(-1);
     bytes += bytesOf([change]);
-    if (bytes > room && last !== undefined) return { ...head, changes, revision: last.revision, hasMore: true };
+    const isFull = bytes > room || changes.length === maxCount;
+    if (isFull && last !== undefined) return { ...head, changes, revision: last.revision, hasMore: true };
     changes.push(change);
   }
   return { ...head, changes };

@@ -29,8 +29,8 @@ export type Change = {
 
 export type ChangedKey = Pick<Change, 'revision' | 'kind' | 'bucketId' | 'key'>;
 
-/** Selects changes by their keys, and the oldest `maxCount` of those. */
-export type ChangeFilter = { readonly prefix: Buffer; readonly isExact: boolean; readonly maxCount: number };
+/** Selects changes by their keys. */
+export type ChangeFilter = { readonly prefix: Buffer; readonly isExact: boolean };
 
 /** Of a shard: where its newest change is, and which one that is. */
 export type ChangeHead = {
@@ -55,6 +55,14 @@ const maxKeptValueBytes = 1024;
 /** Untouched memory takes none. */
 const usualBytes = 8 * 1024 * 1024;
 const maxBytes = 64 * 1024 * 1024;
+/** Changes link backwards and are wanted oldest first, so they are collected in stretches of this many revisions. */
+const stretchRevisions = 1024;
+/** More than the largest ring has stretches. */
+const maxSkips = 4096;
+
+/** The revision before the first of the stretch that has the head's change. */
+const stretchStart = ({ revision }: ChangeHead): number =>
+  (Math.ceil(revision / stretchRevisions) - 1) * stretchRevisions;
 
 export class ChangeRing {
   private bytes: Buffer;
@@ -62,6 +70,8 @@ export class ChangeRing {
   private next = 0;
   /** What came before is forgotten. */
   private first = 0;
+  /** From `lastChange` at the end of a stretch to that at the end of the one before. Filled when a watcher lags. */
+  private readonly skips = new Map<number, number>();
   /** Somebody watches. Else values are not worth their bytes: what is asked about later is read. */
   keepsValues = false;
 
@@ -118,12 +128,45 @@ export class ChangeRing {
     return place >= this.first && place >= this.next - this.bytes.length;
   }
 
-  /** Every change of the shard after `revision`, in order, or those of one bucket; undefined: not all are known any more. */
-  since(head: ChangeHead, revision: number, bucketId?: BucketId, filter?: ChangeFilter): readonly Change[] | undefined {
+  /**
+   * Every change of the shard after `revision`, in order, or those of one bucket; undefined: not all are known any more. They are read as the
+   * caller iterates, which it must do before the next `note`.
+   */
+  since(head: ChangeHead, revision: number, bucketId?: BucketId, filter?: ChangeFilter): Iterable<Change> | undefined {
     const isWanted = (at: number): boolean =>
       (bucketId === undefined || this.bucketAt(at) === bucketId) && (filter === undefined || this.matches(at, filter));
-    const places = this.collect(head, revision, (at) => (isWanted(at) ? at : undefined));
-    return places?.slice(0, filter?.maxCount).map((at) => this.read(at));
+    const select = (at: number): number | undefined => (isWanted(at) ? at : undefined);
+    const later: ChangeHead[] = [];
+    let end: ChangeHead | undefined = head;
+    for (; end !== undefined && stretchStart(end) > revision; end = this.endBefore(end)) later.push(end);
+    const oldest = end && this.collect(end, revision, select);
+    return oldest && this.readAll(oldest, later.reverse(), select);
+  }
+
+  private *readAll(
+    oldest: readonly number[],
+    later: readonly ChangeHead[],
+    select: (at: number) => number | undefined,
+  ): Generator<Change> {
+    for (const at of oldest) yield this.read(at);
+    for (const end of later) {
+      // `endBefore` has walked this stretch once, and it is newer than one that is kept.
+      for (const at of this.collect(end, stretchStart(end), select) as readonly number[]) yield this.read(at);
+    }
+  }
+
+  /** The end of the previous stretch; undefined: a change of this stretch is forgotten. */
+  private endBefore(end: ChangeHead): ChangeHead | undefined {
+    const revision = stretchStart(end);
+    let lastChange = this.skips.get(end.lastChange);
+    // After a snapshot the head has another revision than its last change.
+    const from = lastChange === undefined ? revision : end.revision - 1;
+    const [first] = this.collect(end, from, (at) => at) ?? [];
+    if (first === undefined) return undefined;
+    lastChange ??= u48At(this.bytes, first + previousAt);
+    if (this.skips.size >= maxSkips) this.skips.clear();
+    if (end.revision % stretchRevisions === 0) this.skips.set(end.lastChange, lastChange);
+    return { lastChange, revision };
   }
 
   private matches(at: number, { prefix, isExact }: ChangeFilter): boolean {

@@ -39,7 +39,7 @@ function started(ringBytes = 1024 * 1024) {
   } as unknown as ChangeServerParts);
   const answers: ChangesAnswer[] = [];
   return {
-    ...{ clock, server, counts, answers },
+    ...{ clock, server, counts, answers, ring },
     write(bucketId: number, key: string): void {
       head.revision++;
       ring.note(head, KeyChange.Put, bucketId as BucketId, Buffer.from(key), undefined, 0);
@@ -98,6 +98,23 @@ test('values are read only as far as the response has room', (t) => {
   ask({ maxBytes: 256 * 1024 });
   t.like(told()[0], { revision: 5, hasMore: true });
   t.is(counts.values, 6);
+});
+
+test('a response costs the leader about the same however far the watcher lags', (t) => {
+  const { ask, write, told, ring } = started(8 * 1024 * 1024);
+  for (let at = 1; at <= 50_000; at++) write(1, `large${at}`);
+  let steps = 0;
+  const isKept = Reflect.get(ring, 'isKept') as (place: number) => boolean;
+  Reflect.set(ring, 'isKept', (place: number) => ++steps && isKept.call(ring, place));
+  for (const since of [1, 6, 1022, 30_000]) {
+    steps = 0;
+    ask({ since: [since], maxBytes: 256 * 1024 });
+    t.deepEqual(
+      told()[0]?.changes.map(({ revision }) => revision - since),
+      [0, 1, 2, 3, 4],
+    );
+    if (since > 1) t.true(steps < 3200, `${steps} steps`);
+  }
 });
 
 test('reads of removals take turns, and those whose sender has given up are dropped', async (t) => {

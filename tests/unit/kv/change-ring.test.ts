@@ -4,6 +4,7 @@ import { bucketId } from '../../../src/base/index.js';
 import { type ChangeHead, ChangeRing } from '../../../src/kv/index.js';
 import { KeyChange } from '../../../src/wire/index.js';
 import { fc } from '../../support/fast-check.js';
+import { listOf } from '../../support/list-of.js';
 
 const step = fc.record({
   shard: fc.nat(2),
@@ -38,7 +39,7 @@ test('all changes after a revision, in order, or none where some are forgotten',
       const kept = value === undefined || value > 1024 ? undefined : value;
       all[shard]?.push({ revision: head.revision, key, valueBytes: kept });
       const since = Math.max(10 * shard, head.revision - ask);
-      const found = ring.since(head, since)?.map((change) => ({
+      const found = listOf(ring.since(head, since))?.map((change) => ({
         revision: change.revision,
         key: change.key.toString(),
         valueBytes: change.value?.length,
@@ -64,8 +65,35 @@ test('what came before the first change that a ring was told of is not known', (
   const ring = new ChangeRing(1000);
   const head = { lastChange: 0, revision: 6 };
   ring.note(head, KeyChange.Put, bucketId(1), Buffer.from('a'), Buffer.from('1'), 0);
-  t.is(ring.since(head, 5)?.length, 1);
+  t.is(listOf(ring.since(head, 5))?.length, 1);
   t.is(ring.since(head, 4), undefined);
-  t.deepEqual(ring.since(head, 6), []);
-  t.deepEqual(ring.since(head, 9), [], 'who is ahead has nothing to hear');
+  t.deepEqual(listOf(ring.since(head, 6)), []);
+  t.deepEqual(listOf(ring.since(head, 9)), [], 'who is ahead has nothing to hear');
+});
+
+test('thousands of changes come whole and in order, until they are written over or a snapshot skips some', (t) => {
+  const ring = new ChangeRing(10_000 * 28);
+  const [head, other] = [0, 0].map((revision) => ({ lastChange: 0, revision })) as [ChangeHead, ChangeHead];
+  const writeUpTo = (revision: number): void => {
+    while (head.revision < revision) {
+      for (const each of [other, head]) {
+        each.revision++;
+        ring.note(each, KeyChange.Delete, each === head ? even : odd, Buffer.from('k'), undefined, 0);
+      }
+    }
+  };
+  const isWhole = (since: number): boolean | undefined => {
+    const found = listOf(ring.since(head, since, even));
+    return found && found.length === head.revision - since && found.every((one, at) => one.revision === since + at + 1);
+  };
+  for (const revision of [1024, 1025, 3000, 4096]) {
+    writeUpTo(revision);
+    t.deepEqual([0, 0, 1, 1023, 1024].map(isWhole), [true, true, true, true, true], `${revision}`);
+  }
+  writeUpTo(7168);
+  t.deepEqual([0, 2047, 2167, 2168, 3072].map(isWhole), [undefined, undefined, undefined, true, true]);
+  head.revision += 1024;
+  t.is(isWhole(4000), undefined);
+  writeUpTo(11_000);
+  t.deepEqual([7000, 8191, 8192].map(isWhole), [undefined, undefined, true]);
 });

@@ -3,6 +3,7 @@ import test from '#ava';
 import { newestFeatureLevel } from '../../../src/base/index.js';
 import { maxHangingKeys, maxLeases } from '../../../src/kv/leases/lease-table.js';
 import { CommandKind, codeNumber, KeyChange } from '../../../src/wire/index.js';
+import { listOf } from '../../support/list-of.js';
 import { bucket, type CommandSpec, StoreFixture, theShard } from '../../support/store-fixture.js';
 
 const [conflict, leaseOver, tooLarge] = [codeNumber('CONFLICT'), codeNumber('LEASE_OVER'), codeNumber('TOO_LARGE')];
@@ -51,7 +52,7 @@ test('what hangs on a lease goes once that is over, as an event with a revision'
   t.is(await fixture.text('{jobs}/a'), undefined);
   t.is(await fixture.text('{jobs}/b'), undefined);
   t.is(await fixture.text('{jobs}/c'), 'stays');
-  const changes = fixture.store.changesSince(theShard, 4, bucket);
+  const changes = listOf(fixture.store.changesSince(theShard, 4, bucket));
   t.deepEqual(
     changes?.map(({ kind, key }) => [kind, key.toString()]),
     [

@@ -2,6 +2,7 @@
 import test from '#ava';
 import { newestFeatureLevel } from '../../../src/base/index.js';
 import { CommandKind, KeyChange } from '../../../src/wire/index.js';
+import { listOf } from '../../support/list-of.js';
 import { type EntrySpec, StoreFixture, theShard } from '../../support/store-fixture.js';
 import { until } from '../../support/until.js';
 
@@ -39,7 +40,7 @@ test('deletions and the end of times to live have revisions, each once, and leav
   );
   t.deepEqual(await removals(0), ['4 expire a', '5 expire b', '6 del c']);
   t.deepEqual(await removals(4), ['5 expire b', '6 del c']);
-  const changes = fixture.store.changesSince(theShard, 3);
+  const changes = listOf(fixture.store.changesSince(theShard, 3));
   t.deepEqual(
     changes?.map(({ kind }) => kind),
     [KeyChange.Expire, KeyChange.Expire, KeyChange.Delete],
@@ -82,7 +83,7 @@ test('a restart and a snapshot keep the records; memory of the changes begins an
     undefined,
     'the changes of another state are not those of this one',
   );
-  t.deepEqual(other.fixture.store.changesSince(theShard, 4), []);
+  t.deepEqual(listOf(other.fixture.store.changesSince(theShard, 4)), []);
 });
 
 test('records of more than an hour ago go, and nobody takes what is left for all', async (t) => {

@@ -10,6 +10,7 @@ import { Audience, Audiences } from '../../../src/watch/audiences.js';
 import { Watches } from '../../../src/watch/index.js';
 import { maxRecordsAPage, ReadQueues, ReadTurns, readLimits } from '../../../src/watch/read-turns.js';
 import { maxKeptBytes, SharedValues } from '../../../src/watch/shared-values.js';
+import { joinedTokens } from '../../../src/watch/token.js';
 import { type ChangesAnswer, type ChangesRequest, KeyChange, wholeBucket } from '../../../src/wire/index.js';
 import { pagesOf } from '../../simulation/watch-load.js';
 import { LocalBus } from '../../support/local-bus.js';
@@ -36,6 +37,8 @@ class Node {
   hasLeader = true;
   /** The leader remembers every put, and sends so many at a time without saying that there are more, as release 0.2 does. */
   oldLeaderSends = 0;
+  /** What it remembers, if that is more than the last put of each key. */
+  log: (readonly [string, Stored])[] | undefined;
   watches = this.restart();
 
   put(key: string, value = small, expiresAtMs = 0): void {
@@ -108,17 +111,18 @@ class Node {
   }
 
   private putsFrom(since: number) {
-    const changes = [...this.keys]
+    const changes = [...(this.log ?? this.keys)]
       .filter(([, { revision }]) => revision >= since)
       .slice(0, this.oldLeaderSends)
       .map(([key, put]) => ({ ...put, key: Buffer.from(key), kind: KeyChange.Put, bucketId: 1, lacksValue: false }));
+    this.counts.records += changes.length;
     return { shard: 1, revision: changes.at(-1)?.revision ?? this.revision, isForgotten: false, changes };
   }
 
   request(
     since?: string,
     prefix = '',
-    { isExact = false, timeoutMs = 120_000, events = 1000, isFromNow = false } = {},
+    { isExact = false, timeoutMs = 120_000, events = 1000, isFromNow = false, isFresh = false } = {},
   ) {
     const selection = { prefix: Buffer.from(prefix), isExact };
     return this.watches.answer({
@@ -126,7 +130,7 @@ class Node {
       selection,
       since,
       timeoutMs,
-      isFresh: false,
+      isFresh,
       isFromNow,
       pages: pagesOf(events),
     });
@@ -321,6 +325,37 @@ test('a watcher is not caught up by a response that a leader of release 0.2 has 
   node.oldLeaderSends = 2;
   node.restart();
   t.deepEqual((await node.catchUp(since)).events, ['put b', 'put c', 'put d']);
+});
+
+test('a page of a lagging watcher costs the same however far the watcher has to get', async (t) => {
+  const node = new Node();
+  node.put('a');
+  const since = await node.token();
+  for (let at = 0; at < 2000; at++) node.put(nameOf(at));
+  node.oldLeaderSends = 100;
+  node.restart();
+  const { events, records } = await node.catchUp(since, '', { events: 70, isFresh: true });
+  t.deepEqual(
+    events,
+    Array.from({ length: 2000 }, (_, at) => `put ${nameOf(at)}`),
+  );
+  t.is(records, 100);
+});
+
+test('a joined token gets no change that is older than one that was sent, in any of its pages', async (t) => {
+  const node = new Node();
+  node.put('a');
+  const first = (await node.token()) as string;
+  for (const key of 'bcde') node.put(key);
+  const log = [...node.keys];
+  node.put('d');
+  const told = (await node.token()) as string;
+  // The leader has both changes of d.
+  node.log = [...log, ['d', node.keys.get('d') as Stored]];
+  node.oldLeaderSends = 1;
+  node.restart();
+  const { events } = await node.catchUp(joinedTokens(first, told), '', { events: 1 });
+  t.deepEqual(events, ['put b', 'put c', 'put e', 'put d']);
 });
 
 test('values that were read for watchers are shared, and kept within a bound', async (t) => {

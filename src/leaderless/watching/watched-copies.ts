@@ -194,6 +194,8 @@ export class WatchedCopies {
       const copy = copies.get(shardId);
       const news = copy === undefined ? { keys: [], seen, isForgotten: false } : newsOf(copy, keys, seen);
       if (news.keys.length > 0) await admit?.();
+      // The copy may have been removed during the wait. It would report its keys as deleted, or never respond.
+      if (copies.get(shardId) !== copy || !this.isHere(shardId)) continue;
       const some =
         copy === undefined
           ? noKeys

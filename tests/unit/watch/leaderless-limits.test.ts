@@ -1,7 +1,8 @@
 /** Goal: a page of a leaderless watch has a budget too. Method: copies in memory that have nothing but deleted keys. */
 import test from '#ava';
-import type { ShardId } from '../../../src/base/index.js';
+import type { BucketId, ShardId } from '../../../src/base/index.js';
 import type { Found } from '../../../src/leaderless/index.js';
+import { WatchedCopies, type WatchedCopiesParts } from '../../../src/leaderless/watching/watched-copies.js';
 import { initHash } from '../../../src/ring/index.js';
 import { LeaderlessRequest } from '../../../src/watch/leaderless-request.js';
 import { Listener } from '../../../src/watch/listeners.js';
@@ -40,4 +41,25 @@ test('a backfill through deleted keys ends its page at the budget, and the next 
   t.deepEqual([first.isCaughtUp, 1000 * pagesRead.length], [false, maxRecordsAPage]);
   t.true((await ask(first.since)).isCaughtUp);
   t.deepEqual([pagesRead.length, pagesRead.at(-1)], [30, 30]);
+});
+
+test('a copy that leaves the node while a request waits for its turn is not read', async (t) => {
+  const key = { bucketId: 1 as BucketId, key: Buffer.from('k') };
+  const copy = {
+    copy: { clock: { base: new Map([[1, 1]]) } },
+    events: { eachKnown: (each: (actor: number, number: number, of: typeof key) => void) => each(1, 1, key) },
+    // A removed copy finds no key, or never calls back.
+    look: (_: unknown, done: (object: unknown) => void) => done(deleted.object),
+  };
+  let isHeld = true;
+  const copies = new WatchedCopies({
+    copies: { get: () => (isHeld ? copy : undefined), isComplete: () => isHeld },
+    peers: { answer: () => {}, maxBytes: 100_000 },
+    places: { nodeId: 'n1', isReplica: () => isHeld },
+  } as unknown as WatchedCopiesParts);
+  const asked = { keys: { bucketId: key.bucketId, prefix: key.key, isExact: true }, shards, after: undefined };
+  const found = await copies.find(asked, async () => {
+    isHeld = false;
+  });
+  t.deepEqual([found.keys, found.shards], [[], []]);
 });

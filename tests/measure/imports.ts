@@ -10,6 +10,7 @@ import { createInterface } from 'node:readline';
 import { isDeepStrictEqual, promisify } from 'node:util';
 import { parse } from 'csv-parse/sync';
 import { kvctlPath, type TestCluster } from '../support/cluster.js';
+import { peakResidentBytes } from '../support/node-memory.js';
 import { type Measurement, main, operationTimeoutMs, type Program, type Stage } from './program.js';
 
 const specs = {
@@ -100,8 +101,7 @@ async function costOf(cluster: TestCluster, args: readonly string[]): Promise<Co
   child.stderr.on('data', (bytes: Buffer) => said.push(bytes));
   let megabytes = 0;
   const watch = setInterval(() => {
-    const found = /VmHWM:\s+(\d+) kB/.exec(readFileSync(`/proc/${child.pid}/status`, 'utf8'));
-    if (found !== null) megabytes = Number(found[1]) / 1024;
+    megabytes = peakResidentBytes(child.pid as number) / 2 ** 20 || megabytes;
   }, 100);
   child.once('exit', () => clearInterval(watch));
   const [code] = await once(child, 'close');

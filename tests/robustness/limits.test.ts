@@ -14,6 +14,7 @@ import { type LimitRow, limitRows } from '../support/limits/page.js';
 import { type LimitCases, Probe, type RealCase } from '../support/limits/probe.js';
 import { requestCases } from '../support/limits/request-cases.js';
 import { scanCases } from '../support/limits/scan-cases.js';
+import { peakResidentBytes } from '../support/node-memory.js';
 
 const cases: LimitCases = { ...dataCases, ...requestCases, ...loadCases, ...scanCases, ...featureCases };
 const rows = limitRows();
@@ -34,7 +35,7 @@ async function goPast(t: Test, node: LimitedNode, row: LimitRow, { bucket: setti
   await client.manage({ op: 'removeBucket', name: bucket });
   await client.put('default', 'last', row.name);
   t.equal((await node.ask('kv.get.default.last')).body.toString(), row.name, 'the node still serves');
-  const peakBytes = node.peakResidentBytes();
+  const peakBytes = peakResidentBytes(node.pid);
   t.ok(peakBytes <= boundBytes, `at most ${Math.round(peakBytes / 2 ** 20)} MiB were resident`);
 }
 

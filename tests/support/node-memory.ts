@@ -1,6 +1,6 @@
 /** What processes on this machine use, as Linux and macOS tell it. */
 import { execFileSync } from 'node:child_process';
-import { readFileSync } from 'node:fs';
+import { existsSync, readFileSync } from 'node:fs';
 
 /** Resident memory of a process, in bytes. */
 export function residentBytes(pid: number): number {
@@ -9,6 +9,8 @@ export function residentBytes(pid: number): number {
   return kilobytes * 1024;
 }
 
-/** The most that was resident since the process began, in bytes. Linux only. */
-export const peakResidentBytes = (pid: number): number =>
-  1024 * Number(/VmHWM:\s*(\d+)/.exec(readFileSync(`/proc/${pid}/status`, 'utf8'))?.[1]);
+/** The most that was resident since the process began, in bytes. Without /proc: what is resident now. NaN for a zombie. */
+export function peakResidentBytes(pid: number): number {
+  if (!existsSync('/proc/self/status')) return residentBytes(pid);
+  return 1024 * Number(/VmHWM:\s*(\d+)/.exec(readFileSync(`/proc/${pid}/status`, 'utf8'))?.[1]);
+}

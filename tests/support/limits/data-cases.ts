@@ -1,4 +1,5 @@
 /** The limits of keys and values. */
+import { until } from '../until.js';
 import { type LimitCases, type Probe, times } from './probe.js';
 
 const yearMs = 366 * 86_400_000;
@@ -81,7 +82,9 @@ export const dataCases: LimitCases = {
       await p.refused('BUCKET_FULL', /the bucket is full/, [p.subject('put', '{a}2'), Buffer.alloc(14_000)]);
       await p.node.client.manage({ op: 'configureBucket', name: p.bucket, evict: 'fifo' });
       for (const key of ['{a}2', '{a}3', '{a}4']) await p.done(p.subject('put', key), value);
-      p.t.notOk((await p.keys()).includes('{a}1'), 'the oldest key was evicted');
+      // A shard is within its share only once writes rest.
+      await until('one key is left', async () => (await p.keys()).length === 1);
+      p.t.same(await p.keys(), ['{a}4'], 'the older keys were evicted');
       await p.node.client.manage({ op: 'configureBucket', name: p.bucket, evict: 'none', history: 2 });
       await p.node.client.deleteMany(p.bucket, await p.keys());
       await p.done(p.subject('put', '{a}5'), value);

@@ -67,7 +67,10 @@ export const featureCases: LimitCases = {
   "memory of a node's leases": {
     async run(p) {
       const nameOf = (at: number): string => `{${at}}`.padEnd(4000, '.');
-      const grant = (at: number): Request => [p.subject('grant'), { key: nameOf(at), ttlMs: dayMs }];
+      const grant = (at: number): Request => [
+        p.subject('grant'),
+        { key: nameOf(at), ttlMs: dayMs, timeoutMs: patienceMs },
+      ];
       let [asked, granted] = [0, 0];
       for (; granted === asked && asked < 20_000; asked += 100) {
         const responses = await Promise.all(times(100, (at) => p.node.ask(...grant(asked + at))));

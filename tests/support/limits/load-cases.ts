@@ -6,9 +6,16 @@ import { type LimitCases, type Probe, times } from './probe.js';
 const largeValue = Buffer.alloc(500_000, 'v');
 
 /** Through the direct client, which repeats what is BUSY. Every write must be applied once. */
-async function appendAll({ t, node, bucket }: Probe, count: number, value: Buffer): Promise<void> {
-  const results = await Promise.all(times(count, (at) => node.client.append(bucket, `${at}`, value)));
-  t.same(new Set(results.map(({ bytes }) => bytes)), new Set([value.length]), 'every write is applied once');
+async function appendAll(p: Probe, count: number, value: Buffer): Promise<void> {
+  const { t, node, bucket } = p;
+  // The client learns the bucket and its leaders before the node is paused.
+  await node.client.get(bucket, 'k');
+  let keys = 0;
+  await p.untilCounted(async () => {
+    const appends = await node.whilePaused(() => times(count, () => node.client.append(bucket, `${keys++}`, value)));
+    const results = await Promise.all(appends);
+    t.same(new Set(results.map(({ bytes }) => bytes)), new Set([value.length]), 'every write is applied once');
+  });
 }
 
 export const loadCases: LimitCases = {

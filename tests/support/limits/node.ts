@@ -1,10 +1,9 @@
 /** One real node with a bound on its memory, and the clients that go past its limits. */
-import { existsSync, readFileSync } from 'node:fs';
+import { setImmediate } from 'node:timers/promises';
 import { connect, type NatsConnection, headers as natsHeaders } from 'nats';
 import type { RingraftClient } from '../../../src/client/index.js';
 import { allocatorSettings } from '../../../src/localhost/processes.js';
 import { allNew, TestCluster } from '../cluster.js';
-import { residentBytes } from '../node-memory.js';
 
 export const boundBytes = 256 * 2 ** 20;
 /** Lower than the default, which the limit on the bytes of writes in flight would hide. */
@@ -54,10 +53,16 @@ export class LimitedNode {
   }
 
   /** Sends the requests while the node is paused, so that they arrive together however fast it is. */
-  async sendTogether(requests: readonly Request[]): Promise<Promise<Response>[]> {
+  sendTogether(requests: readonly Request[]): Promise<Promise<Response>[]> {
+    return this.whilePaused(() => requests.map((request) => this.ask(...request)));
+  }
+
+  /** The same for any client. The direct client sends at the end of a turn of the event loop. */
+  async whilePaused<T>(send: () => Promise<T>[]): Promise<Promise<T>[]> {
     process.kill(this.pid, 'SIGSTOP');
     try {
-      const responses = requests.map((request) => this.ask(...request));
+      const responses = send();
+      await setImmediate();
       await this.nats.flush();
       return responses;
     } finally {
@@ -72,13 +77,6 @@ export class LimitedNode {
     for (const [, name = '', value] of text.matchAll(/^ringraft_(\w+)(?:\{.*\})? (\S+)$/gm))
       values.set(name, (values.get(name) ?? 0) + Number(value));
     return values;
-  }
-
-  /** Since the node started. Without /proc: what is resident now. */
-  peakResidentBytes(): number {
-    const path = `/proc/${this.pid}/status`;
-    if (!existsSync(path)) return residentBytes(this.pid);
-    return 1024 * Number(/VmHWM:\s*(\d+)/.exec(readFileSync(path, 'utf8'))?.[1]);
   }
 
   async stop(): Promise<void> {

@@ -14,6 +14,9 @@ export type LimitCases = Readonly<Record<string, RealCase | OtherTest>>;
 
 export const times = <T>(length: number, make: (at: number) => T): T[] => Array.from({ length }, (_, at) => make(at));
 
+/** Only ends a hang. */
+const maxFloods = 20;
+
 export class Probe {
   constructor(
     readonly t: Test,
@@ -68,11 +71,25 @@ export class Probe {
     this.checkRefusal(failures.find((failure) => message.test(failure.message)) ?? failures[0], 'BUSY', message);
   }
 
-  /** Puts these keys at once. Exactly those that were not refused must exist afterwards. */
+  /** A node may keep up with a flood that NATS delivers slowly. So it is repeated until each counter of the row has risen. */
+  async untilCounted(flood: () => Promise<void>): Promise<void> {
+    const before = await this.node.metrics();
+    const counters = this.row.metrics.filter((name) => name.endsWith('_total'));
+    for (let floods = 0; floods < maxFloods; floods++) {
+      await flood();
+      const after = await this.node.metrics();
+      if (counters.every((name) => (after.get(name) ?? 0) > (before.get(name) ?? 0))) return;
+    }
+  }
+
+  /** Puts so many new keys at once. Exactly those that were not refused must exist afterwards. */
   async floodWithPuts(count: number, value: Buffer, message: RegExp): Promise<void> {
     const headers = { 'Kv-Timeout': `${patienceMs}` };
-    const puts = times(count, (at): Request => [this.subject('put', `${at}`), value, headers]);
-    const responses = await Promise.all(await this.node.sendTogether(puts));
+    const responses: Response[] = [];
+    await this.untilCounted(async () => {
+      const puts = times(count, (at): Request => [this.subject('put', `${responses.length + at}`), value, headers]);
+      responses.push(...(await Promise.all(await this.node.sendTogether(puts))));
+    });
     this.checkBusy(responses, message);
     const written = responses.flatMap(({ error }, at) => (error === undefined ? [`${at}`] : []));
     this.t.equal((await this.keys()).join(), written.sort().join(), 'only the acknowledged puts were applied');

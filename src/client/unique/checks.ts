@@ -34,7 +34,7 @@ import type { RoutingTable } from '../routing-table.js';
 import { maxTransactionSteps } from '../transactions/fields.js';
 import { type RefusableTransaction, recordedRefusal } from '../transactions/recorded-refusals.js';
 import type { Submit } from '../transactions/steps.js';
-import type { LookedUp, ValueLookUps } from './look-ups.js';
+import type { ValueHolders, ValueLookUps } from './look-ups.js';
 
 /** The unique indexes of a bucket, as one map has them. */
 type Rules = {
@@ -45,7 +45,7 @@ type Rules = {
 };
 
 /** A value that may exist once, and what its look-up found. */
-type Value = LookedUp & { readonly index: BucketIndex };
+type Value = ValueHolders & { readonly index: BucketIndex };
 
 /** An operation with the values that its key has afterwards. */
 type Brought = {

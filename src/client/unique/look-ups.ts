@@ -25,7 +25,7 @@ export type ValueQuery = {
   readonly timeoutMs: number;
 };
 
-export type LookedUp = {
+export type ValueHolders = {
   readonly entry: Buffer;
   readonly gate: Buffer;
   readonly gateRevision: number;
@@ -43,7 +43,7 @@ export type ValueLookUpsParts = {
 type Waiting = {
   readonly query: ValueQuery;
   readonly deadlineMs: number;
-  readonly resolve: (found: readonly LookedUp[]) => void;
+  readonly resolve: (found: readonly ValueHolders[]) => void;
   readonly reject: (error: unknown) => void;
 };
 
@@ -65,7 +65,7 @@ export class ValueLookUps {
   constructor(private readonly parts: ValueLookUpsParts) {}
 
   /** In the order of the entries. */
-  lookUp(query: ValueQuery): Promise<readonly LookedUp[]> {
+  lookUp(query: ValueQuery): Promise<readonly ValueHolders[]> {
     if (query.entries.length === 0) return Promise.resolve([]);
     const { clock } = this.parts;
     const { id } = query.index;
@@ -105,14 +105,17 @@ export class ValueLookUps {
     try {
       const queries = batch.map(({ query }) => query);
       const found = await this.seek(queries, () => Math.max(1, deadlineMs - clock.nowMs()));
-      for (const [at, { resolve }] of batch.entries()) resolve(found[at] as readonly LookedUp[]);
+      for (const [at, { resolve }] of batch.entries()) resolve(found[at] as readonly ValueHolders[]);
     } catch (error) {
       for (const { reject } of batch) reject(error);
     }
     for (const timer of timers) timer.cancel();
   }
 
-  private async seek(queries: readonly ValueQuery[], leftMs: () => number): Promise<readonly (readonly LookedUp[])[]> {
+  private async seek(
+    queries: readonly ValueQuery[],
+    leftMs: () => number,
+  ): Promise<readonly (readonly ValueHolders[])[]> {
     const [first] = queries as readonly [ValueQuery];
     const all = new Map<string, Sought>();
     const soughtFor = (entry: Buffer): Sought => {

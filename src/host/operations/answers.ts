@@ -5,7 +5,7 @@
  */
 import type { NodeId } from '../../base/index.js';
 import type { ReplyTo } from '../../transport/index.js';
-import { isLeaseKind, isReadKind, type Operation, type OperationResult } from '../../wire/index.js';
+import { isLeaseKind, isReadKind, type Operation, type OperationResult, okCode } from '../../wire/index.js';
 import type { Group } from '../groups/group.js';
 import type { HostOptions } from '../groups/options.js';
 import type { PendingOperation } from '../groups/pending.js';
@@ -15,6 +15,13 @@ import type { TimedOperations } from './timed-operations.js';
 
 const stuckMessage =
   'the shard cannot go on: a write needs a value that cannot be read on this node, and no other has it';
+
+/** What a write that returns values counts as before the node has answered one: the default of `maxValueBytes`. */
+const firstReturnedBytes = 512 * 1024;
+
+/** A getdel, or a transaction that may read. Its response is remembered on disk, under a client id of its own. */
+const returnsValues = ({ maxOldValueBytes, clientId }: Operation): boolean =>
+  maxOldValueBytes > 0 && clientId.length > 0;
 
 export const writtenBytesOf = ({ kind, key, value, expectedValue }: Operation): number =>
   isReadKind(kind) || isLeaseKind(kind) ? 0 : key.length + value.length + expectedValue.length;
@@ -28,8 +35,12 @@ export type AnswersParts = {
 export class Answers {
   /** Operations accepted and not yet answered. */
   inflight = 0;
-  /** Of the writes among them. */
-  inflightWriteBytes = 0;
+  /** Of the requests of the writes among them. */
+  private writtenBytes = 0;
+  /** The writes among them that return values. */
+  private returning = 0;
+  /** The expected size of the response to such a write. It rises at once with a larger response, and halves with each small one. */
+  private returnedBytes = firstReturnedBytes;
   /** Operations that were not accepted. */
   private refused = 0;
 
@@ -39,21 +50,31 @@ export class Answers {
     return { refused: this.refused, inflightOperations: this.inflight };
   }
 
+  /** The bytes in flight that a further write competes with. Values that are not sent yet hold back only writes that return more. */
+  bytesAheadOf(operation: Operation): number {
+    const bytes = this.writtenBytes + this.returning * this.returnedBytes;
+    return returnsValues(operation) ? bytes + this.parts.outbox.waitingReturnedBytes : bytes;
+  }
+
   /** An operation was accepted, which may be a write. */
   begin({ operation }: PendingOperation): void {
     this.inflight++;
-    this.inflightWriteBytes += writtenBytesOf(operation);
+    this.writtenBytes += writtenBytesOf(operation);
+    if (returnsValues(operation)) this.returning++;
   }
 
   /** It is in flight no more, with or without an answer of its own. */
   end({ operation }: PendingOperation): void {
     this.inflight--;
-    this.inflightWriteBytes -= writtenBytesOf(operation);
+    this.writtenBytes -= writtenBytesOf(operation);
+    if (returnsValues(operation)) this.returning--;
   }
 
   /** `isInTurn`: it waited for its turn to be sent, and goes at once. */
   answer(pending: PendingOperation, result: OperationResult, isInTurn = false): void {
     this.end(pending);
+    if (returnsValues(pending.operation) && result.code === okCode)
+      this.returnedBytes = Math.max(result.value.length, this.returnedBytes >> 1);
     const { outbox, times } = this.parts;
     times.note(pending, result);
     if (isInTurn) {

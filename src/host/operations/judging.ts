@@ -100,11 +100,11 @@ function fullDiskWords(node: NodeId, isLogFull: boolean): string {
   return `nothing was written: the disk of ${node} is full, and ${taken} until there is room`;
 }
 
-/** Removals give room, and what ends a transaction or keeps a lease takes none. */
-const takesMemory = ({ kind }: Operation): boolean =>
+/** Removals give room unless they return the value, and what ends a transaction or keeps a lease takes none. */
+const takesMemory = ({ kind, maxOldValueBytes }: Operation): boolean =>
   !isReadKind(kind) &&
   !isLeaseKind(kind) &&
-  kind !== OperationKind.Delete &&
+  (kind !== OperationKind.Delete || maxOldValueBytes > 0) &&
   kind !== OperationKind.Purge &&
   kind !== OperationKind.Decision;
 
@@ -180,7 +180,7 @@ export class Judge {
     }
     if (answers.inflight >= maxInflightOperations) return `${answers.inflight} operations are in flight on this node`;
     if (memory !== undefined && takesMemory(operation)) {
-      const refusal = memory.refusalOf(writtenBytesOf(operation), answers.inflightWriteBytes);
+      const refusal = memory.refusalOf(writtenBytesOf(operation), answers.bytesAheadOf(operation));
       if (refusal !== undefined) return refusal;
     }
     return isWrite(operation) && store.pendingWriteBytes > maxPendingWriteBytes

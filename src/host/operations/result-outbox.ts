@@ -38,6 +38,8 @@ export class ResultOutbox {
   /** What is told in this process is no message. */
   private messages = 0;
   results = 0;
+  /** Of the large values that writes have returned, while they wait for their turn. */
+  waitingReturnedBytes = 0;
 
   constructor(
     private readonly bus: Bus,
@@ -129,15 +131,17 @@ export class ResultOutbox {
       this.publish(replyTo, results);
       return;
     }
+    const returnedBytes = results.reduce((sum, one) => sum + (one.servedLevel === notRead ? one.value.length : 0), 0);
+    this.waitingReturnedBytes += returnedBytes;
+    const end = (told: OperationResult[]): void => {
+      this.waitingReturnedBytes -= returnedBytes;
+      this.publish(replyTo, told);
+    };
     this.largeAnswers.add(replyTo, {
       bytes,
       heldBytes: bytes,
-      send: () => this.publish(replyTo, results),
-      refuse: () =>
-        this.publish(
-          replyTo,
-          results.map(({ requestId, servedLevel }) => busyResult(requestId, servedLevel === notRead)),
-        ),
+      send: () => end(results),
+      refuse: () => end(results.map(({ requestId, servedLevel }) => busyResult(requestId, servedLevel === notRead))),
     });
   }
 

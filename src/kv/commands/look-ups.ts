@@ -164,17 +164,39 @@ export function unknownKeysOf(shard: ShardState, { commands }: CommandBatch, rea
 const likelyBytesOf = (name: KeyName, reader: Reader): number =>
   reader.storedBytesNow(name) ?? (reader.knows(name.bucketId, name.key) ? 0 : unsizedBytes);
 
+/** The keys that a branch deletes, if it also returns values. */
+const takenIn = (branch: readonly TransactionOperation[]): readonly KeyName[] =>
+  branch.some(({ kind }) => kind === OperationKind.Get)
+    ? branch.filter(({ kind }) => kind === OperationKind.Delete)
+    : noNames;
+
+/**
+ * The size of the values that a command returns and removes. Where a key is gone the command may be a repeat, which reads the value from
+ * its remembered outcome: nothing tells the size of that.
+ */
+function takenBytesOf(command: Command, step: TransactionStep | undefined, reader: Reader): number {
+  if (command.maxOldValueBytes === 0) return 0;
+  const names = step === undefined ? [command] : [...takenIn(step.thenDo), ...takenIn(step.elseDo)];
+  const bytes = names.reduce((sum, name) => sum + (reader.storedBytesNow(name) || unsizedBytes), 0);
+  return Math.min(bytes, command.maxOldValueBytes);
+}
+
+/** A returned value is copied into the response and into the remembered outcome. */
+const takenCopies = 2;
+
 /** The size of the old values that a command needs whole. Hot: it allocates nothing for a plain put. */
 export function keptBytesOf(shard: ShardState, command: Command, reader: Reader): number {
   if (command.kind === CommandKind.Transaction) return keptBytesOfStep(shard, command, reader);
   const needsBytes = (needsOldValue(command) && needsOldBytes(command)) || shard.needsBefore(command.bucketId);
-  return needsBytes && hasKey(command) ? likelyBytesOf(command, reader) : 0;
+  if (!needsBytes || !hasKey(command)) return 0;
+  return likelyBytesOf(command, reader) + takenCopies * takenBytesOf(command, undefined, reader);
 }
 
 function keptBytesOfStep(shard: ShardState, command: Command, reader: Reader): number {
-  let bytes = 0;
   const commands = [command];
-  lookAtAll(shard, needsIn(shard, []), { commands, steps: stepsIn(commands) }, (name, needsBytes) => {
+  const steps = stepsIn(commands);
+  let bytes = takenCopies * takenBytesOf(command, steps?.[0], reader);
+  lookAtAll(shard, needsIn(shard, []), { commands, steps }, (name, needsBytes) => {
     if (needsBytes) bytes += likelyBytesOf(name, reader);
   });
   return bytes;
@@ -191,7 +213,7 @@ export class LookUps implements LookedUp {
 
   /** Only for `fetchPortion`: the wanted values whose bytes are needed. */
   private readonly wantedWhole: Set<string> | undefined;
-  /** Of the values that were copied from memory. Copying ends once it exceeds `maxReadBytes`. */
+  /** Of the values that were copied from memory, and of those that remembered outcomes may hold. Copying ends once it exceeds `maxReadBytes`. */
   heldBytes = 0;
 
   /** `isInPortions`: nothing is copied from memory before `fetchPortion`. */
@@ -202,7 +224,7 @@ export class LookUps implements LookedUp {
     for (const entry of prepared) {
       featureLevel = Math.max(featureLevel, entry.featureLevel);
       lookAtAll(shard, needs, entry, (name, needsBytes) => this.noteValue(shard, name, needsBytes, reader));
-      if (supports(featureLevel, 'durableOutcomes')) this.noteRecords(shard, entry);
+      if (supports(featureLevel, 'durableOutcomes')) this.noteRecords(shard, entry, reader);
     }
   }
 
@@ -238,7 +260,7 @@ export class LookUps implements LookedUp {
     this.heldBytes += known?.encoded.length ?? 0;
   }
 
-  private noteRecords(shard: ShardState, { sessions, commands, steps }: PreparedEntry): void {
+  private noteRecords(shard: ShardState, { sessions, commands, steps }: PreparedEntry, reader: Reader): void {
     const slots = slotsThatCount(shard.slot);
     let hasRequests = false;
     for (const caller of sessions) {
@@ -252,9 +274,10 @@ export class LookUps implements LookedUp {
       for (const slot of slots) this.noteRecord(shard, requestKey(commands[at] as Command, client, slot));
     });
     if (!hasRequests) return;
-    for (const command of commands) {
+    for (const [at, command] of commands.entries()) {
       const caller = sessions[command.session - 1];
       if (caller === undefined || !isRequest(caller)) continue;
+      this.heldBytes += takenBytesOf(command, steps?.[at], reader);
       for (const slot of slots) this.noteRecord(shard, requestKey(command, caller.clientId, slot));
     }
   }

@@ -3,11 +3,12 @@
  * store whose cache holds none of the values, over an engine that counts the bytes of its reads.
  */
 import { setImmediate } from 'node:timers/promises';
+import { isDeepStrictEqual } from 'node:util';
 import test from '#ava';
-import { newestFeatureLevel } from '../../../src/base/index.js';
+import { emptyBytes, newestFeatureLevel } from '../../../src/base/index.js';
 import { CommandBuilder } from '../../../src/host/groups/command-builder.js';
 import type { Outcome } from '../../../src/kv/index.js';
-import { CommandKind, OperationKind } from '../../../src/wire/index.js';
+import { CommandKind, encodeStep, OperationKind, StepKind } from '../../../src/wire/index.js';
 import { putOperation } from '../../support/put-operation.js';
 import { bucket, type CommandSpec, command, entryAt, StoreFixture, theShard } from '../../support/store-fixture.js';
 import { until } from '../../support/until.js';
@@ -21,6 +22,10 @@ async function filled(featureLevel: number = newestFeatureLevel, fields: Partial
   await fixture.apply({ featureLevel, commands: keys.map((key) => ({ key, value, ...fields })) });
   await fixture.sync();
   await fixture.restart();
+  return { fixture, reads: countReads(fixture) };
+}
+
+function countReads(fixture: StoreFixture) {
   const reads = { maxBytes: 0, bytes: 0 };
   const getMany = fixture.engine.getMany.bind(fixture.engine);
   fixture.engine.getMany = (asked, callback) =>
@@ -30,7 +35,7 @@ async function filled(featureLevel: number = newestFeatureLevel, fields: Partial
       reads.bytes += bytes;
       callback(error, values);
     });
-  return { fixture, reads };
+  return reads;
 }
 
 for (const featureLevel of [14, newestFeatureLevel]) {
@@ -157,3 +162,35 @@ test('a store that closes reads no further portion, and applies nothing of the e
   t.is(fixture.store.damage.found, 0);
   t.is(await fixture.restart(), 1);
 });
+
+const getdel = (key: string): CommandSpec => ({ key, maxOldValueBytes: 600_000, sequence: 1 });
+const named = { bucketId: bucket, value: emptyBytes, ttlMs: 0, maxValueBytes: 0, maxVersions: 0 };
+const getAndDelete = (key: string): CommandSpec => {
+  const kinds = [OperationKind.Get, OperationKind.Delete];
+  const thenDo = kinds.map((kind, place) => ({ ...named, kind, place, key: Buffer.from(key) }));
+  const step = encodeStep({ kind: StepKind.Transact, thenDo });
+  return { ...getdel(key), kind: CommandKind.Transaction, value: step.toString('latin1') };
+};
+
+for (const [name, take] of Object.entries({ getdel, getAndDelete })) {
+  test(`repeats of ${name} read the remembered values within the budget`, async (t) => {
+    const { fixture } = await filled();
+    const request = (key: string) => ({ featureLevel: newestFeatureLevel, client: '12345678', commands: [take(key)] });
+    const first: Outcome[] = [];
+    for (const key of keys) first.push(...(await fixture.apply(request(key))));
+    t.true(first.every(({ oldValue }) => (oldValue?.length ?? 0) >= value.length));
+    await fixture.sync();
+    const reads = countReads(fixture);
+    const again: Outcome[] = [];
+    const entries = keys.map((key, at) => entryAt(42 + at, request(key)));
+    fixture.store.apply(theShard, entries, (applied) => again.push(...applied.flatMap(({ outcomes }) => outcomes)));
+    await until('all repeats are applied', () => again.length === keys.length);
+    t.true(isDeepStrictEqual(again, first));
+    t.true(reads.maxBytes <= 8 * mebibyte, `${reads.maxBytes} bytes in one read`);
+    const divided = fixture.store.oldValues.divide(theShard, keys.map(take).map(command));
+    t.deepEqual(
+      divided.map(({ length }) => length),
+      [10, 10, 10, 10],
+    );
+  });
+}

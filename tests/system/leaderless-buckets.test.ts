@@ -138,10 +138,9 @@ t.test('members and fields keep their TTLs through an export and through a backu
     const hasValues = async (): Promise<boolean> => {
       const lines = (await kvctl('export', '-b', bucket, '-')).split('\n').slice(0, -1);
       found = lines.map((line) => JSON.parse(line, inHours));
-      return found.length === records.length;
+      return isDeepStrictEqual(found, records);
     };
-    await until('the export has the keys', hasValues);
-    t.strictSame(found, records, bucket);
+    await until('the export has the values', hasValues).finally(() => t.strictSame(found, records, bucket));
   };
   const backups = join(cluster.directory, 'backups');
   await kvctl('backup', 'create', backups);

@@ -50,10 +50,15 @@ export class Answers {
     return { refused: this.refused, inflightOperations: this.inflight };
   }
 
-  /** The bytes in flight that a further write competes with. Values that are not sent yet hold back only writes that return more. */
+  /**
+   * The bytes in flight that a further write competes with. For a write that returns values they include those not sent yet, and its own
+   * unless nothing else is in flight.
+   */
   bytesAheadOf(operation: Operation): number {
     const bytes = this.writtenBytes + this.returning * this.returnedBytes;
-    return returnsValues(operation) ? bytes + this.parts.outbox.waitingReturnedBytes : bytes;
+    if (!returnsValues(operation)) return bytes;
+    const ahead = bytes + this.parts.outbox.waitingReturnedBytes;
+    return ahead === 0 ? 0 : ahead + this.returnedBytes;
   }
 
   /** An operation was accepted, which may be a write. */

@@ -42,7 +42,7 @@ function node() {
       answers.answer(pending, { ...okResult(1, 1, true), value: Buffer.alloc(valueBytes) });
     return accepted.length;
   };
-  return { answers, outbox, memory, burst };
+  return { answers, judge, outbox, memory, burst };
 }
 
 const returning = (kind: OperationKind): Operation =>
@@ -55,7 +55,7 @@ for (const kind of ['Delete', 'Transaction'] as const) {
     const sizes = [500_000, 10, 10, 10, 500_000, 500_000];
     t.deepEqual(
       sizes.map((bytes) => burst(operation, bytes)),
-      [4, 4, 64, 100, 100, 4],
+      [3, 3, 31, 100, 100, 3],
     );
     t.is(answers.bytesAheadOf(operation), 0);
   });
@@ -86,4 +86,14 @@ test('a node whose memory is full takes a delete, and no getdel', (t) => {
   memory.isFull = true;
   t.is(burst(putOperation({ kind: OperationKind.Delete }), 0), 100);
   t.is(burst(returning(OperationKind.Delete), 0), 0);
+});
+
+test('getdels leave room for a small put, and one is admitted however large the last response was', (t) => {
+  const { answers, judge, burst } = node();
+  const operation = returning(OperationKind.Delete);
+  t.is(burst(operation, 3_000_000), 3);
+  t.is(burst(operation, 10), 1);
+  while (judge.refusalOf(operation, { maxValueBytes: 0 } as never, 1) === undefined)
+    answers.begin({ operation, replyTo: 'me', takenAt: 0, steps: undefined });
+  t.is(burst(putOperation(), 0), 100);
 });

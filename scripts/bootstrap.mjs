@@ -141,7 +141,7 @@ function build() {
 
 /** As `kvctl up --install-nats` does. */
 async function installNatsServer() {
-  const { installNatsServer: install } = await import('../dist/src/localhost/nats-server.js');
+  const { installNatsServer: install } = await import('../dist/src/tools/local-cluster/nats-server.js');
   try {
     install(process.env, say);
   } catch (error) {

@@ -1,11 +1,13 @@
 #!/usr/bin/env node
-// Writes the rows about operations in docs/api.md from their descriptions in src/operations, from the compiled sources.
+// Writes the rows about operations in docs/api.md from their descriptions in src/protocol/operations, from the compiled sources.
 import { readFileSync, writeFileSync } from 'node:fs';
 import { dirname, join } from 'node:path';
 import { fileURLToPath, pathToFileURL } from 'node:url';
 
 const root = join(dirname(fileURLToPath(import.meta.url)), '..');
 const build = join(root, process.env.RINGRAFT_BUILD ?? 'dist');
-const { withOperationTables } = await import(pathToFileURL(join(build, 'src', 'operations', 'index.js')).href);
+const { withOperationTables } = await import(
+  pathToFileURL(join(build, 'src', 'protocol', 'operations', 'index.js')).href
+);
 const page = join(root, 'docs', 'api.md');
 writeFileSync(page, withOperationTables(readFileSync(page, 'utf8')));

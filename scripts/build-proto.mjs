@@ -1,5 +1,5 @@
 #!/usr/bin/env node
-// Compiles src/proto/*.proto to static code in src/proto/generated, and puts the code where the compiled tree needs it:
+// Compiles src/protocol/proto/*.proto to static code in src/protocol/proto/generated, and puts the code where the compiled tree needs it:
 // dist, or the directory given as argument. Does nothing when the output is newer than the input.
 import { execFileSync } from 'node:child_process';
 import { copyFileSync, existsSync, mkdirSync, readdirSync, readFileSync, statSync, writeFileSync } from 'node:fs';
@@ -7,7 +7,7 @@ import { dirname, join, resolve } from 'node:path';
 import { fileURLToPath } from 'node:url';
 
 const root = join(dirname(fileURLToPath(import.meta.url)), '..');
-const source = join(root, 'src', 'proto');
+const source = join(root, 'src', 'protocol', 'proto');
 const generated = join(source, 'generated');
 const code = join(generated, 'messages.js');
 const types = join(generated, 'messages.d.ts');
@@ -34,6 +34,6 @@ if (!isFresh) {
   writeFileSync(code, text);
 }
 
-const target = join(resolve(root, process.argv[2] ?? 'dist'), 'src', 'proto', 'generated');
+const target = join(resolve(root, process.argv[2] ?? 'dist'), 'src', 'protocol', 'proto', 'generated');
 mkdirSync(target, { recursive: true });
 copyFileSync(code, join(target, 'messages.js'));

@@ -6,5 +6,5 @@ import { fileURLToPath, pathToFileURL } from 'node:url';
 
 const root = join(dirname(fileURLToPath(import.meta.url)), '..');
 const build = join(root, process.env.RINGRAFT_BUILD ?? 'dist');
-const { configJsonSchema } = await import(pathToFileURL(join(build, 'src', 'config', 'index.js')).href);
+const { configJsonSchema } = await import(pathToFileURL(join(build, 'src', 'protocol', 'config', 'index.js')).href);
 writeFileSync(join(root, 'docs', 'cluster.config.schema.json'), `${JSON.stringify(configJsonSchema(), null, 2)}\n`);

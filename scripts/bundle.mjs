@@ -25,7 +25,7 @@ const declarations = {
   },
 };
 
-/** RocksDB's native code lies in dist/rocksdb: src/engine/rocks-binding.ts says why, and loads it. */
+/** RocksDB's native code lies in dist/rocksdb: src/storage/engine/rocks-binding.ts says why, and loads it. */
 const rocksdb = {
   name: 'rocksdb',
   setup({ onLoad }) {
@@ -118,7 +118,7 @@ async function compactCertificates(programs) {
 async function bundlePages() {
   const target = join(root, 'dist', 'console');
   rmSync(target, { recursive: true, force: true });
-  const pages = 'src/console/pages';
+  const pages = 'src/tools/console/pages';
   const { metafile } = await build({
     absWorkingDir: root,
     entryPoints: [
@@ -141,15 +141,19 @@ async function bundlePages() {
 // External here is what finds files beside its own: a native build, the code of a thread.
 const programs = await bundle(
   'bin',
-  { kvctl: 'dist/src/cli/main.js', kvd: 'dist/src/main.js', 'fault-server': 'dist/src/faults/main.js' },
+  {
+    kvctl: 'dist/src/tools/cli/main.js',
+    kvd: 'dist/src/node/main.js',
+    'fault-server': 'dist/src/tools/faults/main.js',
+  },
   ['classic-level', 'pino', 'pino-pretty', 'snappy'],
 );
 for (const name of ['kvctl', 'kvd']) chmodSync(join(programs, `${name}.js`), 0o755);
 await compactCertificates(programs);
-await bundle('lib', { index: 'dist/src/index.js', kv: 'dist/src/kvm/index.js' }, ['nats']);
+await bundle('lib', { index: 'dist/src/index.js', kv: 'dist/src/client/nats-kv/index.js' }, ['nats']);
 // Of the SDK's ES modules, unlike its CommonJS files, the unused operations can be left out. Only its code for browsers
 // imports bowser. It has none of our names, so it is minified.
-await bundle('s3', { sdk: 'dist/src/storage/s3-sdk.js' }, ['bowser'], {
+await bundle('s3', { sdk: 'dist/src/tools/backup-targets/s3-sdk.js' }, ['bowser'], {
   mainFields: ['module', 'main'],
   splitting: false,
   minify: true,

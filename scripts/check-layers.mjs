@@ -7,91 +7,241 @@ import { fileURLToPath } from 'node:url';
 
 const root = join(dirname(fileURLToPath(import.meta.url)), '..');
 
-/** Folder under src -> folders it may import, besides itself. */
-export const allowed = {
+/** Area of src -> the areas that its modules may import, besides their own. */
+export const areas = {
   base: [],
   raft: ['base'],
-  ring: ['base'],
-  engine: ['base'],
-  proto: ['base'],
-  wire: ['base', 'proto', 'raft'],
-  indexes: ['base'],
-  operations: ['wire'],
-  wal: ['base', 'raft'],
-  'value-files': ['base', 'engine', 'wal'],
-  transport: ['base', 'wire'],
-  kv: ['base', 'engine', 'indexes', 'raft', 'ring', 'wire'],
-  leaderless: ['base', 'kv', 'raft', 'ring', 'transport', 'wal', 'wire'],
-  metrics: ['base', 'wire'],
-  host: ['base', 'kv', 'leaderless', 'metrics', 'raft', 'ring', 'transport', 'wal', 'wire'],
-  client: ['base', 'indexes', 'operations', 'ring', 'transport', 'wire'],
-  requests: ['base', 'client', 'indexes', 'operations', 'proto', 'transport', 'wire'],
-  watch: ['base', 'client', 'kv', 'leaderless', 'ring', 'transport', 'wire'],
-  service: ['base', 'client', 'host', 'indexes', 'operations', 'transport', 'watch', 'wire'],
-  jetstream: ['base', 'client', 'service', 'transport', 'wire'],
-  kvm: ['base', 'wire'],
-  meta: ['base', 'client', 'host', 'indexes', 'kv', 'ring', 'transport', 'wire'],
-  config: ['base', 'text'],
-  daemon: [
+  protocol: ['base', 'raft'],
+  storage: ['base', 'raft', 'protocol'],
+  client: ['base', 'protocol'],
+  node: ['base', 'raft', 'protocol', 'storage', 'client'],
+  tools: ['base', 'protocol', 'client'],
+  harness: ['base', 'raft', 'protocol', 'storage', 'client', 'node', 'tools'],
+};
+
+/** Module, as its folder under src -> the modules that it may import. */
+export const allowed = {
+  base: [],
+  'base/text': ['base'],
+  raft: ['base'],
+  'protocol/ring': ['base'],
+  'protocol/proto': ['base'],
+  'protocol/wire': ['base', 'protocol/proto', 'raft'],
+  'protocol/indexes': ['base'],
+  'protocol/operations': ['protocol/wire'],
+  'protocol/transport': ['base', 'protocol/wire'],
+  'protocol/metrics': ['base', 'protocol/wire'],
+  'protocol/config': ['base', 'base/text'],
+  'protocol/node-faults': ['base'],
+  'storage/engine': ['base'],
+  'storage/wal': ['base', 'raft'],
+  'storage/value-files': ['base', 'storage/engine', 'storage/wal'],
+  'storage/state-machine': ['base', 'protocol/indexes', 'protocol/ring', 'protocol/wire', 'raft', 'storage/engine'],
+  'client/direct': [
     'base',
-    'config',
-    'engine',
-    'host',
-    'kv',
-    'meta',
-    'metrics',
-    'service',
-    'text',
-    'value-files',
-    'wal',
-    'wire',
+    'protocol/indexes',
+    'protocol/operations',
+    'protocol/ring',
+    'protocol/transport',
+    'protocol/wire',
   ],
-  checker: ['base'],
-  faults: ['base', 'config', 'transport', 'wal'],
-  load: ['base'],
-  storage: ['base'],
-  mirror: ['base', 'client', 'management', 'requests', 'ring', 'transport', 'wire'],
-  text: ['base'],
-  terminal: ['base', 'text'],
-  connection: ['base', 'client', 'config', 'requests', 'ring', 'transport'],
-  security: ['base', 'operations'],
-  locks: ['base', 'client', 'requests'],
-  store: ['base', 'client', 'config', 'indexes', 'locks', 'management', 'requests', 'transport'],
-  transfer: ['base', 'client', 'ring', 'terminal', 'text'],
-  management: ['base', 'client', 'indexes', 'wire'],
-  recovery: ['base', 'client', 'management', 'wire'],
-  scaling: ['base', 'management', 'text', 'wire'],
-  backup: ['base', 'client', 'management', 'ring', 'storage', 'transfer', 'wire'],
-  health: ['base', 'client', 'wire'],
-  layout: ['base', 'config', 'ring', 'terminal', 'text', 'wire'],
-  localhost: ['base', 'client', 'config', 'faults', 'health', 'management', 'security', 'text', 'wire'],
-  console: ['base', 'client', 'connection', 'health', 'management', 'text', 'wire'],
-  cli: [
-    ...[
-      'backup',
-      'base',
-      'client',
-      'config',
-      'connection',
-      'console',
-      'faults',
-      'health',
-      'indexes',
-      'layout',
-      'load',
-      'localhost',
-      'locks',
-      'management',
-      'scaling',
-      'metrics',
-      'mirror',
-    ],
-    ...['operations', 'recovery', 'ring', 'security', 'storage', 'terminal', 'text', 'transfer', 'wire'],
+  'client/api': [
+    'base',
+    'client/direct',
+    'protocol/indexes',
+    'protocol/operations',
+    'protocol/proto',
+    'protocol/transport',
+    'protocol/wire',
   ],
-  chaos: [
-    ...['base', 'checker', 'client', 'connection', 'faults', 'localhost', 'ring', 'store', 'terminal', 'text', 'wire'],
+  'client/nats-kv': ['base', 'protocol/wire'],
+  'client/mirror': [
+    'base',
+    'client/admin',
+    'client/api',
+    'client/direct',
+    'protocol/ring',
+    'protocol/transport',
+    'protocol/wire',
   ],
-  compare: ['base', 'client', 'connection', 'load', 'localhost', 'proto', 'terminal', 'text', 'transport'],
+  'client/connection': [
+    'base',
+    'client/api',
+    'client/direct',
+    'protocol/config',
+    'protocol/ring',
+    'protocol/transport',
+  ],
+  'client/locks': ['base', 'client/api', 'client/direct'],
+  'client/sdk': [
+    'base',
+    'client/admin',
+    'client/api',
+    'client/direct',
+    'client/locks',
+    'protocol/config',
+    'protocol/indexes',
+    'protocol/transport',
+  ],
+  'client/admin': ['base', 'client/direct', 'protocol/indexes', 'protocol/wire'],
+  'node/leaderless': [
+    'base',
+    'protocol/ring',
+    'protocol/transport',
+    'protocol/wire',
+    'raft',
+    'storage/state-machine',
+    'storage/wal',
+  ],
+  'node/multiraft': [
+    'base',
+    'node/leaderless',
+    'protocol/metrics',
+    'protocol/ring',
+    'protocol/transport',
+    'protocol/wire',
+    'raft',
+    'storage/state-machine',
+    'storage/wal',
+  ],
+  'node/watch': [
+    'base',
+    'client/direct',
+    'node/leaderless',
+    'protocol/ring',
+    'protocol/transport',
+    'protocol/wire',
+    'storage/state-machine',
+  ],
+  'node/api': [
+    'base',
+    'client/direct',
+    'node/multiraft',
+    'node/watch',
+    'protocol/indexes',
+    'protocol/operations',
+    'protocol/transport',
+    'protocol/wire',
+  ],
+  'node/jetstream-api': ['base', 'client/direct', 'node/api', 'protocol/transport', 'protocol/wire'],
+  'node/cluster': [
+    'base',
+    'client/direct',
+    'node/multiraft',
+    'protocol/indexes',
+    'protocol/ring',
+    'protocol/transport',
+    'protocol/wire',
+    'storage/state-machine',
+  ],
+  'node/daemon': [
+    'base',
+    'base/text',
+    'node/api',
+    'node/cluster',
+    'node/multiraft',
+    'protocol/config',
+    'protocol/metrics',
+    'protocol/wire',
+    'storage/engine',
+    'storage/state-machine',
+    'storage/value-files',
+    'storage/wal',
+  ],
+  'node/faults': ['base', 'protocol/node-faults', 'storage/wal'],
+  'tools/faults': ['base', 'protocol/config', 'protocol/node-faults', 'protocol/transport'],
+  'tools/load-generator': ['base'],
+  'tools/backup-targets': ['base'],
+  'tools/terminal': ['base', 'base/text'],
+  'tools/security': ['base', 'protocol/operations'],
+  'tools/import-export': ['base', 'base/text', 'client/direct', 'protocol/ring', 'tools/terminal'],
+  'tools/recovery': ['base', 'client/admin', 'client/direct', 'protocol/wire'],
+  'tools/autoscale': ['base', 'base/text', 'client/admin', 'protocol/wire'],
+  'tools/backup': [
+    'base',
+    'client/admin',
+    'client/direct',
+    'protocol/ring',
+    'protocol/wire',
+    'tools/backup-targets',
+    'tools/import-export',
+  ],
+  'tools/health': ['base', 'client/direct', 'protocol/wire'],
+  'tools/ring-view': ['base', 'base/text', 'protocol/config', 'protocol/ring', 'protocol/wire', 'tools/terminal'],
+  'tools/local-cluster': [
+    'base',
+    'base/text',
+    'client/admin',
+    'client/direct',
+    'protocol/config',
+    'protocol/node-faults',
+    'protocol/wire',
+    'tools/faults',
+    'tools/health',
+    'tools/security',
+  ],
+  'tools/console': [
+    'base',
+    'base/text',
+    'client/admin',
+    'client/connection',
+    'client/direct',
+    'protocol/wire',
+    'tools/health',
+  ],
+  'tools/cli': [
+    'base',
+    'base/text',
+    'client/admin',
+    'client/connection',
+    'client/direct',
+    'client/locks',
+    'client/mirror',
+    'protocol/config',
+    'protocol/indexes',
+    'protocol/metrics',
+    'protocol/operations',
+    'protocol/ring',
+    'protocol/wire',
+    'tools/autoscale',
+    'tools/backup',
+    'tools/backup-targets',
+    'tools/console',
+    'tools/faults',
+    'tools/health',
+    'tools/import-export',
+    'tools/load-generator',
+    'tools/local-cluster',
+    'tools/recovery',
+    'tools/ring-view',
+    'tools/security',
+    'tools/terminal',
+  ],
+  'harness/checker': ['base'],
+  'harness/chaos': [
+    'base',
+    'base/text',
+    'client/connection',
+    'client/direct',
+    'client/sdk',
+    'harness/checker',
+    'protocol/ring',
+    'protocol/wire',
+    'tools/faults',
+    'tools/local-cluster',
+    'tools/terminal',
+  ],
+  'harness/benchmarks': [
+    'base',
+    'base/text',
+    'client/connection',
+    'client/direct',
+    'protocol/proto',
+    'protocol/transport',
+    'tools/load-generator',
+    'tools/local-cluster',
+    'tools/terminal',
+  ],
 };
 
 /**
@@ -99,18 +249,18 @@ export const allowed = {
  * them together: it may import all of them, and none of them imports it.
  */
 export const rooms = {
-  console: {
+  'tools/console': {
     messages: [],
     pages: ['messages'],
   },
-  cli: {
+  'tools/cli': {
     frame: [],
     parts: ['frame'],
     bench: [],
     commands: ['bench', 'frame', 'parts', 'quickstart'],
     quickstart: ['parts'],
   },
-  host: {
+  'node/multiraft': {
     groups: [],
     map: [],
     turn: ['groups'],
@@ -128,7 +278,7 @@ export const rooms = {
     backups: ['groups', 'map'],
     administration: ['backups', 'digests', 'disks', 'groups', 'leases', 'map', 'operations', 'replicas'],
   },
-  leaderless: {
+  'node/leaderless': {
     values: [],
     copies: ['values'],
     nodes: ['copies', 'values'],
@@ -136,7 +286,7 @@ export const rooms = {
     repair: ['copies', 'nodes', 'requests', 'values'],
     watching: ['copies', 'nodes', 'repair', 'values'],
   },
-  kv: {
+  'storage/state-machine': {
     records: [],
     sessions: ['records'],
     splits: ['changes', 'commands', 'indexes', 'records', 'sessions', 'shards'],
@@ -157,42 +307,42 @@ export const rooms = {
 
 /** Files that put the program together may import more. */
 const roots = {
-  'src/main.ts': Object.keys(allowed).filter((folder) => folder !== 'cli'),
-  'src/index.ts': ['base', 'client', 'locks', 'store', 'transport'],
-  'src/faults/main.ts': allowed.faults,
-  'src/compare/bare/member.ts': ['base', 'engine', 'transport'],
-  'src/compare/ringraft/other-build.ts': ['base', 'engine'],
-  'src/chaos/main.ts': allowed.chaos,
+  'src/node/main.ts': Object.keys(allowed).filter((folder) => !/^(tools|harness)\//.test(folder)),
+  'src/index.ts': ['base', 'client/direct', 'client/locks', 'client/sdk', 'protocol/transport'],
+  'src/tools/faults/main.ts': allowed['tools/faults'],
+  'src/harness/benchmarks/bare/member.ts': ['base', 'storage/engine', 'protocol/transport'],
+  'src/harness/benchmarks/ringraft/other-build.ts': ['base', 'storage/engine'],
+  'src/harness/chaos/main.ts': allowed['harness/chaos'],
 };
 
 /** What builds an adapter, and the files outside the adapter's own folder that may name it. Tests may, too. */
-const builders = { connectNats: 'transport', openEngine: 'engine', nodeDisk: 'wal' };
+const builders = { connectNats: 'protocol/transport', openEngine: 'storage/engine', nodeDisk: 'storage/wal' };
 const builderUsers =
-  /^src\/(index|main|faults\/main|(connection|store)\/connect|compare\/(main|load-process|bare\/member))\.ts$/;
+  /^src\/(index|node\/main|tools\/faults\/main|client\/(connection|sdk)\/connect|harness\/benchmarks\/(main|load-process|bare\/member))\.ts$/;
 
 /** Packages that one file alone, or one file of each kind, may import. */
 const oneDoor = {
-  nats: 'src/transport/nats-client.ts',
-  'level-rocksdb': 'src/engine/',
-  'classic-level': 'src/engine/classic-engine.ts',
-  snappy: 'src/value-files/compression.ts',
-  '@aws-sdk/client-s3': 'src/storage/s3-sdk.ts',
-  '@aws-sdk/credential-provider-node': 'src/storage/s3-sdk.ts',
-  '@smithy/core': 'src/storage/s3-sdk.ts',
-  yargs: 'src/cli/frame/yargs.ts',
-  'string-width': 'src/terminal/table.ts',
-  pino: 'src/daemon/logging.ts',
-  'pino-pretty': 'src/daemon/logging.ts',
-  'prom-client': 'src/metrics/metrics-text.ts',
-  zod: ['src/config/', 'src/cli/bench/earlier-run.ts'],
-  protobufjs: 'src/proto/',
-  'nkeys.js': 'src/security/user-keys.ts',
-  '@peculiar/x509': 'src/security/certificates.ts',
-  'reflect-metadata': 'src/security/certificates.ts',
-  'xxhash-wasm': 'src/ring/hash.ts',
-  echarts: 'src/compare/charts.ts',
-  preact: 'src/console/pages/',
-  uplot: 'src/console/pages/',
+  nats: 'src/protocol/transport/nats-client.ts',
+  'level-rocksdb': 'src/storage/engine/',
+  'classic-level': 'src/storage/engine/classic-engine.ts',
+  snappy: 'src/storage/value-files/compression.ts',
+  '@aws-sdk/client-s3': 'src/tools/backup-targets/s3-sdk.ts',
+  '@aws-sdk/credential-provider-node': 'src/tools/backup-targets/s3-sdk.ts',
+  '@smithy/core': 'src/tools/backup-targets/s3-sdk.ts',
+  yargs: 'src/tools/cli/frame/yargs.ts',
+  'string-width': 'src/tools/terminal/table.ts',
+  pino: 'src/node/daemon/logging.ts',
+  'pino-pretty': 'src/node/daemon/logging.ts',
+  'prom-client': 'src/protocol/metrics/metrics-text.ts',
+  zod: ['src/protocol/config/', 'src/tools/cli/bench/earlier-run.ts'],
+  protobufjs: 'src/protocol/proto/',
+  'nkeys.js': 'src/tools/security/user-keys.ts',
+  '@peculiar/x509': 'src/tools/security/certificates.ts',
+  'reflect-metadata': 'src/tools/security/certificates.ts',
+  'xxhash-wasm': 'src/protocol/ring/hash.ts',
+  echarts: 'src/harness/benchmarks/charts.ts',
+  preact: 'src/tools/console/pages/',
+  uplot: 'src/tools/console/pages/',
 };
 
 const maxLines = 500;
@@ -201,10 +351,17 @@ const importPattern = /(?:^|\n)\s*(?:import|export)\s[^;]*?\bfrom\s+'([^']+)'|\b
 /** Names brought in by an import or re-export of more than a type. */
 const namesPattern = /(?:^|\n)\s*(?:import|export)\s+(?!type\b)[^;]*?\{([^}]*)\}\s*from/g;
 
-const folderOf = (path) => (path.split('/').length > 2 ? path.split('/')[1] : '');
+/** The module of a file under src. It is empty for a program's root that lies directly in src or in an area of modules. */
+function folderOf(path) {
+  const [area = '', name] = path.split('/').slice(1, -1);
+  if (name !== undefined) return `${area}/${name}`;
+  return area in areas && !(area in allowed) ? '' : area;
+}
 
-/** Of a file under src; undefined: it lies in none. */
-const roomOf = (path) => (path.split('/').length > 3 ? path.split('/')[2] : undefined);
+/** The subfolder of its module that a file lies in, if any. */
+const roomOf = (path) => (path.split('/').length > 4 ? path.split('/')[3] : undefined);
+
+const areaOf = (folder) => folder.split('/')[0];
 
 function untidy(path, text, say) {
   const name = path.split('/').at(-1);
@@ -328,15 +485,22 @@ function checkImports(path, text, say, edges, plan) {
       continue;
     }
     const parts = resolveImport(path, target);
-    const [top, targetFolder = '', ...rest] = parts;
+    const [top] = parts;
+    const targetFolder = folderOf(parts.join('/'));
     if (top !== 'src') say(`imports ${target}: not allowed, it is outside src`);
     if (top === 'src' && targetFolder === folder) checkRooms(path, parts, say, edges, plan);
     if (top !== 'src' || targetFolder === folder) continue;
     if (!may?.includes(targetFolder)) {
       const most = may?.join(', ') || 'nothing';
-      say(`imports src/${targetFolder}: not allowed, src/${folder || 'main.ts'} may import only ${most}`);
+      say(
+        `imports src/${targetFolder}: not allowed, ${folder === '' ? path : `src/${folder}`} may import only ${most}`,
+      );
     }
-    if (rest.join('/') !== 'index.js') say(`reaches into src/${targetFolder} past its index.ts (${target})`);
+    const [area, targetArea] = [areaOf(folder), areaOf(targetFolder)];
+    if (area !== targetArea && areas[area]?.includes(targetArea) === false)
+      say(`imports area ${targetArea}: not allowed, area ${area} lies below or beside it`);
+    if (parts.join('/') !== `src/${targetFolder}/index.js`)
+      say(`reaches into src/${targetFolder} past its index.ts (${target})`);
     if (roots[path] === undefined) edges.set(folder, (edges.get(folder) ?? new Set()).add(targetFolder));
   }
   for (const [, names] of text.matchAll(namesPattern)) {

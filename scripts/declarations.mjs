@@ -1,5 +1,5 @@
 #!/usr/bin/env node
-// Writes dist/lib/index.d.ts and kv.d.ts: all types that src/index.ts and src/kvm/index.ts export or need, each in one file that asks for
+// Writes dist/lib/index.d.ts and kv.d.ts: all types that src/index.ts and src/client/nats-kv/index.ts export or need, each in one file that asks for
 // no package but @types/node. The tool that gathers them brings a compiler of its own; it takes seconds, so what it made is kept for as
 // long as the types stay the same.
 import { createHash } from 'node:crypto';
@@ -13,7 +13,7 @@ const root = join(dirname(fileURLToPath(import.meta.url)), '..');
 const emitted = join(root, '.build', 'types');
 const target = join(root, 'dist', 'lib');
 /** By the name of the file: where its types begin. */
-const entries = { index: ['src', 'index.d.ts'], kv: ['src', 'kvm', 'index.d.ts'] };
+const entries = { index: ['src', 'index.d.ts'], kv: ['src', 'client', 'nats-kv', 'index.d.ts'] };
 
 function hashOf(directory) {
   const hash = createHash('sha256').update(readFileSync(fileURLToPath(import.meta.url)));
@@ -50,7 +50,7 @@ function gather(entry, gathered) {
 }
 
 // Written by a tool, and not by the compiler.
-cpSync(join(root, 'src', 'proto', 'generated'), join(emitted, 'src', 'proto', 'generated'), {
+cpSync(join(root, 'src', 'protocol', 'proto', 'generated'), join(emitted, 'src', 'protocol', 'proto', 'generated'), {
   recursive: true,
   filter: (path) => !path.endsWith('.js'),
 });

@@ -59,8 +59,8 @@ export type {
   TransactionWork,
   Where,
   WriteOptions,
-} from './client/index.js';
-export { connectClient, consistencies } from './client/index.js';
-export type { Elected, Held, KeptLease } from './locks/index.js';
-export * from './store/index.js';
-export { type Bus, connectNats, type Lane, type NatsOptions } from './transport/index.js';
+} from './client/direct/index.js';
+export { connectClient, consistencies } from './client/direct/index.js';
+export type { Elected, Held, KeptLease } from './client/locks/index.js';
+export * from './client/sdk/index.js';
+export { type Bus, connectNats, type Lane, type NatsOptions } from './protocol/transport/index.js';

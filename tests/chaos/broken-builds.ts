@@ -30,7 +30,7 @@ export const isBrokenBuild = (name: string | undefined): name is BrokenBuild =>
   name !== undefined && Object.hasOwn(brokenBuilds, name);
 
 /** The one that can be broken: the bundled program has the classes within itself. */
-export const breakableKvdPath = join(packageRoot(), 'dist', 'src', 'main.js');
+export const breakableKvdPath = join(packageRoot(), 'dist', 'src', 'node', 'main.js');
 
 /** What a kvd has in its environment to be broken so. */
 export const brokenEnvironment = (

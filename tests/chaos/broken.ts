@@ -10,7 +10,7 @@ if (!isBrokenBuild(name)) {
   process.exit(2);
 }
 if (basename(process.argv[1] ?? '') === 'kvd.js') {
-  process.stderr.write('the bundled kvd cannot be broken so: run dist/src/main.js\n');
+  process.stderr.write('the bundled kvd cannot be broken so: run dist/src/node/main.js\n');
   process.exit(2);
 }
 const bug = brokenBuilds[name];

@@ -8,8 +8,8 @@ import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { setTimeout as sleep } from 'node:timers/promises';
 import test from '#ava';
-import { certifyServer, createAuthority } from '../../src/security/certificates.js';
-import { type Bus, connectNats, lanes } from '../../src/transport/index.js';
+import { type Bus, connectNats, lanes } from '../../src/protocol/transport/index.js';
+import { certifyServer, createAuthority } from '../../src/tools/security/certificates.js';
 import { freePort, startNatsServer } from '../support/nats-server.js';
 import { until as untilSo } from '../support/until.js';
 

@@ -8,7 +8,7 @@ import { createInterface } from 'node:readline';
 import { setTimeout as sleep } from 'node:timers/promises';
 import { fileURLToPath } from 'node:url';
 import test from '#ava';
-import { connectNats } from '../../src/transport/index.js';
+import { connectNats } from '../../src/protocol/transport/index.js';
 import { startNatsServer } from '../support/nats-server.js';
 import { numberedPayload } from '../support/numbered-payload.js';
 

@@ -6,7 +6,7 @@
  */
 import { createServer, type Socket } from 'node:net';
 import test from '#ava';
-import { connectNats } from '../../src/transport/index.js';
+import { connectNats } from '../../src/protocol/transport/index.js';
 
 const size = 1000;
 const info = JSON.stringify({ server_id: 'T', version: '2.9.10', proto: 1, headers: true, max_payload: 1_048_576 });

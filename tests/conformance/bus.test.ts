@@ -5,7 +5,7 @@ import { join } from 'node:path';
 import { createUser } from 'nkeys.js';
 import test from '#ava';
 import type { RingraftError } from '../../src/base/index.js';
-import { type Bus, type BusMessage, connectNats, type Lane } from '../../src/transport/index.js';
+import { type Bus, type BusMessage, connectNats, type Lane } from '../../src/protocol/transport/index.js';
 import { freePort, type NatsServer, startNatsServer } from '../support/nats-server.js';
 import { RawNats } from '../support/raw-nats.js';
 

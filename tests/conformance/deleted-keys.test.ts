@@ -1,6 +1,6 @@
 /** What deleted keys leave in the engines is gone after a compaction, whatever files they and the puts before them are in. */
 import test from '#ava';
-import { type Engine, engineTypes, openEngine } from '../../src/engine/index.js';
+import { type Engine, engineTypes, openEngine } from '../../src/storage/engine/index.js';
 import { drain, everything, writeChanges } from '../support/engine-calls.js';
 import { inDirectory } from '../support/temporary-directory.js';
 

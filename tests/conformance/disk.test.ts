@@ -5,8 +5,8 @@
 import { join } from 'node:path';
 import test from '#ava';
 import { systemClock } from '../../src/base/index.js';
-import { FaultsInForce, faultyDisk } from '../../src/faults/index.js';
-import { type Disk, type DiskFile, nodeDisk } from '../../src/wal/index.js';
+import { FaultsInForce, faultyDisk } from '../../src/node/faults/index.js';
+import { type Disk, type DiskFile, nodeDisk } from '../../src/storage/wal/index.js';
 import { MemoryDisk } from '../support/memory-disk.js';
 import { inDirectory } from '../support/temporary-directory.js';
 

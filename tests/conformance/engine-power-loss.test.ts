@@ -1,6 +1,6 @@
 /**
  * Goal: what a loss of power leaves of an engine is a prefix of its batches, and all up to the last synced one (contract 3 of
- * src/engine/engine.ts). Method: a program writes into a second log and is killed; what strace did not see synced of the first is cut
+ * src/storage/engine/engine.ts). Method: a program writes into a second log and is killed; what strace did not see synced of the first is cut
  * off, as the machine may do that kept the later one.
  */
 import { execFile, spawnSync } from 'node:child_process';
@@ -8,7 +8,7 @@ import { readdirSync, truncateSync } from 'node:fs';
 import { join } from 'node:path';
 import { fileURLToPath } from 'node:url';
 import test from '#ava';
-import { type EngineType, engineTypes, openEngine } from '../../src/engine/index.js';
+import { type EngineType, engineTypes, openEngine } from '../../src/storage/engine/index.js';
 import { drain, everything } from '../support/engine-calls.js';
 import { inDirectory } from '../support/temporary-directory.js';
 

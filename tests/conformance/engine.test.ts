@@ -1,8 +1,8 @@
-/** The numbered contract of src/engine/engine.ts, against every adapter. */
+/** The numbered contract of src/storage/engine/engine.ts, against every adapter. */
 import test from '#ava';
 import { RingraftError } from '../../src/base/index.js';
-import { type Engine, EnginePart, engineTypes, memoryEngine, openEngine } from '../../src/engine/index.js';
-import { usualValueLimits } from '../../src/value-files/index.js';
+import { type Engine, EnginePart, engineTypes, memoryEngine, openEngine } from '../../src/storage/engine/index.js';
+import { usualValueLimits } from '../../src/storage/value-files/index.js';
 import { type Change, drain, everything, getValues, nextPairs, writeChanges } from '../support/engine-calls.js';
 import { fc } from '../support/fast-check.js';
 import { inDirectory } from '../support/temporary-directory.js';

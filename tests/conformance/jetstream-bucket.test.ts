@@ -3,8 +3,8 @@ import { mkdtempSync, rmSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import test from '#ava';
-import { BrokerRequests } from '../../src/compare/jetstream/broker-request.js';
-import { connectNats, type JetStreamEntry, readJetStreamBucket } from '../../src/transport/index.js';
+import { BrokerRequests } from '../../src/harness/benchmarks/jetstream/broker-request.js';
+import { connectNats, type JetStreamEntry, readJetStreamBucket } from '../../src/protocol/transport/index.js';
 import { startNatsServer } from '../support/nats-server.js';
 
 const directory = mkdtempSync(join(tmpdir(), 'ringraft-jetstream-'));

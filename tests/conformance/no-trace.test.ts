@@ -4,10 +4,10 @@ import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import test from '#ava';
 import { systemClock } from '../../src/base/index.js';
-import { engineTypes, openEngine } from '../../src/engine/index.js';
-import { Store } from '../../src/kv/index.js';
-import { initHash } from '../../src/ring/index.js';
-import { CommandKind } from '../../src/wire/index.js';
+import { initHash } from '../../src/protocol/ring/index.js';
+import { CommandKind } from '../../src/protocol/wire/index.js';
+import { engineTypes, openEngine } from '../../src/storage/engine/index.js';
+import { Store } from '../../src/storage/state-machine/index.js';
 import { configuration, entryAt, MemoryFiles, theShard, wholeRing } from '../support/store-fixture.js';
 
 const all = { gte: Buffer.from([0]), lt: Buffer.from([0xff, 0xff]) };

@@ -1,7 +1,6 @@
 /** The messages of the hot path, each as large as one turn makes it, encoded and decoded many times. */
 import { type BucketId, emptyBytes, type NodeId, type ReplicaId, type ShardId } from '../../src/base/index.js';
-import { okResult } from '../../src/host/operations/results.js';
-import { EntryType } from '../../src/raft/index.js';
+import { okResult } from '../../src/node/multiraft/operations/results.js';
 import {
   type Command,
   CommandKind,
@@ -17,7 +16,8 @@ import {
   encodeResultBatch,
   type Operation,
   OperationKind,
-} from '../../src/wire/index.js';
+} from '../../src/protocol/wire/index.js';
+import { EntryType } from '../../src/raft/index.js';
 import { valueBytes } from './workload.js';
 
 export type CodecCase = {

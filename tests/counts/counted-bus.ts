@@ -1,6 +1,6 @@
 /** A bus of fixed latency that counts what passes, by who speaks to whom. Nothing is copied on the way. */
 import { emptyBytes } from '../../src/base/index.js';
-import type { Bus, BusMessage, BusSubscription, Lane, PublishOptions } from '../../src/transport/index.js';
+import type { Bus, BusMessage, BusSubscription, Lane, PublishOptions } from '../../src/protocol/transport/index.js';
 import { uncounted } from './copies.js';
 import type { EventLoop } from './event-loop.js';
 

@@ -3,15 +3,15 @@
  * over counted ports: bus, disk, engine and clock. Everything is configured as it is by default.
  */
 import { type BucketId, type Clock, type Logger, type NodeId, nodeId, seededRandom } from '../../src/base/index.js';
-import { connectClient, type RingraftClient } from '../../src/client/index.js';
-import type { Engine } from '../../src/engine/index.js';
-import { Host, LocalMap } from '../../src/host/index.js';
-import { NodeNotebook } from '../../src/kv/node-notebook.js';
-import { Store } from '../../src/kv/store.js';
-import { foundingMap } from '../../src/meta/index.js';
-import { initHash } from '../../src/ring/index.js';
-import { openWal } from '../../src/wal/index.js';
-import type { ClusterMap } from '../../src/wire/index.js';
+import { connectClient, type RingraftClient } from '../../src/client/direct/index.js';
+import { foundingMap } from '../../src/node/cluster/index.js';
+import { Host, LocalMap } from '../../src/node/multiraft/index.js';
+import { initHash } from '../../src/protocol/ring/index.js';
+import type { ClusterMap } from '../../src/protocol/wire/index.js';
+import type { Engine } from '../../src/storage/engine/index.js';
+import { NodeNotebook } from '../../src/storage/state-machine/node-notebook.js';
+import { Store } from '../../src/storage/state-machine/store.js';
+import { openWal } from '../../src/storage/wal/index.js';
 import { usualSettings, usualTimings, withoutSystem } from '../support/maps.js';
 import { CountedNetwork } from './counted-bus.js';
 import { countedDisk, countedEngine, noStorageCounts, type StorageCounts } from './counted-storage.js';

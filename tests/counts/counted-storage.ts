@@ -2,10 +2,10 @@
  * What is below a node, counted: a disk for the log that keeps nothing (nobody starts again), and an engine in memory.
  * Latencies are fixed.
  */
-import type { Engine, EngineBatch } from '../../src/engine/index.js';
+import type { Engine, EngineBatch } from '../../src/storage/engine/index.js';
 // Not through the folder's index: that would load the native engines.
-import { memoryEngine } from '../../src/engine/memory-engine.js';
-import type { Disk, DiskFile } from '../../src/wal/index.js';
+import { memoryEngine } from '../../src/storage/engine/memory-engine.js';
+import type { Disk, DiskFile } from '../../src/storage/wal/index.js';
 import { uncounted } from './copies.js';
 import type { EventLoop } from './event-loop.js';
 

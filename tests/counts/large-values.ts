@@ -1,9 +1,9 @@
 /** What is copied of values of 64 KiB, on three nodes with value files and in their client. The gets find nothing in memory. */
 import { seededRandom, silentLogger } from '../../src/base/index.js';
-import { valueRules } from '../../src/kv/index.js';
-import { inPieces, numberedKey, randomValue } from '../../src/load/index.js';
-import { readingAlone, SeparatingEngine, usualValueLimits } from '../../src/value-files/index.js';
-import type { Disk, DiskFile } from '../../src/wal/index.js';
+import { valueRules } from '../../src/storage/state-machine/index.js';
+import { readingAlone, SeparatingEngine, usualValueLimits } from '../../src/storage/value-files/index.js';
+import type { Disk, DiskFile } from '../../src/storage/wal/index.js';
+import { inPieces, numberedKey, randomValue } from '../../src/tools/load-generator/index.js';
 import { countCopies, uncounted } from './copies.js';
 import { bucket, CountedCluster, during } from './counted-cluster.js';
 import type { Figures } from './run-child.js';

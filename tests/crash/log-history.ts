@@ -6,7 +6,7 @@ import { appendFileSync, readdirSync, readFileSync, truncateSync } from 'node:fs
 import { join } from 'node:path';
 import { type Random, randomBetween, replicaId, type ShardId, shardId, systemClock } from '../../src/base/index.js';
 import { type Entry, EntryType } from '../../src/raft/index.js';
-import { type Disk, type DiskFile, nodeDisk, openWal } from '../../src/wal/index.js';
+import { type Disk, type DiskFile, nodeDisk, openWal } from '../../src/storage/wal/index.js';
 import { inDirectory } from '../support/temporary-directory.js';
 import { committed, snapshotAt } from '../support/wal-calls.js';
 import { type GroupState, type LogState, lastIndexOf, Twin } from './log-model.js';

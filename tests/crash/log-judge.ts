@@ -11,7 +11,7 @@
  *    knows that the lost entries are committed: that one must report damage.
  */
 import { systemClock } from '../../src/base/index.js';
-import { openWal, type Wal } from '../../src/wal/index.js';
+import { openWal, type Wal } from '../../src/storage/wal/index.js';
 import { MemoryDisk } from '../support/memory-disk.js';
 import { type BatchPlace, batchesIn, type Image, type Milestone, segmentBytes } from './log-history.js';
 import { type GroupState, isEqual, type LogState, lastIndexOf, stateOf } from './log-model.js';

@@ -2,7 +2,7 @@
 import { crc32 } from 'node:zlib';
 import type { ReplicaId, ShardId } from '../../src/base/index.js';
 import type { Entry, HardState, SnapshotMetadata } from '../../src/raft/index.js';
-import type { RecoveredGroup, Wal } from '../../src/wal/index.js';
+import type { RecoveredGroup, Wal } from '../../src/storage/wal/index.js';
 import { noHardState } from '../support/wal-calls.js';
 
 /** An entry without its data. */

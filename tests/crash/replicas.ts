@@ -1,9 +1,9 @@
 /** Compares what the nodes of a stopped cluster hold, byte for byte. */
 import { createHash } from 'node:crypto';
 import { join } from 'node:path';
-import { type Engine, type EngineRange, openEngine } from '../../src/engine/index.js';
-import { dataRange, indexRange } from '../../src/kv/records/keys.js';
-import type { ClusterMap } from '../../src/wire/index.js';
+import type { ClusterMap } from '../../src/protocol/wire/index.js';
+import { type Engine, type EngineRange, openEngine } from '../../src/storage/engine/index.js';
+import { dataRange, indexRange } from '../../src/storage/state-machine/records/keys.js';
 import { nextPairs } from '../support/engine-calls.js';
 import type { Violations } from './violations.js';
 

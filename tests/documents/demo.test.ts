@@ -7,7 +7,7 @@ import { once } from 'node:events';
 import { mkdirSync, readdirSync } from 'node:fs';
 import { join } from 'node:path';
 import t from 'tap';
-import { isRunning, readState } from '../../src/localhost/index.js';
+import { isRunning, readState } from '../../src/tools/local-cluster/index.js';
 import { kvctlPath, type RunResult, runProgram } from '../support/cluster.js';
 import { hangGuardMs } from '../support/hang-guard.js';
 import { inDirectory } from '../support/temporary-directory.js';

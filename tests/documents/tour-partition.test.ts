@@ -5,9 +5,9 @@
 import { existsSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import t from 'tap';
-import { type Cut, showCut } from '../../src/cli/quickstart/cut.js';
-import { connect } from '../../src/connection/index.js';
-import { isRunning, type LocalState, readState, serversOf } from '../../src/localhost/index.js';
+import { connect } from '../../src/client/connection/index.js';
+import { type Cut, showCut } from '../../src/tools/cli/quickstart/cut.js';
+import { isRunning, type LocalState, readState, serversOf } from '../../src/tools/local-cluster/index.js';
 import { hangGuardMs } from '../support/hang-guard.js';
 import { inDirectory } from '../support/temporary-directory.js';
 

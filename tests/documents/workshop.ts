@@ -2,7 +2,7 @@
 import { execFile, spawnSync } from 'node:child_process';
 import { chmodSync, mkdirSync, readdirSync, readFileSync, symlinkSync, writeFileSync } from 'node:fs';
 import { delimiter, dirname, join, resolve } from 'node:path';
-import { killLocalCluster } from '../../src/localhost/index.js';
+import { killLocalCluster } from '../../src/tools/local-cluster/index.js';
 import { kvctlPath, kvdPath } from '../support/cluster.js';
 import type { NamedFile, Program } from './blocks.js';
 

@@ -6,7 +6,7 @@ import { mkdtempSync, rmSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { setTimeout as sleep } from 'node:timers/promises';
-import { formatBytes, formatCount } from '../../src/text/index.js';
+import { formatBytes, formatCount } from '../../src/base/text/index.js';
 import type { TestCluster } from '../support/cluster.js';
 import { etcdSnapshot } from './etcd-snapshot.js';
 import { inSeconds } from './figures.js';

@@ -2,10 +2,11 @@
  * Goal: what a cluster does with far more keys than its nodes keep in memory. Method: one thing after another: loading, gets and scans
  * of keys at random, a node that is killed and started, a node that joins. Every value that is read is compared.
  */
-import type { RingraftClient } from '../../src/client/index.js';
-import { numberedKey } from '../../src/load/index.js';
-import { allocatorSettings } from '../../src/localhost/processes.js';
-import { formatBytes, formatCount } from '../../src/text/index.js';
+
+import { formatBytes, formatCount } from '../../src/base/text/index.js';
+import type { RingraftClient } from '../../src/client/direct/index.js';
+import { numberedKey } from '../../src/tools/load-generator/index.js';
+import { allocatorSettings } from '../../src/tools/local-cluster/processes.js';
 import { DataSet } from './data-set.js';
 import { inSeconds, summaryOf } from './figures.js';
 import { tagsOf } from './keys.js';

@@ -2,9 +2,9 @@
  * Goal: what an operation costs in messages, syncs, bytes, copies, timers and memory, for people; `counts.test.ts` guards
  * the same figures. Not timed, so it needs no machine of its own.
  */
-import { colorsFor } from '../../src/terminal/colors.js';
-import { json } from '../../src/terminal/json.js';
-import { table } from '../../src/terminal/table.js';
+import { colorsFor } from '../../src/tools/terminal/colors.js';
+import { json } from '../../src/tools/terminal/json.js';
+import { table } from '../../src/tools/terminal/table.js';
 import { excessOf } from '../counts/budget.js';
 import { type ChildResult, countAll, countLarge, type Figures } from '../counts/run-child.js';
 import { runToEnd, unlessStopped } from '../support/program-runner.js';

@@ -5,9 +5,9 @@
 import { once } from 'node:events';
 import { type MessagePort, parentPort, workerData } from 'node:worker_threads';
 import { isRingraftError } from '../../src/base/index.js';
-import { connectClient, type KeyClient } from '../../src/client/index.js';
-import { connectRequests } from '../../src/requests/index.js';
-import { connectNats } from '../../src/transport/index.js';
+import { connectRequests } from '../../src/client/api/index.js';
+import { connectClient, type KeyClient } from '../../src/client/direct/index.js';
+import { connectNats } from '../../src/protocol/transport/index.js';
 
 /** All keys of the bucket begin with `k`, and the index `n` has every one of them. */
 export type CrowdBucket = { readonly name: string; readonly keys: number };

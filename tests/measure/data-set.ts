@@ -7,8 +7,8 @@
  * 2. A key has one write under way at most, and none after one of unknown outcome: it holds its version or the next.
  */
 import { isRingraftError, seededRandom } from '../../src/base/index.js';
-import type { RingraftClient } from '../../src/client/index.js';
-import { inPieces, numberedKey, randomValue } from '../../src/load/index.js';
+import type { RingraftClient } from '../../src/client/direct/index.js';
+import { inPieces, numberedKey, randomValue } from '../../src/tools/load-generator/index.js';
 import type { Violations } from '../crash/violations.js';
 import { readBack } from './keys.js';
 import { bucket, operationTimeoutMs } from './program.js';

@@ -3,7 +3,7 @@
  * Method: five nodes filled, a steady load, SIGKILL to one of them, which never comes back; the time until every shard has
  * all its replicas again on the others, then every key is read back.
  */
-import { formatBytes, formatCount } from '../../src/text/index.js';
+import { formatBytes, formatCount } from '../../src/base/text/index.js';
 import { inSeconds } from './figures.js';
 import { NotYet } from './measured-cluster.js';
 import { loadsOf, loadsTable, setSettings, sumOf, untilPlaced, viewOf } from './placement.js';

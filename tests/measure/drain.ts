@@ -3,7 +3,7 @@
  * to the node that manages the cluster, which is started again a little later; then every key is read back.
  */
 import { setTimeout as sleep } from 'node:timers/promises';
-import { formatBytes, formatCount } from '../../src/text/index.js';
+import { formatBytes, formatCount } from '../../src/base/text/index.js';
 import { inSeconds } from './figures.js';
 import { NotYet } from './measured-cluster.js';
 import { loadsOf, loadsTable, order, sumOf, untilPlaced, viewOf } from './placement.js';

@@ -5,8 +5,8 @@
  * 2. Sequence numbers grow, so a lost write shows as an older one.
  */
 import { messageOf, systemClock } from '../../src/base/index.js';
-import type { RingraftClient } from '../../src/client/index.js';
-import { LatencyHistogram, LoadRun } from '../../src/load/index.js';
+import type { RingraftClient } from '../../src/client/direct/index.js';
+import { LatencyHistogram, LoadRun } from '../../src/tools/load-generator/index.js';
 import type { Violations } from '../crash/violations.js';
 import { anyFailure } from './failures.js';
 import { readBack } from './keys.js';

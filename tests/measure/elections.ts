@@ -5,7 +5,7 @@
  */
 import { setTimeout as sleep } from 'node:timers/promises';
 import { isRingraftError } from '../../src/base/index.js';
-import { formatCount } from '../../src/text/quantities.js';
+import { formatCount } from '../../src/base/text/quantities.js';
 import type { Violations } from '../crash/violations.js';
 import { ElectionsLoad, type Minute } from './elections-load.js';
 import { rounded } from './figures.js';

@@ -4,11 +4,11 @@ import { mkdirSync, mkdtempSync, rmSync, statSync } from 'node:fs';
 import { join } from 'node:path';
 import { promisify } from 'node:util';
 import { seededRandom } from '../../src/base/index.js';
-import { unpackedPackages } from '../../src/compare/debian-packages.js';
-import { connectEtcd } from '../../src/compare/etcd/client.js';
-import { EtcdPeer } from '../../src/compare/etcd/peer.js';
-import { serverPrograms } from '../../src/compare/server-programs.js';
-import { inPieces, numberedKey, randomValue } from '../../src/load/index.js';
+import { unpackedPackages } from '../../src/harness/benchmarks/debian-packages.js';
+import { connectEtcd } from '../../src/harness/benchmarks/etcd/client.js';
+import { EtcdPeer } from '../../src/harness/benchmarks/etcd/peer.js';
+import { serverPrograms } from '../../src/harness/benchmarks/server-programs.js';
+import { inPieces, numberedKey, randomValue } from '../../src/tools/load-generator/index.js';
 import { withProgress } from './progress.js';
 
 const keysPerBatch = 100;

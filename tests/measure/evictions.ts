@@ -3,10 +3,10 @@
  * own code is given loads from a seed. Nothing is timed, so every machine prints the same.
  */
 import { setImmediate } from 'node:timers/promises';
-import { colorsFor } from '../../src/terminal/colors.js';
-import { json } from '../../src/terminal/json.js';
-import { table } from '../../src/terminal/table.js';
-import { evictionPolicies, usualPolicy } from '../../src/wire/index.js';
+import { evictionPolicies, usualPolicy } from '../../src/protocol/wire/index.js';
+import { colorsFor } from '../../src/tools/terminal/colors.js';
+import { json } from '../../src/tools/terminal/json.js';
+import { table } from '../../src/tools/terminal/table.js';
 import { cacheLoads, hitRateOfBucket, hitRateOfMemory, type Requests } from '../support/cache-loads.js';
 import { runToEnd, unlessStopped } from '../support/program-runner.js';
 import { optionsFrom, UsageError } from './options.js';

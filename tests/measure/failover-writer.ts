@@ -5,8 +5,8 @@
  * Invariant: every write has a key of its own, so a lost one is not masked by the next.
  */
 import { isRingraftError, messageOf, systemClock } from '../../src/base/index.js';
-import type { RingraftClient } from '../../src/client/index.js';
-import { LoadRun } from '../../src/load/index.js';
+import type { RingraftClient } from '../../src/client/direct/index.js';
+import { LoadRun } from '../../src/tools/load-generator/index.js';
 import type { Violations } from '../crash/violations.js';
 import { anyFailure } from './failures.js';
 import { readBack } from './keys.js';

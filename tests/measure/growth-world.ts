@@ -1,7 +1,7 @@
 /** The data and the clients that a cluster has while `growth` measures it. Each size can be changed without the others. */
 import { setMaxListeners } from 'node:events';
-import { inPieces } from '../../src/load/index.js';
-import { type Bucket, type Store, text } from '../../src/store/index.js';
+import { type Bucket, type Store, text } from '../../src/client/sdk/index.js';
+import { inPieces } from '../../src/tools/load-generator/index.js';
 import type { TestCluster } from '../support/cluster.js';
 
 export const usualSizes = {

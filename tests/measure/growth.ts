@@ -6,7 +6,7 @@
 import { readFileSync, writeFileSync } from 'node:fs';
 import { setTimeout as sleep } from 'node:timers/promises';
 import { messageOf } from '../../src/base/index.js';
-import { connect } from '../../src/store/index.js';
+import { connect } from '../../src/client/sdk/index.js';
 import { allNew, type TestClusterOptions } from '../support/cluster.js';
 import { type Operation, operations } from './growth-operations.js';
 import { type Cost, growthOf, tolerance } from './growth-verdict.js';

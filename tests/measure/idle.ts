@@ -3,8 +3,8 @@
  * are at home and no group sends anything any more, then leave the cluster alone and compare before with after.
  */
 import { setTimeout as sleep } from 'node:timers/promises';
-import type { RingraftClient } from '../../src/client/index.js';
-import type { NodeStatus } from '../../src/wire/index.js';
+import type { RingraftClient } from '../../src/client/direct/index.js';
+import type { NodeStatus } from '../../src/protocol/wire/index.js';
 import { rounded } from './figures.js';
 import { NotYet, type Survey, termsOf } from './measured-cluster.js';
 import { checkProcessorTime, processorSeconds } from './processor-time.js';

@@ -3,7 +3,7 @@
  * cluster notices little of it. Method: three nodes filled, a steady load, a fourth node that joins under it, and the same
  * load for a while before and after; at the end every key is read back.
  */
-import { formatBytes, formatCount } from '../../src/text/index.js';
+import { formatBytes, formatCount } from '../../src/base/text/index.js';
 import { inSeconds, rounded } from './figures.js';
 import type { Survey } from './measured-cluster.js';
 import { changesSince, loadsOf, loadsTable, maxOverFair, replicasMoved, sumOf, untilPlaced } from './placement.js';

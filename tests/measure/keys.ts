@@ -1,8 +1,8 @@
 /** Keys of a chosen shard, and reading many back. */
-import type { RingraftClient } from '../../src/client/index.js';
-import { inPieces } from '../../src/load/index.js';
-import { initHash, ringHash } from '../../src/ring/index.js';
-import type { ClusterMap } from '../../src/wire/index.js';
+import type { RingraftClient } from '../../src/client/direct/index.js';
+import { initHash, ringHash } from '../../src/protocol/ring/index.js';
+import type { ClusterMap } from '../../src/protocol/wire/index.js';
+import { inPieces } from '../../src/tools/load-generator/index.js';
 import { bucket, operationTimeoutMs } from './program.js';
 
 const keysPerRead = 1000;

@@ -6,8 +6,8 @@
 import { once } from 'node:events';
 import { type MessagePort, parentPort, workerData } from 'node:worker_threads';
 import { isRingraftError } from '../../src/base/index.js';
-import { connectClient } from '../../src/client/index.js';
-import { type Bus, connectNats } from '../../src/transport/index.js';
+import { connectClient } from '../../src/client/direct/index.js';
+import { type Bus, connectNats } from '../../src/protocol/transport/index.js';
 import { bucket } from './program.js';
 
 export type Door = 'api' | 'client';

@@ -3,9 +3,9 @@
  * kind; every round measures all of them, one after the other and each time in another order, and the medians are compared.
  */
 import { seededRandom, systemClock } from '../../src/base/index.js';
-import type { RingraftClient } from '../../src/client/index.js';
-import { inPieces, KeyChooser, LoadRun, numberedKey, randomValue } from '../../src/load/index.js';
-import { formatCount } from '../../src/text/quantities.js';
+import { formatCount } from '../../src/base/text/quantities.js';
+import type { RingraftClient } from '../../src/client/direct/index.js';
+import { inPieces, KeyChooser, LoadRun, numberedKey, randomValue } from '../../src/tools/load-generator/index.js';
 import { rounded, summaryOf } from './figures.js';
 import { type Measurement, main, operationTimeoutMs, type Program, type Stage } from './program.js';
 

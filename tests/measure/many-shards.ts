@@ -1,5 +1,5 @@
 /** Goal: what many shards cost under load. Method: a cluster for each number of shards, with as many puts under way in each, in turns. */
-import { allocatorSettings } from '../../src/localhost/processes.js';
+import { allocatorSettings } from '../../src/tools/local-cluster/processes.js';
 import { type MeasuredCluster, NotYet } from './measured-cluster.js';
 import type { OptionValues } from './options.js';
 import { type Measurement, main, operationTimeoutMs, type Program, type Stage } from './program.js';

@@ -5,8 +5,8 @@
  */
 import { setTimeout as sleep } from 'node:timers/promises';
 import { isRingraftError, messageOf } from '../../src/base/index.js';
-import type { RingraftClient } from '../../src/client/index.js';
-import type { ClusterMap, NodeStatus } from '../../src/wire/index.js';
+import type { RingraftClient } from '../../src/client/direct/index.js';
+import type { ClusterMap, NodeStatus } from '../../src/protocol/wire/index.js';
 import type { Violations } from '../crash/violations.js';
 import type { NodeProcess, TestCluster } from '../support/cluster.js';
 import { Stopped } from '../support/program-runner.js';

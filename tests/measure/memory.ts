@@ -3,10 +3,10 @@
  * at once than fit; the most that the kernel saw resident of each node. Afterwards keys are read and written once more.
  */
 import { isRingraftError } from '../../src/base/index.js';
-import type { RingraftClient } from '../../src/client/index.js';
-import { inPieces } from '../../src/load/index.js';
-import { allocatorSettings } from '../../src/localhost/processes.js';
-import { formatCount } from '../../src/text/index.js';
+import { formatCount } from '../../src/base/text/index.js';
+import type { RingraftClient } from '../../src/client/direct/index.js';
+import { inPieces } from '../../src/tools/load-generator/index.js';
+import { allocatorSettings } from '../../src/tools/local-cluster/processes.js';
 import type { TestClusterOptions } from '../support/cluster.js';
 import { peakResidentBytes } from '../support/node-memory.js';
 import { DataSet } from './data-set.js';

@@ -1,8 +1,8 @@
 /** A line of its own between each node and nats-server, which can be cut one way: one side notices, and the connection stands. */
 import { systemClock, systemRandom } from '../../src/base/index.js';
-import { LinkProxy } from '../../src/faults/link-proxy.js';
-import { ShapedLink } from '../../src/faults/shaped-link.js';
-import { unshaped } from '../../src/faults/shaping.js';
+import { LinkProxy } from '../../src/tools/faults/link-proxy.js';
+import { ShapedLink } from '../../src/tools/faults/shaped-link.js';
+import { unshaped } from '../../src/tools/faults/shaping.js';
 
 const loopback = '127.0.0.1';
 

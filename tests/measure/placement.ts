@@ -1,7 +1,7 @@
 /** What the manager of a cluster says of it, and when everything is where it should be. */
-import type { RingraftClient } from '../../src/client/index.js';
-import { fairShares } from '../../src/ring/index.js';
-import type { ClusterMap, ClusterSettings, ClusterView, MapChange } from '../../src/wire/index.js';
+import type { RingraftClient } from '../../src/client/direct/index.js';
+import { fairShares } from '../../src/protocol/ring/index.js';
+import type { ClusterMap, ClusterSettings, ClusterView, MapChange } from '../../src/protocol/wire/index.js';
 import type { Violations } from '../crash/violations.js';
 import { rounded } from './figures.js';
 import { type MeasuredCluster, NotYet, type Survey } from './measured-cluster.js';

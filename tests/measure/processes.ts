@@ -3,9 +3,10 @@
  * of processes, all running at once; puts go to one after the other, in turns, and each turn is compared with that of the first cluster.
  * What more cores give is computed from the processor time of a put, not measured.
  */
-import { allocatorSettings } from '../../src/localhost/processes.js';
-import { counted, formatCount } from '../../src/text/index.js';
-import type { ClusterView } from '../../src/wire/index.js';
+
+import { counted, formatCount } from '../../src/base/text/index.js';
+import type { ClusterView } from '../../src/protocol/wire/index.js';
+import { allocatorSettings } from '../../src/tools/local-cluster/processes.js';
 import { type MeasuredCluster, NotYet } from './measured-cluster.js';
 import type { OptionValues } from './options.js';
 import { untilPlaced } from './placement.js';

@@ -3,9 +3,9 @@
  * progress on standard error, an exit code, and that nothing stays behind.
  */
 import { arch, cpus, platform } from 'node:os';
-import { colorsFor } from '../../src/terminal/colors.js';
-import { json } from '../../src/terminal/json.js';
-import { table } from '../../src/terminal/table.js';
+import { colorsFor } from '../../src/tools/terminal/colors.js';
+import { json } from '../../src/tools/terminal/json.js';
+import { table } from '../../src/tools/terminal/table.js';
 import { Violations } from '../crash/violations.js';
 import { TestCluster, type TestClusterOptions } from '../support/cluster.js';
 import { runToEnd, unlessStopped } from '../support/program-runner.js';

@@ -1,5 +1,5 @@
 /** Long work over keys, with its progress shown on standard error. */
-import { startProgress } from '../../src/terminal/progress.js';
+import { startProgress } from '../../src/tools/terminal/progress.js';
 
 /** The seconds it took. */
 export async function withProgress(

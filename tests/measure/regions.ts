@@ -2,10 +2,11 @@
  * Goal: what operations take in a cluster of three regions, for users beside the leaders and far from them. Method: three nodes, each with a
  * nats-server of its own; the fault proxy delays what these tell each other. One operation at a time, on keys of all shards.
  */
-import { connectClient, type RingraftClient } from '../../src/client/index.js';
-import { flaky } from '../../src/faults/index.js';
-import { order } from '../../src/management/index.js';
-import { connectNats } from '../../src/transport/index.js';
+
+import { order } from '../../src/client/admin/index.js';
+import { connectClient, type RingraftClient } from '../../src/client/direct/index.js';
+import { connectNats } from '../../src/protocol/transport/index.js';
+import { flaky } from '../../src/tools/faults/index.js';
 import { BrokerCluster } from '../support/broker-cluster.js';
 import { inMs, type Summary, summaryOf } from './figures.js';
 import { homeOf, NotYet } from './measured-cluster.js';

@@ -3,7 +3,7 @@
  * or killed. Method: load, then one restart after another, each behind by what was written meanwhile; at the end every
  * key is read and compared.
  */
-import { formatBytes, formatCount } from '../../src/text/index.js';
+import { formatBytes, formatCount } from '../../src/base/text/index.js';
 import { DataSet } from './data-set.js';
 import { inSeconds, rounded } from './figures.js';
 import { tagsOf } from './keys.js';

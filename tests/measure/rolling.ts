@@ -2,7 +2,7 @@
  * Goal: nodes are restarted one after another, and nobody who uses the cluster is refused. Method: a steady load, SIGTERM
  * to one node, its start, and the next one's turn once leaders are at home again and every node says that it is well.
  */
-import { formatCount } from '../../src/text/quantities.js';
+import { formatCount } from '../../src/base/text/quantities.js';
 import { inMs, inSeconds } from './figures.js';
 import { NotYet } from './measured-cluster.js';
 import { viewOf } from './placement.js';

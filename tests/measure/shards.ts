@@ -2,8 +2,9 @@
  * Goal: a cluster works with any number of shards. Method: for each number a new cluster of three nodes that comes up,
  * serves for a while, is restarted as a whole, and takes in a fourth node; every key is read back at the end.
  */
-import { inPieces } from '../../src/load/index.js';
-import { formatCount } from '../../src/text/index.js';
+
+import { formatCount } from '../../src/base/text/index.js';
+import { inPieces } from '../../src/tools/load-generator/index.js';
 import { DataSet } from './data-set.js';
 import { inSeconds, rounded } from './figures.js';
 import type { MeasuredCluster } from './measured-cluster.js';

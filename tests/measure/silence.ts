@@ -5,9 +5,9 @@
  */
 import { setTimeout as sleep } from 'node:timers/promises';
 import { isRingraftError } from '../../src/base/index.js';
-import type { RingraftClient } from '../../src/client/index.js';
-import { connect, text } from '../../src/store/index.js';
-import { connectNats } from '../../src/transport/index.js';
+import type { RingraftClient } from '../../src/client/direct/index.js';
+import { connect, text } from '../../src/client/sdk/index.js';
+import { connectNats } from '../../src/protocol/transport/index.js';
 import { inMs, summaryOf } from './figures.js';
 import { type MeasuredCluster, NotYet } from './measured-cluster.js';
 import { NodeLinks } from './node-links.js';

@@ -1,7 +1,8 @@
 /** Clusters that run at once, and take puts one after the other, in turns. Each turn is compared with that of the first cluster. */
-import type { RingraftClient } from '../../src/client/index.js';
-import { numberedKey } from '../../src/load/index.js';
-import { formatCount } from '../../src/text/index.js';
+
+import { formatCount } from '../../src/base/text/index.js';
+import type { RingraftClient } from '../../src/client/direct/index.js';
+import { numberedKey } from '../../src/tools/load-generator/index.js';
 import { TestCluster } from '../support/cluster.js';
 import { rounded, summaryOf } from './figures.js';
 import { MeasuredCluster } from './measured-cluster.js';

@@ -1,7 +1,7 @@
 /** What programs have in common that do something to a cluster with data in it, under a steady load. */
 import { setTimeout as sleep } from 'node:timers/promises';
-import type { RingraftClient } from '../../src/client/index.js';
-import { formatCount } from '../../src/text/quantities.js';
+import { formatCount } from '../../src/base/text/quantities.js';
+import type { RingraftClient } from '../../src/client/direct/index.js';
 import { DataSet } from './data-set.js';
 import type { Survey } from './measured-cluster.js';
 import { operationTimeoutMs, type Stage } from './program.js';

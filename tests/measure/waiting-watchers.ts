@@ -2,7 +2,7 @@
  * Watchers that speak the public API with as little work of their own as possible: a request, an answer, the next request. Several share a
  * connection and, where they want one, its beat, as those of one program do.
  */
-import { connectNats } from '../../src/transport/index.js';
+import { connectNats } from '../../src/protocol/transport/index.js';
 import { bucket } from './program.js';
 
 type Heard = { readonly events: readonly { readonly key: string }[]; readonly since: string };

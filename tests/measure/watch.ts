@@ -4,8 +4,8 @@
  * that come one at a time, and of writes at a steady rate.
  */
 import { setTimeout as sleep } from 'node:timers/promises';
-import type { RingraftClient } from '../../src/client/index.js';
-import { formatCount } from '../../src/text/quantities.js';
+import { formatCount } from '../../src/base/text/quantities.js';
+import type { RingraftClient } from '../../src/client/direct/index.js';
 import { type Summary, summaryOf } from './figures.js';
 import { checkProcessorTime, processorSeconds } from './processor-time.js';
 import {

@@ -1,7 +1,7 @@
 /** Goal: getdel takes a value away for good, and gives it to exactly one of those who ask, through every door. */
 import { setTimeout as sleep } from 'node:timers/promises';
 import t from 'tap';
-import { type BusMessage, connectNats } from '../../src/transport/index.js';
+import { type BusMessage, connectNats } from '../../src/protocol/transport/index.js';
 import { TestCluster } from '../support/cluster.js';
 import { hangGuardMs } from '../support/hang-guard.js';
 

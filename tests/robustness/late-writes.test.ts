@@ -6,8 +6,9 @@ import { writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import t from 'tap';
 import type { NodeId } from '../../src/base/index.js';
-import { connect } from '../../src/connection/index.js';
-import { brokerOf, injectFault, removeFault } from '../../src/faults/index.js';
+import { orderBucket } from '../../src/client/admin/index.js';
+import { connect } from '../../src/client/connection/index.js';
+import { brokerOf, injectFault, removeFault } from '../../src/tools/faults/index.js';
 import {
   killLocalCluster,
   type LocalState,
@@ -16,8 +17,7 @@ import {
   startLocalCluster,
   systemPorts,
   untilReady,
-} from '../../src/localhost/index.js';
-import { orderBucket } from '../../src/management/index.js';
+} from '../../src/tools/local-cluster/index.js';
 import { hangGuardMs } from '../support/hang-guard.js';
 import { inDirectory } from '../support/temporary-directory.js';
 import { until } from '../support/until.js';

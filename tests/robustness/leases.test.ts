@@ -2,9 +2,9 @@
 import { join } from 'node:path';
 import t from 'tap';
 import { systemClock } from '../../src/base/index.js';
-import { putKey } from '../../src/console/key-orders.js';
 import { connect } from '../../src/index.js';
-import { connectNats } from '../../src/transport/index.js';
+import { connectNats } from '../../src/protocol/transport/index.js';
+import { putKey } from '../../src/tools/console/key-orders.js';
 import { TestCluster } from '../support/cluster.js';
 import { hangGuardMs } from '../support/hang-guard.js';
 import { until } from '../support/until.js';

@@ -6,8 +6,8 @@
 import { statSync } from 'node:fs';
 import { setTimeout as sleep } from 'node:timers/promises';
 import t from 'tap';
-import { bridge, oneWay, slowConsumer, split } from '../../src/faults/index.js';
-import { connectNats } from '../../src/transport/index.js';
+import { connectNats } from '../../src/protocol/transport/index.js';
+import { bridge, oneWay, slowConsumer, split } from '../../src/tools/faults/index.js';
 import { BrokerCluster, nodes, planned, timed, unheard, until } from '../support/broker-cluster.js';
 import { hangGuardMs } from '../support/hang-guard.js';
 

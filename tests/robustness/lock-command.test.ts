@@ -6,7 +6,7 @@ import { spawn, spawnSync } from 'node:child_process';
 import { writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import t from 'tap';
-import { runningProcesses } from '../../src/cli/parts/process-table.js';
+import { runningProcesses } from '../../src/tools/cli/parts/process-table.js';
 import { kvctlPath, TestCluster } from '../support/cluster.js';
 import { hangGuardMs } from '../support/hang-guard.js';
 import { until } from '../support/until.js';

@@ -5,10 +5,10 @@
  */
 import t from 'tap';
 import { systemClock } from '../../src/base/index.js';
-import type { RingraftClient } from '../../src/client/index.js';
-import { askBucket } from '../../src/management/index.js';
-import { ClusterTarget, endMirror } from '../../src/mirror/index.js';
-import { rulesOfBucket } from '../../src/wire/index.js';
+import { askBucket } from '../../src/client/admin/index.js';
+import type { RingraftClient } from '../../src/client/direct/index.js';
+import { ClusterTarget, endMirror } from '../../src/client/mirror/index.js';
+import { rulesOfBucket } from '../../src/protocol/wire/index.js';
 import type { TestCluster } from '../support/cluster.js';
 import { hangGuardMs } from '../support/hang-guard.js';
 import { Link } from '../support/link.js';

@@ -4,8 +4,13 @@
  */
 import { join } from 'node:path';
 import t from 'tap';
-import type { RingraftClient } from '../../src/client/index.js';
-import { type NodeFaults, type NodeFaultsSeen, readNodeFaultsSeen, writeNodeFaults } from '../../src/faults/index.js';
+import type { RingraftClient } from '../../src/client/direct/index.js';
+import {
+  type NodeFaults,
+  type NodeFaultsSeen,
+  readNodeFaultsSeen,
+  writeNodeFaults,
+} from '../../src/protocol/node-faults/index.js';
 import { TestCluster } from '../support/cluster.js';
 import { hangGuardMs } from '../support/hang-guard.js';
 import { until } from '../support/until.js';

@@ -5,8 +5,8 @@
 import { rmSync } from 'node:fs';
 import t from 'tap';
 import { newestFeatureLevel } from '../../src/base/index.js';
-import { ringHash } from '../../src/ring/index.js';
-import type { MapShard } from '../../src/wire/index.js';
+import { ringHash } from '../../src/protocol/ring/index.js';
+import type { MapShard } from '../../src/protocol/wire/index.js';
 import { TestCluster } from '../support/cluster.js';
 import { hangGuardMs } from '../support/hang-guard.js';
 import { until } from '../support/until.js';

@@ -4,10 +4,10 @@
  * client of administrators, go through the same checks on one cluster.
  */
 import t from 'tap';
-import { connectClient, type KeyClient } from '../../src/client/index.js';
-import { loadConfig } from '../../src/config/index.js';
-import { connectRequests } from '../../src/requests/index.js';
-import { type Bus, connectNats } from '../../src/transport/index.js';
+import { connectRequests } from '../../src/client/api/index.js';
+import { connectClient, type KeyClient } from '../../src/client/direct/index.js';
+import { loadConfig } from '../../src/protocol/config/index.js';
+import { type Bus, connectNats } from '../../src/protocol/transport/index.js';
 import { hangGuardMs } from '../support/hang-guard.js';
 import { anyBucketChecks, anyKeyChecks, type Check, keyClientChecks } from '../support/key-client-checks.js';
 import { SecureCluster } from '../support/secure-cluster.js';

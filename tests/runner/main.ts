@@ -39,7 +39,9 @@ async function runAll(jobs: readonly Job[], lanes: number): Promise<readonly Out
 async function main(targets: readonly string[]): Promise<number> {
   const empty = targets.find((target) => testFilesOf(target).length === 0);
   if (empty !== undefined) {
-    process.stderr.write(`no test files at ${empty}; name directories or files of tests, such as unit/wal or system\n`);
+    process.stderr.write(
+      `no test files at ${empty}; name directories or files of tests, such as unit/storage/wal or system\n`,
+    );
     return 2;
   }
   print(`Node ${process.versions.node}, TEST_SEED=${testSeed}`);

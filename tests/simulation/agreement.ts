@@ -1,11 +1,16 @@
 /** Whether a cluster has come back whole and its replicas agree, and what brings it there once nothing is wrong. */
 import { crc32 } from 'node:zlib';
 import { mapKey, type NodeId, newestFeatureLevel, type ShardId } from '../../src/base/index.js';
-import { checkHistory, type OperationRecord } from '../../src/checker/index.js';
-import type { EnginePair } from '../../src/engine/index.js';
-import { allShards, isPlacedOn } from '../../src/host/index.js';
-import { indexEntryOf } from '../../src/kv/records/index-entries.js';
-import { bucketOfDataKey, indexKey, indexValue, userKeyOfDataKey } from '../../src/kv/records/keys.js';
+import { checkHistory, type OperationRecord } from '../../src/harness/checker/index.js';
+import { allShards, isPlacedOn } from '../../src/node/multiraft/index.js';
+import type { EnginePair } from '../../src/storage/engine/index.js';
+import { indexEntryOf } from '../../src/storage/state-machine/records/index-entries.js';
+import {
+  bucketOfDataKey,
+  indexKey,
+  indexValue,
+  userKeyOfDataKey,
+} from '../../src/storage/state-machine/records/keys.js';
 import { Violation } from './checks.js';
 import type { SimNode } from './sim-node.js';
 

@@ -4,9 +4,9 @@
  */
 import test from '#ava';
 import { systemShardId } from '../../src/base/index.js';
-import { connectClient, type RingraftClient } from '../../src/client/index.js';
-import { initHash } from '../../src/ring/index.js';
-import type { BucketWish, ManagerRequest } from '../../src/wire/index.js';
+import { connectClient, type RingraftClient } from '../../src/client/direct/index.js';
+import { initHash } from '../../src/protocol/ring/index.js';
+import type { BucketWish, ManagerRequest } from '../../src/protocol/wire/index.js';
 import { ClusterScenario } from './cluster-scenario.js';
 import { usualLimits, usualRaft } from './scenario.js';
 import { SimCluster } from './sim-cluster.js';

@@ -4,14 +4,14 @@
  * Each is also taken as changes, whichever replica has the copy: these must restore to the same.
  */
 
-import { decidedAt } from '../../src/backup/contents.js';
-import { linesOf, streamOf } from '../../src/backup/copying.js';
-import { type ShardCopy, takeCut } from '../../src/backup/cut.js';
-import { keyIn, type Line, valueIn } from '../../src/backup/records.js';
 import { type Clock, isRingraftError, pause, type Random, randomBetween } from '../../src/base/index.js';
-import type { Ledger } from '../../src/chaos/judges/index.js';
-import type { RingraftClient } from '../../src/client/index.js';
-import type { CopyPart, MapBucket } from '../../src/wire/index.js';
+import type { RingraftClient } from '../../src/client/direct/index.js';
+import type { Ledger } from '../../src/harness/chaos/judges/index.js';
+import type { CopyPart, MapBucket } from '../../src/protocol/wire/index.js';
+import { decidedAt } from '../../src/tools/backup/contents.js';
+import { linesOf, streamOf } from '../../src/tools/backup/copying.js';
+import { type ShardCopy, takeCut } from '../../src/tools/backup/cut.js';
+import { keyIn, type Line, valueIn } from '../../src/tools/backup/records.js';
 import { type Copied, fullCopy, restoredLines, textOfLines } from '../support/restored-lines.js';
 
 export type BackupLoadParts = {

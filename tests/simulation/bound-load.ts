@@ -8,18 +8,18 @@
  * 4. Under `lru` and `fifo` a key that was written a moment ago is there.
  */
 import { isRingraftError, pause, type Random, randomBetween } from '../../src/base/index.js';
-import type { BucketTally } from '../../src/kv/index.js';
-import { dataRange, userKeyOfDataKey } from '../../src/kv/records/keys.js';
-import { decodeValue, valueIn, versionsIn } from '../../src/kv/records/stored-values.js';
-import type { ShardState } from '../../src/kv/shards/shard-state.js';
-import { ringSize } from '../../src/ring/index.js';
+import { ringSize } from '../../src/protocol/ring/index.js';
 import {
   type BucketWish,
   type EvictionPolicy,
   evictionPolicies,
   type MapBucket,
   type MapShard,
-} from '../../src/wire/index.js';
+} from '../../src/protocol/wire/index.js';
+import type { BucketTally } from '../../src/storage/state-machine/index.js';
+import { dataRange, userKeyOfDataKey } from '../../src/storage/state-machine/records/keys.js';
+import { decodeValue, valueIn, versionsIn } from '../../src/storage/state-machine/records/stored-values.js';
+import type { ShardState } from '../../src/storage/state-machine/shards/shard-state.js';
 import { Violation } from './checks.js';
 import type { ClusterScenario, ClusterScenarioOptions } from './cluster-scenario.js';
 import type { SimNode } from './sim-node.js';

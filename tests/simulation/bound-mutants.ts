@@ -1,11 +1,11 @@
 /** Mistakes that bounds of buckets could have, switched on by name; see `mutants.ts`. Each gives what switches it off again. */
-import { LedBucket } from '../../src/host/bounds/led-bucket.js';
-import { Applier } from '../../src/kv/commands/apply.js';
-import { LeaseTable } from '../../src/kv/leases/lease-table.js';
-import type { StoredValue } from '../../src/kv/records/stored-values.js';
-import type { BucketTally } from '../../src/kv/shards/bucket-tally.js';
-import { TallyKeeper } from '../../src/kv/upkeep/tally-keeper.js';
-import { type Command, CommandKind } from '../../src/wire/index.js';
+import { LedBucket } from '../../src/node/multiraft/bounds/led-bucket.js';
+import { type Command, CommandKind } from '../../src/protocol/wire/index.js';
+import { Applier } from '../../src/storage/state-machine/commands/apply.js';
+import { LeaseTable } from '../../src/storage/state-machine/leases/lease-table.js';
+import type { StoredValue } from '../../src/storage/state-machine/records/stored-values.js';
+import type { BucketTally } from '../../src/storage/state-machine/shards/bucket-tally.js';
+import { TallyKeeper } from '../../src/storage/state-machine/upkeep/tally-keeper.js';
 
 type Method = (this: object, ...args: never[]) => unknown;
 

@@ -1,8 +1,8 @@
 /** Goal: a bucket with a bound does what docs/caches.md says. Method: stories in the simulated world, with one shard. */
 import test from '#ava';
 import { isRingraftError, shardId } from '../../src/base/index.js';
-import { ringHash } from '../../src/ring/index.js';
-import { type BucketUse, KeyChange } from '../../src/wire/index.js';
+import { ringHash } from '../../src/protocol/ring/index.js';
+import { type BucketUse, KeyChange } from '../../src/protocol/wire/index.js';
 import { listOf } from '../support/list-of.js';
 import { createBucket } from './bound-load.js';
 import { type ClusterScenario, clusterScenario } from './cluster-scenario.js';

@@ -4,9 +4,9 @@
  */
 import test from '#ava';
 import { emptyBytes } from '../../src/base/index.js';
-import { connectClient, type RingraftClient } from '../../src/client/index.js';
-import { Watcher } from '../../src/requests/index.js';
-import type { BucketWish } from '../../src/wire/index.js';
+import { Watcher } from '../../src/client/api/index.js';
+import { connectClient, type RingraftClient } from '../../src/client/direct/index.js';
+import type { BucketWish } from '../../src/protocol/wire/index.js';
 import { type ClusterScenario, clusterScenario } from './cluster-scenario.js';
 import { serve } from './watch-cuts.js';
 

@@ -11,10 +11,10 @@
  */
 import { crc32 } from 'node:zlib';
 import type { ShardId } from '../../src/base/index.js';
-import type { Group, Host } from '../../src/host/index.js';
-import { splitOrderOf } from '../../src/kv/index.js';
+import type { Group, Host } from '../../src/node/multiraft/index.js';
+import { type ForcedReplica, generationOf } from '../../src/protocol/wire/index.js';
 import { type Configuration, decodeConfiguration, type Entry, EntryType } from '../../src/raft/index.js';
-import { type ForcedReplica, generationOf } from '../../src/wire/index.js';
+import { splitOrderOf } from '../../src/storage/state-machine/index.js';
 import { imageOf } from './image.js';
 
 export class Violation extends Error {

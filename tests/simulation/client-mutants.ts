@@ -1,7 +1,7 @@
 /** Mistakes of the direct client, which the simulation of the whole store finds; see `mutants.ts`. */
-import { RoutingTable } from '../../src/client/routing-table.js';
-import { HistoryCheck } from '../../src/host/map/history-check.js';
-import type { ClusterMapAnswer } from '../../src/wire/index.js';
+import { RoutingTable } from '../../src/client/direct/routing-table.js';
+import { HistoryCheck } from '../../src/node/multiraft/map/history-check.js';
+import type { ClusterMapAnswer } from '../../src/protocol/wire/index.js';
 
 /** Clients and nodes compare maps by their epochs alone. */
 function mapOfAnotherHistory(): void {

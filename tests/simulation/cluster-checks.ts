@@ -13,13 +13,11 @@
  */
 import { isDeepStrictEqual } from 'node:util';
 import { type NodeId, type ReplicaId, type ShardId, systemShardId } from '../../src/base/index.js';
-import { allShards, type Host } from '../../src/host/index.js';
-import { isCopyGroup } from '../../src/leaderless/index.js';
-import { applyChange, checkMap } from '../../src/meta/map-changes.js';
-import { foundingRecords, historyOfRecords, mapOfRecords } from '../../src/meta/map-records.js';
-import { isMoving, movesUnderWay } from '../../src/meta/planning.js';
-import { type Configuration, type Entry, EntryType } from '../../src/raft/index.js';
-import type { Wal } from '../../src/wal/index.js';
+import { applyChange, checkMap } from '../../src/node/cluster/map-changes.js';
+import { foundingRecords, historyOfRecords, mapOfRecords } from '../../src/node/cluster/map-records.js';
+import { isMoving, movesUnderWay } from '../../src/node/cluster/planning.js';
+import { isCopyGroup } from '../../src/node/leaderless/index.js';
+import { allShards, type Host } from '../../src/node/multiraft/index.js';
 import {
   type ClusterMap,
   CommandKind,
@@ -27,7 +25,9 @@ import {
   generationOf,
   levelOf,
   type MapChange,
-} from '../../src/wire/index.js';
+} from '../../src/protocol/wire/index.js';
+import { type Configuration, type Entry, EntryType } from '../../src/raft/index.js';
+import type { Wal } from '../../src/storage/wal/index.js';
 import { type Checks, Violation } from './checks.js';
 import { imageOf } from './image.js';
 

@@ -3,12 +3,12 @@
  * shard before it goes. Method: stories in the simulated world (`cluster-scenario.ts`).
  */
 import test from '#ava';
-import { gzip } from '../../src/backup/gzip.js';
-import { createBackup } from '../../src/backup/index.js';
 import { type BucketId, systemShardId } from '../../src/base/index.js';
-import { dataKey } from '../../src/kv/records/keys.js';
-import { ringHash } from '../../src/ring/index.js';
-import { MemoryStorage } from '../../src/storage/index.js';
+import { ringHash } from '../../src/protocol/ring/index.js';
+import { dataKey } from '../../src/storage/state-machine/records/keys.js';
+import { gzip } from '../../src/tools/backup/gzip.js';
+import { createBackup } from '../../src/tools/backup/index.js';
+import { MemoryStorage } from '../../src/tools/backup-targets/index.js';
 import { clusterScenario } from './cluster-scenario.js';
 import type { SimNode } from './sim-node.js';
 

@@ -1,12 +1,12 @@
 /** Bugs that a cluster which manages itself could have, switched on by name; see `mutants.ts`. */
 import { type NodeId, newestFeatureLevel } from '../../src/base/index.js';
-import { SystemShard } from '../../src/host/administration/system-shard.js';
-import { MapSaver } from '../../src/host/map/map-saver.js';
-import { FeatureLevels } from '../../src/meta/feature-levels.js';
-import { FoundingStates } from '../../src/meta/founding-states.js';
-import { Manager } from '../../src/meta/manager.js';
-import { isMoving } from '../../src/meta/planning.js';
-import type { ClusterMap, NodeLevel } from '../../src/wire/index.js';
+import { FeatureLevels } from '../../src/node/cluster/feature-levels.js';
+import { FoundingStates } from '../../src/node/cluster/founding-states.js';
+import { Manager } from '../../src/node/cluster/manager.js';
+import { isMoving } from '../../src/node/cluster/planning.js';
+import { SystemShard } from '../../src/node/multiraft/administration/system-shard.js';
+import { MapSaver } from '../../src/node/multiraft/map/map-saver.js';
+import type { ClusterMap, NodeLevel } from '../../src/protocol/wire/index.js';
 
 /** A move is over for the manager as soon as it has begun: nobody has said that the new replica votes. */
 function moveNotWaitedFor(): void {

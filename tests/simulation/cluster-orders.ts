@@ -1,7 +1,8 @@
 /** Carries out the faults of a cluster that manages itself: its operator's orders, restarts, updates and the loss of machines. */
-import { allShards } from '../../src/host/index.js';
-import { homesOf, isMoving, receivers } from '../../src/meta/planning.js';
-import type { ManagerRequest } from '../../src/wire/index.js';
+
+import { homesOf, isMoving, receivers } from '../../src/node/cluster/planning.js';
+import { allShards } from '../../src/node/multiraft/index.js';
+import type { ManagerRequest } from '../../src/protocol/wire/index.js';
 import { isWhole } from './agreement.js';
 import { losingKinds } from './cluster-faults.js';
 import type { Fault } from './faults.js';

@@ -1,5 +1,5 @@
 /** How the nodes are set up in one run of a cluster that manages itself. */
-import type { ValueLimits } from '../../src/value-files/index.js';
+import type { ValueLimits } from '../../src/storage/value-files/index.js';
 import { retention, trimming } from './retention.js';
 import type { NodeSettings } from './sim-node.js';
 import { drawnTimings } from './simulation.js';

@@ -3,7 +3,7 @@
  * (`cluster-scenario.ts`) in which news of the map reach some nodes late.
  */
 import test from '#ava';
-import { homesOf } from '../../src/meta/planning.js';
+import { homesOf } from '../../src/node/cluster/planning.js';
 import { type ClusterScenario, clusterScenario } from './cluster-scenario.js';
 import type { SimNode } from './sim-node.js';
 

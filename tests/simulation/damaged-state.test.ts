@@ -4,8 +4,8 @@
  */
 import test from '#ava';
 import { type BucketId, isRingraftError, type ShardId } from '../../src/base/index.js';
-import { dataKey } from '../../src/kv/records/keys.js';
-import { ringHash } from '../../src/ring/index.js';
+import { ringHash } from '../../src/protocol/ring/index.js';
+import { dataKey } from '../../src/storage/state-machine/records/keys.js';
 import { isWhole } from './agreement.js';
 import { type Scenario, scenario } from './scenario.js';
 import { scenarioBucket } from './scenario-client.js';

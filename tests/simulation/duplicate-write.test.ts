@@ -3,7 +3,12 @@
  * paused between proposing a write and committing it. When it resumes it learns of its successor, and gets the duplicate in the same turn.
  */
 import test from '#ava';
-import { decodeResultBatch, encodeOperationBatch, nodeSubject, type OperationResult } from '../../src/wire/index.js';
+import {
+  decodeResultBatch,
+  encodeOperationBatch,
+  nodeSubject,
+  type OperationResult,
+} from '../../src/protocol/wire/index.js';
 import { putOperation } from '../support/put-operation.js';
 import { Life } from './life.js';
 import { scenario } from './scenario.js';

@@ -1,6 +1,6 @@
 /** Goal: no replica keeps an expiry hint for ever. Method: a scripted scenario in which the new leader began from a snapshot. */
 import test from '#ava';
-import type { MapShard } from '../../src/wire/index.js';
+import type { MapShard } from '../../src/protocol/wire/index.js';
 import { boundScenario, createBucket } from './bound-load.js';
 import { clusterScenario } from './cluster-scenario.js';
 

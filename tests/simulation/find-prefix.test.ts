@@ -4,9 +4,9 @@
  */
 import test from '#ava';
 import { nodeId } from '../../src/base/index.js';
-import { connectClient, type FindOptions } from '../../src/client/index.js';
-import { keyOfPlace } from '../../src/indexes/index.js';
-import { decodeScanRequest, scanSubject } from '../../src/wire/index.js';
+import { connectClient, type FindOptions } from '../../src/client/direct/index.js';
+import { keyOfPlace } from '../../src/protocol/indexes/index.js';
+import { decodeScanRequest, scanSubject } from '../../src/protocol/wire/index.js';
 import { clusterScenario } from './cluster-scenario.js';
 
 const name = 'orders';

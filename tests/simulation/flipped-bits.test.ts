@@ -4,7 +4,7 @@
  */
 import test from '#ava';
 import { replicaId } from '../../src/base/index.js';
-import { decodeSegmentHeader } from '../../src/wal/record.js';
+import { decodeSegmentHeader } from '../../src/storage/wal/record.js';
 import { committed, entriesOf, openLog, shard, snapshotAt } from '../support/wal-calls.js';
 import { Life } from './life.js';
 import { Machine } from './sim-disk.js';

@@ -3,13 +3,15 @@
  * batch that the engine writes, in the engine alone, since that is what a crash leaves.
  */
 import { type BucketId, newestFeatureLevel, type ShardId } from '../../src/base/index.js';
-import type { Engine, EnginePair } from '../../src/engine/index.js';
-import { LocalMap } from '../../src/host/index.js';
-import { keyOfPlace, parseSource } from '../../src/indexes/index.js';
-import type { Store } from '../../src/kv/index.js';
-import { allFieldKeys, indexOfFieldKey, placeAt } from '../../src/kv/indexes/field-keys.js';
-import { KnownIndexes } from '../../src/kv/indexes/known-indexes.js';
-import type { ShardIndexes } from '../../src/kv/indexes/shard-indexes.js';
+import { LocalMap } from '../../src/node/multiraft/index.js';
+import { keyOfPlace, parseSource } from '../../src/protocol/indexes/index.js';
+import { ringHash } from '../../src/protocol/ring/index.js';
+import type { BucketIndex, ClusterMap, MapBucket } from '../../src/protocol/wire/index.js';
+import type { Engine, EnginePair } from '../../src/storage/engine/index.js';
+import type { Store } from '../../src/storage/state-machine/index.js';
+import { allFieldKeys, indexOfFieldKey, placeAt } from '../../src/storage/state-machine/indexes/field-keys.js';
+import { KnownIndexes } from '../../src/storage/state-machine/indexes/known-indexes.js';
+import type { ShardIndexes } from '../../src/storage/state-machine/indexes/shard-indexes.js';
 import {
   type Arc,
   bucketOfDataKey,
@@ -19,11 +21,9 @@ import {
   ringPlaceAt,
   SystemKind,
   userKeyOfDataKey,
-} from '../../src/kv/records/keys.js';
-import type { ShardState } from '../../src/kv/shards/shard-state.js';
-import type { Reader } from '../../src/kv/values/reader.js';
-import { ringHash } from '../../src/ring/index.js';
-import type { BucketIndex, ClusterMap, MapBucket } from '../../src/wire/index.js';
+} from '../../src/storage/state-machine/records/keys.js';
+import type { ShardState } from '../../src/storage/state-machine/shards/shard-state.js';
+import type { Reader } from '../../src/storage/state-machine/values/reader.js';
 import { Violation } from './checks.js';
 import type { NodeParts, SimNode } from './sim-node.js';
 import type { World } from './world.js';

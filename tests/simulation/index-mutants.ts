@@ -1,6 +1,6 @@
 /** A bug that indexes could have, switched on by name; see `mutants.ts`. */
-import type { Engine, EngineBatch } from '../../src/engine/index.js';
-import { allFieldKeys } from '../../src/kv/indexes/field-keys.js';
+import type { Engine, EngineBatch } from '../../src/storage/engine/index.js';
+import { allFieldKeys } from '../../src/storage/state-machine/indexes/field-keys.js';
 
 /** What the engine is to become, so that `mutants.ts` can put it in place. */
 export const entriesLater = (engine: Engine): Engine => ({

@@ -3,7 +3,7 @@
  * Method: the NATS API in front of a simulated cluster, whose messages hold 64 KiB.
  */
 import test from '#ava';
-import { decodePublicAnswer, encodePublicRequest } from '../../src/wire/index.js';
+import { decodePublicAnswer, encodePublicRequest } from '../../src/protocol/wire/index.js';
 import { type ClusterScenario, clusterScenario } from './cluster-scenario.js';
 import { startScenarioService } from './scenario-service.js';
 

@@ -4,7 +4,7 @@
  * before any node can have noticed it, and again while it lasts.
  */
 import test from '#ava';
-import { codeNumber, OperationKind } from '../../src/wire/index.js';
+import { codeNumber, OperationKind } from '../../src/protocol/wire/index.js';
 import { askAt, copiesRest } from './leaderless-scenario.js';
 import { type Scenario, scenario } from './scenario.js';
 import type { SimNode } from './sim-node.js';

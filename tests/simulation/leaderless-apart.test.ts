@@ -12,7 +12,7 @@ import {
   type OperationResult,
   okCode,
   plainMergeRequest,
-} from '../../src/wire/index.js';
+} from '../../src/protocol/wire/index.js';
 import { LeaderlessBench } from './leaderless-bench.js';
 import type { SimNode } from './sim-node.js';
 

@@ -1,7 +1,7 @@
 /** A few simulated nodes with one leaderless bucket, for stories that are told step by step. */
 import { type BucketId, nodeId } from '../../src/base/index.js';
-import { foundingMap } from '../../src/meta/index.js';
-import { initHash, ringHash } from '../../src/ring/index.js';
+import { foundingMap } from '../../src/node/cluster/index.js';
+import { initHash, ringHash } from '../../src/protocol/ring/index.js';
 import {
   type ClusterMap,
   type MapBucket,
@@ -10,7 +10,7 @@ import {
   type Operation,
   OperationKind,
   type OperationResult,
-} from '../../src/wire/index.js';
+} from '../../src/protocol/wire/index.js';
 import { usualSettings, usualTimings, withoutSystem } from '../support/maps.js';
 import { putOperation } from '../support/put-operation.js';
 import { Checks } from './checks.js';

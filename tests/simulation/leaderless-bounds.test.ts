@@ -1,8 +1,8 @@
 /** Goal: what a node keeps and sends for watchers and for another site stays within its bounds. Method: `LeaderlessBench`. */
 import test from '#ava';
 import { emptyBytes } from '../../src/base/index.js';
-import type { Found } from '../../src/leaderless/watching/watched-copies.js';
-import { OperationKind } from '../../src/wire/index.js';
+import type { Found } from '../../src/node/leaderless/watching/watched-copies.js';
+import { OperationKind } from '../../src/protocol/wire/index.js';
 import { benchBucket, LeaderlessBench } from './leaderless-bench.js';
 import { copiesOf, leaderlessOf } from './leaderless-buckets.js';
 import type { SimNode } from './sim-node.js';

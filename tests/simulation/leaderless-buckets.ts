@@ -1,8 +1,8 @@
 /** Leaderless buckets in runs of the simulation: which there are, and what nodes hold of them. */
 import { type BucketId, newestFeatureLevel, type ShardId } from '../../src/base/index.js';
-import type { Host } from '../../src/host/index.js';
-import type { HeldCopy } from '../../src/leaderless/copies/held-copy.js';
-import type { ClusterTime, Leaderless } from '../../src/leaderless/index.js';
+import type { HeldCopy } from '../../src/node/leaderless/copies/held-copy.js';
+import type { ClusterTime, Leaderless } from '../../src/node/leaderless/index.js';
+import type { Host } from '../../src/node/multiraft/index.js';
 import {
   type BucketWish,
   type ClusterMap,
@@ -10,7 +10,7 @@ import {
   type MapShard,
   mergeKinds,
   wholeBucket,
-} from '../../src/wire/index.js';
+} from '../../src/protocol/wire/index.js';
 import type { SimNode } from './sim-node.js';
 import type { World } from './world.js';
 

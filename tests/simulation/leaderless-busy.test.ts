@@ -3,7 +3,7 @@
  * is left to be asked. Method: the simulated world, with messages that take long.
  */
 import test from '#ava';
-import { OperationKind as K } from '../../src/wire/index.js';
+import { OperationKind as K } from '../../src/protocol/wire/index.js';
 import { askAt, copiesRest } from './leaderless-scenario.js';
 import { scenario } from './scenario.js';
 

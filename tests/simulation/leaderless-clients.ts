@@ -3,9 +3,9 @@
  * judged by what its context says it has seen (`leaderless-judge.ts`); each write is remembered, for the end of the run.
  */
 import { type Random, randomBetween } from '../../src/base/index.js';
-import { nameOf } from '../../src/leaderless/copies/object-key.js';
-import { type Context, covers } from '../../src/leaderless/values/context.js';
-import { decodeToldContext, type ToldContext } from '../../src/leaderless/values/told-context.js';
+import { nameOf } from '../../src/node/leaderless/copies/object-key.js';
+import { type Context, covers } from '../../src/node/leaderless/values/context.js';
+import { decodeToldContext, type ToldContext } from '../../src/node/leaderless/values/told-context.js';
 import {
   ConsistencyLevel,
   codeOf,
@@ -20,7 +20,7 @@ import {
   OperationKind,
   type OperationResult,
   plainMergeRequest,
-} from '../../src/wire/index.js';
+} from '../../src/protocol/wire/index.js';
 import { putOperation } from '../support/put-operation.js';
 import { Violation } from './checks.js';
 import { faultIn, type View } from './leaderless-judge.js';

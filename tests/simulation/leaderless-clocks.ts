@@ -2,7 +2,7 @@
  * Wall clocks in a run with leaderless buckets: one of them is set wrong, and the times that nodes use are judged. While only one node has ever
  * had a wrong clock, it must not matter which: writes are stamped by the true time, and nothing expires before it.
  */
-import { toleranceMs } from '../../src/leaderless/nodes/cluster-time.js';
+import { toleranceMs } from '../../src/node/leaderless/nodes/cluster-time.js';
 import { Violation } from './checks.js';
 import { timeOf } from './leaderless-buckets.js';
 import { type Deed, describe } from './leaderless-ledger.js';

@@ -1,6 +1,6 @@
 /** Goal: in leaderless buckets a strict delete deletes, and what was deleted takes no space from a map. Method: stories in the simulated world. */
 import test from '#ava';
-import { codeOf, OperationKind } from '../../src/wire/index.js';
+import { codeOf, OperationKind } from '../../src/protocol/wire/index.js';
 import { type Asked, askAt, copiesRest } from './leaderless-scenario.js';
 import { type Scenario, scenario } from './scenario.js';
 import type { SimNode } from './sim-node.js';

@@ -4,11 +4,11 @@
  */
 import test from '#ava';
 import { type BucketId, emptyBytes, levelFor, newestFeatureLevel } from '../../src/base/index.js';
-import type { Engine } from '../../src/engine/index.js';
-import { PageBudget } from '../../src/kv/index.js';
-import { isDataKey } from '../../src/kv/records/keys.js';
-import type { Leaderless, LeaderlessBucket } from '../../src/leaderless/index.js';
-import { OperationKind, type ScanPage, type ScanRequest } from '../../src/wire/index.js';
+import type { Leaderless, LeaderlessBucket } from '../../src/node/leaderless/index.js';
+import { OperationKind, type ScanPage, type ScanRequest } from '../../src/protocol/wire/index.js';
+import type { Engine } from '../../src/storage/engine/index.js';
+import { PageBudget } from '../../src/storage/state-machine/index.js';
+import { isDataKey } from '../../src/storage/state-machine/records/keys.js';
 import { type Asked, askAt, copiesRest } from './leaderless-scenario.js';
 import { type Scenario, scenario } from './scenario.js';
 import type { SimNode } from './sim-node.js';

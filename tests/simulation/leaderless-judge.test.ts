@@ -3,7 +3,7 @@
  * world, whose reads it judges.
  */
 import test from '#ava';
-import { ConsistencyLevel, OperationKind } from '../../src/wire/index.js';
+import { ConsistencyLevel, OperationKind } from '../../src/protocol/wire/index.js';
 import { copiesOf } from './leaderless-buckets.js';
 import { LeaderlessClients } from './leaderless-clients.js';
 import { Ledger } from './leaderless-ledger.js';

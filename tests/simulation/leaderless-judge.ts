@@ -2,8 +2,8 @@
  * What a read of a leaderless key must show: exactly what follows from the events that the copies had seen which it asked. Nothing that was
  * replaced by one of them, and everything else; and its context has what it shows.
  */
-import { type Entry, EntryKind } from '../../src/leaderless/values/entry.js';
-import type { MergeKind } from '../../src/wire/index.js';
+import { type Entry, EntryKind } from '../../src/node/leaderless/values/entry.js';
+import type { MergeKind } from '../../src/protocol/wire/index.js';
 import type { Deed } from './leaderless-ledger.js';
 
 /** What a read found, by field: texts, or of a counter its number. Without fields there is one, called ''. */

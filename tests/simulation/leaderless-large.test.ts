@@ -1,7 +1,7 @@
 /** Goal: requests for large leaderless keys take turns, keep their order, and end with their deadline. Method: stories in the simulated world. */
 import test from '#ava';
 import { newestFeatureLevel } from '../../src/base/index.js';
-import { LargeObjects, largeObjectLimits } from '../../src/leaderless/requests/large-objects.js';
+import { LargeObjects, largeObjectLimits } from '../../src/node/leaderless/requests/large-objects.js';
 import {
   codeOf,
   decodeMergeFacts,
@@ -10,7 +10,7 @@ import {
   OperationKind,
   type OperationResult,
   plainMergeRequest,
-} from '../../src/wire/index.js';
+} from '../../src/protocol/wire/index.js';
 import { putOperation } from '../support/put-operation.js';
 import { copiesRest } from './leaderless-scenario.js';
 import { type Scenario, scenario } from './scenario.js';

@@ -2,20 +2,20 @@
  * What writes to leaderless buckets did, as the nodes that took them carried them out: each is one event, which had seen some others. From
  * that follows what a key holds for whoever has seen a given set of events. The judge compares answers with it.
  */
-import { Copy, isRefusal } from '../../src/leaderless/copies/copy.js';
-import { nameOf, type ObjectKey } from '../../src/leaderless/copies/object-key.js';
-import type { Asked } from '../../src/leaderless/requests/asked.js';
-import { LargeObjects } from '../../src/leaderless/requests/large-objects.js';
-import { Reads } from '../../src/leaderless/requests/reads.js';
-import type { Change } from '../../src/leaderless/values/changes.js';
-import { type Context, covers, joined, noContext, withEvent } from '../../src/leaderless/values/context.js';
-import { countOf, isCountMark } from '../../src/leaderless/values/counts.js';
-import { type Entry, EntryKind } from '../../src/leaderless/values/entry.js';
-import type { EventClock } from '../../src/leaderless/values/event-clock.js';
-import type { MergeObject } from '../../src/leaderless/values/merge-object.js';
-import type { ToldContext } from '../../src/leaderless/values/told-context.js';
-import { bytesOf } from '../../src/leaderless/values/tombstones.js';
-import { type MergeKind, OperationKind, type OperationResult } from '../../src/wire/index.js';
+import { Copy, isRefusal } from '../../src/node/leaderless/copies/copy.js';
+import { nameOf, type ObjectKey } from '../../src/node/leaderless/copies/object-key.js';
+import type { Asked } from '../../src/node/leaderless/requests/asked.js';
+import { LargeObjects } from '../../src/node/leaderless/requests/large-objects.js';
+import { Reads } from '../../src/node/leaderless/requests/reads.js';
+import type { Change } from '../../src/node/leaderless/values/changes.js';
+import { type Context, covers, joined, noContext, withEvent } from '../../src/node/leaderless/values/context.js';
+import { countOf, isCountMark } from '../../src/node/leaderless/values/counts.js';
+import { type Entry, EntryKind } from '../../src/node/leaderless/values/entry.js';
+import type { EventClock } from '../../src/node/leaderless/values/event-clock.js';
+import type { MergeObject } from '../../src/node/leaderless/values/merge-object.js';
+import type { ToldContext } from '../../src/node/leaderless/values/told-context.js';
+import { bytesOf } from '../../src/node/leaderless/values/tombstones.js';
+import { type MergeKind, OperationKind, type OperationResult } from '../../src/protocol/wire/index.js';
 import { Violation } from './checks.js';
 
 /** One write, or one change of an edit: those of an edit share their event. */

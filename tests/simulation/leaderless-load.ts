@@ -3,17 +3,17 @@
  * equal, no acknowledged write is lost, every node answers the same, guests hold nothing, and nothing is left of what was deleted.
  */
 import { type ShardId, supports } from '../../src/base/index.js';
-import type { HeldCopy } from '../../src/leaderless/copies/held-copy.js';
-import { bucketOfName, keyOfName } from '../../src/leaderless/copies/object-key.js';
-import type { MergeObject } from '../../src/leaderless/values/merge-object.js';
-import { arcAt, ringHash } from '../../src/ring/index.js';
+import type { HeldCopy } from '../../src/node/leaderless/copies/held-copy.js';
+import { bucketOfName, keyOfName } from '../../src/node/leaderless/copies/object-key.js';
+import type { MergeObject } from '../../src/node/leaderless/values/merge-object.js';
+import { arcAt, ringHash } from '../../src/protocol/ring/index.js';
 import {
   type ClusterMap,
   ConsistencyLevel,
   type MapBucket,
   type MapShard,
   OperationKind,
-} from '../../src/wire/index.js';
+} from '../../src/protocol/wire/index.js';
 import { Violation } from './checks.js';
 import { copiesOf, leftOfCopies, replicasAmong } from './leaderless-buckets.js';
 import { type Acknowledged, LeaderlessClients, type LoadOptions } from './leaderless-clients.js';

@@ -1,22 +1,22 @@
 /** Bugs that leaderless buckets could have, switched on by name; see `mutants.ts`. */
 import type { ShardId } from '../../src/base/index.js';
-import { Copies } from '../../src/leaderless/copies/copies.js';
-import { Copy } from '../../src/leaderless/copies/copy.js';
-import type { HeldCopy } from '../../src/leaderless/copies/held-copy.js';
-import type { Journal } from '../../src/leaderless/copies/journal.js';
-import type { ObjectKey } from '../../src/leaderless/copies/object-key.js';
-import type { Parcel, ParcelItem } from '../../src/leaderless/copies/parcel.js';
-import { Leaderless } from '../../src/leaderless/index.js';
-import { ClusterTime } from '../../src/leaderless/nodes/cluster-time.js';
-import type { Places } from '../../src/leaderless/nodes/places.js';
-import { ClockExchange } from '../../src/leaderless/repair/clock-exchange.js';
-import { Upkeep, type UpkeepParts } from '../../src/leaderless/repair/upkeep.js';
-import type { Asked } from '../../src/leaderless/requests/asked.js';
-import { Writes } from '../../src/leaderless/requests/writes.js';
-import { type Context, noContext } from '../../src/leaderless/values/context.js';
-import { EntryKind } from '../../src/leaderless/values/entry.js';
-import type { MergeObject } from '../../src/leaderless/values/merge-object.js';
-import { OperationKind } from '../../src/wire/index.js';
+import { Copies } from '../../src/node/leaderless/copies/copies.js';
+import { Copy } from '../../src/node/leaderless/copies/copy.js';
+import type { HeldCopy } from '../../src/node/leaderless/copies/held-copy.js';
+import type { Journal } from '../../src/node/leaderless/copies/journal.js';
+import type { ObjectKey } from '../../src/node/leaderless/copies/object-key.js';
+import type { Parcel, ParcelItem } from '../../src/node/leaderless/copies/parcel.js';
+import { Leaderless } from '../../src/node/leaderless/index.js';
+import { ClusterTime } from '../../src/node/leaderless/nodes/cluster-time.js';
+import type { Places } from '../../src/node/leaderless/nodes/places.js';
+import { ClockExchange } from '../../src/node/leaderless/repair/clock-exchange.js';
+import { Upkeep, type UpkeepParts } from '../../src/node/leaderless/repair/upkeep.js';
+import type { Asked } from '../../src/node/leaderless/requests/asked.js';
+import { Writes } from '../../src/node/leaderless/requests/writes.js';
+import { type Context, noContext } from '../../src/node/leaderless/values/context.js';
+import { EntryKind } from '../../src/node/leaderless/values/entry.js';
+import type { MergeObject } from '../../src/node/leaderless/values/merge-object.js';
+import { OperationKind } from '../../src/protocol/wire/index.js';
 
 import { mergingWatchMutants } from './watch-mutants.js';
 

@@ -1,7 +1,7 @@
 /** Goal: the log of a leaderless copy gives back every write that its clock covers. Method: a clock is logged in the turn of a write, and the node is killed. */
 import test from '#ava';
-import type { HeldCopy } from '../../src/leaderless/copies/held-copy.js';
-import type { Leaderless } from '../../src/leaderless/index.js';
+import type { HeldCopy } from '../../src/node/leaderless/copies/held-copy.js';
+import type { Leaderless } from '../../src/node/leaderless/index.js';
 import { clusterScenario } from './cluster-scenario.js';
 import { shard1 } from './older-disk-stories.js';
 import type { SimNode } from './sim-node.js';

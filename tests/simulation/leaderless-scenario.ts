@@ -6,7 +6,7 @@ import {
   type OperationKind,
   type OperationResult,
   plainMergeRequest,
-} from '../../src/wire/index.js';
+} from '../../src/protocol/wire/index.js';
 import { putOperation } from '../support/put-operation.js';
 import { leftOfCopies } from './leaderless-buckets.js';
 import type { Scenario } from './scenario.js';

@@ -3,8 +3,8 @@
  * had told last, but for those that know that they lost something.
  */
 import type { ShardId } from '../../src/base/index.js';
-import { ClockExchange } from '../../src/leaderless/repair/clock-exchange.js';
-import type { EventClock } from '../../src/leaderless/values/event-clock.js';
+import { ClockExchange } from '../../src/node/leaderless/repair/clock-exchange.js';
+import type { EventClock } from '../../src/node/leaderless/values/event-clock.js';
 import { Violation } from './checks.js';
 import { copiesOf } from './leaderless-buckets.js';
 import type { SimNode } from './sim-node.js';

@@ -3,8 +3,8 @@
  * any more, and all copies are equal, his is as well.
  */
 import { isRingraftError, type Random, randomBetween } from '../../src/base/index.js';
-import type { WatchAnswer, WatchEvent } from '../../src/watch/index.js';
-import type { MapBucket } from '../../src/wire/index.js';
+import type { WatchAnswer, WatchEvent } from '../../src/node/watch/index.js';
+import type { MapBucket } from '../../src/protocol/wire/index.js';
 import { Violation } from './checks.js';
 import type { Serving, ServingWatches } from './serving-watches.js';
 import { pagesOf } from './watch-load.js';

@@ -3,7 +3,7 @@
  * world; `npm run sim -- --leaderless` tells any others.
  */
 import test from '#ava';
-import { OperationKind } from '../../src/wire/index.js';
+import { OperationKind } from '../../src/protocol/wire/index.js';
 import { copiesOf } from './leaderless-buckets.js';
 import { askAt, copiesRest } from './leaderless-scenario.js';
 import { type Scenario, scenario } from './scenario.js';

@@ -1,11 +1,11 @@
 /** Mistakes that leases could have, and others' have had, switched on by name; see `mutants.ts`. Each gives what switches it off again. */
 import type { ShardId } from '../../src/base/index.js';
-import { LeaseKeeper } from '../../src/host/leases/lease-keeper.js';
-import { LedLeases } from '../../src/host/leases/led-leases.js';
-import { LeaseRules } from '../../src/host/operations/lease-rules.js';
-import { type HangingKey, LeaseTable } from '../../src/kv/leases/lease-table.js';
-import { SystemKind, systemKey } from '../../src/kv/records/keys.js';
-import type { ClusterTime } from '../../src/leaderless/index.js';
+import type { ClusterTime } from '../../src/node/leaderless/index.js';
+import { LeaseKeeper } from '../../src/node/multiraft/leases/lease-keeper.js';
+import { LedLeases } from '../../src/node/multiraft/leases/led-leases.js';
+import { LeaseRules } from '../../src/node/multiraft/operations/lease-rules.js';
+import { type HangingKey, LeaseTable } from '../../src/storage/state-machine/leases/lease-table.js';
+import { SystemKind, systemKey } from '../../src/storage/state-machine/records/keys.js';
 
 /** How long a lease has left goes by the time of day of whoever leads. */
 function leaseByLocalClock(): () => void {

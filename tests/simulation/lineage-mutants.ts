@@ -1,11 +1,12 @@
 /** Mistakes in judging which history a watch token belongs to, switched on by name. `lineage-stories.ts` has a story that shows each. */
-import { SpanOpener } from '../../src/host/groups/span-opener.js';
-import { LostEvents } from '../../src/leaderless/watching/lost-events.js';
-import type { ShardFeed } from '../../src/watch/bucket-feed.js';
-import { IdentityJudge } from '../../src/watch/identity-judge.js';
-import { type Pages, Watches } from '../../src/watch/index.js';
-import { TokenProof } from '../../src/watch/token-proof.js';
-import { FailoverLog } from '../../src/wire/index.js';
+
+import { LostEvents } from '../../src/node/leaderless/watching/lost-events.js';
+import { SpanOpener } from '../../src/node/multiraft/groups/span-opener.js';
+import type { ShardFeed } from '../../src/node/watch/bucket-feed.js';
+import { IdentityJudge } from '../../src/node/watch/identity-judge.js';
+import { type Pages, Watches } from '../../src/node/watch/index.js';
+import { TokenProof } from '../../src/node/watch/token-proof.js';
+import { FailoverLog } from '../../src/protocol/wire/index.js';
 
 /** As in release 0.2: a token has a bucket id and revisions, and a reset for another id has no reason. */
 function tokenOfAnotherHistory(): void {

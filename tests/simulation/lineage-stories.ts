@@ -3,9 +3,15 @@
  * the watchers are reset for the right reasons and end up with the cluster's data.
  */
 import { isDeepStrictEqual } from 'node:util';
-import type { GetResult, RingraftClient } from '../../src/client/index.js';
-import { initHash } from '../../src/ring/index.js';
-import { KeyChange, liveBucket, type ManagerRequest, type MapBucket, type ResetReason } from '../../src/wire/index.js';
+import type { GetResult, RingraftClient } from '../../src/client/direct/index.js';
+import { initHash } from '../../src/protocol/ring/index.js';
+import {
+  KeyChange,
+  liveBucket,
+  type ManagerRequest,
+  type MapBucket,
+  type ResetReason,
+} from '../../src/protocol/wire/index.js';
 import { Violation } from './checks.js';
 import { ClusterScenario } from './cluster-scenario.js';
 import { type Serving, ServingWatches } from './serving-watches.js';

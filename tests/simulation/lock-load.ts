@@ -6,8 +6,8 @@
  * next in line comes soon.
  */
 import { isRingraftError, pause, type Random, randomBetween } from '../../src/base/index.js';
-import { type Held, type LockParts, lock } from '../../src/locks/index.js';
-import type { ChangePage, Watched } from '../../src/requests/index.js';
+import type { ChangePage, Watched } from '../../src/client/api/index.js';
+import { type Held, type LockParts, lock } from '../../src/client/locks/index.js';
 import { Violation } from './checks.js';
 import type { Scenario } from './scenario.js';
 import { type ScenarioClient, scenarioBucket } from './scenario-client.js';

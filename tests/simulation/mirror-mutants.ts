@@ -1,5 +1,5 @@
 /** Mistakes that mirrors have had, switched on by name; see `mutants.ts`. Only a simulation with two clusters can find them. */
-import { Follower } from '../../src/mirror/follower.js';
+import { Follower } from '../../src/client/mirror/follower.js';
 
 /** A key on a lease is copied without its lease, and is permanent once the mirror is promoted. */
 function keepsLeasedKeys(): void {

@@ -1,7 +1,7 @@
 /** Goal: a mirror has the history and indexes that its source has now. Method: two followers in turn, against a simulated cluster. */
 import test from '#ava';
-import { RuleKeeper } from '../../src/mirror/rules.js';
-import { type BucketRules, liveBucket, type MapBucket, mirrorsBucket } from '../../src/wire/index.js';
+import { RuleKeeper } from '../../src/client/mirror/rules.js';
+import { type BucketRules, liveBucket, type MapBucket, mirrorsBucket } from '../../src/protocol/wire/index.js';
 import { createBucket } from './bound-load.js';
 import { clusterScenario } from './cluster-scenario.js';
 

@@ -6,7 +6,7 @@
  * nobody listens, although the listener may be alive on the other side (docs/guarantees.md, "Faults").
  */
 import { emptyBytes, RingraftError } from '../../src/base/index.js';
-import type { Bus, BusMessage, BusSubscription, Lane, PublishOptions } from '../../src/transport/index.js';
+import type { Bus, BusMessage, BusSubscription, Lane, PublishOptions } from '../../src/protocol/transport/index.js';
 import { matches } from '../support/subjects.js';
 import type { Life } from './life.js';
 import type { World } from './world.js';

@@ -3,7 +3,7 @@
  * committed entries, every key reads as its last acknowledged write, and the replicas end up equal.
  */
 import type { ShardId } from '../../src/base/index.js';
-import type { ManagerRequest, MapShard } from '../../src/wire/index.js';
+import type { ManagerRequest, MapShard } from '../../src/protocol/wire/index.js';
 import { Violation } from './checks.js';
 import { type ClusterScenario, type ClusterScenarioOptions, clusterScenario } from './cluster-scenario.js';
 import type { SimNode } from './sim-node.js';

@@ -4,7 +4,7 @@
  */
 import type { ExecutionContext } from 'ava';
 import test from '#ava';
-import { RollbackWatch } from '../../src/host/replicas/rollback-watch.js';
+import { RollbackWatch } from '../../src/node/multiraft/replicas/rollback-watch.js';
 import {
   copyOf,
   keys,

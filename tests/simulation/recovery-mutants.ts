@@ -1,7 +1,7 @@
 /** Known mistakes of a forced recovery; see `mutants.ts`. */
-import { GenerationCheck } from '../../src/meta/generations.js';
-import { NextMap } from '../../src/recovery/next-map.js';
-import { Planner } from '../../src/recovery/plan.js';
+import { GenerationCheck } from '../../src/node/cluster/generations.js';
+import { NextMap } from '../../src/tools/recovery/next-map.js';
+import { Planner } from '../../src/tools/recovery/plan.js';
 
 export const recoveryMutants = {
   'revision-reused-after-recovery': (): void => {

@@ -1,6 +1,6 @@
 import test from '#ava';
 import type { NodeId } from '../../src/base/index.js';
-import type { Replicas } from '../../src/host/replicas/replicas.js';
+import type { Replicas } from '../../src/node/multiraft/replicas/replicas.js';
 import { clusterScenario } from './cluster-scenario.js';
 import { copyOf, rebuild, replicasOf, rollbacksFound, shard1 } from './older-disk-stories.js';
 import {

@@ -1,10 +1,10 @@
 /** The operator's steps in the scenarios of a forced recovery. */
 import type { ExecutionContext } from 'ava';
 import { type NodeId, nodeId } from '../../src/base/index.js';
-import type { Host } from '../../src/host/index.js';
-import { Recovery, type RecoveryPlan } from '../../src/recovery/index.js';
-import { ringHash } from '../../src/ring/index.js';
-import { generationOf, type MapShard } from '../../src/wire/index.js';
+import type { Host } from '../../src/node/multiraft/index.js';
+import { ringHash } from '../../src/protocol/ring/index.js';
+import { generationOf, type MapShard } from '../../src/protocol/wire/index.js';
+import { Recovery, type RecoveryPlan } from '../../src/tools/recovery/index.js';
 import type { ClusterScenario } from './cluster-scenario.js';
 import { Life } from './life.js';
 import { enterGeneration } from './recovery-truth.js';

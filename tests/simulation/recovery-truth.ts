@@ -3,10 +3,10 @@
  * the plan, and stays committed: a recovery that loses one of these fails the checks of `checks.ts`.
  */
 import type { NodeId, ShardId } from '../../src/base/index.js';
-import { allShards, type Host } from '../../src/host/index.js';
-import { type Store, splitOrderOf } from '../../src/kv/index.js';
-import { ringHash } from '../../src/ring/index.js';
-import type { ClusterMap } from '../../src/wire/index.js';
+import { allShards, type Host } from '../../src/node/multiraft/index.js';
+import { ringHash } from '../../src/protocol/ring/index.js';
+import type { ClusterMap } from '../../src/protocol/wire/index.js';
+import { type Store, splitOrderOf } from '../../src/storage/state-machine/index.js';
 import type { SimCluster } from './sim-cluster.js';
 
 /** The greatest index that is still committed in the shard of a key. */

@@ -1,11 +1,11 @@
 import test from '#ava';
 import { isRingraftError, type NodeId, nodeId } from '../../src/base/index.js';
-import type { Host } from '../../src/host/index.js';
-import type { Peers } from '../../src/host/turn/peers.js';
-import { createUniqueIndex, type EqualValues, equalValuesWords } from '../../src/management/index.js';
-import { findDuplicates } from '../../src/recovery/index.js';
-import { NextMap } from '../../src/recovery/next-map.js';
-import { generationOf, type MapShard, maxFrozenMs, middleOf } from '../../src/wire/index.js';
+import { createUniqueIndex, type EqualValues, equalValuesWords } from '../../src/client/admin/index.js';
+import type { Host } from '../../src/node/multiraft/index.js';
+import type { Peers } from '../../src/node/multiraft/turn/peers.js';
+import { generationOf, type MapShard, maxFrozenMs, middleOf } from '../../src/protocol/wire/index.js';
+import { findDuplicates } from '../../src/tools/recovery/index.js';
+import { NextMap } from '../../src/tools/recovery/next-map.js';
 import { clusterScenario } from './cluster-scenario.js';
 import { copyOf, replicasOf, shard1 } from './older-disk-stories.js';
 import {

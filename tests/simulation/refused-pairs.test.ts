@@ -3,13 +3,13 @@ import { readFileSync } from 'node:fs';
 import { join } from 'node:path';
 import test from '#ava';
 import { packageRoot } from '../../src/base/index.js';
-import { createUniqueIndex, orderBucket } from '../../src/management/index.js';
-import { checkResync, createMirror, type MirroredBucket } from '../../src/mirror/index.js';
-import type { BucketOrder, BucketWish, MapShard } from '../../src/wire/index.js';
-import { middleOf } from '../../src/wire/index.js';
+import { createUniqueIndex, orderBucket } from '../../src/client/admin/index.js';
+import { checkResync, createMirror, type MirroredBucket } from '../../src/client/mirror/index.js';
+import type { BucketOrder, BucketWish, MapShard } from '../../src/protocol/wire/index.js';
+import { middleOf } from '../../src/protocol/wire/index.js';
 import { clusterScenario } from './cluster-scenario.js';
 
-/** In this order: three in `robustness/mirrors.test.ts`, the tests of `ringraft/kv`, `robustness/salvage.test.ts`, `unit/backup/damage.test.ts`. */
+/** In this order: three in `robustness/mirrors.test.ts`, the tests of `ringraft/kv`, `robustness/salvage.test.ts`, `unit/tools/backup/damage.test.ts`. */
 const testedElsewhere = [
   'leaderless bucket + third site',
   'mirror + itself, or a cycle',

@@ -4,7 +4,7 @@
  */
 import test from '#ava';
 import { systemShardId } from '../../src/base/index.js';
-import type { BucketOrder } from '../../src/wire/index.js';
+import type { BucketOrder } from '../../src/protocol/wire/index.js';
 import { clusterScenario } from './cluster-scenario.js';
 import type { SimNode } from './sim-node.js';
 

@@ -1,9 +1,9 @@
 /** Goal: a node keeps no data of a shard that has moved away. Method: scripted scenarios in which the removal is passed over or interrupted. */
 import test from '#ava';
-import { leaderlessTag } from '../../src/kv/leaderless-part.js';
-import { dataKey, SystemKind, systemKey } from '../../src/kv/records/keys.js';
-import { ringHash } from '../../src/ring/index.js';
-import type { MapShard } from '../../src/wire/index.js';
+import { ringHash } from '../../src/protocol/ring/index.js';
+import type { MapShard } from '../../src/protocol/wire/index.js';
+import { leaderlessTag } from '../../src/storage/state-machine/leaderless-part.js';
+import { dataKey, SystemKind, systemKey } from '../../src/storage/state-machine/records/keys.js';
 import { clusterScenario } from './cluster-scenario.js';
 import { benchBucket, LeaderlessBench } from './leaderless-bench.js';
 import type { SimNode } from './sim-node.js';

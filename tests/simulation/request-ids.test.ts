@@ -4,10 +4,10 @@
  */
 import test from '#ava';
 import { isRingraftError } from '../../src/base/index.js';
-import type { TransactionRequest } from '../../src/client/index.js';
-import { UniqueChecks } from '../../src/client/unique/checks.js';
-import { reusedIdWords } from '../../src/host/operations/results.js';
-import type { ManagerRequest } from '../../src/wire/index.js';
+import type { TransactionRequest } from '../../src/client/direct/index.js';
+import { UniqueChecks } from '../../src/client/direct/unique/checks.js';
+import { reusedIdWords } from '../../src/node/multiraft/operations/results.js';
+import type { ManagerRequest } from '../../src/protocol/wire/index.js';
 import { type ClusterScenario, clusterScenario } from './cluster-scenario.js';
 
 const options = { shards: 4, seeds: [1] };

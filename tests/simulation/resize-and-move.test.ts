@@ -1,8 +1,8 @@
 /** Goal: every shard gets the number of replicas that was ordered. Method: a scripted scenario with a second order meanwhile. */
 import test from '#ava';
-import { allShards } from '../../src/host/index.js';
-import { homesOf, isMoving } from '../../src/meta/planning.js';
-import type { MapShard } from '../../src/wire/index.js';
+import { homesOf, isMoving } from '../../src/node/cluster/planning.js';
+import { allShards } from '../../src/node/multiraft/index.js';
+import type { MapShard } from '../../src/protocol/wire/index.js';
 import { clusterScenario } from './cluster-scenario.js';
 
 test(

@@ -1,4 +1,4 @@
-import type { HostLimits } from '../../src/host/groups/options.js';
+import type { HostLimits } from '../../src/node/multiraft/groups/options.js';
 
 /** What stays of the log where members lag, and less of it where none does. */
 export const retention = (

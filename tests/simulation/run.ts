@@ -1,5 +1,5 @@
 /** What a run from one seed is asked for, and what comes of it. */
-import type { OperationRecord } from '../../src/checker/index.js';
+import type { OperationRecord } from '../../src/harness/checker/index.js';
 import type { Fault, FaultKind } from './faults.js';
 import type { Preset } from './store/features.js';
 import type { TransactionLoad } from './transaction-load.js';

@@ -1,12 +1,12 @@
 /** Goal: what survivors hold can be saved, also when they lag, are in the midst of a split, or the lost nodes are silent. */
 import test from '#ava';
-import { gzip } from '../../src/backup/gzip.js';
-import { createLevelOneBackup, openChain, restoreBackup } from '../../src/backup/index.js';
-import { Survivors } from '../../src/cli/parts/survivors.js';
-import { createUniqueIndex, orderBucket } from '../../src/management/index.js';
-import { ringHash } from '../../src/ring/index.js';
-import { MemoryStorage } from '../../src/storage/index.js';
-import { type MapShard, middleOf } from '../../src/wire/index.js';
+import { createUniqueIndex, orderBucket } from '../../src/client/admin/index.js';
+import { ringHash } from '../../src/protocol/ring/index.js';
+import { type MapShard, middleOf } from '../../src/protocol/wire/index.js';
+import { gzip } from '../../src/tools/backup/gzip.js';
+import { createLevelOneBackup, openChain, restoreBackup } from '../../src/tools/backup/index.js';
+import { MemoryStorage } from '../../src/tools/backup-targets/index.js';
+import { Survivors } from '../../src/tools/cli/parts/survivors.js';
 import { gzipAtOnce } from '../support/gzip-at-once.js';
 import { type ClusterScenario, clusterScenario } from './cluster-scenario.js';
 

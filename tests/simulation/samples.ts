@@ -8,7 +8,7 @@
  */
 import type { ExecutionContext } from 'ava';
 import { newestFeatureLevel } from '../../src/base/index.js';
-import { loadCompression } from '../../src/value-files/index.js';
+import { loadCompression } from '../../src/storage/value-files/index.js';
 import { hangGuardMs } from '../support/hang-guard.js';
 import { testSeed } from '../support/seed.js';
 import { BoundLoad, boundRounds, boundScenario } from './bound-load.js';

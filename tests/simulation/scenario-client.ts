@@ -1,6 +1,5 @@
 /** A client of a scenario: its operations are awaited in virtual time and become part of the history that is checked. */
 import { isRingraftError, type Random } from '../../src/base/index.js';
-import type { OperationRecord } from '../../src/checker/index.js';
 import {
   type Consistency,
   connectClient,
@@ -8,7 +7,8 @@ import {
   type ReadOptions,
   type RingraftClient,
   type WriteOptions,
-} from '../../src/client/index.js';
+} from '../../src/client/direct/index.js';
+import type { OperationRecord } from '../../src/harness/checker/index.js';
 import { Life } from './life.js';
 import type { Network } from './network.js';
 import type { SimNode } from './sim-node.js';

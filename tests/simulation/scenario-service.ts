@@ -1,7 +1,7 @@
 /** The NATS API in front of a simulated cluster, and JSON or protobuf requests to it. */
 import { nodeId, RingraftError } from '../../src/base/index.js';
-import { startService } from '../../src/service/index.js';
-import type { BusHeaders, BusMessage } from '../../src/transport/index.js';
+import { startService } from '../../src/node/api/index.js';
+import type { BusHeaders, BusMessage } from '../../src/protocol/transport/index.js';
 import type { ClusterScenario } from './cluster-scenario.js';
 import { Life } from './life.js';
 

@@ -1,7 +1,7 @@
 /** What answers watchers in each life of a node, as `main.ts` puts it together. */
 import { type NodeId, type Random, randomBetween } from '../../src/base/index.js';
-import { connectClient, type RingraftClient } from '../../src/client/index.js';
-import { Watches } from '../../src/watch/index.js';
+import { connectClient, type RingraftClient } from '../../src/client/direct/index.js';
+import { Watches } from '../../src/node/watch/index.js';
 import type { Life } from './life.js';
 import type { SimNode } from './sim-node.js';
 import type { World } from './world.js';

@@ -5,11 +5,11 @@
  */
 import test from '#ava';
 import type { BucketId, ShardId } from '../../src/base/index.js';
-import { writeChecksum } from '../../src/kv/records/checksums.js';
-import { dataKey } from '../../src/kv/records/keys.js';
-import { decodeValue, encodedValueBytes, writeValue } from '../../src/kv/records/stored-values.js';
-import { ringHash } from '../../src/ring/index.js';
-import type { ShardComparison } from '../../src/wire/index.js';
+import { ringHash } from '../../src/protocol/ring/index.js';
+import type { ShardComparison } from '../../src/protocol/wire/index.js';
+import { writeChecksum } from '../../src/storage/state-machine/records/checksums.js';
+import { dataKey } from '../../src/storage/state-machine/records/keys.js';
+import { decodeValue, encodedValueBytes, writeValue } from '../../src/storage/state-machine/records/stored-values.js';
 import { isWhole } from './agreement.js';
 import { type Scenario, scenario } from './scenario.js';
 import type { SimNode } from './sim-node.js';

@@ -11,9 +11,16 @@ import {
   supports,
   systemShardId,
 } from '../../src/base/index.js';
-import { allShards, isPlacedOn } from '../../src/host/index.js';
-import { type FailureDetectorOptions, foundingMap } from '../../src/meta/index.js';
-import { homesOf, isMoving, isStranded, leadersToSpread, plannedShards, receivers } from '../../src/meta/planning.js';
+import { type FailureDetectorOptions, foundingMap } from '../../src/node/cluster/index.js';
+import {
+  homesOf,
+  isMoving,
+  isStranded,
+  leadersToSpread,
+  plannedShards,
+  receivers,
+} from '../../src/node/cluster/planning.js';
+import { allShards, isPlacedOn } from '../../src/node/multiraft/index.js';
 import {
   type BucketWish,
   type ClusterMap,
@@ -23,7 +30,7 @@ import {
   type MapNode,
   type MapShard,
   mirrorWithLeaders,
-} from '../../src/wire/index.js';
+} from '../../src/protocol/wire/index.js';
 import { usualSettings, usualTimings } from '../support/maps.js';
 import { Checks, Violation } from './checks.js';
 import { ClusterChecks } from './cluster-checks.js';

@@ -3,10 +3,10 @@
  * loses exactly what was not durable; a crash of the process alone keeps what the operating system was given.
  */
 import { firstFeatureLevel } from '../../src/base/index.js';
-import { type Engine, type EngineBatch, type MemoryEngine, memoryEngine } from '../../src/engine/index.js';
-import type { DirectoryLevel, DiskSpace } from '../../src/host/index.js';
-import type { SnapshotFiles, StagedSnapshot } from '../../src/kv/index.js';
-import type { Disk, DiskFile } from '../../src/wal/index.js';
+import type { DirectoryLevel, DiskSpace } from '../../src/node/multiraft/index.js';
+import { type Engine, type EngineBatch, type MemoryEngine, memoryEngine } from '../../src/storage/engine/index.js';
+import type { SnapshotFiles, StagedSnapshot } from '../../src/storage/state-machine/index.js';
+import type { Disk, DiskFile } from '../../src/storage/wal/index.js';
 import { Violation } from './checks.js';
 import { imageOf } from './image.js';
 import type { Life } from './life.js';

@@ -9,9 +9,6 @@ import {
   newestFeatureLevel,
   supports,
 } from '../../src/base/index.js';
-import { type Engine, WaitingEngine } from '../../src/engine/index.js';
-import { DiskRoom, type DiskSpace, Host, type HostOptions, LocalMap } from '../../src/host/index.js';
-import { leaderlessPart, NodeNotebook, Store, type StoreOptions, valueRules } from '../../src/kv/index.js';
 import {
   beginningOf,
   ClusterNode,
@@ -21,10 +18,19 @@ import {
   decodeSavedMap,
   type FailureDetectorOptions,
   type Origin,
-} from '../../src/meta/index.js';
-import { loadCompression, SeparatingEngine, type ValueLimits } from '../../src/value-files/index.js';
-import { openWal, type Wal } from '../../src/wal/index.js';
-import { type ClusterMap, generationOf } from '../../src/wire/index.js';
+} from '../../src/node/cluster/index.js';
+import { DiskRoom, type DiskSpace, Host, type HostOptions, LocalMap } from '../../src/node/multiraft/index.js';
+import { type ClusterMap, generationOf } from '../../src/protocol/wire/index.js';
+import { type Engine, WaitingEngine } from '../../src/storage/engine/index.js';
+import {
+  leaderlessPart,
+  NodeNotebook,
+  Store,
+  type StoreOptions,
+  valueRules,
+} from '../../src/storage/state-machine/index.js';
+import { loadCompression, SeparatingEngine, type ValueLimits } from '../../src/storage/value-files/index.js';
+import { openWal, type Wal } from '../../src/storage/wal/index.js';
 import { type Checks, Violation } from './checks.js';
 import type { IndexJudge } from './index-judge.js';
 import { type ClockFault, Life } from './life.js';

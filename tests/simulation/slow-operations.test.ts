@@ -3,7 +3,7 @@
  * Method: stories in the simulated world (`scenario.ts`), each with one step that takes 200 ms.
  */
 import test from '#ava';
-import { OperationKind, type OperationStep, type SlowOperation } from '../../src/wire/index.js';
+import { OperationKind, type OperationStep, type SlowOperation } from '../../src/protocol/wire/index.js';
 import { type Scenario, scenario } from './scenario.js';
 
 const options = { shards: 1 };

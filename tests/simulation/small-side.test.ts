@@ -4,9 +4,9 @@
  */
 import test from '#ava';
 import { newestFeatureLevel } from '../../src/base/index.js';
-import { connectClient, type KeyClient } from '../../src/client/index.js';
-import { connectRequests } from '../../src/requests/index.js';
-import { startService } from '../../src/service/index.js';
+import { connectRequests } from '../../src/client/api/index.js';
+import { connectClient, type KeyClient } from '../../src/client/direct/index.js';
+import { startService } from '../../src/node/api/index.js';
 import { copiesRest } from './leaderless-scenario.js';
 import { Life } from './life.js';
 import type { Endpoint, Passage } from './network.js';

@@ -1,5 +1,5 @@
 /** What runs beside the usual clients where shards are split, and the orders that split them. */
-import { type ClusterMap, type ManagerRequest, middleOf } from '../../src/wire/index.js';
+import { type ClusterMap, type ManagerRequest, middleOf } from '../../src/protocol/wire/index.js';
 import { drawFaults, type Fault, type FaultPlan, splitKinds } from './faults.js';
 import { ServingWatches } from './serving-watches.js';
 import type { SimCluster, SimClusterOptions } from './sim-cluster.js';

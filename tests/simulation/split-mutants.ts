@@ -1,17 +1,17 @@
 /** Bugs that splits could have, switched on by name; see `mutants.ts`. */
 
 import { supports } from '../../src/base/index.js';
-import { isOnArc } from '../../src/kv/records/keys.js';
-import { lockKey } from '../../src/kv/records/transaction-records.js';
-import type { ShardState } from '../../src/kv/shards/shard-state.js';
-import { TransactionTable } from '../../src/kv/shards/transaction-table.js';
-import { StateReplacer } from '../../src/kv/snapshots/state-replacer.js';
-import { Splitter } from '../../src/kv/splits/splitter.js';
-import { Manager } from '../../src/meta/manager.js';
-import { isMoving } from '../../src/meta/planning.js';
-import { split } from '../../src/meta/splits.js';
-import { ringHash } from '../../src/ring/index.js';
-import { levelOf, middleOf, splittingShards } from '../../src/wire/index.js';
+import { Manager } from '../../src/node/cluster/manager.js';
+import { isMoving } from '../../src/node/cluster/planning.js';
+import { split } from '../../src/node/cluster/splits.js';
+import { ringHash } from '../../src/protocol/ring/index.js';
+import { levelOf, middleOf, splittingShards } from '../../src/protocol/wire/index.js';
+import { isOnArc } from '../../src/storage/state-machine/records/keys.js';
+import { lockKey } from '../../src/storage/state-machine/records/transaction-records.js';
+import type { ShardState } from '../../src/storage/state-machine/shards/shard-state.js';
+import { TransactionTable } from '../../src/storage/state-machine/shards/transaction-table.js';
+import { StateReplacer } from '../../src/storage/state-machine/snapshots/state-replacer.js';
+import { Splitter } from '../../src/storage/state-machine/splits/splitter.js';
 
 /** The new half does not know what the whole answered. */
 function sessionsNotCopied(): void {

@@ -1,7 +1,8 @@
 /** Counts what passes between the processes of a run, by lane, by kind of subject, and what the envelopes hold. */
+
+import type { Lane } from '../../src/protocol/transport/index.js';
+import { decodeEnvelope } from '../../src/protocol/wire/index.js';
 import type { Message, MessageType } from '../../src/raft/index.js';
-import type { Lane } from '../../src/transport/index.js';
-import { decodeEnvelope } from '../../src/wire/index.js';
 import type { Network, Passage } from './network.js';
 
 export type RaftPassage = { readonly from: string; readonly to: string; readonly message: Message };

@@ -5,13 +5,13 @@
 import type { ExecutionContext } from 'ava';
 import test from '#ava';
 import { isRingraftError, nodeId, pause, randomBetween } from '../../src/base/index.js';
-import type { KeyClient, TransactionRequest } from '../../src/client/index.js';
-import { connectRequests, type Watcher } from '../../src/requests/index.js';
-import { startService } from '../../src/service/index.js';
-import { Bucket } from '../../src/store/bucket.js';
-import { json, type Transacting, type TransactionCallOptions, text } from '../../src/store/index.js';
-import { transact } from '../../src/store/transact.js';
-import { type MapShard, middleOf } from '../../src/wire/index.js';
+import { connectRequests, type Watcher } from '../../src/client/api/index.js';
+import type { KeyClient, TransactionRequest } from '../../src/client/direct/index.js';
+import { Bucket } from '../../src/client/sdk/bucket.js';
+import { json, type Transacting, type TransactionCallOptions, text } from '../../src/client/sdk/index.js';
+import { transact } from '../../src/client/sdk/transact.js';
+import { startService } from '../../src/node/api/index.js';
+import { type MapShard, middleOf } from '../../src/protocol/wire/index.js';
 import { type ClusterScenario, clusterScenario } from './cluster-scenario.js';
 
 const name = 'default';

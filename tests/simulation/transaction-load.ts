@@ -1,13 +1,13 @@
 /**
  * Transactions between accounts, in a bucket of their own, and plain writes beside them, by clients that die and pause in the midst. What they
- * leave is judged as in chaos (`src/chaos/judges/ledger.ts`).
+ * leave is judged as in chaos (`src/harness/chaos/judges/ledger.ts`).
  */
 import { isRingraftError, pause, type Random, randomBetween } from '../../src/base/index.js';
-import { Ledger, type Transfer } from '../../src/chaos/judges/index.js';
-import { connectClient, type RingraftClient } from '../../src/client/index.js';
-import type { Coordinator } from '../../src/client/transactions/coordinator.js';
-import type { Submit } from '../../src/client/transactions/steps.js';
-import { decodeStep, type MapBucket, StepKind, wholeBucket } from '../../src/wire/index.js';
+import { connectClient, type RingraftClient } from '../../src/client/direct/index.js';
+import type { Coordinator } from '../../src/client/direct/transactions/coordinator.js';
+import type { Submit } from '../../src/client/direct/transactions/steps.js';
+import { Ledger, type Transfer } from '../../src/harness/chaos/judges/index.js';
+import { decodeStep, type MapBucket, StepKind, wholeBucket } from '../../src/protocol/wire/index.js';
 import { BackupLoad } from './backup-load.js';
 import { Violation } from './checks.js';
 import { Life } from './life.js';

@@ -1,17 +1,23 @@
 /** Mistakes that transactions could have, and others' have had, switched on by name; see `mutants.ts`. */
-import { UniqueChecks } from '../../src/client/unique/checks.js';
-import { Holds } from '../../src/host/backups/holds.js';
-import type { Group } from '../../src/host/groups/group.js';
-import { Writes } from '../../src/host/operations/writes.js';
-import { Settling } from '../../src/host/transactions/settling.js';
-import { Applier } from '../../src/kv/commands/apply.js';
-import { EntryMemory } from '../../src/kv/commands/entry-memory.js';
-import type { Outcome } from '../../src/kv/index.js';
-import { UniqueFields } from '../../src/kv/indexes/unique-fields.js';
-import type { ShardState } from '../../src/kv/shards/shard-state.js';
-import { TransactionTable } from '../../src/kv/shards/transaction-table.js';
-import { Transactions } from '../../src/kv/transactions/transactions.js';
-import { type Command, CommandKind, decodeStep, type OperationOutcome, StepKind } from '../../src/wire/index.js';
+import { UniqueChecks } from '../../src/client/direct/unique/checks.js';
+import { Holds } from '../../src/node/multiraft/backups/holds.js';
+import type { Group } from '../../src/node/multiraft/groups/group.js';
+import { Writes } from '../../src/node/multiraft/operations/writes.js';
+import { Settling } from '../../src/node/multiraft/transactions/settling.js';
+import {
+  type Command,
+  CommandKind,
+  decodeStep,
+  type OperationOutcome,
+  StepKind,
+} from '../../src/protocol/wire/index.js';
+import { Applier } from '../../src/storage/state-machine/commands/apply.js';
+import { EntryMemory } from '../../src/storage/state-machine/commands/entry-memory.js';
+import type { Outcome } from '../../src/storage/state-machine/index.js';
+import { UniqueFields } from '../../src/storage/state-machine/indexes/unique-fields.js';
+import type { ShardState } from '../../src/storage/state-machine/shards/shard-state.js';
+import { TransactionTable } from '../../src/storage/state-machine/shards/transaction-table.js';
+import { Transactions } from '../../src/storage/state-machine/transactions/transactions.js';
 import { replace } from './watch-mutants.js';
 
 const isStep = ({ kind, value }: Command, step: StepKind): boolean =>

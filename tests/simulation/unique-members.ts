@@ -1,7 +1,7 @@
 /** Keys that want the same few emails, each of which may exist once. Whoever reads all of them at one moment finds none twice. */
 import { isRingraftError, type Random, randomBetween, systemShardId } from '../../src/base/index.js';
-import type { RingraftClient } from '../../src/client/index.js';
-import type { BucketIndex, MapBucket } from '../../src/wire/index.js';
+import type { RingraftClient } from '../../src/client/direct/index.js';
+import type { BucketIndex, MapBucket } from '../../src/protocol/wire/index.js';
 import type { SimNode } from './sim-node.js';
 
 export const emailIndex: BucketIndex = { name: 'email', on: '$.email', id: 1, unique: 'kept' };

@@ -4,10 +4,10 @@
  */
 import test from '#ava';
 import { isRingraftError, levelFor } from '../../src/base/index.js';
-import type { RingraftClient } from '../../src/client/index.js';
-import { UniqueChecks } from '../../src/client/unique/checks.js';
-import { createUniqueIndex } from '../../src/management/index.js';
-import type { ManagerRequest, TransactionOperation } from '../../src/wire/index.js';
+import { createUniqueIndex } from '../../src/client/admin/index.js';
+import type { RingraftClient } from '../../src/client/direct/index.js';
+import { UniqueChecks } from '../../src/client/direct/unique/checks.js';
+import type { ManagerRequest, TransactionOperation } from '../../src/protocol/wire/index.js';
 import { type ClusterScenario, clusterScenario } from './cluster-scenario.js';
 import { ScenarioClient } from './scenario-client.js';
 

@@ -1,7 +1,7 @@
 /** The disk of value files on a simulated machine. Files grow; a crash leaves any sectors of a write under way, and any length up to its end. */
-import { decodePointer, nameOfFile } from '../../src/value-files/format.js';
-import { readingAlone } from '../../src/value-files/index.js';
-import type { Disk, DiskFile } from '../../src/wal/index.js';
+import { decodePointer, nameOfFile } from '../../src/storage/value-files/format.js';
+import { readingAlone } from '../../src/storage/value-files/index.js';
+import type { Disk, DiskFile } from '../../src/storage/wal/index.js';
 import type { World } from './world.js';
 
 export const valueDirectory = '/values';

@@ -1,9 +1,9 @@
 /** `npm run sim:values`: many seeds of `value-simulation.ts`, in this process. */
 import { parseArgs } from 'node:util';
 import { messageOf } from '../../src/base/index.js';
-import { startProgress } from '../../src/terminal/index.js';
-import { parseCount } from '../../src/text/index.js';
-import { loadCompression } from '../../src/value-files/index.js';
+import { parseCount } from '../../src/base/text/index.js';
+import { loadCompression } from '../../src/storage/value-files/index.js';
+import { startProgress } from '../../src/tools/terminal/index.js';
 import { noValueCounts, runValueSeed } from './value-simulation.js';
 
 const usage = `npm run sim:values -- [--seeds 1000] [--from 1]

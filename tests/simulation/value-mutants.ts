@@ -1,11 +1,11 @@
 /** Bugs that value files could have, for `value-simulation.ts`. Each replaces a method of the real code, and gives what puts it back. */
-import type { EngineBatch } from '../../src/engine/index.js';
-import { Appender } from '../../src/value-files/appender.js';
-import { FileTable, type KnownFile } from '../../src/value-files/file-table.js';
-import { recordKey } from '../../src/value-files/format.js';
-import { Mover, type MoverParts } from '../../src/value-files/mover.js';
-import { ValueBatch } from '../../src/value-files/value-batch.js';
-import type { DiskFile } from '../../src/wal/index.js';
+import type { EngineBatch } from '../../src/storage/engine/index.js';
+import { Appender } from '../../src/storage/value-files/appender.js';
+import { FileTable, type KnownFile } from '../../src/storage/value-files/file-table.js';
+import { recordKey } from '../../src/storage/value-files/format.js';
+import { Mover, type MoverParts } from '../../src/storage/value-files/mover.js';
+import { ValueBatch } from '../../src/storage/value-files/value-batch.js';
+import type { DiskFile } from '../../src/storage/wal/index.js';
 
 type Undo = () => void;
 

@@ -1,12 +1,12 @@
 /** Real watchers and the NATS API of every node in a scenario, for stories about watches under partitions. */
 import { emptyBytes } from '../../src/base/index.js';
-import { connectClient } from '../../src/client/index.js';
-import { type Watched, Watcher } from '../../src/requests/index.js';
-import { startService } from '../../src/service/index.js';
-import { Bucket } from '../../src/store/bucket.js';
-import { text } from '../../src/store/codecs.js';
-import type { Replica } from '../../src/store/replica.js';
-import { Watches } from '../../src/watch/index.js';
+import { type Watched, Watcher } from '../../src/client/api/index.js';
+import { connectClient } from '../../src/client/direct/index.js';
+import { Bucket } from '../../src/client/sdk/bucket.js';
+import { text } from '../../src/client/sdk/codecs.js';
+import type { Replica } from '../../src/client/sdk/replica.js';
+import { startService } from '../../src/node/api/index.js';
+import { Watches } from '../../src/node/watch/index.js';
 import { Life } from './life.js';
 import type { Scenario } from './scenario.js';
 import { scenarioBucket } from './scenario-client.js';

@@ -4,7 +4,7 @@
  */
 import test from '#ava';
 import { newestFeatureLevel } from '../../src/base/index.js';
-import { wholeBucket } from '../../src/wire/index.js';
+import { wholeBucket } from '../../src/protocol/wire/index.js';
 import { type Scenario, scenario } from './scenario.js';
 import { scenarioBucket } from './scenario-client.js';
 import { type Serving, ServingWatches } from './serving-watches.js';

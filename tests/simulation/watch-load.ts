@@ -7,11 +7,10 @@
  * more everybody has everything soon.
  */
 import { isRingraftError, type Random, randomBetween, type ShardId } from '../../src/base/index.js';
-import { connectClient, type RingraftClient } from '../../src/client/index.js';
-import { type ChangeHead, ChangeRing, Store } from '../../src/kv/index.js';
-import { arcAt, ringHash } from '../../src/ring/index.js';
-import type { EventSink, Pages, WatchAnswer, WatchEvent } from '../../src/watch/index.js';
-import { decodePlace, type Place } from '../../src/watch/token.js';
+import { connectClient, type RingraftClient } from '../../src/client/direct/index.js';
+import type { EventSink, Pages, WatchAnswer, WatchEvent } from '../../src/node/watch/index.js';
+import { decodePlace, type Place } from '../../src/node/watch/token.js';
+import { arcAt, ringHash } from '../../src/protocol/ring/index.js';
 import {
   type ClusterMap,
   KeyChange,
@@ -19,7 +18,8 @@ import {
   type MapShard,
   shardsAtCount,
   wholeBucket,
-} from '../../src/wire/index.js';
+} from '../../src/protocol/wire/index.js';
+import { type ChangeHead, ChangeRing, Store } from '../../src/storage/state-machine/index.js';
 import { Violation } from './checks.js';
 import { Life } from './life.js';
 import type { Network } from './network.js';

@@ -1,11 +1,11 @@
 /** Mistakes that watches could have, and others' have had, switched on by name; see `mutants.ts`. */
 
-import { KeyWriter } from '../../src/kv/commands/key-writer.js';
-import { type Change, ChangeRing, Store } from '../../src/kv/index.js';
-import type { ShardState } from '../../src/kv/shards/shard-state.js';
-import { WatchedCopies } from '../../src/leaderless/watching/watched-copies.js';
-import { CatchingUp } from '../../src/watch/catching-up.js';
-import { Standing } from '../../src/watch/standing.js';
+import { WatchedCopies } from '../../src/node/leaderless/watching/watched-copies.js';
+import { CatchingUp } from '../../src/node/watch/catching-up.js';
+import { Standing } from '../../src/node/watch/standing.js';
+import { KeyWriter } from '../../src/storage/state-machine/commands/key-writer.js';
+import { type Change, ChangeRing, Store } from '../../src/storage/state-machine/index.js';
+import type { ShardState } from '../../src/storage/state-machine/shards/shard-state.js';
 
 /** Replaces a method that is hidden as well; gives what it was. */
 export function replace<T>(prototype: object, name: string, make: (before: T) => T): void {

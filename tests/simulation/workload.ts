@@ -2,9 +2,9 @@
  * What clients do during a run: few keys, many conflicts, every written value unique, so that a history says a lot.
  */
 import { type Clock, isRingraftError, pause, type Random, RingraftError, randomBetween } from '../../src/base/index.js';
-import type { OperationRecord } from '../../src/checker/index.js';
-import { connectClient, type GetResult, type RingraftClient } from '../../src/client/index.js';
-import type { NodeDoor } from '../../src/transport/index.js';
+import { connectClient, type GetResult, type RingraftClient } from '../../src/client/direct/index.js';
+import type { OperationRecord } from '../../src/harness/checker/index.js';
+import type { NodeDoor } from '../../src/protocol/transport/index.js';
 import type { Life } from './life.js';
 import type { Endpoint } from './network.js';
 import type { World } from './world.js';

@@ -17,12 +17,12 @@ import {
   type NetnsServerConfig,
   type ProxyServerConfig,
   type Reach,
-} from '../../src/faults/index.js';
+} from '../../src/tools/faults/index.js';
 import { findNatsBinary, freePort } from './nats-server.js';
 
 export const nodes = ['n1', 'n2', 'n3'];
 const probeMs = 400;
-const serverPath = fileURLToPath(new URL('../../src/faults/main.js', import.meta.url));
+const serverPath = fileURLToPath(new URL('../../src/tools/faults/main.js', import.meta.url));
 
 /** Waits for a fact; one that never comes true ends with the time-out of the file. */
 export async function until<T>(look: () => Promise<T>, isDone: (seen: T) => boolean): Promise<T> {

@@ -2,7 +2,7 @@
  * A process that listens on a bus and prints what it hears, one line of JSON a message: whether its bytes are whole,
  * and its number. For tests that stop it, to see what a slow consumer gets.
  */
-import { connectNats, type Lane } from '../../src/transport/index.js';
+import { connectNats, type Lane } from '../../src/protocol/transport/index.js';
 import { isWhole } from './numbered-payload.js';
 
 const [url = '', lane = 'raft', subject = ''] = process.argv.slice(2);

@@ -1,10 +1,10 @@
 /** Loads for caches, from a seed, and what the product's caches hit of them. A key that is missed is written, as applications do. */
 import { bucketId, seededRandom } from '../../src/base/index.js';
-import { KeyOrder } from '../../src/kv/index.js';
-import { dataKey, dataKeyBytes } from '../../src/kv/records/keys.js';
-import { recordBytes } from '../../src/kv/values/value-arena.js';
-import { ValueTable } from '../../src/kv/values/value-table.js';
-import type { EvictionPolicy } from '../../src/wire/index.js';
+import type { EvictionPolicy } from '../../src/protocol/wire/index.js';
+import { KeyOrder } from '../../src/storage/state-machine/index.js';
+import { dataKey, dataKeyBytes } from '../../src/storage/state-machine/records/keys.js';
+import { recordBytes } from '../../src/storage/state-machine/values/value-arena.js';
+import { ValueTable } from '../../src/storage/state-machine/values/value-table.js';
 
 export type LoadSize = { readonly keys: number; readonly requests: number; readonly seed: number };
 

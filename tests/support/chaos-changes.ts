@@ -1,6 +1,6 @@
 /** What watchers are told by a store in memory: everything there is, then each change; and its lies about that. */
 import { pause } from '../../src/base/index.js';
-import type { Changes, ChangesConnection, Watched } from '../../src/connection/index.js';
+import type { Changes, ChangesConnection, Watched } from '../../src/client/connection/index.js';
 import { type ChaosStore, watchedKeys } from './chaos-store.js';
 
 const lookEveryMs = 100;

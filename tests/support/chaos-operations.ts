@@ -1,5 +1,5 @@
 /** Operations as a recorder would have them, in few words. */
-import type { Answer, Call, Operation, Outcome, WorkloadName } from '../../src/chaos/index.js';
+import type { Answer, Call, Operation, Outcome, WorkloadName } from '../../src/harness/chaos/index.js';
 
 /** The operations of one key of one workload; stamps are whole and small. */
 export function operationsOf(workload: WorkloadName, key = 'k') {

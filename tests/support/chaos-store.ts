@@ -15,8 +15,8 @@ import type {
   TransactionResult,
   TransactionWork,
   WriteOptions,
-} from '../../src/client/index.js';
-import { equalArcs } from '../../src/ring/index.js';
+} from '../../src/client/direct/index.js';
+import { equalArcs } from '../../src/protocol/ring/index.js';
 import { aClusterMap, aMapShard } from './maps.js';
 
 export const lies = [

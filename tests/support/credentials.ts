@@ -6,7 +6,7 @@ import {
   certifyServer,
   createAuthority,
   serverYears,
-} from '../../src/security/certificates.js';
+} from '../../src/tools/security/certificates.js';
 
 export const dayMs = 86_400_000;
 

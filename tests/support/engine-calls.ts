@@ -6,7 +6,7 @@ import {
   type EngineRange,
   type EngineType,
   openEngine,
-} from '../../src/engine/index.js';
+} from '../../src/storage/engine/index.js';
 
 export type Change = readonly [key: string, value: string | undefined];
 

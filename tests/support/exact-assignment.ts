@@ -1,5 +1,5 @@
 /**
- * The oracle of placement: what `src/ring/assignment.ts` does, done over tables of shards by nodes, exact in every cost
+ * The oracle of placement: what `src/protocol/ring/assignment.ts` does, done over tables of shards by nodes, exact in every cost
  * and without short cuts. Far too slow and large for real clusters. A minimum-cost flow from shards through zones to
  * nodes, solved by successive shortest paths.
  *

@@ -1,5 +1,5 @@
 /** What the oracle (`exact-assignment.ts`) makes of a placement: how few moves its rules and bounds allow. */
-import type { PlacedShard, PlacementNode, PlacementPlan } from '../../src/ring/index.js';
+import type { PlacedShard, PlacementNode, PlacementPlan } from '../../src/protocol/ring/index.js';
 import { assign, type NodeLimits } from './exact-assignment.js';
 
 /** 1 where one of the shard's first `take` replicas is on the node, at `shard * nodes.length + node`. */

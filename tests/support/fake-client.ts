@@ -1,8 +1,7 @@
 /** A client over a map in memory, and one run of kvctl against it: no cluster, no process. */
 import { PassThrough, Readable } from 'node:stream';
 import { type Clock, RingraftError } from '../../src/base/index.js';
-import { loadCommands } from '../../src/cli/catalogue.js';
-import { type Dependencies, run } from '../../src/cli/index.js';
+import type { ChangePage, JetStreamEntry } from '../../src/client/connection/index.js';
 import type {
   BatchOperation,
   BatchResult,
@@ -19,12 +18,9 @@ import type {
   TransactionRequest,
   TransactionResult,
   WriteOptions,
-} from '../../src/client/index.js';
-import { KeyMethods } from '../../src/client/key-methods.js';
-import type { ChangePage, JetStreamEntry } from '../../src/connection/index.js';
-import type { Where } from '../../src/indexes/index.js';
-import type { LocalProcesses } from '../../src/localhost/index.js';
-import type { Io } from '../../src/terminal/index.js';
+} from '../../src/client/direct/index.js';
+import { KeyMethods } from '../../src/client/direct/key-methods.js';
+import type { Where } from '../../src/protocol/indexes/index.js';
 import type {
   ClusterMapAnswer,
   ListedLeases,
@@ -34,7 +30,11 @@ import type {
   NodeComparisons,
   NodeStatus,
   NodeTraffic,
-} from '../../src/wire/index.js';
+} from '../../src/protocol/wire/index.js';
+import { loadCommands } from '../../src/tools/cli/catalogue.js';
+import { type Dependencies, run } from '../../src/tools/cli/index.js';
+import type { LocalProcesses } from '../../src/tools/local-cluster/index.js';
+import type { Io } from '../../src/tools/terminal/index.js';
 
 const bytes = (key: Key): Buffer => Buffer.from(key as string);
 const name = (key: Key): string => bytes(key).toString('latin1');

@@ -11,8 +11,8 @@ import {
   type ShardId,
   shardId,
 } from '../../src/base/index.js';
-import { arcAt, equalArcs, ringHash } from '../../src/ring/index.js';
-import type { BusSubscription, NodeDoor } from '../../src/transport/index.js';
+import { arcAt, equalArcs, ringHash } from '../../src/protocol/ring/index.js';
+import type { BusSubscription, NodeDoor } from '../../src/protocol/transport/index.js';
 import {
   type AdminAnswer,
   type AdminRequest,
@@ -37,7 +37,7 @@ import {
   type ResultBatch,
   type ScanPair,
   scanSubject,
-} from '../../src/wire/index.js';
+} from '../../src/protocol/wire/index.js';
 import type { LocalBus } from './local-bus.js';
 import { aClusterMap, aMapShard } from './maps.js';
 import { wallStartMs } from './virtual-clock.js';

@@ -12,7 +12,7 @@ import {
   type Operation,
   OperationKind,
   type OperationResult,
-} from '../../src/wire/index.js';
+} from '../../src/protocol/wire/index.js';
 import { type FakeCluster, result } from './fake-cluster.js';
 import { aBucket } from './maps.js';
 

@@ -2,16 +2,16 @@
 import { mkdtempSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
+import { type NodeFaults } from '../../src/protocol/node-faults/index.js';
 import {
   brokerOf,
   type FaultControl,
   type FaultGround,
   Ledger,
   type LinkFault,
-  type NodeFaults,
   type ProcessCondition,
   type Reach,
-} from '../../src/faults/index.js';
+} from '../../src/tools/faults/index.js';
 
 export class FakeGround implements FaultGround {
   readonly nodes: readonly string[];

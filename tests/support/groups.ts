@@ -1,7 +1,7 @@
 /** The object that every room of the host is given, over groups that a test made up. */
 import type { Clock } from '../../src/base/index.js';
-import type { Group } from '../../src/host/groups/group.js';
-import { Groups } from '../../src/host/groups/groups.js';
+import type { Group } from '../../src/node/multiraft/groups/group.js';
+import { Groups } from '../../src/node/multiraft/groups/groups.js';
 import { VirtualClock } from './virtual-clock.js';
 
 export function groupsOf(

@@ -1,7 +1,7 @@
 /** Compression of backups without zlib's threads. They do not run on a virtual clock, and on a busy machine each call waits for the scheduler. */
 import { gunzipSync, gzipSync } from 'node:zlib';
 import type { ExecutionContext } from '#ava';
-import { gzip } from '../../src/backup/gzip.js';
+import { gzip } from '../../src/tools/backup/gzip.js';
 
 export const gzipAtOnce: typeof gzip = {
   begin() {

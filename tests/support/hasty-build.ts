@@ -21,5 +21,8 @@ export function hastyBuild(haste: Haste): { readonly kvd: string; remove(): void
     }
     writeFileSync(path, text);
   }
-  return { kvd: join(directory, 'src', 'main.js'), remove: () => rmSync(directory, { recursive: true, force: true }) };
+  return {
+    kvd: join(directory, 'src', 'node', 'main.js'),
+    remove: () => rmSync(directory, { recursive: true, force: true }),
+  };
 }

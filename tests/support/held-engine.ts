@@ -1,6 +1,6 @@
 /** The engine in memory, whose writes take as long as a test wants. */
-import type { EngineBatch } from '../../src/engine/index.js';
-import { type MemoryEngine, memoryEngine } from '../../src/engine/memory-engine.js';
+import type { EngineBatch } from '../../src/storage/engine/index.js';
+import { type MemoryEngine, memoryEngine } from '../../src/storage/engine/memory-engine.js';
 
 export type HeldEngine = { readonly engine: MemoryEngine; readonly writes: { finish(error?: Error): void }[] };
 

@@ -1,6 +1,6 @@
 /** Indexes over the state machine of a test, and what they should have: found out from the data, in the plainest way. */
-import { type Conditions, keyOfPlace, parseSource, placesFor } from '../../src/indexes/index.js';
-import type { FieldIndex } from '../../src/kv/index.js';
+import { type Conditions, keyOfPlace, parseSource, placesFor } from '../../src/protocol/indexes/index.js';
+import type { FieldIndex } from '../../src/storage/state-machine/index.js';
 import { bucket, type StoreFixture, theShard } from './store-fixture.js';
 
 export const indexOn = (id: number, on: string): FieldIndex => ({ bucketId: bucket, id, on, source: parseSource(on) });

@@ -1,6 +1,6 @@
 /** What programs that were written for `@nats-io/kv` count on: each holds for that package over JetStream, and for ours over Ringraft. */
 import type { Test } from 'tap';
-import { type KV, KvWatchInclude } from '../../src/kvm/index.js';
+import { type KV, KvWatchInclude } from '../../src/client/nats-kv/index.js';
 
 /** Of both packages, as far as programs use them alike. */
 export type AnyKv = Omit<KV, 'status' | 'delete' | 'purge'> & {

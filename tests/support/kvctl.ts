@@ -6,8 +6,8 @@ import { readFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { Readable, Writable } from 'node:stream';
 import { packageRoot } from '../../src/base/index.js';
-import { run } from '../../src/cli/index.js';
-import { connect, readChanges, readJetStream } from '../../src/connection/index.js';
+import { connect, readChanges, readJetStream } from '../../src/client/connection/index.js';
+import { run } from '../../src/tools/cli/index.js';
 
 export type RunResult = { readonly code: number | null; readonly stdout: Buffer; readonly stderr: string };
 

@@ -3,7 +3,7 @@
  * Nobody listening on a subject answers with "no responders", as NATS does.
  */
 import { type Clock, emptyBytes, RingraftError } from '../../src/base/index.js';
-import type { Bus, BusMessage, BusSubscription, Lane, PublishOptions } from '../../src/transport/index.js';
+import type { Bus, BusMessage, BusSubscription, Lane, PublishOptions } from '../../src/protocol/transport/index.js';
 import { matches } from './subjects.js';
 
 type Listener = {

@@ -3,9 +3,9 @@
  * that the client receives. As on a node, a scan lists its keys first and reads their values later.
  */
 import { lowerBound, pause, type Random, RingraftError, seededRandom } from '../../src/base/index.js';
-import { type ScanItem, type ScanOptions, scanBounds, type WriteOptions } from '../../src/client/index.js';
-import type { LockParts } from '../../src/locks/index.js';
-import type { ChangePage, Watched, WatchedChange } from '../../src/requests/index.js';
+import type { ChangePage, Watched, WatchedChange } from '../../src/client/api/index.js';
+import { type ScanItem, type ScanOptions, scanBounds, type WriteOptions } from '../../src/client/direct/index.js';
+import type { LockParts } from '../../src/client/locks/index.js';
 import { testSeed } from './seed.js';
 import { VirtualClock } from './virtual-clock.js';
 

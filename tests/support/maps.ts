@@ -1,6 +1,6 @@
 /** Cluster maps for tests: what a test does not say is as in a small healthy cluster. */
 import { type BucketId, type NodeId, seededRandom, systemShardId } from '../../src/base/index.js';
-import { drawIdentities } from '../../src/meta/identities.js';
+import { drawIdentities } from '../../src/node/cluster/identities.js';
 import {
   type ClusterMap,
   type ClusterSettings,
@@ -9,7 +9,7 @@ import {
   type MapShard,
   type RaftTimings,
   wholeBucket,
-} from '../../src/wire/index.js';
+} from '../../src/protocol/wire/index.js';
 
 export const usualSettings: ClusterSettings = {
   downAfterMs: 60_000,

@@ -4,7 +4,7 @@
  * Every file has the bytes a reader sees and the bytes that are durable. What the port promises to be durable is so when
  * its callback or promise runs, never before: a crash in between loses it, or leaves a part of it (a torn write).
  */
-import type { Disk, DiskFile } from '../../src/wal/index.js';
+import type { Disk, DiskFile } from '../../src/storage/wal/index.js';
 
 /** An operation whose effect is not durable yet. */
 type Underway = { readonly settle: () => void; readonly tear: (keepBytes: number) => void; dead: boolean };

@@ -1,6 +1,6 @@
 /** Money that moves between accounts in all shards, by transactions: whatever is of one moment has all of it. */
 import { isRingraftError } from '../../src/base/index.js';
-import type { RingraftClient } from '../../src/client/index.js';
+import type { RingraftClient } from '../../src/client/direct/index.js';
 
 const count = 12;
 export const accounts = Array.from({ length: count }, (_, at) => `account-${at}`);

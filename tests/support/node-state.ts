@@ -1,12 +1,12 @@
 /** The state of a node with a few shards in a real engine, and what it holds by shard. */
 import { createHash } from 'node:crypto';
 import { type NodeId, type ShardId, shardId, systemClock, systemShardId } from '../../src/base/index.js';
-import { type Engine, type EngineType, openEngine } from '../../src/engine/index.js';
-import { LocalMap } from '../../src/host/index.js';
-import { NodeNotebook, Store } from '../../src/kv/index.js';
-import { encodeSavedMap } from '../../src/meta/map-follower.js';
-import { arcAt, equalArcs, initHash, ringHash } from '../../src/ring/index.js';
-import type { ClusterMap } from '../../src/wire/index.js';
+import { encodeSavedMap } from '../../src/node/cluster/map-follower.js';
+import { LocalMap } from '../../src/node/multiraft/index.js';
+import { arcAt, equalArcs, initHash, ringHash } from '../../src/protocol/ring/index.js';
+import type { ClusterMap } from '../../src/protocol/wire/index.js';
+import { type Engine, type EngineType, openEngine } from '../../src/storage/engine/index.js';
+import { NodeNotebook, Store } from '../../src/storage/state-machine/index.js';
 import { drain, engineIn, everything } from './engine-calls.js';
 import { aClusterMap, aMapShard } from './maps.js';
 import { configuration, entryAt, MemoryFiles } from './store-fixture.js';

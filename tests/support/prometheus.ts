@@ -4,7 +4,7 @@ import { existsSync, mkdirSync, readdirSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { setTimeout as sleep } from 'node:timers/promises';
 import { packageRoot } from '../../src/base/index.js';
-import { freePorts, programPath } from '../../src/localhost/index.js';
+import { freePorts, programPath } from '../../src/tools/local-cluster/index.js';
 
 const unpacked = join(packageRoot(), '.build', 'prometheus');
 const unpackedPrograms = join(unpacked, 'usr', 'bin');

@@ -1,9 +1,9 @@
 /** The messages of the hot path as protobufjs' generated code writes and reads them: what ours are compared with. */
 import { crc32 } from 'node:zlib';
 import { emptyBytes, mapKey, type NodeId, type ReplicaId, type ShardId } from '../../src/base/index.js';
-import { messages } from '../../src/proto/index.js';
+import { messages } from '../../src/protocol/proto/index.js';
+import type * as wire from '../../src/protocol/wire/index.js';
 import type { EntryType, Message } from '../../src/raft/index.js';
-import type * as wire from '../../src/wire/index.js';
 
 type Generated = {
   encode(message: unknown): { finish(): Uint8Array };

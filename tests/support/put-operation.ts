@@ -1,5 +1,5 @@
 import { type BucketId, emptyBytes } from '../../src/base/index.js';
-import { type Operation, OperationKind } from '../../src/wire/index.js';
+import { type Operation, OperationKind } from '../../src/protocol/wire/index.js';
 
 /** A put of one key as it comes from a client, but for what is said otherwise. */
 export const putOperation = (fields: Partial<Operation> = {}): Operation => ({

@@ -1,6 +1,6 @@
 /** What a restore makes of backups that build on each other. */
-import { LatestLines } from '../../src/backup/latest-lines.js';
-import type { Line } from '../../src/backup/records.js';
+import { LatestLines } from '../../src/tools/backup/latest-lines.js';
+import type { Line } from '../../src/tools/backup/records.js';
 
 /** Of one backup. `whole`: buckets of which older ones count for nothing. */
 export type Copied = {

@@ -2,10 +2,10 @@
 import { readFileSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import type { Test } from 'tap';
-import { Archive } from '../../src/backup/index.js';
 import { systemClock, systemRandom } from '../../src/base/index.js';
-import type { RingraftClient } from '../../src/client/index.js';
-import { openStorage, type Storage, sealKeyIn } from '../../src/storage/index.js';
+import type { RingraftClient } from '../../src/client/direct/index.js';
+import { Archive } from '../../src/tools/backup/index.js';
+import { openStorage, type Storage, sealKeyIn } from '../../src/tools/backup-targets/index.js';
 import { readyCluster } from './ready-cluster.js';
 import { s3Env } from './s3-server.js';
 import { until } from './until.js';

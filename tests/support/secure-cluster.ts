@@ -3,7 +3,7 @@ import { mkdtempSync, readFileSync, rmSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { connect, type NatsConnection, nkeyAuthenticator } from 'nats';
-import { loadConfig } from '../../src/config/index.js';
+import { loadConfig } from '../../src/protocol/config/index.js';
 import { kvctlPath, runProgram } from './cluster.js';
 import { kvctl, type RunResult } from './kvctl.js';
 import { freePort } from './nats-server.js';

@@ -1,8 +1,8 @@
 /** A service with a real client against fake nodes, and requests as any NATS client would make them. */
 import { nodeId, RingraftError } from '../../src/base/index.js';
-import { type Service, type ServiceOptions, startService } from '../../src/service/index.js';
-import type { BusMessage } from '../../src/transport/index.js';
-import type { WatchQuestion } from '../../src/watch/index.js';
+import { type Service, type ServiceOptions, startService } from '../../src/node/api/index.js';
+import type { WatchQuestion } from '../../src/node/watch/index.js';
+import type { BusMessage } from '../../src/protocol/transport/index.js';
 import { type Fixture, type FixtureOptions, startFixture } from './client-fixture.js';
 
 export type ServiceFixture = Fixture & {

@@ -1,11 +1,11 @@
 /** Damage that no checksum shows. */
 import { bucketId } from '../../src/base/index.js';
-import type { Engine } from '../../src/engine/index.js';
-import { writeChecksum } from '../../src/kv/records/checksums.js';
-import { dataKey } from '../../src/kv/records/keys.js';
-import { writeBatch } from '../../src/kv/records/ranges.js';
-import { readAllSoundly } from '../../src/kv/records/sound-reads.js';
-import { initHash, ringHash } from '../../src/ring/index.js';
+import { initHash, ringHash } from '../../src/protocol/ring/index.js';
+import type { Engine } from '../../src/storage/engine/index.js';
+import { writeChecksum } from '../../src/storage/state-machine/records/checksums.js';
+import { dataKey } from '../../src/storage/state-machine/records/keys.js';
+import { writeBatch } from '../../src/storage/state-machine/records/ranges.js';
+import { readAllSoundly } from '../../src/storage/state-machine/records/sound-reads.js';
 import { engineIn } from './engine-calls.js';
 
 /** Changes a value, with the checksum that belongs to it, and takes a key away; of a node that has stopped. */

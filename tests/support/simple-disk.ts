@@ -1,5 +1,5 @@
 /** A disk in memory that loses on a crash exactly what a real one may lose: what was not yet durable. */
-import type { Disk, DiskFile } from '../../src/wal/index.js';
+import type { Disk, DiskFile } from '../../src/storage/wal/index.js';
 
 type File = { durable: Buffer; current: Buffer };
 

@@ -2,7 +2,7 @@
 import { mkdtempSync, rmSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
-import { SmallDisk } from '../../src/faults/index.js';
+import { SmallDisk } from '../../src/tools/faults/index.js';
 
 function canMount(): boolean {
   const path = mkdtempSync(join(tmpdir(), 'ringraft-disk-'));

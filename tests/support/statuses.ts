@@ -1,6 +1,12 @@
 /** A cluster as its nodes tell of it: what tests of kvctl start from. */
 import { nodeId, RingraftError, replicaId, shardId } from '../../src/base/index.js';
-import type { ClusterMapAnswer, NodeStatus, PeerStatus, ShardDetail, ShardStatus } from '../../src/wire/index.js';
+import type {
+  ClusterMapAnswer,
+  NodeStatus,
+  PeerStatus,
+  ShardDetail,
+  ShardStatus,
+} from '../../src/protocol/wire/index.js';
 import { FakeClient } from './fake-client.js';
 import { aClusterMap, aMapNode, aMapShard } from './maps.js';
 

@@ -1,7 +1,16 @@
 /** A state machine over the engine in memory, with short ways to make entries. */
 import { bucketId, replicaId, type ShardId, shardId, systemClock } from '../../src/base/index.js';
+import { initHash, ringSize } from '../../src/protocol/ring/index.js';
+import {
+  type Command,
+  CommandKind,
+  ConditionKind,
+  encodeCommandBatch,
+  encodeLease,
+} from '../../src/protocol/wire/index.js';
+import { type Configuration, type Entry, EntryType } from '../../src/raft/index.js';
 // Not through the folder's index: that would load the native engines into every test that only needs this one.
-import { type MemoryEngine, memoryEngine } from '../../src/engine/memory-engine.js';
+import { type MemoryEngine, memoryEngine } from '../../src/storage/engine/memory-engine.js';
 import {
   type AppliedEntry,
   type ReadValue,
@@ -10,12 +19,9 @@ import {
   type SnapshotFiles,
   Store,
   type StoreOptions,
-} from '../../src/kv/index.js';
-import { SystemKind } from '../../src/kv/records/keys.js';
-import type { ShardState } from '../../src/kv/shards/shard-state.js';
-import { type Configuration, type Entry, EntryType } from '../../src/raft/index.js';
-import { initHash, ringSize } from '../../src/ring/index.js';
-import { type Command, CommandKind, ConditionKind, encodeCommandBatch, encodeLease } from '../../src/wire/index.js';
+} from '../../src/storage/state-machine/index.js';
+import { SystemKind } from '../../src/storage/state-machine/records/keys.js';
+import type { ShardState } from '../../src/storage/state-machine/shards/shard-state.js';
 
 export const bucket = bucketId(1);
 const expiryTag = 0x78;

@@ -1,14 +1,14 @@
 /** A real engine with value files in a directory, for tests: every key may have its value apart. */
 import { join } from 'node:path';
 import { silentLogger, systemClock } from '../../src/base/index.js';
-import { openEngine } from '../../src/engine/index.js';
+import { openEngine } from '../../src/storage/engine/index.js';
 import {
   loadCompression,
   SeparatingEngine,
   usualValueLimits,
   type ValueFileParts,
-} from '../../src/value-files/index.js';
-import { nodeDisk } from '../../src/wal/index.js';
+} from '../../src/storage/value-files/index.js';
+import { nodeDisk } from '../../src/storage/wal/index.js';
 import { everything } from './engine-calls.js';
 
 const compression = await loadCompression();

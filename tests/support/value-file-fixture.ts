@@ -2,7 +2,7 @@
 import { createHash } from 'node:crypto';
 import { existsSync, readdirSync, statSync } from 'node:fs';
 import { join } from 'node:path';
-import { inPieces } from '../../src/load/index.js';
+import { inPieces } from '../../src/tools/load-generator/index.js';
 import type { TestCluster } from './cluster.js';
 
 export const mebibyte = 1024 * 1024;

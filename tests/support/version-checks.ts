@@ -4,7 +4,7 @@
  */
 import assert from 'node:assert/strict';
 import { isRingraftError } from '../../src/base/index.js';
-import type { KeyClient } from '../../src/client/index.js';
+import type { KeyClient } from '../../src/client/direct/index.js';
 import type { Check } from './key-client-checks.js';
 
 /** What was done, and the value where one was left. */

@@ -1,6 +1,6 @@
 /** What a manager answers in tests: what a test does not say is as in a small healthy cluster. */
 import { nodeId, shardId } from '../../src/base/index.js';
-import type { ClusterView, ManagerAnswer, ManagerRequest, MoveView, NodeView } from '../../src/wire/index.js';
+import type { ClusterView, ManagerAnswer, ManagerRequest, MoveView, NodeView } from '../../src/protocol/wire/index.js';
 import { usualSettings } from './maps.js';
 
 export const aNodeView = (id: string, fields: Partial<NodeView> = {}): NodeView => ({

@@ -1,7 +1,7 @@
 /** The log with promises and short ways to make entries, for tests. */
 import { noReplica, replicaId, type ShardId, shardId, systemClock } from '../../src/base/index.js';
 import { type Configuration, type Entry, EntryType, type SnapshotMetadata } from '../../src/raft/index.js';
-import { type Disk, openWal, type RecoveredGroup, type Wal, type WalOptions } from '../../src/wal/index.js';
+import { type Disk, openWal, type RecoveredGroup, type Wal, type WalOptions } from '../../src/storage/wal/index.js';
 
 export const walDirectory = '/wal';
 export const noHardState = { currentTerm: 0, votedFor: noReplica, commitIndex: 0 };

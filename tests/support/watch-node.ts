@@ -1,11 +1,11 @@
 /** Nodes that answer `kv.watch` from a list of changes, as far as a client can tell: with tokens, beats, and a death. */
 import { type Clock, type RingraftError, seededRandom } from '../../src/base/index.js';
-import type { GetResult, Key, KeyClient } from '../../src/client/index.js';
-import { Watcher } from '../../src/requests/index.js';
-import { Bucket } from '../../src/store/bucket.js';
-import { type Codec, text } from '../../src/store/codecs.js';
-import type { BusMessage, BusSubscription } from '../../src/transport/index.js';
-import { decodePublicRequest, encodePublicAnswer, type ResetReason } from '../../src/wire/index.js';
+import { Watcher } from '../../src/client/api/index.js';
+import type { GetResult, Key, KeyClient } from '../../src/client/direct/index.js';
+import { Bucket } from '../../src/client/sdk/bucket.js';
+import { type Codec, text } from '../../src/client/sdk/codecs.js';
+import type { BusMessage, BusSubscription } from '../../src/protocol/transport/index.js';
+import { decodePublicRequest, encodePublicAnswer, type ResetReason } from '../../src/protocol/wire/index.js';
 import { LocalBus } from './local-bus.js';
 import { VirtualClock } from './virtual-clock.js';
 

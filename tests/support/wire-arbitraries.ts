@@ -1,8 +1,8 @@
 /** Random messages of the hot path, every field present, with the sizes and numbers at which their encoding changes. */
 
 import { bucketId, mapKey, nodeId, type ReplicaId, shardId } from '../../src/base/index.js';
+import type * as wire from '../../src/protocol/wire/index.js';
 import type { Entry, EntryType, Message } from '../../src/raft/index.js';
-import type * as wire from '../../src/wire/index.js';
 import { fc } from './fast-check.js';
 
 const atMost = (most: number) => (value: number) => Math.min(most, Math.max(0, value));

@@ -4,7 +4,7 @@
  * many batches there were.
  */
 import { readdirSync, writeSync } from 'node:fs';
-import { type EngineType, openEngine } from '../../src/engine/index.js';
+import { type EngineType, openEngine } from '../../src/storage/engine/index.js';
 import { writeChanges } from './engine-calls.js';
 
 const [, , type, directory = '', last] = process.argv;

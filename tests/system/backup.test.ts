@@ -5,9 +5,9 @@
 import { appendFileSync, truncateSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import t from 'tap';
-import { findMoment } from '../../src/backup/index.js';
-import { openStorage } from '../../src/storage/index.js';
-import { connect } from '../../src/store/index.js';
+import { connect } from '../../src/client/sdk/index.js';
+import { findMoment } from '../../src/tools/backup/index.js';
+import { openStorage } from '../../src/tools/backup-targets/index.js';
 import { kvctlPath, runProgram, type TestCluster } from '../support/cluster.js';
 import { hangGuardMs } from '../support/hang-guard.js';
 import { accounts, openAccounts, whileMoneyMoves } from '../support/moving-money.js';

@@ -3,9 +3,9 @@
  * `kvctl bucket info` says is compared with what a scan finds.
  */
 import t from 'tap';
-import type { UsedOfBucket } from '../../src/health/index.js';
-import { text } from '../../src/store/codecs.js';
-import { connect } from '../../src/store/index.js';
+import { text } from '../../src/client/sdk/codecs.js';
+import { connect } from '../../src/client/sdk/index.js';
+import type { UsedOfBucket } from '../../src/tools/health/index.js';
 import { hangGuardMs } from '../support/hang-guard.js';
 import { readyCluster } from '../support/ready-cluster.js';
 import { until } from '../support/until.js';

@@ -4,7 +4,7 @@
  */
 import t from 'tap';
 import { isRingraftError } from '../../src/base/index.js';
-import type { RingraftClient } from '../../src/client/index.js';
+import type { RingraftClient } from '../../src/client/direct/index.js';
 import { TestCluster } from '../support/cluster.js';
 import { hangGuardMs } from '../support/hang-guard.js';
 import { until } from '../support/until.js';

@@ -4,9 +4,9 @@
  */
 import { setTimeout as sleep } from 'node:timers/promises';
 import t from 'tap';
-import { json } from '../../src/store/codecs.js';
-import { connect } from '../../src/store/index.js';
-import { connectNats } from '../../src/transport/index.js';
+import { json } from '../../src/client/sdk/codecs.js';
+import { connect } from '../../src/client/sdk/index.js';
+import { connectNats } from '../../src/protocol/transport/index.js';
 import { hangGuardMs } from '../support/hang-guard.js';
 import { readyCluster } from '../support/ready-cluster.js';
 import { until } from '../support/until.js';

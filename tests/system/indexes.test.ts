@@ -3,11 +3,11 @@
  * cluster of real nodes; answers are compared with what a scan shows.
  */
 import t from 'tap';
-import type { FindOptions, Where } from '../../src/client/index.js';
-import { connectRequests } from '../../src/requests/index.js';
-import { json } from '../../src/store/codecs.js';
-import { connect } from '../../src/store/index.js';
-import { connectNats } from '../../src/transport/index.js';
+import { connectRequests } from '../../src/client/api/index.js';
+import type { FindOptions, Where } from '../../src/client/direct/index.js';
+import { json } from '../../src/client/sdk/codecs.js';
+import { connect } from '../../src/client/sdk/index.js';
+import { connectNats } from '../../src/protocol/transport/index.js';
 import { TestCluster } from '../support/cluster.js';
 import { hangGuardMs } from '../support/hang-guard.js';
 import { until } from '../support/until.js';

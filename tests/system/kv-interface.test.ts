@@ -9,7 +9,7 @@ import { type KV as NatsKv, Kvm as NatsKvm } from '@nats-io/kv';
 import { connect as connectNew } from '@nats-io/transport-node';
 import { connect } from 'nats';
 import t from 'tap';
-import { Base64KeyCodec, Kvm, NoopKvCodecs } from '../../src/kvm/index.js';
+import { Base64KeyCodec, Kvm, NoopKvCodecs } from '../../src/client/nats-kv/index.js';
 import { hangGuardMs } from '../support/hang-guard.js';
 import { type AnyKv, collect, kvChecks } from '../support/kv-checks.js';
 import { readyCluster } from '../support/ready-cluster.js';

@@ -7,7 +7,7 @@ import { join } from 'node:path';
 import { isDeepStrictEqual } from 'node:util';
 import { connect as connectToNats } from 'nats';
 import t from 'tap';
-import { connect } from '../../src/store/index.js';
+import { connect } from '../../src/client/sdk/index.js';
 import { TestCluster } from '../support/cluster.js';
 import { hangGuardMs } from '../support/hang-guard.js';
 import { until } from '../support/until.js';

@@ -1,6 +1,6 @@
 /** Goal: a lease holds what hangs on it, over the death of the node that leads, and lets go soon after its holder; through the NATS API. */
 import t from 'tap';
-import { connectNats } from '../../src/transport/index.js';
+import { connectNats } from '../../src/protocol/transport/index.js';
 import { TestCluster } from '../support/cluster.js';
 import { hangGuardMs } from '../support/hang-guard.js';
 import { until } from '../support/until.js';

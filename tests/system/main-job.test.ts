@@ -5,7 +5,7 @@
 import { setTimeout as sleep } from 'node:timers/promises';
 import t from 'tap';
 import { isRingraftError } from '../../src/base/index.js';
-import type { RingraftClient } from '../../src/client/index.js';
+import type { RingraftClient } from '../../src/client/direct/index.js';
 import { allLed, TestCluster } from '../support/cluster.js';
 import { hangGuardMs } from '../support/hang-guard.js';
 import { missingKeys } from '../support/missing-keys.js';

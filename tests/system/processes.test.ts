@@ -1,6 +1,6 @@
 /** Goal: one kvd runs several nodes and loses no key; a node with a bound on memory refuses writes and recovers. Method: real processes. */
 import t from 'tap';
-import { allocatorSettings } from '../../src/localhost/processes.js';
+import { allocatorSettings } from '../../src/tools/local-cluster/processes.js';
 import { allNew, TestCluster } from '../support/cluster.js';
 import { hangGuardMs } from '../support/hang-guard.js';
 import { keys, patienceMs, untilSpread, valuesIn } from '../support/process-fixture.js';

@@ -1,9 +1,9 @@
 /** Goal: the number of replicas changes on a running cluster, and leaders follow the preferred region. Method: kvctl on three real nodes. */
 import t from 'tap';
-import { allShards } from '../../src/host/index.js';
-import { askMap } from '../../src/management/index.js';
-import { homesOf } from '../../src/meta/planning.js';
-import { isMoving } from '../../src/wire/index.js';
+import { askMap } from '../../src/client/admin/index.js';
+import { homesOf } from '../../src/node/cluster/planning.js';
+import { allShards } from '../../src/node/multiraft/index.js';
+import { isMoving } from '../../src/protocol/wire/index.js';
 import { hangGuardMs } from '../support/hang-guard.js';
 import { missingKeys } from '../support/missing-keys.js';
 import { readyCluster } from '../support/ready-cluster.js';

@@ -4,7 +4,7 @@
  */
 import t from 'tap';
 import { ConflictError, isRingraftError } from '../../src/base/index.js';
-import { connect, json, text } from '../../src/store/index.js';
+import { connect, json, text } from '../../src/client/sdk/index.js';
 import { kvctlPath, runProgram } from '../support/cluster.js';
 import { hangGuardMs } from '../support/hang-guard.js';
 import { SecureCluster } from '../support/secure-cluster.js';

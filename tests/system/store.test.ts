@@ -4,7 +4,7 @@
  */
 import t from 'tap';
 import { ConflictError, isRingraftError, RingraftError } from '../../src/base/index.js';
-import { bytes, connect, json, PartlyFailedError, text } from '../../src/store/index.js';
+import { bytes, connect, json, PartlyFailedError, text } from '../../src/client/sdk/index.js';
 import { TestCluster } from '../support/cluster.js';
 import { hangGuardMs } from '../support/hang-guard.js';
 

@@ -4,7 +4,7 @@
  */
 import { connect as connectNats } from 'nats';
 import t from 'tap';
-import { connect } from '../../src/store/index.js';
+import { connect } from '../../src/client/sdk/index.js';
 import { hangGuardMs } from '../support/hang-guard.js';
 import { accounts, openAccounts } from '../support/moving-money.js';
 import { readyCluster } from '../support/ready-cluster.js';

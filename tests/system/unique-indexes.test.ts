@@ -4,10 +4,10 @@
  */
 import { join } from 'node:path';
 import t from 'tap';
-import { connectRequests } from '../../src/requests/index.js';
-import { json, text } from '../../src/store/codecs.js';
-import { connect } from '../../src/store/index.js';
-import { connectNats } from '../../src/transport/index.js';
+import { connectRequests } from '../../src/client/api/index.js';
+import { json, text } from '../../src/client/sdk/codecs.js';
+import { connect } from '../../src/client/sdk/index.js';
+import { connectNats } from '../../src/protocol/transport/index.js';
 import { TestCluster } from '../support/cluster.js';
 import { hangGuardMs } from '../support/hang-guard.js';
 import { until } from '../support/until.js';

@@ -37,7 +37,7 @@ test('every file that the page names exists', (t) => {
 });
 
 test('the table has every folder of src, with what it may import', (t) => {
-  const rows = [...page.matchAll(/^\| `src\/([\w-]+)` \| .+ \| (.*) \|$/gm)];
+  const rows = [...page.matchAll(/^\| `src\/([\w/-]+)` \| .+ \| (.*) \|$/gm)];
   t.deepEqual(
     Object.fromEntries(rows.map(([, folder = '', imports = '']) => [folder, imports.split(', ').filter(Boolean)])),
     Object.fromEntries(Object.entries(allowed).map(([folder, imports]) => [folder, [...imports].sort()])),
@@ -45,7 +45,7 @@ test('the table has every folder of src, with what it may import', (t) => {
 });
 
 test('the check finds a file that does not exist, and one that is another', (t) => {
-  t.is(brokenLink({ text: 'turn.ts', target: '../src/host/turn/turn.ts' }), undefined);
+  t.is(brokenLink({ text: 'turn.ts', target: '../src/node/multiraft/turn/turn.ts' }), undefined);
   t.regex(brokenLink({ text: 'x.ts', target: '../src/x.ts' }) ?? '', /does not exist/);
-  t.regex(brokenLink({ text: 'x.ts', target: '../src/host/turn/turn.ts' }) ?? '', /is a link to/);
+  t.regex(brokenLink({ text: 'x.ts', target: '../src/node/multiraft/turn/turn.ts' }) ?? '', /is a link to/);
 });

@@ -7,11 +7,11 @@ import { mkdtempSync, readFileSync, rmSync, writeFileSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { join, resolve } from 'node:path';
 import test from '#ava';
-import { loadCommands } from '../../src/cli/catalogue.js';
-import { nameOf } from '../../src/cli/frame/command.js';
-import { joinConfig, loadConfig } from '../../src/config/index.js';
-import { daemonUsage, parseDaemonFlags } from '../../src/daemon/index.js';
-import { allocatorSettings } from '../../src/localhost/index.js';
+import { daemonUsage, parseDaemonFlags } from '../../src/node/daemon/index.js';
+import { joinConfig, loadConfig } from '../../src/protocol/config/index.js';
+import { loadCommands } from '../../src/tools/cli/catalogue.js';
+import { nameOf } from '../../src/tools/cli/frame/command.js';
+import { allocatorSettings } from '../../src/tools/local-cluster/index.js';
 
 const deployFile = (...path: readonly string[]): string => readFileSync(join('scripts', 'deploy', ...path), 'utf8');
 const unit = deployFile('systemd', 'kvd@.service');

@@ -22,18 +22,28 @@ test('the tree keeps to its rules', (t) => {
 const breach = (path: string, text: string): string => checker.check([{ path, text }]).join('\n');
 
 test('the check finds what breaks the rules', (t) => {
-  t.regex(breach('src/raft/a.ts', "import { x } from '../wal/index.js';\n"), /src\/raft may import only base/);
-  t.regex(breach('src/raft/a.ts', "import type { X } from '../wal/index.js';\n"), /imports src\/wal/);
-  t.regex(breach('src/host/a.ts', "import { x } from '../wal/log.js';\n"), /past its index/);
-  t.regex(breach('src/host/a.ts', "import { connect } from 'nats';\n"), /only src\/transport\/nats-client.ts may/);
-  t.regex(breach('src/host/CamelCase.ts', ''), /kebab-case/);
-  t.regex(breach('src/host/a.ts', '\n'.repeat(501)), /more than 500 lines/);
-  t.regex(breach('src/unknown/a.ts', ''), /no rule/);
-  t.regex(breach('src/raft/a.ts', "const x = await import('../wal/index.js');\n"), /imports src\/wal: not allowed/);
-  t.regex(breach('src/base/a.ts', "import { x } from '../../tests/support/x.js';\n"), /outside src/);
-  t.regex(breach('src/host/a.ts', "import { connectNats } from '../transport/index.js';\n"), /imports connectNats/);
+  t.regex(breach('src/raft/a.ts', "import { x } from '../storage/wal/index.js';\n"), /src\/raft may import only base/);
+  t.regex(breach('src/raft/a.ts', "import type { X } from '../storage/wal/index.js';\n"), /imports src\/storage\/wal/);
+  t.regex(breach('src/node/multiraft/a.ts', "import { x } from '../../storage/wal/log.js';\n"), /past its index/);
   t.regex(
-    breach('src/kv/a.ts', "import {\n  type Engine,\n  openEngine,\n} from '../engine/index.js';\n"),
+    breach('src/node/multiraft/a.ts', "import { connect } from 'nats';\n"),
+    /only src\/protocol\/transport\/nats-client.ts may/,
+  );
+  t.regex(breach('src/node/multiraft/CamelCase.ts', ''), /kebab-case/);
+  t.regex(breach('src/node/multiraft/a.ts', '\n'.repeat(501)), /more than 500 lines/);
+  t.regex(breach('src/tools/cli/a.ts', "import { x } from '../../node/api/index.js';\n"), /imports area node/);
+  t.regex(breach('src/unknown/a.ts', ''), /no rule/);
+  t.regex(
+    breach('src/raft/a.ts', "const x = await import('../storage/wal/index.js');\n"),
+    /imports src\/storage\/wal: not allowed/,
+  );
+  t.regex(breach('src/base/a.ts', "import { x } from '../../tests/support/x.js';\n"), /outside src/);
+  t.regex(
+    breach('src/node/multiraft/a.ts', "import { connectNats } from '../../protocol/transport/index.js';\n"),
+    /imports connectNats/,
+  );
+  t.regex(
+    breach('src/storage/state-machine/a.ts', "import {\n  type Engine,\n  openEngine,\n} from '../engine/index.js';\n"),
     /openEngine/,
   );
   for (const call of ['Math.max(0, ...ages)', 'list.push(\n  ...rows,\n)', 'String.fromCharCode(...bytes)']) {
@@ -47,8 +57,8 @@ test('the check finds what breaks the rules', (t) => {
   }
   t.deepEqual(checker.foldersWithoutIndex([{ path: 'src/raft/a.ts', text: '' }]), ['raft']);
   const cycle = checker.check([
-    { path: 'src/wire/a.ts', text: "import { x } from '../raft/index.js';\n" },
-    { path: 'src/raft/b.ts', text: "import { x } from '../wire/index.js';\n" },
+    { path: 'src/protocol/wire/a.ts', text: "import { x } from '../../raft/index.js';\n" },
+    { path: 'src/raft/b.ts', text: "import { x } from '../protocol/wire/index.js';\n" },
   ]);
   t.true(cycle.some((line) => line.includes('cycle of folders')));
 });
@@ -75,34 +85,34 @@ test('a test draws only from the seed of TEST_SEED', (t) => {
 });
 
 test('rooms of a folder import only the rooms they may', (t) => {
-  const rooms = { host: { reads: ['groups'], groups: [] } };
+  const rooms = { 'node/multiraft': { reads: ['groups'], groups: [] } };
   const breachOf = (path: string, target: string): string =>
     checker.check([{ path, text: `import { x } from '${target}';\n` }], rooms).join('\n');
-  t.is(breachOf('src/host/reads/a.ts', '../groups/b.js'), '');
-  t.is(breachOf('src/host/reads/a.ts', './b.js'), '');
-  t.is(breachOf('src/host/host.ts', './reads/a.js'), '');
-  t.is(breachOf('src/kv/any/a.ts', '../other/b.js'), '');
+  t.is(breachOf('src/node/multiraft/reads/a.ts', '../groups/b.js'), '');
+  t.is(breachOf('src/node/multiraft/reads/a.ts', './b.js'), '');
+  t.is(breachOf('src/node/multiraft/host.ts', './reads/a.js'), '');
+  t.is(breachOf('src/storage/state-machine/any/a.ts', '../other/b.js'), '');
   t.regex(
-    breachOf('src/host/groups/b.ts', '../reads/a.js'),
+    breachOf('src/node/multiraft/groups/b.ts', '../reads/a.js'),
     /imports room reads: not allowed, groups may import only nothing/,
   );
-  t.regex(breachOf('src/host/reads/a.ts', '../host.js'), /puts the rooms of src\/host together/);
-  t.regex(breachOf('src/host/cellar/a.ts', './b.js'), /src\/host\/cellar has no rule/);
+  t.regex(breachOf('src/node/multiraft/reads/a.ts', '../host.js'), /puts the rooms of src\/node\/multiraft together/);
+  t.regex(breachOf('src/node/multiraft/cellar/a.ts', './b.js'), /src\/node\/multiraft\/cellar has no rule/);
   const cycle = checker.check(
     [
-      { path: 'src/host/reads/a.ts', text: "import { x } from '../groups/b.js';\n" },
-      { path: 'src/host/groups/b.ts', text: "import { x } from '../reads/a.js';\n" },
+      { path: 'src/node/multiraft/reads/a.ts', text: "import { x } from '../groups/b.js';\n" },
+      { path: 'src/node/multiraft/groups/b.ts', text: "import { x } from '../reads/a.js';\n" },
     ],
-    { host: { reads: ['groups'], groups: ['reads'] } },
+    { 'node/multiraft': { reads: ['groups'], groups: ['reads'] } },
   );
-  t.true(cycle.some((line) => line.includes('cycle of folders: host/')));
+  t.true(cycle.some((line) => line.includes('cycle of folders: node/multiraft/')));
 });
 
 test('the check lets pass what the rules allow', (t) => {
   t.is(breach('src/base/a.ts', 'list.push({ ...row, id }, [...rows], size(...rows));\n'), '');
-  t.is(breach('src/main.ts', "import { connectNats } from './transport/index.js';\n"), '');
-  t.is(breach('src/transport/index.ts', "export { connectNats } from './nats-bus.js';\n"), '');
-  t.is(breach('src/host/a.ts', "import { type Bus, lanes } from '../transport/index.js';\n"), '');
-  t.is(breach('src/transport/nats-client.ts', "import { connect } from 'nats';\n"), '');
-  t.is(breach('tests/unit/host/a.test.ts', "import { openEngine } from '../../../src/engine/index.js';\n"), '');
+  t.is(breach('src/node/main.ts', "import { connectNats } from '../protocol/transport/index.js';\n"), '');
+  t.is(breach('src/protocol/transport/index.ts', "export { connectNats } from './nats-bus.js';\n"), '');
+  t.is(breach('src/node/multiraft/a.ts', "import { type Bus, lanes } from '../../protocol/transport/index.js';\n"), '');
+  t.is(breach('src/protocol/transport/nats-client.ts', "import { connect } from 'nats';\n"), '');
+  t.is(breach('tests/unit/host/a.test.ts', "import { openEngine } from '../../../src/storage/engine/index.js';\n"), '');
 });

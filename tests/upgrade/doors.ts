@@ -5,7 +5,7 @@
 import { randomUUID } from 'node:crypto';
 import { setTimeout as sleep } from 'node:timers/promises';
 import { connect, headers, type MsgHdrs, type NatsConnection } from 'nats';
-import type { RingraftClient } from '../../src/client/index.js';
+import type { RingraftClient } from '../../src/client/direct/index.js';
 import { runProgram, type TestCluster } from '../support/cluster.js';
 import { libraryOf } from './programs.js';
 import type { Build } from './releases.js';

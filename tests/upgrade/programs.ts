@@ -5,18 +5,20 @@ import { pathToFileURL } from 'node:url';
 import type * as library from '../../src/index.js';
 import type { RunResult, TestCluster } from '../support/cluster.js';
 import { type KvctlOptions, type KvctlProgram, kvctl } from '../support/kvctl.js';
-import type { Build } from './releases.js';
+import { type Build, importModule } from './releases.js';
 
 const load = ({ root }: Build, path: string) => import(pathToFileURL(join(root, 'dist', path)).href);
 
 /** What a program gets from `import 'ringraft'`. Release 0.1 has no library. */
 export const libraryOf = (build: Build): Promise<typeof library> => load(build, 'lib/index.js');
 
-/** Wires kvctl as the build's `src/cli/main.ts` does, for a cluster that the arguments name. */
+/** Wires kvctl as the build's `cli/main.ts` does, for a cluster that the arguments name. */
 async function programOf(build: Build): Promise<KvctlProgram> {
   const { version } = JSON.parse(readFileSync(join(build.root, 'package.json'), 'utf8'));
-  const { run } = await load(build, 'src/cli/run.js');
-  const adapters = await load(build, build.name === '0.1' ? 'src/cli/connect.js' : 'src/connection/index.js');
+  const { run } = await importModule(build, 'cli', 'run.js');
+  const adapters = await (build.name === '0.1'
+    ? importModule(build, 'cli', 'connect.js')
+    : importModule(build, 'connection'));
   return (args, io) => run(args, io, { ...adapters, version });
 }
 

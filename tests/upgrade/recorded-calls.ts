@@ -1,5 +1,5 @@
 /** The TypeScript client as programs use it: every method, with what it answers or how it fails. */
-import type { BatchOperation, RingraftClient, ScanOptions } from '../../src/client/index.js';
+import type { BatchOperation, RingraftClient, ScanOptions } from '../../src/client/direct/index.js';
 import { maskKeyAnswer, maskState } from './comparison.js';
 import type { Recording } from './recording.js';
 

@@ -1,6 +1,6 @@
 /** Plain requests and kvctl commands that release 0.2 added: history, indexes, leases, transactions, watches, leaderless buckets. */
 import type { NatsConnection } from 'nats';
-import type { RingraftClient } from '../../src/client/index.js';
+import type { RingraftClient } from '../../src/client/direct/index.js';
 import type { TestCluster } from '../support/cluster.js';
 import { headingOf, jsonIn, maskKeyAnswer, maskState } from './comparison.js';
 import { runKvctl } from './programs.js';

@@ -5,9 +5,9 @@
 import { join } from 'node:path';
 import { pathToFileURL } from 'node:url';
 import { newestFeatureLevel, packageRoot } from '../../src/base/index.js';
-import type * as clientModule from '../../src/client/index.js';
-import type * as protoModule from '../../src/proto/index.js';
-import type * as transportModule from '../../src/transport/index.js';
+import type * as clientModule from '../../src/client/direct/index.js';
+import type * as protoModule from '../../src/protocol/proto/index.js';
+import type * as transportModule from '../../src/protocol/transport/index.js';
 import { buildRelease } from './release-builder.js';
 
 export type Release = {
@@ -37,8 +37,28 @@ export type Build = {
   readonly proto: typeof protoModule;
 };
 
+/** Releases 0.1 and 0.2 have these modules directly in `src`. */
+const presentFolders = {
+  base: 'base',
+  cli: 'tools/cli',
+  client: 'client/direct',
+  config: 'protocol/config',
+  connection: 'client/connection',
+  proto: 'protocol/proto',
+  transport: 'protocol/transport',
+  wire: 'protocol/wire',
+};
+
+export type ModuleName = keyof typeof presentFolders;
+
+/** Imports a compiled file of one of the build's modules. */
+export function importModule({ name, root }: Pick<Build, 'name' | 'root'>, module: ModuleName, file = 'index.js') {
+  const folder = name === 'present' ? presentFolders[module] : module;
+  return import(pathToFileURL(join(root, 'dist', 'src', folder, file)).href);
+}
+
 async function buildIn(root: string, name: Build['name'], level: number): Promise<Build> {
-  const load = (folder: string) => import(pathToFileURL(join(root, 'dist', 'src', folder, 'index.js')).href);
+  const load = (module: ModuleName) => importModule({ name, root }, module);
   const [client, transport, proto] = await Promise.all([load('client'), load('transport'), load('proto')]);
   const bin = join(root, 'dist', 'bin');
   return { name, level, root, kvd: join(bin, 'kvd.js'), kvctl: join(bin, 'kvctl.js'), client, transport, proto };

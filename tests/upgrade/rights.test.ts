@@ -10,7 +10,7 @@ import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { connect, type NatsConnection, nkeyAuthenticator } from 'nats';
 import t, { type Test } from 'tap';
-import { loadConfig } from '../../src/config/index.js';
+import { loadConfig } from '../../src/protocol/config/index.js';
 import { type RunResult, runProgram } from '../support/cluster.js';
 import { hangGuardMs } from '../support/hang-guard.js';
 import { findNatsBinary, freePort } from '../support/nats-server.js';

@@ -5,8 +5,8 @@
 import { createHash, randomBytes } from 'node:crypto';
 import { setTimeout as sleep } from 'node:timers/promises';
 import { isDeepStrictEqual } from 'node:util';
-import type { IncrementResult, RingraftClient, Settled } from '../../src/client/index.js';
-import type { ManagerRequest } from '../../src/wire/index.js';
+import type { IncrementResult, RingraftClient, Settled } from '../../src/client/direct/index.js';
+import type { ManagerRequest } from '../../src/protocol/wire/index.js';
 import { differencesOf } from './comparison.js';
 
 /** The buckets a cluster of the upgrade tests is founded with; more are made while it runs. */

@@ -3,7 +3,7 @@
  * simulated world (`cluster-scenario.ts`), with a listener beside them.
  */
 import test from '#ava';
-import { homesOf } from '../../../src/meta/planning.js';
+import { homesOf } from '../../../src/node/cluster/planning.js';
 import { type ClusterScenario, clusterScenario } from '../../simulation/cluster-scenario.js';
 import { Life } from '../../simulation/life.js';
 import { scenarioBucket } from '../../simulation/scenario-client.js';

@@ -4,7 +4,7 @@
  */
 import test from '#ava';
 import { isRingraftError, supports } from '../../../src/base/index.js';
-import type { BucketSettings, ManagerAnswer, MapBucket } from '../../../src/wire/index.js';
+import type { BucketSettings, ManagerAnswer, MapBucket } from '../../../src/protocol/wire/index.js';
 import { type ClusterScenario, clusterScenario } from '../../simulation/cluster-scenario.js';
 import type { SimNode } from '../../simulation/sim-node.js';
 

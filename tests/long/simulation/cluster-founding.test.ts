@@ -5,7 +5,7 @@
  */
 import type { ExecutionContext } from 'ava';
 import test from '#ava';
-import { homesOf } from '../../../src/meta/planning.js';
+import { homesOf } from '../../../src/node/cluster/planning.js';
 import { type ClusterScenario, clusterScenario } from '../../simulation/cluster-scenario.js';
 import type { SimNode } from '../../simulation/sim-node.js';
 

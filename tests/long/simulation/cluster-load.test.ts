@@ -1,7 +1,7 @@
 /** Goal: a leader that the manager chooses by load does come to lead, and goes on leading under the next manager. */
 import test from '#ava';
-import { leaderOf } from '../../../src/meta/leader-choice.js';
-import { reportEveryMs } from '../../../src/meta/load-reporter.js';
+import { leaderOf } from '../../../src/node/cluster/leader-choice.js';
+import { reportEveryMs } from '../../../src/node/cluster/load-reporter.js';
 import { clusterScenario } from '../../simulation/cluster-scenario.js';
 
 test(

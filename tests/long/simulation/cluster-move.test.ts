@@ -4,9 +4,9 @@
  */
 import test from '#ava';
 import { isRingraftError, type NodeId, type ShardId } from '../../../src/base/index.js';
-import { homesOf } from '../../../src/meta/planning.js';
+import { homesOf } from '../../../src/node/cluster/planning.js';
+import type { MovePhase } from '../../../src/protocol/wire/index.js';
 import { isJoint } from '../../../src/raft/index.js';
-import type { MovePhase } from '../../../src/wire/index.js';
 import { type ClusterScenario, clusterScenario } from '../../simulation/cluster-scenario.js';
 import type { SimNode } from '../../simulation/sim-node.js';
 

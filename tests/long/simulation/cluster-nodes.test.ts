@@ -4,7 +4,7 @@
  */
 import test from '#ava';
 import { type ReplicaId, systemShardId } from '../../../src/base/index.js';
-import { homesOf } from '../../../src/meta/planning.js';
+import { homesOf } from '../../../src/node/cluster/planning.js';
 import { type ClusterScenario, clusterScenario } from '../../simulation/cluster-scenario.js';
 import type { SimNode } from '../../simulation/sim-node.js';
 

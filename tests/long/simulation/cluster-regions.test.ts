@@ -3,10 +3,10 @@
  * simulated world (`cluster-scenario.ts`), with 40 ms there and back between regions.
  */
 import test from '#ava';
-import type { ReadOptions } from '../../../src/client/index.js';
-import { allShards } from '../../../src/host/index.js';
-import { spreadWarnings } from '../../../src/layout/index.js';
-import { homesOf } from '../../../src/meta/planning.js';
+import type { ReadOptions } from '../../../src/client/direct/index.js';
+import { homesOf } from '../../../src/node/cluster/planning.js';
+import { allShards } from '../../../src/node/multiraft/index.js';
+import { spreadWarnings } from '../../../src/tools/ring-view/index.js';
 import { type ClusterScenario, clusterScenario } from '../../simulation/cluster-scenario.js';
 import { scenarioBucket } from '../../simulation/scenario-client.js';
 

@@ -3,8 +3,8 @@
  * (`cluster-scenario.ts`), and seeds of `cluster-simulation.ts` in which the number changes amid faults.
  */
 import test from '#ava';
-import { allShards } from '../../../src/host/index.js';
-import { homesOf } from '../../../src/meta/planning.js';
+import { homesOf } from '../../../src/node/cluster/planning.js';
+import { allShards } from '../../../src/node/multiraft/index.js';
 import { type ClusterScenario, clusterScenario } from '../../simulation/cluster-scenario.js';
 
 async function resize(s: ClusterScenario, replication: number): Promise<void> {

@@ -4,9 +4,9 @@
  */
 import test from '#ava';
 import { isRingraftError, type ShardId } from '../../../src/base/index.js';
-import { homesOf } from '../../../src/meta/planning.js';
-import { ringHash } from '../../../src/ring/index.js';
-import { type MapShard, middleOf } from '../../../src/wire/index.js';
+import { homesOf } from '../../../src/node/cluster/planning.js';
+import { ringHash } from '../../../src/protocol/ring/index.js';
+import { type MapShard, middleOf } from '../../../src/protocol/wire/index.js';
 import { type ClusterScenario, clusterScenario } from '../../simulation/cluster-scenario.js';
 import { retention, trimming } from '../../simulation/retention.js';
 import { scenarioBucket as bucket } from '../../simulation/scenario-client.js';

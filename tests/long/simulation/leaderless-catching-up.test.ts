@@ -3,7 +3,7 @@
  * while the others are written to; the bytes that copies send each other are counted. `KEYS` is how many they have in common.
  */
 import test from '#ava';
-import type { Operation } from '../../../src/wire/index.js';
+import type { Operation } from '../../../src/protocol/wire/index.js';
 import { LeaderlessBench } from '../../simulation/leaderless-bench.js';
 import type { SimNode } from '../../simulation/sim-node.js';
 

@@ -4,8 +4,8 @@
  */
 import test from '#ava';
 import type { ShardId } from '../../../src/base/index.js';
-import { decodeObject, encodeObject } from '../../../src/leaderless/values/merge-object.js';
-import type { ShardComparison } from '../../../src/wire/index.js';
+import { decodeObject, encodeObject } from '../../../src/node/leaderless/values/merge-object.js';
+import type { ShardComparison } from '../../../src/protocol/wire/index.js';
 import { benchBucket, LeaderlessBench } from '../../simulation/leaderless-bench.js';
 import { copiesOf } from '../../simulation/leaderless-buckets.js';
 import type { SimNode } from '../../simulation/sim-node.js';

@@ -3,7 +3,7 @@
  * Method: simulated nodes, and what their stores hold.
  */
 import test from '#ava';
-import { OperationKind } from '../../../src/wire/index.js';
+import { OperationKind } from '../../../src/protocol/wire/index.js';
 import { LeaderlessBench } from '../../simulation/leaderless-bench.js';
 import type { SimNode } from '../../simulation/sim-node.js';
 

@@ -1,7 +1,7 @@
 /** Goal: the judges of locks and of bounds find known bugs. Method: each is switched on in this process, and seeds run until it shows. */
 import test, { type ExecutionContext } from '#ava';
 import { newestFeatureLevel } from '../../../src/base/index.js';
-import { initHash } from '../../../src/ring/index.js';
+import { initHash } from '../../../src/protocol/ring/index.js';
 import { BoundLoad, boundRounds, boundScenario, policyOf } from '../../simulation/bound-load.js';
 import { boundMutants } from '../../simulation/bound-mutants.js';
 import { Violation } from '../../simulation/checks.js';

@@ -3,7 +3,7 @@
  * middle, and heartbeats do not suffer from it. Method: stories in the simulated world (`scenario.ts`).
  */
 import test from '#ava';
-import { stepHeaders, stepOf } from '../../../src/host/snapshots/snapshot-transfer.js';
+import { stepHeaders, stepOf } from '../../../src/node/multiraft/snapshots/snapshot-transfer.js';
 import { hasCaughtUp, untilCaughtUp } from '../../simulation/catching-up.js';
 import type { Passage } from '../../simulation/network.js';
 import { type Scenario, scenario } from '../../simulation/scenario.js';

@@ -1,6 +1,6 @@
 /** Goal: value files pass a larger sample of seeds, and their known bugs do not. Method: `value-simulation.ts`. */
 import test from '#ava';
-import { loadCompression } from '../../../src/value-files/index.js';
+import { loadCompression } from '../../../src/storage/value-files/index.js';
 import { seedTimeoutMs, valueSample } from '../../simulation/samples.js';
 import { valueMutants } from '../../simulation/value-mutants.js';
 import { noValueCounts, runValueSeed } from '../../simulation/value-simulation.js';

@@ -4,6 +4,7 @@
  */
 import { join } from 'node:path';
 import t from 'tap';
+import { systemClock, systemRandom } from '../../../src/base/index.js';
 import {
   type BackupProgress,
   createBackup,
@@ -13,9 +14,8 @@ import {
   openChain,
   restoreBackup,
   verifyLayer,
-} from '../../../src/backup/index.js';
-import { systemClock, systemRandom } from '../../../src/base/index.js';
-import { openStorage, type Storage } from '../../../src/storage/index.js';
+} from '../../../src/tools/backup/index.js';
+import { openStorage, type Storage } from '../../../src/tools/backup-targets/index.js';
 import { hangGuardMs } from '../../support/hang-guard.js';
 import { readyCluster } from '../../support/ready-cluster.js';
 

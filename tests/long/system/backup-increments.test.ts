@@ -4,11 +4,11 @@
  */
 import { join } from 'node:path';
 import t from 'tap';
-import { createBackup, findBackup, listBackups, type Manifest, pruneBackups } from '../../../src/backup/index.js';
 import { systemClock, systemRandom } from '../../../src/base/index.js';
-import type { RingraftClient } from '../../../src/client/index.js';
-import { openStorage } from '../../../src/storage/index.js';
-import type { CopyFacts } from '../../../src/wire/index.js';
+import type { RingraftClient } from '../../../src/client/direct/index.js';
+import type { CopyFacts } from '../../../src/protocol/wire/index.js';
+import { createBackup, findBackup, listBackups, type Manifest, pruneBackups } from '../../../src/tools/backup/index.js';
+import { openStorage } from '../../../src/tools/backup-targets/index.js';
 import type { TestCluster } from '../../support/cluster.js';
 import { hangGuardMs } from '../../support/hang-guard.js';
 import { openAccounts, whileMoneyMoves } from '../../support/moving-money.js';

@@ -4,7 +4,7 @@ import { readdirSync, readFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { gunzipSync } from 'node:zlib';
 import t from 'tap';
-import { ringHash } from '../../../src/ring/index.js';
+import { ringHash } from '../../../src/protocol/ring/index.js';
 import { hangGuardMs } from '../../support/hang-guard.js';
 import { readyCluster } from '../../support/ready-cluster.js';
 

@@ -4,7 +4,7 @@ import { mkdirSync, mkdtempSync, rmSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import t from 'tap';
-import { maxFileBytes, openStorage } from '../../../src/storage/index.js';
+import { maxFileBytes, openStorage } from '../../../src/tools/backup-targets/index.js';
 import { hangGuardMs } from '../../support/hang-guard.js';
 import { freePort } from '../../support/nats-server.js';
 import { checkS3Backups } from '../../support/s3-backup-checks.js';

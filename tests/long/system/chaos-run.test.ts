@@ -7,6 +7,7 @@ import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import t from 'tap';
 import { seededRandom, systemClock } from '../../../src/base/index.js';
+import { connectForChanges } from '../../../src/client/connection/index.js';
 import {
   type ChaosResult,
   ChaosRun,
@@ -16,8 +17,7 @@ import {
   hangGuards,
   summaryOf,
   workloadNames,
-} from '../../../src/chaos/index.js';
-import { connectForChanges } from '../../../src/connection/index.js';
+} from '../../../src/harness/chaos/index.js';
 import { TestCluster } from '../../support/cluster.js';
 import { hangGuardMs } from '../../support/hang-guard.js';
 import { testSeed as seed } from '../../support/seed.js';

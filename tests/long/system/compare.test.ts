@@ -6,11 +6,11 @@ import { existsSync, mkdtempSync, readdirSync, readFileSync, rmSync } from 'node
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import t from 'tap';
-import type { Comparison } from '../../../src/compare/index.js';
+import type { Comparison } from '../../../src/harness/benchmarks/index.js';
 import { runProgram } from '../../support/cluster.js';
 import { hangGuardMs } from '../../support/hang-guard.js';
 
-const programPath = join(import.meta.dirname, '..', '..', '..', 'src', 'compare', 'main.js');
+const programPath = join(import.meta.dirname, '..', '..', '..', 'src', 'harness', 'benchmarks', 'main.js');
 const options = [
   '--repeats',
   '1',

@@ -5,10 +5,10 @@
  */
 import t from 'tap';
 import { errorCodes, type Random, seededRandom } from '../../../src/base/index.js';
-import { messages } from '../../../src/proto/index.js';
-import { endpoints } from '../../../src/service/endpoints.js';
-import { connectNats } from '../../../src/transport/index.js';
-import { requestHeaders } from '../../../src/wire/index.js';
+import { endpoints } from '../../../src/node/api/endpoints.js';
+import { messages } from '../../../src/protocol/proto/index.js';
+import { connectNats } from '../../../src/protocol/transport/index.js';
+import { requestHeaders } from '../../../src/protocol/wire/index.js';
 import { hangGuardMs } from '../../support/hang-guard.js';
 import { residentBytes } from '../../support/node-memory.js';
 import { RawNats } from '../../support/raw-nats.js';

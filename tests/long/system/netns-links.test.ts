@@ -4,6 +4,7 @@
  */
 import t from 'tap';
 import { systemRandom } from '../../../src/base/index.js';
+import { connectNats } from '../../../src/protocol/transport/index.js';
 import {
   flaky,
   type NetnsPlan,
@@ -15,8 +16,7 @@ import {
   split,
   tearDownNetns,
   throttle,
-} from '../../../src/faults/index.js';
-import { connectNats } from '../../../src/transport/index.js';
+} from '../../../src/tools/faults/index.js';
 import { BrokerCluster, nodes, planned, timed, unheard, until } from '../../support/broker-cluster.js';
 import { hangGuardMs } from '../../support/hang-guard.js';
 

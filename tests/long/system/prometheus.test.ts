@@ -8,7 +8,7 @@ import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import t from 'tap';
 import { packageRoot } from '../../../src/base/index.js';
-import { SmallDisk } from '../../../src/faults/index.js';
+import { SmallDisk } from '../../../src/tools/faults/index.js';
 import { kvctlPath, type RunResult, runProgram } from '../../support/cluster.js';
 import { hangGuardMs } from '../../support/hang-guard.js';
 import { type KvctlOptions, kvctl as runKvctl } from '../../support/kvctl.js';

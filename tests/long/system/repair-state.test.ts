@@ -6,9 +6,9 @@
 import { existsSync, rmSync, statSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import t from 'tap';
-import { leaderlessPart } from '../../../src/kv/index.js';
-import { initHash, ringHash } from '../../../src/ring/index.js';
-import type { NodeStatus, ReplicaDifference } from '../../../src/wire/index.js';
+import { initHash, ringHash } from '../../../src/protocol/ring/index.js';
+import type { NodeStatus, ReplicaDifference } from '../../../src/protocol/wire/index.js';
+import { leaderlessPart } from '../../../src/storage/state-machine/index.js';
 import { engineIn } from '../../support/engine-calls.js';
 import { hangGuardMs } from '../../support/hang-guard.js';
 import { missingKeys } from '../../support/missing-keys.js';

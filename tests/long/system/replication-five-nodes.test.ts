@@ -4,11 +4,11 @@
  */
 import { setTimeout as sleep } from 'node:timers/promises';
 import t from 'tap';
-import type { Consistency } from '../../../src/client/index.js';
-import { allShards } from '../../../src/host/index.js';
-import { askMap } from '../../../src/management/index.js';
-import { homesOf } from '../../../src/meta/planning.js';
-import { type ClusterMap, isMoving } from '../../../src/wire/index.js';
+import { askMap } from '../../../src/client/admin/index.js';
+import type { Consistency } from '../../../src/client/direct/index.js';
+import { homesOf } from '../../../src/node/cluster/planning.js';
+import { allShards } from '../../../src/node/multiraft/index.js';
+import { type ClusterMap, isMoving } from '../../../src/protocol/wire/index.js';
 import { hangGuardMs } from '../../support/hang-guard.js';
 import { readyCluster } from '../../support/ready-cluster.js';
 import { until } from '../../support/until.js';

@@ -4,7 +4,7 @@
  */
 import { setTimeout as sleep } from 'node:timers/promises';
 import t from 'tap';
-import type { RingraftClient } from '../../../src/client/index.js';
+import type { RingraftClient } from '../../../src/client/direct/index.js';
 import type { TestCluster } from '../../support/cluster.js';
 import { hangGuardMs } from '../../support/hang-guard.js';
 import { hastyBuild } from '../../support/hasty-build.js';
@@ -25,10 +25,10 @@ async function forgottenBy(cluster: TestCluster, client: RingraftClient): Promis
 
 t.test('what was deleted while a site was away stays deleted', async (t) => {
   const { kvd, remove } = hastyBuild({
-    'leaderless/nodes/hybrid-clock.ts': { parcelPatienceMs: 4000, maxSkewMs: 1000 },
-    'leaderless/repair/sites.ts': { everyMs: 1000 },
-    'mirror/site-forgetting.ts': { everyMs: 1000 },
-    'mirror/site-follower.ts': { pagePatienceMs: 3000 },
+    'node/leaderless/nodes/hybrid-clock.ts': { parcelPatienceMs: 4000, maxSkewMs: 1000 },
+    'node/leaderless/repair/sites.ts': { everyMs: 1000 },
+    'client/mirror/site-forgetting.ts': { everyMs: 1000 },
+    'client/mirror/site-follower.ts': { pagePatienceMs: 3000 },
   });
   t.teardown(remove);
   const link = await Link.open();

@@ -8,8 +8,8 @@ import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import t from 'tap';
 import { packageRoot } from '../../../src/base/index.js';
-import { metricsText } from '../../../src/metrics/index.js';
-import type { CredentialKind, NodeStatus } from '../../../src/wire/index.js';
+import { metricsText } from '../../../src/protocol/metrics/index.js';
+import type { CredentialKind, NodeStatus } from '../../../src/protocol/wire/index.js';
 import { findProgram } from '../../support/prometheus.js';
 import { aNode } from '../../support/statuses.js';
 

@@ -1,6 +1,6 @@
 /** What holds of every plan, looked at from outside, and the figures that say how good one is. */
 import type { NodeId, ShardId } from '../../../src/base/index.js';
-import type { PlacedShard, PlacementNode, PlacementPlan } from '../../../src/ring/index.js';
+import type { PlacedShard, PlacementNode, PlacementPlan } from '../../../src/protocol/ring/index.js';
 
 export type Figures = {
   readonly moved: number;

@@ -13,7 +13,7 @@ import {
   planPlacement,
   ringSize,
   spreadLeaders,
-} from '../../../src/ring/index.js';
+} from '../../../src/protocol/ring/index.js';
 import { fewestMoves } from '../../support/exact-plan.js';
 import {
   breachesOf,

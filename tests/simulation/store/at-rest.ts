@@ -1,9 +1,9 @@
 /** What must hold once the faults and the load have ended. Each step runs as a client would, and has until the deadline. */
 import { type BucketId, isRingraftError, messageOf, systemBucketId } from '../../../src/base/index.js';
-import { decodeExpiryKey, SystemKind } from '../../../src/kv/records/keys.js';
-import { lock } from '../../../src/locks/index.js';
-import { orderBucket } from '../../../src/management/index.js';
-import { gatesBucketId, type MapBucket } from '../../../src/wire/index.js';
+import { orderBucket } from '../../../src/client/admin/index.js';
+import { lock } from '../../../src/client/locks/index.js';
+import { gatesBucketId, type MapBucket } from '../../../src/protocol/wire/index.js';
+import { decodeExpiryKey, SystemKind } from '../../../src/storage/state-machine/records/keys.js';
 import { engineDelayMs } from '../agreement.js';
 import { Violation } from '../checks.js';
 import { leftOfCopies } from '../leaderless-buckets.js';

@@ -7,11 +7,11 @@
  * 4. Lost nodes that come back with their disks never serve.
  */
 import { type NodeId, pause, RingraftError } from '../../../src/base/index.js';
-import type { Host } from '../../../src/host/index.js';
-import { order } from '../../../src/management/index.js';
-import { homesOf } from '../../../src/meta/planning.js';
-import { Recovery } from '../../../src/recovery/index.js';
-import { type ClusterMap, generationOf, middleOf } from '../../../src/wire/index.js';
+import { order } from '../../../src/client/admin/index.js';
+import { homesOf } from '../../../src/node/cluster/planning.js';
+import type { Host } from '../../../src/node/multiraft/index.js';
+import { type ClusterMap, generationOf, middleOf } from '../../../src/protocol/wire/index.js';
+import { Recovery } from '../../../src/tools/recovery/index.js';
 import { Violation } from '../checks.js';
 import { enterGeneration } from '../recovery-truth.js';
 import type { SimNode } from '../sim-node.js';

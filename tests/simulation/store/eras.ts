@@ -2,7 +2,7 @@
  * Which bucket has a name. An era ends when the bucket is removed or replaced, or its timeline is. Nodes hear of a removal one by one, so the
  * next era is settled only when no shard serves the old bucket. Judges hold an operation against the truth if it ran within one settled era.
  */
-import { type ClusterMap, type MapBucket, removedBucketsOf } from '../../../src/wire/index.js';
+import { type ClusterMap, type MapBucket, removedBucketsOf } from '../../../src/protocol/wire/index.js';
 import type { SimCluster } from '../sim-cluster.js';
 import type { BucketTruth, Timeline } from './truth.js';
 

@@ -10,8 +10,8 @@
  */
 import { setMaxListeners } from 'node:events';
 import { pause } from '../../../src/base/index.js';
-import { type Held, KeptLease, type LockParts, lock } from '../../../src/locks/index.js';
-import { lockPartsOf } from '../../../src/store/locks.js';
+import { type Held, KeptLease, type LockParts, lock } from '../../../src/client/locks/index.js';
+import { lockPartsOf } from '../../../src/client/sdk/locks.js';
 import { Violation } from '../checks.js';
 import type { Era } from './eras.js';
 import type { Program } from './program.js';

@@ -6,7 +6,7 @@
  * 3. It never gives up the last copy of a value: one that its source lost in a rollback or with its cluster. Only `resync` allows that.
  */
 import { RingraftError } from '../../../src/base/index.js';
-import { askBucket } from '../../../src/management/index.js';
+import { askBucket } from '../../../src/client/admin/index.js';
 import {
   createMirror,
   decodeStatus,
@@ -16,8 +16,8 @@ import {
   type MirrorStatus,
   promoteMirror,
   resyncMirror,
-} from '../../../src/mirror/index.js';
-import type { MapBucket } from '../../../src/wire/index.js';
+} from '../../../src/client/mirror/index.js';
+import type { MapBucket } from '../../../src/protocol/wire/index.js';
 import { Violation } from '../checks.js';
 import { wallStartMs } from '../life.js';
 import type { AtRest } from './at-rest.js';

@@ -1,11 +1,11 @@
 /** What a node runs beside its shards, as `main.ts` puts it together: its own client, watches, the public API and mirrors. */
 import type { Random } from '../../../src/base/index.js';
-import { connectClient } from '../../../src/client/index.js';
-import { MirrorKeeper, type MirrorKeeperParts, OtherSites } from '../../../src/mirror/index.js';
-import { connectRequests, findCluster, Watcher } from '../../../src/requests/index.js';
-import { startService } from '../../../src/service/index.js';
-import { greatestRevision, joinedTokens, Watches, withoutLineage } from '../../../src/watch/index.js';
-import type { ClusterMap } from '../../../src/wire/index.js';
+import { connectRequests, findCluster, Watcher } from '../../../src/client/api/index.js';
+import { connectClient } from '../../../src/client/direct/index.js';
+import { MirrorKeeper, type MirrorKeeperParts, OtherSites } from '../../../src/client/mirror/index.js';
+import { startService } from '../../../src/node/api/index.js';
+import { greatestRevision, joinedTokens, Watches, withoutLineage } from '../../../src/node/watch/index.js';
+import type { ClusterMap } from '../../../src/protocol/wire/index.js';
 import type { Life } from '../life.js';
 import type { Network } from '../network.js';
 import type { SimNode } from '../sim-node.js';

@@ -1,10 +1,11 @@
 /** The operator of the first cluster: creates, changes and removes buckets, takes backups, restores, and survives disasters. One command at a time. */
-import { createBackup, findChain, type RestoreOptions, restoreBackup } from '../../../src/backup/index.js';
+
 import { isRingraftError, messageOf, pause } from '../../../src/base/index.js';
-import type { RingraftClient } from '../../../src/client/index.js';
-import { createUniqueIndex, orderBucket } from '../../../src/management/index.js';
-import { MemoryStorage } from '../../../src/storage/index.js';
-import { type BucketWish, evictionPolicies } from '../../../src/wire/index.js';
+import { createUniqueIndex, orderBucket } from '../../../src/client/admin/index.js';
+import type { RingraftClient } from '../../../src/client/direct/index.js';
+import { type BucketWish, evictionPolicies } from '../../../src/protocol/wire/index.js';
+import { createBackup, findChain, type RestoreOptions, restoreBackup } from '../../../src/tools/backup/index.js';
+import { MemoryStorage } from '../../../src/tools/backup-targets/index.js';
 import type { ActionKind } from '../faults.js';
 import type { Life } from '../life.js';
 import { Disaster } from './disaster.js';

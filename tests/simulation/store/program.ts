@@ -1,7 +1,7 @@
 /** A client process: it talks to the shards' leaders as an administrator does, or to the public subjects as an application does. */
 import { type Clock, isRingraftError, pause, type Random, randomBetween } from '../../../src/base/index.js';
-import { connectClient, type KeyClient } from '../../../src/client/index.js';
-import { connectRequests, Watcher } from '../../../src/requests/index.js';
+import { connectRequests, Watcher } from '../../../src/client/api/index.js';
+import { connectClient, type KeyClient } from '../../../src/client/direct/index.js';
 import { Life } from '../life.js';
 import { clusterName, subjectPrefix } from './node-services.js';
 import type { Site } from './site.js';

@@ -6,10 +6,10 @@
  * 3. After a forced recovery no key gets a revision that it had in the lost history.
  */
 import { type BucketId, systemBucketId } from '../../../src/base/index.js';
-import type { KeyWriter } from '../../../src/kv/commands/key-writer.js';
-import type { Store } from '../../../src/kv/index.js';
-import type { ShardState } from '../../../src/kv/shards/shard-state.js';
-import { generationOf, KeyChange } from '../../../src/wire/index.js';
+import { generationOf, KeyChange } from '../../../src/protocol/wire/index.js';
+import type { KeyWriter } from '../../../src/storage/state-machine/commands/key-writer.js';
+import type { Store } from '../../../src/storage/state-machine/index.js';
+import type { ShardState } from '../../../src/storage/state-machine/shards/shard-state.js';
 import { Violation } from '../checks.js';
 import type { SimNode } from '../sim-node.js';
 import type { Site } from './site.js';

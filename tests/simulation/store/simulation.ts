@@ -5,10 +5,10 @@
 import crypto from 'node:crypto';
 import { syncBuiltinESMExports } from 'node:module';
 import { crc32 } from 'node:zlib';
-import { gzip } from '../../../src/backup/gzip.js';
 import { messageOf, newestFeatureLevel } from '../../../src/base/index.js';
-import { defaultSessionLimits } from '../../../src/kv/sessions/sessions.js';
-import { initHash } from '../../../src/ring/index.js';
+import { initHash } from '../../../src/protocol/ring/index.js';
+import { defaultSessionLimits } from '../../../src/storage/state-machine/sessions/sessions.js';
+import { gzip } from '../../../src/tools/backup/gzip.js';
 import { gzipAtOnce } from '../../support/gzip-at-once.js';
 import { Violation } from '../checks.js';
 import { drawNodeSettings } from '../cluster-settings.js';

@@ -1,7 +1,7 @@
 /** One cluster as its clients see it: its network stays while its disks are rolled back, or another cluster takes its name. */
 import { newestFeatureLevel } from '../../../src/base/index.js';
-import { connectClient, type RingraftClient } from '../../../src/client/index.js';
-import { levelOf, type ManagerRequest, type MapChange } from '../../../src/wire/index.js';
+import { connectClient, type RingraftClient } from '../../../src/client/direct/index.js';
+import { levelOf, type ManagerRequest, type MapChange } from '../../../src/protocol/wire/index.js';
 import { checkLeases } from '../agreement.js';
 import { ClusterOrders } from '../cluster-orders.js';
 import type { Fault } from '../faults.js';

@@ -3,7 +3,7 @@
  * records it, and the others must agree. A rollback, a forced recovery or a new cluster begins another timeline.
  */
 import type { BucketId } from '../../../src/base/index.js';
-import type { MapBucket } from '../../../src/wire/index.js';
+import type { MapBucket } from '../../../src/protocol/wire/index.js';
 import { Violation } from '../checks.js';
 
 export type Version = {

@@ -6,7 +6,7 @@
  * 3. It is told `diverged` only after a rollback or a new cluster.
  */
 import { pause } from '../../../src/base/index.js';
-import type { ChangeReader } from '../../../src/requests/index.js';
+import type { ChangeReader } from '../../../src/client/api/index.js';
 import { Violation } from '../checks.js';
 import { expected, type Program } from './program.js';
 import { Call, wrongListing } from './reads.js';

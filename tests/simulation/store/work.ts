@@ -1,5 +1,5 @@
 /** Bounds the work of one turn of a node's event loop, counted in records that it reads from the engine. */
-import type { Engine } from '../../../src/engine/index.js';
+import type { Engine } from '../../../src/storage/engine/index.js';
 import { Violation } from '../checks.js';
 import type { World } from '../world.js';
 

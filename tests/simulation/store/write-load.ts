@@ -8,7 +8,7 @@
  * 5. A key has the TTL of its write, else that of its bucket.
  */
 import { isRingraftError, messageOf, type RingraftError } from '../../../src/base/index.js';
-import type { WriteOptions } from '../../../src/client/index.js';
+import type { WriteOptions } from '../../../src/client/direct/index.js';
 import { Violation } from '../checks.js';
 import { wallStartMs } from '../life.js';
 import { coldKey, hotKey, isDeletable, memberKeys, pairKeys } from './keys.js';

@@ -4,7 +4,7 @@ import protobuf from 'protobufjs';
 import { packageRoot } from '../../../src/base/index.js';
 import type { Fields } from './vocabulary.js';
 
-const schema = protobuf.loadSync(join(packageRoot(), 'src/proto/service.proto')).resolveAll();
+const schema = protobuf.loadSync(join(packageRoot(), 'src/protocol/proto/service.proto')).resolveAll();
 
 export const messageFields = (message: string): readonly string[] => Object.keys(schema.lookupType(message).fields);
 

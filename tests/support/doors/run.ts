@@ -1,8 +1,8 @@
 /** Starts a secured cluster, opens every door to it, and runs all cases in a random order. */
 import { seededRandom } from '../../../src/base/index.js';
-import { loadConfig } from '../../../src/config/index.js';
 import { connect, connectClient, connectNats } from '../../../src/index.js';
-import { readState } from '../../../src/localhost/state.js';
+import { loadConfig } from '../../../src/protocol/config/index.js';
+import { readState } from '../../../src/tools/local-cluster/state.js';
 import { SecureCluster } from '../secure-cluster.js';
 import { until } from '../until.js';
 import { type Case, Cases } from './cases.js';

@@ -5,10 +5,10 @@
 import { readdirSync } from 'node:fs';
 import { join } from 'node:path';
 import { packageRoot } from '../../../src/base/index.js';
+import * as kvLibrary from '../../../src/client/nats-kv/index.js';
 import * as library from '../../../src/index.js';
-import * as kvLibrary from '../../../src/kvm/index.js';
-import { operationNames } from '../../../src/operations/index.js';
-import { requestHeaders } from '../../../src/wire/index.js';
+import { operationNames } from '../../../src/protocol/operations/index.js';
+import { requestHeaders } from '../../../src/protocol/wire/index.js';
 import { kvctl } from '../kvctl.js';
 import { methodOf } from './client-doors.js';
 import type { Door } from './door.js';
@@ -44,24 +44,24 @@ function classes({ direct, admin }: Opened['doors']): Comparison[] {
   const client = [...renamed(verbs(wholeOps(direct)), { txn: 'transact' }), ...words('lookUp run batch')];
   /** Folder, class, the members that the model covers, and the others. */
   const rows: readonly (readonly [string, string, readonly string[], string])[] = [
-    ['store', 'Store', words('bucket transact admin'), 'cluster close asyncDispose'],
-    ['store', 'Bucket', bucket, 'name coding watch replica lease lock semaphore elect leaderOf'],
-    ['store', 'StoreAdministration', adminOps, ofNodes],
-    ['store', 'Transaction', [...verbs(partsOf('txn')), 'otherwise', 'run'], ''],
-    ['store', 'Transacting', verbs(partsOf('transact')), 'bucket isEmpty request'],
-    ['store', 'Watch', [], 'since next return asyncIterator'],
-    ['store', 'Replica', [], 'ready get has size isCurrent fresh close iterator asyncDispose'],
-    ['locks', 'Elected', [], `${held} name fencing proclaim`],
-    ['locks', 'KeptLease', [], `${held} grant grantOwn require checkOnChange name revision ttlMs`],
+    ['client/sdk', 'Store', words('bucket transact admin'), 'cluster close asyncDispose'],
+    ['client/sdk', 'Bucket', bucket, 'name coding watch replica lease lock semaphore elect leaderOf'],
+    ['client/sdk', 'StoreAdministration', adminOps, ofNodes],
+    ['client/sdk', 'Transaction', [...verbs(partsOf('txn')), 'otherwise', 'run'], ''],
+    ['client/sdk', 'Transacting', verbs(partsOf('transact')), 'bucket isEmpty request'],
+    ['client/sdk', 'Watch', [], 'since next return asyncIterator'],
+    ['client/sdk', 'Replica', [], 'ready get has size isCurrent fresh close iterator asyncDispose'],
+    ['client/locks', 'Elected', [], `${held} name fencing proclaim`],
+    ['client/locks', 'KeptLease', [], `${held} grant grantOwn require checkOnChange name revision ttlMs`],
     [
-      'client',
+      'client/direct',
       'Client',
       client,
       `${ofNodes} comparisons leases inspectSource traffic mapEpoch scanReplicas askForBackup askForRecovery restoreMany takeOverMany bucketNamed hasSingleServer homeDoor close`,
     ],
-    ['kvm', 'Kvm', [], 'open create list'],
-    ['kvm', 'Bucket', [], 'create update put get delete purge keys history watch status destroy'],
-    ['kvm', 'Iteration', [], 'stop getProcessed getPending getReceived asyncIterator'],
+    ['client/nats-kv', 'Kvm', [], 'open create list'],
+    ['client/nats-kv', 'Bucket', [], 'create update put get delete purge keys history watch status destroy'],
+    ['client/nats-kv', 'Iteration', [], 'stop getProcessed getPending getReceived asyncIterator'],
   ];
   return rows.map(([folder, name, modelled, others]) => ({
     what: `members of ${name} in src/${folder}`,
@@ -83,9 +83,9 @@ async function descriptions({ direct, admin }: Opened['doors']): Promise<Compari
   const outside = Object.values(optionsOutsideModel).flatMap(words);
   const rows = [
     // `createBucket` takes back what `buckets` gave.
-    ['store', [...namesIn(admin), 'ttlMs', 'mirror']],
-    ['client', namesIn(direct)],
-    ['kvm', words('filter')],
+    ['client/sdk', [...namesIn(admin), 'ttlMs', 'mirror']],
+    ['client/direct', namesIn(direct)],
+    ['client/nats-kv', words('filter')],
   ] as const;
   const comparisons: Comparison[] = [];
   for (const [folder, known] of rows) {

@@ -1,7 +1,7 @@
 /** Calls whose behaviour the model does not cover. Their options are known here by name, and wrong ones must be refused like any other. */
 import { headers } from 'nats';
+import { Kvm } from '../../../src/client/nats-kv/index.js';
 import { connect, connectClient, connectNats, isRingraftError } from '../../../src/index.js';
-import { Kvm } from '../../../src/kvm/index.js';
 import { knownIn, misspelt, patienceMs, unknownOption } from './door.js';
 import type { Opened } from './run.js';
 

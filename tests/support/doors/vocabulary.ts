@@ -185,7 +185,7 @@ export type Op = keyof typeof operationOptions;
 export const ops = Object.keys(operationOptions) as readonly Op[];
 export const optionsOf = (op: Op): readonly Option[] => operationOptions[op];
 
-/** The operations of src/operations/catalogue.ts. */
+/** The operations of src/protocol/operations/catalogue.ts. */
 export const keyOps: readonly Op[] = ops.slice(0, ops.indexOf('disable') + 1);
 export const adminOps: readonly Op[] = ops.slice(ops.indexOf('buckets'));
 export const findOps: readonly Op[] = ['find', 'findCount', 'findRank'];

@@ -23,19 +23,19 @@ async function importRefused(p: Probe, line: string, message: RegExp): Promise<v
 
 export const featureCases: LimitCases = {
   'removals that a shard remembers': {
-    file: 'tests/unit/kv/removal-limits.test.ts',
+    file: 'tests/unit/storage/state-machine/removal-limits.test.ts',
     title: 'removal records stay within their count',
   },
   'bytes of those removals': {
-    file: 'tests/unit/kv/removal-limits.test.ts',
+    file: 'tests/unit/storage/state-machine/removal-limits.test.ts',
     title: 'removal records stay within their bytes',
   },
   'old values read at once': {
-    file: 'tests/unit/kv/large-old-values.test.ts',
+    file: 'tests/unit/storage/state-machine/large-old-values.test.ts',
     title: 'removals read large values in portions, and keep none of their bytes',
   },
   'old values that one entry keeps': {
-    file: 'tests/unit/kv/large-old-values.test.ts',
+    file: 'tests/unit/storage/state-machine/large-old-values.test.ts',
     title: 'a leader divides commands among entries by the old values that they keep',
   },
   'watch requests that read': {
@@ -49,19 +49,19 @@ export const featureCases: LimitCases = {
     },
   },
   'work for one page of a watch': {
-    file: 'tests/unit/watch/limits.test.ts',
+    file: 'tests/unit/node/watch/limits.test.ts',
     title: 'catching up through keys that have not changed takes pages of bounded work',
   },
   'changes that a leader sends at once': {
-    file: 'tests/unit/host/change-costs.test.ts',
+    file: 'tests/unit/node/multiraft/change-costs.test.ts',
     title: 'a response has a bounded number of changes',
   },
   'requests for changes that wait at a leader': {
-    file: 'tests/unit/host/change-costs.test.ts',
+    file: 'tests/unit/node/multiraft/change-costs.test.ts',
     title: 'only so many requests wait at a leader',
   },
   'reads of removals at a leader': {
-    file: 'tests/unit/host/change-costs.test.ts',
+    file: 'tests/unit/node/multiraft/change-costs.test.ts',
     title: 'reads of removals take turns',
   },
   "memory of a node's leases": {
@@ -90,15 +90,21 @@ export const featureCases: LimitCases = {
         await p.refused('BAD_REQUEST', /1000 ms to 86400000 ms/, [p.subject('grant'), { key: '{b}', ttlMs }]);
     },
   },
-  'leases of a shard': { file: 'tests/unit/kv/leases.test.ts', title: 'a shard has a limit of leases' },
-  'leased keys of a shard': { file: 'tests/unit/kv/leases.test.ts', title: 'a shard has a limit of leased keys' },
-  'watch token in a header': { file: 'tests/unit/watch/lineage.test.ts', title: 'too long for a header' },
+  'leases of a shard': {
+    file: 'tests/unit/storage/state-machine/leases.test.ts',
+    title: 'a shard has a limit of leases',
+  },
+  'leased keys of a shard': {
+    file: 'tests/unit/storage/state-machine/leases.test.ts',
+    title: 'a shard has a limit of leased keys',
+  },
+  'watch token in a header': { file: 'tests/unit/node/watch/lineage.test.ts', title: 'too long for a header' },
   'leaders that a token can fall behind': {
-    file: 'tests/unit/watch/lineage.test.ts',
+    file: 'tests/unit/node/watch/lineage.test.ts',
     title: 'a token older than all spans',
   },
   'removed buckets that a cluster remembers': {
-    file: 'tests/unit/watch/lineage.test.ts',
+    file: 'tests/unit/node/watch/lineage.test.ts',
     title: 'a removed bucket is replaced as long as',
   },
   'key in the subject of an announcement': {
@@ -124,7 +130,7 @@ export const featureCases: LimitCases = {
     },
   },
   'indexes of a cluster': {
-    file: 'tests/unit/meta/index-orders.test.ts',
+    file: 'tests/unit/node/cluster/index-orders.test.ts',
     title: 'a cluster has at most 500 indexes',
   },
   'path of an index': {
@@ -153,7 +159,7 @@ export const featureCases: LimitCases = {
     },
   },
   'values in one look-up of unique writes': {
-    file: 'tests/unit/kv/find-entries.test.ts',
+    file: 'tests/unit/storage/state-machine/find-entries.test.ts',
     title: 'a query names at most 1,024 entries',
   },
   'text in a range or prefix query': {
@@ -224,15 +230,15 @@ export const featureCases: LimitCases = {
       p.t.equal(await p.done(p.subject('contains', 'k'), Buffer.from('m1'), { 'Kv-Timeout': `${patienceMs}` }), 'true');
     },
   },
-  buckets: { file: 'tests/unit/meta/bucket-orders.test.ts', title: '1000 buckets at a time' },
-  'buckets ever created': { file: 'tests/unit/meta/bucket-orders.test.ts', title: 'and 65,534 in a life' },
+  buckets: { file: 'tests/unit/node/cluster/bucket-orders.test.ts', title: '1000 buckets at a time' },
+  'buckets ever created': { file: 'tests/unit/node/cluster/bucket-orders.test.ts', title: 'and 65,534 in a life' },
   shards: {
     async run(p) {
       const set = { minShards: p.stated(4096) + 1 };
       await p.refused('BAD_REQUEST', /4096/, () => p.node.client.manage({ op: 'settings', set }));
     },
   },
-  nodes: { file: 'tests/unit/meta/orders.test.ts', title: 'no more nodes than its failure detector can watch' },
+  nodes: { file: 'tests/unit/node/cluster/orders.test.ts', title: 'no more nodes than its failure detector can watch' },
   'name of a bucket, index or node': {
     async run(p) {
       const { client } = p.node;
@@ -250,19 +256,25 @@ export const featureCases: LimitCases = {
     title: 'make the cluster map larger than a message',
   },
   'incremental backups on a full one': {
-    file: 'tests/unit/backup/damage.test.ts',
+    file: 'tests/unit/tools/backup/damage.test.ts',
     title: 'a chain ends after 30 increments',
   },
-  'chain of mirrors': { file: 'tests/unit/mirror/topology.test.ts', title: 'a mirror remembers 16 sources' },
-  'request body of the console': { file: 'tests/unit/console/server.test.ts', title: 'a body of more than 6 MiB' },
+  'chain of mirrors': { file: 'tests/unit/client/mirror/topology.test.ts', title: 'a mirror remembers 16 sources' },
+  'request body of the console': {
+    file: 'tests/unit/tools/console/server.test.ts',
+    title: 'a body of more than 6 MiB',
+  },
   'keys that the console follows': {
-    file: 'tests/unit/console/key-changes.test.ts',
+    file: 'tests/unit/tools/console/key-changes.test.ts',
     title: 'begins with too many keys',
   },
   'record of an import': {
     run: (p) => importRefused(p, JSON.stringify({ key: 'b', value: 'v'.repeat(p.stated(8) * 2 ** 20) }), /8 MiB/),
   },
-  'layers of gzip': { file: 'tests/unit/transfer/record-limit.test.ts', title: 'gzip inside gzip has a limit' },
+  'layers of gzip': {
+    file: 'tests/unit/tools/import-export/record-limit.test.ts',
+    title: 'gzip inside gzip has a limit',
+  },
   'nesting of an imported record': {
     run(p) {
       const depth = p.stated(1000);

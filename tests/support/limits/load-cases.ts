@@ -54,9 +54,12 @@ export const loadCases: LimitCases = {
   'operations in progress': {
     run: (p) => appendAll(p, 2 * maxInflightOperations, Buffer.from('v')),
   },
-  'unacknowledged writes of a direct client': { file: 'tests/unit/kv/sessions.test.ts', title: 'too many answers' },
+  'unacknowledged writes of a direct client': {
+    file: 'tests/unit/storage/state-machine/sessions.test.ts',
+    title: 'too many answers',
+  },
   'requests under one [pass](api.md#during-a-partition)': {
-    file: 'tests/unit/service/named-requests.test.ts',
+    file: 'tests/unit/node/api/named-requests.test.ts',
     title: 'a pass expires',
   },
   'large responses waiting to be sent': {
@@ -93,13 +96,19 @@ export const loadCases: LimitCases = {
       p.t.ok(Number((await p.node.metrics()).get('cached_bytes')) <= cacheBytes, 'the cache keeps its size');
     },
   },
-  '`engine.cacheBytes`': { file: 'tests/unit/daemon/memory-plan.test.ts', title: 'a larger cache is cut' },
-  'bookkeeping of the value cache': { file: 'tests/unit/kv/large-caches.test.ts', title: 'tiny values do not outgrow' },
+  '`engine.cacheBytes`': { file: 'tests/unit/node/daemon/memory-plan.test.ts', title: 'a larger cache is cut' },
+  'bookkeeping of the value cache': {
+    file: 'tests/unit/storage/state-machine/large-caches.test.ts',
+    title: 'tiny values do not outgrow',
+  },
   'heap of cache policies': {
-    file: 'tests/unit/kv/large-caches.test.ts',
+    file: 'tests/unit/storage/state-machine/large-caches.test.ts',
     title: 'keep no more items than their share of the heap',
   },
-  'heap of eviction orders': { file: 'tests/unit/kv/eviction.test.ts', title: 'an order stays within its memory' },
+  'heap of eviction orders': {
+    file: 'tests/unit/storage/state-machine/eviction.test.ts',
+    title: 'an order stays within its memory',
+  },
   'free disk space': {
     file: 'tests/robustness/full-disk.test.ts',
     title: 'three full nodes free space for every kind of removal',

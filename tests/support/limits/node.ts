@@ -1,8 +1,8 @@
 /** One real node with a bound on its memory, and the clients that go past its limits. */
 import { setImmediate } from 'node:timers/promises';
 import { connect, type NatsConnection, headers as natsHeaders } from 'nats';
-import type { RingraftClient } from '../../../src/client/index.js';
-import { allocatorSettings } from '../../../src/localhost/processes.js';
+import type { RingraftClient } from '../../../src/client/direct/index.js';
+import { allocatorSettings } from '../../../src/tools/local-cluster/processes.js';
 import { allNew, TestCluster } from '../cluster.js';
 
 export const boundBytes = 256 * 2 ** 20;

@@ -2,7 +2,7 @@
 import { createHash } from 'node:crypto';
 import type { Test } from 'tap';
 import { isRingraftError } from '../../../src/base/index.js';
-import type { BucketWish } from '../../../src/wire/index.js';
+import type { BucketWish } from '../../../src/protocol/wire/index.js';
 import { type Failure, type LimitedNode, patienceMs, type Request, type Response } from './node.js';
 import type { LimitRow } from './page.js';
 

@@ -9,7 +9,7 @@ import {
   type ScanPage,
   type ScanRequest,
   scanSubject,
-} from '../../../src/wire/index.js';
+} from '../../../src/protocol/wire/index.js';
 import { type Failure, patienceMs, type Request } from './node.js';
 import { type LimitCases, type Probe, times } from './probe.js';
 
@@ -54,11 +54,11 @@ export const scanCases: LimitCases = {
     run: (p) => flood(p, 4 * p.stated(512), [p.subject('count')], /^too many counts are waiting/),
   },
   'time of an API scan or find': {
-    file: 'tests/unit/service/range-reads.test.ts',
+    file: 'tests/unit/node/api/range-reads.test.ts',
     title: 'a slow scan ends after two seconds with a place to resume from',
   },
   'time of an API count or rank': {
-    file: 'tests/unit/service/range-reads.test.ts',
+    file: 'tests/unit/node/api/range-reads.test.ts',
     title: 'a count ends 3 s after its time-out',
   },
   'pages being read': {

@@ -1,6 +1,6 @@
 /** Leaderless buckets of every merge kind: their values survive, and later writes merge with them. */
 import { type Store, text } from '../../../src/index.js';
-import { mergeKinds } from '../../../src/wire/index.js';
+import { mergeKinds } from '../../../src/protocol/wire/index.js';
 import { createBucket, type Feature, listOf } from './feature.js';
 
 type MergeKind = (typeof mergeKinds)[number];

@@ -5,11 +5,11 @@ import { Readable, Writable } from 'node:stream';
 import { pathToFileURL } from 'node:url';
 import protobuf from 'protobufjs';
 import type * as baseModule from '../../../src/base/index.js';
-import type * as cliModule from '../../../src/cli/index.js';
-import type * as configModule from '../../../src/config/index.js';
-import type * as wireModule from '../../../src/wire/index.js';
+import type * as configModule from '../../../src/protocol/config/index.js';
+import type * as wireModule from '../../../src/protocol/wire/index.js';
+import type * as cliModule from '../../../src/tools/cli/index.js';
 import { runProgram } from '../../support/cluster.js';
-import type { Build } from '../releases.js';
+import { type Build, importModule, type ModuleName } from '../releases.js';
 
 export type Names = readonly string[];
 
@@ -22,14 +22,14 @@ export type EntryPoint = { readonly declarations: string; readonly module: Reado
 
 const read = (...path: readonly string[]): string => readFileSync(join(...path), 'utf8');
 const load = <Module>(...path: readonly string[]): Promise<Module> => import(pathToFileURL(join(...path)).href);
-const folderOf = <Module>({ root }: Build, name: string) => load<Module>(root, 'dist', 'src', name, 'index.js');
+const folderOf = <Module>(build: Build, name: ModuleName): Promise<Module> => importModule(build, name);
 const manifestOf = ({ root }: Build): Manifest => JSON.parse(read(root, 'package.json'));
 const matchesOf = (text: string, pattern: RegExp): Names => [...text.matchAll(pattern)].map(([, found = '']) => found);
 
 function sourcesOf({ root }: Build, extension: string): Names {
   const names = readdirSync(join(root, 'src'), { recursive: true, encoding: 'utf8' });
-  // src/compare speaks the protocols of other systems.
-  const own = names.filter((name) => name.endsWith(extension) && !name.startsWith('compare'));
+  // The benchmarks speak the protocols of other systems.
+  const own = names.filter((name) => name.endsWith(extension) && !/^(compare|harness.benchmarks)/.test(name));
   return own.map((name) => read(root, 'src', name));
 }
 

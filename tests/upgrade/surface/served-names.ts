@@ -1,5 +1,5 @@
 /** What a running node of a build offers: its subscriptions as nats-server lists them, its metrics, and the fields of its JSON answers. */
-import { levelOf } from '../../../src/wire/index.js';
+import { levelOf } from '../../../src/protocol/wire/index.js';
 import { allLed, TestCluster } from '../../support/cluster.js';
 import { freePort } from '../../support/nats-server.js';
 import { until } from '../../support/until.js';

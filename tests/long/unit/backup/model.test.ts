@@ -3,8 +3,8 @@
  * hold; and the same runs with one rule left out, each of which has to be found out.
  */
 import test from '#ava';
-import { type Mistake, playRuns } from '../../../unit/backup/model/play.js';
-import { mistakes } from '../../../unit/backup/model/rules.js';
+import { type Mistake, playRuns } from '../../../unit/tools/backup/model/play.js';
+import { mistakes } from '../../../unit/tools/backup/model/rules.js';
 
 test('what a backup has was so at one moment', (t) => {
   const { backups, failure } = playRuns(1, 3000);

@@ -3,10 +3,10 @@
  * real rules; and mistakes, one at a time, that such runs must find.
  */
 import test from '#ava';
-import { type Mistake, playRuns } from '../../../unit/leaderless/model/play.js';
-import { mistakes } from '../../../unit/leaderless/model/rules.js';
-import { type SiteMistake, siteMistakes } from '../../../unit/leaderless/model/sites-rules.js';
-import { playSites } from '../../../unit/leaderless/model/sites-run.js';
+import { type Mistake, playRuns } from '../../../unit/node/leaderless/model/play.js';
+import { mistakes } from '../../../unit/node/leaderless/model/rules.js';
+import { type SiteMistake, siteMistakes } from '../../../unit/node/leaderless/model/sites-rules.js';
+import { playSites } from '../../../unit/node/leaderless/model/sites-run.js';
 
 test('2,000 runs of replicas converge', (t) => t.is(playRuns(1, 2000, 'none'), undefined));
 

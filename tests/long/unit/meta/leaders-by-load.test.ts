@@ -4,14 +4,14 @@
  */
 import test from '#ava';
 import { levelFor, type NodeId, seededRandom, silentLogger } from '../../../../src/base/index.js';
-import { leaderOf } from '../../../../src/meta/leader-choice.js';
-import { reportEveryMs } from '../../../../src/meta/load-reporter.js';
-import { Manager } from '../../../../src/meta/manager.js';
-import * as orders from '../../../../src/meta/orders.js';
-import { initHash } from '../../../../src/ring/index.js';
-import type { ClusterMap, ClusterSettings, MapChange } from '../../../../src/wire/index.js';
+import { leaderOf } from '../../../../src/node/cluster/leader-choice.js';
+import { reportEveryMs } from '../../../../src/node/cluster/load-reporter.js';
+import { Manager } from '../../../../src/node/cluster/manager.js';
+import * as orders from '../../../../src/node/cluster/orders.js';
+import { initHash } from '../../../../src/protocol/ring/index.js';
+import type { ClusterMap, ClusterSettings, MapChange } from '../../../../src/protocol/wire/index.js';
 import { VirtualClock, wallStartMs } from '../../../support/virtual-clock.js';
-import { aMap, FakeSystem, FakeWatch, n1, n2, n3, n4, n5 } from '../../../unit/meta/fake-system.js';
+import { aMap, FakeSystem, FakeWatch, n1, n2, n3, n4, n5 } from '../../../unit/node/cluster/fake-system.js';
 
 test.before(() => initHash());
 

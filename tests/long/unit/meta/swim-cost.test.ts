@@ -4,7 +4,7 @@
  */
 import test from '#ava';
 import type { NodeId } from '../../../../src/base/index.js';
-import { factsOf, GossipCluster } from '../../../unit/meta/gossip-cluster.js';
+import { factsOf, GossipCluster } from '../../../unit/node/cluster/gossip-cluster.js';
 
 const settle = 80;
 

@@ -4,7 +4,7 @@
  */
 import test from '#ava';
 import type { NodeId } from '../../../../src/base/index.js';
-import { factsOf, GossipCluster, namesOf } from '../../../unit/meta/gossip-cluster.js';
+import { factsOf, GossipCluster, namesOf } from '../../../unit/node/cluster/gossip-cluster.js';
 
 const median = (numbers: readonly number[]): number =>
   [...numbers].sort((a, b) => a - b)[Math.floor(numbers.length / 2)] as number;

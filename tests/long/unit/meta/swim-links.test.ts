@@ -4,7 +4,7 @@
  */
 import test from '#ava';
 import type { NodeId } from '../../../../src/base/index.js';
-import { GossipCluster } from '../../../unit/meta/gossip-cluster.js';
+import { GossipCluster } from '../../../unit/node/cluster/gossip-cluster.js';
 
 type Names3 = [NodeId, NodeId, NodeId, ...NodeId[]];
 

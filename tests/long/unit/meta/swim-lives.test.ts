@@ -4,8 +4,8 @@
  */
 import test from '#ava';
 import type { NodeId } from '../../../../src/base/index.js';
-import { gossipSubject } from '../../../../src/wire/index.js';
-import { cluster as clusterName, factsOf, GossipCluster, namesOf } from '../../../unit/meta/gossip-cluster.js';
+import { gossipSubject } from '../../../../src/protocol/wire/index.js';
+import { cluster as clusterName, factsOf, GossipCluster, namesOf } from '../../../unit/node/cluster/gossip-cluster.js';
 
 type Names3 = [NodeId, NodeId, NodeId, ...NodeId[]];
 

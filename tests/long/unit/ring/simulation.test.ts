@@ -1,6 +1,6 @@
 /** Goal: larger clusters keep every rule of placement throughout their lives. Method: cases of `npm run sim:placement`. */
 import test from '#ava';
-import { initHash } from '../../../../src/ring/index.js';
+import { initHash } from '../../../../src/protocol/ring/index.js';
 import { runCase } from '../../../simulation/placement/sequence.js';
 
 test.before(() => initHash());

@@ -3,8 +3,8 @@
  * protocol as a model, judged by what users saw alone; and the same runs with one rule left out, each of which has to be found out.
  */
 import test from '#ava';
-import { type Mistake, playRuns } from '../../../unit/transactions/model/play.js';
-import { mistakes } from '../../../unit/transactions/model/rules.js';
+import { type Mistake, playRuns } from '../../../unit/client/direct/transaction-model/play.js';
+import { mistakes } from '../../../unit/client/direct/transaction-model/rules.js';
 
 test('every run has an order that explains what users saw', (t) => {
   t.is(playRuns(1, 3000), undefined);

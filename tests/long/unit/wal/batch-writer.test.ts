@@ -1,7 +1,7 @@
 import test from '#ava';
 import { replicaId, type ShardId, shardId } from '../../../../src/base/index.js';
 import { type Entry, EntryType, type HardState } from '../../../../src/raft/index.js';
-import { BatchWriter, type TakenBatch } from '../../../../src/wal/batch-writer.js';
+import { BatchWriter, type TakenBatch } from '../../../../src/storage/wal/batch-writer.js';
 import {
   batchHeaderBytes,
   type DecodedRecord,
@@ -10,7 +10,7 @@ import {
   recordSeed,
   writeEntries,
   writeHardState,
-} from '../../../../src/wal/record.js';
+} from '../../../../src/storage/wal/record.js';
 import { fc } from '../../../support/fast-check.js';
 import { countHeld } from '../../../support/reachable.js';
 

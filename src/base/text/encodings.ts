@@ -1,0 +1,18 @@
+/** Bytes as people write them: text, hexadecimal digits, base64. */
+import { RingraftError } from '../index.js';
+
+export const encodings = ['utf8', 'hex', 'base64'] as const;
+
+export type Encoding = (typeof encodings)[number];
+
+/** Text to bytes; BAD_REQUEST where the text is not in that encoding. */
+export function decodeText(text: string, encoding: Encoding, what: string): Buffer {
+  const bytes = Buffer.from(text, encoding);
+  const isValid =
+    encoding === 'utf8' ||
+    (encoding === 'hex'
+      ? /^([0-9a-f]{2})*$/i.test(text)
+      : bytes.toString('base64').replace(/=+$/, '') === text.replace(/=+$/, ''));
+  if (!isValid) throw new RingraftError('BAD_REQUEST', `the ${what} is not ${encoding}: ${text.slice(0, 40)}`);
+  return bytes;
+}

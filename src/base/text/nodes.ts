@@ -1,0 +1,26 @@
+/** What people say of a node: its id, its zone, its weight. */
+import { isNodeId, type NodeId, RingraftError } from '../index.js';
+
+/** As in a configuration. */
+const maxWeight = 1000;
+
+export function parseWeight(text: string, what: string): number {
+  const weight = Number(text);
+  if (!/^\d+(\.\d+)?$/.test(text) || weight <= 0 || weight > maxWeight) {
+    const range = `a number above 0 and at most ${maxWeight}`;
+    throw new RingraftError('BAD_REQUEST', `${what}: the weight is ${range}, not ${JSON.stringify(text)}`);
+  }
+  return weight;
+}
+
+export function parseNodeId(text: string, what: string): NodeId {
+  if (isNodeId(text)) return text;
+  const rule = 'lower-case letters, digits, - and _, at most 63';
+  throw new RingraftError('BAD_REQUEST', `${what}: ${JSON.stringify(text)} is no node id: ${rule}`);
+}
+
+/** Zones are named like nodes, and so are hosts and regions. */
+export function parseZone(text: string, what: string, kind: 'zone' | 'host' | 'region' = 'zone'): string {
+  if (isNodeId(text)) return text;
+  throw new RingraftError('BAD_REQUEST', `${what}: ${JSON.stringify(text)} is no name of a ${kind}`);
+}

@@ -1,0 +1,46 @@
+/** Durations and counts as people write and read them. */
+import { durationOf, RingraftError } from '../index.js';
+
+/** `500ms`, `90s`, `1h30m`, `30d`, `1w`; a bare number is seconds. Milliseconds, at least `minMs`. */
+export function parseDuration(text: string, minMs = 1): number {
+  const given = text.trim();
+  const ms = durationOf(/^\d+(\.\d+)?$/.test(given) ? `${given}s` : given);
+  if (ms === undefined) throw new RingraftError('BAD_REQUEST', `not a duration: ${text} (try 500ms, 90s, 1h30m, 30d)`);
+  if (Math.round(ms) < minMs) throw new RingraftError('BAD_REQUEST', `${text} is too short: at least ${minMs}ms`);
+  return Math.round(ms);
+}
+
+/** `1,234,567`, as `formatCount` prints it. */
+const grouped = /^[1-9]\d{0,2}(,\d{3})+$/;
+
+/** A whole number of at least `min`, with or without commas between its thousands. */
+export function parseCount(text: string, what: string, min = 0): number {
+  return wholeNumber(grouped.test(text) ? text.replaceAll(',', '') : text, text, what, min);
+}
+
+/** A number that names something, such as a shard or a port. It takes no commas: `1,100` may be meant as a list. */
+export const parseId = (text: string, what: string, min = 0): number => wholeNumber(text, text, what, min);
+
+function wholeNumber(digits: string, text: string, what: string, min: number): number {
+  const value = Number(digits);
+  if (!/^\d+$/.test(digits) || !Number.isSafeInteger(value) || value < min) {
+    throw new RingraftError('BAD_REQUEST', `${what} is a whole number of at least ${min}, not ${text}`);
+  }
+  return value;
+}
+
+/** `80 ms`, `3.2 s`, `12 m`, `5 h`, `3 d`: how long something is ago. */
+export function formatAge(ms: number): string {
+  if (ms < 1000) return `${Math.max(0, Math.round(ms))} ms`;
+  if (ms < 60_000) return `${(ms / 1000).toFixed(1)} s`;
+  const [unit, size] = ms < 3_600_000 ? ['m', 60_000] : ms < 2 * 86_400_000 ? ['h', 3_600_000] : ['d', 86_400_000];
+  return `${Math.floor(ms / Number(size))} ${unit}`;
+}
+
+export const formatCount = (value: number): string => Math.round(value).toLocaleString('en-US');
+
+/** `1 replica`, `3 replicas`. */
+export const counted = (count: number, one: string): string => `${formatCount(count)} ${one}${count === 1 ? '' : 's'}`;
+
+/** `12.5 %` of 0.125. */
+export const percent = (part: number): string => `${(100 * part).toFixed(1)} %`;

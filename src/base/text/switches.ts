@@ -1,0 +1,16 @@
+/** What is on or off. */
+import { RingraftError } from '../index.js';
+
+/** on, off and what else people type for them; undefined: it is neither. */
+export function switchIn(text: string): boolean | undefined {
+  const word = text.trim().toLowerCase();
+  if (['on', 'true', 'yes', '1'].includes(word)) return true;
+  if (['off', 'false', 'no', '0'].includes(word)) return false;
+  return undefined;
+}
+
+export function parseSwitch(text: string, what: string): boolean {
+  const isOn = switchIn(text);
+  if (isOn === undefined) throw new RingraftError('BAD_REQUEST', `${what} is on or off, not ${text || 'empty'}`);
+  return isOn;
+}

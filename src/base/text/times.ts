@@ -1,0 +1,91 @@
+/** Points in time as people and programs write them. A date or time that does not exist is refused, never rolled over. */
+import { RingraftError } from '../index.js';
+
+const minuteMs = 60_000;
+const dayMs = 86_400_000;
+
+/** How far the local clock is ahead of UTC at that moment. */
+const localOffsetMs = (atMs: number): number => -new Date(atMs).getTimezoneOffset() * minuteMs;
+
+/**
+ * The moments at which the local clock shows a time, which is given as if it were UTC. Where daylight saving time begins
+ * there is none, and where it ends there are two.
+ */
+function localMoments(clockMs: number): readonly number[] {
+  const offsets = new Set([clockMs - dayMs, clockMs + dayMs].map(localOffsetMs));
+  return [...offsets].map((offset) => clockMs - offset).filter((atMs) => atMs + localOffsetMs(atMs) === clockMs);
+}
+
+/** `2026-07-31 14:02:11`, in the local zone. In the hour that the clock shows twice, the offset follows: ` +0200`. */
+export function formatTime(wallMs: number): string {
+  const atMs = Math.floor(wallMs);
+  const offsetMs = localOffsetMs(atMs);
+  const clock = new Date(atMs + offsetMs).toISOString().slice(0, 19).replace('T', ' ');
+  if (localMoments(atMs + offsetMs).length === 1) return clock;
+  const offset = new Date(Math.abs(offsetMs)).toISOString().slice(11, 16).replace(':', '');
+  return `${clock} ${offsetMs < 0 ? '-' : '+'}${offset}`;
+}
+
+/** A date, `T` or a blank, hours and minutes, and optionally seconds with a fraction, and a zone. */
+const dateAndTime = /^(\d{4}-\d\d-\d\d)(T| +)(\d\d:\d\d)(?::(\d\d)(?:[.,](\d+))?)? *(.*)$/i;
+/** Go prints the name of the zone behind its offset. */
+const numericZone = /^([+-])([01]\d|2[0-3])(?::?([0-5]\d))?(?: [A-Z]{3,5})?$/;
+/** Milliseconds since 1970, as in JSON output, or seconds, as `date +%s` prints them. */
+const epochTime = /^@?(?:(\d{13})|(\d{10}))$/;
+/** Ten digits as `date +%Y%m%d%H` prints them. As seconds they would be a time after 2032. */
+const dayAndHour = /^20\d\d(0[1-9]|1[0-2])(0[1-9]|[12]\d|3[01])([01]\d|2[0-3])$/;
+/** The id of a backup: a time with dashes for its colons. */
+const timeInName = /^(\d{4}-\d\d-\d\dT\d\d)-(\d\d)-(\d\dZ)$/;
+
+/** The time on a clock as if it were UTC. undefined: there is no such day or time. */
+function clockMsOf(day: string, time: string, fraction: string): number | undefined {
+  const dayStartMs = Date.parse(`${day}T00:00:00Z`);
+  // `Date.parse` takes the days up to 31 in every month.
+  if (Number.isNaN(dayStartMs) || !new Date(dayStartMs).toISOString().startsWith(day)) return undefined;
+  // It takes 24:00 for the end of the day, as ISO 8601 does, and refuses all else that is out of range.
+  const clockMs = Date.parse(`${day}T${time}.${fraction.padEnd(3, '0').slice(0, 3)}Z`);
+  return Number.isNaN(clockMs) ? undefined : clockMs;
+}
+
+function offsetMsOf(zone: string): number | undefined {
+  if (/^(Z|UTC|GMT)$/i.test(zone)) return 0;
+  const [, sign, hours, minutes = '0'] = numericZone.exec(zone) ?? [];
+  return sign === undefined ? undefined : (sign === '-' ? -1 : 1) * (60 * Number(hours) + Number(minutes)) * minuteMs;
+}
+
+/**
+ * Milliseconds since 1970. Without a zone, a time with a blank is local, because `formatTime` prints it so. One with `T`
+ * is refused: many programs write UTC that way, and ISO 8601 says that it is local.
+ */
+export function parseTime(text: string, what: string): number {
+  const refused = (why: string): RingraftError =>
+    new RingraftError('BAD_REQUEST', `${what} is a time such as 2026-12-18T10:15:00Z, not ${text}${why}`);
+  const given = text.trim().replace(timeInName, '$1:$2:$3');
+  if (dayAndHour.test(given)) throw refused(`: it may be a day and an hour; write @${given} for seconds since 1970`);
+  const [, epochMs, epochSeconds] = epochTime.exec(given) ?? [];
+  if (epochMs !== undefined) return Number(epochMs);
+  if (epochSeconds !== undefined) return 1000 * Number(epochSeconds);
+
+  const [, day, separator = '', minute, second = '00', fraction = '', zone = ''] = dateAndTime.exec(given) ?? [];
+  if (day === undefined) throw refused(/^\d{4}-\d\d-\d\d$/.test(given) ? ': the time of day is missing' : '');
+  const clockMs = clockMsOf(day, `${minute}:${second}`, fraction);
+  if (clockMs === undefined) throw refused(': there is no such day or time of day');
+  const offsetMs = offsetMsOf(zone);
+  if (offsetMs !== undefined) return clockMs - offsetMs;
+  if (zone !== '' || !separator.startsWith(' ')) throw refused(': end it with Z, or with an offset such as +0100');
+
+  const [atMs, another] = localMoments(clockMs);
+  if (atMs === undefined) throw refused(': the local clock skips that time');
+  if (another !== undefined) throw refused(': the local clock shows that time twice, so add an offset such as +0100');
+  return atMs;
+}
+
+/**
+ * An inclusive upper bound. kvctl prints times without their milliseconds, so a time in its own form stands for the whole
+ * second. Otherwise the time printed for a backup would lie just before that backup.
+ */
+export function parseLatestTime(text: string, what: string): number {
+  const atMs = parseTime(text, what);
+  const given = text.trim();
+  return given === formatTime(atMs) || timeInName.test(given) ? atMs + 999 : atMs;
+}

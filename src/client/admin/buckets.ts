@@ -1,0 +1,64 @@
+/** Questions and orders about buckets. */
+import { RingraftError } from '../../base/index.js';
+import {
+  type BucketIndex,
+  type BucketOrder,
+  type BucketWish,
+  liveBucket,
+  type MapBucket,
+  wholeBucket,
+} from '../../protocol/wire/index.js';
+import type { RingraftClient } from '../direct/index.js';
+import { askMap } from './questions.js';
+
+/** The bucket as it is after the order, or was before it was removed, and the epoch of the map in which that stands. */
+export async function orderBucket(
+  client: RingraftClient,
+  request: BucketOrder,
+  timeoutMs: number,
+): Promise<{ readonly bucket: MapBucket; readonly epoch: number }> {
+  const answer = await client.manage(request, timeoutMs);
+  if ('bucket' in answer) return { bucket: wholeBucket(answer.bucket), epoch: answer.epoch };
+  throw new RingraftError('BAD_REQUEST', 'the manager gave an answer of another kind than asked for');
+}
+
+export async function askBuckets(client: RingraftClient, timeoutMs: number) {
+  const { epoch, buckets } = await askMap(client, timeoutMs);
+  return { epoch, buckets: buckets.map(wholeBucket).filter(({ isRemoved }) => !isRemoved) };
+}
+
+export async function askBucket(client: RingraftClient, cluster: string, name: string, timeoutMs: number) {
+  const { epoch, buckets } = await askBuckets(client, timeoutMs);
+  const bucket = liveBucket(buckets, name);
+  if (bucket !== undefined) return { epoch, bucket };
+  throw new RingraftError('NOT_FOUND', `cluster ${cluster} has no bucket ${JSON.stringify(name)}`);
+}
+
+type ShownIndex = Pick<BucketIndex, 'name' | 'on'> & {
+  /** False: it is to be. Absent: several keys may have a value. */
+  readonly unique?: boolean;
+};
+
+const shownIndex = ({ name, on, unique }: BucketIndex): ShownIndex =>
+  unique === undefined ? { name, on } : { name, on, unique: unique === 'kept' };
+
+export type ShownBucket = Omit<MapBucket, 'announce' | 'indexes' | 'isRemoved' | 'merging' | 'replaces'> & {
+  readonly announce: boolean;
+  readonly indexes?: readonly ShownIndex[];
+} & Pick<BucketWish, 'merge' | 'writeQuorum' | 'readQuorum' | 'strict'>;
+
+/** By the names that orders and configurations have. Without the mark: whatever is shown is there. */
+export function shownBucket({
+  isRemoved: _,
+  replaces: __,
+  announce = false,
+  indexes,
+  merging,
+  ...settings
+}: MapBucket): ShownBucket {
+  const shown = indexes === undefined ? {} : { indexes: indexes.map(shownIndex) };
+  const bucket = { ...settings, announce, ...shown };
+  if (merging === undefined) return { ...bucket, history: bucket.history ?? 1 };
+  const { kind: merge, writeQuorum, readQuorum, isStrict: strict } = merging;
+  return { ...bucket, merge, writeQuorum, readQuorum, strict };
+}

@@ -1,0 +1,46 @@
+/**
+ * Finds the keys whose lists have more elements than an index holds, from the places of that index. The places of one key are spread over
+ * the whole index, so they are counted by a hash of the key, in a fixed amount of memory. Only keys with a high count are read.
+ */
+import { mapKey } from '../../base/index.js';
+import { maxElements, parseSource, uniqueValuesOf } from '../../protocol/indexes/index.js';
+import type { RingraftClient } from '../direct/index.js';
+
+const counterCount = 2 ** 22;
+/** Below `maxElements`, because elements that differ may have one entry. */
+const suspectPlaces = maxElements / 2;
+
+/** FNV-1a. The hash of the ring will not do: it is the same for all keys with one tag. */
+function hashOf(key: Buffer): number {
+  let hash = 0x811c9dc5;
+  for (const byte of key) hash = Math.imul(hash ^ byte, 0x01000193);
+  return hash >>> 0;
+}
+
+export class LongLists {
+  private readonly counters = new Uint8ClampedArray(counterCount);
+  private readonly suspects = new Set<string>();
+
+  /** The index has one more place of this key. */
+  notePlace(key: Buffer): void {
+    const at = hashOf(key) % counterCount;
+    const places = (this.counters[at] as number) + 1;
+    this.counters[at] = places;
+    if (places >= suspectPlaces) this.suspects.add(mapKey(key));
+  }
+
+  /** At most `maxNamed` of the keys. */
+  async find(client: RingraftClient, name: string, index: string, maxNamed: number): Promise<readonly string[]> {
+    const found: string[] = [];
+    if (this.suspects.size === 0) return found;
+    const { indexes = [] } = await client.bucketNamed(name);
+    const sources = indexes.filter((one) => one.name === index).map(({ on }) => parseSource(on));
+    for (const suspect of this.suspects) {
+      const key = Buffer.from(suspect, 'latin1');
+      const entry = await client.get(name, key, { consistency: 'linearizable' });
+      const isCut = entry != null && uniqueValuesOf(sources, key, entry.value).some((one) => one.isCut);
+      if (isCut && found.push(key.toString()) === maxNamed) break;
+    }
+    return found;
+  }
+}

@@ -1,0 +1,253 @@
+/** What nodes answer, in either form, as results and errors. An answer may come from anybody: what makes no sense is an error. */
+import { asBuffer, ConflictError, type ErrorCode, emptyBytes, errorCodes, RingraftError } from '../../base/index.js';
+import type { OperationDescription } from '../../protocol/operations/index.js';
+import type { BusHeaders, BusMessage } from '../../protocol/transport/index.js';
+import {
+  answerHeaders,
+  blankResult,
+  changeOfWord,
+  decodePublicAnswer,
+  encodeLeaseFacts,
+  encodeMergeFacts,
+  encodeVersions,
+  errorHeaders,
+  KeyChange,
+  mergedHeaders,
+  missingKeyMessage,
+  missingLeaseMessage,
+  type OperationResult,
+  type PublicAnswerName,
+  type PublicError,
+  type PublicKeyAnswer,
+} from '../../protocol/wire/index.js';
+import { consistencies, levelOf, optionRefusedIn } from '../direct/index.js';
+
+/** An answer that tells nothing about what became of the request. */
+export const senseless = (subject: string, why: string, isWrite: boolean): RingraftError =>
+  new RingraftError('BAD_REQUEST', `the answer to ${subject} makes no sense: ${why}`, {
+    happened: isWrite ? 'unknown' : 'no',
+  });
+
+export function decodeAnswer<Name extends PublicAnswerName>(
+  name: Name,
+  { payload, headers }: BusMessage,
+  subject: string,
+  isWrite: boolean,
+): ReturnType<typeof decodePublicAnswer<Name>> {
+  if (headers === undefined) throw senseless(subject, 'it has no headers', isWrite);
+  try {
+    return decodePublicAnswer(name, payload);
+  } catch (error) {
+    throw senseless(subject, (error as Error).message, isWrite);
+  }
+}
+
+const isErrorCode = (code: unknown): code is ErrorCode => errorCodes.includes(code as ErrorCode);
+
+/** The public errors have no field for the unique index that refused a write, but their messages name it. */
+const namesIndex = /another key has the same (\S+) \(|, and unique index (\S+) holds at most \d+ of one key; /;
+
+export function errorOf({ code, message, happened, revision, context }: PublicError, bucket: string): RingraftError {
+  const said = message || `the node answered ${code}`;
+  if (code === 'CONFLICT' && context == null && happened !== 'unknown') return new ConflictError(said, revision ?? 0);
+  const option = code === 'BAD_REQUEST' ? optionRefusedIn(said) : undefined;
+  const named = code === 'NOT_UNIQUE' || code === 'TOO_LARGE' ? namesIndex.exec(said) : null;
+  const fields = {
+    ...(named !== null && { index: named[1] ?? named[2] }),
+    ...(option !== undefined && { option }),
+    ...(code === 'NOT_FOUND' && { bucket }),
+    ...(code === 'CONFLICT' && context != null && { context }),
+  };
+  return new RingraftError(isErrorCode(code) ? code : 'BAD_REQUEST', said, {
+    happened: happened === 'unknown' ? 'unknown' : 'no',
+    fields,
+  });
+}
+
+/** The result of an operation on one key. Throws the error that it came to. */
+export function resultOf(answer: PublicKeyAnswer, bucket: string): OperationResult {
+  const { error } = answer;
+  const result = blankResult();
+  noteMerged(result, error ?? answer);
+  if (error) {
+    const { message } = error;
+    const isKeyMissing = error.consistency != null || message === missingKeyMessage || message === missingLeaseMessage;
+    if (error.code !== 'NOT_FOUND' || !isKeyMissing) throw errorOf(error, bucket);
+    noteServed(result, error);
+    return result;
+  }
+  noteServed(result, answer);
+  // A leaderless bucket may have nothing to tell of a key that is not there, such as a list without members.
+  result.found = answer.found ?? (answer.context == null || answer.value != null);
+  result.revision = answer.revision ?? 0;
+  if (answer.value) result.value = asBuffer(answer.value);
+  result.number = answer.number ?? answer.bytes ?? 0;
+  result.expiresAtMs = answer.expiresAtMs ?? 0;
+  if (answer.versions?.length) result.value = versionsIn(answer);
+  if (answer.grantedMs != null) result.value = leaseFactsIn(answer);
+  return result;
+}
+
+/** As nodes tell the other client. */
+const leaseFactsIn = ({ grantedMs, leftMs, keys, keyCount }: PublicKeyAnswer): Buffer =>
+  encodeLeaseFacts({
+    ttlMs: grantedMs ?? 0,
+    leftMs: leftMs ?? 0,
+    keys: (keys ?? []).map(asBuffer),
+    keyCount: keyCount ?? 0,
+  });
+
+/** As nodes tell the other client; the newest first there. */
+function versionsIn({ versions, more }: PublicKeyAnswer): Buffer {
+  const known = (versions ?? []).map(({ revision, op, value, writtenAtMs }) => ({
+    revision: revision ?? 0,
+    kind: changeOfWord(op) ?? KeyChange.Put,
+    value: asBuffer(value ?? emptyBytes),
+    writtenAtMs: writtenAtMs ?? 0,
+  }));
+  return encodeVersions({ versions: known.reverse(), more: more ?? false });
+}
+
+/** As nodes tell the other client, so that both show the same. */
+function noteMerged(
+  result: OperationResult,
+  { context, copies, quorum, overlap, siblings, members }: PublicKeyAnswer,
+): void {
+  if (context == null) return;
+  result.merged = encodeMergeFacts({
+    context: Buffer.from(context, 'base64url'),
+    values: (siblings?.length ? siblings : (members ?? [])).map(asBuffer),
+    copies: copies ?? 0,
+    isQuorumMissed: quorum === 'missed',
+    isOverlapping: overlap ?? false,
+  });
+}
+
+function noteServed(
+  result: OperationResult,
+  { consistency, stale, stalenessMs }: Pick<PublicKeyAnswer, 'consistency' | 'stale' | 'stalenessMs'>,
+): void {
+  result.servedLevel = levelOf(consistencies.find((level) => level === consistency));
+  result.maybeStale = stale ?? false;
+  result.ageMs = stalenessMs ?? 0;
+}
+
+/** No error that a node writes is longer. */
+const maxErrorBytes = 16 * 1024;
+
+/** JSON of a node; undefined: it is none. */
+export function parseObject(payload: Buffer): Readonly<Record<string, unknown>> | undefined {
+  try {
+    const parsed: unknown = JSON.parse(payload.toString());
+    return typeof parsed === 'object' && parsed !== null ? (parsed as Record<string, unknown>) : undefined;
+  } catch {
+    return undefined;
+  }
+}
+
+/** Bytes of a JSON object: text, or base64 under another name. */
+export const bytesIn = (fields: Readonly<Record<string, unknown>>, name: string): Buffer | undefined => {
+  const { [name]: text, [`${name}B64`]: base64 } = fields;
+  if (typeof text === 'string') return Buffer.from(text);
+  return typeof base64 === 'string' ? Buffer.from(base64, 'base64') : undefined;
+};
+
+const wholeNumber = (value: unknown): number | undefined =>
+  Number.isSafeInteger(value) && (value as number) >= 0 ? (value as number) : undefined;
+const textOf = (value: unknown): string | undefined => (typeof value === 'string' ? value : undefined);
+
+/** The error of an answer whose headers say that it is one; undefined: it is none. */
+export function errorIn({ headers = {}, payload }: BusMessage): PublicError | undefined {
+  const said = headers[errorHeaders.error];
+  if (headers[errorHeaders.errorCode] === undefined && said === undefined) return undefined;
+  const error = payload.length > maxErrorBytes ? undefined : parseObject(payload)?.error;
+  if (typeof error !== 'object' || error === null) {
+    const [code = '', ...message] = (said ?? '').split(': ');
+    return { code, message: message.join(': '), happened: 'unknown' };
+  }
+  const fields = error as Readonly<Record<string, unknown>>;
+  const { code, message, happened, revision, consistency, stale, stalenessMs } = fields;
+  return {
+    code: textOf(code) ?? '',
+    message: textOf(message) ?? '',
+    happened: textOf(happened) ?? 'unknown',
+    revision: wholeNumber(revision) ?? null,
+    consistency: textOf(consistency) ?? null,
+    stale: stale === true,
+    stalenessMs: wholeNumber(stalenessMs) ?? null,
+    context: textOf(fields.context) ?? null,
+    copies: wholeNumber(fields.copies) ?? null,
+    quorum: textOf(fields.quorum) ?? null,
+    overlap: fields.overlap === true,
+  };
+}
+
+const asNumber = (text: string | undefined): number | null =>
+  text !== undefined && /^\d{1,16}$/.test(text) ? (wholeNumber(Number(text)) ?? null) : null;
+const numberIn = (headers: BusHeaders, name: keyof typeof answerHeaders): number | null =>
+  asNumber(headers[answerHeaders[name]]);
+
+/** An answer with one field as its body, and the others in headers. */
+export function answerIn(message: BusMessage, { answerBody }: OperationDescription): PublicKeyAnswer {
+  const error = errorIn(message);
+  if (error !== undefined) return { error };
+  const { headers = {}, payload } = message;
+  const found = headers[answerHeaders.found];
+  return {
+    value: answerBody === 'value' ? payload : null,
+    number: answerBody === 'number' ? Number(payload.toString('latin1')) : null,
+    revision: numberIn(headers, 'revision'),
+    found: found === undefined ? null : found === 'true',
+    bytes: numberIn(headers, 'bytes'),
+    consistency: headers[answerHeaders.consistency] ?? null,
+    stale: headers[answerHeaders.stale] === 'true',
+    stalenessMs: numberIn(headers, 'stalenessMs'),
+    expiresAtMs: numberIn(headers, 'expiresAtMs'),
+    ...(headers[mergedHeaders.context] === undefined ? {} : mergedIn(headers)),
+    ...(answerBody === 'members' ? { members: membersIn(payload) } : {}),
+    ...(answerBody === 'keys' ? leaseIn(message) : {}),
+    ...(answerBody === 'versions'
+      ? { versions: shownVersions(payload), more: headers[answerHeaders.more] === 'true' }
+      : {}),
+  };
+}
+
+const mergedIn = (headers: BusHeaders): PublicKeyAnswer => ({
+  context: headers[mergedHeaders.context] ?? null,
+  copies: asNumber(headers[mergedHeaders.copies]),
+  quorum: headers[mergedHeaders.quorum] ?? null,
+  overlap: headers[mergedHeaders.overlap] === 'true',
+});
+
+const leaseIn = ({ headers = {}, payload }: BusMessage): PublicKeyAnswer => ({
+  leftMs: numberIn(headers, 'leftMs'),
+  grantedMs: numberIn(headers, 'grantedMs'),
+  keyCount: numberIn(headers, 'keyCount'),
+  keys: membersIn(payload),
+});
+
+/** As nodes write them: a value is text, or base64 under another name. */
+function shownVersions(payload: Buffer): NonNullable<PublicKeyAnswer['versions']> {
+  const list: unknown = parseObject(payload);
+  if (!Array.isArray(list)) return [];
+  return list.map((item: unknown) => {
+    const { revision, op, writtenAtMs, value, valueB64 } = (item ?? {}) as Readonly<Record<string, unknown>>;
+    return {
+      revision: wholeNumber(revision) ?? 0,
+      op: textOf(op) ?? '',
+      writtenAtMs: wholeNumber(writtenAtMs) ?? null,
+      value: typeof value === 'string' ? Buffer.from(value) : Buffer.from(textOf(valueB64) ?? '', 'base64'),
+    };
+  });
+}
+
+/** As nodes write lists: text, or `{base64}` for what is none. */
+function membersIn(payload: Buffer): Buffer[] {
+  const list: unknown = parseObject(payload);
+  if (!Array.isArray(list)) return [];
+  return list.map((member: unknown) => {
+    if (typeof member === 'string') return Buffer.from(member);
+    const { base64 } = (member ?? {}) as { readonly base64?: unknown };
+    return Buffer.from(String(base64 ?? ''), 'base64');
+  });
+}

@@ -1,0 +1,141 @@
+/** An operation on one key as each form of request carries it. */
+import { isUtf8 } from 'node:buffer';
+import { asBuffer, emptyBytes } from '../../base/index.js';
+import { type OperationDescription, type OperationName, operations } from '../../protocol/operations/index.js';
+import type { BusHeaders } from '../../protocol/transport/index.js';
+import {
+  ConditionKind,
+  fitsHeader,
+  isLeaseKind,
+  isReadKind,
+  type Operation,
+  OperationKind,
+  type PublicKeyRequest,
+  requestHeaders,
+  unfitForSubject,
+} from '../../protocol/wire/index.js';
+import type { Key, ReadOptions, WriteOptions } from '../direct/index.js';
+import { changesBody, publicChanges } from './changes.js';
+
+export type Asked = {
+  readonly name: OperationName;
+  readonly operation: Operation;
+  readonly options: ReadOptions & WriteOptions;
+};
+
+const takenBy = (name: OperationName): OperationDescription['takes'] =>
+  (operations[name] as OperationDescription).takes;
+
+/** Text has the bytes of its UTF-8. */
+const bytesOfKey = (key: Key): Buffer => (typeof key === 'string' ? Buffer.from(key) : asBuffer(key));
+
+/** As a field of a protobuf body. */
+export function requestOf({ name, operation, options }: Asked, isRead: boolean, timeoutMs: number): PublicKeyRequest {
+  const { key, value } = operation;
+  const takes = takenBy(name);
+  const request: PublicKeyRequest = { key, timeoutMs };
+  if (options.field !== undefined) request.field = bytesOfKey(options.field);
+  if (options.strict !== undefined) request.strict = options.strict;
+  if (takes === 'member') request.member = value;
+  if (isRead) {
+    // null is as good as absent, here and in the encoder.
+    request.consistency = options.consistency ?? null;
+    request.readQuorum = options.readQuorum ?? null;
+    request.maxStalenessMs = options.maxStalenessMs ?? null;
+    request.available = options.available ?? null;
+    request.atRevision = options.revision ?? null;
+    return request;
+  }
+  if (takes === 'value') request.value = value;
+  else if (takes === 'changes') request.changes = publicChanges(value);
+  else if (takes === 'amount') request.by = Number(value.toString('latin1'));
+  if (options.context !== undefined) request.context = options.context;
+  if (options.writeQuorum !== undefined) request.writeQuorum = options.writeQuorum;
+  if (operation.ttlMs > 0) request.ttlMs = operation.ttlMs;
+  if (options.requestId !== undefined) request.requestId = options.requestId;
+  if (options.purge === true) request.purge = true;
+  if (options.lease !== undefined) request.lease = bytesOfKey(options.lease);
+  if (options.leaseRevision !== undefined) request.leaseRevision = options.leaseRevision;
+  switch (operation.condition) {
+    case ConditionKind.Absent:
+      request.ifAbsent = true;
+      break;
+    case ConditionKind.Revision:
+      request.expectedRevision = operation.expectedRevision;
+      break;
+    case ConditionKind.Value:
+      request.expectedValue = operation.expectedValue;
+      break;
+  }
+  return request;
+}
+
+/** Whether it does no harm that both of two attempts take effect. */
+export const mayRepeat = ({ operation: { kind }, options }: Asked): boolean =>
+  isReadKind(kind) || isLeaseKind(kind) || options.requestId !== undefined;
+
+/** About what it takes of a message. */
+export function bytesOf({ operation, options }: Asked): number {
+  const { key, value, expectedValue } = operation;
+  // A change names its operation in words there.
+  const valueBytes = operation.kind === OperationKind.Edit ? 2 * value.length : value.length;
+  return key.length + valueBytes + expectedValue.length + 4 * (options.requestId?.length ?? 0) + 96;
+}
+
+/** NATS closes the connection of who sends a line of more than 4096 bytes, and the reply subject stands in it, too. */
+const maxSubjectBytes = 3900;
+
+/** Why a key cannot stand behind `subject`; undefined: it can. */
+function unfitKey(key: Buffer, subject: string): string | undefined {
+  const unfit = isUtf8(key) ? unfitForSubject(key.toString()) : 'bytes that are not UTF-8';
+  if (unfit !== undefined) return `a key with ${unfit} does not fit there`;
+  return subject.length + key.length >= maxSubjectBytes ? `a key of ${key.length} bytes does not fit there` : undefined;
+}
+
+/** Why the form with the key in the subject cannot carry the operation; undefined: it can. */
+export function unfitForKeyForm({ operation, options }: Asked, subject: string): string | undefined {
+  if (operation.condition === ConditionKind.Value) return 'ifValue does not fit there';
+  const { requestId } = options;
+  if (requestId !== undefined && !fitsHeader(requestId)) {
+    return 'a request id with blanks at its ends or control characters does not fit there';
+  }
+  return unfitKey(operation.key, subject);
+}
+
+export function headersOf({ operation, options }: Asked, isRead: boolean, timeoutMs: number): BusHeaders {
+  const headers: Record<string, string> = { [requestHeaders.timeoutMs]: String(timeoutMs) };
+  const set = (name: keyof typeof requestHeaders, value: string | number | boolean | null | undefined): void => {
+    if (value !== undefined && value !== null) headers[requestHeaders[name]] = String(value);
+  };
+  if (options.field !== undefined) {
+    headers[`${requestHeaders.field}-B64`] = bytesOfKey(options.field).toString('base64');
+  }
+  set('strict', options.strict);
+  if (isRead) {
+    set('consistency', options.consistency);
+    set('readQuorum', options.readQuorum);
+    set('maxStalenessMs', options.maxStalenessMs);
+    set('available', options.available);
+    set('atRevision', options.revision);
+    return headers;
+  }
+  if (operation.ttlMs > 0) set('ttlMs', operation.ttlMs);
+  set('requestId', options.requestId);
+  if (options.purge === true) set('purge', true);
+  if (options.lease !== undefined) {
+    headers[`${requestHeaders.lease}-B64`] = bytesOfKey(options.lease).toString('base64');
+  }
+  set('leaseRevision', options.leaseRevision);
+  set('context', options.context);
+  set('writeQuorum', options.writeQuorum);
+  // Revision 0 is that of a key that is not there.
+  if (operation.condition !== ConditionKind.None) set('expectedRevision', operation.expectedRevision);
+  return headers;
+}
+
+/** The body where the key stands in the subject: what the operation takes beside it. */
+export function bodyOf({ name, operation }: Asked): Buffer {
+  const takes = takenBy(name);
+  if (takes === 'changes') return changesBody(operation.value);
+  return takes === undefined ? emptyBytes : operation.value;
+}

@@ -1,0 +1,47 @@
+/** Asks until there is an answer: after what passes again, with growing pauses. */
+import {
+  type Clock,
+  isRingraftError,
+  pauseUnlessAborted,
+  type Random,
+  type RingraftError,
+  randomBetween,
+} from '../../base/index.js';
+import { isPassing } from './times.js';
+import type { WaitingRequests } from './waiting-requests.js';
+
+const firstPauseMs = 50;
+const maxPauseMs = 1000;
+/** Failures in a row: with their pauses that is a second. */
+const worthTelling = 5;
+
+export type AskingParts = {
+  readonly clock: Clock;
+  readonly random: Random;
+  readonly waiting: WaitingRequests;
+  /** Called when it has come to nothing several times in a row. */
+  readonly onFailing?: (error: RingraftError) => void;
+};
+
+export class AskingAgain {
+  /** In a row. */
+  failures = 0;
+
+  constructor(private readonly parts: AskingParts) {}
+
+  /** Rejects with what does not pass, and once the signal is aborted or nothing is asked any more. */
+  async untilAnswered<Answer>(signal: AbortSignal, ask: () => Promise<Answer>): Promise<Answer> {
+    const { clock, random, waiting, onFailing } = this.parts;
+    for (let pauseMs = firstPauseMs; ; pauseMs = Math.min(2 * pauseMs, maxPauseMs)) {
+      try {
+        const answer = await ask();
+        this.failures = 0;
+        return answer;
+      } catch (error) {
+        if (signal.aborted || waiting.isClosed || !isRingraftError(error) || !isPassing(error)) throw error;
+        if (++this.failures === worthTelling) onFailing?.(error);
+      }
+      await pauseUnlessAborted(clock, randomBetween(random, Math.ceil(pauseMs / 2), pauseMs), signal);
+    }
+  }
+}

@@ -1,0 +1,67 @@
+/** Several operations in one request. It exists with a body alone: where that is refused, each operation is asked for alone. */
+import type { BusMessage } from '../../protocol/transport/index.js';
+import { encodePublicRequest, isReadKind, type PublicKeyAnswer } from '../../protocol/wire/index.js';
+import { decodeAnswer, errorOf, senseless } from './answers.js';
+import { type Asked, mayRepeat, requestOf } from './asked.js';
+import { type Place, protobufHeaders } from './key-question.js';
+import type { Outgoing, Question } from './question.js';
+
+/** A node counts so many operations of a batch for one request. */
+const operationsPerRequest = 4;
+
+export const batchSubject = ({ prefix, bucket }: Place): string => `${prefix}.batch.${bucket}`;
+
+/** A refusal is about the last attempt alone. Only a CONFLICT is certain to be the recorded outcome. */
+function afterUncertainAttempt({ operation }: Asked, result: PublicKeyAnswer): PublicKeyAnswer {
+  const { error } = result;
+  if (!error || error.code === 'CONFLICT' || isReadKind(operation.kind)) return result;
+  return { ...result, error: { ...error, happened: 'unknown' } };
+}
+
+export class BatchQuestion implements Question<readonly PublicKeyAnswer[]> {
+  readonly isWrite: boolean;
+  readonly isRepeatable: boolean;
+  readonly weight: number;
+  readonly patience = 4;
+
+  constructor(
+    private readonly place: Place,
+    private readonly all: readonly Asked[],
+  ) {
+    const writes = all.filter(({ operation }) => !isReadKind(operation.kind));
+    this.isWrite = writes.length > 0;
+    this.isRepeatable = all.every(mayRepeat);
+    this.weight = Math.ceil(all.length / operationsPerRequest);
+  }
+
+  message(timeoutMs: number): Outgoing {
+    const ops = this.all.map((asked) => {
+      const { name, operation, options } = asked;
+      const ownMs = Math.min(timeoutMs, Math.ceil(options.timeoutMs ?? timeoutMs));
+      const request = requestOf(asked, isReadKind(operation.kind), ownMs);
+      request.op = name;
+      return request;
+    });
+    return {
+      subject: batchSubject(this.place),
+      payload: encodePublicRequest('KvBatchRequest', { ops }),
+      headers: protobufHeaders,
+    };
+  }
+
+  read(message: BusMessage, isUncertain: boolean): readonly PublicKeyAnswer[] {
+    const subject = batchSubject(this.place);
+    const { error, results } = decodeAnswer('KvBatchAnswer', message, subject, this.isWrite);
+    if (error) throw errorOf(error, this.place.bucket);
+    if (results?.length !== this.all.length) {
+      throw senseless(subject, `${results?.length ?? 0} results for ${this.all.length} operations`, this.isWrite);
+    }
+    return isUncertain ? results.map((result, at) => afterUncertainAttempt(this.all[at] as Asked, result)) : results;
+  }
+
+  tryOtherForm(): boolean {
+    const { forms, bucket } = this.place;
+    forms.noteRefusal(bucket, batchSubject(this.place));
+    return false;
+  }
+}

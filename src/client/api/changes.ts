@@ -1,0 +1,31 @@
+/** The changes of an `edit` as the public API has them: protobuf messages, or a JSON body where the key stands in the subject. */
+import { shownBytes } from '../../base/index.js';
+import { nameOfKind } from '../../protocol/operations/index.js';
+import { decodeEdit, type EditPart, OperationKind } from '../../protocol/wire/index.js';
+
+type PublicChange = { op: string; field?: Buffer; members?: Buffer[]; value?: Buffer; by?: number; ttlMs?: number };
+
+function publicChange({ kind, field, values, ttlMs }: EditPart): PublicChange {
+  const change: PublicChange = { op: nameOfKind(kind) };
+  const [value] = values;
+  if (field.length > 0) change.field = field;
+  if (ttlMs) change.ttlMs = ttlMs;
+  if (kind === OperationKind.Add || kind === OperationKind.Remove) change.members = [...values];
+  else if (kind === OperationKind.Increment) change.by = Number(value?.toString('latin1'));
+  else if (value !== undefined) change.value = value;
+  return change;
+}
+
+export const publicChanges = (edit: Buffer): PublicChange[] => decodeEdit(edit).map(publicChange);
+
+export function changesBody(edit: Buffer): Buffer {
+  const changes = publicChanges(edit).map(({ op, field, members, value, by, ttlMs }) => ({
+    op,
+    fieldB64: field?.toString('base64'),
+    members: members?.map(shownBytes),
+    valueB64: value?.toString('base64'),
+    by,
+    ttlMs,
+  }));
+  return Buffer.from(JSON.stringify(changes));
+}

@@ -1,0 +1,218 @@
+/**
+ * The client of an application: all that can be done with keys, over the public subjects alone. Any node answers, and knows the
+ * cluster, its buckets and their defaults.
+ */
+import { type BucketId, checkedOptions, messageOf, RingraftError, wrongOption } from '../../base/index.js';
+import type { Where } from '../../protocol/indexes/index.js';
+import type { Bus } from '../../protocol/transport/index.js';
+import {
+  type BatchOperation,
+  type BatchResult,
+  batchResult,
+  checkReadNumbers,
+  checkSize,
+  type FindOptions,
+  type FoundItem,
+  type Key,
+  type KeyClient,
+  type ManyKeys,
+  ManyMethods,
+  type Method,
+  methods,
+  noOptions,
+  type ReadOptions,
+  readOperation,
+  type ScanItem,
+  type ScanOptions,
+  type Settled,
+  scanLimit,
+  scanOptions,
+  type TransactionOptions,
+  type TransactionRequest,
+  type TransactionResult,
+  toBytes,
+  transactionOptions,
+  valueIn,
+  type WriteOptions,
+  writeOperation,
+  wrongBatchOperation,
+} from '../direct/index.js';
+import type { Asked } from './asked.js';
+import { checkBucketName } from './bucket-name.js';
+import type { Exchange } from './exchange.js';
+import { type FindingParts, findNumber, findPages } from './finding.js';
+import type { Forms } from './forms.js';
+import { Groups } from './groups.js';
+import { KeyQuestion, type Place } from './key-question.js';
+import { scanPages } from './pages.js';
+import { TransactionQuestion } from './transaction-question.js';
+
+export type RequestsParts = {
+  readonly bus: Bus;
+  readonly exchange: Exchange;
+  readonly forms: Forms;
+  readonly prefix: string;
+  readonly timeoutMs: number;
+  readonly ownsBus: boolean;
+};
+
+/** Names come from callers: there may be any number of them. */
+const maxPlaces = 1000;
+/** Nodes know what names of buckets stand for. */
+const noBucketId = 0 as BucketId;
+
+/** Protobuf would turn a fraction into another quorum. The node knows the upper bound. */
+const isQuorum = (nodes = 1): boolean => Number.isInteger(nodes) && nodes >= 1 && nodes < 2 ** 32;
+
+export class RequestsClient extends ManyMethods implements KeyClient {
+  private readonly places = new Map<string, Place>();
+  private closing: Promise<void> | undefined;
+
+  constructor(private readonly parts: RequestsParts) {
+    super();
+  }
+
+  private placeOf(bucket: string): Place {
+    const known = this.places.get(bucket);
+    if (known !== undefined) return known;
+    checkBucketName(bucket);
+    const { prefix, forms, exchange, timeoutMs } = this.parts;
+    const place: Place = {
+      ...{ prefix, bucket, forms },
+      ask: (question, forMs) => exchange.ask(question, forMs ?? timeoutMs),
+    };
+    if (this.places.size >= maxPlaces) this.places.clear();
+    this.places.set(bucket, place);
+    return place;
+  }
+
+  protected ask<T>(
+    method: Method<T>,
+    bucket: string,
+    key: Key,
+    value: Key,
+    options: ReadOptions | WriteOptions,
+  ): Promise<T> {
+    const wrong = options === noOptions ? undefined : wrongOption(options, method.options.either);
+    if (wrong !== undefined) return Promise.reject(wrong);
+    const { exchange, timeoutMs } = this.parts;
+    try {
+      const question = new KeyQuestion(this.placeOf(bucket), this.asked(method, key, value, options), method.convert);
+      return exchange.ask(question, options.timeoutMs ?? timeoutMs);
+    } catch (error) {
+      return Promise.reject(error);
+    }
+  }
+
+  /** Throws BAD_REQUEST or TOO_LARGE for what is wrong with it. */
+  private asked(method: Method<unknown>, key: Key, value: Key, options: ReadOptions & WriteOptions): Asked {
+    const { kind, isRead, tellsOldValue } = method;
+    const { maxPayloadBytes } = this.parts.bus;
+    if (isRead) checkReadNumbers(options);
+    else if (!isQuorum(options.writeQuorum)) {
+      throw new RingraftError('BAD_REQUEST', `writeQuorum is a number of nodes from 1, not ${options.writeQuorum}`);
+    } else if (tellsOldValue && (options.maxOldValueBytes ?? maxPayloadBytes) < maxPayloadBytes) {
+      throw new RingraftError('BAD_REQUEST', 'maxOldValueBytes cannot be asked for on the public subjects');
+    }
+    const operation = isRead
+      ? readOperation(noBucketId, key, options, kind)
+      : writeOperation(kind, noBucketId, key, value, options, tellsOldValue);
+    if (isRead && method.takes !== undefined) operation.value = toBytes(value, method.takes);
+    checkSize(operation, maxPayloadBytes);
+    return { name: method.name, operation, options };
+  }
+
+  private groups<T>(
+    bucket: string,
+    count: number,
+    make: (at: number) => Asked,
+    convert: ConstructorParameters<typeof Groups<T>>[3],
+  ): Promise<Settled<T>[]> {
+    const { bus, exchange, timeoutMs } = this.parts;
+    exchange.checkOpen();
+    return new Groups<T>({ bus, exchange, place: this.placeOf(bucket), timeoutMs }, count, make, convert).run();
+  }
+
+  protected askMany<T>(
+    method: Method<T>,
+    bucket: string,
+    { count, keyAt, valueAt }: ManyKeys,
+    options: ReadOptions | WriteOptions,
+  ): Promise<Settled<T>[]> {
+    const make = (at: number): Asked => this.asked(method, keyAt(at), valueAt(at), options);
+    return this.groups(bucket, count, make, method.convert);
+  }
+
+  protected async askBatch(bucket: string, operations: readonly BatchOperation[]): Promise<Settled<BatchResult>[]> {
+    const make = (at: number): Asked => {
+      const operation = operations[at] as BatchOperation;
+      const wrong = wrongBatchOperation(operation);
+      if (wrong !== undefined) throw wrong;
+      return this.asked(methods[operation.op], operation.key, valueIn(operation), operation.options ?? noOptions);
+    };
+    const convert = (result: Parameters<typeof batchResult>[1], at: number): BatchResult =>
+      batchResult((operations[at] as BatchOperation).op, result);
+    return this.groups(bucket, operations.length, make, convert);
+  }
+
+  async transact(
+    bucket: string,
+    request: TransactionRequest,
+    options: TransactionOptions = noOptions,
+  ): Promise<TransactionResult> {
+    checkedOptions(options, transactionOptions);
+    const { exchange, timeoutMs } = this.parts;
+    const question = new TransactionQuestion(this.placeOf(bucket), request, options);
+    return exchange.ask(question, options.timeoutMs ?? timeoutMs).catch((error: unknown) => {
+      throw question.explained(error);
+    });
+  }
+
+  async count(bucket: string, options: Omit<ScanOptions, 'keysOnly'> = {}): Promise<number> {
+    const asked = checkedOptions(options, scanOptions);
+    let keys = 0;
+    // A node that counts says nothing until it is done; pages show that it gets on.
+    for await (const _ of this.scan(bucket, { ...asked, keysOnly: true })) keys++;
+    return keys;
+  }
+
+  scan(bucket: string, options: ScanOptions = {}): AsyncGenerator<ScanItem> {
+    const { exchange, timeoutMs } = this.parts;
+    return scanPages({ exchange, timeoutMs, client: this, placeOf: () => this.placeOf(bucket) }, options);
+  }
+
+  private finding(bucket: string): FindingParts {
+    const { exchange, timeoutMs } = this.parts;
+    return { exchange, timeoutMs, placeOf: () => this.placeOf(bucket) };
+  }
+
+  find(bucket: string, where: Where, options: FindOptions = {}): AsyncGenerator<FoundItem> {
+    return findPages(this.finding(bucket), where, options);
+  }
+
+  async findCount(bucket: string, where: Where, options: FindOptions = {}): Promise<number> {
+    const count = await findNumber(this.finding(bucket), where, options, { count: true });
+    return Math.min(count ?? 0, scanLimit(options));
+  }
+
+  async findRank(bucket: string, where: Where, key: Key, options: FindOptions = {}): Promise<number | undefined> {
+    const rank = await findNumber(this.finding(bucket), where, options, { rank: toBytes(key, 'key') });
+    return rank !== undefined && rank < scanLimit(options) ? rank : undefined;
+  }
+
+  close(): Promise<void> {
+    this.closing ??= this.shutDown();
+    return this.closing;
+  }
+
+  private async shutDown(): Promise<void> {
+    const { bus, exchange, ownsBus } = this.parts;
+    exchange.close();
+    if (!ownsBus) return;
+    try {
+      await bus.close();
+    } catch (cause) {
+      throw new RingraftError('UNREACHABLE', `the connection did not close cleanly: ${messageOf(cause)}`, { cause });
+    }
+  }
+}

@@ -1,0 +1,345 @@
+/**
+ * Requests on the public subjects and their answers, all on one subscription: admission, retries, deadlines.
+ *
+ * Invariants:
+ * 1. A request is settled exactly once, and holds its number and its room until then.
+ * 2. What may have been carried out is asked again only where that does no harm: a read, or a write that has a name.
+ *    The copies of a named attempt are one attempt: its node executes only the first.
+ * 3. There is no timer for each request: one sweep runs while there are any.
+ */
+import { assert, type Clock, isRingraftError, type Random, RingraftError } from '../../base/index.js';
+import { type Bus, type BusMessage, type BusSubscription, maxHeaderBytes } from '../../protocol/transport/index.js';
+import { onceHeader } from '../../protocol/wire/index.js';
+import {
+  attemptTimeoutMs,
+  backOffMs,
+  LiveList,
+  NumberedTable,
+  nodesPerPatience,
+  streamIn,
+  streamWords,
+  sweepIntervalMs,
+  type TraceSource,
+  waitingSweepIntervalMs,
+} from '../direct/index.js';
+import { type NamedAttempt, PendingAnswer, type PendingRequest, RequestState } from './pending-request.js';
+import type { Question } from './question.js';
+import { RequestLine } from './request-line.js';
+import { RollCall } from './roll-call.js';
+import { isPassing, marginMs, nodeTimeMs } from './times.js';
+
+export type ExchangeParts = {
+  readonly bus: Bus;
+  /** First token or tokens of the public subjects. */
+  readonly prefix: string;
+  readonly clock: Clock;
+  readonly random: Random;
+  /** Weight of the requests under way beyond which others wait. */
+  readonly maxInFlight: number;
+  /** The connection is a new one. */
+  readonly onConnected: () => void;
+  readonly traceparent: TraceSource | undefined;
+};
+
+/** The last token of a reply subject is the number of a request, or begins with one of these. */
+const rollCallMark = 'c';
+const receiptMark = 't';
+/** The time between the copies of a named attempt grows by its first value with every so many copies. */
+const copiesPerStep = 16;
+
+export class Exchange {
+  private readonly rollCall: RollCall;
+  private readonly root: string;
+  private readonly subscription: BusSubscription;
+  private readonly numbers = new NumberedTable<PendingRequest>();
+  private readonly live = new LiveList<PendingRequest>();
+  private readonly waiting = new RequestLine();
+  private weight = 0;
+  private sent = 0;
+  private isAdmitting = false;
+  private isSweepScheduled = false;
+  private nextExpiryMs = 0;
+  private isClosed = false;
+
+  constructor(private readonly parts: ExchangeParts) {
+    const { bus, clock, prefix } = parts;
+    this.root = bus.newInbox();
+    const replyRoot = `${this.root}.${rollCallMark}`;
+    this.rollCall = new RollCall({ bus, clock, prefix, replyRoot, onResult: () => this.sendWaiting() });
+    const subject = `${this.root}.*`;
+    bus.onError((lane, error) => {
+      if (lane !== 'client' || error.code !== 'DENIED' || this.isClosed) return;
+      if (error.fields.subject === subject) this.onDeaf(error);
+      else this.onDenied(error);
+      this.rollCall.onDenied(error.fields.subject);
+    });
+    bus.onConnectionChange((lane, isConnected) => {
+      if (lane === 'client' && isConnected && !this.isClosed) this.onConnected();
+    });
+    this.subscription = bus.subscribe('client', subject, (message) => this.receive(message));
+  }
+
+  checkOpen(): void {
+    if (this.isClosed) throw new RingraftError('CLOSED', 'the client is closed');
+  }
+
+  /** Rejects with the error of the answer, or what kept it from coming. */
+  ask<T>(question: Question<T>, timeoutMs: number): Promise<T> {
+    return new Promise((resolve, reject) => {
+      this.checkOpen();
+      if (!(timeoutMs > 0)) {
+        throw new RingraftError('BAD_REQUEST', `a time-out is a number of milliseconds above 0, not ${timeoutMs}`);
+      }
+      // NATS lets this user not listen to its own answers: `inboxPrefix` is missing, or another's.
+      const { refusal } = this.subscription;
+      if (refusal !== undefined) throw refusal;
+      const deadlineMs = this.parts.clock.nowMs() + timeoutMs;
+      const pending = new PendingAnswer(question, timeoutMs, deadlineMs, resolve, reject);
+      pending.traceparent = this.parts.traceparent?.();
+      this.waiting.push(pending);
+      this.admit();
+      this.scheduleSweep();
+    });
+  }
+
+  /** One that is heavier than the room that is left may go all the same: it would keep the others waiting. */
+  private admit(): void {
+    if (this.isAdmitting) return;
+    this.isAdmitting = true;
+    while (this.weight < this.parts.maxInFlight) {
+      const pending = this.waiting.shift();
+      if (pending === undefined) break;
+      pending.number = this.numbers.add(pending);
+      this.live.add(pending);
+      this.weight += pending.question.weight;
+      this.send(pending);
+    }
+    this.isAdmitting = false;
+  }
+
+  private send(pending: PendingRequest): void {
+    const { bus, clock } = this.parts;
+    pending.dueMs = Number.POSITIVE_INFINITY;
+    pending.named = undefined;
+    const { question, deadlineMs, silences } = pending;
+    const nowMs = clock.nowMs();
+    const isConnected = bus.isConnected('client');
+    if (!isConnected || this.rollCall.delays(pending, nowMs)) {
+      pending.state = RequestState.Waiting;
+      if (isConnected) pending.dueMs = nowMs + waitingSweepIntervalMs;
+      return;
+    }
+    pending.order = ++this.sent;
+    try {
+      const { subject, payload, headers } = question.message(nodeTimeMs(deadlineMs - nowMs));
+      pending.subject = subject;
+      const { traceparent } = pending;
+      const all = traceparent === undefined ? headers : { ...headers, traceparent };
+      const { pass, copyIntervalMs } = this.rollCall;
+      if (pass !== undefined && payload.length + maxHeaderBytes <= bus.maxPayloadBytes) {
+        const once = `${pass} ${this.root}.${receiptMark}${pending.number}-${pending.order}`;
+        const message = { subject, payload, headers: { ...all, [onceHeader]: once } };
+        pending.named = { message, pass, copies: 1, copyDueMs: nowMs + copyIntervalMs };
+      }
+      const replyTo = `${this.root}.${pending.number}`;
+      bus.publish('client', subject, payload, { replyTo, headers: pending.named?.message.headers ?? all });
+    } catch (error) {
+      this.fail(pending, isRingraftError(error) ? pending.asOutcome(error) : (error as Error));
+      return;
+    }
+    pending.state = RequestState.Sent;
+    const steps = this.rollCall.isWithoutPass ? Math.floor(silences / nodesPerPatience) : silences;
+    pending.dueMs = nowMs + question.patience * attemptTimeoutMs(steps);
+  }
+
+  private sendWaiting(): void {
+    if (this.isClosed) return;
+    for (const pending of this.live.all.filter(({ state }) => state === RequestState.Waiting)) this.send(pending);
+  }
+
+  private sendCopy(pending: PendingRequest, named: NamedAttempt, nowMs: number): void {
+    const { subject, payload, headers } = named.message;
+    named.copyDueMs = nowMs + this.rollCall.copyIntervalMs * (1 + named.copies++ / copiesPerStep);
+    pending.hasCopies = true;
+    try {
+      this.parts.bus.publish('client', subject, payload, { replyTo: `${this.root}.${pending.number}`, headers });
+    } catch (error) {
+      // A copy that cannot be sent counts as lost.
+      if (!isRingraftError(error)) throw error;
+    }
+  }
+
+  /** A response to a roll call, or a node's receipt for a named attempt. */
+  private receiveNotice(token: string, payload: Buffer): void {
+    const [number = Number.NaN, order] = token.slice(1).split('-').map(Number);
+    if (token.startsWith(rollCallMark)) this.rollCall.receive(number, payload);
+    const pending = token.startsWith(receiptMark) ? this.numbers.get(number) : undefined;
+    if (pending?.named === undefined || pending.order !== order) return;
+    this.rollCall.renew(pending.named.pass, payload.toString());
+    pending.named = undefined;
+  }
+
+  private receive(message: BusMessage): void {
+    const token = message.subject.slice(this.root.length + 1);
+    const number = Number(token);
+    if (Number.isNaN(number)) {
+      this.receiveNotice(token, message.payload);
+      return;
+    }
+    const pending = this.numbers.get(number);
+    if (pending === undefined) return;
+    if (message.noResponders) {
+      pending.isUncertain ||= pending.hasCopies;
+      if (pending.hasCopies && !pending.question.isRepeatable) return;
+      this.onRefusal(pending, new RingraftError('UNREACHABLE', `no node listens on ${pending.subject}`));
+      return;
+    }
+    const stream = message.headers === undefined ? streamIn(message.payload) : undefined;
+    if (stream !== undefined) {
+      // The node's answer comes after it.
+      pending.stream = stream;
+      return;
+    }
+    this.rollCall.noteResponse(this.parts.clock.nowMs());
+    try {
+      pending.succeed(message);
+    } catch (error) {
+      if (!isRingraftError(error)) throw error;
+      this.onRefusal(pending, error);
+      return;
+    }
+    this.settle(pending);
+  }
+
+  private onRefusal(pending: PendingRequest, error: RingraftError): void {
+    const { clock, random } = this.parts;
+    const { question, deadlineMs, timeoutMs } = pending;
+    if (error.happened === 'unknown') pending.isUncertain = true;
+    pending.refusal = error;
+    const mayRepeat = isPassing(error) && (error.happened === 'no' || question.isRepeatable);
+    const dueMs = clock.nowMs() + backOffMs(random, pending.backOffs++);
+    if (!mayRepeat || dueMs >= deadlineMs - marginMs(timeoutMs)) {
+      this.fail(pending, pending.asOutcome(error));
+      return;
+    }
+    pending.state = RequestState.BackingOff;
+    pending.dueMs = dueMs;
+  }
+
+  /** NATS refused one message. It names the subject alone: where several went there, the last ones are those it refused. */
+  private onDenied(error: RingraftError): void {
+    const { subject } = error.fields;
+    if (typeof subject !== 'string') return;
+    // The server writes what is no plain character in its own way.
+    const escaped = subject.indexOf('\\');
+    let refused: PendingRequest | undefined;
+    for (const pending of this.live.all) {
+      if (pending.state !== RequestState.Sent || pending.order < (refused?.order ?? 0)) continue;
+      const isSame = escaped < 0 ? pending.subject === subject : pending.subject.startsWith(subject.slice(0, escaped));
+      if (isSame) refused = pending;
+    }
+    if (refused === undefined) return;
+    refused.state = RequestState.BackingOff;
+    if (refused.question.tryOtherForm()) this.send(refused);
+    else this.fail(refused, refused.asOutcome(error));
+  }
+
+  /** Requests arrive, answers do not. */
+  private onDeaf({ code, message, fields }: RingraftError): void {
+    this.live.forEach((pending) => {
+      const happened = pending.mayHaveHappened ? 'unknown' : 'no';
+      this.fail(pending, new RingraftError(code, message, { fields, happened }));
+    });
+  }
+
+  /** Answers may have been lost with the old connection. */
+  private onConnected(): void {
+    this.parts.onConnected();
+    this.rollCall.forget();
+    this.live.forEach((pending) => {
+      const { state, question } = pending;
+      if (state !== RequestState.Waiting && !question.isRepeatable) return;
+      if (state === RequestState.Sent) pending.isUncertain = true;
+      this.send(pending);
+    });
+  }
+
+  private scheduleSweep(): void {
+    if (this.isSweepScheduled || this.isClosed || this.live.size + this.waiting.length === 0) return;
+    this.isSweepScheduled = true;
+    this.parts.clock.after(sweepIntervalMs, () => {
+      this.isSweepScheduled = false;
+      if (this.isClosed) return;
+      this.sweep(this.parts.clock.nowMs());
+      this.scheduleSweep();
+    });
+  }
+
+  private sweep(nowMs: number): void {
+    this.live.forEach((pending) => {
+      if (nowMs >= pending.deadlineMs) this.fail(pending, this.errorOfDeadline(pending));
+      else if (nowMs >= pending.dueMs) this.onDue(pending, nowMs);
+      else if (pending.state === RequestState.Sent && pending.named !== undefined && nowMs >= pending.named.copyDueMs) {
+        this.sendCopy(pending, pending.named, nowMs);
+      }
+    });
+    if (nowMs < this.nextExpiryMs) return;
+    this.nextExpiryMs = nowMs + waitingSweepIntervalMs;
+    for (const pending of this.waiting.expire(nowMs)) pending.fail(this.errorOfDeadline(pending));
+  }
+
+  private onDue(pending: PendingRequest, nowMs: number): void {
+    if (pending.state === RequestState.Sent) {
+      this.rollCall.call(nowMs);
+      if (!pending.question.isRepeatable) {
+        pending.dueMs = Number.POSITIVE_INFINITY;
+        return;
+      }
+      pending.isUncertain = true;
+      pending.silences++;
+    }
+    this.send(pending);
+  }
+
+  private errorOfDeadline(pending: PendingRequest): RingraftError {
+    const { timeoutMs, subject, state, refusal, stream } = pending;
+    if (state === RequestState.Sent || pending.isUncertain) {
+      const also = stream === undefined ? '' : streamWords(stream, subject);
+      return new RingraftError('TIMEOUT', `no answer on ${subject} within ${Math.round(timeoutMs)} ms${also}`, {
+        happened: pending.mayHaveHappened ? 'unknown' : 'no',
+        fields: { subject, ...(stream === undefined ? {} : { stream }) },
+      });
+    }
+    if (refusal !== undefined) return refusal;
+    if (this.parts.bus.isConnected('client')) {
+      return new RingraftError('TIMEOUT', `the request never left this client; gave up after ${timeoutMs} ms`);
+    }
+    return new RingraftError('UNREACHABLE', `not connected to NATS for ${timeoutMs} ms`);
+  }
+
+  private fail(pending: PendingRequest, error: Error): void {
+    this.settle(pending);
+    pending.fail(error);
+  }
+
+  private settle(pending: PendingRequest): void {
+    this.numbers.delete(pending.number);
+    this.live.remove(pending);
+    this.weight -= pending.question.weight;
+    this.admit();
+  }
+
+  /** Fails everything with CLOSED. */
+  close(): void {
+    assert(!this.isClosed, 'an exchange closes once');
+    this.isClosed = true;
+    this.isAdmitting = true;
+    this.subscription.unsubscribe();
+    const closed = (pending: PendingRequest): RingraftError =>
+      new RingraftError('CLOSED', 'the client was closed', { happened: pending.mayHaveHappened ? 'unknown' : 'no' });
+    this.live.forEach((pending) => {
+      this.fail(pending, closed(pending));
+    });
+    for (const pending of this.waiting.expire(Number.POSITIVE_INFINITY)) pending.fail(closed(pending));
+  }
+}

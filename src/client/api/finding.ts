@@ -1,0 +1,155 @@
+/** What indexes find, through the API: page by page, counted, or as the rank of a key. */
+import { asBuffer, checkedOptions, emptyBytes, isRingraftError, RingraftError } from '../../base/index.js';
+import { askedWhere, type Where } from '../../protocol/indexes/index.js';
+import type { BusMessage } from '../../protocol/transport/index.js';
+import {
+  answerHeaders,
+  countWeight,
+  encodePublicRequest,
+  requestHeaders,
+  scanWeight,
+} from '../../protocol/wire/index.js';
+import { type FindOptions, type FoundItem, findOptions, type Key, scanLimit, toScanItem } from '../direct/index.js';
+import { decodeAnswer, errorIn, errorOf } from './answers.js';
+import type { Exchange } from './exchange.js';
+import { FormChoice } from './forms.js';
+import { isProtobuf, type Place, protobufHeaders } from './key-question.js';
+import type { Outgoing, Question } from './question.js';
+import { deniedList, type Page, readPage, tokensOf } from './scan-question.js';
+
+/** Most items of a page, with values and without. */
+const pageItems = 1000;
+const pageKeys = 5000;
+
+type Asked = Pick<FindOptions, 'prefix' | 'reverse' | 'keysOnly' | 'after' | 'consistency' | 'available'> & {
+  readonly where: Where;
+  readonly limit?: number;
+  readonly count?: true;
+  readonly rank?: Buffer;
+};
+
+class FindQuestion<T> implements Question<T> {
+  readonly isWrite = false;
+  readonly isRepeatable = true;
+  readonly weight: number;
+  readonly patience = 4;
+  private readonly subject: string;
+  private readonly form: FormChoice;
+
+  constructor(
+    private readonly place: Place,
+    private readonly asked: Asked,
+    private readonly readAnswer: (message: BusMessage, subject: string, bucket: string) => T,
+  ) {
+    const { prefix, bucket, forms } = place;
+    const { limit } = asked;
+    this.weight = limit === undefined ? countWeight : scanWeight(limit);
+    this.subject = `${prefix}.find.${bucket}`;
+    this.form = new FormChoice(forms, bucket, this.subject);
+  }
+
+  message(timeoutMs: number): Outgoing {
+    const { where, prefix, rank, ...options } = this.asked;
+    const conditions = JSON.stringify(where);
+    const keys = asBytes(prefix);
+    if (!this.form.isInSubject) {
+      const fields = {
+        ...options,
+        where: conditions,
+        prefix: keys,
+        timeoutMs,
+        ...(rank === undefined ? {} : { rank }),
+      };
+      return { subject: this.subject, payload: encodePublicRequest('KvFindRequest', fields), headers: protobufHeaders };
+    }
+    const headers: Record<string, string> = { [requestHeaders.timeoutMs]: String(timeoutMs) };
+    for (const [name, value] of Object.entries(options)) {
+      if (value !== undefined) headers[requestHeaders[name as keyof typeof options]] = String(value);
+    }
+    if (rank !== undefined) headers[`${requestHeaders.rank}-B64`] = rank.toString('base64');
+    return { subject: `${this.subject}.${tokensOf(keys)}>`, payload: Buffer.from(conditions), headers };
+  }
+
+  read(message: BusMessage): T {
+    const { bucket } = this.place;
+    const error = isProtobuf(message) ? undefined : errorIn(message);
+    if (error !== undefined) throw errorOf(error, bucket);
+    return this.readAnswer(message, this.subject, bucket);
+  }
+
+  tryOtherForm(): boolean {
+    return this.form.tryOther(true);
+  }
+}
+
+const asBytes = (key: Key | undefined): Buffer =>
+  key === undefined ? emptyBytes : typeof key === 'string' ? Buffer.from(key) : asBuffer(key);
+
+/** undefined: the key is not there. */
+function readNumber(message: BusMessage, subject: string, bucket: string): number | undefined {
+  if (!isProtobuf(message)) {
+    return message.headers?.[answerHeaders.found] === 'false' ? undefined : Number(message.payload.toString());
+  }
+  const answer = decodeAnswer('KvAnswer', message, subject, false);
+  if (answer.error) throw errorOf(answer.error, bucket);
+  return answer.found === false ? undefined : (answer.rank ?? answer.count ?? 0);
+}
+
+export type FindingParts = {
+  readonly exchange: Exchange;
+  /** For questions that name none. */
+  readonly timeoutMs: number;
+  /** Throws NOT_FOUND for a bucket that cannot be. */
+  readonly placeOf: () => Place;
+};
+
+const denied = (error: unknown): never => {
+  throw isRingraftError(error, 'DENIED') ? deniedList(error) : error;
+};
+
+function askedBy(where: Where, options: FindOptions): Asked {
+  const { prefix, reverse, keysOnly, after, consistency, available, everyPlace } = checkedOptions(options, findOptions);
+  if (everyPlace === true)
+    throw new RingraftError('BAD_REQUEST', 'everyPlace cannot be asked for on the public subjects');
+  scanLimit(options);
+  const { index, conditions } = askedWhere(where);
+  // Levels between the two are served as linearizable.
+  const level = consistency && (consistency === 'one' ? 'one' : 'linearizable');
+  const given = Object.entries({ prefix, reverse, keysOnly, after, consistency: level, available });
+  return { where: { [index]: conditions }, ...Object.fromEntries(given.filter(([, value]) => value != null)) };
+}
+
+export async function* findPages(parts: FindingParts, where: Where, options: FindOptions): AsyncGenerator<FoundItem> {
+  const { exchange, timeoutMs, placeOf } = parts;
+  const asked = askedBy(where, options);
+  exchange.checkOpen();
+  const place = placeOf();
+  let left = scanLimit(options);
+  let { after } = options;
+  for (let forMs = options.timeoutMs ?? timeoutMs; left > 0; forMs = options.stallTimeoutMs ?? forMs) {
+    const limit = Math.min(left, options.keysOnly === true ? pageKeys : pageItems);
+    const question = new FindQuestion<Page>(
+      place,
+      { ...asked, ...(after === undefined ? {} : { after }), limit },
+      readPage,
+    );
+    const { pairs, resumeAfter, level } = await exchange.ask(question, forMs).catch(denied);
+    options.onLevel?.(level);
+    for (const pair of pairs) yield toScanItem(pair);
+    left -= pairs.length;
+    if (resumeAfter === undefined) return;
+    after = resumeAfter.toString();
+  }
+  if (after !== undefined && after !== options.after) options.onMore?.(after);
+}
+
+export async function findNumber(
+  { exchange, timeoutMs, placeOf }: FindingParts,
+  where: Where,
+  options: FindOptions,
+  more: Pick<Asked, 'count' | 'rank'>,
+): Promise<number | undefined> {
+  const asked = { ...askedBy(where, options), ...more };
+  exchange.checkOpen();
+  return exchange.ask(new FindQuestion(placeOf(), asked, readNumber), options.timeoutMs ?? timeoutMs).catch(denied);
+}

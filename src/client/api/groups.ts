@@ -1,0 +1,188 @@
+/**
+ * Many operations on keys of one bucket, each with an outcome of its own: in groups, as large as a request and its answer can be.
+ *
+ * Invariants:
+ * 1. Operations are made as their group leaves: a million keys are not a million objects.
+ * 2. A value that found no room in an answer is asked for again, in a smaller group and at last alone. Nothing was done then.
+ */
+import { isRingraftError, RingraftError } from '../../base/index.js';
+import type { Bus } from '../../protocol/transport/index.js';
+import { isReadKind, maxPublicBatch, type OperationResult, type PublicError } from '../../protocol/wire/index.js';
+import { isGone, type Settled } from '../direct/index.js';
+import { resultOf } from './answers.js';
+import { type Asked, bytesOf, mayRepeat } from './asked.js';
+import { BatchQuestion } from './batch-question.js';
+import type { Exchange } from './exchange.js';
+import { KeyQuestion, type Place } from './key-question.js';
+
+/** Of one call, under way at once. */
+const maxGroups = 3;
+/** What a message has beside its operations, and an answer at least for each of them. */
+const surroundingBytes = 1024;
+const outcomeBytes = 256;
+
+export type GroupsParts = {
+  readonly bus: Bus;
+  readonly exchange: Exchange;
+  readonly place: Place;
+  /** Of operations that name none. */
+  readonly timeoutMs: number;
+};
+
+/** What is asked at one place of the list. Throws what is wrong with it. */
+type Make = (at: number) => Asked;
+type Member = { readonly at: number; readonly asked: Asked };
+
+const tellsValue = ({ name, operation }: Asked): boolean => isReadKind(operation.kind) || name === 'getdel';
+
+/** A write that was done is asked for again only under its request id. */
+const mayAskAgain = (asked: Asked, { happened }: PublicError): boolean =>
+  tellsValue(asked) && (happened !== 'unknown' || mayRepeat(asked));
+
+const asError = (error: unknown): Error => (error instanceof Error ? error : new Error(String(error)));
+
+export class Groups<T> {
+  private readonly outcomes: Settled<T>[];
+  /** For values that found no room. */
+  private readonly again: Member[] = [];
+  private next = 0;
+  /** As many as found room of late. */
+  private maxSize = maxPublicBatch;
+
+  constructor(
+    private readonly parts: GroupsParts,
+    private readonly count: number,
+    private readonly make: Make,
+    private readonly convert: (result: OperationResult, at: number) => T,
+  ) {
+    this.outcomes = new Array<Settled<T>>(count);
+  }
+
+  /** Resolves with all outcomes, in the order of the list. Rejects where there is no such bucket. */
+  async run(): Promise<Settled<T>[]> {
+    await Promise.all(Array.from({ length: Math.min(maxGroups, this.count) }, () => this.work()));
+    const missing = this.missingBucket();
+    if (missing !== undefined) throw missing;
+    return this.outcomes;
+  }
+
+  /** Why none of them could be done, but for what was wrong with one itself. */
+  private missingBucket(): Error | undefined {
+    let missing: Error | undefined;
+    for (const outcome of this.outcomes) {
+      if (outcome.ok) return undefined;
+      if (isGone(outcome.error)) missing ??= outcome.error;
+      else if (!isRingraftError(outcome.error, 'BAD_REQUEST') || outcome.error.happened !== 'no') return undefined;
+    }
+    return missing;
+  }
+
+  private async work(): Promise<void> {
+    for (;;) {
+      const group = this.take();
+      if (group.length === 0) return;
+      const { forms, bucket } = this.parts.place;
+      if (group.length === 1 || forms.isLimited(bucket)) await this.askAlone(group);
+      else await this.askTogether(group);
+    }
+  }
+
+  private take(): readonly Member[] {
+    const { maxPayloadBytes } = this.parts.bus;
+    const room = maxPayloadBytes - surroundingBytes;
+    const maxSize = Math.max(1, Math.min(this.maxSize, Math.floor(room / outcomeBytes)));
+    const group: Member[] = [];
+    let bytes = 0;
+    while (group.length < maxSize) {
+      const member = this.again.pop() ?? this.makeNext();
+      if (member === undefined) break;
+      bytes += bytesOf(member.asked);
+      if (bytes > room && group.length > 0) {
+        this.again.push(member);
+        break;
+      }
+      group.push(member);
+    }
+    return group;
+  }
+
+  private makeNext(): Member | undefined {
+    while (this.next < this.count) {
+      const at = this.next++;
+      try {
+        return { at, asked: this.make(at) };
+      } catch (error) {
+        this.outcomes[at] = { ok: false, error: asError(error) };
+      }
+    }
+    return undefined;
+  }
+
+  private timeOf({ options }: Asked): number {
+    return options.timeoutMs ?? this.parts.timeoutMs;
+  }
+
+  private async askAlone(group: readonly Member[]): Promise<void> {
+    const { exchange, place } = this.parts;
+    const ask = async ({ at, asked }: Member): Promise<void> => {
+      try {
+        const question = new KeyQuestion(place, asked, (result) => this.convert(result, at));
+        this.outcomes[at] = { ok: true, result: await exchange.ask(question, this.timeOf(asked)) };
+      } catch (error) {
+        this.outcomes[at] = { ok: false, error: asError(error) };
+      }
+    };
+    await Promise.all(group.map(ask));
+    this.grow();
+  }
+
+  private grow(): void {
+    this.maxSize = Math.min(maxPublicBatch, 2 * this.maxSize);
+  }
+
+  private async askTogether(group: readonly Member[]): Promise<void> {
+    const { exchange, place } = this.parts;
+    const question = new BatchQuestion(
+      place,
+      group.map(({ asked }) => asked),
+    );
+    let timeoutMs = 0;
+    for (const { asked } of group) timeoutMs = Math.max(timeoutMs, this.timeOf(asked));
+    let results: Awaited<ReturnType<typeof exchange.ask<ReturnType<typeof question.read>>>>;
+    try {
+      results = await exchange.ask(question, timeoutMs);
+    } catch (error) {
+      if (isRingraftError(error, 'DENIED') && place.forms.isLimited(place.bucket)) await this.askAlone(group);
+      else
+        for (const member of group) this.outcomes[member.at] = { ok: false, error: errorFor(member, asError(error)) };
+      return;
+    }
+    let roomless = 0;
+    for (const [index, member] of group.entries()) {
+      const answer = results[index] ?? {};
+      if (answer.error?.code === 'TOO_LARGE' && mayAskAgain(member.asked, answer.error)) {
+        roomless++;
+        this.again.push(member);
+      } else {
+        this.settle(member, () => resultOf(answer, place.bucket));
+      }
+    }
+    if (roomless > 0) this.maxSize = Math.max(1, Math.min(this.maxSize, group.length - roomless));
+    else this.grow();
+  }
+
+  private settle({ at }: Member, read: () => OperationResult): void {
+    try {
+      this.outcomes[at] = { ok: true, result: this.convert(read(), at) };
+    } catch (error) {
+      this.outcomes[at] = { ok: false, error: asError(error) };
+    }
+  }
+}
+
+/** Of a request that failed as a whole: what may have happened to its writes did not happen to its reads. */
+function errorFor({ asked }: Member, error: Error): Error {
+  if (!isRingraftError(error) || error.happened === 'no' || !isReadKind(asked.operation.kind)) return error;
+  const { code, message, fields } = error;
+  return new RingraftError(code, message, { fields, cause: error });
+}

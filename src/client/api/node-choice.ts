@@ -1,0 +1,130 @@
+/**
+ * Which node gets the requests of one watch. Any node will do until one reports that it hears no leader of a watched shard. Then the next
+ * request goes to several nodes at once, and the watch stays with the first that hears the leaders.
+ *
+ * Invariant: of the responses to one request only one is used, so its token covers exactly the changes that were handed out.
+ */
+import { isRingraftError, pauseUnlessAborted, RingraftError, randomBetween, type Timer } from '../../base/index.js';
+import type { AskingParts } from './asking-again.js';
+import { doubtMs } from './nodes-there.js';
+import { probeTimeoutMs, type WaitingQuestion } from './waiting-requests.js';
+import type { ChangePage } from './watch-question.js';
+
+const maxProbedNodes = 5;
+/** Changes of other shards wait so long for a node that hears all leaders. */
+const partialPatienceMs = 100;
+/** Between two searches that brought nothing: many watchers must not flood a cluster that has lost a shard. */
+const maxRestMs = 800;
+/** Fruitless searches in a row. An election takes fewer. */
+const worthTelling = 4;
+
+/** Each attempt needs a question of its own, since a question remembers the form in which it was sent. */
+type NewQuestion = () => WaitingQuestion<ChangePage>;
+type Response = { readonly node: string | undefined; readonly page: ChangePage };
+
+export class NodeChoice {
+  /** The request was lost or given up, and no node that hears the leaders has responded since. */
+  isInDoubt = false;
+  private chosen: { readonly node: string; readonly untilMs: number } | undefined;
+  /** Requests in a row that ended at nodes that hear no leader. */
+  private givenUp = 0;
+  private hadChanges = false;
+  private isCaughtUp = false;
+
+  constructor(private readonly parts: AskingParts) {}
+
+  /** As `WaitingRequests.ask`. */
+  async ask(question: NewQuestion, signal: AbortSignal, timeoutMs: number | undefined): Promise<ChangePage> {
+    try {
+      const page = await (this.givenUp > 0 ? this.search(question, signal) : this.askOne(question, signal, timeoutMs));
+      this.hadChanges = page.changes.length > 0;
+      this.isCaughtUp = page.isCaughtUp;
+      this.isInDoubt = page.lacksLeader === true;
+      if (this.isInDoubt) this.onGivenUp();
+      else this.givenUp = 0;
+      return page;
+    } catch (error) {
+      if (signal.aborted) throw error;
+      this.onLost();
+      if (isRingraftError(error, 'NO_LEADER')) this.onGivenUp();
+      else this.givenUp = 0;
+      throw error;
+    }
+  }
+
+  private onGivenUp(): void {
+    this.chosen = undefined;
+    if (++this.givenUp !== worthTelling) return;
+    this.parts.onFailing?.(
+      new RingraftError('NO_LEADER', 'no node that answers hears the leaders of all watched shards'),
+    );
+  }
+
+  private readonly onLost = (): void => {
+    this.isInDoubt = true;
+    this.chosen = undefined;
+  };
+
+  private askOne(question: NewQuestion, signal: AbortSignal, timeoutMs: number | undefined): Promise<ChangePage> {
+    const { clock, waiting } = this.parts;
+    const node = this.chosen !== undefined && clock.nowMs() < this.chosen.untilMs ? this.chosen.node : undefined;
+    // A watcher that was caught up would get no response, and stay in doubt, until something changes.
+    const usualMs = this.isInDoubt && this.isCaughtUp ? probeTimeoutMs : undefined;
+    return waiting.ask(question(), signal, { timeoutMs: timeoutMs ?? usualMs, node, onLost: this.onLost });
+  }
+
+  private async search(question: NewQuestion, signal: AbortSignal): Promise<ChangePage> {
+    const { clock, random, waiting } = this.parts;
+    if (this.givenUp > 1 && !this.hadChanges) {
+      await pauseUnlessAborted(clock, randomBetween(random, maxRestMs / 2, maxRestMs), signal);
+    }
+    const nodes = (await waiting.nodes.all()).slice(0, maxProbedNodes);
+    signal.throwIfAborted();
+    const control = new AbortController();
+    const abort = (): void => control.abort(signal.reason);
+    signal.addEventListener('abort', abort);
+    const probe = async (node: string | undefined): Promise<Response> => {
+      let answering = node;
+      const onLost = (): void => {
+        answering = undefined;
+      };
+      const page = await waiting.ask(question(), control.signal, { timeoutMs: probeTimeoutMs, node, onLost });
+      return { node: answering, page };
+    };
+    try {
+      const { node, page } = await this.best((nodes.length > 0 ? nodes : [undefined]).map(probe));
+      if (node !== undefined) this.chosen = { node, untilMs: clock.nowMs() + doubtMs };
+      return page;
+    } finally {
+      signal.removeEventListener('abort', abort);
+      control.abort();
+    }
+  }
+
+  /** The first response of a node that hears the leaders; failing that, the one with the most changes. Rejects if all probes do. */
+  private best(probes: readonly Promise<Response>[]): Promise<Response> {
+    return new Promise((resolve, reject) => {
+      let open = probes.length;
+      let best: Response | undefined;
+      let failure: unknown;
+      let timer: Timer | undefined;
+      const end = (): void => {
+        timer?.cancel();
+        if (best === undefined) reject(failure);
+        else resolve(best);
+      };
+      const take = (response: Response): void => {
+        const { lacksLeader = false, changes, isCaughtUp } = response.page;
+        // A node of release 0.2 does not say that it hears no leader: it has nothing to tell, and is not caught up.
+        const isGood = !lacksLeader && (isCaughtUp || changes.length > 0);
+        if (isGood || best === undefined || changes.length > best.page.changes.length) best = response;
+        if (isGood) end();
+        else if (changes.length > 0) timer ??= this.parts.clock.after(partialPatienceMs, end);
+      };
+      const fail = (error: unknown): void => {
+        failure = error;
+      };
+      for (const probe of probes) void probe.then(take, fail).then(() => --open === 0 && end());
+    });
+  }
+}

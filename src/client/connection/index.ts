@@ -1,0 +1,15 @@
+export type { JetStreamEntry } from '../../protocol/transport/index.js';
+export type { ChangePage, ResetReason, Watched, WatchedChange } from '../api/index.js';
+export {
+  type Changes,
+  type ChangesConnection,
+  type ChangesRequest,
+  type ConnectRequest,
+  checkCredentials,
+  connect,
+  connectForChanges,
+  type ReadingOptions,
+  readChanges,
+  readJetStream,
+} from './connect.js';
+export { remoteOf } from './remotes.js';

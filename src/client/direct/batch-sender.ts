@@ -1,0 +1,121 @@
+/**
+ * Packs the operations that go out in one turn into as few messages as sizes allow, one stream of them a node.
+ *
+ * Invariant: a batch carries only unsettled operations, and the least `ackedBelow` of the shards it writes to, as it
+ * stands when the batch is encoded; so no batch carries a write's sequence below its own `ackedBelow`.
+ */
+import type { RingraftError } from '../../base/index.js';
+import type { Bus } from '../../protocol/transport/index.js';
+import type { Operation } from '../../protocol/wire/index.js';
+import type { NodeLink } from './node-link.js';
+import type { NodePost } from './node-post.js';
+import type { PendingOperation } from './pending-operation.js';
+import type { SequenceWindow } from './sequence-window.js';
+
+/** Most operations in one batch. */
+const maxBatchOperations = 1024;
+/** Everything of an operation on the wire beside its bytes, and everything of a batch beside its operations. */
+const operationOverheadBytes = 64;
+const batchOverheadBytes = 64;
+
+const bytesOf = ({ key, value, expectedValue, merging }: Operation): number =>
+  key.length + value.length + expectedValue.length + merging.length + operationOverheadBytes;
+
+/** The limit of a single operation leaves out its lease and trace, so that it depends on key and value alone. */
+const bytesInBatch = (operation: Operation): number =>
+  bytesOf(operation) + (operation.lease?.length ?? 0) + (operation.trace?.length ?? 0);
+
+/** Splits operations into batches that each fit into a message. */
+export function inBatches(operations: readonly Operation[], maxPayloadBytes: number): Operation[][] {
+  const batches: Operation[][] = [];
+  let bytes = 0;
+  for (const operation of operations) {
+    const size = bytesInBatch(operation);
+    const last = batches.at(-1);
+    if (last === undefined || last.length === maxBatchOperations || bytes + size > maxPayloadBytes) {
+      batches.push([operation]);
+      bytes = batchOverheadBytes + size;
+    } else {
+      last.push(operation);
+      bytes += size;
+    }
+  }
+  return batches;
+}
+
+/** Whether the operation fits into a message of its own. */
+export const fitsMessage = (operation: Operation, maxPayloadBytes: number): boolean =>
+  bytesOf(operation) + batchOverheadBytes <= maxPayloadBytes;
+
+/** The largest key and value together that fit into a message. */
+export const maxOperationBytes = (maxPayloadBytes: number): number =>
+  maxPayloadBytes - operationOverheadBytes - batchOverheadBytes;
+
+export class BatchSender {
+  /** Batches sent since the start. */
+  batches = 0;
+
+  constructor(
+    private readonly bus: Pick<Bus, 'maxPayloadBytes'>,
+    private readonly post: NodePost,
+    private readonly sequences: SequenceWindow,
+    /** Called for an attempt that was not sent, because it exceeds a message even alone. */
+    private readonly onTooLarge: (requestId: number, error: RingraftError) => void,
+  ) {}
+
+  /** Sends everything in `link.outgoing`; `onSend` is told of each operation just before it leaves, and sets when it is given up. */
+  send(link: NodeLink, onSend: (pending: PendingOperation) => void): void {
+    const { outgoing } = link;
+    link.outgoing = [];
+    // An operation has another request id at the next attempt, which the node that has this one must not see.
+    const isShared = this.post.isNear(link);
+    let operations: Operation[] = [];
+    let ackedBelow = this.sequences.nextSequence;
+    let bytes = batchOverheadBytes;
+    let givenUpMs = Number.POSITIVE_INFINITY;
+    link.beginBatch();
+    for (const pending of outgoing) {
+      const size = bytesInBatch(pending.operation);
+      const isFull = operations.length === maxBatchOperations || bytes + size > this.bus.maxPayloadBytes;
+      if (isFull && operations.length > 0) {
+        this.publish(link, operations, ackedBelow, givenUpMs);
+        link.beginBatch();
+        givenUpMs = Number.POSITIVE_INFINITY;
+        operations = [];
+        ackedBelow = this.sequences.nextSequence;
+        bytes = batchOverheadBytes;
+      }
+      onSend(pending);
+      operations.push(isShared ? { ...pending.operation } : pending.operation);
+      if (pending.isMerging) givenUpMs = Math.min(givenUpMs, pending.dueMs);
+      if (pending.takesSequence) ackedBelow = Math.min(ackedBelow, this.sequences.ackedBelow(pending.shard));
+      bytes += size;
+    }
+    this.publish(link, operations, ackedBelow, givenUpMs);
+  }
+
+  /**
+   * Asks whether anybody listens on the node's subject: a batch without operations is never answered, but NATS says at
+   * once when there is nobody. A node may have died with what it was sent; one of this process has not.
+   */
+  probe(link: NodeLink): void {
+    if (!this.post.isNear(link)) this.post.send(link, [], 0, link.probeReplyTo);
+  }
+
+  private publish(link: NodeLink, operations: Operation[], ackedBelow: number, givenUpMs: number): void {
+    const refusal = this.post.send(link, operations, ackedBelow, link.replyTo, givenUpMs);
+    if (refusal === undefined) {
+      this.batches++;
+      return;
+    }
+    link.cancelBatch();
+    // The size of a batch is an estimate, so its operations may still fit one by one.
+    for (const operation of operations) {
+      if (operations.length === 1) this.onTooLarge(operation.requestId, refusal);
+      else {
+        link.beginBatch();
+        this.publish(link, [operation], ackedBelow, givenUpMs);
+      }
+    }
+  }
+}

@@ -1,0 +1,46 @@
+/** Operations as data: from what was asked to what travels, and from the answer to its result. */
+import type { MapBucket, Operation, OperationResult } from '../../protocol/wire/index.js';
+import { encodeChanges } from './edits.js';
+import { mergingOperation, onlyLeaderless } from './merging.js';
+import { methods } from './methods.js';
+import { amountOf, readOperation, writeOperation } from './operation-builder.js';
+import { toServed } from './outcome.js';
+import type { BatchOperation, BatchResult, Key, ReadOptions, WriteOptions } from './types.js';
+
+/** What an operation takes beside its key, as it travels. Throws BAD_REQUEST for an amount that is none. */
+export function valueIn(asked: BatchOperation): Key {
+  const { takes } = methods[asked.op];
+  if (takes === undefined) return '';
+  if (asked.op === 'edit') return encodeChanges(asked.changes);
+  const {
+    value,
+    member,
+    by = 1,
+  } = asked as BatchOperation & { readonly value: Key; readonly member: Key; readonly by?: number };
+  if (takes === 'amount') return amountOf(by);
+  return takes === 'member' ? member : value;
+}
+
+/** `options`: those that count. Throws BAD_REQUEST for what is wrong with the operation itself. */
+export function operationIn(
+  bucket: MapBucket,
+  replication: number,
+  asked: BatchOperation,
+  options: ReadOptions | WriteOptions,
+): Operation {
+  const { op, key } = asked;
+  const method = methods[op];
+  if (bucket.merging !== undefined) {
+    return mergingOperation(method, bucket, replication, key, valueIn(asked), options);
+  }
+  const { kind, isRead, tellsOldValue, isOfLeaderless } = method;
+  if (isOfLeaderless) throw onlyLeaderless(method, bucket);
+  if (isRead) return readOperation(bucket.id, key, options, kind);
+  return writeOperation(kind, bucket.id, key, valueIn(asked), options, tellsOldValue);
+}
+
+export function batchResult(op: BatchOperation['op'], result: OperationResult): BatchResult {
+  const { isRead, convert } = methods[op];
+  const shown = { op, result: convert(result) };
+  return (isRead ? { ...shown, served: toServed(result) } : shown) as BatchResult;
+}

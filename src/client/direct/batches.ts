@@ -1,0 +1,198 @@
+/** Several operations on keys of one bucket, each with an outcome of its own. */
+import type { Clock } from '../../base/index.js';
+import { ringHash } from '../../protocol/ring/index.js';
+import type { Bus } from '../../protocol/transport/index.js';
+import type { MapBucket, Operation, OperationResult } from '../../protocol/wire/index.js';
+import { type BucketNames, isGone } from './bucket-names.js';
+import { checkSize } from './operation-builder.js';
+import type { OperationPipeline } from './operation-pipeline.js';
+import { isWriteKind, type OutcomeSink, type PendingOperation } from './pending-operation.js';
+import { isPlain, type Reads } from './reads.js';
+import { BatchSink } from './sinks.js';
+import { type TraceSource, traceNow } from './trace-source.js';
+import type { ReadOptions, Settled, WriteOptions } from './types.js';
+import { isUnlookedFor } from './unique/writes.js';
+
+/** At the same time. */
+const maxLookedFor = 256;
+
+export type BatchesParts = {
+  readonly clock: Clock;
+  readonly bus: Bus;
+  readonly buckets: BucketNames;
+  readonly pipeline: OperationPipeline;
+  readonly reads: Reads;
+  readonly timeoutMs: number;
+  readonly checkOpen: () => void;
+  readonly traceparent: TraceSource | undefined;
+  readonly pending: (
+    operation: Operation,
+    timeoutMs: number | undefined,
+    sink: OutcomeSink,
+    index: number,
+    isMerging: boolean,
+  ) => PendingOperation;
+  /** Does a write that was refused because it brings in a value which may exist once. */
+  readonly lookingFor: (operation: Operation, deadlineMs: number) => Promise<OperationResult>;
+};
+
+/** The operations of a call as they are in one bucket, by their places. */
+export type BatchOf = {
+  /** Throws what is wrong with one of them. */
+  readonly build: (at: number) => Operation;
+  /** With what the bucket has for reads that do not say. */
+  readonly optionsAt: (at: number) => ReadOptions | WriteOptions;
+};
+
+const inTrace = ({ build, optionsAt }: BatchOf, trace: Buffer): BatchOf => ({
+  build: (at) => ({ ...build(at), trace }),
+  optionsAt,
+});
+
+/** Adds the places of operations that the client itself refuses: a bucket of another kind might take them. */
+const notingRefusals = ({ build, optionsAt }: BatchOf, refused: Set<number>): BatchOf => ({
+  build: (at) => {
+    try {
+      return build(at);
+    } catch (error) {
+      refused.add(at);
+      throw error;
+    }
+  },
+  optionsAt,
+});
+
+export class Batches {
+  constructor(private readonly parts: BatchesParts) {}
+
+  /**
+   * Resolves with an outcome for every one of `count` operations, in their order; never rejects for one of them. `beginAny` throws what is
+   * wrong with all of them in such a bucket.
+   */
+  async run<T>(
+    bucket: string,
+    count: number,
+    beginAny: (bucket: MapBucket) => BatchOf,
+    convert: (result: OperationResult, at: number) => T,
+  ): Promise<Settled<T>[]> {
+    this.parts.checkOpen();
+    // Operations are made as there is room: somebody else may be calling by then.
+    const trace = traceNow(this.parts.traceparent);
+    const begin = trace === undefined ? beginAny : (found: MapBucket) => inTrace(beginAny(found), trace);
+    return this.runIn(await this.parts.buckets.find(bucket), count, begin, convert);
+  }
+
+  private async runIn<T>(
+    found: MapBucket,
+    count: number,
+    begin: (bucket: MapBucket) => BatchOf,
+    convert: (result: OperationResult, at: number) => T,
+  ): Promise<Settled<T>[]> {
+    const { buckets } = this.parts;
+    const refused = new Set<number>();
+    let asked: BatchOf;
+    try {
+      asked = notingRefusals(begin(found), refused);
+    } catch (error) {
+      return buckets.refuse(found, error, (next) => this.runIn(next, count, begin, convert));
+    }
+    const settled = await this.allIn(found, count, asked, convert);
+    const hasGone = settled.some((one) => !one.ok && isGone(one.error));
+    if (!hasGone && refused.size === 0) return settled;
+    const places = [...settled.keys()].filter(
+      (at) => refused.has(at) || isGone((settled[at] as { readonly error?: unknown }).error),
+    );
+    const placeOf = (at: number): number => places[at] as number;
+    try {
+      const next = await (hasGone ? buckets.after(found) : buckets.successorOf(found));
+      if (next === undefined) return settled;
+      const { build, optionsAt } = begin(next);
+      const again = await this.allIn(
+        next,
+        places.length,
+        { build: (at) => build(placeOf(at)), optionsAt: (at) => optionsAt(placeOf(at)) },
+        (result, at) => convert(result, placeOf(at)),
+      );
+      for (const [at, place] of places.entries()) settled[place] = again[at] as Settled<T>;
+    } catch (error) {
+      // The other operations keep their outcomes: some may have been done.
+      for (const place of places) settled[place] = { ok: false, error: error as Error };
+    }
+    return settled;
+  }
+
+  private async allIn<T>(
+    bucket: MapBucket,
+    count: number,
+    { build, optionsAt }: BatchOf,
+    convert: (result: OperationResult, at: number) => T,
+  ): Promise<Settled<T>[]> {
+    // Operations are built long after the bucket was looked up.
+    const buildIfPresent = (at: number): Operation => {
+      this.parts.buckets.checkHistory(bucket);
+      return build(at);
+    };
+    const asked = { build: buildIfPresent, optionsAt };
+    const settled = await this.manyIn(bucket, count, asked, convert);
+    if (settled.some((one) => !one.ok && isUnlookedFor(one.error))) await this.lookFor(settled, asked, convert);
+    return settled;
+  }
+
+  /** Those that bring in a value which may exist once, some at a time. */
+  private async lookFor<T>(
+    settled: Settled<T>[],
+    { build, optionsAt }: BatchOf,
+    convert: (result: OperationResult, at: number) => T,
+  ): Promise<void> {
+    const { clock, lookingFor, timeoutMs } = this.parts;
+    const places = [...settled.keys()].filter((at) =>
+      isUnlookedFor((settled[at] as { readonly error?: unknown }).error),
+    );
+    // All workers take from one iterator.
+    const next = places.values();
+    const work = async (): Promise<void> => {
+      for (const at of next) {
+        try {
+          const result = await lookingFor(build(at), clock.nowMs() + (optionsAt(at).timeoutMs ?? timeoutMs));
+          settled[at] = { ok: true, result: convert(result, at) };
+        } catch (error) {
+          settled[at] = { ok: false, error: error as Error };
+        }
+      }
+    };
+    await Promise.all(Array.from({ length: Math.min(maxLookedFor, places.length) }, work));
+  }
+
+  private async manyIn<T>(
+    { merging }: MapBucket,
+    count: number,
+    { build, optionsAt }: BatchOf,
+    convert: (result: OperationResult, at: number) => T,
+  ): Promise<Settled<T>[]> {
+    this.parts.checkOpen();
+    if (count === 0) return [];
+    const { bus, pipeline, reads, pending, timeoutMs } = this.parts;
+    const isMerging = merging !== undefined;
+    return new Promise((resolve) => {
+      const sink = new BatchSink<T>(count, convert, resolve);
+      pipeline.submitLazily(count, (at) => {
+        try {
+          const operation = build(at);
+          checkSize(operation, bus.maxPayloadBytes);
+          const options: ReadOptions = optionsAt(at);
+          if (isMerging || isWriteKind(operation.kind) || isPlain(options)) {
+            return pending(operation, options.timeoutMs, sink, at, isMerging);
+          }
+          reads.read(operation, ringHash(operation.key), options, options.timeoutMs ?? timeoutMs).then(
+            (result) => sink.succeedAt(at, result),
+            (error: Error) => sink.failAt(at, error),
+          );
+          return undefined;
+        } catch (error) {
+          sink.failAt(at, error instanceof Error ? error : new Error(String(error)));
+          return undefined;
+        }
+      });
+    });
+  }
+}

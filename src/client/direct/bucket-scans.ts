@@ -1,0 +1,153 @@
+/** Scans of a bucket in key order, over all shards that may have something of it. */
+import { type Clock, checkedOptions, isNodeId, type NodeId, type Random, RingraftError } from '../../base/index.js';
+import { ringHash } from '../../protocol/ring/index.js';
+import { ConsistencyLevel, type IndexQuery, type MapBucket, type ScanPair } from '../../protocol/wire/index.js';
+import { type BucketNames, isGone } from './bucket-names.js';
+import type { Inbox } from './inbox.js';
+import { notOrdered } from './merging.js';
+import { replicaScanOptions, scanOptions } from './options-taken.js';
+import { addExpiries } from './page-expiries.js';
+import type { Presence } from './presence.js';
+import type { RoutingTable } from './routing-table.js';
+import { mergedScan, toScanItem } from './scan.js';
+import { oneOfSamePlace, type ScanBounds, scanBounds, scanLimit } from './scan-bounds.js';
+import { onPassed, timeLeft } from './scan-hooks.js';
+import { ScanProgress } from './scan-progress.js';
+import type { RingRange, RingraftClient, ScanItem, ScanOptions } from './types.js';
+
+const pageItems = 5000;
+const pageBytes = 256 * 1024;
+
+export type BucketScansParts = {
+  readonly cluster: string;
+  readonly clock: Clock;
+  readonly random: Random;
+  readonly inbox: Inbox;
+  readonly routes: RoutingTable;
+  readonly presence: Presence;
+  readonly buckets: BucketNames;
+  /** For scans that name none. */
+  readonly timeoutMs: number;
+  readonly checkOpen: () => void;
+  readonly onMapDoubted: () => void;
+  readonly batch: RingraftClient['batch'];
+};
+
+/** The replicas of one node that begin within these ranges. */
+type Replicas = { readonly nodeId: NodeId; readonly ranges: readonly RingRange[] };
+
+const beginsIn = ({ arcStart }: RingRange, ranges: readonly RingRange[]): boolean =>
+  ranges.some((range) => arcStart >= range.arcStart && arcStart < range.arcEnd);
+
+const lacksLevel = ({ merging }: MapBucket, { consistency }: ScanOptions): boolean =>
+  merging !== undefined && consistency != null && consistency !== 'one';
+
+export class BucketScans {
+  constructor(private readonly parts: BucketScansParts) {}
+
+  async *scan(bucket: string, options: ScanOptions): AsyncGenerator<ScanItem> {
+    checkedOptions(options, scanOptions);
+    const { buckets, checkOpen } = this.parts;
+    checkOpen();
+    const bounds = scanBounds(options);
+    const limit = scanLimit(options);
+    const isEmpty = bounds === undefined || limit === 0;
+    const known = buckets.known(bucket);
+    // No node would see these requests, and say that the bucket is gone.
+    if (known !== undefined && (isEmpty || lacksLevel(known, options))) await buckets.renew();
+    const found = await buckets.find(bucket);
+    if (isEmpty) return;
+    let hasBegun = false;
+    try {
+      for await (const item of this.read(found, bounds, limit, options, toScanItem)) {
+        hasBegun = true;
+        yield item;
+      }
+    } catch (error) {
+      const next = hasBegun || !isGone(error) ? undefined : await buckets.after(found);
+      if (next === undefined) throw error;
+      yield* this.read(next, bounds, limit, options, toScanItem);
+    }
+  }
+
+  async *scanReplicas(...[bucket, nodeId, ranges, options = {}]: Parameters<RingraftClient['scanReplicas']>) {
+    checkedOptions(options, replicaScanOptions);
+    if (!isNodeId(nodeId)) throw new RingraftError('BAD_REQUEST', `not a node id: ${JSON.stringify(nodeId)}`);
+    this.parts.checkOpen();
+    const bounds = scanBounds(options);
+    const found = await this.parts.buckets.find(bucket);
+    if (bounds === undefined) return;
+    const atLevelOne = { ...options, consistency: 'one' } as const;
+    yield* this.read(found, bounds, scanLimit(options), atLevelOne, toScanItem, undefined, { nodeId, ranges });
+  }
+
+  async count(bucket: string, options: Omit<ScanOptions, 'keysOnly'>): Promise<number> {
+    const asked = checkedOptions(options, scanOptions);
+    let keys = 0;
+    for await (const _ of this.scan(bucket, { ...asked, keysOnly: true })) keys++;
+    return keys;
+  }
+
+  /** With a `query` the bounds are places in the order of its index, and so are the keys of pairs. */
+  read<T>(
+    bucket: MapBucket,
+    bounds: ScanBounds,
+    limit: number,
+    options: ScanOptions,
+    show: (pair: ScanPair) => T,
+    query?: IndexQuery,
+    replicas?: Replicas,
+  ): AsyncGenerator<T> {
+    const { cluster, inbox, routes, presence, clock, random, onMapDoubted, batch } = this.parts;
+    const { id: bucketId, name, defaultLevel, mode, merging } = bucket;
+    const { consistency } = options;
+    if (consistency != null && lacksLevel(bucket, options)) throw notOrdered(bucket, consistency);
+    // No node leads there: any that has replicas knows as much.
+    const isOne = merging !== undefined || (consistency ?? defaultLevel) === 'one';
+    const isAvailable = options.available ?? mode === 'available';
+    const { onLevel = () => {} } = options;
+    const timeoutMs = options.timeoutMs ?? this.parts.timeoutMs;
+    const stallTimeoutMs = options.stallTimeoutMs ?? timeoutMs;
+    onLevel(isOne ? 'one' : 'linearizable');
+    // Places in an index say nothing of where keys lie.
+    const place = query === undefined ? oneOfSamePlace(bounds) : undefined;
+    const isMerging = merging !== undefined;
+    const allRoutes = isMerging ? routes.mergingShards : routes.shards;
+    const routeAt = (position: number) => (isMerging ? routes.mergingRouteAt(position) : routes.routeAt(position));
+    const possible = place === undefined ? allRoutes : [routeAt(ringHash(place))];
+    const shards = replicas === undefined ? possible : possible.filter((route) => beginsIn(route, replicas.ranges));
+    if (isOne) presence.avoidOverdue(clock.nowMs());
+    return mergedScan(
+      {
+        cluster,
+        bucketId,
+        isMerging,
+        shards,
+        node: replicas && routes.link(replicas.nodeId),
+        query,
+        keysOnly: options.keysOnly ?? false,
+        reverse: options.reverse ?? false,
+        withOver: options.withOver ?? false,
+        withMemberExpiries: isMerging && options.withExpiry === true,
+        pageItems: Math.min(limit, pageItems),
+        pageBytes,
+        progress: new ScanProgress(clock, { timeoutMs, stallTimeoutMs, leftMs: options[timeLeft] }),
+        inbox,
+        routes,
+        presence,
+        clock,
+        random,
+        onMapDoubted,
+        onPassed: options[onPassed],
+        checkHistory: () => this.parts.buckets.checkHistory(bucket),
+        addExpiries:
+          options.withExpiry === true ? (pairs) => addExpiries((asked) => batch(name, asked), pairs) : undefined,
+        level: isOne ? ConsistencyLevel.One : ConsistencyLevel.Default,
+        onWeaker: isAvailable ? () => onLevel('one') : undefined,
+      },
+      bounds,
+      limit,
+      show,
+    );
+  }
+}

@@ -1,0 +1,496 @@
+/** The direct client. `OperationPipeline` carries single-key operations, `mergedScan` scans, and `Administration` the rest. */
+import {
+  type Clock,
+  checkedOptions,
+  isRingraftError,
+  type Random,
+  RingraftError,
+  wrongOption,
+} from '../../base/index.js';
+import { ringHash } from '../../protocol/ring/index.js';
+import type { Bus } from '../../protocol/transport/index.js';
+import {
+  type ClusterMapAnswer,
+  type MapBucket,
+  type Operation,
+  OperationKind,
+  type OperationResult,
+  type RestoredKey,
+  type TakenKey,
+} from '../../protocol/wire/index.js';
+import { AdministeredClient } from './administered-client.js';
+import { Administration } from './administration.js';
+import { batchResult, operationIn } from './batch.js';
+import { Batches, type BatchOf } from './batches.js';
+import { BucketFinds } from './bucket-finds.js';
+import { BucketNames, isGone, mapFreshMs, optionsIn } from './bucket-names.js';
+import { BucketScans } from './bucket-scans.js';
+import { newClientId } from './client-id.js';
+import { Ending } from './ending.js';
+import type { Inbox } from './inbox.js';
+import { LevelWait, prepareForLevel, wantsNewerMap } from './level-needs.js';
+import type { ManyKeys } from './many-methods.js';
+import type { MapSource } from './map-source.js';
+import { mergingOperation, onlyLeaderless } from './merging.js';
+import { type Method, methods } from './methods.js';
+import { OldValues } from './old-values.js';
+import { checkSize, readOperation, restoreOperation, takeOverOperation, writeOperation } from './operation-builder.js';
+import { OperationPipeline } from './operation-pipeline.js';
+import { checkedTimeoutMs, noOptions, wrongBatchOperation } from './options-taken.js';
+import { toPutResult } from './outcome.js';
+import { type OutcomeSink, PendingOperation } from './pending-operation.js';
+import { Presence } from './presence.js';
+import { isPlain, Reads } from './reads.js';
+import { ReplicaReads, replicaToken } from './replica-reads.js';
+import type { RoutingTable } from './routing-table.js';
+import { SeenIndexes } from './seen-indexes.js';
+import { SingleSink } from './sinks.js';
+import { nameTrace, type TraceSource } from './trace-source.js';
+import { type BoundSteps, bindSteps } from './transactions/bound-steps.js';
+import { Coordinator } from './transactions/coordinator.js';
+import { HomeDoor } from './transactions/home-door.js';
+import { Transactions } from './transactions/transactions.js';
+import type { TransactionOptions, TransactionRequest, TransactionResult } from './transactions/types.js';
+import type {
+  BatchOperation,
+  BatchResult,
+  ConnectOptions,
+  Key,
+  PutResult,
+  ReadOptions,
+  RingraftClient,
+  ScanItem,
+  ScanOptions,
+  Settled,
+  WriteOptions,
+} from './types.js';
+import { isUnlookedFor } from './unique/writes.js';
+
+export const defaultTimeoutMs = 5000;
+const defaultMaxInFlight = 8192;
+/** A map that works, though nodes have a newer one, is not renewed more often than this. */
+const mapStaleMs = 1000;
+
+/** What `connectClient` makes before there is a client. */
+export type ClientParts = {
+  readonly bus: Bus;
+  readonly inbox: Inbox;
+  readonly maps: MapSource;
+  readonly routes: RoutingTable;
+  readonly clock: Clock;
+  readonly random: Random;
+};
+
+/** Not looked at where the map says that all nodes know everything. */
+function* askedIn(operations: readonly BatchOperation[]) {
+  for (const one of operations) if (one?.op in methods) yield { method: methods[one.op], options: one.options };
+}
+
+export class Client extends AdministeredClient implements RingraftClient {
+  protected readonly timeoutMs: number;
+  private readonly traceparent: TraceSource | undefined;
+  private readonly pipeline: OperationPipeline;
+  private readonly administration: Administration;
+  private readonly replicas: ReplicaReads;
+  private readonly reads: Reads;
+  private readonly buckets: BucketNames;
+  private readonly batches: Batches;
+  private readonly scans: BucketScans;
+  readonly scanReplicas: RingraftClient['scanReplicas'] = (...asked) => this.scans.scanReplicas(...asked);
+  readonly find: RingraftClient['find'];
+  readonly findCount: RingraftClient['findCount'];
+  readonly findRank: RingraftClient['findRank'];
+  private readonly levels: LevelWait;
+  private readonly oldValues: OldValues;
+  private readonly transactions: Transactions;
+  private steps: BoundSteps;
+  /** For the node of this process. */
+  readonly homeDoor: HomeDoor;
+  private readonly ending: Ending;
+
+  constructor(
+    private readonly parts: ClientParts,
+    options: ConnectOptions,
+  ) {
+    super();
+    const { bus, inbox, maps, routes, clock, random } = parts;
+    this.timeoutMs = options.timeoutMs ?? defaultTimeoutMs;
+    const { cluster, door, node, traceparent } = options;
+    this.traceparent = traceparent;
+    const { timeoutMs } = this;
+    const checkOpen = (): void => this.ending.checkOpen();
+    this.buckets = new BucketNames({ cluster, maps, routes, clock, timeoutMs, checkOpen });
+    const clientId = newClientId(random);
+    const newIdentity = (): string => newClientId(random);
+    const levels = new LevelWait(parts);
+    this.levels = levels;
+    this.oldValues = new OldValues({ levels, routes, maxPayloadBytes: () => bus.maxPayloadBytes, newIdentity });
+    const seen = new SeenIndexes();
+    const presence = new Presence({ bus, clock, routes, home: door?.nodeId });
+    this.pipeline = new OperationPipeline({
+      ...{ bus, clock, random, routes, clientId, door, node, seen, presence },
+      maxInFlight: options.maxInFlight ?? defaultMaxInFlight,
+      onMapDoubted: () => this.doubtMap(),
+      nearestFor: ({ operation }, route) => this.replicas.nearestFor(operation, route),
+      onMapOutdated: () => this.doubtMap(mapStaleMs),
+    });
+    this.administration = new Administration(options.cluster, inbox, clock, maps, clientId);
+    const replicas = new ReplicaReads({
+      ...{ bus, clock, routes, clientId, door, seen },
+      replySubject: (token) => inbox.subjectOf(token),
+      onMapOutdated: () => this.doubtMap(mapStaleMs),
+      onMapDoubted: () => this.doubtMap(),
+    });
+    this.replicas = replicas;
+    const lead = (operation: Operation, forMs: number): Promise<OperationResult> =>
+      this.submit(operation, forMs, (result) => result);
+    this.reads = new Reads({ clock, routes, replicas, lead });
+    this.batches = new Batches({
+      ...{ clock, bus, timeoutMs, checkOpen, traceparent },
+      buckets: this.buckets,
+      pipeline: this.pipeline,
+      reads: this.reads,
+      pending: (operation, forMs, sink, at, isMerging) => this.pending(operation, forMs, sink, at, isMerging),
+      lookingFor: (operation, deadlineMs) => this.steps.unique.write(operation, deadlineMs),
+    });
+    const submit = levels.onceKnown('transactions', lead);
+    this.homeDoor = new HomeDoor(submit, new Coordinator({ clock, random, routes, submit, newIdentity }));
+    const endings = () => this.steps.coordinator.endings;
+    this.ending = new Ending({ clock, endings, stop: () => this.stop(), bus: options.ownsBus ? bus : undefined });
+    this.scans = new BucketScans({
+      ...parts,
+      ...{ cluster, buckets: this.buckets, timeoutMs, checkOpen, presence },
+      onMapDoubted: () => this.doubtMap(),
+      batch: (bucket, operations) => this.batch(bucket, operations),
+    });
+    const { buckets, scans } = this;
+    const stepParts = { ...parts, levels, scans, lead, newIdentity, checkOpen };
+    this.steps = bindSteps(stepParts);
+    routes.onNewHistory = () => {
+      this.steps = bindSteps(stepParts);
+      seen.clear();
+      replicas.onNewHistory();
+      this.pipeline.onNewHistory();
+    };
+    this.transactions = new Transactions({ ...parts, levels, buckets, timeoutMs, steps: () => this.steps });
+    const finds = new BucketFinds({ buckets, scans, checkOpen, get: (...asked) => this.get(...asked) });
+    ({ find: this.find, findCount: this.findCount, findRank: this.findRank } = finds);
+    inbox.handleResults((token, message) => {
+      if (token.startsWith(replicaToken)) replicas.onMessage(token, message);
+      else this.pipeline.onMessage(token, message);
+    });
+    bus.onConnectionChange((lane, connected) => {
+      if (lane === 'client' && connected && !this.ending.isOver) this.pipeline.onConnected();
+    });
+  }
+
+  protected ask<T>(
+    method: Method<T>,
+    bucket: string,
+    key: Key,
+    value: Key,
+    options: ReadOptions | WriteOptions,
+  ): Promise<T> {
+    const known = this.buckets.known(bucket);
+    if (known === undefined || wantsNewerMap(this.parts.routes.map, method.kind, options)) {
+      return this.askOnceFound(method, bucket, key, value, options);
+    }
+    return this.askIn(known, method, key, value, options);
+  }
+
+  private async askOnceFound<T>(
+    method: Method<T>,
+    bucket: string,
+    key: Key,
+    value: Key,
+    options: ReadOptions | WriteOptions,
+  ): Promise<T> {
+    checkedOptions(options, method.options.either);
+    await this.levels.untilAllKnow([{ method, options }], this.timeoutMs);
+    return this.askIn(await this.buckets.find(bucket), method, key, value, options);
+  }
+
+  // No closure here: all operations pass through, and would pay for it whether they need it or not.
+  private askIn<T>(
+    bucket: MapBucket,
+    method: Method<T>,
+    key: Key,
+    value: Key,
+    options: ReadOptions | WriteOptions,
+  ): Promise<T> {
+    if (this.parts.routes.isLost(bucket)) return this.askOnceFound(method, bucket.name, key, value, options);
+    if (bucket.merging !== undefined) return this.merging(bucket, method, key, value, options);
+    const wrong = options === noOptions ? undefined : wrongOption(options, method.options.withLeader);
+    if (wrong !== undefined || method.isOfLeaderless) {
+      return this.refuse(wrong ?? onlyLeaderless(method, bucket), bucket, method, key, value, options);
+    }
+    if (!method.isRead) {
+      if (method.tellsOldValue && !this.oldValues.areKnown) {
+        return this.writingOnceKnown(bucket, method, key, value, options);
+      }
+      return this.writing(bucket, method, key, value, options);
+    }
+    const asked = optionsIn(bucket, method, options);
+    if (isPlain(asked)) return this.reading(bucket, method, key, options, asked);
+    const read = this.fromReplicas(bucket, method, key, options, asked);
+    // A leaderless bucket takes a read quorum without the level.
+    if (asked.readQuorum == null || asked.consistency === 'quorum') return read;
+    return read.catch((error: unknown) => this.refuse(error, bucket, method, key, value, options));
+  }
+
+  private refuse<T>(
+    refusal: unknown,
+    bucket: MapBucket,
+    method: Method<T>,
+    key: Key,
+    value: Key,
+    options: ReadOptions | WriteOptions,
+  ): Promise<T> {
+    const mayFitOthers =
+      isRingraftError(refusal, 'BAD_REQUEST') && wrongOption(options, method.options.either) === undefined;
+    if (!mayFitOthers) return Promise.reject(refusal);
+    return this.buckets.refuse(bucket, refusal, (next) => this.askIn(next, method, key, value, options));
+  }
+
+  private async writingOnceKnown<T>(
+    bucket: MapBucket,
+    method: Method<T>,
+    key: Key,
+    value: Key,
+    options: WriteOptions,
+  ): Promise<T> {
+    await this.oldValues.untilKnown(options.timeoutMs ?? this.timeoutMs);
+    if (this.parts.routes.isLost(bucket)) return this.askIn(bucket, method, key, value, options);
+    return this.writing(bucket, method, key, value, options);
+  }
+
+  private writing<T>(bucket: MapBucket, method: Method<T>, key: Key, value: Key, options: WriteOptions): Promise<T> {
+    try {
+      const operation = writeOperation(method.kind, bucket.id, key, value, options, method.tellsOldValue);
+      return this.submit(operation, options.timeoutMs, method.convert, (error) =>
+        this.buckets.again(bucket, error, (next) => this.askIn(next, method, key, value, options)),
+      );
+    } catch (error) {
+      return Promise.reject(error);
+    }
+  }
+
+  /** `asked`: the options with what the bucket has for those that are not there. */
+  private reading<T>(
+    bucket: MapBucket,
+    method: Method<T>,
+    key: Key,
+    options: ReadOptions,
+    asked: ReadOptions,
+  ): Promise<T> {
+    try {
+      const operation = readOperation(bucket.id, key, asked, method.kind);
+      return this.submit(operation, options.timeoutMs, method.convert, (error) =>
+        this.buckets.again(bucket, error, (next) => this.askIn(next, method, key, '', options)),
+      );
+    } catch (error) {
+      return Promise.reject(error);
+    }
+  }
+
+  private async fromReplicas<T>(
+    bucket: MapBucket,
+    method: Method<T>,
+    key: Key,
+    options: ReadOptions,
+    asked: ReadOptions,
+  ): Promise<T> {
+    this.ending.checkOpen();
+    const operation = readOperation(bucket.id, key, asked, method.kind);
+    nameTrace(operation, this.traceparent);
+    checkSize(operation, this.parts.bus.maxPayloadBytes);
+    const { timeoutMs = this.timeoutMs } = options;
+    try {
+      return method.convert(await this.reads.read(operation, ringHash(operation.key), asked, timeoutMs));
+    } catch (error) {
+      return this.buckets.again(bucket, error, (next) => this.askIn(next, method, key, '', options));
+    }
+  }
+
+  private merging<T>(
+    bucket: MapBucket,
+    method: Method<T>,
+    key: Key,
+    value: Key,
+    options: ReadOptions | WriteOptions,
+  ): Promise<T> {
+    try {
+      if (options !== noOptions) checkedOptions(options, method.options.leaderless);
+      const operation = mergingOperation(method, bucket, this.parts.routes.map.replication, key, value, options);
+      const onGone = (error: RingraftError): Promise<T> =>
+        this.buckets.again(bucket, error, (next) => this.askIn(next, method, key, value, options));
+      return this.submit(operation, options.timeoutMs, method.convert, onGone, true);
+    } catch (error) {
+      return this.refuse(error, bucket, method, key, value, options);
+    }
+  }
+
+  private submit<T>(
+    operation: Operation,
+    timeoutMs: number | undefined,
+    convert: (result: OperationResult) => T,
+    onGone?: (error: RingraftError) => Promise<T>,
+    isMerging = false,
+  ): Promise<T> {
+    this.ending.checkOpen();
+    nameTrace(operation, this.traceparent);
+    checkSize(operation, this.parts.bus.maxPayloadBytes);
+    return new Promise<T>((resolve, reject) => {
+      const fail = (error: Error, pending: PendingOperation): void => {
+        const end = (last: unknown): void => {
+          if (onGone !== undefined && isGone(last)) onGone(last).then(resolve, reject);
+          else reject(last);
+        };
+        if (isUnlookedFor(error))
+          this.steps.unique.write(operation, pending.deadlineMs).then(convert).then(resolve, end);
+        else end(error);
+      };
+      const pending = this.pending(operation, timeoutMs, new SingleSink(convert, resolve, fail), 0, isMerging);
+      this.steps.unique.submit(pending, this.pipeline);
+    });
+  }
+
+  private pending(
+    operation: Operation,
+    timeoutMs: number | undefined,
+    sink: OutcomeSink,
+    index: number,
+    isMerging: boolean,
+  ): PendingOperation {
+    const time = timeoutMs ?? this.timeoutMs;
+    if (!(time > 0))
+      throw new RingraftError('BAD_REQUEST', `a time-out is a number of milliseconds above 0, not ${time}`);
+    if (operation.maxOldValueBytes > 0) this.oldValues.prepare(operation);
+    if (operation.kind >= OperationKind.Purge || operation.lease !== undefined) {
+      prepareForLevel(operation, this.parts.routes.map);
+    }
+    const deadlineMs = this.parts.clock.nowMs() + time;
+    return new PendingOperation(operation, ringHash(operation.key), deadlineMs, time, sink, index, isMerging);
+  }
+
+  protected async askMany<T>(
+    method: Method<T>,
+    bucket: string,
+    { count, keyAt, valueAt }: ManyKeys,
+    options: ReadOptions | WriteOptions,
+  ): Promise<Settled<T>[]> {
+    await this.levels.untilAllKnow([{ method, options }], this.timeoutMs);
+    const { kind, isRead, convert } = method;
+    const begin = (found: MapBucket): BatchOf => {
+      if (found.merging !== undefined) {
+        checkedOptions(options, method.options.leaderless);
+        const { replication } = this.parts.routes.map;
+        const build = (at: number) => mergingOperation(method, found, replication, keyAt(at), valueAt(at), options);
+        return { build, optionsAt: () => options };
+      }
+      checkedOptions(options, method.options.withLeader);
+      const asked = isRead ? optionsIn(found, method, options) : options;
+      const build = (at: number): Operation =>
+        isRead
+          ? readOperation(found.id, keyAt(at), asked, kind)
+          : writeOperation(kind, found.id, keyAt(at), valueAt(at), asked);
+      return { build, optionsAt: () => asked };
+    };
+    return this.batches.run(bucket, count, begin, convert);
+  }
+
+  protected async askBatch(bucket: string, operations: readonly BatchOperation[]): Promise<Settled<BatchResult>[]> {
+    if (operations.some((one) => methods[one?.op]?.tellsOldValue)) await this.oldValues.untilKnown(this.timeoutMs);
+    await this.levels.untilAllKnow(askedIn(operations), this.timeoutMs);
+    const askedAt = (at: number): BatchOperation => operations[at] as BatchOperation;
+    const begin = (found: MapBucket): BatchOf => {
+      const { replication } = this.parts.routes.map;
+      const optionsAt = (at: number): ReadOptions | WriteOptions => {
+        const { op, options = noOptions } = askedAt(at);
+        const method = methods[op];
+        return method.isRead && found.merging === undefined ? optionsIn(found, method, options) : options;
+      };
+      const build = (at: number): Operation => {
+        const asked = askedAt(at);
+        const wrong = wrongBatchOperation(asked, found.merging === undefined ? 'withLeader' : 'leaderless');
+        if (wrong !== undefined) throw wrong;
+        return operationIn(found, replication, asked, optionsAt(at));
+      };
+      return { build, optionsAt };
+    };
+    return this.batches.run(bucket, operations.length, begin, (result, at) => batchResult(askedAt(at).op, result));
+  }
+
+  async transact(
+    bucket: string,
+    request: TransactionRequest,
+    options: TransactionOptions = noOptions,
+    maxJsonBytes = 0,
+  ): Promise<TransactionResult> {
+    this.ending.checkOpen();
+    return this.transactions.run(bucket, request, options, maxJsonBytes);
+  }
+
+  count(bucket: string, options: Omit<ScanOptions, 'keysOnly'> = {}): Promise<number> {
+    return this.scans.count(bucket, options);
+  }
+
+  scan(bucket: string, options: ScanOptions = {}): AsyncGenerator<ScanItem> {
+    return this.scans.scan(bucket, options);
+  }
+
+  /** Renews the map in the background, at most one request at a time; what goes wrong with it shows in operations. */
+  private doubtMap(freshMs = mapFreshMs): void {
+    const { maps } = this.parts;
+    if (this.ending.isOver || maps.ageMs() < freshMs) return;
+    maps.fetch(this.timeoutMs, true).catch(() => {});
+  }
+
+  async bucketNamed(name: string): Promise<MapBucket> {
+    this.ending.checkOpen();
+    return this.buckets.find(name);
+  }
+
+  async map(timeoutMs = this.timeoutMs): Promise<ClusterMapAnswer> {
+    this.ending.checkOpen();
+    return this.parts.maps.fetch(checkedTimeoutMs(timeoutMs));
+  }
+
+  protected openAdministration(): Administration {
+    this.ending.checkOpen();
+    return this.administration;
+  }
+
+  async restoreMany(bucket: string, keys: readonly RestoredKey[], timeoutMs?: number): Promise<Settled<PutResult>[]> {
+    const options = timeoutMs === undefined ? noOptions : { timeoutMs: checkedTimeoutMs(timeoutMs) };
+    const begin = ({ id }: MapBucket): BatchOf => ({
+      build: (at) => restoreOperation(id, keys[at] as RestoredKey),
+      optionsAt: () => options,
+    });
+    return this.batches.run(bucket, keys.length, begin, toPutResult);
+  }
+
+  /** Of a leaderless bucket: what another site has of these keys, as nodes keep it. */
+  async takeOverMany(bucket: string, keys: readonly TakenKey[], timeoutMs: number): Promise<Settled<void>[]> {
+    checkedTimeoutMs(timeoutMs);
+    const begin = ({ id }: MapBucket): BatchOf => ({
+      build: (at) => takeOverOperation(id, keys[at] as TakenKey),
+      optionsAt: () => ({ timeoutMs }),
+    });
+    return this.batches.run(bucket, keys.length, begin, () => {});
+  }
+
+  get hasSingleServer(): boolean {
+    return this.parts.bus.hasSingleServer === true;
+  }
+
+  close(): Promise<void> {
+    return this.ending.close();
+  }
+
+  private stop(): void {
+    this.pipeline.close();
+    this.replicas.close();
+    this.parts.inbox.close();
+  }
+}

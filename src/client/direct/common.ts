@@ -1,0 +1,37 @@
+/** What the client over the public subjects (src/client/api) has in common with this one: methods, checks, results, and when to try again. */
+export { maxEditItems } from '../../protocol/wire/index.js';
+export { batchResult, valueIn } from './batch.js';
+export { isGone } from './bucket-names.js';
+export { defaultTimeoutMs } from './client.js';
+export { streamIn, streamWords } from './inbox.js';
+export { type Listed, LiveList } from './live-list.js';
+export { type ManyKeys, ManyMethods } from './many-methods.js';
+export { type Method, methods } from './methods.js';
+export { NumberedTable } from './numbered-table.js';
+export { checkSize, readOperation, toBytes, writeOperation } from './operation-builder.js';
+export {
+  checkedPair,
+  checkList,
+  connectKinds,
+  findOptions,
+  noOptions,
+  optionRefusedIn,
+  scanOptions,
+  transactionOptions,
+  wrongBatchOperation,
+} from './options-taken.js';
+export { levelOf } from './outcome.js';
+export { addExpiries } from './page-expiries.js';
+export { checkReadNumbers } from './reads.js';
+export {
+  attemptTimeoutMs,
+  backOffMs,
+  nodesPerPatience,
+  provenMs,
+  sweepIntervalMs,
+  waitingSweepIntervalMs,
+} from './retry-policy.js';
+export { toScanItem } from './scan.js';
+export { boundsAfter, oneOfSamePlace, type ScanBounds, scanBounds, scanLimit } from './scan-bounds.js';
+export { onPassed, outOfTime, timeLeft } from './scan-hooks.js';
+export type { TraceSource } from './trace-source.js';

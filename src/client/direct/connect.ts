@@ -1,0 +1,42 @@
+/** From a bus to a client that knows its cluster. */
+import { systemClock, systemRandom } from '../../base/index.js';
+import { initHash } from '../../protocol/ring/index.js';
+import type { Bus } from '../../protocol/transport/index.js';
+import type { ClusterMapAnswer } from '../../protocol/wire/index.js';
+import { Client, defaultTimeoutMs } from './client.js';
+import { Inbox } from './inbox.js';
+import { MapSource } from './map-source.js';
+import { wrongConnectOption } from './options-taken.js';
+import { RollbackCheck } from './rollback-check.js';
+import { RoutingTable } from './routing-table.js';
+import type { ConnectOptions } from './types.js';
+
+/**
+ * Connects to one cluster over a bus that has the `client` lane. Rejects with UNREACHABLE, naming the subject, when no
+ * node answers within `options.timeoutMs` (at once when nobody listens). The bus is closed then if the client owns it.
+ */
+export async function connectClient(bus: Bus, options: ConnectOptions): Promise<Client> {
+  const wrong = wrongConnectOption(options);
+  if (wrong !== undefined) {
+    if (options?.ownsBus) await bus.close();
+    throw wrong;
+  }
+  const clock = options.clock ?? systemClock;
+  await initHash();
+  const inbox = new Inbox(bus, clock);
+  let onAnswer: (answer: ClusterMapAnswer) => void = () => {};
+  const maps = new MapSource(options.cluster, inbox, clock, (answer) => onAnswer(answer));
+  try {
+    const answer = await maps.fetch(options.timeoutMs ?? defaultTimeoutMs);
+    const routes = new RoutingTable(answer, (token) => inbox.subjectOf(token));
+    const rollback = new RollbackCheck(inbox, routes);
+    routes.onOlderMap = () => void rollback.run();
+    onAnswer = (newer) => routes.update(newer, clock.nowMs());
+    options.door?.followBuckets?.((map) => onAnswer({ map, leaders: [] }));
+    return new Client({ bus, inbox, maps, routes, clock, random: options.random ?? systemRandom }, options);
+  } catch (error) {
+    inbox.close();
+    if (options.ownsBus) await bus.close();
+    throw error;
+  }
+}

@@ -1,0 +1,146 @@
+/** What callers can do with many keys in one call. Each is an operation of its own, with an outcome of its own, in the order asked. */
+import { mapKey, optionKinds, RingraftError, refuseOptions } from '../../base/index.js';
+import { KeyMethods } from './key-methods.js';
+import { type Method, methods } from './methods.js';
+import { toBytes } from './operation-builder.js';
+import {
+  checkedMany,
+  checkedPair,
+  checkList,
+  deleteOptions,
+  noOptions,
+  readOptions,
+  togetherOptions,
+} from './options-taken.js';
+import type { TransactionOptions, TransactionRequest, TransactionResult } from './transactions/types.js';
+import type {
+  BatchOperation,
+  BatchResult,
+  DeleteResult,
+  GetResult,
+  Key,
+  PutResult,
+  ReadOptions,
+  Settled,
+  WriteOptions,
+} from './types.js';
+
+/** Keys and values by their place in the call. `keyAt` throws what is wrong with one of them. */
+export type ManyKeys = {
+  readonly count: number;
+  readonly keyAt: (at: number) => Key;
+  readonly valueAt: (at: number) => Key;
+};
+
+const noValue = (): Key => '';
+
+const linearizable = { consistency: 'linearizable', maybeStale: false } as const;
+
+/** undefined: it may have been another one, or none, in between. */
+function sameValue(
+  first: Settled<GetResult | undefined> | undefined,
+  second: Settled<GetResult | undefined>,
+): GetResult | undefined {
+  if (!second.ok) throw second.error;
+  return first?.ok && first.result?.revision === second.result?.revision ? second.result : undefined;
+}
+
+export abstract class ManyMethods extends KeyMethods {
+  protected abstract askMany<T>(
+    method: Method<T>,
+    bucket: string,
+    keys: ManyKeys,
+    options: ReadOptions | WriteOptions,
+  ): Promise<Settled<T>[]>;
+
+  protected abstract askBatch(bucket: string, operations: readonly BatchOperation[]): Promise<Settled<BatchResult>[]>;
+
+  abstract transact(
+    bucket: string,
+    request: TransactionRequest,
+    options?: TransactionOptions,
+  ): Promise<TransactionResult>;
+
+  /**
+   * Reads twice: what has the same revision both times was so all the while between. Where keys change, or are not there, one transaction
+   * reads them.
+   */
+  async getTogether(
+    bucket: string,
+    keys: readonly Key[],
+    options: Pick<ReadOptions, 'timeoutMs'> = noOptions,
+  ): Promise<readonly (GetResult | undefined)[]> {
+    const { timeoutMs } = checkedMany(keys, options, togetherOptions);
+    const timed = timeoutMs == null ? {} : { timeoutMs };
+    const asked = { ...timed, consistency: 'linearizable', available: false } as const;
+    const [first, second] = [await this.getMany(bucket, keys, asked), await this.getMany(bucket, keys, asked)];
+    const stayed = second.map((outcome, at) => sameValue(first[at], outcome));
+    if (stayed.every((result) => result !== undefined)) return stayed;
+    const { results } = await this.transact(bucket, { do: keys.map((key) => ({ op: 'get', key })) }, timed);
+    return results.map(({ value, revision = 0, expiresAtMs }) =>
+      value === undefined
+        ? undefined
+        : { value, revision, ...linearizable, ...(expiresAtMs === undefined ? {} : { expiresAtMs }) },
+    );
+  }
+
+  async getMany(
+    bucket: string,
+    keys: readonly Key[],
+    options: ReadOptions = noOptions,
+  ): Promise<Settled<GetResult | undefined>[]> {
+    const asked = checkedMany(keys, options, readOptions.either);
+    return this.askMany(methods.get, bucket, withoutValues(keys), asked);
+  }
+
+  async putMany(
+    bucket: string,
+    pairs: readonly (readonly [key: Key, value: Key])[],
+    options: WriteOptions = noOptions,
+  ): Promise<Settled<PutResult>[]> {
+    const asked = checkedMany(pairs, options, methods.put.options.either);
+    if (asked.requestId !== undefined) refuseRepeatedKeys(pairs);
+    const pairAt = (at: number): readonly [Key, Key] => pairs[at] as readonly [Key, Key];
+    const keys = {
+      count: pairs.length,
+      keyAt: (at: number) => checkedPair(pairAt(at))[0],
+      valueAt: (at: number) => pairAt(at)[1],
+    };
+    return this.askMany(methods.put, bucket, keys, asked);
+  }
+
+  async deleteMany(
+    bucket: string,
+    keys: readonly Key[],
+    options: WriteOptions = noOptions,
+  ): Promise<Settled<DeleteResult>[]> {
+    const asked = checkedMany(keys, options, deleteOptions.either);
+    return this.askMany(methods.delete, bucket, withoutValues(keys), asked);
+  }
+
+  async batch(bucket: string, operations: readonly BatchOperation[], ...surplus: []): Promise<Settled<BatchResult>[]> {
+    checkList(operations, 'operations');
+    refuseOptions('batch, whose operations have options of their own,', surplus);
+    return this.askBatch(bucket, operations);
+  }
+}
+
+/** Under one request id, a second write of a key would get the response of the first and be lost. */
+function refuseRepeatedKeys(pairs: readonly (readonly [key: Key, value: Key])[]): void {
+  const isBytes = optionKinds.textOrBytes.accepts;
+  const values = new Map<string, Buffer>();
+  for (const pair of pairs.filter((each) => Array.isArray(each) && each.every(isBytes) && each.length === 2)) {
+    const [key, value] = [toBytes(pair[0], 'key'), toBytes(pair[1], 'value')];
+    if (values.get(mapKey(key))?.equals(value) === false) {
+      const message = `the key ${JSON.stringify(key.toString())} has two values, and a request id allows one write of each key`;
+      throw new RingraftError('BAD_REQUEST', message, { fields: { option: 'requestId' } });
+    }
+    values.set(mapKey(key), value);
+  }
+}
+
+const withoutValues = (keys: readonly Key[]): ManyKeys => ({
+  count: keys.length,
+  keyAt: (at) => keys[at] as Key,
+  valueAt: noValue,
+});

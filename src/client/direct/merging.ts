@@ -1,0 +1,99 @@
+/**
+ * Operations on leaderless buckets, whose values merge: what such a bucket does not do is refused before anything is sent, and what is said
+ * beside the rest goes along.
+ */
+import { emptyBytes, RingraftError } from '../../base/index.js';
+import { encodeMergeRequest, type MapBucket, type MergeKind, type Operation } from '../../protocol/wire/index.js';
+import { type Method, methods } from './methods.js';
+import { readOperation, toBytes, writeOperation } from './operation-builder.js';
+import { noOptions } from './options-taken.js';
+import type { Consistency, Key, ReadOptions, WriteOptions } from './types.js';
+
+/** What a field of a map may hold. */
+const kindsOfFields: readonly MergeKind[] = ['newest', 'counter', 'set', 'flag'];
+
+const writesFor = (kind: MergeKind): string =>
+  Object.values<Method<unknown>>(methods)
+    .filter(({ isRead, takes, merges }) => !isRead && takes !== 'changes' && merges?.includes(kind) === true)
+    .map(({ name }) => name)
+    .join(' or ');
+
+const badRequest = (message: string): RingraftError => new RingraftError('BAD_REQUEST', message);
+
+/** Of an operation on a bucket with a leader that such buckets do not have. */
+export const onlyLeaderless = ({ name }: Method<unknown>, bucket: MapBucket): RingraftError =>
+  badRequest(`${name} is for leaderless buckets, and bucket ${bucket.name} has leaders`);
+
+function checkKind(
+  { name, isRead, isOfLease, merges }: Method<unknown>,
+  { name: bucket, merging }: MapBucket,
+  field: Buffer,
+): void {
+  if (isOfLease) throw badRequest(`${name} is not for bucket ${bucket}, which is leaderless: leases need a leader`);
+  const kind = merging?.kind ?? 'siblings';
+  if (kind !== 'map' && field.length > 0) {
+    throw badRequest(`bucket ${bucket} is leaderless and merges as ${kind}: only maps have a field`);
+  }
+  // The changes of an edit name their own fields.
+  if (merges === undefined || (kind === 'map' && merges.includes(kind))) return;
+  const isMap = kind === 'map';
+  if (merges.some((each) => (isMap ? kindsOfFields.includes(each) : each === kind))) {
+    if (isMap && field.length === 0) {
+      throw badRequest(`bucket ${bucket} is leaderless and merges as map: ${name} needs the field that is meant`);
+    }
+    return;
+  }
+  const instead = isMap ? 'put with a field' : isRead ? 'get' : writesFor(kind);
+  throw badRequest(`${name} is not for bucket ${bucket}, which is leaderless and merges as ${kind}: use ${instead}`);
+}
+
+export const notOrdered = ({ name }: MapBucket, level: Consistency): RingraftError =>
+  badRequest(`bucket ${name} is leaderless: nothing there is read at level ${level}`);
+
+function checkedQuorum(name: string, quorum: number | undefined, replication: number): number {
+  if (quorum === undefined) return 0;
+  if (Number.isSafeInteger(quorum) && quorum >= 1 && quorum <= replication) return quorum;
+  throw badRequest(`${name} is a number of nodes from 1 to ${replication}, the copies of a key, not ${quorum}`);
+}
+
+function readQuorumOf({ consistency, readQuorum }: ReadOptions, replication: number): number {
+  const quorum = checkedQuorum('readQuorum', readQuorum, replication);
+  if (consistency !== 'one') return quorum;
+  if (quorum > 1) throw badRequest(`level one asks one node, not ${quorum}`);
+  return 1;
+}
+
+function contextIn(text: string): Buffer {
+  if (/^[\w-]*$/.test(text)) return Buffer.from(text, 'base64url');
+  throw badRequest('a context is a text that an answer had, unchanged');
+}
+
+/** Throws BAD_REQUEST. `options` were found to be of the right types. */
+export function mergingOperation(
+  method: Method<unknown>,
+  bucket: MapBucket,
+  replication: number,
+  key: Key,
+  value: Key,
+  options: ReadOptions & WriteOptions,
+): Operation {
+  const { kind, isRead } = method;
+  const { strict, context, consistency } = options;
+  const field = options.field === undefined ? emptyBytes : toBytes(options.field, 'field');
+  checkKind(method, bucket, field);
+  if (isRead && (consistency === 'linearizable' || consistency === 'lease')) throw notOrdered(bucket, consistency);
+  const quorum = isRead
+    ? readQuorumOf(options, replication)
+    : checkedQuorum('writeQuorum', options.writeQuorum, replication);
+  const operation = isRead
+    ? readOperation(bucket.id, key, noOptions, kind)
+    : writeOperation(kind, bucket.id, key, value, options);
+  if (isRead && method.takes !== undefined) operation.value = toBytes(value, method.takes);
+  operation.merging = encodeMergeRequest({
+    field,
+    context: isRead || context === undefined ? undefined : contextIn(context),
+    quorum,
+    isStrict: strict,
+  });
+  return operation;
+}

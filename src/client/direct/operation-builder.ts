@@ -1,0 +1,170 @@
+/** From a caller's arguments to an operation, or to the error that says what is wrong with them. */
+import { createHash } from 'node:crypto';
+import { asBuffer, type BucketId, described, emptyBytes, RingraftError } from '../../base/index.js';
+import {
+  ConditionKind,
+  encodeLease,
+  encodeRestored,
+  type Operation,
+  OperationKind,
+  type RestoredKey,
+  type TakenKey,
+} from '../../protocol/wire/index.js';
+import { fitsMessage, maxOperationBytes } from './batch-sender.js';
+import { levelOf } from './outcome.js';
+import { checkOneCondition } from './transactions/fields.js';
+import type { Key, ReadOptions, WriteOptions } from './types.js';
+
+const maxRequestIdLength = 256;
+
+export function toBytes(given: Key, what: string): Buffer {
+  if (typeof given === 'string') return Buffer.from(given);
+  if (ArrayBuffer.isView(given)) return asBuffer(given);
+  throw new RingraftError('BAD_REQUEST', `a ${what} is text or bytes, not ${described(given)}`);
+}
+
+export function keyBytes(key: Key): Buffer {
+  const bytes = toBytes(key, 'key');
+  if (bytes.length === 0) throw new RingraftError('BAD_REQUEST', 'a key has at least one byte');
+  return bytes;
+}
+
+export function readOperation(
+  bucketId: BucketId,
+  key: Key,
+  options: ReadOptions & Pick<WriteOptions, 'ifRevision'>,
+  kind: OperationKind = OperationKind.Get,
+): Operation {
+  const isOfLease = kind === OperationKind.ShowLease;
+  const revision = isOfLease ? options.ifRevision : options.revision;
+  return {
+    requestId: 0,
+    kind: revision === undefined || isOfLease ? kind : OperationKind.History,
+    bucketId,
+    key: keyBytes(key),
+    value: emptyBytes,
+    condition: revision === undefined || kind === OperationKind.History ? ConditionKind.None : ConditionKind.Revision,
+    expectedRevision: revision === undefined ? 0 : checkedRevision(revision, 1),
+    expectedValue: emptyBytes,
+    ttlMs: 0,
+    level: levelOf(options.consistency),
+    sequence: 0,
+    clientId: emptyBytes,
+    atLeastIndex: 0,
+    maxStalenessMs: 0,
+    maxOldValueBytes: 0,
+    merging: emptyBytes,
+  };
+}
+
+/** The sequence is given when the operation goes into flight. */
+export function writeOperation(
+  kind: OperationKind,
+  bucketId: BucketId,
+  key: Key,
+  value: Key,
+  options: WriteOptions,
+  tellsOldValue = false,
+): Operation {
+  const operation: Operation = {
+    requestId: 0,
+    kind: options.purge === true ? OperationKind.Purge : kind,
+    bucketId,
+    key: keyBytes(key),
+    value: toBytes(value, 'value'),
+    condition: ConditionKind.None,
+    expectedRevision: 0,
+    expectedValue: emptyBytes,
+    ttlMs: checkedTtlMs(options.ttlMs),
+    level: 0,
+    sequence: 0,
+    clientId: emptyBytes,
+    atLeastIndex: 0,
+    maxStalenessMs: 0,
+    maxOldValueBytes: tellsOldValue ? checkedOldValueBytes(options.maxOldValueBytes) : 0,
+    merging: emptyBytes,
+  };
+  setCondition(operation, options);
+  if (options.lease !== undefined || options.leaseRevision !== undefined) operation.lease = leaseIn(options);
+  if (options.requestId !== undefined) Object.assign(operation, identityOf(options.requestId));
+  return operation;
+}
+
+/** Of a key as a backup has it. */
+export function restoreOperation(bucketId: BucketId, restored: RestoredKey): Operation {
+  const { key, floor, lease } = restored;
+  const options = lease === undefined ? {} : { lease };
+  const operation = writeOperation(OperationKind.Restore, bucketId, key, encodeRestored(restored), options);
+  operation.expectedRevision = checkedRevision(floor, 0);
+  return operation;
+}
+
+/** Of a key of a leaderless bucket as another site has it. */
+export const takeOverOperation = (bucketId: BucketId, { key, value }: TakenKey): Operation =>
+  writeOperation(OperationKind.TakeOver, bucketId, key, value, {});
+
+function leaseIn({ lease, leaseRevision }: WriteOptions): Buffer {
+  if (lease === undefined)
+    throw new RingraftError('BAD_REQUEST', 'leaseRevision needs the name of the lease beside it');
+  const revision = leaseRevision === undefined ? 0 : checkedRevision(leaseRevision, 1);
+  return encodeLease({ name: toBytes(lease, 'lease'), revision });
+}
+
+/** A request id is a client of its own that writes a few times: session and sequence are drawn from it. */
+export function identityOf(requestId: string): Pick<Operation, 'clientId' | 'sequence'> {
+  if (requestId.length === 0 || requestId.length > maxRequestIdLength) {
+    throw new RingraftError('BAD_REQUEST', `a request id has 1 to ${maxRequestIdLength} characters`);
+  }
+  const digest = createHash('sha256').update(requestId).digest();
+  return { clientId: digest.subarray(0, 8), sequence: 1 + (digest.readUIntBE(8, 6) % (2 ** 48 - 2)) };
+}
+
+/** The amount of an increment as it travels; throws BAD_REQUEST unless it can be counted with exactly. */
+export function amountOf(by: number): string {
+  if (Number.isSafeInteger(by)) return String(by);
+  throw new RingraftError('BAD_REQUEST', `an amount is a whole number within 2^53, not ${described(by)}`);
+}
+
+function setCondition(operation: Operation, options: WriteOptions): void {
+  checkOneCondition(options);
+  const { ifAbsent, ifRevision, ifValue } = options;
+  if (ifAbsent === true) {
+    operation.condition = ConditionKind.Absent;
+  } else if (ifRevision !== undefined) {
+    operation.expectedRevision = checkedRevision(ifRevision, 0);
+    // Revision 0 is that of a key that is not there.
+    operation.condition = ifRevision === 0 ? ConditionKind.Absent : ConditionKind.Revision;
+  } else if (ifValue !== undefined) {
+    operation.condition = ConditionKind.Value;
+    operation.expectedValue = asBuffer(ifValue);
+  }
+}
+
+export function checkedRevision(revision: number, min: number): number {
+  if (Number.isSafeInteger(revision) && revision >= min) return revision;
+  throw new RingraftError('BAD_REQUEST', `a revision is a whole number from ${min}, not ${revision}`);
+}
+
+export function checkedTtlMs(ttlMs: number | undefined): number {
+  if (ttlMs === undefined) return 0;
+  if (!Number.isSafeInteger(ttlMs) || ttlMs < 1) {
+    throw new RingraftError('BAD_REQUEST', `a time to live is a whole number of milliseconds from 1, not ${ttlMs}`);
+  }
+  return ttlMs;
+}
+
+/** What a message can carry is for whoever sends it (`old-values.ts`). */
+function checkedOldValueBytes(bytes = Number.MAX_SAFE_INTEGER): number {
+  if (Number.isSafeInteger(bytes) && bytes > 0) return bytes;
+  throw new RingraftError('BAD_REQUEST', `maxOldValueBytes is a whole number from 1, not ${bytes}`);
+}
+
+/** Throws TOO_LARGE, naming the limit, when no message can carry the operation. */
+export function checkSize(operation: Operation, maxPayloadBytes: number): void {
+  if (fitsMessage(operation, maxPayloadBytes)) return;
+  const most = maxOperationBytes(maxPayloadBytes);
+  const { key, value, expectedValue } = operation;
+  const size = key.length + value.length + expectedValue.length;
+  const message = `key and values have ${size} bytes together; a message of this NATS server carries at most ${most}`;
+  throw new RingraftError('TOO_LARGE', message, { fields: { limitBytes: most, bytes: size } });
+}

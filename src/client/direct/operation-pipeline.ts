@@ -1,0 +1,471 @@
+/**
+ * All operations from call to outcome: admission, batches for each node, answers, retries, deadlines.
+ *
+ * Invariants:
+ * 1. An operation is settled exactly once; a write keeps its sequence over all attempts, a read has none.
+ * 2. At most `maxInFlight` operations are live; the others wait in the order of their calls.
+ * 3. There is no timer per operation: one sweep runs while anything is live or waiting.
+ * 4. Whoever leads executes a write once, however often it is sent. Leaderless buckets do not know one again: there an increment that
+ *    may have been executed is not sent again.
+ * 5. An operation is sent only under maps of the history in which it was submitted.
+ */
+import { type Clock, type NodeId, type Random, RingraftError } from '../../base/index.js';
+import type { Bus, BusMessage, NodeDoor } from '../../protocol/transport/index.js';
+import { decodeResultBatch, type OperationResult, okCode, type ResultBatch } from '../../protocol/wire/index.js';
+import { AnyNode } from './any-node.js';
+import { Attempts } from './attempts.js';
+import { BatchSender } from './batch-sender.js';
+import { LiveList } from './live-list.js';
+import { type NodeLink, silentMs } from './node-link.js';
+import { NodePost } from './node-post.js';
+import {
+  errorOfAge,
+  errorOfDeadline,
+  errorOfLostHistory,
+  errorOfLostRange,
+  errorOfResult,
+  happenedSoFar,
+  refusalOf,
+} from './outcome.js';
+import { OperationState, type PendingOperation, type Refusal } from './pending-operation.js';
+import type { Presence } from './presence.js';
+import {
+  attemptTimeoutMs,
+  backOffMs,
+  downMs,
+  maxHops,
+  maxResendSpanMs,
+  nodesPerPatience,
+  probeAfterMs,
+  sweepIntervalMs,
+  waitingSweepIntervalMs,
+} from './retry-policy.js';
+import type { RoutingTable, ShardRoute } from './routing-table.js';
+import type { SeenIndexes } from './seen-indexes.js';
+import { SendPacing } from './send-pacing.js';
+import { SequenceWindow } from './sequence-window.js';
+import { WaitingLine } from './waiting-line.js';
+
+export type PipelineParts = {
+  readonly bus: Bus;
+  readonly clock: Clock;
+  readonly random: Random;
+  readonly routes: RoutingTable;
+  /** latin1 of 8 random bytes. */
+  readonly clientId: string;
+  /** To the node of this process, where there is one. */
+  readonly door: NodeDoor | undefined;
+  /** Leaderless buckets: the only node to ask. */
+  readonly node: NodeId | undefined;
+  readonly maxInFlight: number;
+  readonly seen: SeenIndexes;
+  readonly presence: Presence;
+  /** Of the replicas of a read's key. Asked only where there are regions. */
+  readonly nearestFor: (read: PendingOperation, route: ShardRoute) => readonly NodeLink[];
+  /** The map, or what it says of leaders, looks out of date. Called often; must be cheap. */
+  readonly onMapDoubted: () => void;
+  /** A node has a map of another epoch. Called often; must be cheap. */
+  readonly onMapOutdated: () => void;
+};
+
+export class OperationPipeline {
+  private readonly live = new LiveList<PendingOperation>();
+  private readonly attempts = new Attempts();
+  private readonly waiting = new WaitingLine();
+  private readonly sequences = new SequenceWindow();
+  private readonly sender: BatchSender;
+  private readonly pacing: SendPacing;
+  private readonly anyNode: AnyNode;
+  private outgoing: PendingOperation[] = [];
+  /** Operations that were live when the history changed; undefined: it never has. */
+  private stranded: WeakSet<PendingOperation> | undefined;
+  private sweepScheduled = false;
+  private nextExpiryMs = 0;
+  private closed = false;
+  private readonly noteSent = (pending: PendingOperation): void => this.attempts.begin(pending);
+
+  constructor(private readonly parts: PipelineParts) {
+    parts.routes.onNewArcs = (halves) => {
+      this.sequences.noteNewArcs();
+      // The log of a half goes on from that of the whole.
+      for (const [half, whole] of halves) parts.seen.note(half, parts.seen.at(whole));
+    };
+    this.anyNode = new AnyNode(parts.routes, parts.door?.nodeId, parts.node);
+    const post = new NodePost(parts, (link, batch) => {
+      if (this.closed) return;
+      link.hear(parts.clock.nowMs());
+      this.onResults(batch, link.lastHeardMs);
+    });
+    this.sender = new BatchSender(parts.bus, post, this.sequences, (id, error) => this.onTooLarge(id, error));
+    const load = () => ({ toSend: this.outgoing.length, inFlight: this.live.size });
+    this.pacing = new SendPacing(parts.clock, load, () => this.flush());
+  }
+
+  /** Operations live or waiting. */
+  get unsettled(): number {
+    return this.live.size + this.waiting.length;
+  }
+
+  get batchesSent(): number {
+    return this.sender.batches;
+  }
+
+  submit(pending: PendingOperation): void {
+    if (this.waiting.length === 0 && this.hasRoomFor(pending)) this.admit(pending);
+    else this.waiting.push(pending);
+    this.scheduleSweep();
+  }
+
+  /** Operations made one by one as there is room; the time of each runs from then. */
+  submitLazily(count: number, make: (at: number) => PendingOperation | undefined): void {
+    this.waiting.pushLazily(count, make);
+    this.admitWaiting();
+    this.scheduleSweep();
+  }
+
+  private hasRoomFor(pending: PendingOperation): boolean {
+    if (this.live.size >= this.parts.maxInFlight) return false;
+    return !pending.takesSequence || this.sequences.hasRoom(this.parts.routes.routeAt(pending.ringPosition).id);
+  }
+
+  private admitWaiting(): void {
+    for (;;) {
+      const next = this.waiting.peek();
+      if (next === undefined || !this.hasRoomFor(next)) return;
+      this.waiting.shift();
+      this.admit(next);
+    }
+  }
+
+  private admit(pending: PendingOperation): void {
+    if (pending.takesSequence) {
+      pending.shard = this.parts.routes.routeAt(pending.ringPosition).id;
+      pending.operation.sequence = this.sequences.take(pending.shard);
+    }
+    this.live.add(pending);
+    this.sendSoon(pending);
+  }
+
+  private sendSoon(pending: PendingOperation): void {
+    pending.state = OperationState.Outgoing;
+    this.outgoing.push(pending);
+    this.pacing.request();
+  }
+
+  private flush(): void {
+    const { outgoing } = this;
+    if (outgoing.length === 0 || this.closed) return;
+    this.outgoing = [];
+    const { routes, bus, clock } = this.parts;
+    const nowMs = clock.nowMs();
+    const wallMs = clock.wallMs();
+    const isConnected = bus.isConnected('client');
+    for (const pending of outgoing) {
+      if (pending.state !== OperationState.Outgoing) continue;
+      if (this.stranded?.has(pending)) {
+        this.fail(pending, errorOfLostHistory(happenedSoFar(pending)));
+        continue;
+      }
+      if (pending.attempts === 0) pending.firstSentWallMs = wallMs;
+      else if (pending.isUncertain && pending.isRemembered && wallMs - pending.firstSentWallMs > maxResendSpanMs) {
+        this.fail(pending, errorOfAge(pending));
+        continue;
+      }
+      const link = isConnected ? this.choose(pending, nowMs) : undefined;
+      if (link === undefined) this.backOff(pending);
+      else {
+        link.outgoing.push(pending);
+        if (pending.isMerging) link.noteTrial(nowMs);
+      }
+      pending.sentMs = nowMs;
+      pending.link = link ?? pending.link;
+    }
+    for (const link of routes.allLinks) if (link.outgoing.length > 0) this.sender.send(link, this.noteSent);
+  }
+
+  private onTooLarge(requestId: number, { code, message }: RingraftError): void {
+    const pending = this.attempts.operationOf(requestId);
+    if (pending === undefined) return;
+    this.attempts.end(pending, requestId);
+    this.fail(pending, new RingraftError(code, message, { happened: happenedSoFar(pending) }));
+  }
+
+  private choose(pending: PendingOperation, nowMs: number): NodeLink | undefined {
+    const { routes } = this.parts;
+    if (!pending.isMerging) return routes.choose(routes.routeAt(pending.ringPosition), pending.link, nowMs);
+    const route = routes.mergingRouteAt(pending.ringPosition);
+    const isByDistance =
+      routes.hasRegions && this.parts.node === undefined && !pending.isWrite && pending.link === undefined;
+    const near = isByDistance ? this.anyNode.chooseAmong(route, this.parts.nearestFor(pending, route)) : undefined;
+    const link = near ?? this.anyNode.choose(route, pending.link, nowMs, !pending.isRepeatable);
+    const { presence, node } = this.parts;
+    if (link === undefined || pending.isRepeatable || node !== undefined || !presence.hasRoutes) return link;
+    const mayWait = pending.deadlineMs - nowMs > pending.timeoutMs / 2;
+    return presence.proven(link, route, nowMs) ?? (mayWait ? undefined : link);
+  }
+
+  /** A node answered a ping: increments that waited for that can leave. */
+  private onPong(): void {
+    for (const pending of this.live.all) {
+      if (pending.state === OperationState.BackingOff && pending.attempts === 0) this.sendSoon(pending);
+    }
+  }
+
+  /** A message on the reply subject of `link`. */
+  onMessage(token: string, message: BusMessage): void {
+    const link = this.parts.routes.linkOfToken(token);
+    if (link === undefined || this.closed) return;
+    if (message.noResponders) {
+      if (link.isProbe(token)) {
+        this.onNoResponders(link, false);
+        return;
+      }
+      const allRefused = link.onNoResponders(token);
+      if (allRefused !== undefined) this.onNoResponders(link, allRefused);
+      return;
+    }
+    link.hear(this.parts.clock.nowMs());
+    if (link.isProbe(token)) {
+      this.onPong();
+      return;
+    }
+    let batch: ResultBatch;
+    try {
+      batch = decodeResultBatch(message.payload);
+    } catch {
+      // Whoever sent it is no node of ours; the attempts it may have meant run into their time-outs.
+      return;
+    }
+    if (batch.wallMs) link.noteWall(batch.wallMs, link.lastHeardMs);
+    this.onResults(batch, link.lastHeardMs);
+  }
+
+  private onResults({ results, mapEpoch }: ResultBatch, nowMs: number): void {
+    if (mapEpoch !== this.parts.routes.map.epoch) this.parts.onMapOutdated();
+    for (const result of results) this.onResult(result, nowMs);
+    this.admitWaiting();
+  }
+
+  private onResult(result: OperationResult, nowMs: number): void {
+    const pending = this.attempts.operationOf(result.requestId);
+    if (pending === undefined) return;
+    const isCurrent = this.attempts.end(pending, result.requestId);
+    if (result.code === okCode) {
+      const { sink } = pending;
+      if (isCurrent) this.pacing.noteAnswer(nowMs - pending.sentMs);
+      if (result.appliedIndex > 0)
+        this.parts.seen.note(this.parts.routes.routeAt(pending.ringPosition).id, result.appliedIndex);
+      this.settle(pending);
+      sink.succeed(pending, result);
+      return;
+    }
+    const refusal = refusalOf(result);
+    if (refusal === 'noQuorum' && isNothing(pending, result) && !this.hasOther(pending, nowMs)) {
+      this.settle(pending);
+      pending.sink.succeed(pending, { ...result, code: okCode, message: '' });
+      return;
+    }
+    if (refusal === undefined || (pending.isMerging && this.isFinal(pending, refusal, result))) {
+      const error = errorOfResult(pending, result);
+      this.fail(pending, this.stranded?.has(pending) ? errorOfLostHistory(error.happened) : error);
+      return;
+    }
+    if (result.maybeHappened) pending.maybeHappened = true;
+    pending.refusal = refusal;
+    pending.refusalMessage = result.message;
+    if (isCurrent) this.retry(pending, refusal, result.leaderHint);
+  }
+
+  /** Of a leaderless bucket: nodes say at once that too few can be reached. Where several agree it will not change soon. */
+  private isFinal(pending: PendingOperation, refusal: Refusal, { maybeHappened }: OperationResult): boolean {
+    return (maybeHappened && !pending.isRepeatable) || (refusal === 'noQuorum' && pending.hops >= maxHops);
+  }
+
+  /** Whether another node may know more. */
+  private hasOther(pending: PendingOperation, nowMs: number): boolean {
+    if (pending.hops >= maxHops) return false;
+    const other = this.choose(pending, nowMs);
+    return other !== undefined && other !== pending.link && !other.isDown(nowMs) && !other.isSilent(nowMs);
+  }
+
+  private retry(pending: PendingOperation, refusal: Refusal, hint: string): void {
+    const { routes, clock, onMapDoubted } = this.parts;
+    const link = pending.link as NodeLink;
+    if (pending.isMerging) {
+      // It may have come too late: the next node gets more time.
+      if (refusal === 'busy') pending.silences++;
+      if (refusal === 'wrongShard') onMapDoubted();
+      this.sendElsewhere(pending, refusal !== 'busy');
+      return;
+    }
+    if (refusal === 'noLeader') {
+      const hasLeader = routes.onNotLeader(routes.routeAt(pending.ringPosition), link, hint, clock.nowMs());
+      if (hasLeader && pending.hops < maxHops) {
+        pending.hops++;
+        this.sendSoon(pending);
+        return;
+      }
+    }
+    if (refusal === 'wrongShard') {
+      routes.onSilent(routes.routeAt(pending.ringPosition), link);
+      onMapDoubted();
+    }
+    this.backOff(pending);
+  }
+
+  /** At once, unless it came round too often. */
+  private sendElsewhere(pending: PendingOperation, isFree: boolean): void {
+    if (!isFree || pending.hops >= maxHops) {
+      this.backOff(pending);
+      return;
+    }
+    pending.hops++;
+    this.sendSoon(pending);
+  }
+
+  private backOff(pending: PendingOperation): void {
+    const { random, clock } = this.parts;
+    pending.hops = 0;
+    pending.state = OperationState.BackingOff;
+    pending.dueMs = clock.nowMs() + backOffMs(random, pending.backOffs++);
+  }
+
+  /** Nobody listens on the node's subject: what is outstanding there goes elsewhere at once. */
+  private onNoResponders(link: NodeLink, allRefused: boolean): void {
+    const { routes, clock, onMapDoubted } = this.parts;
+    const nowMs = clock.nowMs();
+    routes.onUnreachable(link, nowMs + downMs);
+    onMapDoubted();
+    for (const pending of this.live.all) {
+      if (allRefused) this.attempts.endLost(pending, link);
+      if (pending.state !== OperationState.Sent || pending.link !== link) continue;
+      if (!allRefused && !pending.isRepeatable) continue;
+      if (allRefused) this.attempts.end(pending, pending.operation.requestId);
+      else this.attempts.lose(pending);
+      pending.refusal = 'unreachable';
+      const next = this.choose(pending, nowMs);
+      this.sendElsewhere(pending, next !== undefined && !next.isDown(nowMs));
+    }
+  }
+
+  private scheduleSweep(): void {
+    if (this.sweepScheduled || this.closed || this.unsettled === 0) return;
+    this.sweepScheduled = true;
+    this.parts.clock.after(sweepIntervalMs, () => {
+      this.sweepScheduled = false;
+      if (this.closed) return;
+      this.sweep(this.parts.clock.nowMs());
+      this.scheduleSweep();
+    });
+  }
+
+  private deadlineError(pending: PendingOperation, isConnected: boolean): RingraftError {
+    const { routes } = this.parts;
+    const { id } = routes.routeAt(pending.ringPosition);
+    const isLost = pending.refusal === 'wrongShard' && !pending.isMerging && routes.isRangeLost(id);
+    return isLost ? errorOfLostRange(pending, id) : errorOfDeadline(pending, isConnected);
+  }
+
+  private sweep(nowMs: number): void {
+    const isConnected = this.parts.bus.isConnected('client');
+    this.live.forEach((pending) => {
+      if (nowMs >= pending.deadlineMs) this.fail(pending, this.deadlineError(pending, isConnected));
+      else if (nowMs >= pending.dueMs) this.onDue(pending, nowMs);
+    });
+    if (isConnected) this.probeSilentNodes(nowMs);
+    if (nowMs >= this.nextExpiryMs) {
+      this.nextExpiryMs = nowMs + waitingSweepIntervalMs;
+      this.waiting.expire(nowMs, (pending) => pending.sink.fail(pending, this.deadlineError(pending, isConnected)));
+    }
+    this.admitWaiting();
+  }
+
+  /** Nodes that owe answers and say nothing are asked whether they are there. */
+  private probeSilentNodes(nowMs: number): void {
+    for (const link of this.parts.routes.allLinks) {
+      if (link.outstanding === 0 || nowMs - link.lastHeardMs < probeAfterMs) continue;
+      if (nowMs - link.lastProbedMs < probeAfterMs) continue;
+      link.lastProbedMs = nowMs;
+      this.sender.probe(link);
+    }
+  }
+
+  private onDue(pending: PendingOperation, nowMs: number): void {
+    if (pending.state === OperationState.BackingOff) {
+      this.sendSoon(pending);
+    } else if (pending.state === OperationState.Sent) {
+      this.onSilence(pending, nowMs);
+    }
+  }
+
+  private onSilence(pending: PendingOperation, nowMs: number): void {
+    const link = pending.link as NodeLink;
+    if (!pending.isRepeatable) {
+      pending.dueMs = Number.POSITIVE_INFINITY;
+      if (link.lastHeardMs < pending.sentMs) link.silentUntilMs = nowMs + silentMs;
+      return;
+    }
+    const ageMs = nowMs - pending.sentMs;
+    const wasHeard = link.lastHeardMs >= pending.sentMs;
+    // A node that answers others is busy rather than gone: it gets twice the time.
+    if (wasHeard && ageMs < 2 * attemptTimeoutMs(pending.silences)) return;
+    const { routes, onMapDoubted } = this.parts;
+    if (!wasHeard) {
+      // A node may wait for others, and lead all the same.
+      if (pending.isMerging) link.silentUntilMs = nowMs + silentMs;
+      else routes.onSilent(routes.routeAt(pending.ringPosition), link);
+      onMapDoubted();
+    }
+    this.attempts.lose(pending);
+    // Patience is for a leader that is slow. Where any node will do, several are tried before it grows.
+    if (!pending.isMerging || pending.attempts % nodesPerPatience === 0) pending.silences++;
+    pending.refusal = 'none';
+    this.sendSoon(pending);
+  }
+
+  /** The connection is back: answers may have been lost with the old one. */
+  onConnected(): void {
+    for (const pending of this.live.all) {
+      if (pending.state === OperationState.Sent && pending.isRepeatable) this.attempts.lose(pending);
+      if (pending.state === OperationState.BackingOff) this.sendSoon(pending);
+    }
+  }
+
+  /** Live operations fail when they are next due to be sent: an outstanding attempt may yet be refused, and then has not happened. */
+  onNewHistory(): void {
+    this.stranded = new WeakSet(this.live.all);
+    this.sequences.noteNewArcs();
+    this.waiting.expire(Number.POSITIVE_INFINITY, (pending) => pending.sink.fail(pending, errorOfLostHistory('no')));
+    for (const pending of this.live.all) if (pending.state === OperationState.BackingOff) this.sendSoon(pending);
+  }
+
+  private fail(pending: PendingOperation, error: RingraftError): void {
+    const { sink } = pending;
+    this.settle(pending);
+    sink.fail(pending, error);
+  }
+
+  private settle(pending: PendingOperation): void {
+    const { operation } = pending;
+    this.attempts.abandon(pending);
+    pending.state = OperationState.Settled;
+    if (operation.sequence > 0 && pending.takesSequence) this.sequences.settle(pending.shard, operation.sequence);
+    this.live.remove(pending);
+  }
+
+  /** Fails everything with CLOSED; nothing may be submitted afterwards. */
+  close(): void {
+    this.closed = true;
+    this.pacing.stop();
+    const closedError = (pending: PendingOperation): RingraftError =>
+      new RingraftError('CLOSED', 'the client was closed', { happened: happenedSoFar(pending) });
+    this.live.forEach((pending) => {
+      this.fail(pending, closedError(pending));
+    });
+    this.waiting.expire(Number.POSITIVE_INFINITY, (pending) => pending.sink.fail(pending, closedError(pending)));
+  }
+}
+
+/** A read of a leaderless bucket that reached no copy: the best answer there is, where no other node gives a better one. */
+const isNothing = ({ isMerging, isWrite }: PendingOperation, { merged }: OperationResult): boolean =>
+  isMerging && !isWrite && merged.length > 0;

@@ -1,0 +1,46 @@
+/**
+ * The parts that carry out transactions and unique writes. They keep bucket ids over many rounds, so each set of them is bound to one
+ * history of the cluster, and sends nothing once the client has a map of another.
+ */
+import type { Clock, Random } from '../../../base/index.js';
+import type { BucketScans } from '../bucket-scans.js';
+import type { LevelWait } from '../level-needs.js';
+import type { MapSource } from '../map-source.js';
+import { errorOfLostHistory } from '../outcome.js';
+import type { RoutingTable } from '../routing-table.js';
+import { UniqueChecks } from '../unique/checks.js';
+import { ValueLookUps } from '../unique/look-ups.js';
+import { UniqueWrites } from '../unique/writes.js';
+import { Coordinator } from './coordinator.js';
+import type { Submit } from './steps.js';
+
+export type BoundSteps = { readonly submit: Submit; readonly coordinator: Coordinator; readonly unique: UniqueWrites };
+
+export type BoundStepsParts = {
+  readonly clock: Clock;
+  readonly random: Random;
+  readonly maps: MapSource;
+  readonly routes: RoutingTable;
+  readonly levels: LevelWait;
+  readonly scans: BucketScans;
+  readonly lead: Submit;
+  readonly newIdentity: () => string;
+  readonly checkOpen: () => void;
+};
+
+/** Bound to the history of the map at hand. */
+export function bindSteps(parts: BoundStepsParts): BoundSteps {
+  const { clock, random, maps, routes, levels, scans, lead, newIdentity, checkOpen } = parts;
+  const { generation } = routes;
+  const checkHistory = (): void => {
+    if (routes.generation !== generation) throw errorOfLostHistory('no');
+  };
+  const submit = levels.onceKnown('transactions', (operation, timeoutMs) => {
+    checkHistory();
+    return lead(operation, timeoutMs);
+  });
+  const coordinator = new Coordinator({ clock, random, routes, submit, newIdentity });
+  const checks = new UniqueChecks({ routes, lookUps: new ValueLookUps({ clock, routes, scans, submit }), submit });
+  const unique = new UniqueWrites({ clock, random, maps, checks, coordinator, checkHistory, checkOpen });
+  return { submit, coordinator, unique };
+}

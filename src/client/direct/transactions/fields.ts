@@ -1,0 +1,173 @@
+/** The fields of a transaction request. Both clients check a request against these descriptions, and its types come from them. */
+import {
+  anObject,
+  checkedOptions,
+  described,
+  isRecord,
+  isRingraftError,
+  knownOptions,
+  type OptionDescription,
+  type OptionsOf,
+  oneOf,
+  optionKind,
+  optionKinds,
+  orNull,
+  RingraftError,
+  refused,
+} from '../../../base/index.js';
+
+/** Of comparisons, and of the operations of either branch. */
+export const maxTransactionSteps = 128;
+
+export const comparisonSigns = ['=', '!=', '<', '<=', '>', '>='] as const;
+
+const { flag, text, textOrBytes, anything, unused } = optionKinds;
+
+const wholeNumber = (is: string, min: number) =>
+  optionKind<number>(is, (value) => Number.isSafeInteger(value) && (value as number) >= min);
+const revision = wholeNumber('a whole number from 0', 0);
+const amount = wholeNumber('a whole number within 2^53', Number.MIN_SAFE_INTEGER);
+const list = optionKind<readonly unknown[]>('a list', Array.isArray);
+
+const keyFields = {
+  /** Default: the bucket of the transaction. */
+  bucket: text,
+  key: textOrBytes,
+};
+
+export const comparisonFields = {
+  ...keyFields,
+  /** Default: `=`. */
+  is: oneOf(comparisonSigns),
+  /** 0: there is no such key. */
+  revision,
+  /** Compared by its bytes. */
+  value: textOrBytes,
+  /** Compared with a value that is a whole number as decimal text. */
+  number: amount,
+};
+
+/** One at most. If it does not hold in the branch that is taken, the transaction fails with CONFLICT and changes nothing. */
+const conditions = { ifAbsent: orNull(flag), ifRevision: revision, ifValue: textOrBytes };
+const written = { ...keyFields, ...conditions, ttlMs: wholeNumber('a whole number of milliseconds from 1', 1) };
+
+/** The fields of each operation beside `op`. */
+export const operationFields = {
+  get: keyFields,
+  put: { ...written, value: textOrBytes },
+  delete: { ...keyFields, ...conditions },
+  incr: { ...written, by: orNull(amount) },
+  append: { ...written, value: textOrBytes },
+  touch: written,
+};
+
+export const receiptFields = { ...keyFields, value: textOrBytes };
+
+export const requestFields = { if: list, do: list, else: list, receipt: anObject<object>() };
+
+/** The type of a described part of a request, in which the fields `Needed` must be given. */
+export type FieldsOfPart<Description, Needed extends keyof Description> = Omit<OptionsOf<Description>, Needed> & {
+  readonly [Name in Needed]: NonNullable<OptionsOf<Description>[Name]>;
+};
+
+const unsupported = refused('is not supported inside a transaction');
+const ofWhole = refused('is an option of the whole transaction');
+const refusedInOperations = {
+  ...{ lease: unsupported, leaseRevision: unsupported, purge: unsupported, field: unsupported },
+  ...{ requestId: ofWhole, timeoutMs: ofWhole },
+};
+
+const fields = (description: OptionDescription) => knownOptions(description, 'field');
+
+const knownRequest = fields({
+  ...Object.fromEntries([['then', refused('is called `do` here')]]),
+  ...{ requestId: refused('belongs into the options'), timeoutMs: refused('belongs into the options') },
+  ...requestFields,
+});
+const knownComparison = fields(comparisonFields);
+const knownReceipt = fields(receiptFields);
+const knownOperations = new Map(
+  Object.entries(operationFields).map(([op, description]) => [
+    op,
+    // As in a batch, a program may read keys back with the objects that wrote them.
+    fields({ ...refusedInOperations, ...(op === 'get' && { value: unused }), op: anything, ...description }),
+  ]),
+);
+
+type Part = Readonly<Record<string, unknown>>;
+
+const badRequest = (message: string): RingraftError => new RingraftError('BAD_REQUEST', message);
+
+function checkGiven(part: Part, field: string): void {
+  if (part[field] === undefined) throw new RingraftError('BAD_REQUEST', `${field} is missing`, { fields: { field } });
+}
+
+function checkComparison(part: Part): void {
+  const { is = '=', revision, value, number } = part;
+  if (!comparisonFields.is.accepts(is)) throw badRequest(`a comparison is one of ${comparisonSigns.join(' ')}`);
+  checkedOptions(part, knownComparison);
+  const given = Number(revision !== undefined) + Number(value !== undefined) + Number(number !== undefined);
+  if (given !== 1) throw badRequest('a comparison has one of revision, value and number');
+}
+
+function checkOperation(part: Part): void {
+  const { op, ifAbsent, ifRevision, ifValue } = part;
+  const known = knownOperations.get(op as string);
+  if (known === undefined) {
+    throw badRequest(`a transaction has ${[...knownOperations.keys()].join(', ')}, not ${described(op)}`);
+  }
+  checkedOptions(part, known);
+  if (op === 'put' || op === 'append') checkGiven(part, 'value');
+  checkOneCondition({ ifAbsent, ifRevision, ifValue });
+}
+
+/** Throws BAD_REQUEST for a write with several conditions. */
+export function checkOneCondition({
+  ifAbsent,
+  ifRevision,
+  ifValue,
+}: { readonly [Name in keyof typeof conditions]?: unknown }): void {
+  const given = Number(ifAbsent === true) + Number(ifRevision !== undefined) + Number(ifValue !== undefined);
+  if (given > 1) throw badRequest('at most one of ifAbsent, ifRevision and ifValue may be given');
+}
+
+function checkReceipt(part: Part): void {
+  checkedOptions(part, knownReceipt);
+  checkGiven(part, 'value');
+}
+
+/** The error says which part of the request is wrong. */
+function checkPart(part: unknown, check: (part: Part) => void, noun: string, number?: number): void {
+  try {
+    if (!isRecord(part)) throw badRequest(`an object is expected, not ${described(part)}`);
+    check(part);
+    checkGiven(part, 'key');
+  } catch (error) {
+    if (!isRingraftError(error)) throw error;
+    const where = number === undefined ? noun : `${noun} ${number}`;
+    throw new RingraftError(error.code, `${where}: ${error.message}`, { fields: error.fields });
+  }
+}
+
+const lists = [
+  { name: 'if', noun: 'comparison', check: checkComparison },
+  { name: 'do', noun: 'operation', check: checkOperation },
+  { name: 'else', noun: 'else operation', check: checkOperation },
+] as const;
+
+/** Throws BAD_REQUEST for the first field that is unknown, mistyped or missing, and TOO_LARGE for a list that is too long. */
+export function checkTransaction(request: OptionsOf<typeof requestFields>, requestId: string | undefined): void {
+  checkedOptions(request, knownRequest);
+  for (const { name, noun, check } of lists) {
+    const parts = request[name] ?? [];
+    if (parts.length > maxTransactionSteps) {
+      const message = `a transaction has at most ${maxTransactionSteps} ${noun}s, not ${parts.length}`;
+      throw new RingraftError('TOO_LARGE', message);
+    }
+    for (let at = 0; at < parts.length; at++) checkPart(parts[at], check, noun, at + 1);
+  }
+  if (request.receipt === undefined) return;
+  checkPart(request.receipt, checkReceipt, 'receipt');
+  if (requestId === undefined) throw badRequest('a transaction with a receipt needs a requestId');
+  if (request.else?.length) throw badRequest('a transaction with a receipt has no "else"');
+}

@@ -1,0 +1,38 @@
+/**
+ * Refusals that the coordinator finds and the home shard records under the request id, so that a repeated request gets the same error.
+ * One travels as the outcome of an impossible operation, with the error's message and fields as JSON in its value.
+ */
+import { RingraftError } from '../../../base/index.js';
+import {
+  codeNumber,
+  codeOf,
+  type OperationOutcome,
+  type TransactionAnswer,
+  TransactionStatus,
+} from '../../../protocol/wire/index.js';
+import type { KnownTransaction } from './request.js';
+
+/** A branch that has a refusal is impossible: if the comparisons choose it, nothing is done. */
+export type RefusableTransaction = KnownTransaction & {
+  readonly thenRefusals?: readonly OperationOutcome[];
+  readonly elseRefusals?: readonly OperationOutcome[];
+};
+
+/** `place`: of the refused operation in its branch. */
+export const recordedRefusal = (place: number, { code, message, fields }: RingraftError): OperationOutcome => ({
+  place,
+  code: codeNumber(code),
+  found: false,
+  value: Buffer.from(JSON.stringify({ message, fields })),
+  revision: 0,
+  expiresAtMs: 0,
+});
+
+/** Throws the refusal that the answer records, if any. A shard's own refusals have no value. */
+export function unlessRefused(answer: TransactionAnswer): TransactionAnswer {
+  const [outcome] = answer.outcomes;
+  if (answer.status !== TransactionStatus.Impossible || outcome === undefined || outcome.value.length === 0)
+    return answer;
+  const { message, fields } = JSON.parse(outcome.value.toString()) as Pick<RingraftError, 'message' | 'fields'>;
+  throw new RingraftError(codeOf(outcome.code) ?? 'BAD_REQUEST', message, { fields });
+}

@@ -1,0 +1,183 @@
+/** From a transaction as it is asked for to what nodes are told, and back. The request has passed `checkTransaction`. */
+import { ConflictError, emptyBytes, RingraftError } from '../../../base/index.js';
+import {
+  ComparedPart,
+  type Comparison,
+  ComparisonOperator,
+  codeOf,
+  type KeyName,
+  type MapBucket,
+  nameOf,
+  OperationKind,
+  type OperationOutcome,
+  okCode,
+  refusalWords,
+  type TransactionOperation,
+} from '../../../protocol/wire/index.js';
+import { keyBytes, toBytes } from '../operation-builder.js';
+import type { WriteCondition } from './conditions.js';
+import type {
+  ComparisonSign,
+  TransactionComparison,
+  TransactionOutcome,
+  TransactionReceipt,
+  TransactionRequest,
+  TransactionWork,
+} from './types.js';
+
+/** The place of a receipt among the outcomes: behind those of operations and of gates. */
+export const receiptPlace = 2 ** 20;
+
+const badRequest = (message: string): RingraftError => new RingraftError('BAD_REQUEST', message);
+
+const operators: Readonly<Record<ComparisonSign, ComparisonOperator>> = {
+  '=': ComparisonOperator.Equal,
+  '!=': ComparisonOperator.NotEqual,
+  '<': ComparisonOperator.Less,
+  '<=': ComparisonOperator.AtMost,
+  '>': ComparisonOperator.Greater,
+  '>=': ComparisonOperator.AtLeast,
+};
+
+const kinds = {
+  get: OperationKind.Get,
+  put: OperationKind.Put,
+  delete: OperationKind.Delete,
+  incr: OperationKind.Increment,
+  append: OperationKind.Append,
+  touch: OperationKind.Touch,
+} as const satisfies Readonly<Record<TransactionWork['op'], OperationKind>>;
+
+/** A transaction with its keys in their buckets. */
+export type KnownTransaction = {
+  readonly comparisons: readonly Comparison[];
+  readonly thenDo: readonly TransactionOperation[];
+  readonly elseDo: readonly TransactionOperation[];
+  /** Where it is decided, and remembered. */
+  readonly home: KeyName;
+  /** It is refused if the values that it reads take more bytes in JSON. Absent or 0: no limit. */
+  readonly maxJsonBytes?: number;
+  /** An outcome that home remembers with those of the then branch. */
+  readonly receipt?: OperationOutcome;
+};
+
+/** The bucket of each key by its name; undefined: that of the transaction. */
+export type BucketOf = (name: string | undefined) => MapBucket;
+
+function comparisonOf(asked: TransactionComparison, bucketOf: BucketOf): Comparison {
+  const { bucket, key, is = '=', revision, value, number } = asked;
+  const compared = (part: ComparedPart, wanted: number, bytes: Buffer): Comparison => ({
+    bucketId: bucketOf(bucket).id,
+    key: keyBytes(key),
+    part,
+    operator: operators[is],
+    revision: wanted,
+    value: bytes,
+  });
+  if (revision !== undefined) return compared(ComparedPart.Revision, revision, emptyBytes);
+  if (value !== undefined) return compared(ComparedPart.Value, 0, toBytes(value, 'value'));
+  return compared(ComparedPart.Number, 0, Buffer.from(String(number)));
+}
+
+function bytesOf(work: TransactionWork): Buffer {
+  if (work.op === 'put' || work.op === 'append') return toBytes(work.value, 'value');
+  return work.op === 'incr' ? Buffer.from(String(work.by ?? 1)) : emptyBytes;
+}
+
+function operationOf(work: TransactionWork, place: number, bucketOf: BucketOf): TransactionOperation {
+  return {
+    kind: kinds[work.op],
+    bucketId: bucketOf(work.bucket).id,
+    key: keyBytes(work.key),
+    value: bytesOf(work),
+    ttlMs: 'ttlMs' in work ? (work.ttlMs ?? 0) : 0,
+    place,
+    maxValueBytes: 0,
+    maxVersions: 0,
+  };
+}
+
+const isWrite = ({ kind }: TransactionOperation): boolean => kind !== OperationKind.Get;
+
+/** With two writes of a key it would matter which is first, and all see what was there before. */
+function checkBranch(operations: readonly TransactionOperation[]): void {
+  if (operations.length < 2) return;
+  const written = new Set<string>();
+  for (const operation of operations) {
+    if (!isWrite(operation)) continue;
+    const name = nameOf(operation);
+    if (written.has(name)) throw badRequest(`a transaction writes a key once: ${operation.key}`);
+    written.add(name);
+  }
+}
+
+export function knownTransaction(request: TransactionRequest, bucketOf: BucketOf): KnownTransaction {
+  const { if: asked = [], do: first = [], else: second = [] } = request;
+  const comparisons = asked.map((comparison) => comparisonOf(comparison, bucketOf));
+  const thenDo = first.map((work, place) => operationOf(work, place, bucketOf));
+  const elseDo = second.map((work, place) => operationOf(work, place, bucketOf));
+  checkBranch(thenDo);
+  checkBranch(elseDo);
+  if (request.receipt !== undefined) return withReceipt({ comparisons, thenDo, elseDo }, request.receipt, bucketOf);
+  const all = [...thenDo, ...elseDo];
+  const home = all.find(isWrite) ?? all[0] ?? comparisons[0];
+  if (home === undefined) throw badRequest('a transaction names a key at least');
+  return { comparisons, thenDo, elseDo, home: { bucketId: home.bucketId, key: home.key } };
+}
+
+/** Every comparison is a needed one: home remembers nothing of an attempt in which one fails. */
+function withReceipt(
+  { comparisons, thenDo, elseDo }: Omit<KnownTransaction, 'home'>,
+  { bucket, key, value }: TransactionReceipt,
+  bucketOf: BucketOf,
+): KnownTransaction {
+  const receipt = { place: receiptPlace, code: okCode, found: true, revision: 0, expiresAtMs: 0 };
+  return {
+    comparisons: comparisons.map((comparison) => ({ ...comparison, isNeeded: true })),
+    thenDo,
+    elseDo,
+    home: { bucketId: bucketOf(bucket).id, key: keyBytes(key) },
+    receipt: { ...receipt, value: toBytes(value, 'value') },
+  };
+}
+
+/** The conditions of the writes of both branches. */
+export function conditionsOf(request: TransactionRequest, bucketOf: BucketOf): readonly WriteCondition[] {
+  const conditions: WriteCondition[] = [];
+  const add = (work: TransactionWork, place: number, branch: WriteCondition['branch']): void => {
+    const { bucket, key, ifAbsent, ifRevision, ifValue: value } = work;
+    const revision = ifAbsent === true ? 0 : ifRevision;
+    if (revision === undefined && value === undefined) return;
+    conditions.push({ ...comparisonOf({ bucket, key, revision, value }, bucketOf), branch, place });
+  };
+  for (const [place, work] of (request.do ?? []).entries()) add(work, place, 'then');
+  for (const [place, work] of (request.else ?? []).entries()) add(work, place, 'else');
+  return conditions;
+}
+
+/** What one operation came to. `bucket`: that of the transaction. */
+export function outcomeOf(work: TransactionWork, outcome: OperationOutcome, bucket: string): TransactionOutcome {
+  const { found, value, revision, expiresAtMs, number } = outcome;
+  return {
+    bucket: work.bucket ?? bucket,
+    key: keyBytes(work.key),
+    op: work.op,
+    found,
+    ...(work.op === 'get' && found ? { value } : {}),
+    ...(revision > 0 ? { revision } : {}),
+    ...(expiresAtMs > 0 ? { expiresAtMs } : {}),
+    ...(number == null ? {} : { [work.op === 'append' ? 'bytes' : 'number']: number }),
+  };
+}
+
+/** Why nothing was done. */
+export function errorOfOutcome(work: TransactionWork | undefined, outcome: OperationOutcome): RingraftError {
+  const { code, place, revision } = outcome;
+  const which = work === undefined ? 'an operation' : `operation ${place + 1}, ${work.op} of ${keyBytes(work.key)}`;
+  if (codeOf(code) === 'CONFLICT') {
+    const found = revision === 0 ? 'the key is not there' : `the key has revision ${revision}`;
+    return new ConflictError(`${which}: the condition does not hold: ${found}; nothing was changed`, revision);
+  }
+  const message = `${which}: ${refusalWords(code) ?? codeOf(code)}; nothing was changed`;
+  return new RingraftError(code === okCode ? 'BAD_REQUEST' : (codeOf(code) ?? 'BAD_REQUEST'), message);
+}

@@ -1,0 +1,259 @@
+/**
+ * Makes sure that a transaction brings in no value which may exist once and which another key has (docs/protocol.md, "Unique indexes").
+ *
+ * Invariant: gates are read before values are looked for. Whoever brings in the same value later, or has just done so, has passed its gate
+ * meanwhile: then the comparisons with what was read do not hold, and all is looked at again.
+ */
+import { type BucketId, emptyBytes, mapKey, RingraftError } from '../../../base/index.js';
+import {
+  addsNoElement,
+  type Indexed,
+  parseSource,
+  type Source,
+  tooManyElementsWords,
+  uniqueValuesOf,
+} from '../../../protocol/indexes/index.js';
+import {
+  type BucketIndex,
+  type ClusterMap,
+  ComparedPart,
+  type Comparison,
+  ComparisonOperator,
+  encodeIndexIds,
+  gatesBucketId,
+  isKeptUnique,
+  type KeyName,
+  type MapBucket,
+  nameOf,
+  OperationKind,
+  type OperationOutcome,
+  type TransactionOperation,
+} from '../../../protocol/wire/index.js';
+import { readOperation } from '../operation-builder.js';
+import type { RoutingTable } from '../routing-table.js';
+import { maxTransactionSteps } from '../transactions/fields.js';
+import { type RefusableTransaction, recordedRefusal } from '../transactions/recorded-refusals.js';
+import type { Submit } from '../transactions/steps.js';
+import type { ValueHolders, ValueLookUps } from './look-ups.js';
+
+/** The unique indexes of a bucket, as one map has them. */
+type Rules = {
+  readonly bucket: MapBucket;
+  readonly indexes: readonly BucketIndex[];
+  readonly sources: readonly Source[];
+  readonly ids: Buffer;
+};
+
+/** A value that may exist once, and what its look-up found. */
+type Value = ValueHolders & { readonly index: BucketIndex };
+
+/** An operation with the values that its key has afterwards. */
+type Brought = {
+  readonly operation: TransactionOperation;
+  readonly rules?: Rules;
+  readonly values: readonly Value[];
+  /** The index that cannot hold all elements of the value. */
+  readonly overfilled?: BucketIndex;
+};
+
+/** A branch without the operations that its indexes refuse, and a refusal for each of those. */
+type CheckedBranch = {
+  readonly operations: readonly TransactionOperation[];
+  readonly refusals: readonly OperationOutcome[];
+};
+
+/** `hasNewValues`: nothing is refused, and at least one of the values is that of no key yet. */
+export type CheckedTransaction = RefusableTransaction & { readonly hasNewValues: boolean };
+
+/** `mayBeStale`: see `ValueQuery`. */
+export type CheckOptions = { readonly timeoutMs: number; readonly mayBeStale: boolean };
+
+export type UniqueChecksParts = {
+  readonly routes: RoutingTable;
+  readonly lookUps: Pick<ValueLookUps, 'lookUp'>;
+  readonly submit: Submit;
+};
+
+/** Whether the key has no other value than the one that it gets here. */
+const isValued = ({ kind }: TransactionOperation): boolean =>
+  kind === OperationKind.Put || kind === OperationKind.Increment || kind === OperationKind.Append;
+
+export const revisionIs = ({ bucketId, key }: KeyName, revision: number): Comparison => ({
+  bucketId,
+  key,
+  part: ComparedPart.Revision,
+  operator: ComparisonOperator.Equal,
+  revision,
+  value: emptyBytes,
+});
+
+const neededRevision = (name: KeyName, revision: number): Comparison => ({
+  ...revisionIs(name, revision),
+  isNeeded: true,
+});
+
+export class UniqueChecks {
+  private readonly rules = new WeakMap<ClusterMap, ReadonlyMap<BucketId, Rules>>();
+
+  constructor(private readonly parts: UniqueChecksParts) {}
+
+  async check(asked: RefusableTransaction, options: CheckOptions): Promise<CheckedTransaction> {
+    const needed: Comparison[] = [];
+    const { thenDo, elseDo } = asked;
+    // One holder more than the keys that may give the value up is enough to refuse it.
+    const maxHolders = Math.max(thenDo.length, elseDo.length) + 1;
+    const brought = await Promise.all(
+      [...thenDo, ...elseDo].map((operation) => this.broughtBy(operation, needed, maxHolders, options)),
+    );
+    const values = brought.flatMap((one) => one.values);
+    const first = checkedBranch(brought.slice(0, thenDo.length));
+    const second = checkedBranch(brought.slice(thenDo.length));
+    return {
+      ...asked,
+      comparisons: [...asked.comparisons, ...needed, ...gateComparisons(values)],
+      thenDo: first.operations,
+      elseDo: second.operations,
+      thenRefusals: [...(asked.thenRefusals ?? []), ...first.refusals],
+      elseRefusals: [...(asked.elseRefusals ?? []), ...second.refusals],
+      hasNewValues:
+        first.refusals.length + second.refusals.length === 0 && values.some(({ holders }) => holders.length === 0),
+    };
+  }
+
+  /** undefined: in this client's map the key's bucket has no unique index. */
+  rulesOf({ bucketId }: KeyName): Rules | undefined {
+    const { map } = this.parts.routes;
+    const known = this.rules.get(map) ?? rulesIn(map);
+    this.rules.set(map, known);
+    return known.get(bucketId);
+  }
+
+  private async broughtBy(
+    operation: TransactionOperation,
+    needed: Comparison[],
+    maxHolders: number,
+    { timeoutMs, mayBeStale }: CheckOptions,
+  ): Promise<Brought> {
+    const rules = isValued(operation) ? this.rulesOf(operation) : undefined;
+    if (rules === undefined) return { operation, values: [] };
+    const { bucket, indexes, sources } = rules;
+    const isPut = operation.kind === OperationKind.Put;
+    let before = isPut ? undefined : await this.heldBy(operation, needed, timeoutMs);
+    const value = before === undefined ? operation.value : valueAfter(operation, before);
+    const indexed = uniqueValuesOf(sources, operation.key, value);
+    for (const [at, index] of indexes.entries()) {
+      if (indexed[at]?.isCut !== true) continue;
+      // A key that got too long a list before that was refused may keep it.
+      before ??= await this.heldBy(operation, needed, timeoutMs);
+      if (!addsNoElement(sources[at] as Source, before, value)) return { operation, values: [], overfilled: index };
+    }
+    const values = indexes.map(async (index, at) => {
+      const { entries } = indexed[at] as Indexed;
+      const found = await this.parts.lookUps.lookUp({ bucket, index, entries, maxHolders, mayBeStale, timeoutMs });
+      return found.map((one): Value => ({ ...one, index }));
+    });
+    return { operation, rules, values: (await Promise.all(values)).flat() };
+  }
+
+  /** The key's value. The transaction then needs the key to keep its revision. */
+  private async heldBy(name: KeyName, needed: Comparison[], timeoutMs: number): Promise<Buffer> {
+    const read = readOperation(name.bucketId, name.key, { consistency: 'linearizable' });
+    const { value, revision } = await this.parts.submit(read, timeoutMs);
+    needed.push(neededRevision(name, revision));
+    return value;
+  }
+}
+
+/** Of an append or an increment. */
+function valueAfter({ kind, value }: TransactionOperation, before: Buffer): Buffer {
+  if (kind === OperationKind.Append) return Buffer.concat([before, value]);
+  return Buffer.from(String(Number(before.toString()) + Number(value.toString())));
+}
+
+function rulesIn({ buckets }: ClusterMap): ReadonlyMap<BucketId, Rules> {
+  const rules = new Map<BucketId, Rules>();
+  for (const bucket of buckets) {
+    const indexes = (bucket.indexes ?? []).filter(isKeptUnique);
+    if (indexes.length === 0) continue;
+    const sources = indexes.map(({ on }) => parseSource(on));
+    rules.set(bucket.id, { bucket, indexes, sources, ids: encodeIndexIds(indexes) });
+  }
+  return rules;
+}
+
+/** Two look-ups may have read one gate. The earlier read counts, since it precedes both. */
+function gateComparisons(values: readonly Value[]): readonly Comparison[] {
+  const earliest = new Map<string, Value>();
+  for (const value of values) {
+    const name = mapKey(value.gate);
+    if (value.gateRevision < (earliest.get(name)?.gateRevision ?? Number.POSITIVE_INFINITY)) earliest.set(name, value);
+  }
+  return Array.from(earliest.values(), ({ gate, gateRevision }) =>
+    neededRevision({ bucketId: gatesBucketId, key: gate }, gateRevision),
+  );
+}
+
+/** The operations of a branch, marked as checked, and a put of each gate that they pass. */
+function checkedBranch(branch: readonly Brought[]): CheckedBranch {
+  const isTaken = takenIn(branch);
+  const operations: TransactionOperation[] = [];
+  const refusals: OperationOutcome[] = [];
+  const gates = new Map<string, Buffer>();
+  for (const { operation, rules, values, overfilled } of branch) {
+    const taken = values.find((value) => isTaken(value, operation));
+    if (overfilled !== undefined) refusals.push(recordedRefusal(operation.place, tooManyElements(overfilled)));
+    else if (taken !== undefined) refusals.push(recordedRefusal(operation.place, notUnique(taken.index)));
+    else if (rules === undefined || values.length === 0) operations.push(operation);
+    else {
+      operations.push({ ...operation, isUnique: true, checkedIndexes: rules.ids });
+      for (const { gate } of values) gates.set(mapKey(gate), gate);
+    }
+  }
+  return { operations: [...operations, ...Array.from(gates.values(), gatePut)], refusals };
+}
+
+const nameOfValue = ({ index, entry }: Value): string => `${index.id} ${mapKey(entry)}`;
+
+/** Tells whether another key has a value now, or gets it in the branch too. A key that the branch overwrites or deletes gives its values up. */
+function takenIn(branch: readonly Brought[]): (value: Value, name: KeyName) => boolean {
+  const released = new Set(branch.filter(({ operation }) => releases(operation)).map((one) => nameOf(one.operation)));
+  const seen = new Set<string>();
+  // A branch writes each key once, so a value that it has twice is that of two keys.
+  const repeated = new Set<string>();
+  if (branch.length > 1)
+    for (const name of branch.flatMap(({ values }) => values.map(nameOfValue)))
+      (seen.has(name) ? repeated : seen).add(name);
+  return (value, { bucketId }) =>
+    (repeated.size > 0 && repeated.has(nameOfValue(value))) ||
+    value.holders.some((key) => !released.has(nameOf({ bucketId, key })));
+}
+
+const gateValue = Buffer.from([1]);
+
+const gatePut = (key: Buffer, at: number): TransactionOperation => ({
+  kind: OperationKind.Put,
+  bucketId: gatesBucketId,
+  key,
+  value: gateValue,
+  ttlMs: 0,
+  place: maxTransactionSteps + at,
+  maxValueBytes: 0,
+  maxVersions: 0,
+});
+
+/** Whether the key keeps nothing of what it had. */
+const releases = (operation: TransactionOperation): boolean =>
+  isValued(operation) || operation.kind === OperationKind.Delete;
+
+/** What is told where another key has the value. Which one is not: not everybody may know of all keys. */
+const notUnique = ({ name, on }: BucketIndex): RingraftError =>
+  new RingraftError(
+    'NOT_UNIQUE',
+    `another key has the same ${name} (${on}), which may exist once; nothing was changed`,
+    {
+      fields: { index: name },
+    },
+  );
+
+const tooManyElements = (index: BucketIndex): RingraftError =>
+  new RingraftError('TOO_LARGE', tooManyElementsWords(index), { fields: { index: index.name } });

@@ -1,0 +1,227 @@
+/** Writes that a shard refused, because they bring in a value which may exist once: done as transactions that look for it first. */
+import {
+  type Clock,
+  emptyBytes,
+  GrowingRest,
+  isRingraftError,
+  type Random,
+  RingraftError,
+} from '../../../base/index.js';
+import {
+  Branch,
+  blankResult,
+  ComparedPart,
+  type Comparison,
+  ConditionKind,
+  codeNumber,
+  codeOf,
+  nameOf,
+  type Operation,
+  OperationKind,
+  type OperationOutcome,
+  type OperationResult,
+  refusalWords,
+  type TransactionAnswer,
+  type TransactionOperation,
+  TransactionStatus,
+} from '../../../protocol/wire/index.js';
+import type { MapSource } from '../map-source.js';
+import type { OperationPipeline } from '../operation-pipeline.js';
+import { conflictAt } from '../outcome.js';
+import type { PendingOperation } from '../pending-operation.js';
+import type { Coordinator } from '../transactions/coordinator.js';
+import type { RefusableTransaction } from '../transactions/recorded-refusals.js';
+import type { KnownTransaction } from '../transactions/request.js';
+import type { Identity } from '../transactions/steps.js';
+import { type CheckedTransaction, type CheckOptions, revisionIs, type UniqueChecks } from './checks.js';
+import { NewValueForecast } from './forecast.js';
+import { nextIdentity } from './identity.js';
+
+const refusedCode = codeNumber('NOT_UNIQUE');
+/** The part of its time that a put spends on a check ahead. A check needs every shard, and a put that keeps its values only one. */
+const aheadPart = 1 / 4;
+
+export type UniqueWritesParts = {
+  readonly clock: Clock;
+  readonly random: Random;
+  readonly maps: MapSource;
+  readonly checks: UniqueChecks;
+  readonly coordinator: Pick<Coordinator, 'run'>;
+  /** Throws once the client has a map of another history. */
+  readonly checkHistory: () => void;
+  readonly checkOpen: () => void;
+};
+
+/** The shard wants to know that nobody else has the value. */
+export const isUnlookedFor = (error: unknown): error is RingraftError =>
+  isRingraftError(error, 'NOT_UNIQUE') && error.fields.index === undefined;
+
+/** The same of an operation of a transaction. */
+export const isUnlookedForIn = ({ status, outcomes }: TransactionAnswer): boolean =>
+  status === TransactionStatus.Impossible && outcomes[0]?.code === refusedCode;
+
+type Pipeline = Pick<OperationPipeline, 'submit'>;
+
+export class UniqueWrites {
+  private readonly forecast = new NewValueForecast();
+  /** The puts that are being checked ahead, by the names of their keys. */
+  private readonly checking = new Map<string, PendingOperation>();
+
+  constructor(private readonly parts: UniqueWritesParts) {}
+
+  /**
+   * `asked`: what a shard has refused. Its identity, if it has one, stands for that refusal, so this goes on under the next one.
+   *
+   * The outcome comes from the home shard alone, never from what the index holds now: a repeated request gets its first response.
+   */
+  async run(
+    asked: RefusableTransaction,
+    identity: Identity | undefined,
+    timeoutMs: number,
+  ): Promise<TransactionAnswer> {
+    const { clock, random, maps, coordinator } = this.parts;
+    const deadlineMs = clock.nowMs() + timeoutMs;
+    let obstacle = 'others write the same values at the same time';
+    const leftMs = (): number => {
+      const left = deadlineMs - clock.nowMs();
+      if (left > 0) return left;
+      throw new RingraftError('BUSY', `${obstacle}; nothing was changed`);
+    };
+    if (!this.knowsUniqueIndex(asked)) await maps.fetch(leftMs());
+    let name = identity && nextIdentity(identity);
+    // An outdated comparison may be one of the caller's, which only the caller can renew.
+    const hasNeeds = asked.comparisons.some(({ isNeeded }) => isNeeded);
+    const between = new GrowingRest(clock, random);
+    for (let isFirst = true; ; isFirst = false) {
+      this.parts.checkHistory();
+      const checked = await this.check(asked, { timeoutMs: leftMs(), mayBeStale: isFirst && !hasNeeds });
+      const answer = checked && (await coordinator.run(checked, name, leftMs()));
+      if (answer === undefined || isUnlookedForIn(answer)) {
+        // The shards and this client's map disagree about the indexes. A shard's refusal uses up the identity.
+        obstacle = 'the unique indexes of the bucket are being changed';
+        if (answer !== undefined) name &&= nextIdentity(name);
+        await maps.fetch(leftMs());
+      } else if (answer.status !== TransactionStatus.Outdated || hasNeeds) return answer;
+      await between.rest();
+    }
+  }
+
+  /** undefined: an index or a bucket of this client's map is gone. */
+  private async check(asked: RefusableTransaction, options: CheckOptions): Promise<CheckedTransaction | undefined> {
+    try {
+      return await this.parts.checks.check(asked, options);
+    } catch (error) {
+      if (isRingraftError(error, 'NOT_FOUND')) return undefined;
+      throw error;
+    }
+  }
+
+  private knowsUniqueIndex({ thenDo, elseDo }: KnownTransaction): boolean {
+    return [...thenDo, ...elseDo].some((name) => this.parts.checks.rulesOf(name) !== undefined);
+  }
+
+  /** The same as the operation, which was refused: a put, an increment or an append. */
+  async write(operation: Operation, deadlineMs: number): Promise<OperationResult> {
+    const { kind, bucketId, lease, clientId, sequence } = operation;
+    if (lease !== undefined) {
+      const message = 'a key that hangs on a lease brings in no value that may exist once: put it without the lease';
+      throw new RingraftError('BAD_REQUEST', message);
+    }
+    const identity = clientId.length === 0 ? undefined : { clientId, sequence };
+    const result = resultOf(await this.run(transactionOf(operation), identity, deadlineMs - this.parts.clock.nowMs()));
+    if (kind === OperationKind.Put) this.forecast.noteNewValue(bucketId);
+    return result;
+  }
+
+  /** Hot: every single operation of a client comes here. */
+  submit(pending: PendingOperation, pipeline: Pipeline): void {
+    if (this.checking.size > 0) this.sendEarlierPut(nameOf(pending.operation), pipeline);
+    if (this.expectsRefusal(pending.operation)) void this.sendAhead(pending, pipeline);
+    else pipeline.submit(pending);
+  }
+
+  /** A put that is being checked may need no check, and then the next operation on its key must not overtake it. */
+  private sendEarlierPut(name: string, pipeline: Pipeline): void {
+    const earlier = this.checking.get(name);
+    if (earlier === undefined) return;
+    this.checking.delete(name);
+    pipeline.submit(earlier);
+  }
+
+  /**
+   * Whether a write is worth `sendAhead`. One with a request id never is: its shard must see it first, because every client finds the
+   * first response of that id by starting there.
+   */
+  private expectsRefusal(operation: Operation): boolean {
+    if (this.forecast.isEmpty || operation.kind !== OperationKind.Put) return false;
+    const { bucketId, clientId, lease, trace } = operation;
+    return this.forecast.notePut(bucketId) && clientId.length === 0 && lease === undefined && trace === undefined;
+  }
+
+  /** Does a put with a new value without waiting for its shard to refuse it. Any other put goes to the pipeline after all. Never rejects. */
+  private async sendAhead(pending: PendingOperation, pipeline: Pipeline): Promise<void> {
+    const { operation, deadlineMs } = pending;
+    const name = nameOf(operation);
+    this.checking.set(name, pending);
+    const options = { timeoutMs: aheadPart * (deadlineMs - this.parts.clock.nowMs()), mayBeStale: true };
+    // A check changes nothing. If the put needs one, a lasting failure shows in the next.
+    const checked = await this.parts.checks.check(transactionOf(operation), options).catch(() => undefined);
+    if (checked?.hasNewValues !== true) this.forecast.noteMiss(operation.bucketId);
+    if (this.checking.get(name) !== pending) return;
+    this.checking.delete(name);
+    try {
+      const result = checked?.hasNewValues === true ? await this.writeAhead(checked, deadlineMs) : undefined;
+      if (result !== undefined) return pending.sink.succeed(pending, result);
+      this.parts.checkOpen();
+      this.parts.checkHistory();
+      pipeline.submit(pending);
+    } catch (error) {
+      pending.sink.fail(pending, error as RingraftError);
+    }
+  }
+
+  /** undefined: nothing has happened. */
+  private async writeAhead(checked: CheckedTransaction, deadlineMs: number): Promise<OperationResult | undefined> {
+    const { clock, coordinator } = this.parts;
+    const leftMs = (): number => deadlineMs - clock.nowMs();
+    let answer: TransactionAnswer | undefined;
+    try {
+      answer = await coordinator.run(checked, undefined, leftMs());
+    } catch (error) {
+      if (!isRingraftError(error) || error.happened !== 'no' || leftMs() <= 0) throw error;
+    }
+    if (answer?.status === TransactionStatus.Done) return resultOf(answer);
+    if (answer?.status !== TransactionStatus.Outdated) this.forecast.noteMiss(checked.home.bucketId);
+    return undefined;
+  }
+}
+
+const readPlace = 1;
+
+function transactionOf(operation: Operation): RefusableTransaction {
+  const { kind, bucketId, key, value, ttlMs } = operation;
+  const write: TransactionOperation = { kind, bucketId, key, value, ttlMs, place: 0, maxValueBytes: 0, maxVersions: 0 };
+  const comparisons = conditionOf(operation);
+  const read = { ...write, kind: OperationKind.Get, value: emptyBytes, ttlMs: 0, place: readPlace };
+  return { comparisons, thenDo: [write], elseDo: comparisons.length === 0 ? [] : [read], home: { bucketId, key } };
+}
+
+/** Throws what the write would have been refused with alone. */
+function resultOf({ status, branch, outcomes }: TransactionAnswer): OperationResult {
+  if (status === TransactionStatus.Impossible) {
+    const [{ code }] = outcomes as readonly [OperationOutcome];
+    const refusal = codeOf(code) ?? 'BAD_REQUEST';
+    throw new RingraftError(refusal, `nothing was written: ${refusalWords(code) ?? refusal}`);
+  }
+  // The other outcomes are those of gates.
+  const { revision = 0, number = 0 } = outcomes.find(({ place }) => place <= readPlace) ?? {};
+  if (branch !== Branch.Then) throw conflictAt(revision);
+  return { ...blankResult(), found: true, revision, number };
+}
+
+function conditionOf(operation: Operation): readonly Comparison[] {
+  const { condition, expectedRevision, expectedValue } = operation;
+  if (condition === ConditionKind.None) return [];
+  if (condition !== ConditionKind.Value) return [revisionIs(operation, expectedRevision)];
+  return [{ ...revisionIs(operation, 0), part: ComparedPart.Value, value: expectedValue }];
+}

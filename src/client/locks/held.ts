@@ -1,0 +1,164 @@
+/** Locks, semaphores and elections. Each is held through a lease and a place in a line. */
+import { checkArgument, isRingraftError, optionKind, RingraftError, refuseOptions } from '../../base/index.js';
+import type { Key } from '../direct/index.js';
+import { KeptLease } from './kept-lease.js';
+import { type Line, type LineKind, lineOf, newPlaceId, Place } from './line.js';
+import type { LockParts } from './parts.js';
+import { Wait } from './wait.js';
+
+export type HoldOptions = {
+  /** A holder that does not renew for this long loses the lock. */
+  readonly ttlMs: number;
+  /** How long to wait for other clients. 0: a try-lock; undefined: as long as it takes. */
+  readonly waitMs?: number | undefined;
+  /** Ends the waiting. */
+  readonly signal?: AbortSignal | undefined;
+};
+
+export class Held {
+  constructor(
+    readonly name: string,
+    /** The fencing token, greater than that of any earlier holder. The guarded resource should refuse a smaller one than it has seen. */
+    readonly fencing: number,
+    protected readonly lease: KeptLease,
+  ) {}
+
+  /** Aborted when the lock may be lost. `release` does not abort it. */
+  get signal(): AbortSignal {
+    return this.lease.signal;
+  }
+
+  /** Whether it certainly is held at this moment. */
+  get isHeld(): boolean {
+    return this.lease.isHeld;
+  }
+
+  /** Passes it to the next waiter. */
+  release(): Promise<void> {
+    return this.lease.release();
+  }
+
+  [Symbol.asyncDispose](): Promise<void> {
+    return this.release();
+  }
+}
+
+/** The leader's value is stored under one key, which is attached to the lease. */
+export class Elected<Value = Key> extends Held {
+  constructor(
+    private readonly parts: LockParts,
+    private readonly encode: (value: Value) => Key,
+    name: string,
+    fencing: number,
+    lease: KeptLease,
+  ) {
+    super(name, fencing, lease);
+  }
+
+  /** Replaces the leader's value. LEASE_OVER: this client no longer leads. */
+  async proclaim(value: Value, ...surplus: []): Promise<void> {
+    refuseOptions('proclaim', surplus);
+    const { keys, bucket } = this.parts;
+    // The lease may outlive a place that was removed, and the key may belong to the next leader by now.
+    this.signal.throwIfAborted();
+    const { name: lease, revision: leaseRevision } = this.lease;
+    await keys.put(bucket, leaderKey(this.name), this.encode(value), { lease, leaseRevision });
+  }
+}
+
+/** JavaScript programs also lock by numeric ids. Any other value would become text such as `undefined`, and share one lock. */
+const lockName = optionKind<string>(
+  'text',
+  (value) => typeof value === 'string' || typeof value === 'bigint' || Number.isFinite(value),
+);
+
+/** All keys of a name share a shard: by the `{tag}` that it has, or as a whole. */
+export function taggedName(name: string): string {
+  checkArgument('the name', name, lockName);
+  if (name === '') throw new RingraftError('BAD_REQUEST', 'the name is empty');
+  return /\{[^}]+\}/.test(name) ? name : `{${name}}`;
+}
+
+/** The key of the elected leader's value. */
+export const leaderKey = (name: string): string => `${taggedName(name)}/leader`;
+
+type Holding = { readonly lease: KeptLease; readonly fencing: number };
+/** The last step of an acquisition. Like the others, it is repeated with a new place if the lease is lost meanwhile. */
+type Finish = (place: Place) => Promise<void>;
+
+/** Takes one place in line. undefined: the place was lost, and is cleared away. */
+async function attempt(
+  parts: LockParts,
+  line: Line,
+  ttlMs: number,
+  wait: Wait,
+  finish?: Finish,
+): Promise<Holding | undefined> {
+  const id = newPlaceId(parts);
+  const lease = await KeptLease.grantOwn(parts, line.places + id, ttlMs, id, wait);
+  try {
+    const place = new Place(parts, line, id, lease, wait, AbortSignal.any([wait.signal, lease.signal]));
+    const fencing = await place.acquire();
+    await finish?.(place);
+    if (lease.isHeld) return { lease, fencing };
+    throw lease.signal.reason;
+  } catch (error) {
+    if (isRingraftError(error, 'LEASE_OVER') && !wait.signal.aborted) {
+      // A new leader gives the old lease its full TTL again, and the client would wait behind its own old place.
+      await wait.retry(() => lease.release());
+      wait.noteObstacle(error);
+      return undefined;
+    }
+    // If this fails, the lease expires.
+    await lease.release().catch(() => {});
+    throw wait.signal.aborted ? wait.signal.reason : error;
+  }
+}
+
+async function hold(
+  parts: LockParts,
+  kind: LineKind,
+  name: string,
+  limit: number,
+  options: HoldOptions,
+  finish?: Finish,
+): Promise<Holding> {
+  const line = lineOf(taggedName(name), kind, limit);
+  const wait = new Wait(parts.clock, name, options.waitMs, options.signal);
+  try {
+    for (;;) {
+      const holding = await attempt(parts, line, options.ttlMs, wait, finish);
+      if (holding !== undefined) return holding;
+    }
+  } finally {
+    wait.end();
+  }
+}
+
+export async function lock(parts: LockParts, name: string, options: HoldOptions): Promise<Held> {
+  const { lease, fencing } = await hold(parts, 'lock', name, 1, options);
+  return new Held(name, fencing, lease);
+}
+
+/** Acquires one of `limit` permits. All clients must give the same limit. */
+export async function semaphore(parts: LockParts, name: string, limit: number, options: HoldOptions): Promise<Held> {
+  if (!Number.isSafeInteger(limit) || limit < 1) {
+    throw new RingraftError('BAD_REQUEST', `a semaphore has a whole number of places from 1, not ${limit}`);
+  }
+  const { lease, fencing } = await hold(parts, 'semaphore', name, limit, options);
+  return new Held(name, fencing, lease);
+}
+
+/** Resolves once it leads, and its value can be read. */
+export async function elect<Value>(
+  parts: LockParts,
+  name: string,
+  value: Value,
+  encode: (value: Value) => Key,
+  options: HoldOptions,
+): Promise<Elected<Value>> {
+  const encoded = encode(value);
+  const proclaim: Finish = (place) => place.publish(leaderKey(name), encoded);
+  const { lease, fencing } = await hold(parts, 'election', name, 1, options, proclaim);
+  return new Elected(parts, encode, name, fencing, lease);
+}

@@ -1,0 +1,177 @@
+/**
+ * A lease that is renewed in the background until it is released or lost.
+ *
+ * Invariants:
+ * 1. The client counts the TTL from when it sent the last successful renewal. The shard's leader counts from a later moment, so `signal` is
+ *    aborted before the lease can expire.
+ * 2. A renewal succeeds only if the required keys still exist. So `signal` is aborted within the TTL after one of them is removed.
+ */
+import { isRingraftError, messageOf, pauseUnlessAborted, RingraftError, type Timer } from '../../base/index.js';
+import { type LeaseParts, linearizable } from './parts.js';
+import type { Wait } from './wait.js';
+
+/** The fraction of the TTL between two renewals. */
+const renewPart = 1 / 3;
+/** The fraction of the TTL before a failed renewal is retried. */
+const againPart = 1 / 20;
+/** Before each watch of `checkOnChange`. A lock that is held only briefly costs no watch. */
+const watchDelayMs = 250;
+
+/** With `revision`, the key must not have been overwritten either. */
+export type RequiredKey = { readonly key: string; readonly revision?: number };
+
+/** Rejects with LEASE_OVER if one of the keys is gone. */
+export async function checkKeys(
+  { keys, bucket }: LeaseParts,
+  required: readonly RequiredKey[],
+  timeout: { readonly timeoutMs?: number } = {},
+): Promise<void> {
+  const check = async ({ key, revision }: RequiredKey): Promise<void> => {
+    const found = await keys.exists(bucket, key, { ...linearizable, ...timeout });
+    if (found !== undefined && found.revision === (revision ?? found.revision)) return;
+    throw new RingraftError('LEASE_OVER', `the key ${key} was ${found === undefined ? 'removed' : 'overwritten'}`);
+  };
+  await Promise.all(required.map(check));
+}
+
+export class KeptLease {
+  private readonly control = new AbortController();
+  private untilMs = 0;
+  private renewal: Timer | undefined;
+  private end: Timer | undefined;
+  private isReleased = false;
+  /** Aborted when the background work ends. */
+  private readonly running = new AbortController();
+  private required: readonly RequiredKey[] = [];
+
+  private constructor(
+    private readonly parts: LeaseParts,
+    readonly name: string,
+    readonly ttlMs: number,
+    /** The revision of the grant, which distinguishes the lease from others of the same name. */
+    readonly revision: number,
+    sentMs: number,
+  ) {
+    this.count(sentMs);
+  }
+
+  static async grant(parts: LeaseParts, name: string, ttlMs: number): Promise<KeptLease> {
+    const sentMs = parts.clock.nowMs();
+    const { revision } = await parts.keys.grant(parts.bucket, name, ttlMs);
+    return new KeptLease(parts, name, ttlMs, revision, sentMs);
+  }
+
+  /** Grants a lease with a unique name, and retries until that succeeds. After an outage the lease may be lost from the start. */
+  static async grantOwn(
+    parts: LeaseParts,
+    name: string,
+    ttlMs: number,
+    requestId: string,
+    wait: Wait,
+  ): Promise<KeptLease> {
+    const { clock, keys, bucket } = parts;
+    const sentMs = clock.nowMs();
+    const { revision } = await wait.retry(() => keys.grant(bucket, name, ttlMs, { requestId }));
+    return new KeptLease(parts, name, ttlMs, revision, sentMs);
+  }
+
+  /** Aborted when the lease may be over; not when it is released. The reason is an error that says why. */
+  get signal(): AbortSignal {
+    return this.control.signal;
+  }
+
+  /** Whether the lease is live at this moment. Correct even if the process was paused and no timer ran. */
+  get isHeld(): boolean {
+    if (this.isReleased || this.signal.aborted) return false;
+    if (this.parts.clock.nowMs() < this.untilMs) return true;
+    this.lose();
+    return false;
+  }
+
+  /** For locks. From now on the lease counts as lost if one of these keys is gone. */
+  require(keys: readonly RequiredKey[]): void {
+    this.required = [...this.required, ...keys];
+  }
+
+  /** For locks. Checks the required keys whenever `untilChanged` resolves, and so notices a removal before the next renewal. */
+  checkOnChange(untilChanged: (signal: AbortSignal) => Promise<void>): void {
+    const { signal } = this.running;
+    const watch = async (): Promise<void> => {
+      while (!signal.aborted) {
+        await pauseUnlessAborted(this.parts.clock, watchDelayMs, signal);
+        await untilChanged(signal);
+        await checkKeys(this.parts, this.required).catch((error: unknown) => this.onFailure(error));
+      }
+    };
+    // Without the watch, the next renewal notices.
+    watch().catch(() => {});
+  }
+
+  private get isRunning(): boolean {
+    return !this.running.signal.aborted && this.isHeld;
+  }
+
+  private count(sentMs: number): void {
+    const { clock } = this.parts;
+    const nowMs = clock.nowMs();
+    this.untilMs = sentMs + this.ttlMs;
+    this.end?.cancel();
+    this.end = clock.after(Math.max(0, this.untilMs - nowMs), () => void this.isHeld);
+    this.renewIn(Math.max(0, sentMs + this.ttlMs * renewPart - nowMs));
+  }
+
+  private renewIn(delayMs: number): void {
+    this.renewal = this.parts.clock.after(delayMs, () => void this.renew());
+  }
+
+  private async renew(): Promise<void> {
+    if (!this.isRunning) return;
+    const { clock, keys, bucket } = this.parts;
+    const sentMs = clock.nowMs();
+    const timeoutMs = Math.max(1, Math.ceil(Math.min(this.ttlMs * renewPart, this.untilMs - sentMs)));
+    try {
+      const renewed = keys.renew(bucket, this.name, { ifRevision: this.revision, timeoutMs });
+      await Promise.all([renewed, this.confirmKeys(timeoutMs)]);
+      if (this.isRunning) this.count(sentMs);
+    } catch (error) {
+      this.onFailure(error);
+      if (this.isRunning) this.renewIn(this.ttlMs * againPart);
+    }
+  }
+
+  private confirmKeys(timeoutMs: number): Promise<void> {
+    return checkKeys(this.parts, this.required, { timeoutMs });
+  }
+
+  /** Gives the lease up if the error is final. NOT_FOUND means that the bucket was removed. */
+  private onFailure(error: unknown): void {
+    if (!this.isRunning || !isRingraftError(error) || !['LEASE_OVER', 'NOT_FOUND', 'CLOSED'].includes(error.code))
+      return;
+    this.lose(error);
+  }
+
+  private lose(cause?: unknown): void {
+    this.stop();
+    const why = cause === undefined ? 'it could not be renewed in time' : messageOf(cause);
+    this.control.abort(new RingraftError('LEASE_OVER', `lease ${this.name} may be over: ${why}`, { cause }));
+  }
+
+  /** Final: a renewal that is in flight does not start the timers again. */
+  private stop(): void {
+    this.running.abort();
+    this.renewal?.cancel();
+    this.end?.cancel();
+  }
+
+  /** Revokes the lease, and resolves once its keys are gone. If that fails, the lease expires. */
+  async release(): Promise<void> {
+    this.isReleased = true;
+    this.stop();
+    const { keys, bucket } = this.parts;
+    await keys.revoke(bucket, this.name, { ifRevision: this.revision });
+  }
+
+  [Symbol.asyncDispose](): Promise<void> {
+    return this.release();
+  }
+}

@@ -1,0 +1,18 @@
+/** What leases, locks, elections and semaphores need from a client. */
+import type { Clock, Random } from '../../base/index.js';
+import type { ChangePage, Watched } from '../api/index.js';
+import type { KeyClient } from '../direct/index.js';
+
+export type LockParts = {
+  readonly clock: Clock;
+  readonly random: Random;
+  readonly keys: Pick<KeyClient, 'grant' | 'renew' | 'revoke' | 'put' | 'delete' | 'exists' | 'scan'>;
+  readonly bucket: string;
+  /** The current keys, then each change, until the signal is aborted. */
+  readonly changes: (watched: Watched, signal: AbortSignal) => AsyncIterable<ChangePage>;
+};
+
+export type LeaseParts = Pick<LockParts, 'clock' | 'keys' | 'bucket'>;
+
+/** Overrides the bucket's defaults: a stale read could give a lock to two clients. */
+export const linearizable = { consistency: 'linearizable', available: false } as const;

@@ -1,0 +1,104 @@
+/**
+ * One caller's wait for a lock: its deadline, its abort signal, and the retries that carry it through an outage.
+ *
+ * Invariant: the deadline takes effect only after the caller has met an obstacle, which is another client or a failed request. A free lock is
+ * therefore acquired however short the wait is.
+ */
+import {
+  type Clock,
+  isRingraftError,
+  messageOf,
+  pauseUnlessAborted,
+  RingraftError,
+  type Timer,
+} from '../../base/index.js';
+
+const minRetryMs = 100;
+const maxRetryMs = 1000;
+
+export const isTransient = (error: unknown): boolean =>
+  isRingraftError(error) && error.code !== 'CLOSED' && (error.mayRetry || error.happened === 'unknown');
+
+/** Rejects with the signal's reason as soon as it is aborted. */
+function unlessAborted<T>(signal: AbortSignal, begin: () => Promise<T>): Promise<T> {
+  signal.throwIfAborted();
+  return new Promise((resolve, reject) => {
+    const end = (): void => reject(signal.reason);
+    signal.addEventListener('abort', end, { once: true });
+    begin()
+      .then(resolve, reject)
+      .finally(() => signal.removeEventListener('abort', end));
+  });
+}
+
+export class Wait {
+  private readonly control = new AbortController();
+  private readonly deadlineMs: number;
+  private timer: Timer | undefined;
+  /** The latest obstacle, unless that was another client. */
+  private failure: unknown;
+
+  constructor(
+    private readonly clock: Clock,
+    private readonly name: string,
+    private readonly waitMs: number | undefined,
+    private readonly callerSignal: AbortSignal | undefined,
+  ) {
+    this.deadlineMs = clock.nowMs() + (waitMs ?? Number.POSITIVE_INFINITY);
+    if (callerSignal?.aborted === true) this.giveUp();
+    callerSignal?.addEventListener('abort', this.giveUp);
+  }
+
+  private readonly giveUp = (): void => {
+    const cause = this.callerSignal?.reason;
+    this.control.abort(new RingraftError('CLOSED', 'the caller gave up: the signal was aborted', { cause }));
+  };
+
+  /** Aborted with TIMEOUT at the deadline, and with CLOSED when the caller gives up. */
+  get signal(): AbortSignal {
+    return this.control.signal;
+  }
+
+  get isPastDeadline(): boolean {
+    return this.clock.nowMs() >= this.deadlineMs;
+  }
+
+  /** Notes an obstacle: `failure`, or else another client. Throws if the wait is over. */
+  noteObstacle(failure?: unknown): void {
+    this.failure = failure;
+    if (this.isPastDeadline) this.timeOut();
+    this.signal.throwIfAborted();
+    if (this.waitMs === undefined) return;
+    this.timer ??= this.clock.after(Math.max(0, this.deadlineMs - this.clock.nowMs()), () => this.timeOut());
+  }
+
+  private timeOut(): void {
+    const cause = this.failure;
+    const error =
+      cause === undefined
+        ? new RingraftError('TIMEOUT', `others hold ${this.name}, and did not let go of it within ${this.waitMs} ms`)
+        : new RingraftError('TIMEOUT', `${this.name} was not acquired within ${this.waitMs} ms: ${messageOf(cause)}`, {
+            cause,
+          });
+    this.control.abort(error);
+  }
+
+  /** Repeats an idempotent call until it succeeds or fails for good. `signal` must include this wait's own. */
+  async retry<T>(call: () => Promise<T>, signal = this.signal): Promise<T> {
+    for (let pauseMs = minRetryMs; ; pauseMs = Math.min(2 * pauseMs, maxRetryMs)) {
+      try {
+        return await unlessAborted(signal, call);
+      } catch (error) {
+        signal.throwIfAborted();
+        if (!isTransient(error)) throw error;
+        this.noteObstacle(error);
+        await pauseUnlessAborted(this.clock, pauseMs, signal);
+      }
+    }
+  }
+
+  end(): void {
+    this.timer?.cancel();
+    this.callerSignal?.removeEventListener('abort', this.giveUp);
+  }
+}

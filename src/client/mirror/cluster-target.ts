@@ -1,0 +1,102 @@
+/** The mirror in this cluster. Its progress is stored shard by shard, in keys of `mirrorsBucket` that share a shard with the data. */
+import { type Clock, RingraftError } from '../../base/index.js';
+import { arcAt, ringHash } from '../../protocol/ring/index.js';
+import { type ClusterMap, type MapBucket, mirrorsBucket, notesPrefixOf } from '../../protocol/wire/index.js';
+import type { RingraftClient } from '../direct/index.js';
+import type { HeldProgress, MirroredChange, MirrorTarget, OldKey } from './follower.js';
+import { decodeProgress, encodeProgress, type Progress } from './progress.js';
+
+export type ClusterTargetParts = {
+  readonly clock: Clock;
+  readonly client: Pick<RingraftClient, 'get' | 'transact' | 'scan' | 'restoreMany'>;
+  readonly map: Pick<ClusterMap, 'shards'>;
+  readonly bucket: Pick<MapBucket, 'id' | 'name'>;
+};
+
+const keysTogether = 1000;
+
+/** Keys that a tag puts into each of the shards, in the order of the ring. */
+function keysIn(starts: readonly number[], prefix: string): readonly string[] {
+  const keys: string[] = [];
+  for (let tag = 0, found = 0; found < starts.length; tag++) {
+    const key = `${prefix}/{${tag}}`;
+    const place = arcAt(starts, ringHash(Buffer.from(key)));
+    if (keys[place] !== undefined) continue;
+    keys[place] = key;
+    found++;
+  }
+  return keys;
+}
+
+export class ClusterTarget implements MirrorTarget {
+  private readonly starts: readonly number[];
+  private readonly progressKeys: readonly string[];
+
+  constructor(private readonly parts: ClusterTargetParts) {
+    const { map, bucket } = parts;
+    // They stay: no shard is split while there is a mirror.
+    this.starts = map.shards.map(({ arcStart }) => arcStart).sort((one, other) => one - other);
+    this.progressKeys = keysIn(this.starts, notesPrefixOf(bucket));
+  }
+
+  get shards(): number {
+    return this.starts.length;
+  }
+
+  shardOf(key: Buffer): number {
+    return arcAt(this.starts, ringHash(key));
+  }
+
+  async progressOf(shard: number): Promise<HeldProgress> {
+    const key = this.progressKeys[shard] as string;
+    const found = await this.parts.client.get(mirrorsBucket, key, { consistency: 'linearizable', available: false });
+    return { progress: found && decodeProgress(found.value), revision: found?.revision ?? 0 };
+  }
+
+  async write(
+    shard: number,
+    revision: number,
+    progress: Progress,
+    changes: readonly MirroredChange[],
+  ): Promise<number | undefined> {
+    const { client, bucket, clock } = this.parts;
+    const beside = { bucket: mirrorsBucket, key: this.progressKeys[shard] as string };
+    const nowMs = clock.wallMs();
+    const { succeeded, results } = await client.transact(bucket.name, {
+      if: [{ ...beside, revision }],
+      do: [
+        { ...beside, op: 'put', value: encodeProgress(progress) },
+        ...changes.map((change) => workOf(change, nowMs)),
+      ],
+    });
+    if (!succeeded) return undefined;
+    const written = results[0]?.revision;
+    if (written !== undefined) return written;
+    throw new RingraftError('BAD_REQUEST', `bucket ${bucket.name} and its mirror's progress do not share a shard`);
+  }
+
+  /** Every revision that a shard gives from now on is greater than `floor`. */
+  async raiseRevisions(floor: number): Promise<void> {
+    const keys = this.progressKeys.map((key) => ({ key: Buffer.from(key), versions: [], floor, expiresAtMs: 0 }));
+    for (const outcome of await this.parts.client.restoreMany(mirrorsBucket, keys))
+      if (!outcome.ok) throw outcome.error;
+  }
+
+  async *keys(): AsyncGenerator<readonly OldKey[]> {
+    const { client, bucket } = this.parts;
+    let together: OldKey[] = [];
+    for await (const { key, revision } of client.scan(bucket.name, { keysOnly: true, available: false })) {
+      together.push({ key, revision });
+      if (together.length < keysTogether) continue;
+      yield together;
+      together = [];
+    }
+    yield together;
+  }
+}
+
+/** What is over by the clock here is gone; the source says so, too, a moment later. */
+const workOf = ({ key, value, expiresAtMs }: MirroredChange, nowMs: number) => {
+  if (value === undefined || (expiresAtMs > 0 && expiresAtMs <= nowMs)) return { op: 'delete', key } as const;
+  return { op: 'put', key, value, ...(expiresAtMs > 0 && { ttlMs: expiresAtMs - nowMs }) } as const;
+};

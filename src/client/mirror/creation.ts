@@ -1,0 +1,171 @@
+/** Makes a bucket a mirror. A source that cannot be followed is refused first, as far as a node can reach it; the keeper checks again. */
+import { afterEffect, isRingraftError, parseNatsAddress, RingraftError } from '../../base/index.js';
+import {
+  type BucketAddress,
+  type ClusterMap,
+  linkKeyOf,
+  type MapBucket,
+  type MergeKind,
+  type Mirroring,
+  mirrorsBucket,
+  type SourceDescription,
+} from '../../protocol/wire/index.js';
+import { askBuckets, askMap, orderBucket, type Waiter, waitUntil } from '../admin/index.js';
+import type { RingraftClient } from '../direct/index.js';
+import { checkJoin, noteJoined } from './joined-before.js';
+import { confirmEveryMs } from './remote-bucket.js';
+import { cycleOf, isLeaderlessSource, linkTo, thirdSiteOf } from './topology.js';
+
+export type MirrorWish = {
+  readonly name: string;
+  readonly mirror: Mirroring;
+  /** For a leaderless bucket that is new here. */
+  readonly merge?: MergeKind | undefined;
+};
+
+/** What creation, promotion and resync work with. `timeoutMs` is that of one request. */
+export type MirrorOrderParts = Waiter & { readonly client: RingraftClient; readonly timeoutMs: number };
+
+/** A source that takes longer is treated as out of reach. */
+const inspectTimeoutMs = 5000;
+
+const refusal = (message: string): RingraftError => new RingraftError('CONFLICT', message, { happened: 'no' });
+
+/** The cluster map stores `from`, and every client can read the map. */
+function checkNoSecret(from: string): void {
+  const hasSecret = from.split(',').some((address) => {
+    const { password, token, user } = parseNatsAddress(address);
+    return password !== undefined || token !== undefined || user !== undefined;
+  });
+  if (!hasSecret) return;
+  const instead = 'name the cluster under "remotes" in the configuration of the nodes, and give that name';
+  throw new RingraftError('BAD_REQUEST', `--from has a password, which everybody could read: ${instead}`);
+}
+
+async function createNotesBucket({ client, timeoutMs }: MirrorOrderParts): Promise<void> {
+  const { buckets } = await askBuckets(client, timeoutMs);
+  if (buckets.some(({ name }) => name === mirrorsBucket)) return;
+  try {
+    await orderBucket(client, { op: 'createBucket', name: mirrorsBucket }, timeoutMs);
+  } catch (error) {
+    if (!isRingraftError(error, 'CONFLICT')) throw error;
+  }
+}
+
+/** undefined: the source is out of reach, or one of the two clusters is of release 0.2. */
+async function inspect(
+  client: RingraftClient,
+  { nodes }: ClusterMap,
+  mirror: Mirroring,
+): Promise<SourceDescription | undefined> {
+  for (const { id } of nodes) {
+    try {
+      return (await client.inspectSource(id, mirror, inspectTimeoutMs)).source ?? undefined;
+    } catch (error) {
+      if (isRingraftError(error, 'TIMEOUT')) return undefined;
+      if (!isRingraftError(error, 'UNREACHABLE') && !isRingraftError(error, 'BAD_REQUEST')) throw error;
+    }
+  }
+  return undefined;
+}
+
+/**
+ * A site that replaces a lost one also finds the source linked to another cluster. So this refuses only once the source has seen its other site
+ * again, with the bucket.
+ */
+async function checkNoThirdSite(
+  parts: MirrorOrderParts,
+  map: ClusterMap,
+  own: BucketAddress,
+  mirror: Mirroring,
+  first: SourceDescription,
+): Promise<void> {
+  const hasLookedAgain = async (): Promise<boolean> => {
+    const source = await inspect(parts.client, map, mirror);
+    if (source?.follows === undefined) return true;
+    const { link } = source.follows;
+    const conflict = thirdSiteOf(own, mirror, source);
+    if (link === undefined) return false;
+    if (conflict === undefined) return true;
+    if (link.seenMs <= first.nowMs) return false;
+    if (link.exists) throw refusal(conflict);
+    return true;
+  };
+  const waiting = { unmet: () => '', timeoutMs: 2 * confirmEveryMs, happened: 'no', onSilence: () => {} } as const;
+  await waitUntil(parts, { ...waiting, look: hasLookedAgain }).catch((error: unknown) => {
+    if (!isRingraftError(error, 'TIMEOUT')) throw error;
+  });
+  if (parts.signal.aborted) throw new RingraftError('CLOSED', 'interrupted: no mirror was created', { happened: 'no' });
+}
+
+/** A joined bucket may be given another address of its other site, or a site that replaces a lost one. */
+async function checkOtherSiteIsGone(
+  { client }: MirrorOrderParts,
+  map: ClusterMap,
+  own: BucketAddress,
+  { name, mirror: former }: MapBucket,
+  mirror: Mirroring,
+  source: SourceDescription,
+): Promise<void> {
+  if (former === undefined || (former.from === mirror.from && former.bucket === mirror.bucket)) return;
+  const partner = await inspect(client, map, former);
+  if (partner?.cluster === undefined || partner.follows === undefined || source.cluster === undefined) return;
+  if (partner.cluster === source.cluster && former.bucket === mirror.bucket) return;
+  // The former site has joined another one since.
+  if (thirdSiteOf(own, former, partner) !== undefined) return;
+  const joined = `bucket ${name} is joined with ${former.bucket} of ${former.from}`;
+  throw refusal(`${joined}, and a leaderless bucket has no third site; end that first: kvctl mirror promote ${name}`);
+}
+
+async function checkSource(
+  parts: MirrorOrderParts,
+  { name, mirror }: MirrorWish,
+  known: MapBucket | undefined,
+): Promise<SourceDescription | undefined> {
+  const map = await askMap(parts.client, parts.timeoutMs);
+  const source = await inspect(parts.client, map, mirror);
+  const cluster = map.lineage?.cluster;
+  if (source === undefined || cluster === undefined) return source;
+  const own = { cluster, bucket: name };
+  const cycle = cycleOf(own, mirror, source);
+  if (cycle !== undefined) throw refusal(cycle);
+  if (known?.merging !== undefined) await checkOtherSiteIsGone(parts, map, own, known, mirror, source);
+  if (isLeaderlessSource(source) && source.follows) await checkNoThirdSite(parts, map, own, mirror, source);
+  return source;
+}
+
+/** Rejects with CONFLICT for the bucket itself, a cycle or a third site. A leaderless bucket that exists keeps what it has. */
+export async function createMirror(
+  parts: MirrorOrderParts,
+  wish: MirrorWish,
+): Promise<{ readonly bucket: MapBucket; readonly epoch: number }> {
+  const { client, timeoutMs } = parts;
+  const { name, mirror, merge } = wish;
+  checkNoSecret(mirror.from);
+  const { buckets } = await askBuckets(client, timeoutMs);
+  const known = buckets.find((bucket) => bucket.name === name);
+  const source = await checkSource(parts, wish, known);
+  if (source && isLeaderlessSource(source) && known === undefined && merge === undefined) {
+    const why = 'a bucket with leaders cannot follow it; say with --merge how it merges there';
+    throw new RingraftError('BAD_REQUEST', `bucket ${mirror.bucket} of ${mirror.from} is leaderless: ${why}`);
+  }
+  await createNotesBucket(parts);
+  const isJoin = known?.merging !== undefined;
+  if (isJoin) await checkJoin(client, known, mirror, buckets);
+  // Both sites write a leaderless bucket from the start, so its TTL cannot wait for a promotion.
+  const ttlMs = source && isLeaderlessSource(source) ? source.rules?.ttlMs : undefined;
+  const merging = merge && ({ mode: 'leaderless', merge, ...(ttlMs && { ttlMs }) } as const);
+  const order = isJoin
+    ? ({ op: 'configureBucket', name, mirror, ...(merge && { merge }) } as const)
+    : ({ op: 'createBucket', name, mirror, ...merging } as const);
+  const made = await orderBucket(client, order, timeoutMs);
+  try {
+    // The next `mirror create` of a cycle or a third site may come before the keeper has begun.
+    const link = source && linkTo(mirror, source, 0);
+    if (link) await client.put(mirrorsBucket, linkKeyOf(made.bucket), JSON.stringify(link));
+    if (made.bucket.merging !== undefined) await noteJoined(client, made.bucket, mirror);
+  } catch (error) {
+    throw afterEffect(error, `bucket ${name} follows ${mirror.from}`);
+  }
+  return made;
+}

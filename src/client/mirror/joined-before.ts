@@ -1,0 +1,34 @@
+/**
+ * Which buckets here were joined with a leaderless bucket of another site. That one has writes of these nodes from then on, and their clocks,
+ * which are of all buckets, say for ever that they have seen them.
+ *
+ * Invariant: no other bucket here that was written on its own is joined with it. It would take those writes for deleted, and tell the other site so.
+ */
+import { RingraftError } from '../../base/index.js';
+import { type MapBucket, type Mirroring, mirrorsBucket } from '../../protocol/wire/index.js';
+import type { RingraftClient } from '../direct/index.js';
+
+const prefixOf = ({ bucket }: Mirroring): string => `joined/${bucket}/`;
+
+export async function noteJoined(client: RingraftClient, { id }: MapBucket, mirror: Mirroring): Promise<void> {
+  await client.put(mirrorsBucket, `${prefixOf(mirror)}${id}`, mirror.from);
+}
+
+/** Throws CONFLICT. `live`: all buckets here. A site may be named in several ways, so a bucket that is gone counts whichever site it named. */
+export async function checkJoin(
+  client: RingraftClient,
+  { id, name, merging }: MapBucket,
+  mirror: Mirroring,
+  live: readonly MapBucket[],
+): Promise<void> {
+  if (merging === undefined || merging.sharedSince === merging.since) return;
+  const prefix = prefixOf(mirror);
+  for await (const { key, value } of client.scan(mirrorsBucket, { prefix: Buffer.from(prefix), available: false })) {
+    const otherId = Number(key.toString().slice(prefix.length));
+    const isElsewhere = value.toString() !== mirror.from && live.some((bucket) => bucket.id === otherId);
+    if (otherId === id || isElsewhere) continue;
+    const why = `another bucket here was joined with ${mirror.bucket} before: ${name} would take what was written to that one for deleted, on both sites`;
+    const instead = `export what only ${name} has, remove it, and run: kvctl mirror create ${name} --from ${mirror.from} --merge ${merging.kind}`;
+    throw new RingraftError('CONFLICT', `${why}. Instead ${instead}`, { happened: 'no' });
+  }
+}

@@ -1,0 +1,25 @@
+/**
+ * Finds the keys of locks, semaphores and elections by their names (src/client/locks/line.ts). A source of release 0.2 does not flag leased keys, and
+ * a mirror of that release kept them. In a promoted bucket they would hold their locks for ever.
+ */
+import type { MirrorTarget } from './follower.js';
+
+/** Each pattern begins with a name that has a tag. */
+const place = /^(.*\{[^}]+\}.*)\/(lock|semaphore|election)\/q?[0-9a-f]{16}$/s;
+const ticket = /\{[^}]+\}.*\/tickets\/(lock|semaphore|election)(-holders\/|-order\/\d{16}-)q[0-9a-f]{16}$/s;
+
+/** The value of an elected leader is among them if its election has a candidate. That key may not exist. */
+export async function findLockKeys(target: Pick<MirrorTarget, 'keys'>): Promise<readonly Buffer[]> {
+  const found = new Set<string>();
+  for await (const keys of target.keys()) {
+    for (const { key } of keys) {
+      const text = key.toString('latin1');
+      const [, name, kind] = place.exec(text) ?? [];
+      if (kind !== undefined || ticket.test(text)) found.add(text);
+      if (kind === 'election') found.add(`${name}/leader`);
+    }
+  }
+  // The leaders' values first: if the removal is interrupted, their candidates are still there to be found.
+  const isLeader = (text: string): number => Number(text.endsWith('/leader'));
+  return [...found].sort((one, other) => isLeader(other) - isLeader(one)).map((text) => Buffer.from(text, 'latin1'));
+}

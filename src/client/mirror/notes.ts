@@ -1,0 +1,35 @@
+/** What is recorded about each mirror in `mirrorsBucket`, beside its progress. */
+
+import { type MapBucket, type Mirroring, mirrorsBucket, notesPrefixOf } from '../../protocol/wire/index.js';
+import type { RingraftClient } from '../direct/index.js';
+import { decodeStatus, type MirrorStatus } from './status.js';
+
+export type MirroredBucket = MapBucket & { readonly mirror: Mirroring };
+
+export const isMirror = (bucket: MapBucket): bucket is MirroredBucket => bucket.mirror !== undefined;
+
+type BucketName = Pick<MapBucket, 'id' | 'name'>;
+
+export const statusKeyOf = (bucket: BucketName): string => `${notesPrefixOf(bucket)}/status`;
+
+/** For a leaderless bucket: the token up to which it has the other site's changes. */
+export const placeKeyOf = (bucket: BucketName): string => `${notesPrefixOf(bucket)}/place`;
+
+/** For a leaderless bucket: what the other site has of it. */
+export const otherKeyOf = (bucket: BucketName): string => `${notesPrefixOf(bucket)}/other`;
+
+/** undefined: no node has begun to follow. */
+export async function askStatus(
+  client: Pick<RingraftClient, 'get'>,
+  bucket: BucketName,
+  timeoutMs?: number,
+): Promise<MirrorStatus | undefined> {
+  const found = await client.get(mirrorsBucket, statusKeyOf(bucket), timeoutMs === undefined ? {} : { timeoutMs });
+  return found && decodeStatus(found.value);
+}
+
+/** The cause, and the two ways on. */
+export const divergedWords = ({ name, mirror }: MirroredBucket): string =>
+  `bucket ${mirror.bucket} of ${mirror.from} has diverged: it has another history than the one that was followed, as after a rollback or in a new cluster. ` +
+  `The mirror has stopped and keeps its data. "kvctl mirror promote ${name} --force" makes these data a bucket of their own; ` +
+  `"kvctl mirror resync ${name}" replaces them with what the source has now`;

@@ -1,0 +1,244 @@
+/**
+ * Makes a mirror a bucket of its own, with the rules of its source.
+ *
+ * Invariants:
+ * 1. A shard that is marked as ended keeps the mark. A follower reads all shards before it writes to any, and each write names what it read.
+ * 2. The bucket takes writes only after the last step, so no client finds it without its rules. Every step is safe to repeat.
+ */
+import { afterEffect, highest, isRingraftError, levelFor, RingraftError, supports } from '../../base/index.js';
+import { type BucketIndex, type BucketRules, type BucketWish, levelOf } from '../../protocol/wire/index.js';
+import { askMap, equalValuesWords, orderBucket, waitUntil } from '../admin/index.js';
+import { ClusterTarget } from './cluster-target.js';
+import type { MirrorOrderParts } from './creation.js';
+import { hasDiverged, type MirrorTarget } from './follower.js';
+import { findLockKeys } from './lock-keys.js';
+import { askStatus, divergedWords, type MirroredBucket } from './notes.js';
+import { noProgress, type Progress } from './progress.js';
+import { adoptRules, askRules } from './rules.js';
+import type { MirrorStatus } from './status.js';
+import { builtUniqueIndexes, type Duplicates, enforceUnique, findDuplicates } from './unique-indexes.js';
+
+export type Promoted = {
+  readonly epoch: number;
+  /** The source confirmed, after the promotion began, that the mirror has everything. */
+  readonly isWhole: boolean;
+  /** By the wall clock: everything that the source had then is here. 0: that was never so. */
+  readonly wholeMs: number;
+  /** What the bucket took over. Absent: the source never reported its rules, or the bucket is leaderless. */
+  readonly rules?: BucketRules;
+  /** Keys that have the same value in a unique index. */
+  readonly duplicates: readonly Duplicates[];
+  /** What does not hold as it did at the source. */
+  readonly warnings: readonly string[];
+};
+
+export type PromotionOptions = {
+  /** Goes on although the source is gone or has diverged, keys have equal values, or a rule cannot be taken over. */
+  readonly isForced: boolean;
+  /** How a moment is written in a message. */
+  readonly formatTime?: (wallMs: number) => string;
+};
+
+/** A request that was under way when the promotion began proves nothing, so the second confirmation counts. */
+const confirmsLater = 2;
+const minSilenceMs = 10_000;
+/** Revisions that the source may give without the mirror hearing of them: twelve hours of 100,000 writes a second to one shard. */
+const spareRevisions = 2 ** 32;
+/** A revision has six bytes. */
+const maxRevisionFloor = 2 ** 47;
+const maxDeletedTogether = 100;
+
+/** What the mirror has for certain, in words. */
+export const wholeWords = (wholeMs: number, formatTime = (ms: number) => new Date(ms).toISOString()): string =>
+  wholeMs === 0 ? 'it never had all that its source had' : `it has all that its source had at ${formatTime(wholeMs)}`;
+
+/** Waits for two confirmations, for as long as the mirror gets nearer to them. Gives its last status. */
+async function untilWhole(
+  parts: MirrorOrderParts,
+  bucket: MirroredBucket,
+): Promise<{ readonly isWhole: boolean; readonly status: MirrorStatus | undefined }> {
+  const { client, clock, timeoutMs } = parts;
+  const silenceMs = Math.max(timeoutMs, minSilenceMs);
+  let status = await askStatus(client, bucket, timeoutMs);
+  let first = status;
+  let isWhole = false;
+  let advancedMs = clock.nowMs();
+  const look = async (): Promise<boolean> => {
+    const last = status;
+    status = (await askStatus(client, bucket, timeoutMs)) ?? status;
+    if (status === undefined) return false;
+    // Each node counts its own confirmations, from 0 when it begins to follow.
+    if (status.node !== first?.node || status.confirmed < first.confirmed) first = status;
+    if (hasAdvanced(last, status)) advancedMs = clock.nowMs();
+    isWhole = !status.isCopying && status.problem === undefined && status.confirmed >= first.confirmed + confirmsLater;
+    return isWhole || status.isDiverged === true;
+  };
+  for (let leftMs = silenceMs; leftMs > 0; leftMs = advancedMs + silenceMs - clock.nowMs()) {
+    try {
+      if (await waitUntil(parts, { unmet: () => '', timeoutMs: leftMs, happened: 'no', onSilence: () => {}, look }))
+        break;
+      throw new RingraftError('CLOSED', 'interrupted: the bucket still follows');
+    } catch (error) {
+      if (!isRingraftError(error, 'TIMEOUT')) throw error;
+    }
+  }
+  return { isWhole, status };
+}
+
+/** Changes after the copy do not count: a source that is written without a pause must not keep the promotion waiting for ever. */
+function hasAdvanced(last: MirrorStatus | undefined, next: MirrorStatus): boolean {
+  if (next.problem !== undefined) return false;
+  if (last === undefined || next.confirmed > last.confirmed) return true;
+  return last.isCopying && (!next.isCopying || next.changes > last.changes);
+}
+
+type Whole = Pick<Promoted, 'isWhole' | 'wholeMs'>;
+
+/** Rejects where the mirror may lack something, unless the promotion is forced. */
+async function checkWhole(
+  parts: MirrorOrderParts,
+  bucket: MirroredBucket,
+  target: MirrorTarget | undefined,
+  { isForced, formatTime }: PromotionOptions,
+): Promise<Whole> {
+  const isDiverged = async (): Promise<boolean> => target !== undefined && hasDiverged(target);
+  // An earlier promotion got past this point and was interrupted: nothing more can come.
+  const isEnded = target !== undefined && (await readProgress(target)).some((progress) => progress.isEnded);
+  const { isWhole, status } =
+    isEnded || (await isDiverged())
+      ? { isWhole: false, status: await askStatus(parts.client, bucket, parts.timeoutMs) }
+      : await untilWhole(parts, bucket);
+  const wholeMs = status?.wholeMs ?? 0;
+  if (isWhole || isForced || isEnded) return { isWhole, wholeMs };
+  if (await isDiverged()) throw new RingraftError('CONFLICT', divergedWords(bucket), { happened: 'no' });
+  const why = status?.problem === undefined ? '' : ` (${status.problem})`;
+  const message = `${bucket.mirror.from} does not say whether that is all${why}: ${wholeWords(wholeMs, formatTime)}. What came later is lost with --force`;
+  throw new RingraftError('UNREACHABLE', message, { happened: 'no' });
+}
+
+const shardsOf = ({ shards }: MirrorTarget): readonly number[] => Array.from({ length: shards }, (_, shard) => shard);
+
+export const readProgress = (target: MirrorTarget): Promise<readonly Progress[]> =>
+  Promise.all(shardsOf(target).map(async (shard) => (await target.progressOf(shard)).progress ?? noProgress));
+
+/** Marks the shard as ended, and deletes the keys with it. */
+async function endShard(target: MirrorTarget, shard: number, keys: readonly Buffer[] = []): Promise<void> {
+  const deletions = keys.map((key) => ({ key, value: undefined, expiresAtMs: 0 }));
+  for (;;) {
+    const { progress = noProgress, revision } = await target.progressOf(shard);
+    if (progress.isEnded && keys.length === 0) return;
+    const ended = { ...progress, writer: '', isEnded: true } as const;
+    if ((await target.write(shard, revision, ended, deletions)) !== undefined) return;
+  }
+}
+
+/** From here on no follower writes to the mirror, whatever it has received. */
+export async function endMirror(target: MirrorTarget): Promise<void> {
+  await Promise.all(shardsOf(target).map((shard) => endShard(target, shard)));
+}
+
+async function deleteLockKeys(target: MirrorTarget): Promise<void> {
+  const keys = await findLockKeys(target);
+  for (const shard of shardsOf(target)) {
+    const own = keys.filter((key) => target.shardOf(key) === shard);
+    for (let at = 0; at < own.length; at += maxDeletedTogether) {
+      await endShard(target, shard, own.slice(at, at + maxDeletedTogether));
+    }
+  }
+}
+
+/** Frees the source's locks, and has fencing numbers go on above the source's. Gives warnings. */
+async function freeLocks(target: ClusterTarget, level: number): Promise<readonly string[]> {
+  const progress = await readProgress(target);
+  const warnings: string[] = [];
+  const revisions = progress.map(({ sourceRevision = 0 }) => sourceRevision);
+  const floor = highest(revisions, 0) + spareRevisions;
+  if (supports(level, 'backups') && floor < maxRevisionFloor) await target.raiseRevisions(floor);
+  else warnings.push('fencing numbers may be smaller here than they were at the source');
+  if (progress.every(({ omitsLeased, isCopying }) => omitsLeased && !isCopying)) return warnings;
+  await deleteLockKeys(target);
+  if (progress.every(({ omitsLeased, page }) => omitsLeased || page === 0)) return warnings;
+  return [...warnings, unflaggedWords];
+}
+
+const unflaggedWords =
+  'keys were copied by or from release 0.2, which does not flag leases: the keys of locks were deleted, and other keys that were on a lease stay until they are deleted';
+const copyingWords = 'a copy of the source was not complete: keys may be missing, or left from before that copy';
+const undescribedWords =
+  'the TTL, history, quota and indexes of the source are unknown, because it was never reached or a site runs release 0.2: set them with kvctl bucket set and kvctl bucket index';
+
+type Takeover = {
+  readonly rules: BucketRules | undefined;
+  /** What the last step sets. */
+  readonly settings: BucketWish;
+  readonly uniqueIndexes: readonly BucketIndex[];
+  readonly warnings: readonly string[];
+};
+
+/** Everything that can refuse the promotion. The mirror follows meanwhile, and goes on if this rejects. */
+async function prepareRules(
+  parts: MirrorOrderParts,
+  bucket: MirroredBucket,
+  level: number,
+  isForced: boolean,
+): Promise<Takeover> {
+  const { source: rules, adopted } = await askRules(parts.client, bucket);
+  const refusals = rules === undefined ? [] : [...(await adoptRules(parts.client, bucket, rules, adopted))];
+  const { indexes: _indexes, history: _history, ...wanted } = rules ?? { indexes: [] };
+  const { maxBytes, evict: _evict, ...unbounded } = wanted;
+  const hasQuotas = supports(level, 'caches');
+  if (maxBytes !== undefined && !hasQuotas) refusals.push(`maxBytes needs feature level ${levelFor('caches')}`);
+  const lacks = refusals.map((refusal) => `a rule of the source cannot be taken over: ${refusal}`);
+  if (lacks.length > 0 && !isForced) {
+    throw new RingraftError('CONFLICT', `${lacks.join('; ')}. --force promotes without`, { happened: 'no' });
+  }
+  const uniqueIndexes = await builtUniqueIndexes(parts, bucket);
+  for (const index of isForced ? [] : uniqueIndexes) await checkNoDuplicates(parts, bucket, index);
+  const warnings = rules === undefined ? [undescribedWords] : lacks;
+  return { rules, settings: hasQuotas ? wanted : unbounded, uniqueIndexes, warnings };
+}
+
+async function checkNoDuplicates(parts: MirrorOrderParts, bucket: MirroredBucket, index: BucketIndex): Promise<void> {
+  const found = await findDuplicates(parts, bucket, index);
+  if (found === undefined) return;
+  const message = `index ${index.name} of bucket ${bucket.name} is not unique: ${equalValuesWords(found)}. The bucket is still a mirror: correct the keys at the source, or use --force`;
+  throw new RingraftError('NOT_UNIQUE', message, { happened: 'no', fields: { index: index.name, keys: found.named } });
+}
+
+export async function promoteMirror(
+  parts: MirrorOrderParts,
+  bucket: MirroredBucket,
+  options: PromotionOptions,
+): Promise<Promoted> {
+  const { client, clock, timeoutMs } = parts;
+  const open = (settings: BucketWish) =>
+    orderBucket(client, { op: 'configureBucket', name: bucket.name, ...settings, mirror: null }, timeoutMs);
+  if (bucket.merging !== undefined) {
+    // Its follower can do no harm: nodes take nothing over once they know the new map.
+    const whole = await checkWhole(parts, bucket, undefined, options);
+    return { epoch: (await open({})).epoch, ...whole, duplicates: [], warnings: [] };
+  }
+  const map = await askMap(client, timeoutMs);
+  const target = new ClusterTarget({ clock, client, bucket, map });
+  const whole = await checkWhole(parts, bucket, target, options);
+  const { rules, settings, uniqueIndexes, warnings } = await prepareRules(
+    parts,
+    bucket,
+    levelOf(map),
+    options.isForced,
+  );
+  try {
+    await endMirror(target);
+    const ofLocks = await freeLocks(target, levelOf(map));
+    const ofCopy = (await readProgress(target)).some(({ isCopying }) => isCopying) ? [copyingWords] : [];
+    const duplicates: Duplicates[] = [];
+    for (const index of uniqueIndexes) {
+      const found = await enforceUnique(parts, bucket, index);
+      if (found !== undefined) duplicates.push(found);
+    }
+    const { epoch } = await open(settings);
+    return { epoch, ...whole, ...(rules && { rules }), duplicates, warnings: [...ofCopy, ...warnings, ...ofLocks] };
+  } catch (error) {
+    throw afterEffect(error, `bucket ${bucket.name} has stopped following; run the promotion again`);
+  }
+}

@@ -1,0 +1,44 @@
+/** Has a mirror copy its source again, whatever history that has now. Keys that the source lacks are deleted when the copy is complete. */
+import { highest, isRingraftError, RingraftError } from '../../base/index.js';
+import { askMap, waitUntil } from '../admin/index.js';
+import { ClusterTarget } from './cluster-target.js';
+import type { MirrorOrderParts } from './creation.js';
+import type { MirrorTarget } from './follower.js';
+import { askStatus, type MirroredBucket } from './notes.js';
+import { noProgress } from './progress.js';
+import { readProgress } from './promotion.js';
+
+/** Safe to repeat. The running follower's next write to the first shard fails, and the next follower finds the request. */
+export async function askForResync(target: MirrorTarget): Promise<void> {
+  for (;;) {
+    const { progress = noProgress, revision } = await target.progressOf(0);
+    const all = await readProgress(target);
+    if (all.some(({ isEnded }) => isEnded)) {
+      throw new RingraftError('CONFLICT', 'a promotion has begun: run kvctl mirror promote again', { happened: 'no' });
+    }
+    // A node of release 0.2 does not know the request, but it too begins a copy when the newest page has no token.
+    const pages = all.map(({ page }) => page);
+    const noPlace = { since: undefined, told: undefined, withLineage: undefined, page: highest(pages, 0) + 1 };
+    const asked = { ...progress, ...noPlace, writer: '', isDiverged: undefined, isResyncAsked: true } as const;
+    if ((await target.write(0, revision, asked, [])) !== undefined) return;
+  }
+}
+
+/** Throws BAD_REQUEST for a leaderless bucket. */
+export function checkResync({ name, merging }: MirroredBucket): void {
+  if (merging === undefined) return;
+  const why = 'it merges what the other site has, deletes nothing for it, and never stops at a divergence';
+  throw new RingraftError('BAD_REQUEST', `bucket ${name} is leaderless and has no resync: ${why}`);
+}
+
+/** Resolves before the copy is complete. */
+export async function resyncMirror(parts: MirrorOrderParts, bucket: MirroredBucket): Promise<void> {
+  const { client, clock, timeoutMs } = parts;
+  checkResync(bucket);
+  await askForResync(new ClusterTarget({ clock, client, bucket, map: await askMap(client, timeoutMs) }));
+  // The request stands whatever becomes of this wait, which keeps the next `mirror status` from showing the old divergence.
+  const look = async (): Promise<boolean> => (await askStatus(client, bucket, timeoutMs))?.isDiverged !== true;
+  await waitUntil(parts, { unmet: () => '', timeoutMs, look, onSilence: () => {} }).catch((error: unknown) => {
+    if (!isRingraftError(error, 'TIMEOUT')) throw error;
+  });
+}

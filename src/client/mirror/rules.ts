@@ -1,0 +1,143 @@
+/**
+ * The settings and indexes of a mirror's source. History and indexes are adopted while the mirror follows, because they change no key and take
+ * time to fill. The other settings are only recorded, and take effect at the promotion.
+ *
+ * Invariant: what an operator has given the mirror stays, unless the source has something else under the same name.
+ */
+import { isRingraftError, type Logger, messageOf, type RingraftError } from '../../base/index.js';
+import {
+  type BucketOrder,
+  type BucketRules,
+  decodeNotedRules,
+  type IndexRule,
+  jsonOfNote,
+  type MapBucket,
+  mirrorsBucket,
+  type NotedRules,
+  rulesKeyOf,
+} from '../../protocol/wire/index.js';
+import { askBuckets, isPassing, orderBucket } from '../admin/index.js';
+import type { RingraftClient } from '../direct/index.js';
+
+const orderTimeoutMs = 10_000;
+
+export async function askRules(client: RingraftClient, bucket: MapBucket): Promise<NotedRules> {
+  return decodeNotedRules(jsonOfNote(await client.get(mirrorsBucket, rulesKeyOf(bucket))));
+}
+
+function indexOrders({ name, indexes = [] }: MapBucket, rule: IndexRule, before: IndexRule | undefined): BucketOrder[] {
+  const { name: index, on, isUnique } = rule;
+  const own = indexes.find((each) => each.name === index);
+  const create = { op: 'createIndex', name, index, on, ...(isUnique && { unique: true }) } as const;
+  if (own === undefined) return [create];
+  if (own.on !== on) return [{ op: 'dropIndex', name, index }, create];
+  if (own.unique === undefined) return isUnique ? [create] : [];
+  return before?.isUnique === true && !isUnique ? [{ op: 'setUnique', name, index, unique: 'none' }] : [];
+}
+
+/** The orders that give a mirror the history and indexes of `source`. `adopted`: the rules that it was given last. Pure. */
+export function adoptionOrders(
+  bucket: MapBucket,
+  source: BucketRules,
+  adopted: BucketRules | undefined,
+): BucketOrder[] {
+  const { name, indexes = [] } = bucket;
+  const before = adopted?.indexes ?? [];
+  const dropped = before
+    .filter((old) => !source.indexes.some((rule) => rule.name === old.name))
+    .filter((old) => indexes.some((own) => own.name === old.name && own.on === old.on));
+  const isHistoryGiven = source.history !== undefined || adopted?.history !== undefined;
+  const history = source.history ?? 1;
+  return [
+    ...(isHistoryGiven && history !== (bucket.history ?? 1) ? [{ op: 'configureBucket', name, history } as const] : []),
+    ...dropped.map(({ name: index }) => ({ op: 'dropIndex', name, index }) as const),
+    ...source.indexes.flatMap((rule) =>
+      indexOrders(
+        bucket,
+        rule,
+        before.find((old) => old.name === rule.name),
+      ),
+    ),
+  ];
+}
+
+const isRefusal = (error: unknown): error is RingraftError => !isPassing(error) && isRingraftError(error);
+
+/** Safe to repeat. Gives the refusals of the manager, such as a feature level that is too low; the other orders are carried out. */
+export async function adoptRules(
+  client: RingraftClient,
+  { id }: MapBucket,
+  source: BucketRules,
+  adopted: BucketRules | undefined,
+): Promise<readonly string[]> {
+  const { buckets } = await askBuckets(client, orderTimeoutMs);
+  const bucket = buckets.find((each) => each.id === id);
+  if (bucket?.mirror === undefined) return [];
+  const refusals: string[] = [];
+  for (const order of adoptionOrders(bucket, source, adopted)) {
+    try {
+      await orderBucket(client, order, orderTimeoutMs);
+    } catch (error) {
+      if (!isRefusal(error)) throw error;
+      // The index was dropped meanwhile, by the node that follows or by a promotion.
+      if (order.op === 'dropIndex' && error.code === 'NOT_FOUND') continue;
+      refusals.push(`${'index' in order ? `index ${order.index}` : 'history'}: ${error.message}`);
+    }
+  }
+  return refusals;
+}
+
+const isEqual = <Rules>(one: Rules, other: Rules): boolean => JSON.stringify(one) === JSON.stringify(other);
+
+/** Recorded rules may have been adopted, in whole or in part, by a follower that ended before it recorded that. */
+function mayHaveAdopted({ source, adopted }: NotedRules): BucketRules | undefined {
+  if (source === undefined || adopted === undefined) return source ?? adopted;
+  const others = adopted.indexes.filter((old) => !source.indexes.some((rule) => isEqual(rule, old)));
+  const indexes = [...source.indexes, ...others].sort((one, other) => Number(other.isUnique) - Number(one.isUnique));
+  return { ...adopted, ...source, indexes };
+}
+
+export type RuleKeeperParts = {
+  readonly client: RingraftClient;
+  readonly logger: Logger;
+  readonly bucket: MapBucket;
+};
+
+/** Records the rules that the source reports, and adopts them in the background: the changes must not wait for the manager. */
+export class RuleKeeper {
+  private noted: NotedRules | undefined;
+  /** The rules that are being adopted, or were last. */
+  private adoption: { readonly rules: BucketRules; isRunning: boolean } | undefined;
+
+  constructor(private readonly parts: RuleKeeperParts) {}
+
+  /** Resolves once the rules are recorded. */
+  async take(source: BucketRules): Promise<void> {
+    const { client, bucket } = this.parts;
+    this.noted ??= await askRules(client, bucket);
+    const adoption = this.adoption;
+    const earlier = isEqual(source, this.noted.source) ? this.noted.adopted : mayHaveAdopted(this.noted);
+    const next = { source, adopted: adoption === undefined || adoption.isRunning ? earlier : adoption.rules };
+    if (!isEqual(next.source, this.noted.source) || !isEqual(next.adopted, this.noted.adopted)) {
+      await client.put(mirrorsBucket, rulesKeyOf(bucket), JSON.stringify(next));
+      this.noted = next;
+    }
+    if (adoption?.isRunning !== true && !isEqual(adoption?.rules, source)) void this.adopt(source, next.adopted);
+  }
+
+  private async adopt(rules: BucketRules, adopted: BucketRules | undefined): Promise<void> {
+    const { client, logger, bucket } = this.parts;
+    const adoption = { rules, isRunning: true };
+    this.adoption = adoption;
+    try {
+      const refusals = await adoptRules(client, bucket, rules, adopted);
+      adoption.isRunning = false;
+      // The promotion tries again, and reports them.
+      for (const error of refusals) logger.warn({ bucket: bucket.name, error }, 'a mirror lacks a rule of its source');
+    } catch (error) {
+      // The next report of the source begins it again.
+      this.adoption = undefined;
+      logger.warn({ bucket: bucket.name, error: messageOf(error) }, 'a mirror could not adopt the rules of its source');
+    }
+  }
+}

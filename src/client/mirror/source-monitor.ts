@@ -1,0 +1,84 @@
+/**
+ * Asks a mirror's source for its description, records what the mirror is linked to, and ends the following of a source that must not be followed.
+ *
+ * Invariant: the link is recorded before it is judged. Otherwise the other mirrors of a cycle would not learn of it.
+ */
+import { type Clock, isRingraftError, pauseUnlessAborted, RingraftError } from '../../base/index.js';
+import { linkKeyOf, mirrorsBucket, type SourceDescription } from '../../protocol/wire/index.js';
+import { isPassing } from '../admin/index.js';
+import type { RingraftClient } from '../direct/index.js';
+import type { MirroredBucket } from './notes.js';
+import { confirmEveryMs, type Remote } from './remote-bucket.js';
+import { cycleOf, linkTo, thirdSiteOf } from './topology.js';
+
+export type SourceMonitorParts = {
+  readonly clock: Clock;
+  readonly client: Pick<RingraftClient, 'put'>;
+  readonly remote: Pick<Remote, 'describe'>;
+  readonly bucket: MirroredBucket;
+  /** The identity of this cluster. undefined: it has none yet. */
+  readonly cluster: () => string | undefined;
+  readonly signal: AbortSignal;
+};
+
+const maxLinkTries = 3;
+
+export class SourceMonitor {
+  /** undefined: the source has not described itself on this connection. */
+  latest: SourceDescription | undefined;
+
+  constructor(private readonly parts: SourceMonitorParts) {}
+
+  /** undefined: no description came, which must not hold up the changes. Rejects with CONFLICT for a source that must not be followed. */
+  async refresh(): Promise<SourceDescription | undefined> {
+    try {
+      return await this.describe();
+    } catch (error) {
+      if (isPassing(error)) return undefined;
+      throw error;
+    }
+  }
+
+  /** Until the signal is aborted. Rejects like `refresh`. */
+  async run(): Promise<void> {
+    const { clock, signal } = this.parts;
+    for (;;) {
+      await pauseUnlessAborted(clock, confirmEveryMs, signal);
+      if (signal.aborted) return;
+      await this.refresh();
+    }
+  }
+
+  /**
+   * Rejects where a reset must not be followed. A source that was made again as a mirror of this bucket is empty, and would empty it. A source that
+   * is a mirror gets a moment to find out what it follows; it never does if its own source is of release 0.2.
+   */
+  async checkReset(): Promise<void> {
+    const { clock, signal } = this.parts;
+    for (let tries = 0; tries < maxLinkTries; tries++) {
+      const follows = (await this.describe())?.follows;
+      if (follows === undefined || follows.link !== undefined) return;
+      await pauseUnlessAborted(clock, confirmEveryMs, signal);
+    }
+  }
+
+  private async describe(): Promise<SourceDescription | undefined> {
+    const { clock, client, remote, bucket, signal } = this.parts;
+    const source = await remote.describe(bucket.mirror.bucket, signal);
+    if (source === undefined) return undefined;
+    this.latest = source;
+    const link = linkTo(bucket.mirror, source, clock.wallMs());
+    if (link !== undefined) await client.put(mirrorsBucket, linkKeyOf(bucket), JSON.stringify(link)).catch(unlessBug);
+    const cluster = this.parts.cluster();
+    if (cluster === undefined) return source;
+    const own = { cluster, bucket: bucket.name };
+    const conflict = cycleOf(own, bucket.mirror, source) ?? thirdSiteOf(own, bucket.mirror, source);
+    if (conflict !== undefined) throw new RingraftError('CONFLICT', conflict);
+    return source;
+  }
+}
+
+/** The next description writes the link again. */
+function unlessBug(error: unknown): void {
+  if (!isRingraftError(error)) throw error;
+}

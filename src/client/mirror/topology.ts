@@ -1,0 +1,42 @@
+/** Which buckets cannot follow which: itself, a cycle, and a third site. Decided by the identities of clusters, never by their addresses. Pure. */
+import {
+  type BucketAddress,
+  type Mirroring,
+  maxUpstream,
+  type SourceDescription,
+  type SourceLink,
+} from '../../protocol/wire/index.js';
+
+const isSame = (one: BucketAddress, other: BucketAddress): boolean =>
+  one.cluster === other.cluster && one.bucket === other.bucket;
+
+export const isLeaderlessSource = ({ rules }: SourceDescription): boolean => rules?.mode === 'leaderless';
+
+/** undefined: the source's cluster has no identity yet. */
+export function linkTo({ bucket }: Mirroring, source: SourceDescription, seenMs: number): SourceLink | undefined {
+  const { cluster, rules, follows } = source;
+  if (cluster === undefined) return undefined;
+  const first = { cluster, bucket };
+  // Two leaderless sites follow each other, which is no chain.
+  const further = isLeaderlessSource(source) ? [] : (follows?.link?.upstream ?? []);
+  const upstream = [first, ...further.filter((address) => !isSame(address, first))].slice(0, maxUpstream);
+  return { upstream, exists: rules !== undefined, seenMs };
+}
+
+/** Why the bucket would get its own data back; undefined: as far as is known it would not. */
+export function cycleOf(own: BucketAddress, mirror: Mirroring, source: SourceDescription): string | undefined {
+  const at = linkTo(mirror, source, 0)?.upstream.findIndex((address) => isSame(address, own)) ?? -1;
+  if (at < 0) return undefined;
+  if (at === 0) return `bucket ${own.bucket} cannot mirror itself: ${mirror.from} leads to this cluster`;
+  const how = at === 1 ? 'is a mirror of it' : 'follows it through other mirrors';
+  return `bucket ${own.bucket} cannot mirror ${mirror.bucket} of ${mirror.from}, which ${how}: that is a cycle; promote that one first`;
+}
+
+/** Why the bucket would be a third site; undefined: the source follows this bucket, or nothing that is known. */
+export function thirdSiteOf(own: BucketAddress, mirror: Mirroring, source: SourceDescription): string | undefined {
+  const partner = source.follows?.link?.upstream[0];
+  if (!isLeaderlessSource(source) || partner === undefined || isSame(partner, own)) return undefined;
+  const joined = `bucket ${mirror.bucket} of ${mirror.from} is joined with ${partner.bucket} of ${source.follows?.from}`;
+  const instead = `if this site replaces that one, run there first: kvctl mirror create ${mirror.bucket} --from <this cluster>`;
+  return `${joined}, and a leaderless bucket has no third site; ${instead}`;
+}

@@ -1,0 +1,90 @@
+/**
+ * The unique indexes of a mirror that is being promoted. While it follows, its source answers for uniqueness. Unlike `kvctl bucket index --unique`,
+ * these steps wait for no node that is down: a promotion is needed when things fail.
+ */
+import { type NodeId, RingraftError } from '../../base/index.js';
+import type { BucketIndex, MapBucket, NodeStatus } from '../../protocol/wire/index.js';
+import { askBucket, askMap, type EqualValues, findEqual, isAllUnique, orderBucket, waitUntil } from '../admin/index.js';
+import type { MirrorOrderParts } from './creation.js';
+
+export type Duplicates = EqualValues & { readonly index: string };
+
+type IndexState = NonNullable<NodeStatus['indexes']>[number];
+
+/** Groups that are listed, and keys of each. */
+const maxNamed = 100;
+const maxStatusMs = 2000;
+
+/** Until a majority of each shard's replicas answer, and the index is as wanted on every node that answers. */
+async function untilIndex(
+  parts: MirrorOrderParts,
+  { id, name }: BucketIndex,
+  isWanted: (state: IndexState) => boolean,
+): Promise<void> {
+  const { client, timeoutMs } = parts;
+  const look = async (): Promise<boolean> => {
+    const { shards, buckets } = await askMap(client, timeoutMs);
+    if (!buckets.some(({ indexes }) => indexes?.some((index) => index.id === id))) {
+      throw new RingraftError('CONFLICT', `index ${name} was dropped meanwhile: run the promotion again`);
+    }
+    const nodes = [...new Set(shards.flatMap(({ replicas }) => replicas.map(({ nodeId }) => nodeId)))];
+    const ask = (node: NodeId) => client.nodeStatus(node, Math.min(maxStatusMs, timeoutMs)).catch(() => undefined);
+    const statuses = (await Promise.all(nodes.map(ask))).flatMap((status) => status ?? []);
+    const answering = new Set(statuses.map(({ nodeId }) => nodeId));
+    return (
+      statuses.every(({ indexes }) => indexes?.some((state) => state.id === id && isWanted(state))) &&
+      shards.every(
+        ({ replicas }) => 2 * replicas.filter(({ nodeId }) => answering.has(nodeId)).length > replicas.length,
+      )
+    );
+  };
+  const waiting = { unmet: () => '', timeoutMs: undefined, happened: 'no', onSilence: () => {}, look } as const;
+  if (!(await waitUntil(parts, waiting))) throw new RingraftError('CLOSED', `interrupted at index ${name}`);
+}
+
+/** The indexes that are unique or are to be, once they are built. */
+export async function builtUniqueIndexes(
+  parts: MirrorOrderParts,
+  { name }: MapBucket,
+): Promise<readonly BucketIndex[]> {
+  const { client, timeoutMs } = parts;
+  const { bucket } = await askBucket(client, (await askMap(client, timeoutMs)).cluster, name, timeoutMs);
+  const indexes = (bucket.indexes ?? []).filter(({ unique }) => unique !== undefined);
+  for (const index of indexes) await untilIndex(parts, index, ({ part }) => part === 1);
+  return indexes;
+}
+
+export async function findDuplicates(
+  { client }: MirrorOrderParts,
+  { name }: MapBucket,
+  { name: index }: BucketIndex,
+): Promise<Duplicates | undefined> {
+  const equal = await findEqual(client, { name, index }, { maxNamed });
+  return isAllUnique(equal) ? undefined : { index, ...equal };
+}
+
+/**
+ * Requires that the mirror has ended and takes no writes yet. Afterwards no key gets the value of another one. An index with duplicates stays in the
+ * state `checking`, which refuses new duplicates and does not claim that there are none.
+ */
+export async function enforceUnique(
+  parts: MirrorOrderParts,
+  bucket: MapBucket,
+  index: BucketIndex,
+): Promise<Duplicates | undefined> {
+  const { client, timeoutMs } = parts;
+  const names = { name: bucket.name, index: index.name };
+  const set = (unique: 'checking' | 'kept' | 'none') =>
+    orderBucket(client, { op: 'setUnique', ...names, unique }, timeoutMs);
+  const duplicates = await findDuplicates(parts, bucket, index);
+  const { indexes = [] } = (await set('checking')).bucket;
+  if (duplicates !== undefined && indexes.some(({ id, unique }) => id === index.id && unique === 'kept')) {
+    // A manager of release 0.2 does not go from `kept` straight back to `checking`.
+    await set('none');
+    await orderBucket(client, { op: 'createIndex', ...names, on: index.on, unique: true }, timeoutMs);
+    await set('checking');
+  }
+  await untilIndex(parts, index, ({ isUnique }) => isUnique === true);
+  if (duplicates === undefined) await set('kept');
+  return duplicates;
+}

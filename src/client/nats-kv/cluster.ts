@@ -1,0 +1,107 @@
+/**
+ * What is beyond one bucket: which there are, what they are like, and making and removing them. Administrators may ask for it, and
+ * everybody where NATS has no permissions.
+ */
+import {
+  type ClusterMap,
+  type ManagerAnswer,
+  type ManagerRequest,
+  type MapBucket,
+  managerSubject,
+  mapSubject,
+} from '../../protocol/wire/index.js';
+import { type Asker, type Information, textOf, usualTimeoutMs } from './asking.js';
+import { errorOf, isDenied, refused } from './errors.js';
+import type { KvStatus } from './types.js';
+
+type BucketOrder = Extract<ManagerRequest, { readonly op: 'createBucket' | 'removeBucket' }>;
+
+export class Cluster {
+  private name: string | undefined;
+
+  /** `name`: needed where several clusters share the servers. */
+  constructor(
+    private readonly asker: Asker,
+    name: string | undefined,
+    private readonly timeoutMs?: number,
+  ) {
+    this.name = name;
+  }
+
+  /** The same cluster, asked with the timeout of one bucket. */
+  withTimeout(timeoutMs: number | undefined): Cluster {
+    return timeoutMs === undefined ? this : new Cluster(this.asker, this.name, timeoutMs);
+  }
+
+  private async found(): Promise<string> {
+    if (this.name !== undefined) return this.name;
+    const { connection, prefix } = this.asker;
+    const { data } = await connection.request('$SRV.INFO.ringraft', '', { timeout: this.timeoutMs ?? usualTimeoutMs });
+    const { metadata, endpoints = [] } = JSON.parse(textOf(data)) as Information;
+    const isThis = endpoints.some(({ subject }) => subject?.startsWith(`${prefix}.`));
+    if (metadata?.cluster === undefined || !isThis) {
+      throw refused('several clusters share the servers: new Kvm(connection, { cluster }) names one');
+    }
+    this.name = metadata.cluster;
+    return this.name;
+  }
+
+  /** `instead`: what an administrator types. */
+  private async ask<Answer>(subject: string, request: object | undefined, instead: string): Promise<Answer> {
+    const payload = request === undefined ? '' : JSON.stringify(request);
+    const { connection, resender } = this.asker;
+    const send = (timeout: number) => connection.request(subject, payload, { timeout });
+    const asked = resender.send(send, this.timeoutMs ?? usualTimeoutMs, request === undefined);
+    const { data } = await asked.catch((error: unknown) => {
+      throw isDenied(error) ? refused(`NATS lets only administrators do this: ${instead}`) : error;
+    });
+    const answer = JSON.parse(textOf(data)) as Answer & { readonly error?: object };
+    if (answer.error !== undefined) throw errorOf(answer.error);
+    return answer;
+  }
+
+  private async map(instead = 'kvctl bucket ls'): Promise<ClusterMap> {
+    const { map } = await this.ask<{ readonly map: ClusterMap }>(mapSubject(await this.found()), undefined, instead);
+    return map;
+  }
+
+  async replication(instead: string): Promise<number> {
+    return (await this.map(instead)).replication;
+  }
+
+  /** Of all buckets that have revisions. */
+  async statuses(): Promise<KvStatus[]> {
+    const map = await this.map();
+    const buckets = map.buckets.filter(({ isRemoved, merging }) => !isRemoved && merging === undefined);
+    const statuses: KvStatus[] = [];
+    // One at a time: a node admits only a few counts at once, and answers BUSY to the rest.
+    for (const bucket of buckets) statuses.push(await this.statusIn(map, bucket));
+    return statuses;
+  }
+
+  async statusOf(name: string): Promise<KvStatus> {
+    const map = await this.map();
+    const bucket = map.buckets.find((one) => one.name === name && !one.isRemoved);
+    if (bucket === undefined) throw errorOf({ code: 'NOT_FOUND', message: `there is no bucket ${name}` });
+    return this.statusIn(map, bucket);
+  }
+
+  private async statusIn(
+    { replication }: ClusterMap,
+    { name, ttlMs, maxValueBytes, history = 1 }: MapBucket,
+  ): Promise<KvStatus> {
+    const { data } = await this.asker.ask({ operation: 'count', bucket: name, key: '>', timeoutMs: this.timeoutMs });
+    return {
+      bucket: name,
+      values: Number(textOf(data)),
+      history,
+      ttl: ttlMs,
+      replicas: replication,
+      maxValueSize: maxValueBytes === 0 ? -1 : maxValueBytes,
+    };
+  }
+
+  async order(request: BucketOrder, instead: string): Promise<void> {
+    await this.ask<ManagerAnswer>(managerSubject(await this.found()), request, instead);
+  }
+}

@@ -1,0 +1,42 @@
+/** The codecs of a bucket, and the checks on what they return. */
+import { isUint8Array } from 'node:util/types';
+import { described, messageOf, RingraftError } from '../../base/index.js';
+import { JetStreamApiError, refused } from './errors.js';
+
+export type Payload = Uint8Array | string;
+
+/** Each token of a key alone, so that wildcards keep their meaning. */
+export type KvKeyCodec = { encode(key: string): string; decode(key: string): string };
+export type KvPayloadCodec = { encode(value: Payload): Uint8Array; decode(value: Uint8Array): Uint8Array };
+export type KvCodecs = { key: KvKeyCodec; value: KvPayloadCodec };
+
+const isCodec = (codec: Partial<KvKeyCodec | KvPayloadCodec> | undefined): boolean =>
+  typeof codec?.encode === 'function' && typeof codec.decode === 'function';
+
+export function isCodecs(codecs: unknown): boolean {
+  const { key, value } = (codecs ?? {}) as Partial<KvCodecs>;
+  return isCodec(key) && isCodec(value);
+}
+
+/** A key or a bucket name. JavaScript programs also pass numeric ids; anything else would become text such as `undefined`. */
+export function textOfName(what: string, name: unknown): string {
+  if (typeof name === 'string' || typeof name === 'bigint' || Number.isFinite(name)) return String(name);
+  throw refused(`${what} is text, not ${described(name)}`);
+}
+
+/** Checks what the codec returns, not what it is given: a program's own codec may take objects. */
+export function encodeKey({ key: codec }: KvCodecs, key: string): string {
+  return textOfName('a key', key === undefined || key === null ? key : codec.encode(key));
+}
+
+export function encodeValue({ value: codec }: KvCodecs, value: Payload): Payload {
+  const encoded: unknown = value === undefined ? value : codec.encode(value);
+  if (typeof encoded === 'string' || isUint8Array(encoded)) return encoded;
+  throw refused(`a value is text or a Uint8Array, not ${described(encoded)}`);
+}
+
+/** For an entry that the store has listed: the program does not know yet which key it is. */
+export function undecodable(bucket: string, rawKey: string, cause: unknown): JetStreamApiError {
+  const message = `key ${JSON.stringify(rawKey)} of bucket ${bucket}: ${messageOf(cause)}`;
+  return new JetStreamApiError(new RingraftError('BAD_REQUEST', message, { cause, fields: { bucket, key: rawKey } }));
+}

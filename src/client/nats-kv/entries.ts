@@ -1,0 +1,82 @@
+/** One version of a value, as programs see it. */
+import { type KvCodecs, undecodable } from './codecs.js';
+import type { KvWatchEntry } from './types.js';
+
+/** 1970, as the domain for JetStream's clients has it (src/node/jetstream-api). */
+const unknownMs = 0;
+
+export type Stored = {
+  readonly rawKey: string;
+  readonly bytes: Uint8Array;
+  readonly revision: number;
+  readonly operation: KvWatchEntry['operation'];
+  readonly writtenAtMs?: number | undefined;
+  readonly delta?: number;
+  readonly isUpdate?: boolean;
+  /** Of a value that is left out. */
+  readonly length?: number;
+};
+
+const decoder = new TextDecoder();
+
+class Entry implements KvWatchEntry {
+  readonly key: string;
+  readonly rawKey: string;
+  readonly value: Uint8Array;
+  readonly created: Date;
+  readonly revision: number;
+  readonly delta: number;
+  readonly operation: KvWatchEntry['operation'];
+  readonly length: number;
+  readonly isUpdate: boolean;
+
+  constructor(
+    readonly bucket: string,
+    { key, value }: Pick<KvWatchEntry, 'key' | 'value'>,
+    { rawKey, bytes, revision, operation, writtenAtMs, delta = 0, isUpdate = false, length = bytes.length }: Stored,
+  ) {
+    this.key = key;
+    this.rawKey = rawKey;
+    this.value = value;
+    this.created = new Date(writtenAtMs ?? unknownMs);
+    this.revision = revision;
+    this.delta = delta;
+    this.operation = operation;
+    this.length = length;
+    this.isUpdate = isUpdate;
+  }
+
+  string(): string {
+    return decoder.decode(this.value);
+  }
+
+  json<T>(): T {
+    return JSON.parse(this.string()) as T;
+  }
+}
+
+const decodedValue = (codec: KvCodecs, { bytes }: Stored): Uint8Array =>
+  bytes.length === 0 ? bytes : codec.value.decode(bytes);
+
+/** The entry of a key that the program has named. Throws what a codec throws. */
+export const namedEntry = (bucket: string, codec: KvCodecs, stored: Stored): KvWatchEntry =>
+  new Entry(bucket, { key: codec.key.decode(stored.rawKey), value: decodedValue(codec, stored) }, stored);
+
+/** An entry of a watch or a history. As in `@nats-io/kv`, a codec's error is thrown when the property is read, so the iteration goes on. */
+export function listedEntry(bucket: string, codec: KvCodecs, stored: Stored): KvWatchEntry {
+  const entry = new Entry(bucket, { key: stored.rawKey, value: stored.bytes }, stored);
+  const decode = (property: 'key' | 'value', decoded: () => unknown): void => {
+    try {
+      Object.defineProperty(entry, property, { value: decoded() });
+    } catch (cause) {
+      const get = (): never => {
+        throw undecodable(bucket, stored.rawKey, cause);
+      };
+      // Not enumerable, so that the entry can still be logged.
+      Object.defineProperty(entry, property, { get, enumerable: false });
+    }
+  };
+  decode('key', () => codec.key.decode(stored.rawKey));
+  decode('value', () => decodedValue(codec, stored));
+  return entry;
+}

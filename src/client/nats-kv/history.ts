@@ -1,0 +1,24 @@
+/** Versions of values, in buckets that keep older ones. */
+import { answerHeaders, requestHeaders } from '../../protocol/wire/index.js';
+import { type Ask, textOf } from './asking.js';
+import { bytesOf, type Change, nothing, operations } from './changes.js';
+import type { Stored } from './entries.js';
+
+type Version = Change & { readonly writtenAtMs?: number };
+
+/** The oldest first. `until`: none is newer. Rejects with NOT_FOUND for a key without any. */
+export async function versionsOf(ask: Ask, rawKey: string, until?: number): Promise<readonly Stored[]> {
+  let versions: readonly Version[] = [];
+  for (let newest = until, hasMore = true; hasMore; ) {
+    const options = { [requestHeaders.atRevision]: newest };
+    const { data, headers } = await ask({ operation: 'history', key: rawKey, options });
+    const page = JSON.parse(textOf(data)) as readonly Version[];
+    versions = [...page, ...versions];
+    hasMore = headers.get(answerHeaders.more) === 'true' && page.length > 0;
+    newest = (page[0]?.revision ?? 1) - 1;
+  }
+  return versions.map((version) => {
+    const { op, revision, writtenAtMs } = version;
+    return { rawKey, revision, writtenAtMs, operation: operations[op], bytes: bytesOf(version) ?? nothing };
+  });
+}

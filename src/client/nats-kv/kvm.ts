@@ -1,0 +1,121 @@
+/** The buckets of a cluster, for programs that were written for `@nats-io/kv`: another import, and the rest stays. */
+import { described } from '../../base/index.js';
+import { Asker } from './asking.js';
+import { Bucket } from './bucket.js';
+import { Cluster } from './cluster.js';
+import { textOfName } from './codecs.js';
+import { isDenied, isStoreError, refused } from './errors.js';
+import { NoopKvCodecs, validateBucket } from './keys.js';
+import { checked, knownKvOptions, type OptionsOfCall } from './options.js';
+import type { KV, KvStatus, Lister, NatsConnection } from './types.js';
+
+type BucketOptions = OptionsOfCall['bucket'];
+
+/** Throws for a setting that a new bucket would not have. */
+function checkServed(options: BucketOptions): void {
+  for (const name of ['mirror', 'sources', 'republish', 'placement', 'placementCluster'] as const) {
+    if (options[name]) throw refused(`a bucket of Ringraft has no ${name}`, name);
+  }
+  for (const name of ['max_bytes', 'maxBucketSize'] as const) {
+    if ((options[name] ?? 0) > 0) throw refused(`${name} cannot be set here: kvctl bucket create --max-bytes`, name);
+  }
+}
+
+/** Throws for a wrong name or option. */
+function checkedBucket(givenName: string, given: BucketOptions): { name: string; options: BucketOptions } {
+  const name = textOfName('a bucket name', givenName);
+  validateBucket(name);
+  const options = checked(given, knownKvOptions.bucket);
+  if ((options.streamName ?? `KV_${name}`) !== `KV_${name}`) {
+    throw refused('a bucket of Ringraft has no streamName', 'streamName');
+  }
+  return { name, options };
+}
+
+const timeoutMsOf = ({ timeout }: BucketOptions): number | undefined => (timeout ? Number(timeout) : undefined);
+
+export class Kvm {
+  private readonly asker: Asker;
+  private readonly cluster: Cluster;
+
+  /** The connection stays the caller's. */
+  constructor(connection: NatsConnection, options: OptionsOfCall['Kvm'] = {}) {
+    if (typeof connection?.request !== 'function') {
+      throw refused(`Kvm takes a NATS connection, not ${described(connection)}`);
+    }
+    const { prefix = 'kv', cluster } = checked(options, knownKvOptions.Kvm);
+    this.asker = new Asker(connection, prefix);
+    this.cluster = new Cluster(this.asker, cluster);
+  }
+
+  /** Asks nobody: where there is no such bucket the first call says so. */
+  async open(name: string, options: BucketOptions = {}): Promise<KV> {
+    const wanted = checkedBucket(name, options);
+    return this.bucket(wanted.name, wanted.options);
+  }
+
+  /** Opens the bucket as it is, or makes one where there is none and NATS lets this user. */
+  async create(name: string, options: BucketOptions = {}): Promise<KV> {
+    const wanted = checkedBucket(name, options);
+    if (wanted.options.bindOnly !== true) await this.makeIfAbsent(wanted.name, wanted.options);
+    return this.bucket(wanted.name, wanted.options);
+  }
+
+  private async makeIfAbsent(name: string, options: BucketOptions): Promise<void> {
+    const timeoutMs = timeoutMsOf(options);
+    if (await this.isThere(name, timeoutMs)) return;
+    checkServed(options);
+    const { ttl, maxValueSize = -1, history, replicas = 1 } = options;
+    const cluster = this.cluster.withTimeout(timeoutMs);
+    const instead = `kvctl bucket create ${name}`;
+    const replication = replicas > 1 ? await cluster.replication(instead) : 1;
+    if (replicas > replication) {
+      throw refused(`replicas is ${replicas}, but every bucket of this cluster has ${replication}`, 'replicas');
+    }
+    const request = {
+      op: 'createBucket',
+      name,
+      ...(history ? { history } : {}),
+      ...(ttl ? { ttlMs: ttl } : {}),
+      ...(maxValueSize > 0 ? { maxValueBytes: maxValueSize } : {}),
+    } as const;
+    await cluster.order(request, instead).catch((error: unknown) => {
+      // Somebody else was quicker.
+      if (!isStoreError(error, 'CONFLICT')) throw error;
+    });
+  }
+
+  private bucket(name: string, options: BucketOptions): Bucket {
+    const { codec = NoopKvCodecs() } = options;
+    const timeoutMs = timeoutMsOf(options);
+    return new Bucket({ asker: this.asker, cluster: this.cluster.withTimeout(timeoutMs), name, codec, timeoutMs });
+  }
+
+  private async isThere(name: string, timeoutMs: number | undefined): Promise<boolean> {
+    try {
+      await this.asker.checkBucket(name, 'a', timeoutMs);
+      return true;
+    } catch (error) {
+      if (isStoreError(error, 'NOT_FOUND')) return false;
+      // Limited to some of its keys: somebody has granted them.
+      if (isDenied(error)) return true;
+      throw error;
+    }
+  }
+
+  list(): Lister<KvStatus> {
+    const { cluster } = this;
+    let all: Promise<KvStatus[]> | undefined;
+    const next = async (): Promise<KvStatus[]> => {
+      if (all !== undefined) return [];
+      all = cluster.statuses();
+      return all;
+    };
+    return {
+      next,
+      async *[Symbol.asyncIterator]() {
+        yield* await next();
+      },
+    };
+  }
+}

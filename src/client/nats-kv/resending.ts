@@ -1,0 +1,53 @@
+/**
+ * Sends a request again while it has no response. A nats-server gives requests to the nodes behind a silent route until it drops that route,
+ * so in a partition only some copies arrive.
+ *
+ * Invariant: a write is sent more than once only with a request id. That costs the shard a record, so writes get one only after a silence.
+ */
+import { type Clock, type Random, randomId, type Timer } from '../../base/index.js';
+
+/** A request without a response for this long may be lost. */
+const silenceMs = 400;
+/** The time between the later copies. */
+const copyIntervalMs = 200;
+/** Copies of one request, the first included. A slow node must not be buried under them. */
+const maxCopies = 20;
+/** For this long after a silence, writes get a request id. nats-server drops a silent route after six minutes by default. */
+const doubtMs = 400_000;
+
+export class Resender {
+  private doubtUntilMs = Number.NEGATIVE_INFINITY;
+
+  constructor(
+    private readonly clock: Clock,
+    private readonly random: Random,
+  ) {}
+
+  /** undefined: no request was lost lately. */
+  requestId(): string | undefined {
+    if (this.clock.nowMs() >= this.doubtUntilMs) return undefined;
+    return Buffer.concat([randomId(this.random), randomId(this.random)]).toString('hex');
+  }
+
+  /**
+   * Resolves with the first response to any copy, and rejects as the first copy does. `send` gets the time that is left.
+   * `patience`: how many times longer than for one key a node may need.
+   */
+  send<T>(send: (timeoutMs: number) => Promise<T>, timeoutMs: number, isRepeatable: boolean, patience = 1): Promise<T> {
+    const { clock } = this;
+    const deadlineMs = clock.nowMs() + timeoutMs;
+    let timer: Timer | undefined;
+    const response = new Promise<T>((resolve, reject) => {
+      const onSilence = (copies: number): void => {
+        const leftMs = Math.floor(deadlineMs - clock.nowMs());
+        if (patience === 1) this.doubtUntilMs = clock.nowMs() + doubtMs;
+        if (!isRepeatable || copies >= maxCopies || leftMs < 1) return;
+        send(leftMs).then(resolve, () => {});
+        timer = clock.after(patience * copyIntervalMs, () => onSilence(copies + 1));
+      };
+      send(timeoutMs).then(resolve, reject);
+      timer = clock.after(patience * silenceMs, () => onSilence(1));
+    });
+    return response.finally(() => timer?.cancel());
+  }
+}

@@ -1,0 +1,39 @@
+/** Calls that end when their caller wants no more. */
+import { type Happened, RingraftError } from '../../base/index.js';
+
+const abortedError = (signal: AbortSignal, happened: Happened): RingraftError =>
+  new RingraftError('CLOSED', 'the caller gave up: the signal was aborted', { happened, cause: signal.reason });
+
+/** `happened`: what is known of a call that was begun and has not been answered. */
+export function unlessAborted<T>(
+  signal: AbortSignal | undefined,
+  happened: Happened,
+  begin: () => Promise<T>,
+): Promise<T> {
+  if (signal === undefined) return begin();
+  if (signal.aborted) return Promise.reject(abortedError(signal, 'no'));
+  return new Promise((resolve, reject) => {
+    const giveUp = (): void => reject(abortedError(signal, happened));
+    signal.addEventListener('abort', giveUp, { once: true });
+    begin()
+      .then(resolve, reject)
+      .finally(() => signal.removeEventListener('abort', giveUp));
+  });
+}
+
+export async function* listUnlessAborted<T>(
+  list: AsyncIterable<T>,
+  signal: AbortSignal | undefined,
+): AsyncGenerator<T> {
+  const items = list[Symbol.asyncIterator]();
+  try {
+    for (;;) {
+      const next = await unlessAborted(signal, 'no', () => items.next());
+      if (next.done === true) return;
+      yield next.value;
+    }
+  } finally {
+    // What it still waits for is nobody's any more.
+    items.return?.().catch(() => {});
+  }
+}

@@ -1,0 +1,121 @@
+/** How values of a program become bytes, and bytes values again. Keys have one, too. */
+import { isUtf8 } from 'node:buffer';
+import { asBuffer, described, isRingraftError, messageOf, RingraftError, shownBytes } from '../../base/index.js';
+
+export type Codec<Read, Write = Read> = {
+  readonly encode: (value: Write) => string | Uint8Array;
+  /** Throws where the bytes are none of its values. */
+  readonly decode: (bytes: Buffer) => Read;
+};
+
+/** As they are. What is read is a view of the message it came in: copy a small value that is kept for long. */
+export const bytes: Codec<Buffer, string | Uint8Array> = {
+  encode: (value) => value,
+  decode: (value) => value,
+};
+
+export const text: Codec<string> = {
+  encode(value) {
+    if (typeof value === 'string') return value;
+    throw new RingraftError('BAD_REQUEST', `a key or value of the codec \`text\` is text, not ${described(value)}`);
+  },
+  decode(value) {
+    if (isUtf8(value)) return value.toString();
+    throw new RingraftError('BAD_REQUEST', 'these bytes are no text: open the bucket with the codec `bytes` for them');
+  },
+};
+
+/** Nobody checks that what is stored is a `T`: give a codec of your own that does, where others write as well. */
+export function json<T>(): Codec<T> {
+  return jsonCodec as Codec<T>;
+}
+
+const jsonCodec: Codec<unknown> = {
+  encode(value) {
+    // JSON.stringify would store null.
+    if (typeof value === 'number' && !Number.isFinite(value))
+      throw new RingraftError('BAD_REQUEST', `JSON has no ${value}`);
+    const written = JSON.stringify(value) as string | undefined;
+    if (written !== undefined) return written;
+    throw new RingraftError('BAD_REQUEST', `JSON has no ${typeof value}`);
+  },
+  decode(value) {
+    try {
+      return JSON.parse(value.toString());
+    } catch (cause) {
+      throw new RingraftError('BAD_REQUEST', 'the value is no JSON', { cause });
+    }
+  },
+};
+
+type StoredEntry = {
+  readonly key: Buffer;
+  readonly value: Buffer | undefined;
+  readonly siblings?: readonly Buffer[];
+};
+
+type DecodedEntry<Value, Key> = { readonly key: Key; readonly value: Value; readonly siblings?: readonly Value[] };
+
+/**
+ * Both codecs of a bucket. Their errors name the key. An error class of the caller's own codec passes unchanged, since programs catch it by
+ * its class, unless `wrapsErrors`.
+ */
+export class Codecs<Value, Key> {
+  constructor(
+    private readonly bucket: string,
+    private readonly keyCodec: Codec<Key>,
+    private readonly valueCodec: Pick<Codec<Value, never>, 'decode'>,
+    private readonly wrapsErrors = false,
+  ) {}
+
+  /** For watches, whose errors must say which change was passed. */
+  get wrapping(): Codecs<Value, Key> {
+    return new Codecs(this.bucket, this.keyCodec, this.valueCodec, true);
+  }
+
+  keyBytes(key: Key): Buffer {
+    const encoded = this.keyCodec.encode(key);
+    return typeof encoded === 'string' ? Buffer.from(encoded) : asBuffer(encoded);
+  }
+
+  key(bytes: Buffer): Key {
+    try {
+      return this.keyCodec.decode(bytes);
+    } catch (error) {
+      throw this.undecodable(bytes, undefined, error);
+    }
+  }
+
+  value(key: Key, bytes: Buffer): Value {
+    try {
+      return this.valueCodec.decode(bytes);
+    } catch (error) {
+      throw this.undecodable(this.keyBytes(key), key, error);
+    }
+  }
+
+  entry({ key: keyBytes, value, siblings }: StoredEntry): DecodedEntry<Value, Key> {
+    const key = this.key(keyBytes);
+    const decode = (bytes: Buffer): Value => this.valueCodec.decode(bytes);
+    try {
+      const entry = { key, value: decode(value ?? Buffer.alloc(0)) };
+      return siblings === undefined ? entry : { ...entry, siblings: siblings.map(decode) };
+    } catch (error) {
+      throw this.undecodable(keyBytes, key, error);
+    }
+  }
+
+  private undecodable(keyBytes: Buffer, key: Key | undefined, cause: unknown): unknown {
+    if (!this.wrapsErrors && !isRingraftError(cause)) return cause;
+    const { bucket } = this;
+    const code = isRingraftError(cause) ? cause.code : 'BAD_REQUEST';
+    const message = `key ${nameOf(keyBytes, key)} of bucket ${bucket}: ${messageOf(cause)}`;
+    return new RingraftError(code, message, { cause, fields: { bucket, key: shownBytes(keyBytes) } });
+  }
+}
+
+/** A key in a message: as the program has it where that is printable, else as it is stored. */
+function nameOf(bytes: Buffer, key: unknown): string {
+  if (key !== undefined && typeof key !== 'object') return JSON.stringify(String(key));
+  return isUtf8(bytes) ? JSON.stringify(bytes.toString()) : `0x${bytes.toString('hex')}`;
+}

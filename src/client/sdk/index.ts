@@ -1,0 +1,43 @@
+export type { ResetReason } from '../api/index.js';
+export type { BucketInfo, BucketSettings, IndexInfo, StoreAdministration } from './administration.js';
+export type { Bucket } from './bucket.js';
+export { bytes, type Codec, json, text } from './codecs.js';
+export { connect, type StoreOptions } from './connect.js';
+export type { Changed, Entry, History, ListedEntry, Members, Version } from './entries.js';
+export type {
+  CallOptions,
+  ChangeOptions,
+  Conditions,
+  Duration,
+  EntryListOptions,
+  FoundListOptions,
+  FoundRangeOptions,
+  GetOptions,
+  HangingOptions,
+  LeaderlessCallOptions,
+  LeaseOptions,
+  ListOptions,
+  LockOptions,
+  PurgeOptions,
+  RangeOptions,
+  TtlOptions,
+  VersionOptions,
+  WatchOptions,
+} from './options.js';
+export type { CopiedEntry, Replica, ReplicaOptions } from './replica.js';
+export { PartlyFailedError } from './several.js';
+export type { Store } from './store.js';
+export type { TransactedBucket, Transacting } from './transacting.js';
+export type {
+  Coding,
+  Transaction,
+  TransactionDone,
+  TransactionEntry,
+} from './transaction.js';
+export type {
+  Requirement,
+  TransactionCallOptions,
+  TransactionConditions,
+  TransactionWriteOptions,
+} from './transaction-options.js';
+export type { GoneEvent, PutEvent, Watch, WatchEvent } from './watch.js';

@@ -1,0 +1,39 @@
+/** Leases, locks, elections and semaphores as programs ask for them. */
+import { checkedOptions, systemClock, systemRandom } from '../../base/index.js';
+import type { ChangePage, Watched, Watcher } from '../api/index.js';
+import type { KeyClient } from '../direct/index.js';
+import type { HoldOptions, LockParts } from '../locks/index.js';
+import { known, type LeaseOptions, type LockOptions, millisecondsOf } from './options.js';
+
+const usualTtlMs = 10_000;
+
+export function ttlOf(options: LeaseOptions, kinds = known.lease): number {
+  checkedOptions(options, kinds);
+  return options.ttl === undefined ? usualTtlMs : millisecondsOf(options.ttl);
+}
+
+export const holdOptionsOf = (options: LockOptions): HoldOptions => ({
+  ttlMs: ttlOf(options, known.lock),
+  waitMs: options.wait === undefined ? undefined : millisecondsOf(options.wait),
+  signal: options.signal,
+});
+
+async function* changesOf(watcher: Watcher, watched: Watched, signal: AbortSignal): AsyncGenerator<ChangePage> {
+  const reader = watcher.read(watched, undefined);
+  const close = (): void => reader.close();
+  signal.addEventListener('abort', close);
+  try {
+    while (!signal.aborted) yield await reader.next();
+  } finally {
+    signal.removeEventListener('abort', close);
+    close();
+  }
+}
+
+export const lockPartsOf = (bucket: string, keys: KeyClient, watcher: Watcher): LockParts => ({
+  clock: systemClock,
+  random: systemRandom,
+  bucket,
+  keys,
+  changes: (watched, signal) => changesOf(watcher, watched, signal),
+});

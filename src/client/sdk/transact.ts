@@ -1,0 +1,171 @@
+/**
+ * `store.transact`: runs a function, and commits its writes if nothing that it read has changed. Otherwise the function runs again.
+ *
+ * Invariants:
+ * 1. No commit is sent once the signal is aborted or the time is over.
+ * 2. Every commit under a request id has a receipt at the function's first key, so at most one of them succeeds, whatever other keys they name.
+ *    The receipt holds the function's result, which every later call returns instead of its own.
+ * 3. A run that is not committed leaves the request id unused.
+ */
+import { deserialize, serialize } from 'node:v8';
+import {
+  type Clock,
+  checkArgument,
+  checkedOptions,
+  emptyBytes,
+  GrowingRest,
+  isRingraftError,
+  messageOf,
+  optionKinds,
+  type Random,
+  RingraftError,
+} from '../../base/index.js';
+import type { KeyClient, TransactionRequest, TransactionResult } from '../direct/index.js';
+import { unlessAborted } from './aborting.js';
+import { millisecondsOf } from './options.js';
+import { type BucketAndKey, Footprint, Transacting } from './transacting.js';
+import { knownInTransactions, type TransactionCallOptions } from './transaction-options.js';
+
+export type TransactParts = {
+  readonly clock: Clock;
+  readonly random: Random;
+  readonly keys: Pick<KeyClient, 'get' | 'transact'>;
+  readonly timeoutMs: number;
+};
+
+type Work<T> = (transaction: Transacting) => Promise<T>;
+type Outcome<T> = { readonly result: T } | { readonly error: unknown };
+
+export async function transact<T>(parts: TransactParts, work: Work<T>, options: TransactionCallOptions): Promise<T> {
+  checkArgument('the work of a transaction', work, optionKinds.action);
+  const outcome = await new Call(parts, work, checkedOptions(options, knownInTransactions.run)).outcome();
+  if ('error' in outcome) throw outcome.error;
+  return outcome.result;
+}
+
+class Call<T> {
+  private readonly deadlineMs: number;
+  /** The first key of the first run that named one. */
+  private firstKey: BucketAndKey | undefined;
+
+  constructor(
+    private readonly parts: TransactParts,
+    private readonly work: Work<T>,
+    private readonly options: TransactionCallOptions,
+  ) {
+    const { timeout = parts.timeoutMs } = options;
+    this.deadlineMs = parts.clock.nowMs() + millisecondsOf(timeout);
+  }
+
+  private readonly leftMs = (): number => Math.max(1, Math.round(this.deadlineMs - this.parts.clock.nowMs()));
+
+  async outcome(): Promise<Outcome<T>> {
+    const { clock, random, keys } = this.parts;
+    const between = new GrowingRest(clock, random);
+    for (;;) {
+      const footprint = new Footprint(keys, this.leftMs);
+      const outcome = await this.run(footprint);
+      this.firstKey ??= footprint.firstKey;
+      if (this.firstKey === undefined) return outcome;
+      const final = await this.settle(outcome, footprint, this.firstKey);
+      if (final !== undefined) return final;
+      if (clock.nowMs() + between.longestMs >= this.deadlineMs) throw contended();
+      await unlessAborted(this.options.signal, 'no', () => between.rest());
+    }
+  }
+
+  private async run(footprint: Footprint): Promise<Outcome<T>> {
+    try {
+      const result = await unlessAborted(this.options.signal, 'no', async () => this.work(new Transacting(footprint)));
+      return footprint.conflict === undefined ? { result } : { error: footprint.conflict };
+    } catch (error) {
+      // The signal was aborted, or the cluster did not serve a read: more requests would only hide that.
+      if (isRingraftError(error) && (error.mayRetry || error.code === 'CLOSED')) throw error;
+      return { error };
+    } finally {
+      footprint.hasEnded = true;
+    }
+  }
+
+  /** The outcome of the call. undefined: a key that the run read has changed. */
+  private async settle(
+    outcome: Outcome<T>,
+    { comparisons, writes }: Footprint,
+    firstKey: BucketAndKey,
+  ): Promise<Outcome<T> | undefined> {
+    const { requestId } = this.options;
+    if ('error' in outcome) {
+      const earlier = await this.earlierOutcome(firstKey);
+      if (earlier !== undefined) return earlier;
+      if (comparisons.length === 0 || isRingraftError(outcome.error)) return outcome;
+      // The function may have thrown only because its reads were of different moments.
+      return (await this.send({ if: comparisons })).succeeded ? outcome : undefined;
+    }
+    const request = { if: comparisons, do: writes };
+    if (requestId === undefined) {
+      const isEmpty = comparisons.length + writes.length === 0;
+      return isEmpty || (await this.send(request)).succeeded ? outcome : undefined;
+    }
+    try {
+      const value = receiptOf(outcome.result);
+      const { receipt } = await this.send({ ...request, receipt: { ...firstKey, value } });
+      if (receipt !== undefined) return receipt.equals(value) ? outcome : outcomeIn(receipt);
+    } catch (error) {
+      if (!isRefusedEarly(error)) throw error;
+      return (await this.earlierOutcome(firstKey)) ?? { error };
+    }
+    return this.earlierOutcome(firstKey);
+  }
+
+  /** The outcome of a call that has committed under the same request id. No revision is below 0, so this request itself never commits. */
+  private async earlierOutcome(firstKey: BucketAndKey): Promise<Outcome<T> | undefined> {
+    if (this.options.requestId === undefined) return undefined;
+    const { receipt } = await this.send({
+      if: [{ ...firstKey, is: '<', revision: 0 }],
+      receipt: { ...firstKey, value: emptyBytes },
+    });
+    return receipt === undefined ? undefined : outcomeIn(receipt);
+  }
+
+  /** The request names a key at least, and the bucket of each. */
+  private send(request: TransactionRequest): Promise<TransactionResult> {
+    const { bucket } = (request.if?.[0] ?? request.do?.[0] ?? request.receipt) as BucketAndKey;
+    const { clock, keys } = this.parts;
+    const { signal, requestId } = this.options;
+    const isWrite = (request.do?.length ?? 0) > 0;
+    return unlessAborted(signal, isWrite ? 'unknown' : 'no', async () => {
+      if (isWrite && clock.nowMs() >= this.deadlineMs) {
+        throw new RingraftError('TIMEOUT', 'the time was over before the function had ended; nothing was changed');
+      }
+      const options = { timeoutMs: this.leftMs(), ...(request.receipt !== undefined && { requestId }) };
+      return keys.transact(bucket, request, options);
+    });
+  }
+}
+
+const earlyRefusals: readonly string[] = ['BAD_REQUEST', 'TOO_LARGE', 'NOT_FOUND', 'DENIED'];
+
+/** Whether a commit may have been refused before it reached the shard that remembers its request id. */
+const isRefusedEarly = (error: unknown): boolean =>
+  isRingraftError(error) && error.happened === 'no' && earlyRefusals.includes(error.code);
+
+const contended = (): RingraftError =>
+  new RingraftError('CONFLICT', 'others change what the transaction reads, again and again; nothing was changed');
+
+function receiptOf(result: unknown): Buffer {
+  try {
+    return serialize(result);
+  } catch (cause) {
+    const message = `with a requestId the function's result is stored, and must be cloneable: ${messageOf(cause)}`;
+    throw new RingraftError('BAD_REQUEST', message, { cause, fields: { option: 'requestId' } });
+  }
+}
+
+function outcomeIn<T>(receipt: Buffer): Outcome<T> {
+  try {
+    return { result: deserialize(receipt) as T };
+  } catch (cause) {
+    const message = 'a transaction with this request id was committed before, but its result cannot be read';
+    return { error: new RingraftError('BAD_REQUEST', message, { cause, happened: 'unknown' }) };
+  }
+}

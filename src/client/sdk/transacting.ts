@@ -1,0 +1,157 @@
+/** What the function of `store.transact` works with: one run's reads are noted, and its writes are held back until the commit. */
+import { ConflictError, described, mapKey, RingraftError, refuseOptions } from '../../base/index.js';
+import type { KeyClient, TransactionComparison, TransactionRequest, TransactionWork } from '../direct/index.js';
+import type { Coding } from './transaction.js';
+import {
+  knownInTransactions,
+  type TransactionConditions,
+  type TransactionWriteOptions,
+  type WriteFields,
+  writeFieldsOf,
+} from './transaction-options.js';
+
+/** A bucket as far as transactions need it: whatever `store.bucket` gives. */
+export type TransactedBucket<Read, Write, Key> = { readonly coding: Coding<Read, Write, Key> };
+
+export type BucketAndKey = { readonly bucket: string; readonly key: Buffer };
+
+type Write = BucketAndKey & WriteFields & ({ readonly op: 'put'; readonly value: Buffer } | { readonly op: 'delete' });
+
+const nameOf = ({ bucket, key }: BucketAndKey): string => `${bucket} ${mapKey(key)}`;
+
+/** The reads and writes of one run of the function. */
+export class Footprint {
+  /** The revision of each key that was read. */
+  readonly comparisons: TransactionComparison[] = [];
+  /** The first key that the function named. It depends on nothing that the function read, so every run begins with it. */
+  firstKey: BucketAndKey | undefined;
+  /** A condition did not hold of the function's own earlier write. */
+  conflict: ConflictError | undefined;
+  hasEnded = false;
+  private readonly reads = new Map<string, Promise<Buffer | undefined>>();
+  private readonly written = new Map<string, Write>();
+
+  constructor(
+    private readonly client: Pick<KeyClient, 'get'>,
+    private readonly leftMs: () => number,
+  ) {}
+
+  get writes(): readonly TransactionWork[] {
+    return [...this.written.values()];
+  }
+
+  /** Each key is read once, also by calls that overlap: the commit can check only one revision of it. */
+  async read(wanted: BucketAndKey): Promise<Buffer | undefined> {
+    this.firstKey ??= wanted;
+    const name = nameOf(wanted);
+    const own = this.written.get(name);
+    if (own !== undefined) return own.op === 'put' ? Buffer.from(own.value) : undefined;
+    const read = this.reads.get(name) ?? this.fetch(wanted, name);
+    this.reads.set(name, read);
+    return read;
+  }
+
+  private async fetch({ bucket, key }: BucketAndKey, name: string): Promise<Buffer | undefined> {
+    const options = { consistency: 'linearizable', available: false, timeoutMs: this.leftMs() } as const;
+    const found = await this.client.get(bucket, key, options).catch((error: unknown) => {
+      this.reads.delete(name);
+      throw error;
+    });
+    if (!this.hasEnded) this.comparisons.push({ bucket, key, revision: found?.revision ?? 0 });
+    return found?.value;
+  }
+
+  /** The last write of a key counts, under the condition of the first: only that one is about what is stored. */
+  write(write: Write): void {
+    this.firstKey ??= { bucket: write.bucket, key: write.key };
+    const name = nameOf(write);
+    const earlier = this.written.get(name);
+    if (earlier === undefined) {
+      this.written.set(name, write);
+      return;
+    }
+    if (!holdsAfter(earlier, write)) {
+      const message = `${write.op} of ${write.key}: the condition does not hold of what the function wrote before`;
+      this.conflict ??= new ConflictError(`${message}; nothing was changed`, 0);
+    }
+    const { ifAbsent, ifRevision, ifValue } = earlier;
+    this.written.set(name, { ...write, ifAbsent, ifRevision, ifValue });
+  }
+}
+
+function holdsAfter(earlier: Write, { ifAbsent, ifRevision, ifValue }: Write): boolean {
+  if (ifAbsent === true || ifRevision === 0) return earlier.op === 'delete';
+  if (ifValue !== undefined) return earlier.op === 'put' && earlier.value.equals(ifValue);
+  if (ifRevision === undefined) return true;
+  const message = `ifRevision cannot follow a write of ${earlier.key} in the same function, which has no revision yet`;
+  throw new RingraftError('BAD_REQUEST', message, { fields: { option: 'ifRevision' } });
+}
+
+/** Its calls throw BAD_REQUEST once the function has ended. */
+export class Transacting {
+  constructor(private readonly footprint: Footprint) {}
+
+  /** undefined: there is no such key. What was written before in the same function is there. */
+  async get<Read, Write, Key>(
+    bucket: TransactedBucket<Read, Write, Key>,
+    key: Key,
+    ...surplus: []
+  ): Promise<Read | undefined> {
+    const { name, keyBytes, value } = this.codingOf(bucket, 'get');
+    refuseOptions('get in a transaction', surplus);
+    const bytes = await this.footprint.read({ bucket: name, key: keyBytes(key) });
+    return bytes === undefined ? undefined : value(key, bytes);
+  }
+
+  put<Read, Write, Key>(
+    bucket: TransactedBucket<Read, Write, Key>,
+    key: Key,
+    value: Write,
+    options: TransactionWriteOptions<Write> = {},
+  ): void {
+    const { name, keyBytes, valueBytes } = this.codingOf(bucket, 'put');
+    const fields = writeFieldsOf(options, knownInTransactions.write, valueBytes);
+    this.footprint.write({ op: 'put', bucket: name, key: keyBytes(key), value: valueBytes(value), ...fields });
+  }
+
+  delete<Read, Write, Key>(
+    bucket: TransactedBucket<Read, Write, Key>,
+    key: Key,
+    options: TransactionConditions<Write> = {},
+  ): void {
+    const { name, keyBytes, valueBytes } = this.codingOf(bucket, 'delete');
+    const fields = writeFieldsOf(options, knownInTransactions.conditions, valueBytes);
+    this.footprint.write({ op: 'delete', bucket: name, key: keyBytes(key), ...fields });
+  }
+
+  /** Whether the function has neither read nor written so far. */
+  get isEmpty(): boolean {
+    return this.footprint.firstKey === undefined;
+  }
+
+  /** The commit, as far as the function has come. */
+  get request(): TransactionRequest {
+    return { if: [...this.footprint.comparisons], do: this.footprint.writes };
+  }
+
+  /** The bucket of the function's first key. */
+  get bucket(): string {
+    return this.footprint.firstKey?.bucket ?? '';
+  }
+
+  private codingOf<Read, Write, Key>(
+    bucket: TransactedBucket<Read, Write, Key>,
+    method: string,
+  ): Coding<Read, Write, Key> {
+    if (this.footprint.hasEnded) {
+      const message = `${method} was called after the function of its transaction had ended; await it in the function`;
+      throw new RingraftError('BAD_REQUEST', message);
+    }
+    const coding = (bucket as Partial<typeof bucket> | undefined)?.coding;
+    if (coding !== undefined) return coding;
+    throw new RingraftError(
+      'BAD_REQUEST',
+      `${method} takes a bucket of store.bucket() first, not ${described(bucket)}`,
+    );
+  }
+}

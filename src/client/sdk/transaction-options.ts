@@ -1,0 +1,89 @@
+/** The options of transactions and of their operations: their descriptions, and the types that follow from them. */
+import {
+  checkedOptions,
+  type KnownOptions,
+  knownOptions,
+  type OptionDescription,
+  type OptionsOf,
+  oneOf,
+  optionKinds,
+  refused,
+} from '../../base/index.js';
+import { checkOneCondition, comparisonSigns } from '../direct/index.js';
+import { calling, conditions, expiring, millisecondsOf } from './options.js';
+
+const { number, text, bucketValue } = optionKinds;
+
+const running = {
+  ...calling,
+  /** Makes the transaction idempotent: it takes effect once however often, and by whichever client, it is sent with this id. */
+  requestId: text,
+};
+
+const requirement = {
+  /** 0: there is no such key. */
+  revision: number,
+  value: bucketValue,
+  number,
+  /** Default: `=`. */
+  is: oneOf(comparisonSigns),
+};
+
+const writing = { ...conditions, ...expiring };
+
+export type TransactionCallOptions = OptionsOf<typeof running>;
+
+/** What must be so of a key. One of `revision`, `value` and `number` is given. */
+export type Requirement<Value> = OptionsOf<typeof requirement, never, Value>;
+
+/** One condition at most. If it does not hold, the transaction rejects with CONFLICT and changes nothing. */
+export type TransactionWriteOptions<Value> = OptionsOf<typeof writing, never, Value>;
+
+/** Of `delete` and `touch`. */
+export type TransactionConditions<Value> = OptionsOf<typeof conditions, never, Value>;
+
+const unsupported = refused('is not supported inside a transaction');
+const ofWhole = refused('is an option of the whole transaction');
+
+/** Options of a call on one key, which a program may keep when it moves that call into a transaction. */
+const ofOperation = (description: OptionDescription): KnownOptions =>
+  knownOptions({
+    ...{ lease: unsupported, purge: unsupported, field: unsupported },
+    ...{ timeout: ofWhole, signal: ofWhole, requestId: ofWhole },
+    ...description,
+  });
+
+export const knownInTransactions = {
+  /** Of `run` and of `store.transact`. */
+  run: knownOptions(running),
+  when: knownOptions(requirement),
+  /** Of `put`, `incr` and `append`. */
+  write: ofOperation(writing),
+  /** Of `delete` and `touch`. */
+  conditions: ofOperation(conditions),
+} satisfies Record<string, KnownOptions>;
+
+/** The fields of an operation in a client's request. */
+export type WriteFields = {
+  readonly ttlMs?: number;
+  readonly ifAbsent?: true | undefined;
+  readonly ifRevision?: number | undefined;
+  readonly ifValue?: Buffer | undefined;
+};
+
+/** Throws BAD_REQUEST for an option that `known` lacks, and for several conditions. */
+export function writeFieldsOf<Value>(
+  options: TransactionWriteOptions<Value>,
+  known: KnownOptions,
+  encode: (value: Value) => Buffer,
+): WriteFields {
+  const given = checkedOptions(options, known);
+  checkOneCondition(given);
+  const { ttl, ifAbsent, ifRevision, ifValue } = given;
+  return {
+    ...(ttl !== undefined && { ttlMs: millisecondsOf(ttl) }),
+    ...(ifAbsent === true && { ifAbsent }),
+    ...(ifRevision !== undefined && { ifRevision }),
+    ...(ifValue !== undefined && { ifValue: encode(ifValue as Value) }),
+  };
+}

@@ -1,0 +1,180 @@
+/** The changes of a bucket as programs hear them: events with keys and values of their own types. */
+import { RingraftError } from '../../base/index.js';
+import type { ChangePage, ChangeReader, ResetReason, Watched, WatchedChange } from '../api/index.js';
+import type { Codecs } from './codecs.js';
+import type { WatchOptions } from './options.js';
+import { WatchPosition } from './watch-position.js';
+
+export type PutEvent<Value, Key = string> = {
+  readonly type: 'put';
+  readonly key: Key;
+  readonly value: Value;
+  /** 0 in leaderless buckets, which have none. */
+  readonly revision: number;
+  /** Milliseconds since 1970, where the key has a time to live. */
+  readonly expiresAtMs?: number;
+  /** Of a leaderless bucket: all values, where several stand side by side. */
+  readonly siblings?: readonly Value[];
+};
+
+/** `expire`: its time to live was over. */
+export type GoneEvent<Key = string> = {
+  readonly type: 'delete' | 'expire';
+  readonly key: Key;
+  readonly revision: number;
+};
+
+type ResetEvent = { readonly type: 'reset'; readonly reason?: ResetReason };
+
+export type WatchEvent<Value, Key = string> =
+  | PutEvent<Value, Key>
+  | GoneEvent<Key>
+  /** Everything there was is told. From here on events are changes. */
+  | { readonly type: 'caughtUp' }
+  /** Forget what was told before: everything comes again, up to another `caughtUp`. A node of release 0.2 gives no `reason`. */
+  | ResetEvent;
+
+/** Throws BAD_REQUEST for options that are wrong. */
+export function watchedOf<Key>(
+  bucket: string,
+  { prefix, key }: Pick<WatchOptions<Key>, 'prefix' | 'key'>,
+  codecs: Codecs<unknown, Key>,
+): Watched {
+  if (prefix !== undefined && key !== undefined) {
+    throw new RingraftError('BAD_REQUEST', 'the options prefix and key exclude each other');
+  }
+  const only = key ?? prefix;
+  return { bucket, prefix: only === undefined ? Buffer.alloc(0) : codecs.keyBytes(only), isExact: key !== undefined };
+}
+
+type Step = WatchedChange | ResetEvent | { readonly type: 'caughtUp' };
+
+/**
+ * What `for await` goes through. It never ends by itself, and holds nothing while nobody waits for the next event.
+ *
+ * A key or value that its codec cannot decode ends the loop with an error that names the key, unless there is an `onDecodeError`. Another loop
+ * over the same watch goes on behind it, and so does a new watch from `since`.
+ */
+export class Watch<Value, Key = string> implements AsyncIterableIterator<WatchEvent<Value, Key>> {
+  private steps: readonly Step[] = [];
+  private at = 0;
+  /** The page that the steps are made of. */
+  private page: ChangePage | undefined;
+  private readonly position: WatchPosition;
+  private readonly reader: ChangeReader;
+  private readonly signal: AbortSignal | undefined;
+  private readonly onDecodeError: WatchOptions['onDecodeError'];
+  private isCaughtUp = false;
+  private isOver = false;
+  /** Whoever asks for several events at once gets them in order. */
+  private turn: Promise<unknown> = Promise.resolve();
+
+  constructor(
+    private readonly codecs: Codecs<Value, Key>,
+    openReader: (since: string | undefined) => ChangeReader,
+    { since, signal, onDecodeError }: WatchOptions<Key>,
+  ) {
+    this.position = new WatchPosition(since);
+    this.reader = openReader(this.position.nodeToken);
+    this.signal = signal;
+    this.onDecodeError = onDecodeError;
+    if (signal?.aborted === true) this.close();
+    else signal?.addEventListener('abort', this.close);
+  }
+
+  /**
+   * Everything up to here was given: store it when the last event is dealt with, and a later watch goes on there. Events that come
+   * together have one token, so after a stop in their midst some come again. A change that was reported as undecodable does not.
+   */
+  get since(): string | undefined {
+    return this.position.since;
+  }
+
+  next(): Promise<IteratorResult<WatchEvent<Value, Key>, undefined>> {
+    const next = this.turn.then(() => this.take());
+    this.turn = next.catch(() => {});
+    return next;
+  }
+
+  async return(): Promise<IteratorResult<WatchEvent<Value, Key>, undefined>> {
+    this.close();
+    return { done: true, value: undefined };
+  }
+
+  [Symbol.asyncIterator](): this {
+    return this;
+  }
+
+  private async take(): Promise<IteratorResult<WatchEvent<Value, Key>, undefined>> {
+    while (!this.isOver) {
+      const step = this.steps[this.at];
+      if (step === undefined) {
+        await this.read();
+        continue;
+      }
+      try {
+        return { done: false, value: this.advance(step) };
+      } catch (error) {
+        if (this.onDecodeError === undefined) throw error;
+        await this.onDecodeError(error as RingraftError);
+      }
+    }
+    return { done: true, value: undefined };
+  }
+
+  private async read(): Promise<void> {
+    try {
+      const page = await this.reader.next();
+      const { isCaughtUp, resetReason: reason } = page;
+      const isReset = page.isReset || (this.page === undefined && this.position.isRestart);
+      if (isReset) this.isCaughtUp = false;
+      const isNews = isCaughtUp && !this.isCaughtUp;
+      if (isNews) this.isCaughtUp = true;
+      this.steps = [
+        ...(isReset ? [{ type: 'reset', ...(reason && { reason }) } as const] : []),
+        ...this.position.enter(page),
+        ...(isNews ? [{ type: 'caughtUp' } as const] : []),
+      ];
+      this.at = 0;
+      this.page = page;
+      this.leaveFinishedPage();
+    } catch (error) {
+      if (this.isOver) return;
+      this.close();
+      throw error;
+    }
+  }
+
+  /** Moves behind the step, also when it cannot be decoded. */
+  private advance(step: Step): WatchEvent<Value, Key> {
+    this.at++;
+    try {
+      return 'key' in step ? eventOf(this.codecs, step) : step;
+    } catch (error) {
+      if ('key' in step) this.position.pass(step);
+      throw error;
+    } finally {
+      this.leaveFinishedPage();
+    }
+  }
+
+  private leaveFinishedPage(): void {
+    if (this.page !== undefined && this.at === this.steps.length) this.position.leave(this.page);
+  }
+
+  private readonly close = (): void => {
+    this.isOver = true;
+    this.signal?.removeEventListener('abort', this.close);
+    this.reader.close();
+  };
+}
+
+/** Throws a RingraftError that names the key where a codec cannot decode the change. */
+export function eventOf<Value, Key>(
+  codecs: Codecs<Value, Key>,
+  change: WatchedChange,
+): PutEvent<Value, Key> | GoneEvent<Key> {
+  const { op, key, revision, expiresAtMs } = change;
+  if (op !== 'put') return { type: op === 'del' ? 'delete' : op, key: codecs.key(key), revision };
+  return { type: op, ...codecs.entry(change), revision, ...(expiresAtMs > 0 ? { expiresAtMs } : {}) };
+}

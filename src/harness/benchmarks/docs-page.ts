@@ -1,0 +1,149 @@
+/** docs/benchmarks.md and the README: what stands between two marks is written here, the rest by hand. */
+import { highest, RingraftError } from '../../base/index.js';
+import { formatCount } from '../../base/text/index.js';
+import type { Figure } from './charts.js';
+import { busyWords } from './machine.js';
+import { isWeaker, partsOf, readsAnywhere } from './promises.js';
+import { notesOf, shownMs } from './report.js';
+import type { Comparison, Meta, SystemResult, WorkloadResult } from './results.js';
+
+export const beginMark = '<!-- figures: written by bench:compare -- --docs -->';
+export const endMark = '<!-- end of figures -->';
+
+/** The page with its figures replaced. */
+export function withFigures(page: string, figures: string): string {
+  const [from, to] = [page.indexOf(beginMark), page.indexOf(endMark)];
+  if (from < 0 || to < from) throw new RingraftError('BAD_REQUEST', `the page has no place for figures (${beginMark})`);
+  return `${page.slice(0, from + beginMark.length)}\n\n${figures.trim()}\n\n${page.slice(to)}`;
+}
+
+export function figuresOf({ meta, workloads }: Comparison, pictures: readonly Figure[]): string {
+  const systems = inOrder(meta.systems, ({ name }) => isWeaker(name));
+  const shown = inOrder(
+    workloads.filter(({ results }) => Object.keys(results).length > 0),
+    readsAnywhere,
+  );
+  const loaded = workloads.find(({ workload }) => workload === 'keys/load');
+  const notes = [...notesOf(workloads), ...meta.skipped.map((text) => `left out: ${text}`)];
+  return [
+    measuredOn(meta),
+    partsOf(workloads)
+      .map(({ title, words }) => `- ${title}: ${words}`)
+      .join('\n'),
+    'Operations a second: the median, and the least and the most of all repeats. In bold the fastest of those that promise the same.',
+    tableOf(systems, shown, throughputIn),
+    'Milliseconds at p50 / p99 / p99.9, then microseconds of processor time that all servers took for an operation:',
+    tableOf(systems, shown, costIn),
+    ...(loaded === undefined ? [] : [memoryOf(loaded, systems)]),
+    ...pictures.map((figure) => `![${figure} of each workload and system](benchmarks-${figure}.svg)`),
+    notes.map((text) => `- ${text}`).join('\n'),
+  ]
+    .filter((part) => part !== '')
+    .join('\n\n');
+}
+
+/** Those that are not last, then those that are. */
+const inOrder = <Item>(items: readonly Item[], isLast: (item: Item) => boolean): readonly Item[] => [
+  ...items.filter((item) => !isLast(item)),
+  ...items.filter(isLast),
+];
+
+function measuredOn({ machine, command, systems, repeats, seconds, shards, otherLoad }: Meta): string {
+  const { processor, cores, memoryGb, system, disk, node } = machine;
+  const busy = busyWords(machine, otherLoad);
+  const rows = systems.map(
+    ({ title, version, deployment, client }) => `| ${title} | ${version} | ${deployment} | ${client} |`,
+  );
+  return `\`${command}\` on ${processor}, ${cores} cores, ${memoryGb} GB, ${system}, ${disk}, Node ${node}.
+${repeats === 1 ? 'One run' : `${repeats} interleaved repeats`} of ${seconds} s; Ringraft with ${shards} shards.${busy === undefined ? '' : ` **Not to be quoted:** ${busy}.`}
+
+| system | version | how it runs, and what a write that was answered has survived | its client here |
+|---|---|---|---|
+${rows.join('\n')}`;
+}
+
+type CellWriter = (workload: WorkloadResult, result: SystemResult) => string;
+
+/** A row for each workload, a column for each system that has a result. */
+function tableOf(systems: Meta['systems'], workloads: readonly WorkloadResult[], cellOf: CellWriter): string {
+  const shown = systems.filter(({ name }) => workloads.some(({ results }) => results[name] !== undefined));
+  const heads = shown.map(({ name, title }) => (isWeaker(name) ? `${title} (weaker)` : title));
+  const rows = workloads.map((one) => {
+    const cells = shown.map(({ name }) => {
+      const result = one.results[name];
+      return result === undefined ? '-' : cellOf(one, result);
+    });
+    return [`${one.workload}${readsAnywhere(one) ? ' (weaker)' : ''}`, ...cells];
+  });
+  return markdownTable(['workload', ...heads], rows);
+}
+
+const markdownTable = (heads: readonly string[], rows: readonly (readonly string[])[]): string =>
+  [
+    `| ${heads.join(' | ')} |`,
+    `|${heads.map((_, at) => (at === 0 ? '---|' : '--:|')).join('')}`,
+    ...rows.map((cells) => `| ${cells.join(' | ')} |`),
+  ].join('\n');
+
+const throughputIn: CellWriter = (workload, result) => {
+  const [min, max] = result.range.perSecond;
+  const range = min === max ? '' : ` (${formatCount(min)} to ${formatCount(max)})`;
+  return `${emphasized(workload, result)}${range}`;
+};
+
+const costIn: CellWriter = (_, { p50Ms, p99Ms, p999Ms, serverMicrosPerOperation }) =>
+  `${shownMs(p50Ms)} / ${shownMs(p99Ms)} / ${p999Ms === undefined ? '-' : shownMs(p999Ms)}; ${serverMicrosPerOperation.toFixed(0)}`;
+
+/** Operations a second, in bold where no other system that promises the same does as many. */
+function emphasized(workload: WorkloadResult, { perSecond }: SystemResult): string {
+  const rivals = Object.entries(workload.results)
+    .filter(([name]) => readsAnywhere(workload) || !isWeaker(name))
+    .map(([, result]) => result.perSecond);
+  const isFastest = rivals.length > 1 && perSecond === highest(rivals);
+  return isFastest ? `**${formatCount(perSecond)}**` : formatCount(perSecond);
+}
+
+/** Of every process, once the keys are loaded. */
+function memoryOf({ results }: WorkloadResult, systems: Meta['systems']): string {
+  const lines = systems.flatMap(({ name, title }) => {
+    const last = results[name]?.repeats.at(-1);
+    if (last === undefined) return [];
+    const each = Object.entries(last.residentMb).map(([server, megabytes]) => `${server} ${megabytes}`);
+    return [`${title}: ${each.join(', ')} MB`];
+  });
+  return `Resident memory after loading: ${lines.join('; ')}.`;
+}
+
+/** Each stands for a kind of work, in words for who has not seen the page. */
+const headlines: Readonly<Record<string, string>> = {
+  'put@1': 'put, one at a time',
+  'put@256': 'put, 256 in flight',
+  'get@1': 'get, one at a time',
+  'get@256': 'get, 256 in flight',
+  'batch-put@16': 'keys put in batches of 100',
+  'ycsb-a@256': 'half gets, half puts',
+  'ycsb-b@256': '95 % gets, 5 % puts',
+  'put@64/64KiB': 'put of 64 KiB',
+};
+
+/** For the README: operations a second of those that promise the same. */
+export function headlinesOf({ meta, workloads }: Comparison): string {
+  const systems = meta.systems.filter(
+    ({ name }) => !isWeaker(name) && workloads.some(({ results }) => results[name] !== undefined),
+  );
+  const rows = Object.entries(headlines).flatMap(([name, words]) => {
+    const one = workloads.find(({ workload }) => workload === name);
+    if (one === undefined) return [];
+    const cells = systems.map((system) => {
+      const result = one.results[system.name];
+      return result === undefined ? '-' : emphasized(one, result);
+    });
+    return [[words, ...cells]];
+  });
+  const heads = systems.map(({ title, version }) => `${title} ${version}`);
+  const busy = busyWords(meta.machine, meta.otherLoad);
+  return [
+    markdownTable([`operations a second on ${meta.machine.cores} cores`, ...heads], rows),
+    ...(busy === undefined ? [] : [`**Not to be quoted:** ${busy}.`]),
+  ].join('\n\n');
+}

@@ -1,0 +1,141 @@
+/** Ringraft on this machine: three kvd processes and the nats-servers they share. */
+import { execFileSync } from 'node:child_process';
+import { existsSync, readFileSync, writeFileSync } from 'node:fs';
+import { dirname, join } from 'node:path';
+import { packageRoot } from '../../../base/index.js';
+import { connect } from '../../../client/connection/index.js';
+import {
+  allocatorSettings,
+  kvdPath,
+  type LocalState,
+  serversOf,
+  startDetached,
+  startLocalCluster,
+  stopLocalCluster,
+  systemPorts,
+  untilReady,
+} from '../../../tools/local-cluster/index.js';
+import type { Peer, PeerName, StartRequest, Target } from '../peer.js';
+import { environmentAsShipped, type ServerProcess } from '../server-processes.js';
+import type { ServerProgram } from '../server-programs.js';
+import type { Workload } from '../workload.js';
+import { bucketName, clusterName } from './deployment.js';
+import { argumentsFor, lackOf, type OtherBuild, rocksdbEnvironment } from './other-build.js';
+
+const root = packageRoot();
+const nodes = ['n1', 'n2', 'n3'] as const;
+
+/**
+ * As `kvctl up` starts nodes, with the settings for their memory. Its setting for nats-server, which leaves the cores to the nodes,
+ * is left out: the others' servers have none either.
+ */
+const portsFor = (other: OtherBuild | undefined) => ({
+  ...systemPorts,
+  processes: {
+    ...systemPorts.processes,
+    start: (command: string, args: readonly string[], logPath: string) =>
+      startDetached(
+        command,
+        other === undefined ? args : argumentsFor(other, args).map((arg) => (arg === kvdPath() ? other.kvd : arg)),
+        logPath,
+        { ...allocatorSettings, ...environmentAsShipped(process.env), ...(other && rocksdbEnvironment()) },
+      ),
+  },
+});
+
+/** Empty unless the directory is the root of a checkout: a build that was unpacked inside one is not of its commit. */
+function commitOf(directory: string): string {
+  if (!existsSync(join(directory, '.git'))) return '';
+  try {
+    const hash = execFileSync('git', ['rev-parse', '--short', 'HEAD'], {
+      cwd: directory,
+      encoding: 'utf8',
+      stdio: 'pipe',
+    });
+    return ` (${hash.trim()})`;
+  } catch {
+    return '';
+  }
+}
+
+export class RingraftPeer implements Peer {
+  readonly name: PeerName;
+  readonly title: string;
+  readonly deployment: string;
+  readonly client = 'its own TypeScript client';
+  private state: LocalState | undefined;
+  private isOnLevelDb = false;
+  private directory: string | undefined;
+  private starting: Promise<unknown> = Promise.resolve();
+
+  constructor(
+    private readonly brokers: number,
+    private readonly natsServer: ServerProgram | undefined,
+    /** The client is this build's all the same. */
+    private readonly other?: OtherBuild,
+  ) {
+    this.name = other === undefined ? 'ringraft' : 'before';
+    this.title = other === undefined ? 'Ringraft' : 'Other build';
+    const version = natsServer?.version ?? '';
+    const shared = brokers === 1 ? `one nats-server ${version}` : `a cluster of ${brokers} nats-servers ${version}`;
+    this.deployment = `three kvd processes, started as \`kvctl up\` does, and ${shared}; a write is answered when a majority has synced it to disk`;
+  }
+
+  missing(): string | undefined {
+    return this.natsServer === undefined ? 'nats-server is not installed' : undefined;
+  }
+
+  version(): string {
+    if (this.other !== undefined) return `${this.other.version}${commitOf(join(dirname(this.other.kvd), '..', '..'))}`;
+    const { version } = JSON.parse(readFileSync(join(root, 'package.json'), 'utf8')) as { version: string };
+    return `${version}${commitOf(root)}`;
+  }
+
+  lacks(workload: Workload): string | undefined {
+    return this.other === undefined ? undefined : lackOf(this.other, workload);
+  }
+
+  remark(): string | undefined {
+    return this.isOnLevelDb ? 'runs on LevelDB, not RocksDB' : undefined;
+  }
+
+  async start({ directory, shards }: StartRequest): Promise<Target> {
+    const configPath = join(directory, 'compare.config.json');
+    const config = {
+      cluster: clusterName,
+      shards,
+      replication: 3,
+      nodes: nodes.map((id, at) => ({ id, zone: `z${at + 1}` })),
+      buckets: [{ name: bucketName, id: 1 }],
+    };
+    writeFileSync(configPath, `${JSON.stringify(config)}\n`);
+    this.directory = directory;
+    const starting = startLocalCluster(
+      { configPath, stateDirectory: directory, port: 0, fresh: true, brokers: this.brokers },
+      { ...process.env, NATS_SERVER: this.natsServer?.path },
+      portsFor(this.other),
+    );
+    this.starting = starting.catch(() => {});
+    const state = await starting;
+    this.state = state;
+    const { cluster } = state;
+    const statuses = await untilReady(directory, state, (now, timeoutMs) =>
+      connect({ config: undefined, servers: serversOf(now), cluster, timeoutMs }),
+    );
+    // Release 0.1 does not tell its engine, and has no fallback.
+    this.isOnLevelDb = statuses.some(({ engine }) => engine === 'classic-level');
+    return { peer: this.name, servers: serversOf(state) };
+  }
+
+  servers(): readonly ServerProcess[] {
+    const { brokers = [], nodes: running = [] } = this.state ?? {};
+    return [...brokers, ...running.map((node) => ({ ...node, name: node.id }))];
+  }
+
+  async stop(): Promise<void> {
+    await this.starting;
+    if (this.directory !== undefined) await stopLocalCluster(this.directory);
+    this.directory = undefined;
+    this.state = undefined;
+  }
+}

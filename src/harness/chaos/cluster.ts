@@ -1,0 +1,158 @@
+/** The cluster of a run: real processes, a nats-server for each node, everything in one directory. */
+import { mkdirSync, rmSync, writeFileSync } from 'node:fs';
+import { join } from 'node:path';
+import { nodeId, RingraftError } from '../../base/index.js';
+import {
+  type ChangesConnection,
+  type ConnectRequest,
+  connect,
+  connectForChanges,
+} from '../../client/connection/index.js';
+import type { RingraftClient } from '../../client/direct/index.js';
+import { brokerOf, type FaultGround, SmallDisk } from '../../tools/faults/index.js';
+import {
+  type Backend,
+  type LocalState,
+  localFaultGround,
+  startLocalCluster,
+  stopLocalCluster,
+  systemPorts,
+  untilReady,
+} from '../../tools/local-cluster/index.js';
+import { ContenderThread, lockBucketTtlMs } from './locking/index.js';
+import { type MergingName, mergeKindOf } from './merging/index.js';
+import type { Contend } from './workloads/index.js';
+
+export type ChaosClusterOptions = {
+  readonly directory: string;
+  readonly nodes: number;
+  readonly replication: number;
+  readonly shards: number;
+  readonly backend: Backend;
+  /** Leaderless buckets that there are, too. */
+  readonly merging: readonly MergingName[];
+  /** Each node has its data on a small file system of its own, where that can be mounted: it can really be full. */
+  readonly hasRealDisks: boolean;
+  /** The buckets of locks and watches have a TTL, history and a quota. */
+  readonly hasBucketLimits: boolean;
+};
+
+/** So small that a full disk is met within seconds. */
+const segmentBytes = 262_144;
+/** Nothing is to be moved because somebody was away for a while: moves are measured elsewhere. */
+const downAfterMs = 600_000;
+
+/** In memory. The reserve is a quarter of it. */
+const diskBytes = 128 * 1024 * 1024;
+
+function mountDisks(stateDirectory: string, nodes: readonly { readonly id: string }[]): Map<string, SmallDisk> {
+  const disks = new Map<string, SmallDisk>();
+  for (const { id } of nodes) {
+    const disk = SmallDisk.mount(join(stateDirectory, 'data', id), diskBytes);
+    if (disk !== undefined) disks.set(id, disk);
+  }
+  return disks;
+}
+
+export const chaosBucket = 'chaos';
+/** Nobody but the writers of the watchers writes there. */
+export const watchedBucket = 'watched';
+
+const lockBucket = 'locks';
+
+/** Longer than the TTLs that the writers of the watched bucket give, and short enough that most keys expire during the run. */
+export const watchedBucketTtlMs = 6000;
+
+/** Each shard's part of the watched quota is reached now and then. That of the locks is not, or no client could enter a line. */
+const bucketLimitsOf = (shards: number) => ({
+  watched: { ttlMs: watchedBucketTtlMs, history: 4, maxBytes: shards * 3072 },
+  locks: { ttlMs: lockBucketTtlMs, history: 4, maxBytes: shards * 1024 * 1024 },
+});
+
+export class ChaosCluster {
+  readonly ground: FaultGround;
+
+  private constructor(
+    private readonly state: LocalState,
+    private readonly stateDirectory: string,
+    private readonly disks: ReadonlyMap<string, SmallDisk>,
+  ) {
+    this.ground = { ...localFaultGround(stateDirectory, state, systemPorts), disks };
+  }
+
+  /** Resolves once every shard has a leader. */
+  static async start(options: ChaosClusterOptions): Promise<ChaosCluster> {
+    const { directory, nodes, replication, shards, backend, merging } = options;
+    const leaderless = merging.map((name, at) => ({ name, id: at + 2, mode: 'leaderless', merge: mergeKindOf[name] }));
+    const limits = options.hasBucketLimits ? bucketLimitsOf(shards) : undefined;
+    mkdirSync(directory, { recursive: true });
+    const configPath = join(directory, 'cluster.config.json');
+    const config = {
+      cluster: 'chaos',
+      shards,
+      replication,
+      nodes: Array.from({ length: nodes }, (_, at) => ({ id: `n${at + 1}`, zone: `z${at + 1}` })),
+      buckets: [
+        { name: chaosBucket, id: 1 },
+        ...leaderless,
+        { name: watchedBucket, id: merging.length + 2, ...limits?.watched },
+        { name: lockBucket, id: merging.length + 3, ...limits?.locks },
+      ],
+      wal: { segmentBytes },
+      management: { downAfterMs },
+    };
+    writeFileSync(configPath, `${JSON.stringify(config, null, 2)}\n`);
+    const stateDirectory = join(directory, 'cluster');
+    rmSync(join(stateDirectory, 'data'), { recursive: true, force: true });
+    const disks = options.hasRealDisks ? mountDisks(stateDirectory, config.nodes) : new Map<string, SmallDisk>();
+    try {
+      const wanted = { configPath, stateDirectory, port: 0, fresh: false, backend };
+      const state = await startLocalCluster(wanted, process.env, systemPorts);
+      const cluster = new ChaosCluster(state, stateDirectory, disks);
+      await untilReady(stateDirectory, state, (_, timeoutMs) => cluster.connect(undefined, timeoutMs), systemPorts);
+      return cluster;
+    } catch (error) {
+      await stopLocalCluster(stateDirectory, systemPorts);
+      for (const disk of disks.values()) disk.unmount();
+      throw error;
+    }
+  }
+
+  /** A client beside a node: of its broker and no other. undefined: of any. `only`: of leaderless buckets it asks this node alone. */
+  connect(node: string | undefined, timeoutMs: number, only?: string): Promise<RingraftClient> {
+    const asked = only === undefined ? {} : { node: nodeId(only) };
+    return connect({ ...this.requestOf(node, timeoutMs), ...asked });
+  }
+
+  /** The same for those who watch. */
+  connectForChanges(node: string, timeoutMs: number): Promise<ChangesConnection> {
+    return connectForChanges(this.requestOf(node, timeoutMs));
+  }
+
+  /** The same for those who want locks. */
+  contend(timeoutMs: number): Contend {
+    return (host, work, ports) => {
+      const { servers, cluster } = this.requestOf(host, timeoutMs);
+      return ContenderThread.start({ servers, cluster, bucket: lockBucket, timeoutMs }, work, ports);
+    };
+  }
+
+  private requestOf(node: string | undefined, timeoutMs: number): ConnectRequest {
+    const wanted = this.state.brokers.filter(({ name }) => node === undefined || name === brokerOf(node));
+    if (wanted.length === 0) throw new RingraftError('BAD_REQUEST', `there is no node ${node}`);
+    return { config: undefined, servers: wanted.map(({ url }) => url), cluster: this.state.cluster, timeoutMs };
+  }
+
+  /** Nodes and brokers that ended though nobody ended them. */
+  ended(): readonly string[] {
+    const { processes } = this.ground;
+    const endpoints = this.ground.nodes.flatMap((node) => [node, brokerOf(node)]);
+    return endpoints.filter((endpoint) => processes.conditionOf(endpoint) === 'ended');
+  }
+
+  async stop(): Promise<void> {
+    await stopLocalCluster(this.stateDirectory, systemPorts);
+    // What the nodes have is evidence, should something be found.
+    for (const disk of this.disks.values()) disk.unmountAndKeep();
+  }
+}

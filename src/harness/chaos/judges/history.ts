@@ -1,0 +1,55 @@
+/** A whole history judged at once, each key by what its workload is about. */
+import { append } from '../../../base/index.js';
+import {
+  byKey,
+  type Hearing,
+  isLocking,
+  isWrite,
+  type LockOperation,
+  type Operation,
+  type Violation,
+  type WorkloadName,
+} from '../operation.js';
+import { judgeAnswer } from './answers.js';
+import { judgeBank } from './bank.js';
+import { judgeCounter } from './counter.js';
+import { judgeFreshness } from './freshness.js';
+import { judgeList } from './list.js';
+import { judgeLocks } from './locks.js';
+import { judgeRegister } from './register.js';
+import { judgeRetries } from './retries.js';
+import { judgeSet } from './set.js';
+import { judgeWatches } from './watch.js';
+
+const judges: Readonly<
+  Record<Exclude<WorkloadName, 'watch' | 'lock'>, (operations: readonly Operation[]) => readonly Violation[]>
+> = {
+  register: (operations) => judgeRegister(operations).violations,
+  counter: judgeCounter,
+  retry: judgeRetries,
+  set: judgeSet,
+  bank: judgeBank,
+  list: judgeList,
+  session: judgeFreshness,
+  // Judged by what they leave (`ledger.ts`).
+  transfer: () => [],
+  probe: judgeFreshness,
+};
+
+/** No two workloads share a key. `heard`: what watchers were told. `held`: what became of locks, and of what they guard. */
+export function judgeHistory(
+  operations: readonly Operation[],
+  heard: readonly Hearing[] = [],
+  held: readonly LockOperation[] = [],
+): Violation[] {
+  const violations = operations.flatMap(judgeAnswer);
+  for (const ofKey of byKey(operations).values()) {
+    const [first] = ofKey;
+    if (first === undefined || first.workload === 'watch' || first.workload === 'lock') continue;
+    append(violations, judges[first.workload](ofKey));
+  }
+  const watched = operations.filter((operation) => operation.workload === 'watch' && isWrite(operation));
+  append(violations, judgeWatches(watched, heard));
+  append(violations, judgeLocks([...operations.filter(isLocking), ...held]));
+  return violations;
+}

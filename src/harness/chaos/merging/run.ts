@@ -1,0 +1,334 @@
+/**
+ * Leaderless buckets under faults: clients beside every nats-server read and write a few keys, and give contexts that were read at one node to
+ * another. Keys are new every few seconds. In the end, with all faults healed, every copy of every key is read, and judged.
+ *
+ * Order: `start`, faults, heal, `stop`, `finish`.
+ */
+import { type Clock, isRingraftError, messageOf, pause, type Random, RingraftError } from '../../../base/index.js';
+import type { RingraftClient } from '../../../client/direct/index.js';
+import { beat } from '../beat.js';
+import type { Limits } from '../limits.js';
+import type { Shards } from '../shards.js';
+import { pick } from '../workload.js';
+import { Answered, inTimeMs, isEnough, type Share } from './answered.js';
+import { type Act, faultsIn, look, type MergingName, nextAct, plainWrite, type Sight, type Write } from './buckets.js';
+import { type Agreed, Copies, differenceText } from './copies.js';
+
+export type MergingParts = {
+  readonly clock: Clock;
+  readonly limits: Limits;
+  readonly newRandom: () => Random;
+  readonly names: readonly MergingName[];
+  readonly hosts: readonly string[];
+  readonly shards: Shards;
+  /** What every client does to every bucket. */
+  readonly perSecond: number;
+  /** A client of the host's nats-server alone; `node`: it asks nobody else. The run closes it. */
+  readonly connect: (host: string, node?: string) => Promise<RingraftClient>;
+  /** Into the record of the run. */
+  readonly record: (line: object) => void;
+  readonly onViolation: (workload: MergingName, what: string) => void;
+};
+
+export type MergingReport = {
+  readonly workload: MergingName;
+  readonly ok: number;
+  readonly failed: number;
+  readonly unknown: number;
+  readonly keysJudged: number;
+  /** Keys that show what was replaced, as they may: it was sent twice, or its replicas were apart. */
+  readonly returned: number;
+};
+
+export type MergingResult = {
+  readonly workloads: readonly MergingReport[];
+  /** Of clients that could reach a live node: reads and writes but for increments, and increments. */
+  readonly answered: Share;
+  readonly incrementsAnswered: Share;
+  readonly isAnsweredEnough: boolean;
+  /** From the end of the work until all copies were equal. */
+  readonly equalAfterMs: number;
+  readonly violations: number;
+  /** The first of them, in words. */
+  readonly found: readonly { readonly workload: MergingName; readonly what: string }[];
+};
+
+/** A write as it goes on. `completed` is `Infinity` until it is acknowledged. */
+type Noted = Omit<Write, 'completed' | 'mayRepeat'> & { completed: number; endedMs: number; isMet: boolean };
+
+type Key = {
+  readonly bucket: MergingName;
+  readonly name: string;
+  /** Without those that certainly did not happen. */
+  readonly writes: Set<Noted>;
+  /** Values that were read and not written: each is reported once. */
+  readonly strange: Set<string>;
+  /** What somebody was told lately. */
+  sight: Sight | undefined;
+};
+
+type Outcome = {
+  readonly kind: 'ok' | 'refused' | 'failed' | 'unknown';
+  readonly sight?: Sight;
+  readonly why?: string;
+};
+
+type Counts = { ok: number; failed: number; unknown: number };
+
+/** A fault begins, and shows a little later: whatever was under way meanwhile may have been sent twice. */
+type Onset = { readonly fromMs: number; toMs: number };
+
+/** So few writes a key that one that went wrong is seldom replaced before the end. */
+const generationMs = 5000;
+const keysAtOnce = 10;
+const maxFound = 50;
+/** One attempt of a request that is repeated until it is answered. */
+const attemptMs = 10_000;
+const attemptPauseMs = 100;
+/** No client sends anything again sooner, but when a node vanishes. */
+const soonestRepeatMs = 40;
+
+export class MergingRun {
+  private readonly clients = new Map<string, RingraftClient>();
+  private readonly keys: Key[] = [];
+  private readonly current = new Map<MergingName, { readonly generation: number; readonly keys: readonly Key[] }>();
+  private readonly counts: ReadonlyMap<MergingName, Counts>;
+  private readonly onsets: Onset[] = [];
+  private readonly underWay = new Set<Promise<void>>();
+  private readonly answered = new Answered();
+  private startedMs = 0;
+  private isRunning = false;
+  private values = 0;
+  private violations = 0;
+  private readonly found: { workload: MergingName; what: string }[] = [];
+
+  constructor(private readonly parts: MergingParts) {
+    this.counts = new Map(parts.names.map((name) => [name, { ok: 0, failed: 0, unknown: 0 }]));
+  }
+
+  async start(): Promise<void> {
+    const { clock, hosts, names, connect, newRandom, perSecond } = this.parts;
+    for (const host of hosts) this.clients.set(host, await connect(host));
+    // Nodes that have just begun take their time for what they do for the first time.
+    for (const name of names) {
+      const unserved = await this.untilServed(undefined, [name]);
+      if (unserved !== undefined) throw new RingraftError('UNREACHABLE', `the cluster does not serve: ${unserved}`);
+    }
+    this.startedMs = clock.nowMs();
+    this.isRunning = true;
+    for (const host of hosts) {
+      for (const name of names) {
+        const random = newRandom();
+        const act = (): void => {
+          const done = this.act(host, name, random).finally(() => this.underWay.delete(done));
+          this.underWay.add(done);
+        };
+        beat(clock, random, perSecond, () => this.isRunning, act);
+      }
+    }
+  }
+
+  /**
+   * Resolves when the client of every host that has a nats-server has had a write and a read answered in every shard, or with what
+   * is missing when the time is up. A fault that stays in force until then shows a loss of availability at any speed. The shards take
+   * the buckets in turn; these keys are not judged.
+   */
+  async untilServed(signal?: AbortSignal, names = this.parts.names): Promise<string | undefined> {
+    const { clock, limits, shards } = this.parts;
+    const deadlineMs = clock.nowMs() + limits.recoveryMs;
+    const untilAnswered = async (request: () => Promise<unknown>): Promise<string | undefined> => {
+      while (signal?.aborted !== true) {
+        try {
+          await request();
+          break;
+        } catch (error) {
+          if (!isRingraftError(error)) throw error;
+          if (clock.nowMs() >= deadlineMs) return `${error.code}: ${messageOf(error)}`;
+        }
+        await pause(clock, attemptPauseMs);
+      }
+      return undefined;
+    };
+    const reaching = [...this.clients].filter(([host]) => !this.answered.isCutOff(host, this.nowMs()));
+    const requests = reaching.flatMap(([host, client]) =>
+      shards.ids.map(async (shard, at) => {
+        const name = names[at % names.length] as MergingName;
+        const key = shards.key(`${name}/served`, at);
+        const why =
+          (await untilAnswered(() => plainWrite(name, 'served').run(client, name, key, attemptMs))) ??
+          (await untilAnswered(() => look(client, name, key, attemptMs)));
+        return why && `${host} gets no answer from shard ${shard} of the leaderless bucket ${name} (${why})`;
+      }),
+    );
+    return (await Promise.all(requests)).find((why) => why !== undefined);
+  }
+
+  private report(workload: MergingName, what: string): void {
+    const { record, onViolation } = this.parts;
+    this.violations++;
+    if (this.found.length < maxFound) this.found.push({ workload, what });
+    record({ violation: what, workload });
+    onViolation(workload, what);
+  }
+
+  /** Gives what is to be called once it shows. */
+  faultBegins(): () => void {
+    const onset = { fromMs: this.nowMs(), toMs: Number.POSITIVE_INFINITY };
+    this.onsets.push(onset);
+    return () => {
+      onset.toMs = this.nowMs();
+    };
+  }
+
+  /** The host has no nats-server; gives what is to be called once it is back. */
+  hostCutOff(host: string): () => void {
+    const end = this.answered.cutOff(host, this.nowMs());
+    return () => end(this.nowMs());
+  }
+
+  private nowMs(): number {
+    return Math.round((this.parts.clock.nowMs() - this.startedMs) * 1000) / 1000;
+  }
+
+  private keysOf(bucket: MergingName): readonly Key[] {
+    const generation = Math.floor(this.nowMs() / generationMs);
+    const known = this.current.get(bucket);
+    if (known?.generation === generation) return known.keys;
+    const keys = Array.from({ length: keysAtOnce }, (_, at): Key => {
+      const name = this.parts.shards.key(`${bucket}/${generation}/${at}`, generation * keysAtOnce + at);
+      return { bucket, name, writes: new Set(), strange: new Set(), sight: undefined };
+    });
+    for (const key of keys) this.keys.push(key);
+    this.current.set(bucket, { generation, keys });
+    return keys;
+  }
+
+  private async act(host: string, bucket: MergingName, random: Random): Promise<void> {
+    const key = pick(random, this.keysOf(bucket));
+    const act = nextAct(random, bucket, key.sight, `v${++this.values}`);
+    const { what, effect } = act;
+    const invokedMs = this.nowMs();
+    const noted =
+      effect === undefined
+        ? undefined
+        : { ...effect, client: host, what, invoked: invokedMs, completed: Infinity, endedMs: Infinity, isMet: false };
+    // Known before it is answered: somebody else may read it by then.
+    if (noted !== undefined) key.writes.add(noted);
+    const { sight, ...outcome } = await this.outcomeOf(act, host, key);
+    const { kind } = outcome;
+    const endedMs = this.nowMs();
+    if (noted !== undefined) {
+      noted.endedMs = endedMs;
+      noted.isMet = sight?.isMet === true;
+      if (kind === 'ok') noted.completed = endedMs;
+      else if (kind !== 'unknown') key.writes.delete(noted);
+    }
+    const isAnswered = kind === 'ok' || kind === 'refused';
+    const counts = this.counts.get(bucket) as Counts;
+    counts[kind === 'refused' ? 'ok' : kind]++;
+    const isSentOnce = effect !== undefined && effect.by !== 0;
+    this.answered.note({ host, invokedMs, tookMs: endedMs - invokedMs, isAnswered, isSentOnce });
+    const told = { workload: bucket, client: host, key: key.name, call: what, invokedMs, endedMs, ...outcome };
+    this.parts.record({ ...told, seen: sight?.values });
+  }
+
+  private async outcomeOf(act: Act, host: string, key: Key): Promise<Outcome> {
+    const { bucket, name } = key;
+    try {
+      const sight = await act.run(this.clients.get(host) as RingraftClient, bucket, name, inTimeMs);
+      if (act.effect === undefined && bucket !== 'likes') this.checkRead(key, host, sight);
+      key.sight = sight;
+      return { kind: 'ok', sight };
+    } catch (error) {
+      if (!isRingraftError(error)) throw error;
+      const { code, happened } = error;
+      const why = `${code}: ${messageOf(error)}`;
+      return { kind: code === 'CONFLICT' ? 'refused' : happened === 'no' ? 'failed' : 'unknown', why };
+    }
+  }
+
+  private checkRead({ bucket, name, writes, strange }: Key, host: string, { values }: Sight): void {
+    const written = new Set([...writes].map(({ value }) => value));
+    for (const value of values) {
+      if (written.has(value) || strange.has(value)) continue;
+      strange.add(value);
+      this.report(bucket, `a read of ${name} by ${host} shows ${value}, which nobody wrote, or whose write failed`);
+    }
+  }
+
+  /** Ends the work, once the faults are healed. */
+  async stop(): Promise<void> {
+    this.isRunning = false;
+    await Promise.all(this.underWay);
+  }
+
+  /** Waits until all copies are equal, judges every key, closes the clients. */
+  async finish(): Promise<MergingResult> {
+    const { clock, names, hosts, connect, shards, limits } = this.parts;
+    const startedMs = clock.nowMs();
+    const clients = new Map<string, RingraftClient>();
+    for (const node of hosts) clients.set(node, await connect(node, node));
+    const copies = new Copies(clock, clients, (key) => shards.of(key), limits.copiesMs);
+    const workloads: MergingReport[] = [];
+    for (const name of names) workloads.push(await this.judgeAll(name, copies));
+    const equalAfterMs = Math.round(clock.nowMs() - startedMs);
+    await copies.close();
+    await Promise.all([...this.clients.values()].map((client) => client.close().catch(() => {})));
+    const answered = this.answered.shareOf('repeatable');
+    return {
+      workloads,
+      answered,
+      incrementsAnswered: this.answered.shareOf('sentOnce'),
+      isAnsweredEnough: isEnough(answered),
+      equalAfterMs,
+      violations: this.violations,
+      found: this.found,
+    };
+  }
+
+  private async judgeAll(workload: MergingName, copies: Copies): Promise<MergingReport> {
+    const keys = this.keys.filter(({ bucket, writes }) => bucket === workload && writes.size > 0);
+    const held = await copies.untilEqual(
+      workload,
+      keys.map(({ name }) => name),
+    );
+    const returned = keys.filter((key, at) => this.judge(key, held[at] as Agreed)).length;
+    return { workload, ...(this.counts.get(workload) as Counts), keysJudged: keys.length, returned };
+  }
+
+  /** Whether it shows what was replaced, and may. */
+  private judge({ bucket, name, writes }: Key, held: Agreed): boolean {
+    this.parts.record({ workload: bucket, key: name, held });
+    if ('differing' in held) {
+      this.report(bucket, `copies of ${name} differ: ${differenceText(held.differing)}`);
+      return false;
+    }
+    const known = [...writes].map((write) => this.certainOf(write));
+    const [fault] = faultsIn(bucket, known, held.values);
+    if (fault !== undefined) {
+      const shown = `${name} holds ${held.values.join(', ') || 'nothing'}`;
+      this.report(bucket, `${shown}; ${fault.kind} ${fault.value}: ${fault.writes.map(writeText).join('; ')}`);
+      return false;
+    }
+    const sentOnce = known.map((write): Write => ({ ...write, mayRepeat: false }));
+    return faultsIn(bucket, sentOnce, held.values).length > 0;
+  }
+
+  /**
+   * Of a write that its context speaks of a node may have nothing, and find nothing: then it does not replace it. That is certain not to be so
+   * where as many replicas as usual have the one, and took part in the other.
+   */
+  private certainOf(write: Noted): Write {
+    const mayRepeat = !write.isMet || this.mayHaveRepeated(write);
+    if (write.isMet || write.mayReplace === 'everything') return { ...write, mayRepeat };
+    return { ...write, mayRepeat, seen: [], mayReplace: [...write.seen, ...write.mayReplace] };
+  }
+
+  private mayHaveRepeated({ invoked, endedMs }: Noted): boolean {
+    if (endedMs - invoked >= soonestRepeatMs) return true;
+    return this.onsets.some(({ fromMs, toMs }) => fromMs <= endedMs && toMs >= invoked);
+  }
+}
+
+const writeText = ({ what, client, invoked, completed }: Write): string =>
+  `${what} by ${client} from ${Math.round(invoked)} to ${Math.round(completed)} ms`;

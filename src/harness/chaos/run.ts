@@ -1,0 +1,364 @@
+/**
+ * One run: clients on every host, the workloads between them, the record of it all, and what it comes to. Whoever injects
+ * faults tells when each begins and ends; the run knows nothing else of them.
+ *
+ * Order: `start`, faults, heal, `stop`, `finish`.
+ */
+import { mkdirSync, writeFileSync } from 'node:fs';
+import { join } from 'node:path';
+import { assert, type Clock, pause, type Random, seededRandom } from '../../base/index.js';
+import type { ChangesConnection } from '../../client/connection/index.js';
+import type { RingraftClient } from '../../client/direct/index.js';
+import { initHash } from '../../protocol/ring/index.js';
+import { Availability, type FaultFacts } from './availability.js';
+import { Caller, stampOf } from './caller.js';
+import { type Limits, limitsOf, type SpeedMode, type Wait } from './limits.js';
+import type { MergingResult } from './merging/index.js';
+import type { Operation, Violation, WorkloadName } from './operation.js';
+import { isAnswered, workloadNames } from './operation.js';
+import { Recorder } from './recorder.js';
+import { type ChaosResult, resultOf, summaryOf } from './report.js';
+import { RotatingWorkload } from './rotation.js';
+import { Shards } from './shards.js';
+import { Violations } from './violation-files.js';
+import { type WatchedBucket, Watches } from './watching/index.js';
+import type { Ground, Workload } from './workload.js';
+import {
+  Banks,
+  type Contend,
+  Counters,
+  Lists,
+  Locks,
+  type ProbeRates,
+  Probes,
+  Registers,
+  Retries,
+  Sessions,
+  Sets,
+  Transfers,
+} from './workloads/index.js';
+
+/** Rounds a second of each worker (one for every client). A round of a bank is two operations, of a retry three to six. */
+export type Rates = Readonly<Record<Exclude<WorkloadName, 'probe'>, number>> & { readonly probe: ProbeRates };
+
+export const defaultRates: Rates = {
+  register: 30,
+  counter: 8,
+  retry: 3,
+  set: 8,
+  bank: 6,
+  list: 8,
+  session: 15,
+  transfer: 4,
+  lock: 1,
+  watch: 2,
+  probe: { writesPerSecond: 3, readsPerSecond: 4 },
+};
+
+export type ChaosOptions = {
+  readonly clock: Clock;
+  readonly random: Random;
+  /** Only told in the result: `random` was made of it. */
+  readonly seed: number;
+  /** Made if need be; gets history.ndjson, result.json, summary.txt, and violations/ where there are any. */
+  readonly directory: string;
+  readonly hosts: readonly string[];
+  /** A client whose connection is to the broker of that host alone. The run closes it. */
+  readonly connect: (host: string) => Promise<RingraftClient>;
+  readonly clientsPerHost?: number;
+  readonly bucket?: string;
+  /** Needed by the workload of that name alone. */
+  readonly watched?: WatchedBucket;
+  /** Needed by the workload `lock` alone. */
+  readonly contend?: Contend;
+  readonly workloads?: readonly WorkloadName[];
+  readonly rates?: Partial<Rates>;
+  /** Of an operation. */
+  readonly timeoutMs?: number;
+  readonly probeTimeoutMs?: number;
+  readonly speed?: SpeedMode;
+  /** Answers there have to be within one fault of this kind, or it proved nothing. */
+  readonly minOk?: (kind: string) => number;
+  readonly onViolation?: (violation: Violation) => void;
+};
+
+/** A fault in force. */
+export type FaultWindow = {
+  seen(): void;
+  /** How many operations that were called during it have been answered so far. */
+  okOperations(): number;
+  ends(): void;
+  /** There was no fault. */
+  drop(): void;
+};
+
+export type Progress = {
+  readonly elapsedMs: number;
+  readonly ok: number;
+  readonly failed: number;
+  readonly unknown: number;
+  readonly violations: number;
+  readonly faults: number;
+};
+
+const servedPauseMs = 20;
+const defaults = { bucket: 'default', clientsPerHost: 1, timeoutMs: 1000, probeTimeoutMs: 500 };
+
+/** What there is from `start` on. */
+type Running = {
+  readonly startedMs: number;
+  readonly callers: readonly Caller[];
+  readonly workloads: readonly Workload[];
+  readonly watches: Watches | undefined;
+  readonly locks: Locks | undefined;
+  readonly availability: Availability;
+  readonly shards: Shards;
+};
+
+export class ChaosRun {
+  private readonly recorder: Recorder;
+  private readonly violations: Violations;
+  private readonly options: ChaosOptions & typeof defaults;
+  private readonly openFaults = new Set<FaultWindow>();
+  private readonly speed: SpeedMode;
+  private readonly limits: Limits;
+  private readonly waitedMs: Partial<Record<Wait, number>> = {};
+  private readonly answers = new Map<WorkloadName, number>();
+  private running: Running | undefined;
+  private stoppedMs: number | undefined;
+
+  constructor(options: ChaosOptions) {
+    this.options = { ...defaults, ...options };
+    this.speed = options.speed ?? 'enforce';
+    this.limits = limitsOf(this.speed);
+    mkdirSync(options.directory, { recursive: true });
+    this.recorder = new Recorder(join(options.directory, 'history.ndjson'));
+    this.violations = new Violations((violation) => {
+      this.recorder.violation(violation);
+      options.onViolation?.(violation);
+    });
+  }
+
+  /** Connects everywhere and sets the workloads going. */
+  async start(): Promise<void> {
+    assert(this.running === undefined, 'a run starts once');
+    await initHash();
+    const { clock, hosts, connect, clientsPerHost, bucket, seed } = this.options;
+    const places = hosts.flatMap((host) => Array.from({ length: clientsPerHost }, (_, at) => ({ host, at })));
+    const clients = await Promise.all(places.map(({ host }) => connect(host)));
+    const runName = `${clock.wallMs().toString(36)}${(seed >>> 0).toString(36)}`;
+    const { map } = await (clients[0] as RingraftClient).map();
+    const shards = new Shards(map, runName);
+    const startedMs = clock.nowMs();
+    const availability = new Availability(shards.ids, hosts);
+    const record = (operation: Operation): void => {
+      this.recorder.operation(operation);
+      availability.add(operation);
+      if (isAnswered(operation)) this.answers.set(operation.workload, this.answersOf(operation.workload) + 1);
+    };
+    const report = (violation: Violation): void => this.violations.add(violation);
+    const parts = { clock, bucket, startedMs, shardOf: (key: string) => shards.of(key), record, report };
+    const callers = clients.map((client, at) => {
+      const place = places[at] as (typeof places)[number];
+      const name = clientsPerHost === 1 ? place.host : `${place.host}-${String.fromCharCode(97 + place.at)}`;
+      return new Caller(name, place.host, client, parts);
+    });
+    const ground = this.groundOf(callers, shards, runName, report);
+    const watches = await this.watchesOn(ground, startedMs);
+    const locks = this.locksOn(ground, startedMs, record);
+    const workloads = this.workloadsOn(ground, watches, locks);
+    this.running = { startedMs, callers, workloads, watches, locks, availability, shards };
+    this.recorder.line({ run: runName, seed, hosts, wallMs: clock.wallMs(), shards: shards.ids });
+    for (const workload of workloads) workload.start();
+  }
+
+  private groundOf(
+    callers: readonly Caller[],
+    shards: Shards,
+    runName: string,
+    report: (violation: Violation) => void,
+  ): Ground {
+    const { clock, random, timeoutMs } = this.options;
+    const newRandom = (): Random => seededRandom(random.nextU32());
+    const ready = (): Promise<void> => this.recorder.ready();
+    return { clock, callers, shards, runName, timeoutMs, limits: this.limits, newRandom, ready, report };
+  }
+
+  private get workloadNames(): readonly WorkloadName[] {
+    return this.options.workloads ?? workloadNames;
+  }
+
+  private async watchesOn(ground: Ground, startedMs: number): Promise<Watches | undefined> {
+    if (!this.workloadNames.includes('watch')) return undefined;
+    const { watched, hosts, clock, rates } = this.options;
+    assert(watched !== undefined, 'the workload watch has a bucket of its own');
+    const connections = new Map<string, ChangesConnection>();
+    for (const host of hosts) connections.set(host, await watched.connect(host));
+    return new Watches({
+      ...{
+        ground,
+        connections,
+        bucket: watched.name,
+        bucketTtlMs: watched.ttlMs,
+        rate: rates?.watch ?? defaultRates.watch,
+      },
+      nowMs: () => stampOf(clock, startedMs),
+      record: (hearing) => this.recorder.line(hearing),
+      faults: () => this.started().availability.faults,
+    });
+  }
+
+  private locksOn(ground: Ground, startedMs: number, record: (operation: Operation) => void): Locks | undefined {
+    if (!this.workloadNames.includes('lock')) return undefined;
+    const { contend, clock, rates } = this.options;
+    assert(contend !== undefined, 'the workload lock has clients of its own');
+    return new Locks({
+      ...{ ground, contend, record, rate: rates?.lock ?? defaultRates.lock },
+      nowMs: () => stampOf(clock, startedMs),
+      note: (operation) => this.recorder.line(operation),
+    });
+  }
+
+  private workloadsOn(ground: Ground, watches: Watches | undefined, locks: Locks | undefined): readonly Workload[] {
+    const { probeTimeoutMs } = this.options;
+    const rates = { ...defaultRates, ...this.options.rates };
+    const { shards, runName, callers } = ground;
+    const makers: Readonly<Record<WorkloadName, () => Workload>> = {
+      register: () => new RotatingWorkload(new Registers(shards, rates.register), ground),
+      counter: () => new RotatingWorkload(new Counters(shards, runName, rates.counter), ground),
+      retry: () => new RotatingWorkload(new Retries(shards, runName, rates.retry), ground),
+      set: () => new RotatingWorkload(new Sets(shards, rates.set), ground),
+      bank: () => new RotatingWorkload(new Banks(shards, rates.bank), ground),
+      list: () => new RotatingWorkload(new Lists(shards, runName, rates.list), ground),
+      session: () => new RotatingWorkload(new Sessions(shards, callers.length, rates.session), ground),
+      transfer: () => new Transfers(ground, this.options.bucket, rates.transfer),
+      lock: () => locks as Locks,
+      watch: () => watches as Watches,
+      probe: () => new Probes(ground, rates.probe, probeTimeoutMs),
+    };
+    return this.workloadNames.map((name) => makers[name]());
+  }
+
+  /** Call it when the fault begins to be injected; `ends` when it has been removed altogether. */
+  faultBegins(facts: FaultFacts): FaultWindow {
+    const { availability } = this.started();
+    const open = availability.begin(facts, this.nowMs());
+    const window = {
+      seen: () => open.seen(this.nowMs()),
+      okOperations: () => open.okOperations(),
+      drop: () => {
+        if (this.openFaults.delete(window)) open.drop();
+      },
+      ends: () => {
+        if (this.openFaults.delete(window)) this.recorder.fault(open.end(this.nowMs()));
+      },
+    };
+    this.openFaults.add(window);
+    return window;
+  }
+
+  /** How many operations of the workload have been answered so far. */
+  answersOf(workload: WorkloadName): number {
+    return this.answers.get(workload) ?? 0;
+  }
+
+  /** Notes how long a condition took to come true. The result has the longest time of each. */
+  waited(wait: Wait, tookMs: number): void {
+    this.waitedMs[wait] = Math.max(this.waitedMs[wait] ?? 0, Math.round(tookMs));
+  }
+
+  progress(): Progress {
+    const { totals } = this.recorder;
+    const faults = this.running?.availability.faults.length ?? 0;
+    return {
+      elapsedMs: this.running === undefined ? 0 : this.nowMs(),
+      ...totals,
+      violations: this.violations.count,
+      faults,
+    };
+  }
+
+  /** A key in every shard of which the node holds a replica that does not lead: what is written there is sent to it. */
+  async keysFollowedBy(node: string): Promise<readonly string[]> {
+    const { callers, shards } = this.started();
+    const { map, leaders } = await (callers[0] as Caller).client.map();
+    const followed = map.shards.flatMap(({ replicas }, at) =>
+      leaders[at] !== node && replicas.some(({ nodeId }) => nodeId === node) ? [at] : [],
+    );
+    return followed.map((at) => shards.key('ballast/', at));
+  }
+
+  /**
+   * Resolves when every client has had a write to every shard acknowledged; with what is missing when the time is up. Its
+   * writes are no part of the record.
+   */
+  async untilServed(signal?: AbortSignal): Promise<string | undefined> {
+    const { callers, shards } = this.started();
+    const { clock, bucket } = this.options;
+    const deadlineMs = clock.nowMs() + this.limits.recoveryMs;
+    const missing = await Promise.all(
+      callers.map(async ({ client, name }) => {
+        let left = shards.ids.map((_, at) => shards.key(`served/${name}/`, at));
+        while (left.length > 0 && clock.nowMs() < deadlineMs && signal?.aborted !== true) {
+          const settled = await Promise.allSettled(
+            left.map((key) => client.put(bucket, key, Buffer.from(name), { timeoutMs: this.limits.attemptMs })),
+          );
+          left = left.filter((_, at) => settled[at]?.status === 'rejected');
+          if (left.length > 0) await pause(clock, servedPauseMs);
+        }
+        return left.map((key) => `${name} is not served by shard ${shards.of(key)}`);
+      }),
+    );
+    return missing.flat().length === 0 || signal?.aborted === true ? undefined : missing.flat().slice(0, 3).join(', ');
+  }
+
+  /** Ends the work, once the faults are healed; what has to be answered is asked for until it is, or patience ends. */
+  async stop(): Promise<void> {
+    await Promise.all(this.started().workloads.map((workload) => workload.stop()));
+    this.stoppedMs = this.nowMs();
+  }
+
+  /** Reads everything back, judges, writes the files, closes the clients. `leaderless`: what came of those buckets meanwhile. */
+  async finish(leaderless?: MergingResult): Promise<ChaosResult> {
+    const { callers, workloads, watches, locks, availability } = this.started();
+    assert(this.stoppedMs !== undefined, 'a run is stopped before it is finished');
+    const reports = [];
+    // One after the other: reading back is the only load now.
+    for (const workload of workloads) reports.push(await workload.finish(callers));
+    for (const window of [...this.openFaults]) window.ends();
+    if (watches !== undefined) this.waited('watchersMs', watches.comparedMs);
+    if (locks !== undefined) this.waited('locksMs', locks.lastWaitMs);
+    if (leaderless !== undefined) this.waited('copiesMs', leaderless.equalAfterMs);
+    await Promise.all(callers.map(({ client }) => client.close().catch(() => {})));
+    const { directory, seed, minOk = () => 1 } = this.options;
+    const pages = this.violations.write(directory, availability.faults);
+    const result = resultOf({
+      seed,
+      durationMs: this.stoppedMs,
+      operations: this.recorder.totals,
+      violationCount: this.violations.count,
+      found: this.violations.kept.map((violation, at) => ({ violation, page: pages[at] as string })),
+      windows: availability.figures(),
+      workloads: reports,
+      minOk,
+      leaderless,
+      watches: watches?.figures(availability.faults),
+      locks: locks?.figures(),
+      speed: this.speed,
+      waitedMs: this.waitedMs,
+    });
+    await this.recorder.close();
+    writeFileSync(join(directory, 'result.json'), `${JSON.stringify(result, null, 2)}\n`);
+    writeFileSync(join(directory, 'summary.txt'), summaryOf(result));
+    return result;
+  }
+
+  private nowMs(): number {
+    return stampOf(this.options.clock, this.started().startedMs);
+  }
+
+  private started(): Running {
+    assert(this.running !== undefined, 'the run was started');
+    return this.running;
+  }
+}

@@ -1,0 +1,136 @@
+/**
+ * One watcher: it folds what it is told into a copy. Now and then it goes away, and then goes on where it was, or begins anew, at any host. For
+ * some of its time it asks, too, for what was committed before it asked.
+ */
+import { type Clock, messageOf, pause, type Random, randomBetween, type Timer } from '../../../base/index.js';
+import type { Changes, ChangesConnection, Watched } from '../../../client/connection/index.js';
+import { Copy } from '../judges/index.js';
+import type { Heard, Hearing } from '../operation.js';
+import { chance, pick } from '../workload.js';
+
+const stayMs = [5000, 20_000] as const;
+const awayMs = [0, 2000] as const;
+const askEveryMs = 1000;
+
+export type ListenerParts = {
+  readonly clock: Clock;
+  readonly random: Random;
+  readonly name: string;
+  readonly watched: Watched;
+  readonly connections: ReadonlyMap<string, ChangesConnection>;
+  readonly shardOf: (key: string) => number;
+  /** By the clock of the run. */
+  readonly nowMs: () => number;
+  readonly record: (hearing: Hearing) => void;
+  /** A watch must not end by itself. */
+  readonly onEnd: (what: string) => void;
+};
+
+type Question = { readonly number: number; readonly askedMs: number };
+
+export class Listener {
+  readonly copy = new Copy();
+  private since: string | undefined;
+  private host = '';
+  private changes: Changes | undefined;
+  private question: Question | undefined;
+  private timers: Timer[] = [];
+  private mayLeave = true;
+  /** Every other time, from the first on: so a short run has such questions, too. */
+  private asks = false;
+  private isOver = false;
+
+  constructor(private readonly parts: ListenerParts) {}
+
+  async run(): Promise<void> {
+    const { clock, random, connections, watched, name, onEnd } = this.parts;
+    while (!this.isOver) {
+      this.host = pick(random, [...connections.keys()]);
+      if (chance(random, 30)) this.since = undefined;
+      const changes = (connections.get(this.host) as ChangesConnection).read(watched, this.since);
+      const { prefix, isExact } = watched;
+      const keys = { prefix: prefix.toString(), isExact };
+      this.hear(this.since === undefined ? { what: 'begin', ...keys } : { what: 'goOn' });
+      try {
+        await this.listen(changes);
+      } catch (error) {
+        if (this.changes === changes) {
+          onEnd(`${name} was told that its watch is over: ${messageOf(error)}`);
+          return;
+        }
+      }
+      if (this.mayLeave) await pause(clock, randomBetween(random, ...awayMs));
+    }
+  }
+
+  private async listen(changes: Changes): Promise<void> {
+    const { clock, random } = this.parts;
+    this.changes = changes;
+    this.question = undefined;
+    const leave = clock.after(randomBetween(random, ...stayMs), () => {
+      if (this.mayLeave) this.leave();
+    });
+    this.timers = [leave];
+    this.asks = !this.asks;
+    if (this.asks) this.askLater(changes);
+    for (;;) {
+      const page = await changes.next();
+      // What it was not told in time it is told when it comes back.
+      if (this.changes !== changes) return;
+      this.take(page);
+    }
+  }
+
+  private leave(): void {
+    const { changes } = this;
+    this.changes = undefined;
+    changes?.close();
+    for (const timer of this.timers) timer.cancel();
+  }
+
+  private askLater(changes: Changes): void {
+    const ask = this.parts.clock.after(askEveryMs, () => {
+      this.question = { askedMs: this.parts.nowMs(), number: changes.confirm() };
+    });
+    this.timers = [...this.timers.slice(0, 1), ask];
+  }
+
+  private take({ changes, since, isReset, isCaughtUp, confirms }: Awaited<ReturnType<Changes['next']>>): void {
+    if (isReset) this.hear({ what: 'reset' });
+    for (const { op, key, value, revision } of changes) {
+      this.hear({ what: op, ...(op === 'put' ? { value: String(value) } : {}) }, key.toString(), revision);
+    }
+    this.since = since;
+    if (!isCaughtUp) return;
+    const asked = this.question;
+    if (asked === undefined || confirms < asked.number) {
+      this.hear({ what: 'caughtUp' });
+      return;
+    }
+    this.hear({ what: 'caughtUp', isFresh: true }, '', 0, asked.askedMs);
+    this.question = undefined;
+    if (this.changes !== undefined) this.askLater(this.changes);
+  }
+
+  private hear(heard: Omit<Heard, 'op'>, key = '', revision = 0, startMs = this.parts.nowMs()): void {
+    const { name: client, nowMs, shardOf, record } = this.parts;
+    const hearing: Hearing = {
+      ...{ workload: 'watch', client, host: this.host, shard: key === '' ? 0 : shardOf(key), key },
+      ...{ call: { op: 'hear', ...heard }, startMs, endMs: nowMs(), outcome: { kind: 'ok', revision } },
+    };
+    this.copy.take(hearing);
+    record(hearing);
+  }
+
+  /** From here on it stays, so that it can be compared. */
+  stay(): void {
+    this.mayLeave = false;
+  }
+
+  /** It was compared with a scan. */
+  end(): void {
+    this.hear({ what: 'last' });
+    this.isOver = true;
+    this.leave();
+  }
+}

@@ -1,0 +1,209 @@
+/**
+ * Several operations on keys of one bucket in one request, and as many outcomes in one answer.
+ *
+ * Invariants:
+ * 1. The outcome of a write is never lost for want of room: every outcome has room for its short form from the start, and
+ *    a batch that could not have is refused before anything is done.
+ * 2. Values are read no faster than they find room: a small request cannot make a node gather gigabytes.
+ * 3. A value that a write removed is never lost for want of room either: such writes share half of the room from the start, and one whose
+ *    value is longer than its part does nothing.
+ */
+import { isRingraftError, RingraftError } from '../../base/index.js';
+import type { BatchOperation, BatchResult, Settled } from '../../client/direct/index.js';
+import { type OperationName, operationNames } from '../../protocol/operations/index.js';
+import { encodePublicAnswer, maxPublicBatch } from '../../protocol/wire/index.js';
+import { type Answer, type AnswerFields, errorFields, type Form, headersOf, jsonFields } from './answer.js';
+import { surroundingBytes, tellingWithin } from './answer-room.js';
+import type { Serving, Work } from './endpoint.js';
+import { badRequest, type Fields, quoted } from './fields.js';
+import { type KeyOperation, keyOperations } from './operations.js';
+import { defined, timeoutOf } from './options.js';
+
+/** Any outcome without its key, its value and its error's message. */
+const shortFormBytes = 256;
+/** Reads of values that run at once with everything else; each further round is twice as large. */
+const firstRoundGets = 64;
+
+type Item = { readonly operation: KeyOperation; readonly asked: BatchOperation };
+type Outcome = AnswerFields | RingraftError;
+
+const tellsOldValue = (item: Item | RingraftError): boolean => !isRingraftError(item) && item.operation.tellsOldValue;
+
+const readsValues = ({ op }: BatchOperation): boolean => op === 'get' || op === 'history';
+
+/** Of the values that were read. No encoding of them is shorter. */
+const valueBytesOf = ({ value, versions = [] }: AnswerFields): number =>
+  versions.reduce((sum, version) => sum + version.value.length, value?.length ?? 0);
+
+const noRoom = new RingraftError('TOO_LARGE', 'no room is left in the answer; ask for it alone');
+/** Of a write with a long context, or with an old value that was remembered for a request with more room. */
+const doneWithoutRoom = new RingraftError(
+  'TOO_LARGE',
+  'the write was done, but no room is left in the answer for its result',
+  { happened: 'unknown' },
+);
+
+function parseItem(open: () => Fields, timeoutMs: number | undefined): Item | RingraftError {
+  try {
+    const fields = open();
+    const name = fields.string('op');
+    if (name === undefined) throw badRequest(`${fields.nameOf('op')} is missing`);
+    const operation = keyOperations.get(name as OperationName);
+    if (operation === undefined) throw badRequest(`unknown op ${quoted(name)}; there are ${operationNames.join(', ')}`);
+    const asked = operation.parse(fields);
+    fields.finish();
+    const options = { ...defined({ timeoutMs }), ...asked.options };
+    return { operation, asked: { ...asked, options } as BatchOperation };
+  } catch (error) {
+    if (!isRingraftError(error)) throw error;
+    return error;
+  }
+}
+
+/** In one message they cost a node a good deal less than alone. */
+const operationsPerRequest = 4;
+
+export function prepareBatch(fields: Fields, bucket: string, form: Form): Work {
+  const timeoutMs = timeoutOf(fields);
+  const opens = fields.list('ops');
+  fields.finish();
+  if (opens === undefined) throw badRequest(`${fields.nameOf('ops')} is missing`);
+  if (opens.length > maxPublicBatch) {
+    throw new RingraftError('TOO_LARGE', `a batch has at most ${maxPublicBatch} operations, not ${opens.length}`);
+  }
+  const items = opens.map((open) => parseItem(open, timeoutMs));
+  const weight = Math.max(1, Math.ceil(items.length / operationsPerRequest));
+  return { weight, run: (serving) => new BatchRun(serving, bucket, form, items).run() };
+}
+
+class BatchRun {
+  private readonly pieces: Buffer[] = [];
+  private room: number;
+  /** Operations of which a result has found no room. Those of later rounds are not read. */
+  private readonly overflowed = new Set<BatchOperation['op']>();
+  /** Of each write that tells an old value. */
+  private readonly keptRoom: number;
+
+  constructor(
+    private readonly serving: Serving,
+    private readonly bucket: string,
+    private readonly form: Form,
+    private readonly items: readonly (Item | RingraftError)[],
+  ) {
+    this.room = serving.maxPayloadBytes - surroundingBytes - items.length * shortFormBytes;
+    if (this.room < 0) {
+      const most = Math.floor((serving.maxPayloadBytes - surroundingBytes) / shortFormBytes);
+      throw new RingraftError('TOO_LARGE', `an answer has room for ${most} operations, not ${items.length}`);
+    }
+    const telling = items.filter(tellsOldValue).length;
+    this.keptRoom = telling === 0 ? 0 : Math.floor(this.room / (2 * telling));
+    this.room -= telling * this.keptRoom;
+  }
+
+  async run(): Promise<Answer> {
+    const first: number[] = [];
+    const later: number[] = [];
+    let gets = 0;
+    for (const [at, item] of this.items.entries()) {
+      if (isRingraftError(item)) this.settle(at, item);
+      else if (readsValues(item.asked) && ++gets > firstRoundGets) later.push(at);
+      else first.push(at);
+    }
+    this.settleAll(first, await this.ask(first));
+    for (let begin = 0, size = 2 * firstRoundGets; begin < later.length; begin += size, size *= 2) {
+      await Promise.all(later.slice(begin, begin + size).map((at) => this.readOn(at)));
+    }
+    return this.answer();
+  }
+
+  private ask(places: readonly number[]): Promise<Settled<BatchResult>[]> {
+    const { client } = this.serving;
+    const asked = places.map((at) => {
+      const item = this.items[at] as Item;
+      return tellsOldValue(item) ? tellingWithin(this.keptRoom, this.form, item.asked) : item.asked;
+    });
+    return client.batch(this.bucket, asked);
+  }
+
+  /** The result is settled as it comes, so that a large round holds no values. A failure must not take the outcomes of writes with it. */
+  private async readOn(at: number): Promise<void> {
+    const { asked } = this.items[at] as Item;
+    try {
+      if (this.overflowed.has(asked.op)) throw noRoom;
+      this.settle(at, this.outcome(at, { ok: true, result: await this.serving.client.run(this.bucket, asked) }));
+    } catch (error) {
+      if (!isRingraftError(error)) throw error;
+      this.settle(at, error);
+    }
+  }
+
+  private settleAll(places: readonly number[], results: readonly Settled<BatchResult>[]): void {
+    for (const [index, at] of places.entries())
+      this.settle(at, this.outcome(at, results[index] as Settled<BatchResult>));
+  }
+
+  private outcome(at: number, settled: Settled<BatchResult>): Outcome {
+    try {
+      if (!settled.ok) throw settled.error;
+      const { operation, asked } = this.items[at] as Item;
+      const shown = operation.show(settled.result, this.serving.clock.wallMs());
+      return { key: asked.key as Buffer, ...shown };
+    } catch (error) {
+      if (!isRingraftError(error)) throw error;
+      return error;
+    }
+  }
+
+  private settle(at: number, outcome: Outcome): void {
+    const item = this.items[at] as Item | RingraftError;
+    if (tellsOldValue(item)) this.room += this.keptRoom;
+    const valueBytes = isRingraftError(outcome) ? 0 : valueBytesOf(outcome);
+    const whole = valueBytes - shortFormBytes > this.room ? undefined : this.encode(outcome);
+    const more = Math.max(0, (whole?.length ?? valueBytes) - shortFormBytes);
+    if (whole !== undefined && more <= this.room) {
+      this.room -= more;
+      this.pieces[at] = whole;
+    } else {
+      if (valueBytes > 0 && !isRingraftError(item)) this.overflowed.add(item.asked.op);
+      const piece = this.shortened(item, outcome);
+      this.room -= Math.max(0, piece.length - shortFormBytes);
+      this.pieces[at] = piece;
+    }
+  }
+
+  /** An outcome without its key or its error's message; if even that is too large, an error that says whether it happened. */
+  private shortened(item: Item | RingraftError, outcome: Outcome): Buffer {
+    const isRead = isRingraftError(item) || item.operation.isRead;
+    const isValueRead =
+      isRead &&
+      !isRingraftError(outcome) &&
+      (outcome.value !== undefined || valueBytesOf(outcome) > this.room + shortFormBytes);
+    const short = isValueRead ? undefined : this.encode(outcome, true);
+    if (short !== undefined && short.length - shortFormBytes <= this.room) return short;
+    if (!isRingraftError(outcome)) return this.encode(isRead ? noRoom : doneWithoutRoom);
+    return this.encode(new RingraftError(outcome.code, '', { happened: outcome.happened }));
+  }
+
+  private encode(outcome: Outcome, isShort = false): Buffer {
+    let fields: object;
+    if (isRingraftError(outcome)) {
+      const error = errorFields(outcome);
+      fields = { error: isShort ? { ...error, message: '' } : error };
+    } else {
+      const { key: _, ...rest } = outcome;
+      const shown = isShort ? rest : outcome;
+      fields = this.form === 'protobuf' ? shown : jsonFields(shown);
+    }
+    // Encoded messages that stand one behind the other are one message, with the results of both.
+    if (this.form === 'protobuf') return encodePublicAnswer('KvBatchAnswer', { results: [fields] });
+    return Buffer.from(`${JSON.stringify(fields)},`);
+  }
+
+  private answer(): Answer {
+    const headers = headersOf(this.form);
+    if (this.form === 'protobuf') return { payload: Buffer.concat(this.pieces), headers };
+    const results = Buffer.concat(this.pieces);
+    const list = results.subarray(0, Math.max(0, results.length - 1));
+    return { payload: Buffer.concat([Buffer.from('{"results":['), list, Buffer.from(']}')]), headers };
+  }
+}

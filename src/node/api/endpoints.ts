@@ -1,0 +1,83 @@
+/** Every endpoint of the public API: operations on one key as src/protocol/operations describes them, and those on several. */
+
+import { type Form, keyAnswer } from './answer.js';
+import { maxEscapedBytes, surroundingBytes, tellingWithin } from './answer-room.js';
+import { prepareBatch } from './batch.js';
+import type { Endpoint, Work } from './endpoint.js';
+import type { Fields } from './fields.js';
+import { prepareFind } from './find.js';
+import { type KeyOperation, keyOperations } from './operations.js';
+import { prepareCount, prepareScan } from './scan.js';
+import { prepareTransaction } from './transaction.js';
+import { fittingVersions } from './versions.js';
+import { prepareWatch } from './watch.js';
+
+function keyEndpoint([name, operation]: readonly [string, KeyOperation]): Endpoint {
+  return {
+    name,
+    isRead: operation.isRead,
+    raw: { subject: 'key', body: operation.body },
+    message: 'KvRequest',
+    mayBeEmpty: false,
+    prepare: (fields, bucket, form) => prepareOne(operation, fields, bucket, form),
+  };
+}
+
+function prepareOne(operation: KeyOperation, fields: Fields, bucket: string, form: Form): Work {
+  const asked = operation.parse(fields);
+  fields.finish();
+  return {
+    weight: 1,
+    run: async ({ client, clock, maxPayloadBytes }) => {
+      const key = asked.key as Buffer;
+      const room = maxPayloadBytes - surroundingBytes - maxEscapedBytes * key.length;
+      const result = await client.run(bucket, operation.tellsOldValue ? tellingWithin(room, form, asked) : asked);
+      const shown = fittingVersions(operation.show(result, clock.wallMs()), form, room);
+      return keyAnswer(form, { key, ...shown }, operation.answerBody);
+    },
+  };
+}
+
+const ranges = {
+  isRead: true,
+  raw: { subject: 'prefix', body: undefined },
+  message: 'KvScanRequest',
+  mayBeEmpty: true,
+} as const;
+
+const watches = { ...ranges, message: 'KvWatchRequest', waits: true, prepare: prepareWatch } as const;
+
+export const endpoints: readonly Endpoint[] = [
+  ...[...keyOperations].map(keyEndpoint),
+  {
+    name: 'batch',
+    isRead: false,
+    raw: undefined,
+    message: 'KvBatchRequest',
+    mayBeEmpty: false,
+    prepare: prepareBatch,
+  },
+  {
+    name: 'txn',
+    isRead: false,
+    raw: undefined,
+    message: 'KvTransactionRequest',
+    refusesRepeatedFields: true,
+    limitsKeys: true,
+    mayBeEmpty: false,
+    prepare: (fields, bucket, form, prefix) => prepareTransaction(fields, { bucket, prefix }, form),
+  },
+  { name: 'scan', ...ranges, readsRange: true, prepare: prepareScan },
+  { name: 'count', ...ranges, readsRange: true, prepare: prepareCount },
+  {
+    name: 'find',
+    isRead: true,
+    readsRange: true,
+    raw: { subject: 'prefix', body: 'where' },
+    message: 'KvFindRequest',
+    mayBeEmpty: false,
+    prepare: prepareFind,
+  },
+  { name: 'watch', ...watches },
+  { name: 'watch-at', ...watches, isForOne: true },
+];

@@ -1,0 +1,115 @@
+/** The fields of a JSON body. */
+import { isUtf8 } from 'node:buffer';
+import { isRecord } from '../../base/index.js';
+import { checkEditItems } from '../../protocol/wire/index.js';
+import { badRequest, checkedInteger, type Fields, fromBase64, parsedJson, quoted } from './fields.js';
+
+function parsedBody(payload: Buffer): unknown {
+  // Bytes that are no text would come out as others, and be stored as those.
+  if (!isUtf8(payload)) throw badRequest('the body is not JSON: it is not UTF-8');
+  return parsedJson(payload.toString(), 'the body');
+}
+
+function checkedText(text: string, name: string): string {
+  // Half a surrogate pair has no bytes of its own: it would be stored as another character.
+  if (!/^\P{Surrogate}*$/u.test(text)) throw badRequest(`"${name}" is not Unicode text`);
+  return text;
+}
+
+export class JsonBody implements Fields {
+  private readonly asked = new Set<string>();
+
+  private constructor(private readonly fields: Readonly<Record<string, unknown>>) {}
+
+  /** Throws BAD_REQUEST for what is not a JSON object. */
+  static parse(payload: Buffer): JsonBody {
+    return JsonBody.of(parsedBody(payload), 'the body');
+  }
+
+  /** Throws BAD_REQUEST for what is not a JSON list. Its items are opened as those of `list` are. */
+  static parseList(payload: Buffer, name: string): readonly (() => Fields)[] | undefined {
+    return new JsonBody({ [name]: parsedBody(payload) }).list(name);
+  }
+
+  private static of(value: unknown, what: string): JsonBody {
+    if (typeof value !== 'object' || value === null || Array.isArray(value)) {
+      throw badRequest(`${what} is not a JSON object`);
+    }
+    return new JsonBody(value as Record<string, unknown>);
+  }
+
+  nameOf(name: string, isBytes = false): string {
+    return isBytes ? `"${name}" or "${name}B64"` : `"${name}"`;
+  }
+
+  private take(name: string): unknown {
+    this.asked.add(name);
+    return Object.hasOwn(this.fields, name) ? this.fields[name] : undefined;
+  }
+
+  string(name: string): string | undefined {
+    const value = this.take(name);
+    if (value === undefined) return undefined;
+    if (typeof value !== 'string') throw badRequest(`"${name}" is not a string`);
+    return checkedText(value, name);
+  }
+
+  boolean(name: string): boolean | undefined {
+    const value = this.take(name);
+    if (value !== undefined && typeof value !== 'boolean') throw badRequest(`"${name}" is neither true nor false`);
+    return value;
+  }
+
+  integer(name: string, min: number): number | undefined {
+    const value = this.take(name);
+    return value === undefined ? undefined : checkedInteger(this, name, value, min);
+  }
+
+  /** As `name` (text) or `nameB64` (base64), not both. */
+  bytes(name: string): Buffer | undefined {
+    const text = this.string(name);
+    const base64 = this.string(`${name}B64`);
+    if (text !== undefined && base64 !== undefined) throw badRequest(`"${name}" and "${name}B64" exclude each other`);
+    if (base64 === undefined) return text === undefined ? undefined : Buffer.from(text);
+    return fromBase64(base64, `"${name}B64"`);
+  }
+
+  /** Each is text, or `{"base64":"..."}`, as in responses. */
+  byteStrings(name: string): readonly Buffer[] | undefined {
+    const list = this.take(name);
+    if (list === undefined) return undefined;
+    if (!Array.isArray(list)) throw badRequest(`"${name}" is not an array`);
+    checkEditItems(list.length);
+    return list.map((item: unknown) => {
+      if (typeof item === 'string') return Buffer.from(checkedText(item, name));
+      const base64 = isRecord(item) && Object.keys(item).length === 1 ? item.base64 : undefined;
+      if (typeof base64 === 'string') return fromBase64(base64, `an item of "${name}"`);
+      throw badRequest(`an item of "${name}" is neither a string nor {"base64":"..."}`);
+    });
+  }
+
+  json(name: string): unknown {
+    return this.take(name);
+  }
+
+  list(name: string): readonly (() => Fields)[] | undefined {
+    const value = this.take(name);
+    if (value === undefined) return undefined;
+    if (!Array.isArray(value)) throw badRequest(`"${name}" is not an array`);
+    return value.map((item: unknown) => () => JsonBody.of(item, `an item of "${name}"`));
+  }
+
+  private unasked(): string | undefined {
+    return Object.keys(this.fields).find((name) => !this.asked.has(name));
+  }
+
+  hasMore(): boolean {
+    return this.unasked() !== undefined;
+  }
+
+  finish(): void {
+    const name = this.unasked();
+    if (name === undefined) return;
+    throw badRequest(`unknown field ${quoted(name)}; known here: ${[...this.asked].join(', ')}`);
+  }
+}

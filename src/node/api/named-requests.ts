@@ -1,0 +1,94 @@
+/**
+ * Requests with the header `Kv-Once`. NATS gives each copy to any member of the queue group. That node relays it to the node that the
+ * pass names, which executes the first copy and drops the others.
+ *
+ * Invariants:
+ * 1. Only the process that issued a pass accepts it, so a restart cannot make a node execute a request again.
+ * 2. A pass is accepted only while the node remembers every request that it has taken since it issued the pass.
+ */
+import { isNodeId, isRingraftError, type NodeId } from '../../base/index.js';
+import type { Bus, BusMessage, BusSubscription } from '../../protocol/transport/index.js';
+import { onceHeader, relaySubject } from '../../protocol/wire/index.js';
+
+/** Of a relayed request: the subject that the client sent it to. */
+const subjectHeader = 'Kv-Subject';
+/** Requests are remembered in two generations of this size. */
+export const maxGenerationRequests = 50_000;
+/** `<node>/<process>/<generation> <receipt subject>`. */
+const headerPattern = /^([^/\s]+)\/([^/\s]+)\/(\d{1,15}) ([!-~]{1,200})$/;
+
+export type NamedRequestsParts = {
+  readonly bus: Bus;
+  readonly cluster: string;
+  readonly nodeId: NodeId;
+  readonly mayAnswer: (subject: string) => boolean;
+  /** Gets each request once, without the header. */
+  readonly execute: (message: BusMessage) => void;
+  readonly refuse: (message: BusMessage, reason: string) => void;
+};
+
+export class NamedRequests {
+  private readonly process: string;
+  private generation = 0;
+  private taken = new Set<string>();
+  private takenBefore = new Set<string>();
+
+  constructor(private readonly parts: NamedRequestsParts) {
+    this.process = parts.bus.newInbox().split('.').at(-1) ?? '';
+  }
+
+  get pass(): string {
+    return `${this.parts.nodeId}/${this.process}/${this.generation}`;
+  }
+
+  listen(): BusSubscription {
+    const { bus, cluster, nodeId } = this.parts;
+    return bus.subscribe('client', relaySubject(cluster, nodeId), (message) => {
+      const { [subjectHeader]: subject, ...headers } = message.headers ?? {};
+      if (subject !== undefined) this.receive({ ...message, subject, headers });
+    });
+  }
+
+  receive(message: BusMessage): void {
+    const { bus, nodeId, mayAnswer, execute, refuse } = this.parts;
+    const { [onceHeader]: once = '', ...headers } = message.headers ?? {};
+    const [, node = '', process, generation, receipt = ''] = headerPattern.exec(once) ?? [];
+    if (!isNodeId(node) || !mayAnswer(receipt)) {
+      refuse(message, `header ${onceHeader} is a pass, a space and an inbox subject`);
+      return;
+    }
+    if (node !== nodeId) {
+      this.relay(node, message);
+      return;
+    }
+    // A refusal would be untrue: an earlier copy may have been executed.
+    if (process !== this.process || Number(generation) < this.generation - 1) return;
+    const isFirst = this.take(receipt);
+    bus.publish('client', receipt, Buffer.from(this.pass));
+    if (isFirst) execute({ ...message, headers });
+  }
+
+  /** Whether this is the first copy of the request. */
+  take(receipt: string): boolean {
+    if (this.taken.has(receipt) || this.takenBefore.has(receipt)) return false;
+    // Copied, because a substring keeps all headers of its message alive.
+    this.taken.add(Buffer.from(receipt).toString());
+    if (this.taken.size >= maxGenerationRequests) {
+      this.takenBefore = this.taken;
+      this.taken = new Set();
+      this.generation++;
+    }
+    return true;
+  }
+
+  private relay(node: NodeId, { subject, payload, replyTo, headers }: BusMessage): void {
+    const { bus, cluster } = this.parts;
+    const options = { headers: { ...headers, [subjectHeader]: subject }, ...(replyTo !== undefined && { replyTo }) };
+    try {
+      bus.publish('client', relaySubject(cluster, node), payload, options);
+    } catch (error) {
+      // A copy that is too large to relay counts as lost. Another copy may reach the named node directly.
+      if (!isRingraftError(error)) throw error;
+    }
+  }
+}

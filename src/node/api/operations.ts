@@ -1,0 +1,183 @@
+/** Operations on one key, alone or in a batch: how each is read from its fields, and what its answer holds. */
+import { RingraftError } from '../../base/index.js';
+import type {
+  BatchOperation,
+  BatchResult,
+  Change,
+  KeyFacts,
+  ReadOptions,
+  Results,
+  Served,
+  WriteOptions,
+} from '../../client/direct/index.js';
+import {
+  type OperationDescription,
+  type OperationName,
+  operationNames,
+  operations,
+} from '../../protocol/operations/index.js';
+import { missingKeyMessage, missingLeaseMessage } from '../../protocol/wire/index.js';
+import type { AnswerFields } from './answer.js';
+import { changesIn } from './changes.js';
+import { badRequest, type Fields, requiredBytes } from './fields.js';
+import { conditions, defined, isConditional, leaseOptions, readOptions, writeOptions } from './options.js';
+import type { RawShape } from './raw-request.js';
+
+export type KeyOperation = {
+  readonly isRead: boolean;
+  /** Of its raw form: what the body of the request is, and which field the body of the answer. */
+  readonly body: RawShape['body'];
+  readonly answerBody: keyof AnswerFields | undefined;
+  /** A write that cannot be asked again for its value: where that would find no room in the answer it must not happen. */
+  readonly tellsOldValue: boolean;
+  /** Throws BAD_REQUEST. The fields are all asked for when it returns. */
+  readonly parse: (fields: Fields) => BatchOperation;
+  /** Throws NOT_FOUND where that is the answer to a missing key. */
+  readonly show: (answer: BatchResult, wallMs: number) => AnswerFields;
+};
+
+function write(description: OperationDescription, fields: Fields): WriteOptions {
+  const options = conditionalWrite(description, fields);
+  return description.mayHang === true && fields.hasMore() ? { ...options, ...leaseOptions(fields) } : options;
+}
+
+function conditionalWrite(description: OperationDescription, fields: Fields): WriteOptions {
+  const { condition, hasNoTimeToLive, mayPurge } = description;
+  if (condition === 'absent') return { ...writeOptions(fields), ifAbsent: true };
+  const purge = mayPurge === true ? fields.boolean('purge') : undefined;
+  const asked = conditions(fields);
+  if (condition === 'needed' && !isConditional(asked)) {
+    const names = ['expectedRevision', 'ifAbsent', 'expectedValue'].map((name) => fields.nameOf(name));
+    throw badRequest(`cas needs a condition: one of ${names.join(', ')} (revision 0: the key must be absent)`);
+  }
+  const options = { ...asked, ...defined<WriteOptions>({ purge }), ...writeOptions(fields) };
+  if (hasNoTimeToLive === true && options.ttlMs !== undefined) {
+    const what = description.isOfLease === true ? 'a lease that there is' : 'a deletion';
+    throw badRequest(`${fields.nameOf('ttlMs')} means nothing to ${what}`);
+  }
+  return options;
+}
+
+/** Of reads that know versions the revision is asked for first: what few have comes last. */
+function read({ readsVersions }: OperationDescription, fields: Fields): ReadOptions {
+  if (readsVersions !== true) return readOptions(fields);
+  const revision = fields.integer('atRevision', 1);
+  return revision === undefined ? readOptions(fields) : { revision, ...readOptions(fields) };
+}
+
+type TakenFields = {
+  readonly value?: Buffer;
+  readonly by?: number;
+  readonly member?: Buffer;
+  readonly changes?: readonly Change[];
+};
+
+function taken({ takes }: OperationDescription, fields: Fields): TakenFields {
+  if (takes === 'value' || takes === 'member') return { [takes]: requiredBytes(fields, takes) };
+  if (takes === 'changes') return { changes: changesIn(fields) };
+  return takes === 'amount' ? { by: fields.integer('by', Number.MIN_SAFE_INTEGER) ?? 1 } : {};
+}
+
+/** The description says which of the fields there are, which the type checker cannot follow. */
+const parse = (description: OperationDescription, fields: Fields): BatchOperation =>
+  ({
+    op: description.method,
+    key: requiredBytes(fields, 'key'),
+    ...taken(description, fields),
+    options: description.access === 'read' ? read(description, fields) : write(description, fields),
+  }) as BatchOperation;
+
+/** What an answer of a leaderless bucket says. It has no revision, whatever the client calls one. */
+const mergedIn = ({ context, copies, quorum, overlap }: Partial<Served>): AnswerFields =>
+  defined<AnswerFields>({ context, copies, quorum, overlap });
+
+const plainServed = ({ consistency, maybeStale, stalenessMs }: Served): AnswerFields => ({
+  consistency,
+  stale: maybeStale,
+  ...(stalenessMs === undefined ? {} : { stalenessMs }),
+});
+
+const servedAs = (served: Served): AnswerFields =>
+  served.context === undefined ? plainServed(served) : { ...plainServed(served), ...mergedIn(served) };
+
+function factsOf(found: KeyFacts): AnswerFields {
+  const expiry = found.expiresAtMs === undefined ? {} : { expiresAtMs: found.expiresAtMs };
+  if (found.context === undefined) return { revision: found.revision, ...plainServed(found), ...expiry };
+  return { ...servedAs(found), ...expiry };
+}
+
+/** That a key is not there may be as stale as a value. */
+function missing({ tellsOfMissingKeys, isOfLease }: OperationDescription, answer: BatchResult): AnswerFields {
+  const served = 'served' in answer ? servedAs(answer.served) : {};
+  if (tellsOfMissingKeys === true) return { found: false, ...served };
+  const message = isOfLease === true ? missingLeaseMessage : missingKeyMessage;
+  throw new RingraftError('NOT_FOUND', message, { fields: { served } });
+}
+
+const timeLeft = ({ expiresAtMs }: KeyFacts, wallMs: number): number =>
+  expiresAtMs === undefined ? -1 : Math.max(0, expiresAtMs - wallMs);
+
+function show(description: OperationDescription, answer: BatchResult, wallMs: number): AnswerFields {
+  const { result } = answer;
+  if (result === undefined) return missing(description, answer);
+  switch (description.tells) {
+    case 'value': {
+      const found = result as NonNullable<Results['value']>;
+      const shown = { value: found.value, ...factsOf(found) };
+      return found.siblings === undefined ? shown : { ...shown, siblings: found.siblings };
+    }
+    case 'oldValue':
+      return result as NonNullable<Results['oldValue']>;
+    case 'facts': {
+      const found = result as NonNullable<Results['facts']>;
+      const isTime = description.answerBody === 'ttlMs';
+      return { ...(isTime ? { ttlMs: timeLeft(found, wallMs) } : { found: true }), ...factsOf(found) };
+    }
+    case 'number': {
+      const found = result as Results['number'];
+      const { value, revision } = found;
+      return found.context === undefined ? { number: value, revision } : { number: value, ...mergedIn(found) };
+    }
+    case 'found': {
+      const found = result as Results['found'];
+      return found.context === undefined ? found : { found: found.found, ...mergedIn(found) };
+    }
+    case 'revision': {
+      const done = result as Results['revision'];
+      return done.context === undefined ? done : mergedIn(done);
+    }
+    case 'members': {
+      const found = result as Results['members'];
+      return { members: found.members, ...servedAs(found) };
+    }
+    case 'membership': {
+      const found = result as Results['membership'];
+      return { found: found.found, ...servedAs(found) };
+    }
+    case 'versions': {
+      const { versions, more, revision, ...served } = result as NonNullable<Results['versions']>;
+      return { versions, more, revision, ...servedAs(served) };
+    }
+    case 'done':
+      return mergedIn(result as Results['done']);
+    case 'lease':
+      return result as NonNullable<Results['lease']>;
+    case 'length':
+      return result as Results['length'];
+  }
+}
+
+const bodies = { value: 'value', amount: 'by', member: 'member', changes: 'changes' } as const;
+
+const keyOperationOf = (description: OperationDescription): KeyOperation => ({
+  isRead: description.access === 'read',
+  body: description.takes === undefined ? undefined : bodies[description.takes],
+  answerBody: description.answerBody,
+  tellsOldValue: description.tells === 'oldValue',
+  parse: (fields) => parse(description, fields),
+  show: (answer, wallMs) => show(description, answer, wallMs),
+});
+
+export const keyOperations: ReadonlyMap<OperationName, KeyOperation> = new Map(
+  operationNames.map((name) => [name, keyOperationOf(operations[name])]),
+);

@@ -1,0 +1,71 @@
+/** Options of reads and writes, from the fields of any form. */
+import { type Consistency, consistencies, type ReadOptions, type WriteOptions } from '../../client/direct/index.js';
+import { badRequest, type Fields, quoted } from './fields.js';
+
+/** A request that waits for longer only keeps others out: who gives more means "as long as it takes", and gets this. */
+export const maxTimeoutMs = 600_000;
+
+/** Leaves absent options out. */
+export function defined<T extends object>(options: { readonly [K in keyof T]: T[K] | undefined }): T {
+  return Object.fromEntries(Object.entries(options).filter(([, value]) => value !== undefined)) as T;
+}
+
+export function timeoutOf(fields: Fields): number | undefined {
+  const timeoutMs = fields.integer('timeoutMs', 1);
+  return timeoutMs === undefined ? undefined : Math.min(timeoutMs, maxTimeoutMs);
+}
+
+function consistencyOf(fields: Fields): Consistency | undefined {
+  const text = fields.string('consistency');
+  if (text === undefined) return undefined;
+  const found = consistencies.find((consistency) => consistency === text);
+  if (found === undefined)
+    throw badRequest(`unknown consistency ${quoted(text)}; there are ${consistencies.join(', ')}`);
+  return found;
+}
+
+/** Few have them, so they are asked for last, and only where something is left. */
+const ofLeaderless = (fields: Fields): ReadOptions =>
+  defined<ReadOptions>({ field: fields.bytes('field'), strict: fields.boolean('strict') });
+
+const ofLeaderlessWrites = (fields: Fields): WriteOptions => ({
+  ...ofLeaderless(fields),
+  ...defined<WriteOptions>({ context: fields.string('context'), writeQuorum: fields.integer('writeQuorum', 1) }),
+});
+
+export function readOptions(fields: Fields): ReadOptions {
+  const options = defined<ReadOptions>({
+    consistency: consistencyOf(fields),
+    readQuorum: fields.integer('readQuorum', 1),
+    maxStalenessMs: fields.integer('maxStalenessMs', 1),
+    available: fields.boolean('available'),
+    timeoutMs: timeoutOf(fields),
+  });
+  return fields.hasMore() ? { ...options, ...ofLeaderless(fields) } : options;
+}
+
+/** What a write may ask for beside its conditions, which are asked for before. */
+export function writeOptions(fields: Fields): WriteOptions {
+  const options = defined<WriteOptions>({
+    ttlMs: fields.integer('ttlMs', 1),
+    requestId: fields.string('requestId'),
+    timeoutMs: timeoutOf(fields),
+  });
+  return fields.hasMore() ? { ...options, ...ofLeaderlessWrites(fields) } : options;
+}
+
+/** Few have them, so they are asked for last, and only where something is left. */
+export const leaseOptions = (fields: Fields): WriteOptions =>
+  defined<WriteOptions>({ lease: fields.bytes('lease'), leaseRevision: fields.integer('leaseRevision', 1) });
+
+/** At most one of them, which the client checks. */
+export function conditions(fields: Fields): WriteOptions {
+  return defined<WriteOptions>({
+    ifRevision: fields.integer('expectedRevision', 0),
+    ifAbsent: fields.boolean('ifAbsent'),
+    ifValue: fields.bytes('expectedValue'),
+  });
+}
+
+export const isConditional = ({ ifRevision, ifAbsent, ifValue }: WriteOptions): boolean =>
+  ifRevision !== undefined || ifAbsent === true || ifValue !== undefined;

@@ -1,0 +1,122 @@
+/** The fields of a request with the key in the subject: subject, raw body and headers. */
+import type { BusMessage } from '../../protocol/transport/index.js';
+import { requestHeaders } from '../../protocol/wire/index.js';
+import { badRequest, checkedInteger, type Fields, fromBase64, parsedJson, quoted } from './fields.js';
+import { JsonBody } from './json-body.js';
+import { keyInSubject, prefixInSubject } from './subject-key.js';
+
+const headerOf = (name: string): string | undefined =>
+  Object.hasOwn(requestHeaders, name) ? requestHeaders[name as keyof typeof requestHeaders] : undefined;
+
+/** What NATS has made of bytes that are no UTF-8: they are lost, and several keys would become one. */
+const lostBytes = '\ufffd';
+
+/** What the subject and the body stand for: the endpoint says it. */
+export type RawShape = {
+  /** The field behind the bucket in the subject. */
+  readonly subject: 'key' | 'prefix';
+  /** The field that the body is; undefined: a body means nothing here. */
+  readonly body: 'value' | 'by' | 'member' | 'changes' | 'where' | undefined;
+};
+
+export class RawRequest implements Fields {
+  private readonly asked = new Set<string>();
+  private readonly headers: Readonly<Record<string, string>>;
+  private readonly subjectBytes: Buffer;
+  private isBodyTaken = false;
+
+  constructor(
+    private readonly shape: RawShape,
+    subjectRest: string,
+    private readonly message: BusMessage,
+  ) {
+    this.headers = message.headers ?? {};
+    const read = shape.subject === 'key' ? keyInSubject : prefixInSubject;
+    this.subjectBytes = read(subjectRest, message.subject);
+  }
+
+  nameOf(name: string): string {
+    return `header ${headerOf(name) ?? name}`;
+  }
+
+  private take(header: string): string | undefined {
+    this.asked.add(header);
+    const text = Object.hasOwn(this.headers, header) ? this.headers[header] : undefined;
+    if (text?.includes(lostBytes))
+      throw badRequest(`header ${header} is not UTF-8; bytes go into ${header}-B64, where there is one`);
+    return text;
+  }
+
+  private header(name: string): string | undefined {
+    const header = headerOf(name);
+    return header === undefined ? undefined : this.take(header);
+  }
+
+  string(name: string): string | undefined {
+    return this.header(name);
+  }
+
+  boolean(name: string): boolean | undefined {
+    const text = this.header(name);
+    if (text === undefined || text === 'true') return text === undefined ? undefined : true;
+    if (text === 'false') return false;
+    throw badRequest(`${this.nameOf(name)} is neither true nor false`);
+  }
+
+  integer(name: string, min: number): number | undefined {
+    const { payload } = this.message;
+    const header = this.header(name);
+    const isBody = this.shape.body === name && payload.length > 0;
+    this.isBodyTaken ||= isBody;
+    if (isBody && header !== undefined) throw badRequest(`the body and ${this.nameOf(name)} exclude each other`);
+    const text = isBody ? payload.toString('latin1').trim() : header;
+    if (text === undefined) return undefined;
+    return checkedInteger(this, name, /^-?\d{1,16}$/.test(text) ? Number(text) : Number.NaN, min);
+  }
+
+  bytes(name: string): Buffer | undefined {
+    if (name === this.shape.subject) return this.subjectBytes;
+    if (name === this.shape.body) {
+      this.isBodyTaken = true;
+      return this.message.payload;
+    }
+    const header = headerOf(name);
+    if (header === undefined) return undefined;
+    const text = this.take(header);
+    const base64 = this.take(`${header}-B64`);
+    if (text !== undefined && base64 !== undefined) throw badRequest(`${header} and ${header}-B64 exclude each other`);
+    if (base64 !== undefined) return fromBase64(base64, `header ${header}-B64`);
+    return text === undefined ? undefined : Buffer.from(text);
+  }
+
+  json(name: string): unknown {
+    const text = name === this.shape.body ? this.bytes(name)?.toString() : this.header(name);
+    return text === undefined ? undefined : parsedJson(text, name === this.shape.body ? 'the body' : this.nameOf(name));
+  }
+
+  list(name: string): readonly (() => Fields)[] | undefined {
+    if (name !== this.shape.body) return undefined;
+    this.isBodyTaken = true;
+    return JsonBody.parseList(this.message.payload, name);
+  }
+
+  /** Headers of others (tracing) pass. */
+  private unasked(): string | undefined {
+    return Object.keys(this.headers).find((header) => !this.asked.has(header) && /^kv-/i.test(header));
+  }
+
+  hasMore(): boolean {
+    return this.unasked() !== undefined;
+  }
+
+  /** Headers of ours that mean nothing here, or are spelt otherwise, do not pass. */
+  finish(): void {
+    const header = this.unasked();
+    if (header !== undefined) {
+      throw badRequest(`unknown header ${quoted(header)}; known here: ${[...this.asked].join(', ')}`);
+    }
+    if (this.message.payload.length > 0 && !this.isBodyTaken) {
+      throw badRequest('this operation takes no body when the key is in the subject');
+    }
+  }
+}

@@ -1,0 +1,200 @@
+/** Scans, a message at a time, and counts. */
+import { isRingraftError, keyBehind, RingraftError } from '../../base/index.js';
+import { onPassed, type ScanItem, type ScanOptions, timeLeft } from '../../client/direct/index.js';
+import { encodePublicAnswer, fitsHeader } from '../../protocol/wire/index.js';
+import { type Answer, bytesField, type Form, headersOf, keyAnswer, shownList } from './answer.js';
+import { maxEscapedBytes, surroundingBytes } from './answer-room.js';
+import type { Serving, Work } from './endpoint.js';
+import { badRequest, type Fields, quoted } from './fields.js';
+import { defined, timeoutOf } from './options.js';
+import type { RangeTurn } from './range-reads.js';
+
+const defaultScanLimit = 100;
+export const maxScanLimit = 10_000;
+/** No page is cut shorter than this for want of memory. */
+const minShareBytes = 64 * 1024;
+
+function boundsOf(fields: Fields): ScanOptions {
+  const bounds = { gte: fields.bytes('gte'), lt: fields.bytes('lt') };
+  return { ...rangeOptions(fields), ...defined<ScanOptions>(bounds) };
+}
+
+/** What all have that read many keys. */
+export function rangeOptions(fields: Fields): Omit<ScanOptions, 'gte' | 'lt'> {
+  const prefix = fields.bytes('prefix');
+  const consistency = fields.string('consistency');
+  if (consistency !== undefined && consistency !== 'linearizable' && consistency !== 'one') {
+    throw badRequest(`a scan is linearizable or of level one, not ${quoted(consistency)}`);
+  }
+  const available = fields.boolean('available');
+  return defined<ScanOptions>({ prefix, consistency, available, timeoutMs: timeoutOf(fields) });
+}
+
+export function scanLimitOf(fields: Fields): number {
+  const limit = fields.integer('limit', 1) ?? defaultScanLimit;
+  if (limit <= maxScanLimit) return limit;
+  throw badRequest(`a scan gives at most ${maxScanLimit} keys a request, not ${limit}`);
+}
+
+/** `after` continues behind a key given before, in the direction of the scan. */
+function scanOptions(fields: Fields): ScanOptions & { readonly limit: number } {
+  const { gte, lt, ...bounds } = boundsOf(fields);
+  const after = fields.bytes('after');
+  const reverse = fields.boolean('reverse');
+  const keysOnly = fields.boolean('keysOnly');
+  const limit = scanLimitOf(fields);
+  let low = gte;
+  let high = lt;
+  if (after !== undefined && reverse === true) {
+    if (high === undefined || Buffer.compare(after, high) < 0) high = after;
+  } else if (after !== undefined) {
+    const next = keyBehind(after);
+    if (low === undefined || Buffer.compare(next, low) > 0) low = next;
+  }
+  return { ...bounds, ...defined<ScanOptions>({ gte: low, lt: high, reverse, keysOnly }), limit };
+}
+
+export function prepareScan(fields: Fields, bucket: string, form: Form): Work {
+  const options = scanOptions(fields);
+  fields.finish();
+  const run = (serving: Serving): Promise<Answer> =>
+    serving.ranges.page(options.timeoutMs, (turn) => scan(serving, turn, { bucket, form }, options));
+  return { weight: 1, run };
+}
+
+/** One item more than asked for is read, to know whether there is more. */
+async function scan(
+  { client, maxPayloadBytes }: Serving,
+  turn: RangeTurn,
+  { bucket, form }: { readonly bucket: string; readonly form: Form },
+  options: ScanOptions & { readonly limit: number },
+): Promise<Answer> {
+  const { limit } = options;
+  const page = new ScanPage(form, maxPayloadBytes - surroundingBytes, options.keysOnly === true, turn);
+  const level = new ScanLevel();
+  const items = client.scan(bucket, { ...options, ...page.hooks, limit: limit + 1, onLevel: level.note });
+  return page.finish(await page.fill(items, limit, ({ key }) => key), level.facts);
+}
+
+const noItemFits = (): RingraftError =>
+  new RingraftError('TOO_LARGE', 'an item of the scan does not fit into a message; read it by its key');
+
+/** The weakest level that anything of the answer was served at. */
+export class ScanLevel {
+  private level: 'linearizable' | 'one' = 'linearizable';
+
+  readonly note = (level: 'linearizable' | 'one'): void => {
+    this.level = level;
+  };
+
+  get facts(): { readonly consistency: string; readonly stale: boolean } {
+    return { consistency: this.level, stale: this.level === 'one' };
+  }
+}
+
+/** Gathers the items of a scan until a message is full, or the request's time or share of memory is used up. */
+export class ScanPage {
+  private readonly pieces: Buffer[] = [];
+  private bytes = 0;
+  private last: Buffer | undefined;
+
+  constructor(
+    private readonly form: Form,
+    private readonly maxBytes: number,
+    private readonly keysOnly: boolean,
+    private readonly turn: RangeTurn,
+    /** What the caller gives as `after` to resume from a key or place. */
+    private readonly tokenOf: (place: Buffer) => Buffer = (key) => key,
+  ) {}
+
+  /** For the scan or find whose items are given to `fill`. */
+  get hooks(): ScanOptions {
+    return { [timeLeft]: () => this.leftMs, [onPassed]: (place) => this.pass(place) };
+  }
+
+  private get leftMs(): number {
+    return this.last === undefined ? this.turn.leftMs() : this.turn.pageLeftMs();
+  }
+
+  private pass(place: Buffer): void {
+    const token = this.tokenOf(place);
+    if (this.bytes + maxEscapedBytes * token.length <= this.maxBytes) this.last = token;
+  }
+
+  /** Whether there may be more. When its time is over the page ends with the items that it has, perhaps none. */
+  async fill<Item extends ScanItem>(
+    items: AsyncIterable<Item>,
+    limit: number,
+    placeOf: (item: Item) => Buffer,
+  ): Promise<boolean> {
+    const { pieces } = this;
+    try {
+      for await (const item of items) {
+        const isAdded = pieces.length < limit && this.add(item, this.tokenOf(placeOf(item)));
+        if (!isAdded && pieces.length === 0) throw noItemFits();
+        if (!isAdded || this.hasItsShare) return true;
+      }
+      return false;
+    } catch (error) {
+      if (this.last !== undefined && this.leftMs <= 0 && isRingraftError(error) && error.mayRetry) return true;
+      throw error;
+    }
+  }
+
+  private get hasItsShare(): boolean {
+    return this.bytes >= minShareBytes && this.bytes >= this.turn.shareBytes();
+  }
+
+  /** False when the item does not fit any more; there is room for what to go on from. */
+  private add(item: ScanItem, resumeAfter: Buffer): boolean {
+    const piece = this.encode(item);
+    const resumeBytes = maxEscapedBytes * resumeAfter.length;
+    if (this.bytes + piece.length + resumeBytes > this.maxBytes) return false;
+    this.pieces.push(piece);
+    this.bytes += piece.length;
+    this.last = resumeAfter;
+    return true;
+  }
+
+  private encode({ key, value, revision, siblings }: ScanItem): Buffer {
+    if (this.form === 'protobuf') {
+      const item = this.keysOnly ? { key, revision } : { key, value, revision, siblings };
+      return encodePublicAnswer('KvScanAnswer', { items: [item] });
+    }
+    const fields = { ...bytesField('key', key), ...(this.keysOnly ? {} : bytesField('value', value)), revision };
+    // JSON leaves out what is undefined: leaderless buckets have no revisions.
+    const shown =
+      revision === 0 ? { ...fields, revision: undefined, siblings: siblings && shownList(siblings) } : fields;
+    return Buffer.from(`${JSON.stringify(shown)},`);
+  }
+
+  /** `more`: ask again with `after` set to `resumeAfter`. */
+  finish(more: boolean, level: ScanLevel['facts']): Answer {
+    const headers = headersOf(this.form);
+    const resumeAfter = more ? this.last : undefined;
+    if (this.form === 'protobuf') {
+      const rest = encodePublicAnswer('KvScanAnswer', defined({ more, resumeAfter, ...level }));
+      return { payload: Buffer.concat([...this.pieces, rest]), headers };
+    }
+    // Who has asked with headers goes on with a header.
+    const isFit = this.form === 'raw' ? fitsHeader : undefined;
+    const resume = resumeAfter === undefined ? {} : bytesField('resumeAfter', resumeAfter, isFit);
+    const items = Buffer.concat(this.pieces);
+    const list = items.subarray(0, Math.max(0, items.length - 1));
+    const rest = Buffer.from(`],${JSON.stringify({ more, ...resume, ...level }).slice(1)}`);
+    return { payload: Buffer.concat([Buffer.from('{"items":['), list, rest]), headers };
+  }
+}
+
+export function prepareCount(fields: Fields, bucket: string, form: Form): Work {
+  const options = boundsOf(fields);
+  fields.finish();
+  const run = async ({ client, ranges }: Serving): Promise<Answer> => {
+    const level = new ScanLevel();
+    const count = await ranges.count(options.timeoutMs, (turn) =>
+      client.count(bucket, { ...options, [timeLeft]: turn.leftMs, onLevel: level.note }),
+    );
+    return keyAnswer(form, { count, ...level.facts }, 'count');
+  };
+  return { weight: 1, run };
+}

@@ -1,0 +1,294 @@
+/**
+ * The public API: NATS request-reply for any language (docs/api.md). Any node answers any request, through a
+ * client of its own.
+ *
+ * Invariants:
+ * 1. Every request with a reply subject gets exactly one answer, whatever it holds; from each node, where it names none that is to give it.
+ *    The copies of a named request count as one request (named-requests.ts).
+ * 2. A write without a reply subject is executed all the same; a read without one is nothing.
+ * 3. No answer goes to a subject of the cluster's own: a user who may not publish there must not make a node do it.
+ * 4. An answer fits into a message: what a stranger wrote is never quoted at length.
+ */
+import {
+  append,
+  type Clock,
+  isRingraftError,
+  type NodeId,
+  RingraftError,
+  supports,
+  systemClock,
+} from '../../base/index.js';
+import type { RingraftClient } from '../../client/direct/index.js';
+import type { Bus, BusMessage, BusSubscription } from '../../protocol/transport/index.js';
+import {
+  type ClusterMap,
+  levelOf,
+  nodeHeader,
+  onceHeader,
+  type PassOffer,
+  queueGroup,
+  traceParentIn,
+} from '../../protocol/wire/index.js';
+import type { Watches } from '../watch/index.js';
+import { Admission, type AdmissionLimits, type Ticket, usualLimits, waitingLimits } from './admission.js';
+import { type Answer, errorAnswer, type Form } from './answer.js';
+import { Beats } from './beats.js';
+import { Desk } from './desk.js';
+import { serveDiscovery } from './discovery.js';
+import type { Endpoint, Serving } from './endpoint.js';
+import { endpoints } from './endpoints.js';
+import { LongRequest, type Received, type Served } from './long-request.js';
+import { NamedRequests } from './named-requests.js';
+import { RangeReads } from './range-reads.js';
+import { fieldsOf, formOf, prefixOf, type Target, targetOf } from './request.js';
+import { EndpointCounter, type EndpointStatistics } from './statistics.js';
+import type { Tracer } from './traces.js';
+
+export type ServiceOptions = {
+  /** First token or tokens of the public subjects, `kv` by default elsewhere. */
+  readonly prefix: string;
+  readonly cluster: string;
+  readonly version: string;
+  readonly nodeId: NodeId;
+  readonly clock?: Clock;
+  /** The node's cluster map. Absent: the service offers no pass for named requests. */
+  readonly map?: () => ClusterMap;
+  readonly limits?: AdmissionLimits;
+  /** Of requests that wait for something to happen. */
+  readonly waitingLimits?: AdmissionLimits;
+  readonly watches: Pick<Watches, 'ask' | 'stop'>;
+  /** Told of requests that are part of a trace; absent: nobody wants to know. */
+  readonly tracer?: Tracer | undefined;
+};
+
+export type Service = {
+  /** Takes no new requests, and resolves when those under way are answered. Idempotent. */
+  stop(): Promise<void>;
+  /** By endpoint, since the start. */
+  readonly statistics: readonly EndpointStatistics[];
+  /** For whoever serves strangers on this node under other subjects. */
+  readonly desk: Desk;
+  readonly ranges: Pick<RangeReads, 'counters'>;
+};
+
+/** Serves at once; the caller keeps bus and client, and closes them after `stop`. */
+export function startService(bus: Bus, client: RingraftClient, options: ServiceOptions): Service {
+  return new KvService(bus, client, options);
+}
+
+const narrowestForm = 'the form with the key in the subject needs the least room';
+
+class KvService implements Service {
+  private readonly clock: Clock;
+  private readonly nodeId: NodeId;
+  private readonly tracer: Tracer | undefined;
+  private readonly served: readonly Served[];
+  readonly desk: Desk;
+  readonly ranges: RangeReads;
+  /** For those that wait. */
+  private readonly waitingRoom: Admission;
+  private readonly watches: ServiceOptions['watches'];
+  private readonly beats: Beats;
+  private readonly named: NamedRequests;
+  private readonly subscriptions: BusSubscription[] = [];
+  private underWay = 0;
+  private stopping: Promise<void> | undefined;
+  private onIdle: () => void = () => {};
+
+  constructor(
+    private readonly bus: Bus,
+    private readonly client: RingraftClient,
+    options: ServiceOptions,
+  ) {
+    const { prefix, cluster, version, nodeId } = options;
+    this.nodeId = nodeId;
+    this.tracer = options.tracer;
+    this.clock = options.clock ?? systemClock;
+    this.desk = new Desk(bus, { prefix, clock: this.clock, limits: options.limits });
+    this.ranges = new RangeReads(this.clock, options.limits ?? usualLimits);
+    this.waitingRoom = new Admission(options.waitingLimits ?? waitingLimits);
+    this.watches = options.watches;
+    this.beats = new Beats(bus, this.clock, nodeId, (subject) => this.desk.mayAnswer(subject));
+    this.served = endpoints.map((endpoint) => {
+      const subjectRoot = `${prefix}.${endpoint.name}.`;
+      const queue = endpoint.isForOne ? '' : queueGroup;
+      return { endpoint, subjectRoot, counter: new EndpointCounter(endpoint.name, `${subjectRoot}>`, queue) };
+    });
+    this.named = new NamedRequests({
+      ...{ bus, cluster, nodeId },
+      mayAnswer: (subject) => this.desk.mayAnswer(subject),
+      execute: (message) => {
+        const served = this.servedAt(message);
+        if (served !== undefined) this.receive(served, message);
+      },
+      refuse: (message, reason) => this.refuse(message, reason),
+    });
+    this.subscriptions.push(this.named.listen());
+    for (const served of this.served) {
+      const handle = (message: BusMessage): void =>
+        message.headers?.[onceHeader] === undefined ? this.receive(served, message) : this.named.receive(message);
+      const subjects = [
+        served.counter.subject,
+        ...(served.endpoint.limitsKeys ? [`${prefix}.${served.endpoint.name}`] : []),
+      ];
+      for (const subject of subjects) {
+        this.subscriptions.push(bus.subscribe('client', subject, handle, { queue: queueGroup }));
+        if (!served.endpoint.isForOne) continue;
+        this.subscriptions.push(bus.subscribe('client', subject, (message) => this.receiveNamed(served, message)));
+      }
+    }
+    const startedAtMs = this.clock.wallMs();
+    const identity = { id: `${cluster}-${nodeId}`, version, metadata: { cluster, node: nodeId }, startedAtMs };
+    const discovery = serveDiscovery(
+      bus,
+      identity,
+      () => this.statistics,
+      (replyTo) => this.desk.mayAnswer(replyTo),
+      () => this.offer(prefix, options.map?.()),
+    );
+    append(this.subscriptions, discovery);
+  }
+
+  private offer(prefix: string, map: ClusterMap | undefined): PassOffer {
+    const hasPass = map !== undefined && supports(levelOf(map), 'namedRequests');
+    return { prefix, nodes: map?.nodes.length ?? 1, ...(hasPass && { pass: this.named.pass }) };
+  }
+
+  private servedAt({ subject }: BusMessage): Served | undefined {
+    return this.served.find(({ subjectRoot }) => `${subject}.`.startsWith(subjectRoot));
+  }
+
+  private refuse(message: BusMessage, reason: string): void {
+    const { replyTo, subject } = message;
+    const served = this.servedAt(message);
+    if (served === undefined || replyTo === undefined || !this.desk.mayAnswer(replyTo)) return;
+    const form = formOf(served.endpoint, targetOf(subject, served.subjectRoot), message);
+    this.replyError(replyTo, form, new RingraftError('BAD_REQUEST', reason));
+  }
+
+  get statistics(): readonly EndpointStatistics[] {
+    return this.served.map(({ counter }) => counter.snapshot());
+  }
+
+  private get serving(): Serving {
+    return {
+      client: this.client,
+      clock: this.clock,
+      maxPayloadBytes: this.bus.maxPayloadBytes,
+      watches: this.watches,
+      beats: this.beats,
+      ranges: this.ranges,
+    };
+  }
+
+  /** Every node has the message. */
+  private receiveNamed(served: Served, message: BusMessage): void {
+    const { [nodeHeader]: named, ...headers } = message.headers ?? {};
+    if (named === this.nodeId) this.receive(served, { ...message, headers });
+  }
+
+  private receive(served: Served, message: BusMessage): void {
+    if (served.endpoint.isForOne && message.headers?.[nodeHeader] !== undefined) return;
+    const { replyTo } = message;
+    if (replyTo === undefined && served.endpoint.isRead) return;
+    if (replyTo !== undefined && !this.desk.mayAnswer(replyTo)) return;
+    const beganMs = this.clock.nowMs();
+    const target = targetOf(message.subject, served.subjectRoot);
+    const form = formOf(served.endpoint, target, message);
+    this.underWay++;
+    const parent = this.tracer && traceParentIn(message.headers?.traceparent);
+    const traced = parent && { parent, bucket: target.bucket };
+    this.begin({ served, replyTo, form, beganMs, ...(traced && { traced }) }, target, message);
+  }
+
+  /** Of the message nothing is held from here on but what the work needs: an answer may be long in coming. */
+  private begin(received: Received, target: Target, message: BusMessage): void {
+    const { served, form } = received;
+    const { endpoint } = served;
+    let ticket: Ticket | undefined;
+    let answer: Promise<Answer>;
+    try {
+      // Before anything is parsed: refusing must cost less than doing.
+      ticket = this.admissionOf(endpoint).enter(message.payload.length);
+      const fields = fieldsOf(endpoint, target, form, message);
+      const work = endpoint.prepare(fields, target.bucket, form, prefixOf(endpoint, target, message), message.headers);
+      ticket.grow(work.weight);
+      if ('wait' in work) {
+        work.wait(this.serving, new LongRequest(received, ticket, this.onSettled));
+        return;
+      }
+      answer = work.run(this.serving);
+    } catch (error) {
+      answer = Promise.reject(error);
+    }
+    void this.onSettled(received, ticket, answer);
+  }
+
+  private admissionOf({ waits, readsRange }: Endpoint): Admission {
+    if (waits === true) return this.waitingRoom;
+    return readsRange === true ? this.ranges.admission : this.desk.admission;
+  }
+
+  /** What is no operating error is not caught here: it stops the node. */
+  private readonly onSettled = (
+    received: Received,
+    ticket: Ticket | undefined,
+    answer: Promise<Answer>,
+  ): Promise<void> => this.end(received, ticket, answer);
+
+  private async end(
+    { served, replyTo, form, beganMs, traced }: Received,
+    ticket: Ticket | undefined,
+    answer: Promise<Answer>,
+  ): Promise<void> {
+    let error: string | undefined;
+    try {
+      let message: Answer;
+      try {
+        message = await answer;
+      } finally {
+        ticket?.leave();
+      }
+      error = await this.reply(served.endpoint, replyTo, message);
+    } catch (cause) {
+      error = this.replyError(replyTo, form, cause);
+    }
+    const tookMs = this.clock.nowMs() - beganMs;
+    served.counter.count(tookMs, error);
+    if (traced !== undefined) {
+      const beganAtMs = this.clock.wallMs() - tookMs;
+      this.tracer?.note({ ...traced, name: served.endpoint.name, beganAtMs, tookMs, error });
+    }
+    this.underWay--;
+    if (this.underWay === 0) this.onIdle();
+  }
+
+  private reply(endpoint: Endpoint, replyTo: string | undefined, answer: Answer): Promise<undefined> | undefined {
+    return replyTo === undefined ? undefined : this.desk.send(replyTo, answer, endpoint.isRead, narrowestForm);
+  }
+
+  /** The text of the error, for the statistics. */
+  private replyError(replyTo: string | undefined, form: Form, cause: unknown): string {
+    if (!isRingraftError(cause)) throw cause;
+    this.desk.refusals.note(cause.code);
+    const { payload, headers, text } = errorAnswer(form, cause);
+    if (replyTo !== undefined) this.bus.publish('client', replyTo, payload, { headers });
+    return text;
+  }
+
+  stop(): Promise<void> {
+    this.stopping ??= this.drain();
+    return this.stopping;
+  }
+
+  private async drain(): Promise<void> {
+    // What the server has sent here already goes to nobody else.
+    await Promise.all(this.subscriptions.map((subscription) => subscription.drain()));
+    this.watches.stop();
+    this.beats.stop();
+    if (this.underWay === 0) return;
+    await new Promise<void>((resolve) => {
+      this.onIdle = resolve;
+    });
+  }
+}

@@ -1,0 +1,19 @@
+/** Keys and prefixes as the last part of a subject, where not every one fits. */
+import { unfitForSubject } from '../../protocol/wire/index.js';
+import { badRequest } from './fields.js';
+
+/** `subject` ends with the key. Throws BAD_REQUEST for one that does not fit there. */
+export function keyInSubject(key: string, subject: string, what: 'key' | 'prefix' = 'key'): Buffer {
+  const unfit = unfitForSubject(key);
+  if (unfit === undefined) return Buffer.from(key);
+  const other = subject.slice(0, subject.length - key.length - 1);
+  throw badRequest(`a ${what} with ${unfit} does not fit into a subject: give it to ${other}, in the body`);
+}
+
+/** `a.b.>` stands for all keys that begin with `a.b.`, and `>` for all there are: whole tokens, which permissions can name. */
+export function prefixInSubject(prefix: string, subject: string): Buffer {
+  if (prefix === '>') return Buffer.alloc(0);
+  if (!prefix.endsWith('.>')) return keyInSubject(prefix, subject, 'prefix');
+  keyInSubject(prefix.slice(0, -2), subject, 'prefix');
+  return Buffer.from(prefix.slice(0, -1));
+}

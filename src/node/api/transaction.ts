@@ -1,0 +1,105 @@
+/**
+ * Transactions: compare, then do, in one request.
+ *
+ * Invariant: the subject says which keys a request may name, since that is all that NATS checks: those of one bucket, those that begin with
+ * a prefix, or any where it names no bucket.
+ */
+import { RingraftError } from '../../base/index.js';
+import {
+  type TransactionComparison,
+  type TransactionReceipt,
+  type TransactionRequest,
+  type TransactionWork,
+  transactionWords,
+} from '../../client/direct/index.js';
+import type { Form } from './answer.js';
+import type { Work } from './endpoint.js';
+import { badRequest, type Fields, quoted, requiredBytes } from './fields.js';
+import { conditions, defined, timeoutOf } from './options.js';
+import { maxJsonBytesOf, transactionAnswer } from './transaction-answer.js';
+
+/** Bucket and prefix of the subject, as far as it has them. */
+export type Allowed = { readonly bucket: string; readonly prefix: Buffer };
+
+const stepsPerRequest = 4;
+
+/** The key of one part, and its bucket where the subject names none. Throws DENIED for what the subject does not allow. */
+function keyOf(fields: Fields, { bucket, prefix }: Allowed): { readonly bucket: string; readonly key: Buffer } {
+  const key = requiredBytes(fields, 'key');
+  const named = fields.string('bucket');
+  if (bucket === '') {
+    if (named === undefined) throw badRequest(`${fields.nameOf('bucket')} is missing: the subject names none`);
+    return { bucket: named, key };
+  }
+  if (named !== undefined && named !== bucket) {
+    throw new RingraftError('DENIED', `the subject allows keys of bucket ${bucket} alone, not of ${quoted(named)}`);
+  }
+  if (!key.subarray(0, prefix.length).equals(prefix)) {
+    throw new RingraftError('DENIED', `the subject allows keys that begin with ${quoted(prefix.toString())} alone`);
+  }
+  return { bucket, key };
+}
+
+function comparisonOf(fields: Fields, allowed: Allowed): TransactionComparison {
+  const comparison = {
+    ...keyOf(fields, allowed),
+    is: fields.string('is') as TransactionComparison['is'],
+    revision: fields.integer('revision', 0),
+    value: fields.bytes('value'),
+    number: fields.integer('number', Number.MIN_SAFE_INTEGER),
+  };
+  fields.finish();
+  return defined<TransactionComparison>(comparison);
+}
+
+function workOf(fields: Fields, allowed: Allowed): TransactionWork {
+  const name = fields.string('op');
+  const op = transactionWords.get(name ?? '');
+  if (op === undefined) {
+    const said = name === undefined ? `${fields.nameOf('op')} is missing` : `unknown op ${quoted(name)}`;
+    throw badRequest(`${said}; a transaction has ${[...transactionWords.keys()].join(', ')}`);
+  }
+  const takesValue = op === 'put' || op === 'append';
+  const work = {
+    op,
+    ...keyOf(fields, allowed),
+    ...(takesValue ? { value: requiredBytes(fields, 'value') } : {}),
+    ...(op === 'incr' ? { by: fields.integer('by', Number.MIN_SAFE_INTEGER) ?? 1 } : {}),
+    ...(op === 'get' || op === 'delete' ? {} : defined({ ttlMs: fields.integer('ttlMs', 1) })),
+    ...(op === 'get' ? {} : conditions(fields)),
+  };
+  fields.finish();
+  return work as TransactionWork;
+}
+
+/** In protobuf alone: as JSON the receipt in the response could outgrow the message, after the commit. */
+function receiptOf(fields: Fields, allowed: Allowed): TransactionReceipt | undefined {
+  const part = fields.part?.('receipt');
+  if (part === undefined) return undefined;
+  const receipt = { ...keyOf(part, allowed), value: requiredBytes(part, 'value') };
+  part.finish();
+  return receipt;
+}
+
+const listOf = <T>(fields: Fields, name: string, allowed: Allowed, read: (part: Fields, allowed: Allowed) => T): T[] =>
+  (fields.list(name) ?? []).map((open) => read(open(), allowed));
+
+export function prepareTransaction(fields: Fields, allowed: Allowed, form: Form): Work {
+  const request: TransactionRequest = {
+    if: listOf(fields, 'if', allowed, comparisonOf),
+    do: listOf(fields, 'then', allowed, workOf),
+    else: listOf(fields, 'else', allowed, workOf),
+    ...defined({ receipt: receiptOf(fields, allowed) }),
+  };
+  const options = defined({ requestId: fields.string('requestId'), timeoutMs: timeoutOf(fields) });
+  fields.finish();
+  const steps = [request.if, request.do, request.else].reduce((sum, list) => sum + (list?.length ?? 0), 0);
+  return {
+    weight: 1 + Math.ceil(steps / stepsPerRequest),
+    run: async ({ client, maxPayloadBytes }) => {
+      const maxJsonBytes = maxJsonBytesOf(request, form, maxPayloadBytes);
+      const done = await client.transact(allowed.bucket, request, options, maxJsonBytes);
+      return transactionAnswer(form, done, maxPayloadBytes);
+    },
+  };
+}

@@ -1,0 +1,184 @@
+/** Watches: a request that waits for a change, and an answer that says where the next one goes on. */
+import { emptyBytes } from '../../base/index.js';
+import type { BusMessage } from '../../protocol/transport/index.js';
+import {
+  encodePublicAnswer,
+  lineageHeader,
+  maxTokenInHeader,
+  strictLineage,
+  updatesOnlyHeader,
+} from '../../protocol/wire/index.js';
+import { type EventSink, hasIdentity, type Pages, type WatchAnswer, type WatchEvent } from '../watch/index.js';
+import { type Answer, bytesField, type Form, headersOf, shownList } from './answer.js';
+import { surroundingBytes } from './answer-room.js';
+import { descriptionWork } from './description.js';
+import type { Serving, Work } from './endpoint.js';
+import { badRequest, type Fields, quoted } from './fields.js';
+import type { LongRequest } from './long-request.js';
+import { timeoutOf } from './options.js';
+
+const usualTimeoutMs = 30_000;
+/** Of a token: some bytes for each of so many shards as a cluster can have. */
+const tokenShare = 0.1;
+const maxBeatLength = 200;
+/** `ringraft/kv` of release 0.2 sends a longer token in a body, which NATS denies to an application that is limited to some keys. */
+const maxUnaskedTokenInHeader = 4096;
+
+function beatOf(fields: Fields): string | undefined {
+  const beat = fields.string('beat');
+  if (beat === undefined || (/^[^\s.*>]+(\.[^\s.*>]+)*$/.test(beat) && beat.length <= maxBeatLength)) return beat;
+  throw badRequest(`${fields.nameOf('beat')} ${quoted(beat)} is no subject of at most ${maxBeatLength} characters`);
+}
+
+/** undefined: the request does not say. */
+function lineageOf(fields: Fields, headers: BusMessage['headers']): boolean | undefined {
+  const field = fields.boolean('lineage');
+  const header = headers?.[lineageHeader];
+  if (header === undefined) return field;
+  if (header !== 'true' && header !== 'false' && header !== strictLineage) {
+    throw badRequest(`header ${lineageHeader} is not true, false or ${strictLineage}`);
+  }
+  if (field === (header === 'false')) throw badRequest(`lineage and header ${lineageHeader} contradict each other`);
+  return header !== 'false';
+}
+
+function isFromNowIn(headers: BusMessage['headers'], since: string | undefined): boolean {
+  const header = headers?.[updatesOnlyHeader] ?? 'false';
+  if (header !== 'true' && header !== 'false') throw badRequest(`header ${updatesOnlyHeader} is not true or false`);
+  if (header === 'true' && since !== undefined)
+    throw badRequest(`header ${updatesOnlyHeader} is for a request without a token`);
+  return header === 'true';
+}
+
+export function prepareWatch(
+  fields: Fields,
+  bucketName: string,
+  form: Form,
+  _prefix: Buffer,
+  headers: BusMessage['headers'],
+): Work {
+  if (fields.boolean('describe') === true) {
+    // It is answered at once, so neither has anything to do.
+    timeoutOf(fields);
+    beatOf(fields);
+    fields.finish();
+    return descriptionWork(bucketName, form);
+  }
+  const prefix = fields.bytes('prefix') ?? emptyBytes;
+  const isExact = fields.boolean('exact') === true;
+  const since = fields.string('since');
+  const timeoutMs = timeoutOf(fields) ?? usualTimeoutMs;
+  const isFresh = fields.boolean('fresh') === true;
+  const isFromNow = isFromNowIn(headers, since);
+  const isForSite = fields.boolean('forSite') === true;
+  const settled = fields.string('settled');
+  const beat = beatOf(fields);
+  const askedLineage = lineageOf(fields, headers);
+  const isStrict = headers?.[lineageHeader] === strictLineage;
+  // A mirror of release 0.2 parses its tokens and would fail on the new form. It always sends a beat.
+  const hasLineage = askedLineage ?? (beat === undefined || hasIdentity(since ?? ''));
+  const maxTokenLength = askedLineage === true ? maxTokenInHeader : maxUnaskedTokenInHeader;
+  fields.finish();
+  if (isExact && prefix.length === 0) throw badRequest(`${fields.nameOf('exact')}: there is no key`);
+  // What this has read is not held while the watcher waits: there may be thousands of them.
+  const wait = ({ client, watches, beats, maxPayloadBytes }: Serving, request: LongRequest): void => {
+    if (beat !== undefined) request.hold(beats.hold(beat));
+    const pages = pagesOf(form, maxPayloadBytes, hasLineage, form === 'raw' ? maxTokenLength : undefined);
+    const asked = {
+      selection: { prefix, isExact },
+      since,
+      timeoutMs,
+      isFresh,
+      isFromNow,
+      isStrict,
+      hasBeat: beat !== undefined,
+      isForSite,
+      settled,
+      pages,
+    };
+    client.bucketNamed(bucketName).then(
+      (bucket) => watches.ask({ bucket, ...asked }, request),
+      (error) => request.fail(error),
+    );
+  };
+  return { weight: 1, wait };
+}
+
+const allPages = new Map<string, Pages<Answer>>();
+
+/** One for each form and size: who waits for the same gets the same. */
+function pagesOf(form: Form, maxPayloadBytes: number, hasLineage: boolean, maxTokenLength?: number): Pages<Answer> {
+  const name = `${form} ${maxPayloadBytes} ${hasLineage} ${maxTokenLength}`;
+  let pages = allPages.get(name);
+  if (pages === undefined) {
+    const maxBytes = maxPayloadBytes * (1 - tokenShare) - surroundingBytes;
+    pages = {
+      begin: () => new EventPage(form, maxBytes),
+      hasLineage,
+      ...(maxTokenLength !== undefined && { maxTokenLength }),
+    };
+    allPages.set(name, pages);
+  }
+  return pages;
+}
+
+/** Gathers events until a message is full. */
+class EventPage implements EventSink<Answer> {
+  private pieces: Buffer[] = [];
+  private bytes = 0;
+
+  constructor(
+    private readonly form: Form,
+    private readonly maxBytes: number,
+  ) {}
+
+  get count(): number {
+    return this.pieces.length;
+  }
+
+  clear(): void {
+    this.pieces = [];
+    this.bytes = 0;
+  }
+
+  add(event: WatchEvent): boolean {
+    let piece = this.encode(event);
+    if (this.bytes + piece.length > this.maxBytes) {
+      if (this.count > 0) return false;
+      // Alone it does not fit either: whoever wants the value asks for the key.
+      const { value: _, siblings: __, ...rest } = event;
+      piece = this.encode(rest);
+    }
+    this.pieces.push(piece);
+    this.bytes += piece.length;
+    return true;
+  }
+
+  private encode({ op, key, value, revision, expiresAtMs, siblings, isLeased }: WatchEvent): Buffer {
+    const lifetime = { ...(expiresAtMs > 0 && { expiresAtMs }), ...(isLeased && { leased: true }) };
+    if (this.form === 'protobuf') {
+      return encodePublicAnswer('KvWatchAnswer', { events: [{ op, key, value, revision, ...lifetime, siblings }] });
+    }
+    const shown = value === undefined ? {} : bytesField('value', value);
+    const facts = revision === 0 ? { siblings: siblings && shownList(siblings) } : { revision };
+    return Buffer.from(`${JSON.stringify({ op, ...bytesField('key', key), ...shown, ...facts, ...lifetime })},`);
+  }
+
+  finish({ since, isCaughtUp: caughtUp, isReset, resetReason, merge, lacksLeader, otherNodes }: WatchAnswer): Answer {
+    const headers = headersOf(this.form);
+    const rest = {
+      since,
+      caughtUp,
+      ...(isReset ? { reset: true, resetReason } : {}),
+      ...(merge === undefined ? {} : { merge }),
+      ...(lacksLeader === true && { noLeader: true, otherNodes: [...(otherNodes ?? [])] }),
+    };
+    if (this.form === 'protobuf') {
+      return { payload: Buffer.concat([...this.pieces, encodePublicAnswer('KvWatchAnswer', rest)]), headers };
+    }
+    const list = Buffer.concat(this.pieces);
+    const end = Buffer.from(`],${JSON.stringify(rest).slice(1)}`);
+    const payload = Buffer.concat([Buffer.from('{"events":['), list.subarray(0, Math.max(0, list.length - 1)), end]);
+    return { payload, headers };
+  }
+}

@@ -1,0 +1,153 @@
+/** What administrators ask of buckets, as drafts of changes. Pure; each throws what is wrong with the order. */
+import { bucketId, type Feature, type IdRange, IdRanges, levelFor, RingraftError, supports } from '../../base/index.js';
+import {
+  type BucketWish,
+  type ClusterMap,
+  checkNewBucketName,
+  levelOf,
+  liveBucket,
+  type ManagerRequest,
+  type MapBucket,
+  maxBuckets,
+  maxBucketsEver,
+  removedBucketsOf,
+  settingsOfBucket,
+  wholeBucket,
+} from '../../protocol/wire/index.js';
+import { settingsAsked } from './bucket-wishes.js';
+import type { ChangeDraft } from './map-keeper.js';
+import { bad } from './orders.js';
+
+type BucketOrder<Op extends string> = Extract<ManagerRequest, { readonly op: Op }>;
+
+export function bucketOf(map: ClusterMap, name: string): MapBucket {
+  const bucket = liveBucket(map.buckets, name);
+  if (bucket !== undefined) return bucket;
+  throw new RingraftError('NOT_FOUND', `cluster ${map.cluster} has no bucket ${JSON.stringify(name)}`);
+}
+
+/** What was said of it, for the history. */
+const wordsOf = (set: object): string =>
+  Object.entries(set)
+    .map(([name, value]) => `${name}=${JSON.stringify(value)}`)
+    .join(', ');
+
+export function createBucket(map: ClusterMap, order: BucketOrder<'createBucket'>): ChangeDraft {
+  const { op: _op, name, ...set } = order;
+  checkNewBucketName(name);
+  const known = liveBucket(map.buckets, name);
+  if (known !== undefined)
+    throw new RingraftError('CONFLICT', `there is a bucket ${name} already, with id ${known.id}`);
+  checkBucketCount(map);
+  const settings = settingsAsked(set, map.replication, undefined, map.epoch + 1);
+  const bucket = wholeBucket({ ...settings, id: unusedId(map), name });
+  checkLevel(map, bucket);
+  const words = wordsOf(set);
+  return {
+    kind: 'bucketCreated',
+    summary: `bucket ${name} (${bucket.id})${words === '' ? '' : `: ${words}`}`,
+    buckets: [bucket],
+  };
+}
+
+function checkBucketCount(map: ClusterMap): void {
+  if (map.buckets.length < maxBuckets) return;
+  const live = map.buckets.filter(({ isRemoved }) => !isRemoved).length;
+  if (live >= maxBuckets)
+    throw bad(`a cluster has at most ${maxBuckets} buckets: remove one that is not needed any more`);
+  const message =
+    `a cluster has at most ${maxBuckets} buckets, and up to feature level ${levelFor('bucketIdRanges') - 1} removed ones count: ` +
+    `${live} are there, and the level is ${levelOf(map)}; kvctl cluster status says what it waits for`;
+  throw bad(message);
+}
+
+/** The newest feature that a bucket needs, if any. */
+export const featureOfBucket = ({
+  mode,
+  history = 1,
+  announce,
+  mirror,
+  maxBytes,
+  cacheEvict,
+}: BucketWish): Feature | undefined => {
+  if (maxBytes || (cacheEvict ?? 'none') !== 'none') return 'caches';
+  if (mirror) return mode === 'leaderless' ? 'sharedBuckets' : 'mirrors';
+  if (mode === 'leaderless') return 'leaderlessBuckets';
+  if (history > 1) return 'history';
+  return announce === true ? 'announcements' : undefined;
+};
+
+function needOf({ mode, history, mirror, maxBytes, cacheEvict }: MapBucket): string {
+  if (maxBytes !== undefined || cacheEvict !== undefined) return 'maxBytes, evict and cacheEvict need';
+  if (mirror !== undefined) return mode === 'leaderless' ? 'buckets that two sites write need' : 'mirrors need';
+  if (mode === 'leaderless') return 'leaderless buckets need';
+  return history === undefined ? 'buckets that announce their changes need' : 'a history needs';
+}
+
+function checkLevel(map: ClusterMap, bucket: MapBucket): void {
+  const needed = featureOfBucket(bucket);
+  if (needed === undefined || supports(levelOf(map), needed)) return;
+  const message = `${needOf(bucket)} feature level ${levelFor(needed)}, and the cluster has ${levelOf(map)}`;
+  throw bad(`${message}; kvctl cluster status says what it waits for`);
+}
+
+/** Above all that were ever given; where the last one was given, the first that nobody had. */
+function unusedId(map: ClusterMap): MapBucket['id'] {
+  const used = removedBucketsOf(map).and(IdRanges.of(map.buckets.map(({ id }) => id)));
+  const last = used.ranges.at(-1)?.[1] ?? 0;
+  if (last < maxBucketsEver) return bucketId(last + 1);
+  const first = used.ranges[0] as IdRange;
+  const id = first[0] > 1 ? 1 : first[1] + 1;
+  if (id <= maxBucketsEver) return bucketId(id);
+  throw bad(`a cluster has at most ${maxBucketsEver} buckets in its life, and this one has had them`);
+}
+
+export function configureBucket(map: ClusterMap, order: BucketOrder<'configureBucket'>): ChangeDraft | undefined {
+  const { op: _op, name, ...set } = order;
+  const known = bucketOf(map, name);
+  const { maxBytes: _maxBytes, evict: _evict, cacheEvict: _cacheEvict, ...unbounded } = known;
+  const { mirror: _, ...independent } = unbounded;
+  const before = set.mirror === null ? independent : unbounded;
+  const bucket = wholeBucket({ ...before, ...settingsAsked(set, map.replication, known, map.epoch + 1) });
+  if (JSON.stringify(settingsOfBucket(bucket)) === JSON.stringify(settingsOfBucket(known))) return undefined;
+  checkLevel(map, bucket);
+  return { kind: 'bucketChanged', summary: `bucket ${name} (${known.id}): ${wordsOf(set)}`, buckets: [bucket] };
+}
+
+/** Of the replaced buckets that one bucket remembers. */
+const maxReplaced = 16;
+
+function replacing(map: ClusterMap, other: MapBucket | undefined): Pick<MapBucket, 'replaces'> {
+  if (other === undefined || !supports(levelOf(map), 'orphanedLeases')) return {};
+  return { replaces: [other.id, ...(other.replaces ?? [])].slice(0, maxReplaced) };
+}
+
+export function renameBucket(map: ClusterMap, order: BucketOrder<'renameBucket'>): ChangeDraft | undefined {
+  const { name, to, replace = false } = order;
+  checkNewBucketName(to);
+  const known = bucketOf(map, name);
+  if (!supports(levelOf(map), 'bucketRenames')) {
+    throw bad(
+      `buckets are renamed from feature level ${levelFor('bucketRenames')} on, and the cluster has ${levelOf(map)}`,
+    );
+  }
+  if (name === to) return undefined;
+  const other = liveBucket(map.buckets, to);
+  if (other !== undefined && !replace) throw new RingraftError('CONFLICT', `there is a bucket ${to} already`);
+  const gone = other === undefined ? [] : [{ ...other, isRemoved: true }];
+  const words = other === undefined ? '' : `, in place of (${other.id})`;
+  return {
+    kind: 'bucketChanged',
+    summary: `bucket ${name} (${known.id}) is ${to} now${words}`,
+    buckets: [{ ...known, name: to, ...replacing(map, other) }, ...gone],
+  };
+}
+
+export function removeBucket(map: ClusterMap, { name }: BucketOrder<'removeBucket'>): ChangeDraft {
+  const known = bucketOf(map, name);
+  return {
+    kind: 'bucketRemoved',
+    summary: `bucket ${name} (${known.id}), with all it held`,
+    buckets: [{ ...known, isRemoved: true }],
+  };
+}

@@ -1,0 +1,74 @@
+/** From what an order or a configuration says of a bucket to its settings. What cannot go together is refused. Pure. */
+import type { BucketSettings, BucketWish, MapBucket, Merging } from '../../protocol/wire/index.js';
+import { boundsAsked } from './bucket-bounds.js';
+import { bad } from './orders.js';
+
+/** What only leaderless buckets have. */
+const ofMerging = ['merge', 'writeQuorum', 'readQuorum', 'strict'] as const;
+
+/**
+ * The settings that were asked for, and what a leaderless bucket has beside them. `known`: the bucket, where there is one; `epoch`: of the
+ * first map that has this.
+ */
+export function settingsAsked(
+  wish: BucketWish,
+  replication: number,
+  known?: MapBucket,
+  epoch = 1,
+): Partial<BucketSettings> {
+  if (known !== undefined) checkLasting(wish, known);
+  const { merge: _merge, writeQuorum: _write, readQuorum: _read, strict: _strict, mirror, ...rest } = wish;
+  const { evict: _evict, cacheEvict: _cacheEvict, maxBytes: _maxBytes, ...others } = rest;
+  const settings = { ...others, ...boundsAsked(wish, known), ...(mirror && { mirror }) };
+  if ((wish.mode ?? known?.mode) === 'leaderless') {
+    if (wish.announce === true) {
+      throw bad(
+        'a leaderless bucket announces no changes: no node knows all of them, and a merge may undo what was said',
+      );
+    }
+    if (wish.defaultLevel !== undefined) {
+      throw bad('a leaderless bucket takes no default level: its reads ask as many nodes as readQuorum says');
+    }
+    if (wish.history !== undefined) {
+      throw bad('a leaderless bucket takes no history: its writes have no order, so no version is the one before');
+    }
+    const sharedSince = known?.merging?.sharedSince ?? (mirror ? epoch : undefined);
+    return {
+      ...settings,
+      merging: {
+        ...mergingAsked(wish, replication, known?.merging),
+        since: known?.merging?.since ?? epoch,
+        ...(sharedSince === undefined ? {} : { sharedSince }),
+      },
+    };
+  }
+  if (mirror && known !== undefined) throw bad(`bucket ${known.name} has leaders: a mirror is a bucket of its own`);
+  const stray = ofMerging.find((name) => wish[name] !== undefined);
+  if (stray === undefined) return settings;
+  throw bad(`${stray} is for leaderless buckets, which are created with mode leaderless`);
+}
+
+/** Its values cannot be read as those of another kind. */
+function checkLasting({ mode, merge }: BucketWish, { name, mode: former, merging }: MapBucket): void {
+  if (mode !== undefined && mode !== former && (mode === 'leaderless' || former === 'leaderless')) {
+    throw bad(`bucket ${name} has mode ${former} for good: create another one with mode ${mode}`);
+  }
+  if (merge !== undefined && merging !== undefined && merge !== merging.kind) {
+    throw bad(`bucket ${name} merges as ${merging.kind} for good: create another one with merge ${merge}`);
+  }
+}
+
+function mergingAsked(wish: BucketWish, replication: number, known: Merging | undefined): Merging {
+  const majority = Math.floor(replication / 2) + 1;
+  const quorum = (name: 'writeQuorum' | 'readQuorum'): number => {
+    const nodes = wish[name] ?? known?.[name] ?? majority;
+    if (nodes <= replication) return nodes;
+    throw bad(`${name} is at most ${replication}, the replicas of a key, not ${nodes}`);
+  };
+  return {
+    kind: wish.merge ?? known?.kind ?? 'siblings',
+    writeQuorum: quorum('writeQuorum'),
+    readQuorum: quorum('readQuorum'),
+    isStrict: wish.strict ?? known?.isStrict ?? false,
+  };
+}

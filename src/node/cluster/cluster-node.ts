@@ -1,0 +1,358 @@
+/**
+ * A node of a cluster that manages itself: the host with what makes it part of the whole. Life: finds out what to begin
+ * with, brings up the host, follows the map, watches the others, and manages the cluster while it leads the system shard.
+ */
+import {
+  type Clock,
+  type Logger,
+  type NodeId,
+  newestFeatureLevel,
+  RingraftError,
+  type Timer,
+} from '../../base/index.js';
+import type { Bus } from '../../protocol/transport/index.js';
+import {
+  type ClusterMap,
+  levelOf,
+  type ManagerRequest,
+  type MapShard,
+  managerSubject,
+  type ShardReport,
+} from '../../protocol/wire/index.js';
+import type { NodeNotebook } from '../../storage/state-machine/index.js';
+import { arcOf, type DirectoryLevel, Host, type HostOptions, type HostParts, LocalMap } from '../multiraft/index.js';
+import { type Beginning, decideBeginning } from './founding.js';
+import { checkConfiguration } from './founding-map.js';
+import { enterOrRefuse, exclusionOf, GenerationCheck, type GenerationParts, mayBeRecovered } from './generations.js';
+import { joinCluster, type Standing } from './joining.js';
+import { LoadReporter } from './load-reporter.js';
+import { ManagerServer } from './manager-server.js';
+import { decodeSavedMap, encodeSavedMap, MapFollower } from './map-follower.js';
+import type { NodeSight, NodeWatch } from './node-watch.js';
+import { RecoveryAgent } from './recovery-agent.js';
+import { FailureDetector, type FailureDetectorOptions } from './swim/index.js';
+
+export type DiskUsage = { readonly freeBytes: number | null; readonly usedBytes: number | null };
+
+export type ClusterNodeParts = Omit<HostParts, 'maps' | 'saveMap'> & {
+  readonly directoryLevel: DirectoryLevel;
+  /** Asked now and then; null where it cannot be told. */
+  readonly diskUsage: () => Promise<DiskUsage>;
+  /** Ends this life of the node and begins the next one, for a forced recovery. */
+  readonly restart: () => void;
+};
+
+/** With what a node begins that has nothing yet. */
+export type Origin =
+  /** The founding map of its configuration, in which it stands. */
+  { readonly type: 'found'; readonly map: ClusterMap } | ({ readonly type: 'join' } & Standing);
+
+export type ClusterNodeOptions = Omit<HostOptions, 'incarnation' | 'mayFound'> & {
+  readonly origin: Origin;
+  readonly gossip?: Partial<FailureDetectorOptions>;
+};
+
+const factsEveryMs = 2000;
+const unknownUsage: DiskUsage = { freeBytes: null, usedBytes: null };
+
+/**
+ * What a node begins with: what it had, or what it founds, or what it joins. Waits for others where it must. Rejects with
+ * CONFIG when the cluster was founded otherwise than the configuration says, with CLOSED once it is told to stop.
+ */
+export async function beginningOf(
+  parts: {
+    readonly bus: Bus;
+    readonly clock: Clock;
+    readonly logger: Logger;
+    readonly notebook: NodeNotebook;
+    /** Its log has data, whatever its state says. */
+    readonly hasData?: boolean;
+    readonly directoryLevel: DirectoryLevel;
+    readonly stopping?: AbortSignal;
+  },
+  options: Pick<ClusterNodeOptions, 'cluster' | 'nodeId' | 'origin' | 'highestLevel'>,
+): Promise<Beginning> {
+  const { notebook, directoryLevel, ...asking } = parts;
+  const { cluster, nodeId, origin } = options;
+  const reached = await notebook.firstStart();
+  const bytes = await notebook.savedMap();
+  const saved = bytes === undefined ? undefined : await ofLatestGeneration(parts, nodeId, decodeSavedMap(bytes));
+  if (saved !== undefined) await admitLevel(saved, directoryLevel, options);
+  const join = async (standing: Standing): Promise<Beginning> => {
+    const map = await joinCluster({ ...asking, cluster, node: joinerOf(options, standing) });
+    await admitLevel(map, directoryLevel, options);
+    await notebook.saveMap(encodeSavedMap(map));
+    return { map, mayFound: false };
+  };
+  // One that is in the map no more left for good, and is told to come again.
+  if (origin.type === 'join')
+    return saved?.nodes.some(({ id }) => id === nodeId) ? { map: saved, mayFound: false } : join(origin);
+  if (saved !== undefined) {
+    checkConfiguration(origin.map, saved);
+    return { map: saved, mayFound: saved.epoch === 0 && reached !== 'done' };
+  }
+  const beginning = await decideBeginning({ ...asking, nodeId, reached, founding: origin.map });
+  checkConfiguration(origin.map, beginning.map);
+  const { recovery, nodes } = beginning.map;
+  if (recovery?.lost.includes(nodeId) === true && nodes.every(({ id }) => id !== nodeId)) {
+    if (parts.hasData === true) throw exclusionOf(nodeId, beginning.map, recovery.generation);
+    // A founding node that was lost comes back empty, with the configuration that it had.
+    return join(origin.map.nodes.find(({ id }) => id === nodeId) as Standing);
+  }
+  await admitLevel(beginning.map, directoryLevel, options);
+  // What was decided is decided: a configuration that is changed afterwards is noticed.
+  await notebook.saveMap(encodeSavedMap(beginning.map));
+  return beginning;
+}
+
+/** The map to start with. Throws CONFIG if a forced recovery has gone on without this node. */
+async function ofLatestGeneration(
+  parts: GenerationParts & { readonly notebook: NodeNotebook },
+  nodeId: NodeId,
+  saved: ClusterMap,
+): Promise<ClusterMap> {
+  if (saved.supersededBy !== undefined) throw exclusionOf(nodeId, saved, saved.supersededBy);
+  const later = mayBeRecovered(saved) ? await new GenerationCheck(parts).findLater(saved) : undefined;
+  if (later === undefined) return saved;
+  await enterOrRefuse(nodeId, saved, later, (map) => parts.notebook.saveMap(encodeSavedMap(map)));
+  return later;
+}
+
+/**
+ * Marks the data directory for the level of a map, which is to be done before that map, or a record by it, is in there. Throws
+ * CONFIG when this node does not speak the level.
+ */
+async function admitLevel(
+  map: ClusterMap,
+  directoryLevel: DirectoryLevel,
+  { highestLevel = newestFeatureLevel }: Pick<ClusterNodeOptions, 'highestLevel'>,
+): Promise<void> {
+  const level = levelOf(map);
+  if (level > highestLevel) {
+    const message = `cluster ${map.cluster} has feature level ${level}, this kvd speaks ${highestLevel}: start a newer version of it`;
+    throw new RingraftError('CONFIG', message);
+  }
+  await directoryLevel.raise(level);
+}
+
+const joinerOf = (
+  { nodeId, highestLevel = newestFeatureLevel }: Pick<ClusterNodeOptions, 'nodeId' | 'highestLevel'>,
+  { zone, weight, host, region }: Standing,
+) => ({
+  id: nodeId,
+  zone,
+  weight,
+  ...(host === undefined ? {} : { host }),
+  ...(region === undefined ? {} : { region }),
+  level: highestLevel,
+});
+
+export class ClusterNode {
+  private readonly follower: MapFollower;
+  private readonly manager: ManagerServer;
+  private readonly loadReporter: LoadReporter;
+  private factsTimer: Timer | undefined;
+  private usage: DiskUsage = unknownUsage;
+  /** By a map that came in this life. */
+  private wasMember = false;
+  private stopped = false;
+
+  private constructor(
+    private readonly parts: ClusterNodeParts,
+    private readonly options: ClusterNodeOptions,
+    readonly host: Host,
+    readonly detector: FailureDetector,
+    private readonly recovery: RecoveryAgent,
+  ) {
+    const { bus, clock, logger, directoryLevel, onFatal } = parts;
+    const { cluster, nodeId, highestLevel = newestFeatureLevel } = options;
+    this.follower = new MapFollower({ bus, clock, logger, host, cluster, onFatal });
+    const watch = watchOf(detector, clock);
+    const levels = { highestLevel, directoryLevel };
+    this.manager = new ManagerServer({
+      bus,
+      clock,
+      random: parts.random,
+      logger,
+      host,
+      watch,
+      cluster,
+      nodeId,
+      ...levels,
+      onFatal,
+    });
+    this.loadReporter = new LoadReporter({
+      clock,
+      map: () => host.maps.current,
+      takeWork: () => host.takeWork(),
+      processorMs: () => host.processorMs,
+      ledShards: () => new Set([...host.replicas()].filter(({ raft }) => raft.isLeader).map(({ shardId }) => shardId)),
+      bytesOf: (shard) => bytesOf(parts, host.maps.current, shard),
+      send: (report) => this.tellManager({ op: 'load', node: nodeId, ...report }),
+    });
+  }
+
+  /** Brings the node up over a beginning that is certain. Rejects when its data do not fit together. */
+  static async start(parts: ClusterNodeParts, options: ClusterNodeOptions, beginning: Beginning): Promise<ClusterNode> {
+    const { bus, clock, random, logger, notebook, directoryLevel } = parts;
+    const { nodeId, cluster, gossip } = options;
+    const { map, mayFound } = beginning;
+    const incarnation = await notebook.nextIncarnation();
+    const saveMap = async (newer: ClusterMap): Promise<void> => {
+      await admitLevel(newer, directoryLevel, options);
+      await notebook.saveMap(encodeSavedMap(newer));
+    };
+    const host = await Host.start(
+      { ...parts, maps: new LocalMap(map), saveMap },
+      { ...options, incarnation, mayFound },
+    );
+    const detector = new FailureDetector(
+      { bus, clock, random, logger },
+      { ...gossip, cluster, nodeId, life: incarnation },
+    );
+    const recovery = new RecoveryAgent({ ...parts, host, nodeId, incarnation, saveMap });
+    const node = new ClusterNode(parts, options, host, detector, recovery);
+    node.run();
+    return node;
+  }
+
+  private run(): void {
+    const { host, detector, follower, manager } = this;
+    host.onReports = (reports) => this.report(reports);
+    host.onMap = (map) => this.onMap(map);
+    host.statusSources.push(manager.backups);
+    detector.onMapEpoch((epoch, from) => follower.heardOf(epoch, from));
+    detector.start(host.maps.current.nodes.map(({ id }) => id));
+    host.recovery = this.recovery;
+    this.recovery.start();
+    follower.start();
+    manager.start();
+    host.askForFullDisks((node) => detector.member(node)?.facts?.diskRoom === 'full');
+    this.tellOfRoom();
+    void this.lookAround();
+  }
+
+  private onMap(map: ClusterMap): void {
+    const { detector, options } = this;
+    const known = new Set(map.nodes.map(({ id }) => id));
+    detector.expect([...known]);
+    for (const { nodeId } of detector.members())
+      if (!known.has(nodeId) && nodeId !== options.nodeId) detector.forget(nodeId);
+    if (known.has(options.nodeId)) this.wasMember = true;
+    else this.onRemoved(map);
+    this.follower.onMap();
+    this.tellFacts();
+  }
+
+  /** Removed while it runs it stays away; removed while it was down it asks anew, if that is what it was started for. */
+  private onRemoved({ epoch }: ClusterMap): void {
+    const { bus, clock, logger } = this.parts;
+    const { cluster, origin } = this.options;
+    logger.warn({ epoch }, 'this node is not in the cluster any more');
+    if (origin.type === 'found' || this.wasMember) return;
+    this.wasMember = true;
+    joinCluster({ bus, clock, logger, cluster, node: joinerOf(this.options, origin) }).then(
+      (map) => this.host.adoptMap(map),
+      (error: unknown) => this.parts.onFatal(error),
+    );
+  }
+
+  /** False: it is too large for a message. */
+  private tellManager(request: ManagerRequest): boolean {
+    const { bus } = this.parts;
+    const payload = Buffer.from(JSON.stringify(request));
+    if (payload.length > bus.maxPayloadBytes) return false;
+    bus.publish('client', managerSubject(this.options.cluster), payload);
+    return true;
+  }
+
+  private report(shards: readonly ShardReport[]): void {
+    if (this.tellManager({ op: 'report', node: this.options.nodeId, shards }) || shards.length < 2) return;
+    const middle = shards.length >> 1;
+    this.report(shards.slice(0, middle));
+    this.report(shards.slice(middle));
+  }
+
+  private tellFacts(): void {
+    const { host, options } = this;
+    const map = host.maps.current;
+    const own = map.nodes.find(({ id }) => id === options.nodeId);
+    const groups = [...host.replicas()];
+    const diskRoom = this.parts.room?.state;
+    const differingShards = groups.filter(({ difference }) => difference !== undefined).length;
+    this.detector.setFacts({
+      version: options.version,
+      zone: own?.zone ?? '',
+      weight: own?.weight ?? 0,
+      groups: groups.length,
+      leaders: groups.filter(({ raft }) => raft.isLeader).length,
+      diskFreeBytes: this.usage.freeBytes,
+      diskUsedBytes: this.usage.usedBytes,
+      ...(diskRoom === undefined || diskRoom === 'roomy' ? {} : { diskRoom }),
+      ...(host.leaderlessCopies === 0 ? {} : { leaderlessCopies: host.leaderlessCopies }),
+      ...(differingShards === 0 ? {} : { differingShards }),
+      mapEpoch: map.epoch,
+      startedAtMs: host.startedAtMs,
+    });
+  }
+
+  /** Before others want this node to lead again. */
+  private tellOfRoom(): void {
+    let told = this.parts.room?.state;
+    this.parts.room?.onLook(() => {
+      if (this.stopped || told === this.parts.room?.state) return;
+      told = this.parts.room?.state;
+      this.tellFacts();
+    });
+  }
+
+  private async lookAround(): Promise<void> {
+    const { clock, diskUsage } = this.parts;
+    this.usage = await diskUsage().catch(() => unknownUsage);
+    if (this.stopped) return;
+    this.tellFacts();
+    this.loadReporter.look();
+    this.factsTimer = clock.after(factsEveryMs, () => void this.lookAround());
+  }
+
+  /** Clean end: says goodbye, hands leaderships over, answers what it can. */
+  async stop(): Promise<void> {
+    this.stopped = true;
+    this.recovery.stop();
+    this.detector.leave();
+    this.factsTimer?.cancel();
+    const measuring = this.loadReporter.stop();
+    await this.host.stop();
+    this.manager.stop();
+    this.follower.stop();
+    this.detector.stop();
+    await measuring;
+  }
+}
+
+async function bytesOf(
+  { store, objects }: Pick<HostParts, 'store' | 'objects'>,
+  { buckets }: ClusterMap,
+  shard: MapShard,
+): Promise<number | undefined> {
+  let sum = 0;
+  for (const { id, merging } of buckets) {
+    const bytes = await (merging === undefined ? store : objects)?.approximateBytes(id, arcOf(shard));
+    if (bytes === undefined) return undefined;
+    sum += bytes;
+  }
+  return sum;
+}
+
+function watchOf(detector: FailureDetector, clock: Clock): NodeWatch {
+  return {
+    sightOf(node: NodeId): NodeSight {
+      const member = detector.member(node);
+      if (member === undefined) return { state: 'unknown', forMs: 0, lastHeardAgoMs: null, facts: undefined };
+      const nowMs = clock.nowMs();
+      const { state, sinceMs, lastHeardMs, facts } = member;
+      const lastHeardAgoMs = Number.isFinite(lastHeardMs) ? Math.round(nowMs - lastHeardMs) : null;
+      return { state, forMs: nowMs - sinceMs, lastHeardAgoMs, facts };
+    },
+  };
+}

@@ -1,0 +1,158 @@
+/**
+ * Keeps nodes of an ended generation from serving. The nodes that a forced recovery removed may come back, and be a majority of the old
+ * configurations. So a starting node asks for a later generation before it votes or serves, and the nodes of a recovered cluster announce theirs.
+ *
+ * In a cluster that was never recovered no node listens for the request, and none announces anything.
+ */
+import { type Clock, emptyBytes, type NodeId, pause, RingraftError, supports, type Timer } from '../../base/index.js';
+import type { Bus, BusSubscription } from '../../protocol/transport/index.js';
+import {
+  type ClusterMap,
+  generationAnnouncementSubject,
+  generationOf,
+  generationSubject,
+  isLowerRank,
+  isSuperseded,
+  levelOf,
+  type RecoveryRank,
+  rankOf,
+  withWholeBuckets,
+} from '../../protocol/wire/index.js';
+import { checkMap } from './map-changes.js';
+
+const askEveryMs = 50;
+const maxWaitMs = 1000;
+/** A NATS server learns of subscriptions on other servers a little late. */
+const noRespondersBelieved = 2;
+const minAnnounceEveryMs = 1000;
+/** Every node hears every announcement, so a larger cluster announces more rarely. */
+const announceEveryMsPerNode = 200;
+
+const encodeGeneration = (map: ClusterMap): Buffer => Buffer.from(rankOf(map).join(' '));
+
+function decodeGeneration(payload: Buffer): RecoveryRank {
+  const [generation = 0, lostNodes = 0, atMs = 0] = payload.toString('latin1').split(' ', 3).map(Number);
+  return [generation, lostNodes, atMs];
+}
+
+/** Why the node does not start. */
+export function exclusionOf(nodeId: NodeId, { cluster }: ClusterMap, generation: number): RingraftError {
+  const message = `cluster ${cluster} was recovered without ${nodeId} (generation ${generation}): move its data directory away, and start it empty`;
+  return new RingraftError('CONFIG', message);
+}
+
+/** Whether the node may enter the later generation with its data. A split since the survey has left it with a shard that the later map lacks. */
+export function mayEnter(nodeId: NodeId, own: ClusterMap, { recovery }: ClusterMap): boolean {
+  if (recovery?.generation !== generationOf(own) + 1) return false;
+  return recovery.survivors.includes(nodeId) && own.shards.length <= recovery.shardCount;
+}
+
+/** Saves the map that the node starts with from now on. Throws CONFIG if the recovery went on without it, and remembers that. */
+export async function enterOrRefuse(
+  nodeId: NodeId,
+  own: ClusterMap,
+  later: ClusterMap,
+  saveMap: (map: ClusterMap) => Promise<void>,
+): Promise<void> {
+  if (mayEnter(nodeId, own, later)) return saveMap(later);
+  await saveMap({ ...own, supersededBy: generationOf(later) });
+  throw exclusionOf(nodeId, own, generationOf(later));
+}
+
+/** undefined: the response has no map that supersedes `own`. */
+function laterMapIn(payload: Buffer, own: ClusterMap): ClusterMap | undefined {
+  try {
+    const map = withWholeBuckets(JSON.parse(payload.toString()) as ClusterMap);
+    checkMap(map);
+    return isSuperseded(own, map) ? map : undefined;
+  } catch {
+    return undefined;
+  }
+}
+
+export type GenerationParts = { readonly bus: Bus; readonly clock: Clock };
+
+export class GenerationCheck {
+  constructor(private readonly parts: GenerationParts) {}
+
+  /** The map of a later generation than that of `own`; undefined: no node had one within the time. */
+  async findLater(own: ClusterMap): Promise<ClusterMap | undefined> {
+    const { bus, clock } = this.parts;
+    const replyTo = bus.newInbox();
+    let later: ClusterMap | undefined;
+    let noResponders = 0;
+    let wake = (): void => {};
+    const subscription = bus.subscribe('client', replyTo, (message) => {
+      if (message.noResponders) noResponders++;
+      else later ??= laterMapIn(message.payload, own);
+      if (later !== undefined || noResponders >= noRespondersBelieved) wake();
+    });
+    const isKnown = new Promise<true>((resolve) => {
+      wake = () => resolve(true);
+    });
+    for (let waitedMs = 0; waitedMs < maxWaitMs; waitedMs += askEveryMs) {
+      bus.publish('client', generationSubject(own.cluster), encodeGeneration(own), { replyTo });
+      if ((await Promise.race([isKnown, pause(clock, askEveryMs)])) === true) break;
+    }
+    subscription.unsubscribe();
+    return later;
+  }
+}
+
+/** A node that was down since before the level rose hears of a recovery from the announcements, a moment after its start. */
+export const mayBeRecovered = (map: ClusterMap): boolean => supports(levelOf(map), 'forcedRecovery');
+
+export type GenerationWatchParts = GenerationParts & {
+  readonly map: () => ClusterMap;
+  readonly onLater: (map: ClusterMap) => void;
+};
+
+/** Of a running node, whose generation is the same for all its life. */
+export class GenerationWatch {
+  private readonly subscriptions: BusSubscription[] = [];
+  private timer: Timer | undefined;
+  private isAsking = false;
+
+  constructor(private readonly parts: GenerationWatchParts) {}
+
+  start(): void {
+    const { bus, map } = this.parts;
+    const { cluster } = map();
+    const rank = rankOf(map());
+    this.subscriptions.push(
+      bus.subscribe('client', generationAnnouncementSubject(cluster), ({ payload }) => {
+        if (isLowerRank(rank, decodeGeneration(payload))) void this.ask();
+      }),
+    );
+    if (generationOf(map()) === 0) return;
+    this.subscriptions.push(
+      bus.subscribe('client', generationSubject(cluster), ({ payload, replyTo }) => {
+        if (replyTo === undefined) return;
+        const isBehind = isLowerRank(decodeGeneration(payload), rank);
+        bus.publish('client', replyTo, isBehind ? Buffer.from(JSON.stringify(map())) : emptyBytes);
+      }),
+    );
+    this.announce();
+  }
+
+  stop(): void {
+    this.timer?.cancel();
+    for (const subscription of this.subscriptions.splice(0)) subscription.unsubscribe();
+  }
+
+  private announce(): void {
+    const { bus, clock, map } = this.parts;
+    bus.publish('client', generationAnnouncementSubject(map().cluster), encodeGeneration(map()));
+    const everyMs = Math.max(minAnnounceEveryMs, announceEveryMsPerNode * map().nodes.length);
+    this.timer = clock.after(everyMs, () => this.announce());
+  }
+
+  private async ask(): Promise<void> {
+    if (this.isAsking) return;
+    this.isAsking = true;
+    // The bus is closed if the node stops meanwhile.
+    const later = await new GenerationCheck(this.parts).findLater(this.parts.map()).catch(() => undefined);
+    this.isAsking = false;
+    if (later !== undefined && this.subscriptions.length > 0) this.parts.onLater(later);
+  }
+}

@@ -1,0 +1,108 @@
+/** What administrators ask of indexes, as drafts of changes. Pure; each throws what is wrong with the order. */
+import { type Feature, levelFor, RingraftError, supports } from '../../base/index.js';
+import { parseSource } from '../../protocol/indexes/index.js';
+import {
+  type BucketIndex,
+  type ClusterMap,
+  gatesBucketId,
+  levelOf,
+  type ManagerRequest,
+  type MapBucket,
+  maxIndexes,
+  maxIndexesOfCluster,
+  removedBucketsOf,
+  wholeBucket,
+} from '../../protocol/wire/index.js';
+import { bucketOf } from './bucket-orders.js';
+import type { ChangeDraft } from './map-keeper.js';
+import { bad } from './orders.js';
+
+type IndexOrder<Op extends string> = Extract<ManagerRequest, { readonly op: Op }>;
+
+/** Names stand in conditions (`age>=18`) and in JSON. */
+const namePattern = /^[A-Za-z_][A-Za-z0-9_-]{0,62}$/;
+
+const changed = (bucket: MapBucket, indexes: readonly BucketIndex[], summary: string): ChangeDraft => ({
+  kind: 'bucketChanged',
+  summary: `bucket ${bucket.name} (${bucket.id}): ${summary}`,
+  buckets: [wholeBucket({ ...bucket, indexes })],
+});
+
+/** undefined: the bucket has it already. */
+export function createIndex(map: ClusterMap, order: IndexOrder<'createIndex'>): ChangeDraft | undefined {
+  const bucket = bucketOf(map, order.name);
+  if (bucket.merging !== undefined) {
+    throw bad(`bucket ${bucket.name} is leaderless, and has no indexes: no node knows all of its values`);
+  }
+  if (!namePattern.test(order.index)) {
+    throw bad('an index is named with letters, digits, - and _, beginning with a letter or _, at most 63');
+  }
+  parseSource(order.on);
+  const { indexes = [] } = bucket;
+  const unique = order.unique === true ? { unique: 'building' as const } : {};
+  if (order.unique === true) {
+    checkLevel(map, 'unique indexes', 'uniqueIndexes');
+    const hasHadAll = removedBucketsOf(map).has(gatesBucketId) || map.buckets.some(({ id }) => id === gatesBucketId);
+    if (hasHadAll) throw bad(`unique indexes need the bucket id ${gatesBucketId}, which a bucket of this cluster had`);
+  }
+  const known = indexes.find(({ name }) => name === order.index);
+  if (known?.on === order.on) {
+    if (order.unique !== true || known.unique !== undefined) return undefined;
+    return changed(bucket, withIndex(indexes, { ...known, ...unique }), `index ${order.index} is to be unique`);
+  }
+  if (known !== undefined) {
+    const message = `bucket ${bucket.name} has an index ${known.name} over ${known.on}; drop it first, or take another name`;
+    throw new RingraftError('CONFLICT', message);
+  }
+  checkLevel(map, 'indexes', 'indexes');
+  if (indexes.length >= maxIndexes) throw bad(`a bucket has at most ${maxIndexes} indexes`);
+  const all = map.buckets.reduce((sum, each) => sum + (each.indexes?.length ?? 0), 0);
+  if (all >= maxIndexesOfCluster) throw bad(`a cluster has at most ${maxIndexesOfCluster} indexes`);
+  const added = withIndex(indexes, { name: order.index, on: order.on, id: map.epoch + 1, ...unique });
+  return changed(bucket, added, `${order.unique === true ? 'unique ' : ''}index ${order.index} over ${order.on}`);
+}
+
+function checkLevel(map: ClusterMap, what: string, needed: Feature): void {
+  if (supports(levelOf(map), needed)) return;
+  const levels = `${what} need feature level ${levelFor(needed)}, and the cluster has ${levelOf(map)}`;
+  throw bad(`${levels}; kvctl cluster status says what it waits for`);
+}
+
+/** In the order of names. */
+const withIndex = (indexes: readonly BucketIndex[], added: BucketIndex): readonly BucketIndex[] =>
+  [...indexes.filter(({ name }) => name !== added.name), added].sort((one, other) => (one.name < other.name ? -1 : 1));
+
+const summaries = { checking: 'is kept unique from now on', kept: 'is unique', none: 'is not unique' } as const;
+
+/** undefined: it is so already. */
+export function setUnique(
+  map: ClusterMap,
+  { name, index: wanted, unique }: IndexOrder<'setUnique'>,
+): ChangeDraft | undefined {
+  const bucket = bucketOf(map, name);
+  const { unique: before, ...index } = indexNamed(bucket, wanted);
+  const known = before ?? 'none';
+  // A mirror does not enforce its indexes, so it may have got duplicates since they were compared.
+  const isStillKept = known === 'kept' && bucket.mirror === undefined;
+  if (known === unique || (isStillKept && unique === 'checking')) return undefined;
+  if (unique !== 'none' && before === undefined) throw bad(`index ${wanted} of bucket ${name} is not to be unique`);
+  if (unique === 'kept' && before !== 'checking') throw bad(`nobody has looked for equal values of ${wanted} yet`);
+  const next = unique === 'none' ? index : { ...index, unique };
+  return changed(bucket, withIndex(bucket.indexes ?? [], next), `index ${wanted} ${summaries[unique]}`);
+}
+
+function indexNamed(bucket: MapBucket, wanted: string): BucketIndex {
+  const { indexes = [] } = bucket;
+  const index = indexes.find(({ name }) => name === wanted);
+  if (index !== undefined) return index;
+  const names = indexes.map(({ name }) => name).join(', ');
+  const there = names === '' ? 'it has none' : `it has ${names}`;
+  throw new RingraftError('NOT_FOUND', `bucket ${bucket.name} has no index ${JSON.stringify(wanted)}; ${there}`);
+}
+
+export function dropIndex(map: ClusterMap, order: IndexOrder<'dropIndex'>): ChangeDraft {
+  const bucket = bucketOf(map, order.name);
+  const { id } = indexNamed(bucket, order.index);
+  const left = (bucket.indexes ?? []).filter((index) => index.id !== id);
+  return changed(bucket, left, `no index ${order.index} any more`);
+}

@@ -1,0 +1,172 @@
+/** Requests to the manager. Whether nodes, shards and settings exist is for the orders to say. */
+import {
+  backupKinds,
+  bucketLevels,
+  bucketModes,
+  type Check,
+  isCount,
+  isFlag,
+  isNumber,
+  isObject,
+  isPositive,
+  isShardId,
+  isText,
+  listOf,
+  type ManagerRequest,
+  maxBackupLocationLength,
+  maxBucketValueBytes,
+  maxKeptVersions,
+  maxTtlMs,
+  mergeKinds,
+  type OperationChecks,
+  optional,
+  parseRequest,
+  policyWords,
+  required,
+  type ShardReport,
+  takesOrderId,
+} from '../../protocol/wire/index.js';
+
+const phases: readonly unknown[] = ['waiting', 'copying', 'swapping', 'settled'] satisfies ShardReport['phase'][];
+
+const isReport: Check = (value) =>
+  isObject(value) &&
+  isShardId(value.shardId) &&
+  isCount(value.epoch) &&
+  isCount(value.term) &&
+  phases.includes(value.phase) &&
+  listOf(isText)(value.missing) &&
+  isCount(value.matchIndex) &&
+  isCount(value.lastIndex);
+
+const isWork: Check = (value) =>
+  isObject(value) &&
+  isShardId(value.shardId) &&
+  [value.reads, value.writes, value.hottestPosition, value.hottestOperations].every(isCount);
+
+const isSize: Check = (value) =>
+  isObject(value) && isShardId(value.shardId) && [value.arcStart, value.arcEnd, value.bytes].every(isCount);
+
+const isJoiner: Check = (value) =>
+  isObject(value) &&
+  isText(value.id) &&
+  isText(value.zone) &&
+  isNumber(value.weight) &&
+  [value.host, value.region].every((name) => name === undefined || isText(name)) &&
+  (value.level === undefined || isPositive(value.level));
+
+const isMirroring: Check = (value) => isObject(value) && isText(value.from) && isText(value.bucket);
+
+const node = required('the name of a node', isText);
+const shard = required('the number of a shard', isShardId);
+
+const bucketName = required('the name of a bucket', isText);
+const indexName = required('the name of an index', isText);
+const oneOf = (words: readonly unknown[]) => optional(`one of ${words.join(', ')}`, (value) => words.includes(value));
+const bucketSettings = {
+  mode: oneOf(bucketModes),
+  defaultLevel: oneOf(bucketLevels),
+  ttlMs: optional(`milliseconds, at most ${maxTtlMs}`, (value) => isCount(value) && (value as number) <= maxTtlMs),
+  maxValueBytes: optional(
+    `bytes, at most ${maxBucketValueBytes}`,
+    (value) => isCount(value) && (value as number) <= maxBucketValueBytes,
+  ),
+  cacheShare: optional(
+    'a number from 0 to 1',
+    (value) => isNumber(value) && (value as number) >= 0 && (value as number) <= 1,
+  ),
+  cacheEvict: oneOf(policyWords),
+  maxBytes: optional('bytes, or 0 for no bound', isCount),
+  evict: oneOf(policyWords),
+  history: optional(
+    `versions, 1 to ${maxKeptVersions}`,
+    (value) => isPositive(value) && (value as number) <= maxKeptVersions,
+  ),
+  announce: optional('true or false', isFlag),
+  merge: oneOf(mergeKinds),
+  writeQuorum: optional('a whole number above 0', isPositive),
+  readQuorum: optional('a whole number above 0', isPositive),
+  strict: optional('true or false', isFlag),
+};
+
+const operations: OperationChecks & Readonly<Record<ManagerRequest['op'], unknown>> = {
+  report: { node, shards: required('a list of reports', listOf(isReport)) },
+  view: {},
+  releaseLocks: {},
+  load: {
+    node,
+    periodMs: required('milliseconds above 0', isPositive),
+    operations: required('a whole number', isCount),
+    processorMs: required('milliseconds', isCount),
+    shards: required('a list of what shards did', listOf(isWork)),
+    sizes: required('a list of sizes of shards', listOf(isSize)),
+  },
+  map: {},
+  history: { limit: required('a whole number above 0', isPositive), before: optional('an epoch', isCount) },
+  join: { node: required('an object of id, zone and weight', isJoiner) },
+  drain: { node },
+  recommission: { node },
+  decommission: { node, force: optional('true or false', isFlag) },
+  setNode: {
+    node,
+    zone: optional('a text', isText),
+    weight: optional('a number', isNumber),
+    host: optional('a text', isText),
+    region: optional('a text', isText),
+  },
+  move: { shard, from: node, to: node },
+  cancelMove: { shard },
+  split: { shard, at: required('a position on the ring', isCount) },
+  settings: { set: required('an object of settings', isObject) },
+  createBucket: {
+    name: bucketName,
+    ...bucketSettings,
+    mirror: optional('an object of from and bucket', isMirroring),
+  },
+  configureBucket: {
+    name: bucketName,
+    ...bucketSettings,
+    mirror: optional('an object of from and bucket, or null', (value) => value === null || isMirroring(value)),
+  },
+  renameBucket: { name: bucketName, to: bucketName, replace: optional('true or false', isFlag) },
+  removeBucket: { name: bucketName },
+  createIndex: {
+    name: bucketName,
+    index: indexName,
+    on: required('what the index is over, such as $.email', isText),
+    unique: optional('true or false', isFlag),
+  },
+  setUnique: { name: bucketName, index: indexName, unique: oneOf(['checking', 'kept', 'none']) },
+  dropIndex: { name: bucketName, index: indexName },
+  recordBackup: {
+    kind: required(`one of ${backupKinds.join(', ')}`, (value) => backupKinds.some((kind) => kind === value)),
+    location: required(
+      `a text of at most ${maxBackupLocationLength} characters`,
+      (value) => typeof value === 'string' && value.length <= maxBackupLocationLength,
+    ),
+    ageMs: required('milliseconds', isCount),
+  },
+};
+
+const maxOrderIdLength = 64;
+const orderId = optional(
+  `a text of 1 to ${maxOrderIdLength} characters`,
+  (value) => typeof value === 'string' && value.length > 0 && value.length <= maxOrderIdLength,
+);
+
+const operationsWithIds: OperationChecks = Object.fromEntries(
+  Object.entries<OperationChecks[string]>(operations).map(([op, checks]) => [
+    op,
+    takesOrderId(op) ? { ...checks, orderId } : checks,
+  ]),
+);
+
+export type ReceivedRequest = { readonly request: ManagerRequest; readonly orderId: string | undefined };
+
+const isOrder = (op: string): boolean => op !== 'report' && op !== 'load';
+
+/** Throws BAD_REQUEST with what is wrong, for a person. */
+export function parseManagerRequest(payload: Buffer): ReceivedRequest {
+  const { orderId: id, ...request } = parseRequest(payload, 'a request to the manager', operationsWithIds, isOrder);
+  return { request: request as unknown as ManagerRequest, orderId: id as string | undefined };
+}

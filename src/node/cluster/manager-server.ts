@@ -1,0 +1,368 @@
+/**
+ * Runs the manager while this node leads the system shard, and answers what is asked of it: JSON in, JSON out, on the
+ * one subject where only the manager listens.
+ */
+import {
+  append,
+  assertNever,
+  type Clock,
+  type Feature,
+  isRingraftError,
+  type Logger,
+  messageOf,
+  type NodeId,
+  pause,
+  type Random,
+  RingraftError,
+  type ShardId,
+  supports,
+  type Timer,
+} from '../../base/index.js';
+import type { Bus, BusMessage, BusSubscription } from '../../protocol/transport/index.js';
+import {
+  type ClusterMap,
+  type ClusterView,
+  encodeAnswer,
+  errorAnswer,
+  levelOf,
+  type ManagerAnswer,
+  type MapBucket,
+  type MapChange,
+  managerSubject,
+  mapChangeSubject,
+  slowDiskWords,
+} from '../../protocol/wire/index.js';
+import type { DirectoryLevel, Host } from '../multiraft/index.js';
+import { BackupRecord } from './backup-record.js';
+import * as bucketOrders from './bucket-orders.js';
+import { FeatureLevels } from './feature-levels.js';
+import { allHaveBegun } from './founding.js';
+import * as indexOrders from './index-orders.js';
+import { Manager } from './manager.js';
+import { parseManagerRequest, type ReceivedRequest } from './manager-requests.js';
+import type { ChangeDraft } from './map-keeper.js';
+import { mapOverflow } from './map-room.js';
+import type { NodeWatch } from './node-watch.js';
+import * as orders from './orders.js';
+import { holdsNothing } from './planning.js';
+import { checkNoMirror, split } from './splits.js';
+import { clusterView } from './views.js';
+
+const lookEveryMs = 100;
+const maxChanges = 1000;
+/** Less than clients wait before they ask again: released ones send no order id, and their second order would find the bucket there. */
+const maxRisingMs = 1000;
+
+export type ManagerServerParts = {
+  readonly bus: Bus;
+  readonly clock: Clock;
+  readonly random: Random;
+  readonly logger: Logger;
+  readonly host: Host;
+  readonly watch: NodeWatch;
+  readonly cluster: string;
+  readonly nodeId: NodeId;
+  /** The greatest feature level that this node speaks. */
+  readonly highestLevel: number;
+  readonly directoryLevel: DirectoryLevel;
+  readonly onFatal: (error: unknown) => void;
+};
+
+export class ManagerServer {
+  readonly backups: BackupRecord;
+  private manager: Manager | undefined;
+  private levels: FeatureLevels | undefined;
+  /** The term in which the manager runs, or is being begun; 0: it is not. */
+  private term = 0;
+  private subscription: BusSubscription | undefined;
+  private timer: Timer | undefined;
+  private stopped = false;
+
+  constructor(private readonly parts: ManagerServerParts) {
+    this.backups = new BackupRecord(parts);
+  }
+
+  start(): void {
+    const look = (): void => {
+      this.look();
+      void this.backups.follow();
+      if (!this.stopped) this.timer = this.parts.clock.after(lookEveryMs, look);
+    };
+    look();
+  }
+
+  stop(): void {
+    this.stopped = true;
+    this.timer?.cancel();
+    this.end();
+  }
+
+  /** Follows the leadership of the system shard. */
+  private look(): void {
+    const { leaderTerm } = this.parts.host.system;
+    if (leaderTerm === this.term) return;
+    this.end();
+    this.term = leaderTerm;
+    if (leaderTerm > 0) void this.begin(leaderTerm);
+  }
+
+  private end(): void {
+    this.manager?.stop();
+    this.manager = undefined;
+    this.levels?.stop();
+    this.levels = undefined;
+    this.subscription?.unsubscribe();
+    this.subscription = undefined;
+  }
+
+  private async begin(term: number): Promise<void> {
+    const { clock, logger, host, watch, bus, cluster, highestLevel, onFatal } = this.parts;
+    const onChange = (change: MapChange, map: ClusterMap): void => this.announce(change, map);
+    try {
+      const keeping = {
+        clock,
+        random: this.parts.random,
+        system: host.system,
+        term,
+        onChange,
+        ownMap: () => host.maps.current,
+      };
+      const manager = await Manager.begin({ clock, logger, watch, bus, onFatal }, keeping, () => this.mayFound(term));
+      if (this.stopped || this.term !== term) {
+        manager.stop();
+        return;
+      }
+      this.manager = manager;
+      this.subscription = bus.subscribe('client', managerSubject(cluster), (message) => this.receive(message));
+      logger.info({ term, epoch: manager.map.epoch }, 'manages the cluster');
+      this.adopt(manager.map);
+      this.levels = new FeatureLevels({
+        bus,
+        clock,
+        highestLevel,
+        map: () => manager.map,
+        onCertain: () => void this.raiseLevel(manager),
+      });
+    } catch (error) {
+      if (!isRingraftError(error) || error.code === 'CORRUPT') {
+        onFatal(error);
+        return;
+      }
+      // NOT_LEADER: the term was over before it had begun, as while leaders find home.
+      const isOver = error.code === 'NOT_LEADER';
+      logger[isOver ? 'info' : 'warn']({ term, error: messageOf(error) }, 'could not begin to manage the cluster');
+      // Looks again soon; by then the term may be over.
+      if (this.term === term) this.term = 0;
+    }
+  }
+
+  private async raiseLevel(manager: Manager): Promise<void> {
+    try {
+      await manager.keeper.change((map) => this.levels?.raised(map));
+    } catch (error) {
+      // Of a term that is over, or asked for again after the next round.
+      if (!isRingraftError(error)) this.parts.onFatal(error);
+    }
+  }
+
+  /** The founding map, once every founding node is ready for it; undefined: not in this term. */
+  private async mayFound(term: number): Promise<ClusterMap | undefined> {
+    const { bus, clock, logger, nodeId, host } = this.parts;
+    const founding = host.maps.current;
+    const goesOn = (): boolean => !this.stopped && this.term === term && host.maps.current.epoch === 0;
+    if (!goesOn() || !(await allHaveBegun({ bus, clock, logger, nodeId, founding, goesOn }))) return undefined;
+    return founding;
+  }
+
+  private adopt(map: ClusterMap): void {
+    try {
+      this.parts.host.confirmMap(map);
+    } catch (error) {
+      this.parts.onFatal(error);
+    }
+  }
+
+  private announce(change: MapChange, map: ClusterMap): void {
+    const { bus, cluster, logger } = this.parts;
+    logger.info({ epoch: change.epoch, kind: change.kind }, change.summary);
+    this.adopt(map);
+    // Nodes of the first release would pass over the level and have a map without it, which they hand on to others: a change
+    // of this kind makes everybody fetch the whole map.
+    const told: MapChange = change.level === undefined ? change : { ...change, kind: 'founded' };
+    const payload = Buffer.from(JSON.stringify(told));
+    if (payload.length <= bus.maxPayloadBytes) bus.publish('client', mapChangeSubject(cluster), payload);
+  }
+
+  private receive(message: BusMessage): void {
+    const { replyTo } = message;
+    const { bus } = this.parts;
+    void this.answer(message.payload).then((answer) => {
+      if (replyTo !== undefined)
+        bus.publish('client', replyTo, encodeAnswer(answer, bus.maxPayloadBytes, 'ask for less, or raise it'));
+    });
+  }
+
+  private async answer(payload: Buffer): Promise<ManagerAnswer> {
+    try {
+      const received = parseManagerRequest(payload);
+      const { manager } = this;
+      if (manager === undefined)
+        throw new RingraftError('NOT_LEADER', 'this node does not manage the cluster any more');
+      return await this.execute(manager, received);
+    } catch (error) {
+      if (isRingraftError(error)) return errorAnswer(error);
+      this.parts.logger.warn({ error: messageOf(error) }, 'a request to the manager failed');
+      return errorAnswer(new RingraftError('BAD_REQUEST', messageOf(error)));
+    }
+  }
+
+  /** A process that lost its data asks again under its name; two that run under one would answer for each other. */
+  private checkUnused(map: ClusterMap, id: string): void {
+    const known = map.nodes.find((node) => node.id === id);
+    const { state } = known === undefined ? { state: 'unknown' } : this.parts.watch.sightOf(known.id);
+    if (state !== 'alive' && state !== 'suspect') return;
+    throw new RingraftError(
+      'BUSY',
+      `a node ${id} is running: another one needs another name, or must wait until it is gone`,
+    );
+  }
+
+  private view(manager: Manager): ClusterView {
+    const { nodeId, watch, clock, directoryLevel, host } = this.parts;
+    const view = clusterView(manager, nodeId, watch, clock);
+    const { levels } = this;
+    const problems = [...view.problems, ...host.slowDisks.map((disk) => slowDiskWords(disk.nodeId, disk))];
+    if (levels === undefined) return { ...view, problems };
+    append(problems, levels.problems(manager.map, directoryLevel.current));
+    return { ...view, problems, level: levels.view(manager.map) };
+  }
+
+  /** Who founds a cluster asks for its buckets at once, and the level rises a moment later. */
+  private async untilSupported(manager: Manager, needed: Feature | undefined): Promise<void> {
+    if (needed === undefined) return;
+    const { clock } = this.parts;
+    const untilMs = clock.nowMs() + maxRisingMs;
+    const isSoon = (): boolean => clock.nowMs() < untilMs && this.levels?.isRising(manager.map) === true;
+    while (!supports(levelOf(manager.map), needed) && isSoon()) await pause(clock, lookEveryMs);
+  }
+
+  /** Throws TOO_LARGE where the map has no room for the change. */
+  private fitting(map: ClusterMap, draft: ChangeDraft | undefined): ChangeDraft | undefined {
+    const overflow = mapOverflow(map, draft, this.parts.bus.maxPayloadBytes);
+    if (overflow !== undefined) throw overflow;
+    return draft;
+  }
+
+  private async execute(manager: Manager, { request, orderId }: ReceivedRequest): Promise<ManagerAnswer> {
+    const change = async (draft: (map: ClusterMap) => ChangeDraft | undefined): Promise<ManagerAnswer> => {
+      const epoch = await manager.keeper.change((map) => this.fitting(map, draft(map)));
+      manager.wake();
+      return { done: true, epoch };
+    };
+    const ofBucket = async (
+      name: string,
+      draft: (map: ClusterMap) => ChangeDraft | undefined,
+    ): Promise<ManagerAnswer> => {
+      let bucket: MapBucket | undefined;
+      let first: MapChange | undefined;
+      const newest = await manager.keeper.change((map) => {
+        // In the order's turn: its first attempt may have been under way until now.
+        first = orderId === undefined ? undefined : manager.keeper.changeOf(orderId);
+        const drafted = first === undefined ? this.fitting(map, draft(map)) : undefined;
+        bucket = (first ?? drafted)?.buckets?.[0] ?? bucketOrders.bucketOf(map, name);
+        return drafted === undefined || orderId === undefined ? drafted : { ...drafted, orderId };
+      });
+      const epoch = first?.epoch ?? newest;
+      return bucket === undefined ? { done: true, epoch } : { done: true, epoch, bucket };
+    };
+    // A refused order leaves the plan as it is.
+    const ofShard = (shard: number, draft: ChangeDraft | undefined): ChangeDraft | undefined => {
+      if (draft !== undefined) manager.forgetPlanOf(shard as ShardId);
+      return draft;
+    };
+    switch (request.op) {
+      case 'report':
+        manager.takeReports(request.shards);
+        return { done: true, epoch: manager.map.epoch };
+      case 'load':
+        manager.loads.take(request.node as NodeId, request);
+        return { done: true, epoch: manager.map.epoch };
+      case 'recordBackup':
+        await this.untilSupported(manager, 'lastBackup');
+        await this.backups.record(request, this.term);
+        return { done: true, epoch: manager.map.epoch };
+      case 'view':
+        return { view: this.view(manager) };
+      case 'map':
+        // Whoever asks acts on it: it must not be the map of a manager that has been replaced.
+        await this.parts.host.system.confirm(this.term);
+        return { map: manager.map };
+      case 'history':
+        return { changes: manager.keeper.history(Math.min(request.limit, maxChanges), request.before) };
+      case 'join':
+        await this.untilSupported(manager, orders.featureOfOrder(request.node));
+        this.checkUnused(manager.map, request.node.id);
+        await change((map) => orders.join(map, request, this.parts.directoryLevel.current));
+        return { map: manager.map };
+      case 'releaseLocks':
+        return change(orders.releaseLocks);
+      case 'drain':
+        return change((map) => orders.drain(map, request.node));
+      case 'recommission':
+        return change((map) => orders.recommission(map, request.node));
+      case 'decommission': {
+        const answer = await change((map) =>
+          map.nodes.some(({ id }) => id === request.node) ? orders.decommission(map, request.node) : undefined,
+        );
+        const left = manager.map.nodes.find(({ id }) => id === request.node);
+        if (left === undefined) return answer;
+        const holds = holdsNothing(manager.map, left.id) ? 'nothing any more' : 'replicas still';
+        throw new RingraftError(
+          'BUSY',
+          `${request.node} is being drained and holds ${holds}: ask again when it is drained`,
+        );
+      }
+      case 'setNode':
+        await this.untilSupported(manager, orders.featureOfOrder(request));
+        return change((map) => orders.setNode(map, request));
+      case 'move':
+        return change((map) => ofShard(request.shard, orders.move(map, request)));
+      case 'cancelMove':
+        return change((map) =>
+          ofShard(request.shard, orders.cancelMove(map, request.shard, manager.reports.get(request.shard as ShardId))),
+        );
+      case 'split':
+        await this.untilSupported(manager, 'splits');
+        return change((map) => ofShard(request.shard, split(map, request.shard, request.at)));
+      case 'settings': {
+        await this.untilSupported(manager, orders.featureOfOrder(request.set));
+        const answer = await change((map) => {
+          if ((request.set.minShards ?? 0) > map.shards.length) checkNoMirror(map);
+          return orders.settings(map, request.set);
+        });
+        // What held the level may hold it no more.
+        if (request.set.level !== undefined) this.levels?.ask();
+        return answer;
+      }
+      case 'createBucket':
+        await this.untilSupported(manager, bucketOrders.featureOfBucket(request));
+        return ofBucket(request.name, (map) => bucketOrders.createBucket(map, request));
+      case 'configureBucket':
+        await this.untilSupported(manager, bucketOrders.featureOfBucket(request));
+        return ofBucket(request.name, (map) => bucketOrders.configureBucket(map, request));
+      case 'renameBucket':
+        return ofBucket(request.to, (map) => bucketOrders.renameBucket(map, request));
+      case 'removeBucket':
+        return ofBucket(request.name, (map) => bucketOrders.removeBucket(map, request));
+      case 'createIndex':
+        await this.untilSupported(manager, request.unique === true ? 'uniqueIndexes' : 'indexes');
+        return ofBucket(request.name, (map) => indexOrders.createIndex(map, request));
+      case 'setUnique':
+        return ofBucket(request.name, (map) => indexOrders.setUnique(map, request));
+      case 'dropIndex':
+        return ofBucket(request.name, (map) => indexOrders.dropIndex(map, request));
+      default:
+        return assertNever(request, 'request to the manager');
+    }
+  }
+}

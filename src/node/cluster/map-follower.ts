@@ -1,0 +1,201 @@
+/**
+ * Keeps a node's copy of the cluster map up to date: takes the changes the manager announces, and fetches the whole from
+ * whoever has a newer one when a change was missed.
+ *
+ * Invariants:
+ * 1. A map that was adopted is saved soon, so that a restart begins from it.
+ * 2. A change that comes before the map it follows is applied once that is here: the node may be cut off before it can ask again.
+ */
+import { gunzipSync, gzipSync } from 'node:zlib';
+import {
+  type Clock,
+  emptyBytes,
+  type Logger,
+  messageOf,
+  type NodeId,
+  RingraftError,
+  type Timer,
+} from '../../base/index.js';
+import type { Bus, BusMessage, BusSubscription } from '../../protocol/transport/index.js';
+import {
+  type AdminRequest,
+  adminSubject,
+  type ClusterMap,
+  type ManagerRequest,
+  type MapChange,
+  managerSubject,
+  mapChangeSubject,
+  mapSubject,
+  withWholeBuckets,
+} from '../../protocol/wire/index.js';
+import type { Host } from '../multiraft/index.js';
+import { applyChange, checkMap } from './map-changes.js';
+
+const fetchEveryMs = 500;
+const askEveryMs = 500;
+const maxEarlyChanges = 64;
+
+export type MapFollowerParts = {
+  readonly bus: Bus;
+  readonly clock: Clock;
+  readonly logger: Logger;
+  readonly host: Host;
+  readonly cluster: string;
+  readonly onFatal: (error: unknown) => void;
+};
+
+export const encodeSavedMap = (map: ClusterMap): Buffer => gzipSync(JSON.stringify(map));
+
+/** Throws CORRUPT. */
+export function decodeSavedMap(bytes: Buffer): ClusterMap {
+  try {
+    return withWholeBuckets(JSON.parse(gunzipSync(bytes).toString()) as ClusterMap);
+  } catch (cause) {
+    throw new RingraftError('CORRUPT', 'the saved cluster map does not read', { cause });
+  }
+}
+
+export class MapFollower {
+  private readonly subscriptions: BusSubscription[] = [];
+  private readonly inbox: string;
+  /** By their epochs, in the order in which they came. */
+  private readonly early = new Map<number, MapChange>();
+  private isConfirmed = false;
+  private asker: Timer | undefined;
+  private nextFetchMs = Number.NEGATIVE_INFINITY;
+  private stopped = false;
+
+  constructor(private readonly parts: MapFollowerParts) {
+    this.inbox = parts.bus.newInbox();
+  }
+
+  private get map(): ClusterMap {
+    return this.parts.host.maps.current;
+  }
+
+  private get epoch(): number {
+    return this.map.epoch;
+  }
+
+  start(): void {
+    const { bus, cluster } = this.parts;
+    this.subscriptions.push(
+      bus.subscribe('client', mapChangeSubject(cluster), (message) => this.receiveChange(message)),
+      bus.subscribe('client', `${this.inbox}.*`, (message) => this.receiveMap(message)),
+    );
+    this.askManager();
+  }
+
+  stop(): void {
+    this.stopped = true;
+    this.asker?.cancel();
+    for (const subscription of this.subscriptions.splice(0)) subscription.unsubscribe();
+  }
+
+  /** A copy from an earlier life may be old, and a founding one is none yet: the manager's map is asked for until it comes. */
+  private askManager(): void {
+    const { bus, clock, cluster } = this.parts;
+    if (this.stopped || this.isConfirmed) return;
+    const request: ManagerRequest = { op: 'map' };
+    bus.publish('client', managerSubject(cluster), Buffer.from(JSON.stringify(request)), {
+      replyTo: `${this.inbox}.manager`,
+    });
+    this.asker = clock.after(askEveryMs, () => this.askManager());
+  }
+
+  /** The node took a newer map over, from wherever. */
+  onMap(): void {
+    this.save();
+  }
+
+  /** A node says that it has this epoch. */
+  heardOf(epoch: number, from: NodeId): void {
+    const { bus, clock, cluster } = this.parts;
+    const nowMs = clock.nowMs();
+    if (this.stopped || epoch <= this.epoch || nowMs < this.nextFetchMs) return;
+    this.nextFetchMs = nowMs + fetchEveryMs;
+    const request: AdminRequest = { op: 'map' };
+    bus.publish('client', adminSubject(cluster, from), Buffer.from(JSON.stringify(request)), {
+      replyTo: `${this.inbox}.any`,
+    });
+  }
+
+  private receiveChange({ payload }: BusMessage): void {
+    try {
+      const change = JSON.parse(payload.toString()) as MapChange;
+      if (!Number.isSafeInteger(change.epoch) || change.epoch <= this.epoch) return;
+      // Only nodes of the first release need the whole map where the level rises.
+      if (change.kind !== 'founded' || change.level !== undefined) this.keepEarly(change);
+      this.applyEarly();
+      if (change.epoch <= this.epoch) return;
+    } catch (error) {
+      this.noteMisfit(error);
+    }
+    this.fetch();
+  }
+
+  private keepEarly(change: MapChange): void {
+    this.early.set(change.epoch, change);
+    const [oldest] = this.early.keys();
+    if (this.early.size > maxEarlyChanges) this.early.delete(oldest as number);
+  }
+
+  /** All that follow the map of now, one after another. */
+  private applyEarly(): void {
+    for (let change = this.early.get(this.epoch + 1); change !== undefined; change = this.early.get(this.epoch + 1)) {
+      this.early.delete(change.epoch);
+      try {
+        this.adopt(applyChange(this.map, change));
+      } catch (error) {
+        this.noteMisfit(error);
+      }
+    }
+    for (const epoch of this.early.keys()) if (epoch <= this.epoch) this.early.delete(epoch);
+  }
+
+  /** Whatever it was: the whole map will tell. */
+  private noteMisfit(error: unknown): void {
+    this.parts.logger.warn({ error: messageOf(error) }, 'dropped a change of the map that does not fit');
+  }
+
+  /** From any node, now and then: it may be one that has nothing newer either. */
+  private fetch(): void {
+    const { bus, clock, cluster } = this.parts;
+    const nowMs = clock.nowMs();
+    if (nowMs < this.nextFetchMs) return;
+    this.nextFetchMs = nowMs + fetchEveryMs;
+    bus.publish('client', mapSubject(cluster), emptyBytes, { replyTo: `${this.inbox}.any` });
+  }
+
+  private receiveMap({ subject, payload, noResponders }: BusMessage): void {
+    if (noResponders || this.stopped) return;
+    try {
+      const { map } = JSON.parse(payload.toString()) as { readonly map?: ClusterMap };
+      // What another node has from its configuration says nothing.
+      if (map === undefined || !Number.isSafeInteger(map.epoch) || map.epoch <= 0) return;
+      const whole = withWholeBuckets(map);
+      checkMap(whole);
+      this.adopt(whole, subject.endsWith('.manager'));
+      this.applyEarly();
+    } catch (error) {
+      this.parts.logger.warn({ error: messageOf(error) }, 'dropped a map that does not read');
+    }
+  }
+
+  private adopt(map: ClusterMap, isManagers = false): void {
+    const { host } = this.parts;
+    try {
+      if (isManagers) {
+        host.confirmMap(map);
+        this.isConfirmed = true;
+      } else host.adoptMap(map);
+    } catch (error) {
+      this.parts.onFatal(error);
+    }
+  }
+
+  /** A newer map is kept for the next start. */
+  private save(): void {
+    this.parts.host.saveMap().catch((error: unknown) => this.parts.onFatal(error));
+  }
+}

@@ -1,0 +1,275 @@
+/** What administrators ask of the map, as drafts of changes. Pure; each throws what is wrong with the order. */
+import {
+  type Feature,
+  firstFeatureLevel,
+  isNodeId,
+  levelFor,
+  type NodeId,
+  newestFeatureLevel,
+  RingraftError,
+  supports,
+} from '../../base/index.js';
+import { regionsOf } from '../../protocol/ring/index.js';
+import {
+  type ClusterMap,
+  type ClusterSettings,
+  levelOf,
+  type ManagerRequest,
+  type MapNode,
+  type MapShard,
+  maxShardCount,
+  type ShardReport,
+  splittingShards,
+} from '../../protocol/wire/index.js';
+import { allShards } from '../multiraft/index.js';
+import type { ChangeDraft } from './map-keeper.js';
+import { holdsNothing, homesOf, isMoving, receivers, redirected } from './planning.js';
+import { checkReplication, replicaCounts } from './replication-order.js';
+import { maxMembers } from './swim/index.js';
+
+export const tokenPattern = /^[a-z0-9][a-z0-9_-]{0,62}$/;
+
+export const bad = (message: string): RingraftError => new RingraftError('BAD_REQUEST', message);
+
+export function nodeOf(map: ClusterMap, id: string): MapNode {
+  const node = map.nodes.find((known) => known.id === id);
+  if (node !== undefined) return node;
+  throw new RingraftError('NOT_FOUND', `cluster ${map.cluster} has no node ${JSON.stringify(id)}`);
+}
+
+export function shardOf(map: ClusterMap, id: number): MapShard {
+  const shard = allShards(map).find((known) => known.id === id);
+  if (shard?.isLost === true)
+    throw bad(`shard ${id} has no replica since the recovery: \`kvctl cluster recover --empty\` gives it an empty one`);
+  if (shard !== undefined) return shard;
+  throw new RingraftError('WRONG_SHARD', `cluster ${map.cluster} has no shard ${id}`);
+}
+
+const isToken = (name: unknown): boolean => typeof name === 'string' && tokenPattern.test(name);
+
+const checkName = (kind: 'zone' | 'host' | 'region', name: unknown): void => {
+  if (!isToken(name)) throw bad(`a ${kind} is lower-case letters, digits, - and _, beginning with a letter or digit`);
+};
+
+type Whereabouts = Pick<MapNode, 'host' | 'region'>;
+
+/** Those that are named, checked. An empty name is none. */
+function whereaboutsOf(map: ClusterMap, host = '', region = ''): Whereabouts {
+  if (host !== '') checkName('host', host);
+  if (region !== '') checkName('region', region);
+  if (host !== '' || region !== '') checkFeature(map, 'hostsAndRegions', 'a node that names its host or region needs');
+  return { ...(host === '' ? {} : { host }), ...(region === '' ? {} : { region }) };
+}
+
+const wordsOf = (whereabouts: Whereabouts): string =>
+  Object.entries(whereabouts)
+    .map(([kind, name]) => `, ${kind} ${name}`)
+    .join('');
+
+const checkWeight = (weight: unknown): void => {
+  if (typeof weight !== 'number' || !(weight > 0 && weight <= 1000)) throw bad('a weight is above 0 and at most 1000');
+};
+
+/** The feature that settings need, or what is said of a node, if any. */
+export const featureOfOrder = ({
+  replication,
+  leaderRegions,
+  host,
+  region,
+}: Partial<ClusterSettings> & Whereabouts): Feature | undefined => {
+  if (replication !== undefined) return 'replicationChanges';
+  return (leaderRegions ?? host ?? region) === undefined ? undefined : 'hostsAndRegions';
+};
+
+function checkFeature(map: ClusterMap, feature: Feature, need: string): void {
+  if (supports(levelOf(map), feature)) return;
+  throw bad(
+    `${need} feature level ${levelFor(feature)}, and the cluster has ${levelOf(map)}; kvctl cluster status says what it waits for`,
+  );
+}
+
+/** undefined: it is in the map already. `minLevel`: what data directories are marked for, if the map has less. */
+export function join(
+  map: ClusterMap,
+  { node }: Extract<ManagerRequest, { op: 'join' }>,
+  minLevel = firstFeatureLevel,
+): ChangeDraft | undefined {
+  if (!isNodeId(node.id)) throw bad('a node id is lower-case letters, digits, - and _, at most 63 characters');
+  checkName('zone', node.zone);
+  checkWeight(node.weight);
+  const [speaks, needed] = [node.level ?? firstFeatureLevel, Math.max(levelOf(map), minLevel)];
+  if (speaks < needed) {
+    const message = `cluster ${map.cluster} needs feature level ${needed}, this kvd speaks ${speaks}: start a newer version of it`;
+    throw new RingraftError('CONFIG', message);
+  }
+  if (map.nodes.some(({ id }) => id === node.id)) return undefined;
+  if (map.nodes.length >= maxMembers) throw bad(`a cluster has at most ${maxMembers} nodes`);
+  const whereabouts = whereaboutsOf(map, node.host, node.region);
+  const regions = regionsOf(receivers(map));
+  // One such node would end the spreading over regions for all.
+  if (regions.length > 0 && whereabouts.region === undefined) {
+    throw bad(
+      `the nodes of cluster ${map.cluster} are in the regions ${regions.join(', ')}: start ${node.id} with --region`,
+    );
+  }
+  const joined: MapNode = { id: node.id, zone: node.zone, weight: node.weight, condition: 'up', ...whereabouts };
+  return {
+    kind: 'nodeJoined',
+    summary: `${node.id} joined, zone ${node.zone}, weight ${node.weight}${wordsOf(whereabouts)}`,
+    nodes: [joined],
+  };
+}
+
+/** undefined: no lock is held back. */
+export function releaseLocks({ recovery }: ClusterMap): ChangeDraft | undefined {
+  if (recovery === undefined || recovery.locksHeldUntilMs === 0) return undefined;
+  return {
+    kind: 'settingsChanged',
+    summary: 'locks are granted again',
+    recovery: { ...recovery, locksHeldUntilMs: 0 },
+  };
+}
+
+export function drain(map: ClusterMap, id: string): ChangeDraft | undefined {
+  const node = nodeOf(map, id);
+  if (node.condition === 'draining' || node.condition === 'drained') return undefined;
+  checkRoomWithout(map, node);
+  return { kind: 'nodeChanged', summary: `${id} is being drained`, nodes: [{ ...node, condition: 'draining' }] };
+}
+
+function checkRoomWithout(map: ClusterMap, node: MapNode): void {
+  const left = receivers(map).filter(({ id }) => id !== node.id).length;
+  if (left >= map.replication || holdsNothing(map, node.id)) return;
+  const message = `${map.replication} replicas need as many nodes that are up; without ${node.id} there would be ${left}`;
+  throw bad(`${message}. Add a node first`);
+}
+
+export function recommission(map: ClusterMap, id: string): ChangeDraft | undefined {
+  const node = nodeOf(map, id);
+  if (node.condition === 'up') return undefined;
+  if (node.condition === 'down') throw bad(`${id} is down: it takes part again by itself once it is back`);
+  return { kind: 'nodeChanged', summary: `${id} takes part again`, nodes: [{ ...node, condition: 'up' }] };
+}
+
+/** Removes the node, or begins to drain it: then the caller answers BUSY. */
+export function decommission(map: ClusterMap, id: string): ChangeDraft | undefined {
+  const node = nodeOf(map, id);
+  if (!holdsNothing(map, node.id)) return drain(map, id);
+  if (receivers(map).every((other) => other.id === node.id)) throw bad(`${id} is the last node of the cluster`);
+  return { kind: 'nodeRemoved', summary: `${id} left the cluster for good`, removedNodes: [node.id] };
+}
+
+export function setNode(map: ClusterMap, order: Extract<ManagerRequest, { op: 'setNode' }>): ChangeDraft | undefined {
+  const node = nodeOf(map, order.node);
+  const { zone = node.zone, weight = node.weight, host = node.host, region = node.region } = order;
+  checkName('zone', zone);
+  checkWeight(weight);
+  const whereabouts = whereaboutsOf(map, host, region);
+  const { host: hostBefore, region: regionBefore, ...rest } = node;
+  const isThere = zone === node.zone && whereabouts.host === hostBefore && whereabouts.region === regionBefore;
+  if (isThere && weight === node.weight) return undefined;
+  return {
+    kind: 'nodeChanged',
+    summary: `${node.id} has zone ${zone} and weight ${weight}${wordsOf(whereabouts)}`,
+    nodes: [{ ...rest, zone, weight, ...whereabouts }],
+  };
+}
+
+export function move(map: ClusterMap, order: Extract<ManagerRequest, { op: 'move' }>): ChangeDraft | undefined {
+  const shard = shardOf(map, order.shard);
+  const [from, to] = [nodeOf(map, order.from), nodeOf(map, order.to)];
+  const homes = homesOf(shard);
+  if (homes.includes(to.id) && !homes.includes(from.id)) return undefined;
+  if (!homes.includes(from.id))
+    throw bad(`shard ${shard.id} has no replica on ${from.id}; it is on ${homes.join(', ')}`);
+  if (homes.includes(to.id)) throw bad(`shard ${shard.id} has a replica on ${to.id} already`);
+  if (to.condition !== 'up') throw bad(`${to.id} is ${to.condition}`);
+  if (isMoving(shard)) throw new RingraftError('BUSY', `shard ${shard.id} is being moved already`);
+  if (splittingShards(map).has(shard.id)) throw new RingraftError('BUSY', `shard ${shard.id} is being split`);
+  const moved = redirected(
+    shard,
+    homes.map((id) => (id === from.id ? to.id : id)),
+  );
+  return { kind: 'moveBegan', summary: `shard ${shard.id}: ${from.id} -> ${to.id}, by order`, shards: [moved] };
+}
+
+/** Back to where the replicas were. CONFLICT once the shard's voters change. */
+export function cancelMove(map: ClusterMap, id: number, report: ShardReport | undefined): ChangeDraft | undefined {
+  const shard = shardOf(map, id);
+  if (!isMoving(shard)) return undefined;
+  if (shard.adding !== undefined) {
+    throw new RingraftError(
+      'CONFLICT',
+      `shard ${id} cannot be stopped: it gets the ${shard.replicas.length} replicas that were ordered`,
+    );
+  }
+  const isEarly = report !== undefined && report.epoch === shard.epoch && report.missing.length > 0;
+  if (!isEarly || report.phase === 'swapping' || report.phase === 'settled') {
+    throw new RingraftError(
+      'CONFLICT',
+      `shard ${id} cannot be stopped now: its voters are changing, or no leader tells`,
+    );
+  }
+  const up = new Set(receivers(map).map((node) => node.id as string));
+  const stays = shard.leaving.filter((node) => up.has(node));
+  const homes: NodeId[] = [];
+  for (const home of homesOf(shard)) {
+    const old = report.missing.includes(home) ? stays.shift() : home;
+    homes.push(old ?? home);
+  }
+  const given = report.missing.filter((node) => !homes.includes(node));
+  if (given.length === 0) throw new RingraftError('CONFLICT', `shard ${id} cannot stay: the node it leaves is going`);
+  return {
+    kind: 'moveCancelled',
+    summary: `shard ${id}: not to ${given.join(', ')}`,
+    shards: [redirected(shard, homes)],
+  };
+}
+
+const positive = (least: number) => (value: unknown) =>
+  typeof value === 'number' && Number.isSafeInteger(value) && value >= least;
+
+const settingChecks: Readonly<Record<keyof ClusterSettings, (value: unknown) => boolean>> = {
+  downAfterMs: positive(1000),
+  maxMoves: positive(1),
+  snapshotBytesPerSecond: positive(65_536),
+  leaderZones: (value) =>
+    Array.isArray(value) && value.every((zone) => typeof zone === 'string' && tokenPattern.test(zone)),
+  leaderRegions: (value) => Array.isArray(value) && value.every(isToken),
+  rebalance: (value) => typeof value === 'boolean',
+  replication: (value) => replicaCounts.includes(value),
+  leadersByLoad: (value) => typeof value === 'boolean',
+  level: positive(0),
+  minShards: (value) => positive(0)(value) && (value as number) <= maxShardCount,
+  autoSplit: (value) => typeof value === 'boolean',
+};
+
+export function settings(map: ClusterMap, set: Partial<ClusterSettings>): ChangeDraft | undefined {
+  for (const [name, value] of Object.entries(set)) {
+    if (!Object.hasOwn(settingChecks, name))
+      throw bad(`no setting is called ${name}; there are ${Object.keys(settingChecks).join(', ')}`);
+    if (name === 'minShards' && Number(value) > maxShardCount)
+      throw bad(`a cluster has at most ${maxShardCount} shards`);
+    if (!settingChecks[name as keyof ClusterSettings](value)) throw bad(`${name} cannot be ${JSON.stringify(value)}`);
+  }
+  if (set.level !== undefined) checkHold(map, set.level);
+  if (set.leaderRegions !== undefined) checkFeature(map, 'hostsAndRegions', 'leaderRegions needs');
+  if (set.replication !== undefined) {
+    checkFeature(map, 'replicationChanges', 'another number of replicas needs');
+    checkReplication(map, set.replication);
+  }
+  const next = { ...map.settings, ...set };
+  if (JSON.stringify(next) === JSON.stringify(map.settings)) return undefined;
+  const changed = Object.entries(set).map(([name, value]) => `${name}=${JSON.stringify(value)}`);
+  return { kind: 'settingsChanged', summary: changed.join(', '), settings: next };
+}
+
+function checkHold(map: ClusterMap, level: number): void {
+  const current = levelOf(map);
+  if (level !== 0 && level < current) {
+    throw bad(`the cluster has feature level ${current}, and that never falls: it cannot be held at ${level}`);
+  }
+  if (level > newestFeatureLevel) {
+    throw bad(`the greatest feature level there is in this version is ${newestFeatureLevel}, not ${level}`);
+  }
+}

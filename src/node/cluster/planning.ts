@@ -1,0 +1,142 @@
+/**
+ * What the manager would do next: from the map as it is to the map as it should be, a few safe steps at a time. Pure.
+ *
+ * A step never takes from a shard what it has: it names where replicas should be, and the nodes that have one too many
+ * stay listed as leaving until the shard's leader has reported the new ones in place.
+ */
+import { type NodeId, type ShardId, systemShardId } from '../../base/index.js';
+import { isBeyondZones, type PlacedShard, planPlacement, Spread, spreadLeaders } from '../../protocol/ring/index.js';
+import { type ClusterMap, isMoving, type MapNode, type MapShard, movesOfShard } from '../../protocol/wire/index.js';
+import { allShards } from '../multiraft/index.js';
+
+export { isMoving };
+
+/** Where a shard's replicas should come to be. */
+export type PlannedShard = { readonly shardId: ShardId; readonly homes: readonly NodeId[] };
+
+export const homesOf = (shard: MapShard): readonly NodeId[] => shard.replicas.map(({ nodeId }) => nodeId);
+
+/** Nodes that may hold replicas. */
+export const receivers = (map: ClusterMap): readonly MapNode[] =>
+  map.nodes.filter(({ condition }) => condition === 'up');
+
+/** Whether the shard has a replica where none should be. */
+export const isStranded = (shard: MapShard, up: ReadonlySet<NodeId>): boolean =>
+  shard.replicas.some(({ nodeId }) => !up.has(nodeId));
+
+const placed = (shard: MapShard): PlacedShard => ({
+  shardId: shard.id,
+  start: shard.arcStart,
+  end: shard.arcEnd,
+  replicas: homesOf(shard),
+});
+
+/**
+ * Every shard whose replicas should be elsewhere, the most urgent first: those on nodes that are gone, those on nodes
+ * that go, then those that get another number of replicas or even out the load. Empty when there are too few nodes. Shards that are being moved stay out,
+ * unless what they move to has gone meanwhile.
+ */
+export function plannedShards(map: ClusterMap): readonly PlannedShard[] {
+  const up = receivers(map);
+  if (up.length < map.replication) return [];
+  const upIds = new Set(up.map(({ id }) => id));
+  const byShard = new Map(map.shards.map((shard) => [shard.id, shard]));
+  const conditionOf = new Map(map.nodes.map(({ id, condition }) => [id, condition]));
+  const isFixed = (shard: MapShard): boolean => shard.isLost === true || (isMoving(shard) && !isStranded(shard, upIds));
+  const pinned = new Set(map.shards.filter(isFixed).map(({ id }) => id));
+  const { target } = planPlacement(map.shards.map(placed), up, map.replication, { pinned });
+  const planned: (PlannedShard & { readonly urgency: number })[] = [];
+  for (const { shardId, replicas } of target) {
+    const shard = byShard.get(shardId) as MapShard;
+    const now = homesOf(shard);
+    const isResized = replicas.length !== now.length;
+    if (pinned.has(shardId) || (!isResized && replicas.every((node) => now.includes(node)))) continue;
+    const leavers = now.filter((node) => !replicas.includes(node));
+    if (!map.settings.rebalance && !isResized && !isStranded(shard, upIds)) continue;
+    const down = leavers.filter((node) => conditionOf.get(node) === 'down').length;
+    const going = leavers.filter((node) => !upIds.has(node)).length;
+    planned.push({ shardId, homes: replicas, urgency: 100 * down + going });
+  }
+  const system = plannedSystem(map, up);
+  if (system !== undefined) planned.push({ shardId: systemShardId, homes: system, urgency: 1000 });
+  return planned.sort((a, b) => b.urgency - a.urgency || a.shardId - b.shardId);
+}
+
+/**
+ * Where the system shard should be; undefined: where it is. It moves only when it must: for a node that goes, for another number of
+ * replicas, or since a host or a region holds too much of it.
+ */
+function plannedSystem(
+  { system, replication, shards, settings }: ClusterMap,
+  up: readonly MapNode[],
+): readonly NodeId[] | undefined {
+  const numbers = new Map(up.map(({ id }, at) => [id, at]));
+  const isLeft = isStranded(system, new Set(numbers.keys()));
+  const isResized = system.replicas.length !== replication;
+  if (!isLeft && (isMoving(system) || !(isResized || settings.rebalance))) return undefined;
+  const spread = new Spread(up, replication);
+  const present = homesOf(system).flatMap((id) => numbers.get(id) ?? []);
+  // Zones alone are no reason to move a replica of it.
+  const isBound = isBeyondZones(up) || present.length > replication;
+  const homes = (isBound ? spread.addSome(present) : present).map((at) => up[at] as MapNode);
+  if (!isLeft && !isResized && homes.length === replication) return undefined;
+  const load = new Map<NodeId, number>();
+  for (const shard of shards) for (const id of homesOf(shard)) load.set(id, (load.get(id) ?? 0) + 1);
+  while (homes.length < replication) {
+    const zones = new Set(homes.map(({ zone }) => zone));
+    const [next] = up
+      .filter((node, at) => (isBound ? spread.admits(at) : !homes.includes(node)))
+      .sort(
+        (a, b) =>
+          Number(zones.has(a.zone)) - Number(zones.has(b.zone)) ||
+          (load.get(a.id) ?? 0) / a.weight - (load.get(b.id) ?? 0) / b.weight ||
+          (a.id < b.id ? -1 : 1),
+      );
+    if (next === undefined) return undefined;
+    homes.push(next);
+    spread.add(numbers.get(next.id) as number);
+  }
+  return homes.map(({ id }) => id);
+}
+
+/** The map's entry of a shard that is to be on other nodes: what it has stays until that is in place. */
+export function redirected(shard: MapShard, homes: readonly NodeId[]): MapShard {
+  const before = [...homesOf(shard), ...shard.leaving];
+  const adding = homes.length - (shard.replicas.length - (shard.adding ?? 0));
+  return {
+    ...inPlace(shard),
+    replicas: homes.map((nodeId) => ({ nodeId })),
+    leaving: before.filter((node) => !homes.includes(node)),
+    ...(adding > 0 ? { adding } : {}),
+  };
+}
+
+/** The map's entry of a shard whose replicas are where they should be. */
+export function inPlace({ adding: _, ...shard }: MapShard): MapShard {
+  if (shard.forced?.isEmpty !== true) return { ...shard, leaving: [] };
+  const { isEmpty: _isEmpty, ...forced } = shard.forced;
+  return { ...shard, leaving: [], forced };
+}
+
+/** Replicas that are on their way, all shards together. */
+export const movesUnderWay = (map: ClusterMap): number =>
+  allShards(map).reduce((sum, shard) => sum + movesOfShard(shard), 0);
+
+/** The entries of shards whose leaders should be elsewhere; every shard must have its replicas in place. */
+export function leadersToSpread(map: ClusterMap): readonly MapShard[] {
+  const up = receivers(map);
+  const upIds = new Set(up.map(({ id }) => id));
+  const led = map.shards.filter((shard) => homesOf(shard).some((id) => upIds.has(id)));
+  if (led.length === 0) return [];
+  const leaders = spreadLeaders(led.map(placed), up, map.settings);
+  return led.flatMap((shard) => {
+    const leader = leaders.get(shard.id) as NodeId;
+    if (shard.replicas[0]?.nodeId === leader) return [];
+    const others = shard.replicas.filter(({ nodeId }) => nodeId !== leader);
+    return [{ ...shard, replicas: [{ nodeId: leader }, ...others] }];
+  });
+}
+
+/** Whether nothing of the map places a replica on the node, or waits for one to be removed from it. */
+export const holdsNothing = (map: ClusterMap, node: NodeId): boolean =>
+  allShards(map).every((shard) => !homesOf(shard).includes(node) && !shard.leaving.includes(node));

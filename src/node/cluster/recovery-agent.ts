@@ -1,0 +1,196 @@
+/**
+ * A node's part in a forced recovery: it reports its replicas, freezes, and enters the next generation by saving its map and restarting.
+ *
+ * Invariants:
+ * 1. A frozen node sends, votes and acknowledges nothing until it restarts. So the plan is made from logs that stand still.
+ * 2. The node takes a plan only from the attempt that froze it last, in this life. Every attempt freezes every survivor, so of two attempts the
+ *    later one either sees the other's generation or keeps it from being committed here.
+ * 3. The recovery has happened once one survivor has saved the map. The others get it from that one (`generations.ts`).
+ */
+import {
+  assert,
+  assertNever,
+  type Clock,
+  type Logger,
+  type NodeId,
+  newestFeatureLevel,
+  RingraftError,
+  type Timer,
+} from '../../base/index.js';
+import type { Bus } from '../../protocol/transport/index.js';
+import {
+  type ClusterMap,
+  generationOf,
+  levelOf,
+  maxFrozenMs,
+  type RecoveryAnswer,
+  type RecoveryRequest,
+  type SurveyedReplica,
+  withWholeBuckets,
+} from '../../protocol/wire/index.js';
+import type { Store } from '../../storage/state-machine/index.js';
+import type { Host } from '../multiraft/index.js';
+import { enterOrRefuse, GenerationWatch, mayEnter } from './generations.js';
+import { checkMap } from './map-changes.js';
+import { mapOfRecords } from './map-records.js';
+import { surveyReplicas } from './replica-survey.js';
+
+export type RecoveryAgentParts = {
+  readonly bus: Bus;
+  readonly clock: Clock;
+  readonly logger: Logger;
+  readonly store: Store;
+  readonly host: Host;
+  readonly nodeId: NodeId;
+  readonly incarnation: number;
+  readonly saveMap: (map: ClusterMap) => Promise<void>;
+  /** Ends this life of the node and begins the next one. */
+  readonly restart: () => void;
+  readonly onFatal: (error: unknown) => void;
+};
+
+export class RecoveryAgent {
+  private readonly watch: GenerationWatch;
+  /** The attempts that have frozen the node, the latest last. */
+  private readonly attempts: string[] = [];
+  private thaw: Timer | undefined;
+  private entering: Promise<void> | undefined;
+  private isRestarting = false;
+
+  constructor(private readonly parts: RecoveryAgentParts) {
+    const onLater = (map: ClusterMap): void => void this.enter(map).catch(parts.onFatal);
+    this.watch = new GenerationWatch({ ...parts, map: () => this.map, onLater });
+  }
+
+  private get map(): ClusterMap {
+    return this.parts.host.maps.current;
+  }
+
+  start(): void {
+    this.watch.start();
+  }
+
+  stop(): void {
+    this.isRestarting = true;
+    this.watch.stop();
+    this.thaw?.cancel();
+  }
+
+  async answer(request: RecoveryRequest): Promise<RecoveryAnswer> {
+    const { host, incarnation, nodeId } = this.parts;
+    if (this.isRestarting || this.entering !== undefined) throw new RingraftError('BUSY', `${nodeId} is restarting`);
+    if (this.attempts.length === 0 && host.isReplacingState)
+      throw new RingraftError('BUSY', `${nodeId} is installing, splitting or removing a replica`);
+    switch (request.step) {
+      case 'map':
+        return { newestMap: await this.newestMap(), incarnation };
+      case 'replicas':
+        if (request.attempt !== undefined) this.checkFrozen(request.attempt, incarnation);
+        return { ...this.replicasFrom(request.from), incarnation };
+      case 'freeze':
+        this.freeze(request.attempt, request.generation);
+        await this.syncStates();
+        return { done: true };
+      case 'commit':
+        this.checkFrozen(request.attempt, request.incarnation);
+        await this.enter(this.checked(request.map));
+        return { done: true };
+      default:
+        return assertNever(request, 'step of a recovery');
+    }
+  }
+
+  /** The node's own copy is committed, so it wins against an entry of the same epoch. */
+  private async newestMap(): Promise<ClusterMap> {
+    const own = this.map;
+    try {
+      const logged = mapOfRecords(await this.parts.host.system.readOwnLog());
+      if (logged === undefined || logged.epoch <= own.epoch || generationOf(logged) !== generationOf(own)) return own;
+      checkMap(logged);
+      return logged;
+    } catch (error) {
+      this.parts.logger.warn({ error: String(error) }, 'the replica of the system shard has no readable map');
+      return own;
+    }
+  }
+
+  private replicasFrom(from: number): { readonly replicas: readonly SurveyedReplica[]; readonly more: boolean } {
+    const { host, store, bus } = this.parts;
+    const replicas: SurveyedReplica[] = [];
+    const maxBytes = bus.maxPayloadBytes / 2;
+    let bytes = 0;
+    for (const whole of surveyReplicas(store, host, from)) {
+      const replica =
+        JSON.stringify(whole).length > maxBytes ? { ...whole, prepared: whole.prepared.slice(0, 1) } : whole;
+      bytes += JSON.stringify(replica).length;
+      if (bytes > maxBytes && replicas.length > 0) return { replicas, more: true };
+      replicas.push(replica);
+    }
+    return { replicas, more: false };
+  }
+
+  private freeze(attempt: string | undefined, generation: number): void {
+    const { host, logger, nodeId, incarnation } = this.parts;
+    if (attempt === undefined) throw new RingraftError('BAD_REQUEST', 'a freeze names its attempt');
+    if (generation !== generationOf(this.map))
+      throw new RingraftError('CONFLICT', `${nodeId} has generation ${generationOf(this.map)}, not ${generation}`);
+    if (this.attempts.length === 0) logger.warn({}, 'frozen for a forced recovery');
+    host.freeze();
+    if (!this.attempts.includes(attempt)) this.attempts.push(attempt);
+    this.checkFrozen(attempt, incarnation);
+  }
+
+  /** A state without a log would fall back in a crash, behind what the plan says of it. */
+  private async syncStates(): Promise<void> {
+    const { host, store } = this.parts;
+    if ([...host.givenUp()].length === 0) return;
+    await new Promise<void>((resolve, reject) => {
+      store.syncMarker((error) => (error === undefined ? resolve() : reject(error)));
+    });
+  }
+
+  private checkFrozen(attempt: string, incarnation: number): void {
+    const { clock, logger, nodeId } = this.parts;
+    if (this.attempts.length === 0 || this.attempts.at(-1) !== attempt || incarnation !== this.parts.incarnation)
+      throw new RingraftError('CONFLICT', `${nodeId} has restarted, or another recovery has begun`);
+    this.thaw?.cancel();
+    this.thaw = clock.after(maxFrozenMs, () => {
+      logger.warn({}, 'the forced recovery did not go on: restarting as before');
+      this.restart();
+    });
+  }
+
+  private checked(map: ClusterMap): ClusterMap {
+    try {
+      const whole = withWholeBuckets(map);
+      checkMap(whole);
+      const isOwn = whole.cluster === this.map.cluster && levelOf(whole) <= newestFeatureLevel;
+      assert(isOwn && mayEnter(this.parts.nodeId, this.map, whole), 'the map is of the next generation');
+      return whole;
+    } catch (cause) {
+      throw new RingraftError('BAD_REQUEST', 'the map does not follow from the one of this node', { cause });
+    }
+  }
+
+  private enter(map: ClusterMap): Promise<void> {
+    const { host, logger, nodeId, saveMap, onFatal } = this.parts;
+    const enter = async (): Promise<void> => {
+      host.freeze();
+      this.thaw?.cancel();
+      // A save of the old map that is under way must not come last.
+      await host.saveMap();
+      await enterOrRefuse(nodeId, this.map, map, saveMap);
+      logger.warn({ generation: generationOf(map) }, 'the cluster was recovered by force: restarting');
+      // After the response has left.
+      this.thaw = this.parts.clock.after(1, () => this.restart());
+    };
+    this.entering ??= enter().catch(onFatal);
+    return this.entering;
+  }
+
+  private restart(): void {
+    if (this.isRestarting) return;
+    this.isRestarting = true;
+    this.parts.restart();
+  }
+}

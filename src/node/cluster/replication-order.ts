@@ -1,0 +1,35 @@
+/** Whether a cluster can have another number of replicas. Pure. */
+import { RingraftError } from '../../base/index.js';
+import type { ClusterMap } from '../../protocol/wire/index.js';
+import { receivers } from './planning.js';
+
+/** An even number bears no more losses than the odd one below it. */
+export const replicaCounts: readonly unknown[] = [1, 3, 5];
+
+/** Throws BAD_REQUEST with what is in the way. */
+export function checkReplication(map: ClusterMap, replication: number): void {
+  if (replication === map.replication) return;
+  const refusal = (reason: string): RingraftError =>
+    new RingraftError('BAD_REQUEST', `replication stays ${map.replication}: ${reason}`);
+  const up = receivers(map).length;
+  if (up < replication) {
+    throw refusal(`${replication} replicas need as many nodes that are up, there are ${up}. Add nodes first`);
+  }
+  for (const { name, merging, isRemoved } of map.buckets) {
+    if (isRemoved || merging === undefined) continue;
+    const { writeQuorum, readQuorum } = merging;
+    const asked = writeQuorum + readQuorum;
+    // With one replica no quorum can be raised beforehand.
+    if (merging.isStrict && map.replication > 1 && asked > map.replication && asked <= replication) {
+      throw refusal(
+        `strict bucket ${name} writes to ${writeQuorum} nodes and reads from ${readQuorum}, so among ${replication} a read could miss a write. ` +
+          'Raise its quorums first, with kvctl bucket config',
+      );
+    }
+    if (Math.max(writeQuorum, readQuorum) <= replication) continue;
+    throw refusal(
+      `leaderless bucket ${name} writes to ${writeQuorum} nodes and reads from ${readQuorum}, and a key would be on ${replication}. ` +
+        'Lower its quorums first, with kvctl bucket config',
+    );
+  }
+}

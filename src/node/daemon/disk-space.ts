@@ -1,0 +1,109 @@
+/** What a node asks of the file system that its data are on: how much is free, and the files that keep parts of the reserve. */
+import { randomFillSync } from 'node:crypto';
+import { constants } from 'node:fs';
+import { open, rm, stat, statfs } from 'node:fs/promises';
+import { join } from 'node:path';
+import type { Clock, Logger } from '../../base/index.js';
+import { isWantOfRoom } from '../../storage/engine/index.js';
+import type { SegmentSpace } from '../../storage/wal/index.js';
+import { type Ballast, DeleteReserve, DiskRoom, type DiskSpace, type ReserveFile } from '../multiraft/index.js';
+
+export type FileSystemSpace = DiskSpace & { readonly usedBytes: number };
+
+export async function spaceOf(directory: string): Promise<FileSystemSpace> {
+  const { bsize, bavail, blocks, bfree } = await statfs(directory);
+  return { freeBytes: bavail * bsize, sizeBytes: blocks * bsize, usedBytes: (blocks - bfree) * bsize };
+}
+
+const pieceBytes = 1024 * 1024;
+
+class FillerFile implements Ballast, ReserveFile {
+  private constructor(
+    private readonly path: string,
+    public heldBytes: number,
+  ) {}
+
+  /** With what an earlier run has put there. */
+  static async at(path: string): Promise<FillerFile> {
+    const held = await stat(path).catch(() => undefined);
+    return new FillerFile(path, held?.size ?? 0);
+  }
+
+  async resize(bytes: number): Promise<void> {
+    await this.change(bytes).catch((error: unknown) => {
+      if (!isWantOfRoom(error)) throw error;
+    });
+  }
+
+  async take(bytes: number): Promise<void> {
+    await this.change(bytes).catch(async (error: unknown) => {
+      await this.giveBack();
+      throw error;
+    });
+  }
+
+  async giveBack(): Promise<void> {
+    await rm(this.path, { force: true });
+    this.heldBytes = 0;
+  }
+
+  /** Notices a file that was deleted or cut by hand. */
+  async refresh(): Promise<void> {
+    const { heldBytes } = this;
+    const size = (await stat(this.path).catch(() => undefined))?.size ?? 0;
+    if (heldBytes === this.heldBytes) this.heldBytes = Math.min(heldBytes, size);
+  }
+
+  private async change(bytes: number): Promise<void> {
+    const file = await open(this.path, constants.O_WRONLY | constants.O_CREAT, 0o600);
+    try {
+      const { size } = await file.stat();
+      if (bytes < size) await file.truncate(bytes);
+      this.heldBytes = Math.min(bytes, size);
+      // Of zeros some file systems would make nothing.
+      const piece = randomFillSync(Buffer.allocUnsafe(Math.min(pieceBytes, bytes - this.heldBytes)));
+      for (let at = this.heldBytes; at < bytes; this.heldBytes = at) {
+        at += (await file.write(piece, 0, Math.min(piece.length, bytes - at), at)).bytesWritten;
+      }
+    } finally {
+      await file.close();
+    }
+  }
+}
+
+/** Watches the disk of a data directory, with the files `reserve` and `delete-reserve` in it. */
+export async function openDiskRoom(
+  directory: string,
+  parts: { readonly clock: Clock; readonly logger: Logger; readonly reserveBytes: number | undefined },
+): Promise<DiskRoom> {
+  const ballast = await FillerFile.at(join(directory, 'reserve'));
+  const file = await FillerFile.at(join(directory, 'delete-reserve'));
+  const deleteReserve = new DeleteReserve(file, async () => (await spaceOf(directory)).freeBytes);
+  const space = async (): Promise<DiskSpace> => {
+    await Promise.all([ballast.refresh(), file.refresh()]);
+    return spaceOf(directory);
+  };
+  return new DiskRoom({ ...parts, space, ballast, deleteReserve });
+}
+
+/** Each attempt that fails may cost the delete reserve its loan. */
+const maxSegmentAttempts = 4;
+
+/**
+ * Another writer may take a loan first: RocksDB takes all free space every second while it retries a table. The log would then refuse
+ * deletes until its own retry, although the delete reserve has space.
+ */
+async function lendForSegment<T>(room: DiskRoom, bytes: number, create: () => Promise<T>): Promise<T> {
+  for (let attempt = 1; ; attempt++) {
+    try {
+      return await room.lend(bytes, create);
+    } catch (error) {
+      if (attempt === maxSegmentAttempts || !isWantOfRoom(error)) throw error;
+    }
+  }
+}
+
+export const segmentSpace = (directory: string, room: DiskRoom): SegmentSpace => ({
+  hasSpare: async (bytes) => room.hasSpare(bytes, (await spaceOf(directory).catch(() => room)).freeBytes),
+  lend: (bytes, create) => lendForSegment(room, bytes, create),
+});

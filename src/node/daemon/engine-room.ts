@@ -1,0 +1,82 @@
+/** The node's engine on a disk that may be full. */
+import type { Clock, Logger } from '../../base/index.js';
+import { type Engine, WaitingEngine } from '../../storage/engine/index.js';
+import type { DiskRoom } from '../multiraft/index.js';
+import { engineLogBytes, hasRoomToStart } from './start-room.js';
+
+/** RocksDB then tries by itself to go on, and should not be closed meanwhile. The log takes writes all the time. */
+const settledAfterMs = 7000;
+/** Reopening interrupts reads, so the wait doubles, up to this many times, while it frees nothing. */
+const maxDoublings = 5;
+const maxRecoveryMs = 5000;
+
+export type EngineRoomParts = {
+  readonly clock: Clock;
+  readonly logger: Logger;
+  readonly room: DiskRoom;
+  readonly directory: string;
+  /** No space of value files is taken back then: a damaged tree may take for dead what is live. */
+  readonly isDamaged?: boolean;
+  /** The engine has met the end of the disk, and there is room again: it is to be opened anew. */
+  readonly beginAnew: () => void;
+};
+
+/**
+ * Whether the engine can be closed. It may first need the space for a table that it failed to write. One that has this space and still
+ * refuses writes has stopped retrying, and only reopening helps.
+ */
+async function letRecover({ recover }: Engine, { room, directory }: EngineRoomParts): Promise<boolean> {
+  if (recover === undefined || (await room.lend(0, () => recover(0)))) return true;
+  const logBytes = await engineLogBytes(directory);
+  const hadSpace = !room.isFull && room.hasSpare(logBytes);
+  return (await room.lend(logBytes, () => recover(maxRecoveryMs), logBytes)) || hadSpace;
+}
+
+/** Writes with free space or with the delete reserve, and waits without both. `letGo` ends the waiting. */
+export function engineWithRoom(engine: Engine, parts: EngineRoomParts): WaitingEngine {
+  const { clock, logger, room, directory, isDamaged, beginAnew } = parts;
+  const waiting = new WaitingEngine(engine, clock, () => room.hasEngineRoom, room);
+  const { apart } = engine;
+  // That of an earlier run is in the log, and is applied again.
+  room.backlogBytes = () => 0;
+  room.valueFiles = () => ({ bytes: apart?.figures().bytes ?? 0, largestBytes: apart?.largestFileBytes() ?? 0 });
+  let wasBroken = false;
+  let lastState = room.state;
+  const reclaim = (): void => {
+    if (!isDamaged) apart?.startReclaiming();
+  };
+  reclaim();
+  let roomSinceMs: number | undefined;
+  let isReopening = false;
+  const look = (): void => {
+    waiting.goOn();
+    if (room.state !== lastState && room.state !== 'roomy') reclaim();
+    lastState = room.state;
+    if (apart?.hasRunOutOfSpace() === true) waiting.isBroken = true;
+    if (waiting.isLetGo) stopLooking();
+    if (!waiting.isBroken || waiting.isLetGo) return;
+    if (!wasBroken) logger.error({}, 'the engine found the disk full: its writes wait in the log, reads go on');
+    wasBroken = true;
+    if (isReopening) return;
+    isReopening = true;
+    void reopenIfDue().finally(() => {
+      isReopening = false;
+    });
+  };
+  const reopenIfDue = async (): Promise<void> => {
+    // On a full disk it is worth it only if deletes can free value files.
+    const hasRoom = (!room.isFull || apart?.hasFiles() === true) && (await hasRoomToStart(directory, room));
+    const waitMs = settledAfterMs * 2 ** Math.min(maxDoublings, Math.max(0, room.fruitlessStarts - 1));
+    roomSinceMs = hasRoom ? (roomSinceMs ?? clock.nowMs()) : undefined;
+    if (waiting.isLetGo || roomSinceMs === undefined || clock.nowMs() - roomSinceMs < waitMs) return;
+    roomSinceMs = undefined;
+    const canClose = await letRecover(engine, parts).catch(() => false);
+    if (!canClose || waiting.isLetGo) return;
+    stopLooking();
+    const reason = room.isFull ? 'the delete reserve has room' : 'the disk has room again';
+    logger.warn({}, `${reason}: stopping for a moment, to open the engine anew`);
+    beginAnew();
+  };
+  const stopLooking = room.onLook(look);
+  return waiting;
+}

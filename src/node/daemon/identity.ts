@@ -1,0 +1,104 @@
+/**
+ * Who a data directory belongs to, and which formats may be in it: `identity.json`. A directory of another node or cluster,
+ * or with formats this program does not read, is refused before anything in it is touched. (That no other process has it
+ * open is the engine's own lock.)
+ */
+import { mkdir, open, readFile, rename } from 'node:fs/promises';
+import { join } from 'node:path';
+import { setTimeout } from 'node:timers/promises';
+import { firstFeatureLevel, newestFeatureLevel, RingraftError, syncDirectory } from '../../base/index.js';
+import { isWantOfRoom } from '../../storage/engine/index.js';
+
+const fileName = 'identity.json';
+const tryAgainMs = 1000;
+
+export type Identity = { readonly cluster: string; readonly nodeId: string };
+
+/** A directory that is this node's. Its `formatVersion` is the greatest feature level that its records may have. */
+export class ClaimedDirectory {
+  private work: Promise<unknown> = Promise.resolve();
+
+  constructor(
+    private readonly directory: string,
+    private readonly identity: Identity,
+    private formatVersion: number,
+  ) {}
+
+  /** The feature level it is marked for, durably. */
+  get current(): number {
+    return this.formatVersion;
+  }
+
+  /** Marks it for a level; resolves once that is durable. It never falls. */
+  raise(level: number): Promise<void> {
+    const step = this.work.then(async () => {
+      if (level <= this.formatVersion) return;
+      await whenRoom(() => writeIdentity(this.directory, this.identity, level));
+      this.formatVersion = level;
+    });
+    this.work = step.catch(() => {});
+    return step;
+  }
+}
+
+/** Creates or checks the identity. Throws LOCKED when the directory is somebody else's, CORRUPT when unreadable. */
+export async function claimDataDirectory(directory: string, identity: Identity): Promise<ClaimedDirectory> {
+  await mkdir(directory, { recursive: true });
+  const path = join(directory, fileName);
+  const text = await readFile(path, 'utf8').catch((error: NodeJS.ErrnoException) => {
+    if (error.code === 'ENOENT') return undefined;
+    throw error;
+  });
+  if (text === undefined) {
+    await writeIdentity(directory, identity, firstFeatureLevel);
+    return new ClaimedDirectory(directory, identity, firstFeatureLevel);
+  }
+  const { formatVersion, nodeId, cluster } = parse(path, text);
+  if (!Number.isSafeInteger(formatVersion) || formatVersion < firstFeatureLevel || formatVersion > newestFeatureLevel) {
+    throw new RingraftError(
+      'CORRUPT',
+      `${directory} has data format ${formatVersion}, this kvd reads ${firstFeatureLevel} to ${newestFeatureLevel}`,
+    );
+  }
+  if (nodeId !== identity.nodeId || cluster !== identity.cluster) {
+    throw new RingraftError(
+      'LOCKED',
+      `${directory} belongs to node ${nodeId} of cluster ${cluster}, not to ${identity.nodeId} of ${identity.cluster}`,
+    );
+  }
+  return new ClaimedDirectory(directory, identity, formatVersion);
+}
+
+/** Nothing of the level is in the directory before: so it can wait for as long as the disk is full. */
+async function whenRoom(write: () => Promise<void>): Promise<void> {
+  for (;;) {
+    try {
+      return await write();
+    } catch (error) {
+      if (!isWantOfRoom(error)) throw error;
+      await setTimeout(tryAgainMs);
+    }
+  }
+}
+
+function parse(path: string, text: string): Identity & { readonly formatVersion: number } {
+  try {
+    return JSON.parse(text) as Identity & { formatVersion: number };
+  } catch (cause) {
+    throw new RingraftError('CORRUPT', `${path} is not readable as JSON`, { cause });
+  }
+}
+
+async function writeIdentity(directory: string, identity: Identity, formatVersion: number): Promise<void> {
+  const path = join(directory, fileName);
+  const temporary = `${path}.new`;
+  const file = await open(temporary, 'w');
+  try {
+    await file.writeFile(JSON.stringify({ formatVersion, ...identity }));
+    await file.sync();
+  } finally {
+    await file.close();
+  }
+  await rename(temporary, path);
+  await syncDirectory(directory);
+}

@@ -1,0 +1,82 @@
+/**
+ * The nodes that one kvd runs: the first, which it was told to be, and its siblings `<first>-p2`, `<first>-p3` and so on.
+ *
+ * Invariants:
+ * 1. The first has the id and the directory that it would have alone.
+ * 2. A sibling that has been in the cluster runs until it has left it, however few processes are asked for.
+ */
+import { availableParallelism } from 'node:os';
+import { join } from 'node:path';
+import { isNodeId, type NodeId, RingraftError } from '../../base/index.js';
+import type { ClusterConfig } from '../../protocol/config/index.js';
+import type { DaemonFlags } from './flags.js';
+import { shareOfMemory } from './memory-plan.js';
+import { SiblingMarks } from './sibling-marks.js';
+import { namesIn } from './state-directory.js';
+
+export type Member = {
+  readonly nodeId: NodeId;
+  readonly directory: string;
+  /**
+   * `founding`: a sibling that the configuration names. `new`: one that has not been taken in yet; `joined`: one that has. `leaving`: one
+   * that is no longer asked for.
+   */
+  readonly role: 'first' | 'founding' | 'new' | 'joined' | 'leaving';
+  /** Of a sibling: the first node, and the host that it is given where the cluster knows of none. */
+  readonly first?: { readonly nodeId: NodeId; readonly host: string };
+  /** Its share of the bound; undefined: there is none. */
+  readonly memoryBytes: number | undefined;
+};
+
+const refusal = (message: string): RingraftError => new RingraftError('CONFIG', message);
+
+/** The first one first. Throws CONFIG. */
+export async function membersOf(
+  flags: DaemonFlags,
+  config: ClusterConfig,
+  cores = availableParallelism(),
+): Promise<readonly [Member, ...Member[]]> {
+  const own = config.nodes.find(({ id }) => id === flags.node);
+  if (own === undefined) {
+    const known = config.nodes.map(({ id }) => id).join(', ');
+    throw refusal(`--node ${flags.node}: the configuration names ${known}; with --join it can be any name`);
+  }
+  const processes = config.processes === 'cores' ? cores : config.processes;
+  // `--data` may be all that there is of a volume: nothing is put beside it.
+  const root = flags.data ?? config.dataDirectory;
+  const marked = await markedNumbers(root, own.id);
+  const asked = Array.from({ length: processes - 1 }, (_, at) => at + 2);
+  const numbers = [...asked, ...marked.filter((number) => number > processes)];
+  if (numbers.length > 0 && flags.faults !== undefined) throw refusal('--faults is for a single process');
+  const memoryBytes = shareOfMemory(config, 1 + numbers.length);
+  const first = { nodeId: own.id, host: own.host ?? own.id };
+  const siblings = numbers.map((number): Member => {
+    const nodeId = `${own.id}-p${number}`;
+    if (!isNodeId(nodeId))
+      throw refusal(`processes: ${nodeId} is too long for the name of a node, which has 63 characters at most`);
+    const named = config.nodes.find(({ id }) => id === nodeId);
+    const member = { nodeId, directory: join(root, nodeId), first, memoryBytes };
+    if (named === undefined)
+      return { ...member, role: number > processes ? 'leaving' : marked.includes(number) ? 'joined' : 'new' };
+    if (number > processes)
+      throw refusal(`processes: ${nodeId} would leave the cluster; take it out of the configuration's nodes first`);
+    if (named.host === undefined || named.host !== own.host)
+      throw refusal(
+        `processes: the configuration names ${nodeId}; give it and ${own.id} the same host, if it is a process of this machine`,
+      );
+    return { ...member, role: 'founding' };
+  });
+  const directory = flags.data ?? join(config.dataDirectory, own.id);
+  return [{ nodeId: own.id, directory, role: 'first', memoryBytes }, ...siblings];
+}
+
+/** Of the siblings that earlier starts have left here, in rising order. What cannot be read is for the first node to report. */
+async function markedNumbers(root: string, first: NodeId): Promise<readonly number[]> {
+  const pattern = new RegExp(`^${first}-p([1-9]\\d*)$`);
+  const numbers: number[] = [];
+  for (const name of await namesIn(root).catch(() => [])) {
+    const [, digits] = pattern.exec(name) ?? [];
+    if (digits !== undefined && (await new SiblingMarks(join(root, name)).has('sibling'))) numbers.push(Number(digits));
+  }
+  return numbers.sort((a, b) => a - b);
+}

@@ -1,0 +1,161 @@
+/**
+ * How much memory each part of a node may take: what is usual, or its share of a bound.
+ *
+ * The shares are more than the whole, since no load fills all of them at once. `MemoryGuard` looks after the sum.
+ */
+import { RingraftError } from '../../base/index.js';
+import { formatBytes, formatSize } from '../../base/text/index.js';
+import { type ClusterConfig, usualCacheBytes } from '../../protocol/config/index.js';
+import type { EngineMemory } from '../../storage/engine/index.js';
+import { usualPageLimits } from '../../storage/state-machine/index.js';
+import { type ServiceOptions, usualLimits, waitingLimits } from '../api/index.js';
+import type { HostLimits } from '../multiraft/index.js';
+import { type HeapLimits, usualHeap } from './memory.js';
+import type { MemoryBound } from './memory-guard.js';
+
+const mebibyte = 1024 * 1024;
+
+/** Node.js and the code, in a node that holds nothing. */
+const programBytes = 96 * mebibyte;
+export const minNodeBytes = 192 * mebibyte;
+/** Of the process that looks after several nodes. */
+export const parentBytes = 80 * mebibyte;
+/** Large values have an allocation each, and Linux allows a process 65,530 mappings by default. */
+const maxCacheBytes = 16 * 1024 * mebibyte;
+/** Of each kind of eviction order. They are objects in a `Map`, which V8 limits to 2^24 entries and resizes in one step. */
+const maxOrderBytes = 768 * mebibyte;
+/** What the heap of a node that holds nothing has alive, with some garbage. */
+const restingHeapBytes = 32 * mebibyte;
+
+export type MachineMemory = {
+  /** One node's share of the machine, or of its container. */
+  readonly nodeBytes: number;
+  /** V8 ends a process whose heap outgrows it. */
+  readonly heapBytes: number;
+};
+
+export type MemoryPlan = {
+  readonly store: {
+    readonly cacheBytes: number;
+    readonly orderBytes: number;
+    readonly policyBytes: number;
+    readonly changeBytes?: number;
+  };
+  /** For the log: the cache is smaller than the configuration says. */
+  readonly warning?: string;
+  /** Absent: what the engine usually takes. */
+  readonly engine?: EngineMemory;
+  readonly log: {
+    /** Entries kept for members that lag, all shards together. */
+    readonly laggingBytes: number;
+    /** The same where none does. With 1 MB a member that missed a tenth of a second under load would need a snapshot from the next leader. */
+    readonly trailingBytes: number;
+  };
+  readonly limits: Pick<
+    HostLimits,
+    'maxPendingWriteBytes' | 'restoringLogBytes' | 'maxHeldAnswerBytes' | 'maxLeaseBytes' | 'maxPageReadBytes'
+  >;
+  readonly service: Pick<ServiceOptions, 'limits' | 'waitingLimits'>;
+  readonly heap: HeapLimits;
+  /** Absent: there is none. */
+  readonly bound?: MemoryBound;
+};
+
+const usual = {
+  log: { laggingBytes: 12 * mebibyte, trailingBytes: 4 * mebibyte },
+  limits: { maxPendingWriteBytes: 64 * mebibyte, restoringLogBytes: 64 * mebibyte },
+  service: {},
+  heap: usualHeap,
+};
+
+/** What each of so many nodes gets of a bound. Throws CONFIG with the least that works. */
+export function shareOfMemory(
+  { memory, engine }: Pick<ClusterConfig, 'memory' | 'engine'>,
+  nodes: number,
+): number | undefined {
+  if (memory === undefined) return undefined;
+  const ownBytes = nodes === 1 ? 0 : parentBytes;
+  const { cacheBytes = 0 } = engine;
+  // The cache takes half of what the program leaves, at most.
+  const neededBytes = Math.max(minNodeBytes, programBytes + 2 * cacheBytes);
+  const leastBytes = Math.ceil((ownBytes + nodes * neededBytes) / mebibyte) * mebibyte;
+  if (memory >= leastBytes) return Math.floor((memory - ownBytes) / nodes);
+  const who = nodes === 1 ? 'a node' : `${nodes} processes`;
+  const cache = neededBytes > minNodeBytes ? ` with engine.cacheBytes of ${formatSize(cacheBytes)}` : '';
+  const message = `memory: ${formatSize(memory)} is too little for ${who}${cache}; the least is ${formatSize(leastBytes)}`;
+  throw new RingraftError('CONFIG', message);
+}
+
+const maxOrderBytesOn = ({ heapBytes }: MachineMemory): number => Math.min(maxOrderBytes, Math.floor(heapBytes / 4));
+
+/** The cache that the machine can hold. A larger one would get the node killed, and all replicas cache the same writes. */
+function cachePlan(wantedBytes: number, machine: MachineMemory): Pick<MemoryPlan, 'store' | 'warning'> {
+  const halfBytes = Math.max(usualCacheBytes, Math.floor(machine.nodeBytes / 2));
+  const cacheBytes = Math.min(wantedBytes, halfBytes, maxCacheBytes);
+  const orderBytes = Math.min(cacheBytes, maxOrderBytesOn(machine));
+  const store = { cacheBytes, orderBytes, policyBytes: orderBytes };
+  if (cacheBytes === wantedBytes) return { store };
+  const limit =
+    cacheBytes === halfBytes ? "half of this node's share of the machine's memory" : 'the maximum of one node';
+  return {
+    store,
+    warning: `the value cache has ${formatBytes(cacheBytes)}, not ${formatBytes(wantedBytes)}: that is ${limit}`,
+  };
+}
+
+/** `boundBytes`: of this node alone. */
+export function memoryPlan(
+  { engine }: Pick<ClusterConfig, 'engine'>,
+  boundBytes: number | undefined,
+  machine: MachineMemory,
+): MemoryPlan {
+  if (boundBytes === undefined) return { ...usual, ...cachePlan(engine.cacheBytes ?? usualCacheBytes, machine) };
+  const freeBytes = boundBytes - programBytes;
+  const share = (percent: number, maxBytes: number): number =>
+    Math.min(maxBytes, Math.floor((freeBytes * percent) / 100));
+  const cache = cachePlan(engine.cacheBytes ?? share(20, maxCacheBytes), machine);
+  const store = {
+    cacheBytes: cache.store.cacheBytes,
+    changeBytes: share(2, 8 * mebibyte),
+    orderBytes: share(10, maxOrderBytesOn(machine)),
+    policyBytes: share(20, cache.store.policyBytes),
+  };
+  const log = {
+    laggingBytes: share(6, usual.log.laggingBytes),
+    trailingBytes: share(2, usual.log.trailingBytes),
+  };
+  const underWayBytes = share(8, usualLimits.maxBytes);
+  const maxPendingWriteBytes = share(10, usual.limits.maxPendingWriteBytes);
+  return {
+    ...cache,
+    store,
+    engine: { blockCacheBytes: share(3, 1024 * mebibyte), writeBufferBytes: share(4, 16 * mebibyte) },
+    log,
+    limits: {
+      maxPendingWriteBytes,
+      restoringLogBytes: share(15, usual.limits.restoringLogBytes),
+      maxHeldAnswerBytes: underWayBytes,
+      maxPageReadBytes: share(1, usualPageLimits.maxReadBytes),
+      maxLeaseBytes: share(10, freeBytes),
+    },
+    service: {
+      limits: { ...usualLimits, maxBytes: underWayBytes },
+      waitingLimits: { ...waitingLimits, maxBytes: underWayBytes },
+    },
+    heap: { roomBytes: share(8, usualHeap.roomBytes), youngBytes: share(12, 32 * mebibyte) },
+    bound: {
+      boundBytes,
+      markBytes: boundBytes - share(30, 256 * mebibyte),
+      maxInflightBytes: share(3, 64 * mebibyte),
+      maxUnloggedBytes: share(4, 128 * mebibyte),
+      maxPendingWriteBytes,
+      restingBytes:
+        restingHeapBytes +
+        store.cacheBytes +
+        store.orderBytes +
+        2 * store.changeBytes +
+        log.laggingBytes +
+        underWayBytes,
+    },
+  };
+}

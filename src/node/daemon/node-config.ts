@@ -1,0 +1,16 @@
+/** The configuration of a kvd: its file, with what its flags and variables say. */
+import { type ClusterConfig, joinConfig, loadConfig } from '../../protocol/config/index.js';
+import type { DaemonFlags } from './flags.js';
+
+const defaultConfig = 'cluster.config.json';
+
+export function configFrom(flags: DaemonFlags, env: Readonly<Record<string, string | undefined>>): ClusterConfig {
+  const overrides = [...flags.set];
+  if (flags.nats !== undefined) overrides.push(`nats.servers=${JSON.stringify(flags.nats)}`);
+  if (flags.logLevel !== undefined) overrides.push(`log.level=${flags.logLevel}`);
+  if (flags.processes !== undefined) overrides.push(`processes=${flags.processes}`);
+  if (flags.memory !== undefined) overrides.push(`memory=${flags.memory}`);
+  const options = { overrides, env };
+  if (flags.join === undefined) return loadConfig(flags.config ?? defaultConfig, options);
+  return joinConfig(flags.config, { ...flags.join, id: flags.node }, options);
+}

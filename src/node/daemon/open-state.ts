@@ -1,0 +1,206 @@
+/**
+ * Opens the engine with the node's state, and renews it first where it is damaged: a new engine gets what reads well, and the
+ * replicas of the other shards are brought back from their log or their leaders (src/node/multiraft/replicas/open-groups.ts).
+ *
+ * Invariants:
+ * 1. Nothing is left out of which this node has the only replica: the engine is used as it is, or the node does not start.
+ * 2. A renewal that cannot be finished changes nothing.
+ * 3. One process at a time renews: while the engine itself cannot be locked, `state.lock` is.
+ */
+import {
+  append,
+  type Clock,
+  isRingraftError,
+  type Logger,
+  messageOf,
+  RingraftError,
+  type ShardId,
+} from '../../base/index.js';
+import { type ClusterMap, foundingShards } from '../../protocol/wire/index.js';
+import {
+  type Engine,
+  isWantOfRoom,
+  type KeyRange,
+  unreadableRanges,
+  writtenBy,
+  wrongTables,
+} from '../../storage/engine/index.js';
+import { copyReadable, leaderlessPart, rangesOfPart, savedMapIn } from '../../storage/state-machine/index.js';
+import { decodeSavedMap } from '../cluster/index.js';
+import { allShards, LocalMap, type LogFacts } from '../multiraft/index.js';
+import type { StateDirectory } from './state-directory.js';
+
+/** After so many lives that ended soon every block is looked at: both engines end the process over some that are damaged. */
+const maxShortLives = 3;
+const settledAfterMs = 60_000;
+/** Stays free beside a new engine: the log needs room, too. */
+const spareBytes = 64 * 1024 * 1024;
+
+export type StateParts = {
+  readonly clock: Clock;
+  readonly logger: Logger;
+  readonly place: StateDirectory;
+  /** The engine in this directory, not yet open. */
+  readonly engineAt: (path: string) => Engine;
+  /** Asked only where the state is damaged, and when nobody else can have the log open. */
+  readonly logFacts: () => Promise<LogFacts>;
+  readonly freeBytes: () => Promise<number>;
+  readonly stopping: AbortSignal;
+};
+
+export type OpenState = {
+  readonly engine: Engine;
+  /** It is damaged and could not be renewed: asking for it again is of no use in this life. */
+  readonly isDamaged: boolean;
+  /** What was wrong with the state of a shard that is not here any more; undefined: nothing. */
+  readonly lostState: (shardId: ShardId) => string | undefined;
+};
+
+/** What was found at the start. Without an engine: it does not open. */
+type Found = { readonly engine: Engine | undefined; readonly damage: string | undefined };
+
+/** undefined: told to stop before it was done. Rejects with CORRUPT, and nothing changed, where the state cannot be used at all. */
+export async function openState(parts: StateParts): Promise<OpenState | undefined> {
+  const { place } = parts;
+  if (await place.isRenewing()) await alone(parts, () => place.finish());
+  const found = await look(parts);
+  const { engine, damage } = found;
+  if (engine !== undefined && damage === undefined) return { engine, isDamaged: false, lostState: () => undefined };
+  return alone(parts, () => renew(parts, found.engine, damage ?? ''));
+}
+
+/** Rejects with LOCKED when another process renews. */
+async function alone<T>({ place, engineAt }: StateParts, work: () => Promise<T>): Promise<T> {
+  const lock = engineAt(place.lock);
+  await lock.open();
+  try {
+    return await work();
+  } finally {
+    await lock.close();
+  }
+}
+
+async function look({ clock, place, engineAt }: StateParts): Promise<Found> {
+  if (await place.hasLostItsFiles()) return { engine: undefined, damage: `${place.path}/CURRENT is missing` };
+  const engine = engineAt(place.path);
+  const writer = await writtenBy(place.path);
+  if (writer !== undefined && writer !== engine.name) {
+    const message = `${place.path} was written by engine ${writer}, the configuration says ${engine.name}: put back engine.type`;
+    throw new RingraftError('CONFIG', message);
+  }
+  const shortLives = await place.beginLife();
+  clock.after(settledAfterMs, () => void place.settle().catch(() => {}));
+  try {
+    await engine.open();
+  } catch (error) {
+    // A full disk says nothing of the state: this life does not count.
+    if (isWantOfRoom(error)) await place.settle();
+    if (!isRingraftError(error, 'CORRUPT')) throw error;
+    return { engine: undefined, damage: error.message };
+  }
+  if (await place.isRenewing()) {
+    await engine.close();
+    throw new RingraftError('LOCKED', `${place.path} is being renewed by another process`);
+  }
+  const problems = [await place.askedFor(), ...(await wrongTables(engine))].filter((each) => each !== undefined);
+  if (problems.length === 0 && shortLives >= maxShortLives) {
+    const damaged = await unreadableRanges(engine, () => {});
+    if (damaged.length > 0) problems.push(`the node ended ${shortLives} times, and blocks of its files do not read`);
+  }
+  // Last, since it reads the tree.
+  if (problems.length === 0) append(problems, (await engine.apart?.check()) ?? []);
+  return { engine, damage: problems.length === 0 ? undefined : problems.join(', ') };
+}
+
+async function renew(parts: StateParts, old: Engine | undefined, damage: string): Promise<OpenState | undefined> {
+  const { place, logger, engineAt, stopping } = parts;
+  const obstacle = await obstacleTo(parts, old);
+  if (obstacle !== undefined) return asItIs(parts, old, damage, obstacle);
+  logger.warn({ damage }, 'the state is damaged: what reads well is copied to a new one');
+  let leftOut: ReadonlyMap<ShardId, string> | undefined;
+  try {
+    leftOut = await build(parts, old);
+  } catch (error) {
+    await place.finish();
+    if (!stopping.aborted) return asItIs(parts, old, damage, messageOf(error));
+    await old?.close();
+    await place.settle();
+    return undefined;
+  }
+  // What it cannot write any more is in the new one.
+  await old?.close().catch(() => {});
+  await place.replace();
+  const replaced = leftOut === undefined ? 'all' : [...leftOut.keys()];
+  const outcome =
+    replaced.length === 0
+      ? 'the state is renewed, and nothing of it is missing; the old files are kept'
+      : 'the state is renewed: these shards are brought back from the log or from other nodes; the old files are kept';
+  logger.warn({ damage, replaced, kept: place.damaged }, outcome);
+  const engine = engineAt(place.path);
+  await engine.open();
+  const lostState = (shardId: ShardId): string | undefined =>
+    leftOut === undefined || leftOut.has(shardId) ? `its state was damaged: ${damage}` : undefined;
+  return { engine, isDamaged: false, lostState };
+}
+
+/** Why the state is to stay as it is, if it is. */
+async function obstacleTo({ logFacts, freeBytes }: StateParts, old: Engine | undefined): Promise<string | undefined> {
+  const { hasReplicas, soleReplicas } = await logFacts();
+  if (!hasReplicas) return 'the log does not tell which replicas were here';
+  if (soleReplicas.length > 0) return 'no other node has a replica of its shards';
+  const bytesApart = old?.apart?.figures().bytes ?? 0;
+  const wanted = (old?.tables() ?? []).reduce((sum, { bytes }) => sum + bytes, spareBytes + bytesApart);
+  const free = await freeBytes();
+  return free < wanted ? `a new one needs ${wanted} bytes on the disk, and ${free} are free` : undefined;
+}
+
+/** Fills `state.renewing`. Resolves with the shards left out; undefined: all of them, since it cannot be told what there is. */
+async function build(
+  { clock, place, engineAt, stopping }: StateParts,
+  old: Engine | undefined,
+): Promise<ReadonlyMap<ShardId, string> | undefined> {
+  const goesOn = (): void => stopping.throwIfAborted();
+  const next = engineAt(place.renewing);
+  await next.open();
+  try {
+    if (old === undefined) return undefined;
+    const damaged = await unreadableRanges(old, goesOn);
+    const map = await mapIn(old, damaged);
+    if (map === undefined) return undefined;
+    const maps = new LocalMap(map);
+    const shards = allShards(map).map(({ id }) => ({ shardId: id, arc: maps.firstArcOf(id) }));
+    const leftOut = await copyReadable({ clock, from: old, to: next, damaged, shards, goesOn });
+    const founding = new Set(foundingShards(map).map(({ id }) => id));
+    // What is left out of these other nodes give back.
+    const part = { from: leaderlessPart(old), to: leaderlessPart(next), damaged: rangesOfPart(damaged, old.tables()) };
+    await copyReadable({ clock, ...part, shards: shards.filter(({ shardId }) => founding.has(shardId)), goesOn });
+    return leftOut;
+  } finally {
+    await next.close();
+  }
+}
+
+async function mapIn(engine: Engine, damaged: readonly KeyRange[]): Promise<ClusterMap | undefined> {
+  const saved = await savedMapIn(engine, damaged);
+  try {
+    return saved === undefined ? undefined : decodeSavedMap(saved);
+  } catch {
+    return undefined;
+  }
+}
+
+function asItIs(
+  { logger, place }: StateParts,
+  engine: Engine | undefined,
+  damage: string,
+  obstacle: string,
+): OpenState {
+  if (engine === undefined) {
+    throw new RingraftError(
+      'CORRUPT',
+      `${damage}. It is not renewed: ${obstacle}. Nothing was changed; put back ${place.path} from a copy, or see docs/operations.md`,
+    );
+  }
+  logger.error({ damage, obstacle }, 'the state is damaged and cannot be renewed: serving what still reads of it');
+  return { engine, isDamaged: true, lostState: () => undefined };
+}

@@ -1,0 +1,163 @@
+/**
+ * How a further process of a machine comes into the cluster, and goes.
+ *
+ * Invariants:
+ * 1. It joins only when the map has the host of the first node, and with that host. Else two replicas of a shard could share the machine.
+ * 2. It takes no name that a node of another host has.
+ * 3. One that is leaving never joins, and serves until the manager's map has it no more.
+ */
+import {
+  assert,
+  type Clock,
+  isRingraftError,
+  type Logger,
+  levelFor,
+  RingraftError,
+  supports,
+} from '../../base/index.js';
+import {
+  type ClusterMap,
+  levelOf,
+  type ManagerAnswer,
+  type ManagerRequest,
+  type MapNode,
+} from '../../protocol/wire/index.js';
+import type { NodeNotebook } from '../../storage/state-machine/index.js';
+import { decodeSavedMap, type Origin } from '../cluster/index.js';
+import type { Member } from './members.js';
+import { type Mark, SiblingMarks } from './sibling-marks.js';
+import { whenDiskLetsUs } from './start-room.js';
+import { untilThere } from './until-there.js';
+
+const askEveryMs = 500;
+
+export type ManagerDoor = { manage(request: ManagerRequest): Promise<ManagerAnswer>; close(): Promise<void> };
+
+export type SiblingParts = {
+  readonly clock: Clock;
+  readonly logger: Logger;
+  readonly stopping: AbortSignal;
+  readonly notebook: Pick<NodeNotebook, 'savedMap'>;
+  readonly connect: () => Promise<ManagerDoor>;
+};
+
+const joiningAs = ({ id: _id, condition: _condition, ...standing }: MapNode): Origin => ({ type: 'join', ...standing });
+const nodeIn = (map: ClusterMap | undefined, nodeId: string): MapNode | undefined =>
+  map?.nodes.find(({ id }) => id === nodeId);
+
+async function mapFrom(manager: ManagerDoor): Promise<ClusterMap> {
+  const answer = await manager.manage({ op: 'map' });
+  assert('map' in answer, 'who asks for the map gets one, or an error');
+  return answer.map;
+}
+
+export class Sibling {
+  private readonly marks: SiblingMarks;
+  private isStopped = false;
+
+  constructor(
+    private readonly parts: SiblingParts,
+    private readonly member: Member,
+  ) {
+    this.marks = new SiblingMarks(member.directory);
+  }
+
+  /** What it begins with. undefined: it has nothing to serve, or was told to stop. Rejects with CONFIG where its name is taken. */
+  async origin(founding: () => Origin): Promise<Origin | undefined> {
+    const { role, nodeId } = this.member;
+    if (role === 'founding') {
+      await this.mark('sibling');
+      return founding();
+    }
+    const bytes = await this.parts.notebook.savedMap();
+    const saved = bytes === undefined ? undefined : decodeSavedMap(bytes);
+    const own = nodeIn(saved, nodeId);
+    // A founding node that is in the map no more does not ask to be taken in again.
+    if (role === 'leaving') return saved && own && { type: 'found', map: saved };
+    if (own !== undefined && (await this.marks.has('sibling'))) return joiningAs(own);
+    const first = await this.until('join', (manager) => this.firstWithHost(manager));
+    if (first === undefined) return undefined;
+    await this.mark('sibling');
+    return joiningAs(first);
+  }
+
+  /** Leaves the cluster where it is no longer asked for, or takes back an earlier leave. */
+  async followWish(onLeft: () => void): Promise<void> {
+    const { logger } = this.parts;
+    const { role, nodeId: node, directory } = this.member;
+    if (role === 'leaving') {
+      await this.mark('leaving');
+      if ((await this.until('leave', (manager) => this.leave(manager))) === undefined) return;
+      await this.marks.clear('sibling');
+      await this.marks.clear('leaving');
+      logger.info({ directory }, 'has left the cluster: its directory can be deleted');
+      onLeft();
+    } else if (await this.marks.has('leaving')) {
+      const answer = await this.until('take part again', (manager) => manager.manage({ op: 'recommission', node }));
+      if (answer !== undefined) await this.marks.clear('leaving');
+    }
+  }
+
+  /** This life of the node ends. */
+  stop(): void {
+    this.isStopped = true;
+  }
+
+  private async mark(mark: Mark): Promise<void> {
+    await whenDiskLetsUs(() => this.marks.set(mark), { ...this.parts, directory: this.member.directory });
+  }
+
+  private async firstWithHost(manager: ManagerDoor): Promise<MapNode> {
+    const { nodeId, first: given } = this.member;
+    assert(given !== undefined, 'a sibling knows the first node');
+    let map = await mapFrom(manager);
+    if (!supports(levelOf(map), 'hostsAndRegions'))
+      throw new RingraftError(
+        'BUSY',
+        `the cluster has feature level ${levelOf(map)}, and knows of hosts from ${levelFor('hostsAndRegions')} on`,
+      );
+    if (nodeIn(map, given.nodeId)?.host === undefined) {
+      await manager.manage({ op: 'setNode', node: given.nodeId, host: given.host });
+      map = await mapFrom(manager);
+    }
+    const first = nodeIn(map, given.nodeId);
+    if (first?.host === undefined)
+      throw new RingraftError('BUSY', `the cluster does not know the host of ${given.nodeId}`);
+    const namesake = nodeIn(map, nodeId);
+    if (namesake === undefined || namesake.host === first.host) return first;
+    throw new RingraftError(
+      'CONFIG',
+      `processes: the cluster has a node ${nodeId} already, and not on host ${first.host}`,
+    );
+  }
+
+  /** The manager says BUSY while the node is being drained. */
+  private async leave(manager: ManagerDoor): Promise<true> {
+    const { nodeId: node } = this.member;
+    if (nodeIn(await mapFrom(manager), node) !== undefined) await manager.manage({ op: 'decommission', node });
+    return true;
+  }
+
+  /** Tries until it works, and says each new reason why not. undefined: told to stop before. */
+  private async until<T>(what: string, attempt: (manager: ManagerDoor) => Promise<T>): Promise<T | undefined> {
+    const { clock, logger, stopping, connect } = this.parts;
+    const ask = async (): Promise<T | undefined> => {
+      if (this.isStopped) return undefined;
+      const manager = await connect();
+      try {
+        return await attempt(manager);
+      } finally {
+        await manager.close();
+      }
+    };
+    const isFinal = (error: unknown): boolean => isRingraftError(error, 'CONFIG');
+    return untilThere(ask, {
+      clock,
+      logger,
+      stopping,
+      what: `the cluster to let it ${what}`,
+      isFinal,
+      pauseMs: askEveryMs,
+    });
+  }
+}

@@ -1,0 +1,165 @@
+/**
+ * Keeps the processes of a machine running: one for each node.
+ *
+ * Invariants:
+ * 1. A node has one process at most.
+ * 2. A new sibling is started once the first node serves. So a kvd that is refused brings no node into the cluster.
+ * 3. A node that has never served and finds its configuration wrong, or its directory taken, stops all. Every other end is followed by a
+ *    start, each time after twice as long.
+ */
+import { assertNever, type Clock, type Logger, type NodeId, type Timer } from '../../base/index.js';
+import type { NodeStatus } from '../../protocol/wire/index.js';
+import { exitCodes } from './exit-codes.js';
+import type { Member } from './members.js';
+import type { ChildWord } from './parent-link.js';
+
+const firstPauseMs = 250;
+const maxPauseMs = 30_000;
+/** After a life of this length the pauses begin anew. */
+const steadyMs = 60_000;
+/** A node that takes longer to tell its status counts as silent. */
+const maxStatusMs = 800;
+
+/** Its exit code, or the signal that has ended it. */
+export type Ending = number | NodeJS.Signals;
+
+export type ChildEvents = { onWord(word: ChildWord): void; onEnd(ending: Ending): void };
+export type Child = { readonly pid: number | undefined; signal(signal: NodeJS.Signals): void; askForStatus(): void };
+
+export type SupervisorParts = {
+  readonly clock: Clock;
+  readonly logger: Logger;
+  /** Tells of no event before it returns. */
+  readonly startChild: (member: Member, events: ChildEvents) => Child;
+};
+
+/** `status` undefined: it is not serving, or does not answer. */
+export type Sighting = { readonly nodeId: NodeId; readonly status: NodeStatus | undefined };
+
+type Place = {
+  readonly member: Member;
+  child: Child | undefined;
+  restart: Timer | undefined;
+  pauseMs: number;
+  hasServed: boolean;
+  hasLeft: boolean;
+  /** Those who wait for its status. One question is under way for all of them. */
+  readonly askers: Set<(status: NodeStatus | undefined) => void>;
+};
+
+export class Supervisor {
+  private readonly places: readonly Place[];
+  private exitCode: number = exitCodes.stopped;
+  private onEnded: (exitCode: number) => void = () => {};
+  isStopping = false;
+
+  constructor(
+    private readonly parts: SupervisorParts,
+    members: readonly Member[],
+  ) {
+    const fresh = { child: undefined, restart: undefined, pauseMs: firstPauseMs, hasServed: false, hasLeft: false };
+    this.places = members.map((member) => ({ ...fresh, member, askers: new Set() }));
+  }
+
+  /** Resolves with the exit code of the whole, when it has stopped and no process is left. */
+  run(): Promise<number> {
+    return new Promise((resolve) => {
+      this.onEnded = resolve;
+      if (this.isStopping) resolve(this.exitCode);
+      else for (const place of this.places) if (place.member.role !== 'new') this.start(place);
+    });
+  }
+
+  stop(): void {
+    if (this.isStopping) return;
+    this.isStopping = true;
+    for (const { child, restart } of this.places) {
+      restart?.cancel();
+      child?.signal('SIGTERM');
+    }
+    this.endIfAlone();
+  }
+
+  /** For a process that ends at once: a child that hangs would not notice. */
+  kill(): void {
+    for (const { child } of this.places) child?.signal('SIGKILL');
+  }
+
+  /** Of all that have not left. */
+  sightings(): Promise<readonly Sighting[]> {
+    const present = this.places.filter(({ hasLeft }) => !hasLeft);
+    return Promise.all(
+      present.map(async (place) => ({ nodeId: place.member.nodeId, status: await this.statusOf(place) })),
+    );
+  }
+
+  private statusOf({ child, askers }: Place): Promise<NodeStatus | undefined> {
+    if (child === undefined) return Promise.resolve(undefined);
+    return new Promise((resolve) => {
+      const answer = (status: NodeStatus | undefined): void => {
+        timer.cancel();
+        askers.delete(answer);
+        resolve(status);
+      };
+      const timer = this.parts.clock.after(maxStatusMs, () => answer(undefined));
+      if (askers.size === 0) child.askForStatus();
+      askers.add(answer);
+    });
+  }
+
+  private start(place: Place): void {
+    const { clock, logger, startChild } = this.parts;
+    const startedMs = clock.nowMs();
+    place.child = startChild(place.member, {
+      onWord: (word) => this.hear(place, word),
+      onEnd: (ending) => this.onEnd(place, ending, clock.nowMs() - startedMs),
+    });
+    logger.info({ process: place.member.nodeId, processId: place.child.pid }, 'started a process');
+  }
+
+  private hear(place: Place, word: ChildWord): void {
+    switch (word.type) {
+      case 'status':
+        for (const answer of place.askers) answer(word.status);
+        return;
+      case 'left':
+        place.hasLeft = true;
+        place.child?.signal('SIGTERM');
+        return;
+      case 'serving':
+        if (place.member.role === 'first' && !place.hasServed && !this.isStopping)
+          for (const other of this.places) if (other.member.role === 'new') this.start(other);
+        place.hasServed = true;
+        return;
+      default:
+        assertNever(word, 'word of a child');
+    }
+  }
+
+  private onEnd(place: Place, ending: Ending, livedMs: number): void {
+    const { clock, logger } = this.parts;
+    const fields = { process: place.member.nodeId, ending };
+    place.child = undefined;
+    for (const answer of place.askers) answer(undefined);
+    if (this.isStopping) {
+      // One that was only just started has no handler yet, and nothing to leave in order.
+      const isClean = ending === exitCodes.stopped || ending === 'SIGTERM' || ending === 'SIGINT';
+      if (!isClean) logger.error(fields, 'a process did not stop cleanly');
+      if (!isClean && this.exitCode === exitCodes.stopped) this.exitCode = exitCodes.error;
+      this.endIfAlone();
+    } else if (!place.hasServed && (ending === exitCodes.usage || ending === exitCodes.locked)) {
+      logger.error(fields, 'a process cannot begin: stopping the others');
+      this.exitCode = ending;
+      this.stop();
+    } else if (!place.hasLeft) {
+      const pauseMs = livedMs >= steadyMs ? firstPauseMs : place.pauseMs;
+      place.pauseMs = Math.min(maxPauseMs, 2 * pauseMs);
+      logger.warn({ ...fields, pauseMs }, 'a process has ended: it is started again');
+      place.restart = clock.after(pauseMs, () => this.start(place));
+    }
+  }
+
+  private endIfAlone(): void {
+    if (this.places.every(({ child }) => child === undefined)) this.onEnded(this.exitCode);
+  }
+}

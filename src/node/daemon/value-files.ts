@@ -1,0 +1,36 @@
+/** The node's engines with their value files, which lie within the directory of their tree: they change names with it. */
+import { join } from 'node:path';
+import { type Clock, type Logger, supports } from '../../base/index.js';
+import type { Engine } from '../../storage/engine/index.js';
+import { valueRules } from '../../storage/state-machine/index.js';
+import { loadCompression, SeparatingEngine, usualValueLimits } from '../../storage/value-files/index.js';
+import type { Disk } from '../../storage/wal/index.js';
+import type { DiskRoom } from '../multiraft/index.js';
+
+export type ValueFileSetting = {
+  readonly clock: Clock;
+  readonly logger: Logger;
+  readonly disk: Disk;
+  readonly room: DiskRoom;
+  readonly directoryLevel: { readonly current: number };
+};
+
+export async function withValueFiles(
+  { clock, logger, disk, room, directoryLevel }: ValueFileSetting,
+  treeAt: (path: string) => Engine,
+): Promise<(path: string) => Engine> {
+  const compression = await loadCompression();
+  if (compression.compress === undefined)
+    logger.warn({}, 'Snappy does not load here: large values that compress stay in the tree');
+  return (path) =>
+    new SeparatingEngine({
+      tree: treeAt(path),
+      directory: join(path, 'values'),
+      ...{ clock, logger, disk, compression, rules: valueRules, limits: usualValueLimits },
+      maySeparate: () => supports(directoryLevel.current, 'valueFiles'),
+      hasRoomFor: (bytes) => room.hasRoomFor(bytes),
+      isShortOfRoom: () => room.state !== 'roomy',
+      isFull: () => room.isFull,
+      lender: room,
+    });
+}

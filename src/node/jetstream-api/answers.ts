@@ -1,0 +1,50 @@
+/** How answers look to JetStream's clients: JSON, or a value with what is known of it in headers. */
+import { emptyBytes } from '../../base/index.js';
+import type { BusHeaders, MessageStatus } from '../../protocol/transport/index.js';
+import { noMessage, type Refusal } from './errors.js';
+import type { Found } from './reads.js';
+import { unknownTime } from './streams.js';
+
+export type Answer = { readonly payload: Buffer; readonly headers: BusHeaders; readonly status?: MessageStatus };
+
+const typeRoot = 'io.nats.jetstream.api.v1.';
+const longestDescription = 512;
+
+/** `operation`: the tokens that name it, `STREAM.INFO`. */
+const typeOf = (operation: string): string => {
+  const words = operation === 'INFO' ? 'account_info' : operation.toLowerCase().replaceAll('.', '_');
+  return `${typeRoot}${words}_response`;
+};
+
+export const jsonAnswer = (body: object): Answer => ({ payload: Buffer.from(JSON.stringify(body)), headers: {} });
+
+export const apiAnswer = (operation: string, body: object): Answer => jsonAnswer({ type: typeOf(operation), ...body });
+
+export const messageAnswer = (operation: string, found: Found | Refusal): Answer => {
+  if ('error' in found) return apiAnswer(operation, found);
+  const { subject, value } = found;
+  const message = { subject, seq: value.revision, data: value.value.toString('base64'), time: unknownTime };
+  return apiAnswer(operation, { message });
+};
+
+/**
+ * Clients take 404 for a key that is not there. So no other refusal has it, and the description is a line of ASCII, as headers are.
+ */
+export function directAnswer(stream: string, found: Found | Refusal): Answer {
+  if (found === noMessage) {
+    return { payload: emptyBytes, headers: {}, status: { code: 404, description: 'Message Not Found' } };
+  }
+  if ('error' in found) {
+    const { code, description } = found.error;
+    const line = description.replaceAll(/[^\x20-\x7e]+/g, ' ').slice(0, longestDescription);
+    return { payload: emptyBytes, headers: {}, status: { code: code === 404 ? 400 : code, description: line } };
+  }
+  const { subject, value } = found;
+  const headers = {
+    'Nats-Stream': stream,
+    'Nats-Subject': subject,
+    'Nats-Sequence': String(value.revision),
+    'Nats-Time-Stamp': unknownTime,
+  };
+  return { payload: value.value, headers };
+}

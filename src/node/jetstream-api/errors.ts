@@ -1,0 +1,34 @@
+/** Answers of the domain that are errors: what the store refuses, and what this domain does not serve. */
+import type { RingraftError } from '../../base/index.js';
+import { type JetStreamError, jetStreamErrorOf } from '../../protocol/wire/index.js';
+
+export type Refusal = { readonly error: JetStreamError };
+
+const refusal = (code: number, errCode: number, description: string): Refusal => ({
+  error: { code, err_code: errCode, description },
+});
+
+export const noMessage = refusal(404, 10037, 'no message found');
+export const noStream = refusal(404, 10059, 'stream not found');
+export const otherStream = refusal(400, 10060, 'expected stream does not match');
+export const invalidJson = refusal(400, 10025, 'invalid JSON');
+export const badRequest = (what: string): Refusal => refusal(400, 10003, what);
+export const otherConfiguration = (what: string): Refusal => refusal(400, 10058, what);
+
+/** What is not served at all, by the first tokens of its subject; these numbers leave the sentence to whoever gives them. */
+const unservedNumbers = {
+  'CONSUMER.': 10012,
+  'STREAM.CREATE.': 10049,
+  'STREAM.UPDATE.': 10069,
+  'STREAM.DELETE.': 10050,
+  'STREAM.PURGE.': 10110,
+  'STREAM.MSG.DELETE.': 10057,
+} as const;
+const generalNumber = 10051;
+
+export function unserved(operation: string, what: string): Refusal {
+  const found = Object.entries(unservedNumbers).find(([first]) => `${operation}.`.startsWith(first));
+  return refusal(500, found?.[1] ?? generalNumber, what);
+}
+
+export const refusalOf = (error: RingraftError): Refusal => ({ error: jetStreamErrorOf(error) });

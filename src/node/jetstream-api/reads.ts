@@ -1,0 +1,48 @@
+/** Values as JetStream's clients ask for them: the last message of a subject. */
+import { isRingraftError } from '../../base/index.js';
+import type { GetResult, RingraftClient } from '../../client/direct/index.js';
+import { badRequest, noMessage, noStream, type Refusal, unserved } from './errors.js';
+import { bucketOf, keyOf, leaderlessRefusal } from './streams.js';
+
+/** As it stands in the body of a request. */
+export type MessageQuery = {
+  readonly last_by_subj?: unknown;
+  /** With `next_by_subj`: that version of the value. JetStream gives the next one where it is gone, which no client wants. */
+  readonly seq?: unknown;
+  readonly next_by_subj?: unknown;
+};
+
+export type Found = { readonly subject: string; readonly value: GetResult };
+
+const hasWildcard = (subject: string): boolean => subject.split('.').some((token) => token === '*' || token === '>');
+
+const bySequence =
+  'a sequence alone finds no value here: it numbers the writes of a key, and the request names none; leave the revision out';
+
+/** Rejects with a RingraftError for what the store refuses. */
+export async function findMessage(
+  client: RingraftClient,
+  operation: string,
+  stream: string,
+  { last_by_subj: last, next_by_subj: next, seq }: MessageQuery,
+): Promise<Found | Refusal> {
+  const subject = last ?? next;
+  if (subject === undefined && seq !== undefined) return unserved(operation, bySequence);
+  if (typeof subject !== 'string') return badRequest('last_by_subj is missing: other questions are not served');
+  if (hasWildcard(subject)) return badRequest('a value is asked for by its whole subject, without wildcards');
+  const name = bucketOf(stream);
+  if (name === undefined) return noStream;
+  const bucket = await client.bucketNamed(name);
+  if (bucket.merging !== undefined) return leaderlessRefusal(operation, bucket);
+  const key = keyOf(subject, name);
+  if (key === undefined) return noMessage;
+  const value = await (last === undefined && typeof seq === 'number'
+    ? client.get(name, key, { revision: seq }).catch(whereNotKept)
+    : client.get(name, key));
+  return value === undefined ? noMessage : { subject, value };
+}
+
+/** The bucket is there: it was looked up just now. */
+function whereNotKept(error: unknown): undefined {
+  if (!isRingraftError(error, 'NOT_FOUND')) throw error;
+}

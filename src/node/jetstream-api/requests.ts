@@ -1,0 +1,136 @@
+/** What each request to the domain is answered with. */
+import type { RingraftError } from '../../base/index.js';
+import type { RingraftClient } from '../../client/direct/index.js';
+import type { BusMessage } from '../../protocol/transport/index.js';
+import { type Answer, apiAnswer, directAnswer, jsonAnswer, messageAnswer } from './answers.js';
+import { invalidJson, type Refusal, refusalOf, unserved } from './errors.js';
+import { findMessage, type MessageQuery } from './reads.js';
+import { bucketOf, existingStream, type StreamInfo, streamInfo, streamList } from './streams.js';
+import { write } from './writes.js';
+
+/** What requests are answered with. */
+export type Asking = { readonly client: RingraftClient; readonly domain: string };
+
+type Body = Readonly<Record<string, unknown>>;
+/** `rest`: the tokens behind those that name the operation, a stream most often. */
+type Handler = (asking: Asking, rest: string, body: Body) => Promise<object | Refusal>;
+
+/** Entries of one answer, as nats-server has it. */
+const maxStreamsListed = 256;
+const maxStreamsNamed = 1024;
+
+const writeRoot = '$KV.';
+const directGet = 'DIRECT.GET';
+const messageGet = 'STREAM.MSG.GET';
+
+/** Whether one subject can be covered by both. */
+function overlap(left: string, right: string): boolean {
+  const [one, other] = [left.split('.'), right.split('.')];
+  for (let at = 0; one[at] !== undefined && other[at] !== undefined; at++) {
+    if (one[at] === '>' || other[at] === '>') return true;
+    if (one[at] !== other[at] && one[at] !== '*' && other[at] !== '*') return false;
+  }
+  return one.length === other.length;
+}
+
+type Page<Item> = {
+  readonly total: number;
+  readonly offset: number;
+  readonly limit: number;
+  readonly streams: readonly Item[];
+};
+
+async function listed({ client }: Asking, { subject, offset: asked }: Body, limit: number): Promise<Page<StreamInfo>> {
+  const isWanted = ({ config }: StreamInfo): boolean =>
+    typeof subject !== 'string' || subject === '' || config.subjects.some((own) => overlap(subject, own));
+  const all = (await streamList(client)).filter(isWanted);
+  const offset = typeof asked === 'number' && asked > 0 ? Math.floor(asked) : 0;
+  return { total: all.length, offset, limit, streams: all.slice(offset, offset + limit) };
+}
+
+async function named(asking: Asking, body: Body): Promise<Page<string>> {
+  const page = await listed(asking, body, maxStreamsNamed);
+  return { ...page, streams: page.streams.map(({ config }) => config.name) };
+}
+
+async function accountInfo({ client, domain }: Asking): Promise<object> {
+  const unlimited = { max_memory: -1, max_storage: -1, max_streams: -1, max_consumers: -1 };
+  const streams = (await streamList(client)).length;
+  return { memory: 0, storage: 0, streams, consumers: 0, domain, limits: unlimited, api: { total: 0, errors: 0 } };
+}
+
+/** The first token that is a stream's, without what makes it one. */
+const bucketIn = (rest: string): string =>
+  rest
+    .split('.')
+    .map(bucketOf)
+    .find((name) => name !== undefined) ?? '<bucket>';
+
+/** What a request that is not served should have been. */
+const refusals: Readonly<Record<string, (bucket: string) => string>> = {
+  CONSUMER: (bucket) =>
+    `keys, history and watch are not served in this domain, since a message has no room for the key: ask kv.scan.${bucket} for keys, kv.watch.${bucket} for changes, kv.history.${bucket} for versions`,
+  'STREAM.DELETE': (bucket) => `an administrator removes a bucket: kvctl bucket rm ${bucket}`,
+  'STREAM.PURGE': (bucket) =>
+    `nothing is left of deleted keys that could be purged; kvctl -b ${bucket} del --prefix removes the keys there are`,
+  'STREAM.MSG.DELETE': (bucket) => `a value is removed by its key: kv.del.${bucket}`,
+};
+
+function refused(operation: string): Refusal {
+  const [first, sentence] = Object.entries(refusals).find(([name]) => operation.startsWith(`${name}.`)) ?? [];
+  const bucket = bucketIn(operation.slice((first ?? '').length));
+  const text =
+    sentence?.(bucket) ?? 'this is not served: the domain has key-value buckets of Ringraft, and nothing else';
+  return unserved(operation, text);
+}
+
+const handlers: Readonly<Record<string, Handler>> = {
+  INFO: accountInfo,
+  'STREAM.INFO': ({ client }, stream) => streamInfo(client, stream),
+  'STREAM.LIST': (asking, _, body) => listed(asking, body, maxStreamsListed),
+  'STREAM.NAMES': (asking, _, body) => named(asking, body),
+  'STREAM.CREATE': ({ client }, stream, body) => existingStream(client, 'STREAM.CREATE', stream, body),
+  'STREAM.UPDATE': ({ client }, stream, body) => existingStream(client, 'STREAM.UPDATE', stream, body),
+};
+
+/** undefined: it is no JSON object. */
+function bodyOf({ payload }: BusMessage): Body | undefined {
+  if (payload.length === 0) return {};
+  try {
+    const body: unknown = JSON.parse(payload.toString());
+    return typeof body === 'object' && body !== null && !Array.isArray(body) ? (body as Body) : undefined;
+  } catch {
+    return undefined;
+  }
+}
+
+/** The subject of a value stands behind the stream, where permissions can name it, or in the body. */
+async function directValue({ client }: Asking, rest: string, message: BusMessage): Promise<Answer> {
+  const [stream = ''] = rest.split('.', 1);
+  const subject = rest.slice(stream.length + 1);
+  const query: MessageQuery | undefined = subject === '' ? bodyOf(message) : { last_by_subj: subject };
+  return directAnswer(stream, query === undefined ? invalidJson : await findMessage(client, directGet, stream, query));
+}
+
+const isDirect = (asked: string): boolean => asked.startsWith(`${directGet}.`);
+
+/** Whether nothing changes by it, however often it is asked. */
+export const isRead = (asked: string): boolean => !asked.startsWith(writeRoot);
+
+/** `asked`: the subject without the domain's own tokens. Rejects with a RingraftError for what the store refuses. */
+export async function answerTo(asking: Asking, asked: string, message: BusMessage): Promise<Answer> {
+  if (!isRead(asked)) return jsonAnswer(await write(asking, asked.slice(writeRoot.length), message));
+  if (isDirect(asked)) return directValue(asking, asked.slice(directGet.length + 1), message);
+  const operation = [messageGet, ...Object.keys(handlers)].find((name) => `${asked}.`.startsWith(`${name}.`));
+  if (operation === undefined) return jsonAnswer(refused(asked));
+  const body = bodyOf(message);
+  if (body === undefined) return apiAnswer(operation, invalidJson);
+  const rest = asked.slice(operation.length + 1);
+  const { [operation]: handler } = handlers;
+  if (handler === undefined) return messageAnswer(operation, await findMessage(asking.client, operation, rest, body));
+  return apiAnswer(operation, await handler(asking, rest, body));
+}
+
+/** In the form of the request. */
+export const errorAnswer = (asked: string, error: RingraftError): Answer =>
+  isDirect(asked) ? directAnswer('', refusalOf(error)) : jsonAnswer(refusalOf(error));

@@ -1,0 +1,73 @@
+/** Writes as JetStream's clients make them: a message to the subject of a key. What it says in headers becomes conditions and options. */
+import { messageTtlOf } from '../../base/index.js';
+import type { RingraftClient, WriteOptions } from '../../client/direct/index.js';
+import type { BusHeaders, BusMessage } from '../../protocol/transport/index.js';
+import { unfitForSubject } from '../../protocol/wire/index.js';
+import { badRequest, otherStream, type Refusal } from './errors.js';
+import { leaderlessRefusal, streamOf } from './streams.js';
+
+const headerNames = {
+  operation: 'KV-Operation',
+  rollup: 'Nats-Rollup',
+  lastSequence: 'Nats-Expected-Last-Subject-Sequence',
+  stream: 'Nats-Expected-Stream',
+  messageId: 'Nats-Msg-Id',
+  ttl: 'Nats-TTL',
+} as const;
+const known: ReadonlySet<string> = new Set(Object.values(headerNames));
+
+type PublishAck = { readonly stream: string; readonly seq: number; readonly domain: string };
+
+/** A condition that is not known would be left out, and the write would happen without it. */
+const unknownHeader = (headers: BusHeaders): string | undefined =>
+  Object.keys(headers).find((name) => /^nats-(?!trace-)/i.test(name) && !known.has(name));
+
+/** As Go writes durations, or a number of seconds. undefined: it is none. */
+const ttlOf = (text: string): number | undefined => {
+  const ms = messageTtlOf(text);
+  return ms === undefined || !(ms > 0) ? undefined : Math.ceil(ms);
+};
+
+function optionsOf(headers: BusHeaders, isDeletion: boolean): WriteOptions | Refusal {
+  const { [headerNames.lastSequence]: last, [headerNames.messageId]: requestId, [headerNames.ttl]: ttl } = headers;
+  if (last !== undefined && !/^\d{1,15}$/.test(last)) return badRequest(`${headerNames.lastSequence} is no sequence`);
+  const conditions = {
+    ...(last === undefined ? {} : { ifRevision: Number(last) }),
+    ...(requestId === undefined ? {} : { requestId }),
+  };
+  // Of a deletion it says how long the mark stays that JetStream leaves; here none is left.
+  if (ttl === undefined || isDeletion) return conditions;
+  const ttlMs = ttlOf(ttl);
+  return ttlMs === undefined
+    ? badRequest(`${headerNames.ttl} is no time to live: 90s, 1h30m or seconds`)
+    : { ...conditions, ttlMs };
+}
+
+/** `target`: what stands behind `$KV.`, a bucket and a key. Rejects with a RingraftError for what the store refuses. */
+export async function write(
+  { client, domain }: { readonly client: RingraftClient; readonly domain: string },
+  target: string,
+  { payload, headers = {}, hasBadHeaders }: BusMessage,
+): Promise<PublishAck | Refusal> {
+  if (hasBadHeaders === true) return badRequest('the headers are malformed, or too long');
+  const [name = ''] = target.split('.', 1);
+  const key = target.slice(name.length + 1);
+  const unfit = key === '' ? 'an empty token' : unfitForSubject(key);
+  if (unfit !== undefined) return badRequest(`a key with ${unfit} does not fit into a subject`);
+  const unknown = unknownHeader(headers);
+  if (unknown !== undefined)
+    return badRequest(`header ${unknown.slice(0, 80)} means nothing to a key-value bucket of Ringraft`);
+  const { [headerNames.operation]: operation = 'PUT', [headerNames.stream]: expected } = headers;
+  if (!['PUT', 'DEL', 'PURGE'].includes(operation)) return badRequest(`${headerNames.operation} is PUT, DEL or PURGE`);
+  const stream = streamOf(name);
+  if (expected !== undefined && expected !== stream) return otherStream;
+  const isDeletion = operation !== 'PUT';
+  const options = optionsOf(headers, isDeletion);
+  if ('error' in options) return options;
+  const bucket = await client.bucketNamed(name);
+  if (bucket.merging !== undefined) return leaderlessRefusal('STREAM.', bucket);
+  const { revision } = isDeletion
+    ? await client.delete(name, key, operation === 'PURGE' ? { ...options, purge: true } : options)
+    : await client.put(name, key, payload, options);
+  return { stream, seq: revision, domain };
+}

@@ -1,0 +1,196 @@
+/**
+ * The log of a node's copies: groups of the write-ahead log beside those of Raft, one a shard, so that one write and one sync of the disk
+ * are for both kinds of buckets.
+ *
+ * Invariants:
+ * 1. Entries of a shard are numbered without gaps, across starts.
+ * 2. An entry goes when the engine has durably what it did.
+ */
+import { type Clock, noReplica, type ReplicaId, type ShardId, type Timer } from '../../../base/index.js';
+import { type Configuration, type Entry, EntryType } from '../../../raft/index.js';
+import type { ShardPosition, Store } from '../../../storage/state-machine/index.js';
+import type { RecoveredGroup, Wal } from '../../../storage/wal/index.js';
+
+/** Shards have 16 bits. */
+const firstGroup = 0x1_0000;
+const groupOf = (shardId: ShardId): ShardId => (firstGroup + shardId) as ShardId;
+/** Whether a group of the log is one of these. */
+export const isCopyGroup = (shardId: ShardId): boolean => shardId >= firstGroup;
+
+const noMembers: Configuration = { voters: [], outgoing: [], learners: [], learnersNext: [] };
+const term = 1;
+const copyReplica = (noReplica + 1) as ReplicaId;
+const trimEveryMs = 1000;
+const trimEveryBytes = 8 * 1024 * 1024;
+/** A quiet copy must not keep old segments. */
+const maxSegmentsBehind = 3;
+
+/** `later`: nobody waits for it. It goes with the next one that somebody waits for, or soon after. */
+export type Hurry = 'now' | 'later';
+const laterMs = 10;
+
+export type JournalParts = {
+  readonly wal: Wal;
+  readonly store: Pick<Store, 'syncWritten' | 'syncMarker'>;
+  readonly clock: Clock;
+  readonly onFatal: (error: unknown) => void;
+};
+
+export class Journal {
+  /** Of the last entry, by shard. */
+  private readonly last = new Map<ShardId, number>();
+  private commits = 0;
+  private durableCommits = 0;
+  private readonly released = new Map<ShardId, number>();
+  /** What earlier lives left, until it is gone on with. */
+  private readonly earlier: Map<ShardId, RecoveredGroup>;
+  private waiting: (() => void)[] = [];
+  private isCommitDue = false;
+  private timer: Timer | undefined;
+  private later: Timer | undefined;
+  private isTrimming = false;
+  private bytesAtLastTrim = 0;
+  private bytes = 0;
+  /** Done before what has gathered is written: entries may be added. */
+  onFlush: () => void = () => {};
+
+  constructor(private readonly parts: JournalParts) {
+    const groups = [...parts.wal.recovered.values()].filter(({ shardId }) => isCopyGroup(shardId));
+    this.earlier = new Map(groups.map((group) => [(group.shardId - firstGroup) as ShardId, group]));
+  }
+
+  /** Whether an earlier life left a log of the shard. */
+  has(shardId: ShardId): boolean {
+    return this.earlier.has(shardId);
+  }
+
+  /**
+   * Goes on with a shard's log behind what the engine has applied. Gives the entries that are to be applied again, and whether some are
+   * missing before or among them.
+   */
+  begin(shardId: ShardId, appliedIndex: number): { readonly entries: readonly Entry[]; readonly isWhole: boolean } {
+    const { wal } = this.parts;
+    const group = this.earlier.get(shardId);
+    this.earlier.delete(shardId);
+    const lastIndex = group?.entries.at(-1)?.index ?? group?.snapshot.index ?? 0;
+    const isWhole = group !== undefined && group.damage === undefined && group.snapshot.index <= appliedIndex;
+    if (isWhole && lastIndex >= appliedIndex) {
+      this.last.set(shardId, lastIndex);
+      return { entries: group.entries.filter(({ index }) => index > appliedIndex), isWhole };
+    }
+    // The engine is ahead, or there is no log, or not all of it: another one begins behind both.
+    const index = Math.max(appliedIndex, lastIndex);
+    wal.appendGroup(groupOf(shardId), copyReplica, { index, term, configuration: noMembers });
+    this.last.set(shardId, index);
+    const isNew = group === undefined && wal.damage === undefined;
+    return { entries: isWhole ? [] : (group?.entries ?? []), isWhole: isNew || isWhole };
+  }
+
+  lastIndex(shardId: ShardId): number {
+    return this.last.get(shardId) ?? 0;
+  }
+
+  /** What is appended now goes to the disk with this commit. */
+  get nextCommit(): number {
+    return this.commits + 1;
+  }
+
+  isDurable(commit: number): boolean {
+    return commit <= this.durableCommits;
+  }
+
+  /** Gives its index. */
+  append(shardId: ShardId, data: Buffer, hurry: Hurry = 'now'): number {
+    const index = (this.last.get(shardId) ?? 0) + 1;
+    this.last.set(shardId, index);
+    this.parts.wal.appendEntries(groupOf(shardId), [{ index, term, type: EntryType.Normal, data }]);
+    this.bytes += data.length;
+    this.flushIn(hurry);
+    return index;
+  }
+
+  /** The copy is gone from this node. */
+  end(shardId: ShardId): void {
+    this.parts.wal.appendTombstone(groupOf(shardId));
+    this.last.delete(shardId);
+    this.released.delete(shardId);
+    this.flushSoon();
+  }
+
+  /** Once everything that was appended by the end of this turn is on the disk. */
+  afterDurable(action: () => void, hurry: Hurry = 'now'): void {
+    this.waiting.push(action);
+    this.flushIn(hurry);
+  }
+
+  private flushIn(hurry: Hurry): void {
+    if (hurry === 'now') this.flushSoon();
+    else this.later ??= this.parts.clock.after(laterMs, () => this.flushSoon());
+  }
+
+  flushSoon(): void {
+    if (this.isCommitDue) return;
+    this.isCommitDue = true;
+    this.parts.clock.defer(() => this.flush());
+  }
+
+  private flush(): void {
+    const { wal, onFatal } = this.parts;
+    this.later?.cancel();
+    this.later = undefined;
+    try {
+      this.onFlush();
+      this.isCommitDue = false;
+      const { waiting } = this;
+      this.waiting = [];
+      const commit = ++this.commits;
+      wal.commit((error) => {
+        if (error !== undefined) {
+          onFatal(error);
+          return;
+        }
+        this.durableCommits = commit;
+        for (const action of waiting) action();
+      });
+    } catch (error) {
+      onFatal(error);
+    }
+  }
+
+  start(): void {
+    this.timer = this.parts.clock.after(trimEveryMs, () => {
+      this.trim();
+      this.start();
+    });
+  }
+
+  stop(): void {
+    this.timer?.cancel();
+    this.later?.cancel();
+  }
+
+  private trim(): void {
+    const { wal, store, onFatal } = this.parts;
+    const isBehind = [...this.last.keys()].some((shardId) => wal.segmentsBehind(groupOf(shardId)) > maxSegmentsBehind);
+    if (this.isTrimming || this.last.size === 0) return;
+    if (!isBehind && this.bytes - this.bytesAtLastTrim < trimEveryBytes) return;
+    this.isTrimming = true;
+    this.bytesAtLastTrim = this.bytes;
+    const release = (error: Error | undefined, durable: readonly ShardPosition[]): void => {
+      this.isTrimming = false;
+      if (error !== undefined) onFatal(error);
+      else for (const position of durable) this.release(position);
+      this.flushSoon();
+    };
+    if (isBehind) store.syncMarker(release);
+    else store.syncWritten(release);
+  }
+
+  private release({ shardId, appliedIndex }: ShardPosition): void {
+    if (!this.last.has(shardId) || appliedIndex === 0) return;
+    const isBehind = this.parts.wal.segmentsBehind(groupOf(shardId)) > maxSegmentsBehind;
+    if (!isBehind && appliedIndex <= (this.released.get(shardId) ?? 0)) return;
+    this.released.set(shardId, appliedIndex);
+    this.parts.wal.release(groupOf(shardId), { index: appliedIndex, term, configuration: noMembers });
+  }
+}

@@ -1,0 +1,290 @@
+/**
+ * Leaderless buckets on one node: copies of shards, requests that this node takes, and what keeps copies equal. Everything it needs is a
+ * port, so that a simulation can own it.
+ */
+import { isRingraftError, type Logger, type NodeId, type Random } from '../../base/index.js';
+import type { Bus } from '../../protocol/transport/index.js';
+import {
+  ConditionKind,
+  decodeEdit,
+  decodeMergeRequest,
+  isReadKind,
+  type MapBucket,
+  type MergeRequest,
+  type Merging,
+  type Operation,
+  OperationKind,
+  type OperationResult,
+  type ScanRequest,
+} from '../../protocol/wire/index.js';
+import { isUnreadable, type Store } from '../../storage/state-machine/index.js';
+import type { Wal } from '../../storage/wal/index.js';
+import { Copies } from './copies/copies.js';
+import { type Hurry, Journal } from './copies/journal.js';
+import { readParcel } from './copies/parcel.js';
+import { nothingShared } from './copies/shared.js';
+import { ClockPoll } from './nodes/clock-poll.js';
+import type { ClusterTime } from './nodes/cluster-time.js';
+import { HybridClock, parcelPatienceMs } from './nodes/hybrid-clock.js';
+import { type Answerer, notKept, Peers, Question } from './nodes/peers.js';
+import { type Maps, Places } from './nodes/places.js';
+import { CatchingUp } from './repair/catching-up.js';
+import { ClockExchange } from './repair/clock-exchange.js';
+import { Comparing } from './repair/comparing.js';
+import { Marks } from './repair/marks.js';
+import { Sites } from './repair/sites.js';
+import { Supply } from './repair/supply.js';
+import { Telling } from './repair/telling.js';
+import { Upkeep } from './repair/upkeep.js';
+import { Waiting } from './repair/waiting.js';
+import { type Asked, keyOf, refusal } from './requests/asked.js';
+import { LargeObjects, type LargeObjectsParts } from './requests/large-objects.js';
+import { Reads } from './requests/reads.js';
+import { type PageRoom, type ScanAnswer, scanCopies } from './requests/scans.js';
+import { Writes } from './requests/writes.js';
+import { ByteReader } from './values/bytes.js';
+import { fieldEdits } from './values/edits.js';
+import { decodeObject } from './values/merge-object.js';
+import { GatheredCopies } from './watching/gathered-copies.js';
+import { WatchedCopies } from './watching/watched-copies.js';
+
+export type LeaderlessParts = {
+  /** This part of the node takes the readings for it, whether or not there are leaderless buckets. */
+  readonly clock: ClusterTime;
+  readonly random: Random;
+  readonly logger: Logger;
+  readonly bus: Bus;
+  readonly wal: Wal;
+  /** Of its own: no Raft group writes to it. */
+  readonly store: Store;
+  readonly maps: Maps;
+  readonly memory?: LargeObjectsParts['memory'];
+  readonly onFatal: (error: unknown) => void;
+};
+
+export type LeaderlessOptions = {
+  readonly cluster: string;
+  readonly nodeId: NodeId;
+  readonly limits: Pick<LargeObjectsParts, 'maxPendingWriteBytes'>;
+};
+
+export type LeaderlessBucket = MapBucket & { readonly merging: Merging };
+export const isLeaderless = (bucket: MapBucket): bucket is LeaderlessBucket => bucket.merging !== undefined;
+
+/** What needs one order of all writes. */
+function misfitOf(
+  { kind, condition, clientId, maxOldValueBytes, lease }: Operation,
+  { name, mirror }: LeaderlessBucket,
+): string | undefined {
+  if (kind === OperationKind.TakeOver) {
+    return mirror === undefined ? `bucket ${name} follows no bucket of another site` : undefined;
+  }
+  if (kind >= OperationKind.GrantLease || lease !== undefined)
+    return `bucket ${name} is leaderless: leases need a leader`;
+  const why = `bucket ${name} is leaderless, where writes have no order:`;
+  if (kind === OperationKind.Purge || kind === OperationKind.History) return `${why} no older versions are kept`;
+  if (condition !== ConditionKind.None) return `${why} there are no conditions`;
+  if (maxOldValueBytes > 0) return `${why} none can tell the value that it removed`;
+  return clientId.length > 0 ? `${why} a request id could not keep one from taking effect twice` : undefined;
+}
+
+/** No client waits longer for one attempt. */
+const maxWaitMs = 3200;
+
+export class Leaderless {
+  private readonly peers: Peers;
+  private readonly places: Places;
+  readonly poll: ClockPoll;
+  readonly copies: Copies;
+  readonly comparing: Comparing;
+  readonly watched: WatchedCopies;
+  /** For backups. */
+  readonly gathered: GatheredCopies;
+  /** Of buckets that another site writes as well. */
+  readonly sites: Sites;
+  private readonly reads: Reads;
+  private readonly writes: Writes;
+  private readonly living: readonly { start?(): void; stop(): void }[];
+  private readonly counting: readonly { readonly counters: Readonly<Record<string, number>> }[];
+
+  private isStopped = false;
+  private sharedBuckets = nothingShared;
+
+  private constructor(
+    private readonly parts: LeaderlessParts,
+    options: LeaderlessOptions,
+  ) {
+    const { clock, bus, store, maps } = parts;
+    const places = new Places(maps, options.nodeId, clock);
+    const journal = new Journal(parts);
+    const copies = new Copies({
+      ...parts,
+      journal,
+      isNew: (shardId, firstEpoch) => places.isNew(shardId, firstEpoch),
+      isReplica: (shardId) => places.isReplica(shardId),
+      shared: () => places.shared,
+      supportsHeads: () => places.supports('objectHeads'),
+    });
+    const peers = new Peers({ bus, clock, ...options });
+    const times = new HybridClock(clock);
+    // The copy was told to doubt itself where that was found. Whoever asked it asks another one.
+    const onFatal = (error: unknown): void => {
+      if (!isUnreadable(error)) parts.onFatal(error);
+    };
+    const buckets = (): readonly MapBucket[] =>
+      maps.current.buckets.filter((bucket) => isLeaderless(bucket) && !bucket.isRemoved);
+    const poll = new ClockPoll({ ...parts, time: clock, peers, places });
+    const shared = { ...parts, onFatal, journal, copies, peers, places, time: clock, times, poll };
+    const large = new LargeObjects({ ...parts, maxPendingWriteBytes: options.limits.maxPendingWriteBytes });
+    const reads = new Reads({ ...shared, large });
+    const writes = new Writes({ ...shared, large, reads });
+    const exchange: ClockExchange = new ClockExchange({
+      ...shared,
+      onBehind: (copy, node) => catchingUp.begin(copy, node),
+    });
+    const catchingUp = new CatchingUp({
+      ...shared,
+      maxBytesPerSecond: () => maps.current.settings.snapshotBytesPerSecond,
+      buckets,
+      clockOf: (node, shardId) => exchange.clockOf(node, shardId),
+    });
+    new Supply(shared);
+    const comparing = new Comparing({ ...shared, reads, buckets });
+    reads.onContradiction = (shardId) => comparing.suspect(shardId);
+    const telling = new Telling(shared);
+    const marks = new Marks({ ...shared, telling });
+    const sites = new Sites({ ...shared, telling, shards: () => maps.current.shards.map(({ id }) => id) });
+    const waiting = new Waiting(shared);
+    const upkeep = new Upkeep({ ...shared, waiting, map: () => maps.current });
+    store.useArcs((shardId) => {
+      const shard = maps.shard(shardId);
+      return { start: shard?.arcStart ?? 0, end: shard?.arcEnd ?? 0 };
+    });
+    journal.onFlush = () => writes.flush();
+    const keep =
+      (hurry: Hurry): Answerer =>
+      (from, question, answer) => {
+        // What was held back so long its sender may have lost since: nobody counts on it any more. 0: it is on the sender's disk.
+        const sentMs = question.long();
+        if (sentMs > 0 && times.ageMs(from, sentMs) > parcelPatienceMs) {
+          // Or the sender's clock was set back: then somebody waits for this.
+          answer((writer) => writer.u8(notKept));
+          return;
+        }
+        // Each is kept, and all are answered for together.
+        let open = 1;
+        const finish = (): void => {
+          if (--open === 0) journal.afterDurable(() => answer(() => {}), hurry);
+        };
+        while (question.hasMore) {
+          const encoded = question.piece();
+          const parcel = readParcel(new ByteReader(encoded));
+          for (const { object } of parcel.items) {
+            for (const { timeUs } of object?.entries ?? []) if (timeUs > 0) times.see(timeUs);
+          }
+          open++;
+          copies.with(parcel.shardId, (copy) => copy.receive(parcel, encoded, finish, hurry));
+        }
+        finish();
+      };
+    peers.answer(Question.Keep, keep('now'));
+    peers.answer(Question.KeepInTime, keep('later'));
+    peers.onBack = () => exchange.tellSoon();
+    this.places = places;
+    this.peers = peers;
+    this.poll = poll;
+    this.copies = copies;
+    this.reads = reads;
+    this.writes = writes;
+    this.comparing = comparing;
+    this.watched = new WatchedCopies(shared);
+    this.gathered = new GatheredCopies(shared);
+    this.sites = sites;
+    this.living = [peers, poll, journal, exchange, catchingUp, upkeep, comparing, marks, sites];
+    this.counting = [waiting, peers, poll, large, reads, writes, catchingUp, upkeep, comparing, marks, sites];
+  }
+
+  static async start(parts: LeaderlessParts, options: LeaderlessOptions): Promise<Leaderless> {
+    // What is still under way when the node stops finds the engine closed.
+    const onFatal = (error: unknown): void => {
+      if (!leaderless.isStopped) parts.onFatal(error);
+    };
+    const leaderless: Leaderless = new Leaderless({ ...parts, onFatal }, options);
+    await leaderless.copies.open(parts.maps.current);
+    for (const { copy } of leaderless.copies) parts.clock.notePassed(copy.mentions.newestMs);
+    for (const part of leaderless.living) part.start?.();
+    leaderless.onMap();
+    return leaderless;
+  }
+
+  /** Where there are such buckets their copies begin at once: the first write is not to wait for that. */
+  onMap(): void {
+    const { current } = this.parts.maps;
+    if (current.buckets.some((bucket) => isLeaderless(bucket) && !bucket.isRemoved)) this.copies.beginAll(current);
+    this.noteShared();
+  }
+
+  /**
+   * The other site may have what an earlier bucket of this name held. An actor that wrote to both would be taken to have seen all of that: so
+   * nobody does.
+   */
+  private noteShared(): void {
+    const { shared } = this.places;
+    const isNew = [...shared].some(([id, sharing]) => sharing === 'always' && !this.sharedBuckets.has(id));
+    this.sharedBuckets = shared;
+    if (isNew) this.copies.renewActors();
+  }
+
+  stop(): void {
+    this.isStopped = true;
+    for (const part of this.living) part.stop();
+  }
+
+  get counters(): Readonly<Record<string, number>> {
+    return Object.assign({}, ...this.counting.map(({ counters }) => counters));
+  }
+
+  /** Answers once, whatever happens. `leftMs`: how long the caller waits, if it says so. */
+  take(
+    operation: Operation,
+    bucket: LeaderlessBucket,
+    answer: (result: OperationResult) => void,
+    leftMs = maxWaitMs,
+  ): void {
+    const wrong = misfitOf(operation, bucket);
+    if (wrong !== undefined) {
+      answer(refusal(operation.requestId, 'BAD_REQUEST', wrong, false));
+      return;
+    }
+    let request: MergeRequest;
+    let more: Pick<Asked, 'sent' | 'edits'> | undefined;
+    try {
+      request = decodeMergeRequest(operation.merging);
+      if (operation.kind === OperationKind.TakeOver) more = { sent: decodeObject(operation.value) };
+      else if (operation.kind === OperationKind.Edit) {
+        more = { edits: fieldEdits(decodeEdit(operation.value), bucket.merging.kind, request.field) };
+      }
+    } catch (error) {
+      if (!isRingraftError(error)) throw error;
+      const code = error.code === 'TOO_LARGE' ? error.code : 'BAD_REQUEST';
+      answer(refusal(operation.requestId, code, error.message, false));
+      return;
+    }
+    const isStrict = request.isStrict ?? bucket.merging.isStrict;
+    const deadlineMs = this.parts.clock.nowMs() + Math.min(leftMs, maxWaitMs);
+    const asked: Asked = { operation, key: keyOf(operation), bucket, request, isStrict, deadlineMs, answer, ...more };
+    if (isReadKind(operation.kind)) this.reads.take(asked);
+    else this.writes.take(asked);
+  }
+
+  scan(request: ScanRequest, bucket: LeaderlessBucket, room: PageRoom, answer: ScanAnswer): void {
+    const { store, clock } = this.parts;
+    const parts = { store, copies: this.copies, places: this.places, wallMs: () => clock.wallMs() };
+    scanCopies(parts, request, bucket, room, answer);
+  }
+
+  /** Nodes that do not answer now. */
+  isAway(node: NodeId): boolean {
+    return this.peers.isAway(node);
+  }
+}

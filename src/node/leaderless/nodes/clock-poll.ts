@@ -1,0 +1,171 @@
+/**
+ * Reads the wall clocks of peers for `ClusterTime`, and reports a local clock that is wrong. The request is an exchange of the event clocks of no
+ * shard, which every release with leaderless buckets answers with its wall clock.
+ *
+ * Invariant: only the response to a short round trip is a reading. A message that was held up would make its sender's clock seem behind.
+ */
+import type { Logger, NodeId, Timer } from '../../../base/index.js';
+import type { ByteReader } from '../values/bytes.js';
+import { type ClusterTime, toleranceMs } from './cluster-time.js';
+import { type Peers, Question } from './peers.js';
+import type { Places } from './places.js';
+
+const tickMs = 1000;
+const routineMs = 30_000;
+const maxRoundTripMs = toleranceMs / 2;
+/** In a large cluster every node reads these first nodes of the ring, and the replicas that it shares shards with. */
+const maxWitnesses = 6;
+
+export type ClockPollParts = {
+  readonly time: ClusterTime;
+  readonly logger: Logger;
+  readonly peers: Peers;
+  readonly places: Places;
+};
+
+export class ClockPoll {
+  private timer: Timer | undefined;
+  private readonly underWay = new Set<NodeId>();
+  private polledAtMs = Number.NEGATIVE_INFINITY;
+  /** The offset of the local wall clock from the monotonic one at the last poll. */
+  private polledOffsetMs = Number.NaN;
+  /** Writes that wait for the poll after the start or a jump; undefined: none is under way. */
+  private waiting: (() => void)[] | undefined = [];
+  private wasWrong = false;
+  private isCheckDue = false;
+
+  constructor(private readonly parts: ClockPollParts) {
+    parts.time.onOverruled = () => this.checkSoon();
+  }
+
+  get counters(): Readonly<Record<string, number>> {
+    return { clockErrorMs: this.parts.time.errorMs };
+  }
+
+  start(): void {
+    this.timer = this.parts.time.local.after(tickMs, () => this.start());
+    this.tick();
+  }
+
+  stop(): void {
+    this.timer?.cancel();
+    this.timer = undefined;
+  }
+
+  private tick(): void {
+    const { time, places } = this.parts;
+    this.check();
+    time.review(places.others);
+    const isDue = time.local.nowMs() - this.polledAtMs >= routineMs;
+    if (isDue || !time.isConfirmed || time.errorMs !== 0) this.pollAll();
+    this.report();
+  }
+
+  private get hasJumped(): boolean {
+    const { local } = this.parts.time;
+    return !(Math.abs(local.wallMs() - local.nowMs() - this.polledOffsetMs) <= toleranceMs);
+  }
+
+  /**
+   * Polls at once if the local clock jumped: all clocks may have, as they do when a machine resumes. False: that poll, or the first one, is under
+   * way; see `afterPoll`.
+   */
+  check(): boolean {
+    if (this.hasJumped) {
+      this.waiting ??= [];
+      this.pollAll();
+    }
+    return this.waiting === undefined;
+  }
+
+  private checkSoon(): void {
+    if (this.isCheckDue || !this.hasJumped) return;
+    this.isCheckDue = true;
+    this.parts.time.defer(() => {
+      this.isCheckDue = false;
+      if (this.timer !== undefined) this.check();
+    });
+  }
+
+  afterPoll(action: () => void): void {
+    if (this.waiting === undefined) action();
+    else this.waiting.push(action);
+  }
+
+  /** A peer's message carried this time. */
+  hear(node: NodeId, wallMs: number): void {
+    if (!this.parts.time.isExpected(node, wallMs)) this.poll([node]);
+  }
+
+  /**
+   * Called before a request for the node's vote leaves. The node responds in order, so its clock is read before its vote makes a leader. A request
+   * that is under way does not count: it may have been lost.
+   */
+  beforeVote(node: NodeId): void {
+    if (!this.parts.time.isConfirmed) this.read(node);
+  }
+
+  private pollAll(): void {
+    const { time, places } = this.parts;
+    const { others } = places;
+    this.polledAtMs = time.local.nowMs();
+    this.polledOffsetMs = time.local.wallMs() - this.polledAtMs;
+    this.poll([...others.slice(0, maxWitnesses), ...time.peersRead]);
+    time.review(others);
+    this.release();
+  }
+
+  /** Clocks that are off the median are read again with these. */
+  poll(nodes: readonly NodeId[]): void {
+    const { time, places } = this.parts;
+    const isDue = (node: NodeId): boolean => node !== places.nodeId && !this.underWay.has(node);
+    if (!nodes.some(isDue)) return;
+    for (const node of [...nodes, ...time.takeOutliers()]) if (isDue(node)) this.read(node);
+  }
+
+  private read(node: NodeId): void {
+    const { time, peers } = this.parts;
+    const askedMs = time.local.nowMs();
+    const note = (answer: ByteReader): void => {
+      const tookMs = time.local.nowMs() - askedMs;
+      if (tookMs <= maxRoundTripMs) time.noteReading(node, answer.long(), askedMs + tookMs / 2);
+    };
+    this.underWay.add(node);
+    peers.ask(
+      node,
+      Question.Clocks,
+      (writer) => {
+        writer.long(time.local.wallMs());
+        writer.count(0);
+      },
+      (answer) => {
+        this.underWay.delete(node);
+        if (typeof answer !== 'string') note(answer);
+        this.release();
+      },
+      // Writes do not wait for a distant peer, but its response is still a reading.
+      maxRoundTripMs / 2,
+      note,
+    );
+  }
+
+  private release(): void {
+    const {
+      waiting,
+      parts: { time },
+    } = this;
+    const isAgreed = time.isConfirmed && time.errorMs === 0;
+    if (waiting === undefined || (this.underWay.size > 0 && !isAgreed)) return;
+    this.waiting = undefined;
+    for (const action of waiting) action();
+  }
+
+  private report(): void {
+    const { time, logger } = this.parts;
+    const { errorMs } = time;
+    if (this.wasWrong === (errorMs !== 0)) return;
+    this.wasWrong = errorMs !== 0;
+    if (this.wasWrong) logger.warn({ errorMs }, 'the wall clock of this node is wrong, and is not used for data');
+    else logger.info({}, "the wall clock of this node agrees with the cluster's again");
+  }
+}

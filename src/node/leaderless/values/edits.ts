@@ -1,0 +1,64 @@
+/** The parts of an edit, grouped by field. One event writes a place at most once, so an edit must not change a place twice. */
+import { emptyBytes, RingraftError } from '../../../base/index.js';
+import { type EditPart, type MergeKind, OperationKind } from '../../../protocol/wire/index.js';
+
+export type FieldEdit = {
+  /** Of a set: `Add` if any member is added, otherwise `Remove`. */
+  readonly kind: OperationKind;
+  /** One character a byte. Empty in a bucket of sets. */
+  readonly field: string;
+  readonly value: Buffer;
+  /** Of a set: true for each member that is added, false for each that is removed. */
+  readonly members: Map<string, boolean> | undefined;
+  /** The TTLs that parts give, by member; under the empty name for a field that is no set. */
+  readonly ttlsMs: Map<string, number> | undefined;
+};
+
+const { Add, Remove, Increment } = OperationKind;
+
+const badRequest = (message: string): RingraftError => new RingraftError('BAD_REQUEST', message);
+const quoted = (name: string): string => JSON.stringify(Buffer.from(name.slice(0, 80), 'latin1').toString());
+const isAmount = (text: string): boolean => /^-?\d{1,16}$/.test(text) && Number.isSafeInteger(Number(text));
+
+function withPart(before: FieldEdit | undefined, field: string, { kind, values, ttlMs }: EditPart): FieldEdit {
+  const isOfSet = kind === Add || kind === Remove;
+  if (before !== undefined && (!isOfSet || before.members === undefined)) {
+    throw badRequest(`the edit changes field ${quoted(field)} twice`);
+  }
+  if (!isOfSet) {
+    const [value = emptyBytes] = values;
+    if (kind === Increment && !isAmount(value.toString('latin1'))) {
+      throw badRequest('an amount is a whole number within 2^53');
+    }
+    return { kind, field, value, members: undefined, ttlsMs: ttlMs ? new Map([['', ttlMs]]) : undefined };
+  }
+  const members = before?.members ?? new Map<string, boolean>();
+  const ttlsMs = before?.ttlsMs ?? (ttlMs ? new Map<string, number>() : undefined);
+  const isAdded = kind === Add;
+  for (const value of values) {
+    const member = value.toString('latin1');
+    if (members.get(member) === !isAdded) throw badRequest(`the edit both adds and removes member ${quoted(member)}`);
+    members.set(member, isAdded);
+    if (ttlMs) ttlsMs?.set(member, ttlMs);
+    else ttlsMs?.delete(member);
+  }
+  const grows = before?.kind === Add || (isAdded && values.length > 0);
+  return { kind: grows ? Add : Remove, field, value: emptyBytes, members, ttlsMs };
+}
+
+/** `usualField`: of the parts that name none. Throws BAD_REQUEST. */
+export function fieldEdits(parts: readonly EditPart[], merge: MergeKind, usualField: Buffer): readonly FieldEdit[] {
+  if (merge !== 'set' && merge !== 'map')
+    throw badRequest(`edit is for sets and maps; this bucket is of kind ${merge}`);
+  const usual = usualField.toString('latin1');
+  const edits = new Map<string, FieldEdit>();
+  for (const part of parts) {
+    const field = part.field.length > 0 ? part.field.toString('latin1') : usual;
+    if (merge === 'map' && field === '') throw badRequest('each change of a map needs a field');
+    if (merge === 'set' && part.kind !== Add && part.kind !== Remove) {
+      throw badRequest('the changes of a set are add and remove');
+    }
+    edits.set(field, withPart(edits.get(field), field, part));
+  }
+  return [...edits.values()];
+}

@@ -1,0 +1,92 @@
+/** Which operations go with which kind of merging, and with what a field of a map holds already. */
+import { isUtf8 } from 'node:buffer';
+import type { ErrorCode } from '../../../base/index.js';
+import { type MergeKind, OperationKind } from '../../../protocol/wire/index.js';
+import { type Entry, EntryKind } from './entry.js';
+import { isShown } from './expiry.js';
+
+export type Refusal = { readonly code: ErrorCode; readonly message: string };
+
+const { Value, Register, Count, Member, On } = EntryKind;
+
+/** Which kinds of entries a field may hold. Where two sides made it two, the first of these that is there shows. */
+export const fieldKinds: readonly EntryKind[] = [Register, Count, Member, On];
+
+const kindNames: Readonly<Record<EntryKind, string>> = {
+  [Value]: 'a value',
+  [Register]: 'a value',
+  [Count]: 'a counter',
+  [Member]: 'a set',
+  [On]: 'a flag',
+};
+
+const entryKinds: Readonly<Record<Exclude<MergeKind, 'map'>, EntryKind>> = {
+  siblings: Value,
+  newest: Register,
+  counter: Count,
+  set: Member,
+  flag: On,
+};
+
+/** What an operation is about; undefined: about any kind. */
+const meantKinds: Readonly<Partial<Record<OperationKind, readonly EntryKind[]>>> = {
+  [OperationKind.Put]: [Value, Register],
+  [OperationKind.Touch]: [Value, Register],
+  [OperationKind.Increment]: [Count],
+  [OperationKind.Add]: [Member],
+  [OperationKind.Remove]: [Member],
+  [OperationKind.Contains]: [Member],
+  [OperationKind.Enable]: [On],
+  [OperationKind.Disable]: [On],
+};
+
+const usage: Readonly<Record<MergeKind, string>> = {
+  siblings: 'put, touch and del',
+  newest: 'put, touch and del',
+  counter: 'incr and del',
+  set: 'add, remove and del',
+  flag: 'enable, disable and del',
+  map: 'put, touch, incr, add, remove, enable and disable, each with a field, and del',
+};
+
+export const maxFieldBytes = 1024;
+
+const bad = (message: string): Refusal => ({ code: 'BAD_REQUEST', message });
+
+/** An operation that no kind of merging has. */
+export const unknownOperation = (merge: MergeKind): Refusal =>
+  bad(`a leaderless bucket of kind ${merge} takes ${usage[merge]}`);
+
+/** Why an operation does not go with this kind of merging; undefined: it does. */
+export function misfit(merge: MergeKind, kind: OperationKind, field: string): Refusal | undefined {
+  const meant = meantKinds[kind];
+  if (merge !== 'map') {
+    if (field !== '') return bad(`only a leaderless bucket of kind map has fields; this one is of kind ${merge}`);
+    return meant === undefined || meant.includes(entryKinds[merge]) ? undefined : unknownOperation(merge);
+  }
+  if (field === '') return meant === undefined ? undefined : unknownOperation(merge);
+  if (field.length > maxFieldBytes) return bad(`the name of a field has at most ${maxFieldBytes} bytes`);
+  return isUtf8(Buffer.from(field, 'latin1')) ? undefined : bad('the name of a field is text in UTF-8');
+}
+
+/** Why an operation does not go with what the field holds. A put may take the place of anything. */
+export function misfitOfField(
+  entries: readonly Entry[],
+  kind: OperationKind,
+  field: string,
+  nowMs: number,
+): Refusal | undefined {
+  const meant = meantKinds[kind];
+  if (meant === undefined || kind === OperationKind.Put) return undefined;
+  const found = kindOfField(entries, field, nowMs);
+  if (found === undefined || meant.includes(found)) return undefined;
+  const name = Buffer.from(field, 'latin1').toString();
+  return bad(`field ${name} holds ${kindNames[found]}, not ${kindNames[meant.at(-1) as EntryKind]}: delete it first`);
+}
+
+/** undefined: there is nothing in it. */
+export function kindOfField(entries: readonly Entry[], field: string, nowMs: number): EntryKind | undefined {
+  return fieldKinds.find((kind) =>
+    entries.some((entry) => entry.field === field && entry.kind === kind && isShown(entry, nowMs)),
+  );
+}

@@ -1,0 +1,124 @@
+/**
+ * All there is of a leaderless bucket, merged from the copies of every node: those that stand in for others have writes that nobody else has
+ * yet. For backups; whoever reads single keys asks fewer.
+ */
+import type { BucketId, NodeId, ShardId } from '../../../base/index.js';
+import type { MapShard } from '../../../protocol/wire/index.js';
+import type { HeldCopy } from '../copies/held-copy.js';
+import { Question } from '../nodes/peers.js';
+import { scanStretch } from '../repair/stretches.js';
+import { type Context, joined, noContext } from '../values/context.js';
+import { decodeObject, type MergeObject, merged, noObject } from '../values/merge-object.js';
+import { type Found, type FoundKey, readFound, type WatchedCopiesParts, writeFound } from './watched-copies.js';
+
+const patienceMs = 2000;
+const maxKeys = 1000;
+const maxBytes = 256 * 1024;
+
+export type GatheredCopiesParts = WatchedCopiesParts & {
+  readonly maps: { readonly current: { readonly shards: readonly MapShard[] } };
+};
+
+export type Gathered = {
+  /** By their bytes. */
+  readonly keys: readonly FoundKey[];
+  /** There is more behind it; undefined: there is not. */
+  readonly last: Buffer | undefined;
+  /** They did not answer: what they alone have is missing. */
+  readonly silent: readonly NodeId[];
+};
+
+/** One node's page. */
+type Page = { readonly objects: ReadonlyMap<string, MergeObject>; readonly seen: ReadonlyMap<ShardId, Context> };
+
+const nameOf = (key: Buffer): string => key.toString('latin1');
+
+export class GatheredCopies {
+  /** The nodes that did not respond for the last page. */
+  private silent: readonly NodeId[] = [];
+
+  constructor(private readonly parts: GatheredCopiesParts) {
+    parts.peers.answer(Question.Gathered, (_, question, answer) => {
+      const bucketId = question.count() as BucketId;
+      const after = Buffer.from(question.piece());
+      this.here(bucketId, after).then((found) => answer((writer) => writeFound(writer, found)), parts.onFatal);
+    });
+  }
+
+  /** The keys behind `after`; that empty: the first. */
+  async gather(bucketId: BucketId, after: Buffer): Promise<Gathered> {
+    const { places, peers } = this.parts;
+    const { others } = places;
+    // A backup waits for a lost node once, and not for each page.
+    const isStillSilent = (node: NodeId): boolean =>
+      after.length > 0 && this.silent.includes(node) && peers.isAway(node);
+    const own = this.here(bucketId, after);
+    const answers = await Promise.all(
+      others.map(async (node) => (isStillSilent(node) ? undefined : this.ask(node, bucketId, after))),
+    );
+    const found = [await own, ...answers.flatMap((answer) => answer ?? [])];
+    const [last] = found.flatMap((page) => page.last ?? []).sort(Buffer.compare);
+    const pages = found.map(
+      ({ keys, shards }): Page => ({
+        objects: new Map(keys.map(({ key, object }) => [nameOf(key), object])),
+        seen: new Map(shards.map(({ shardId, seen }) => [shardId, seen])),
+      }),
+    );
+    // Up to where all of them have told everything.
+    const end = last === undefined ? undefined : nameOf(last);
+    const names = new Set(pages.flatMap(({ objects }) => [...objects.keys()]));
+    const told = [...names]
+      .filter((name) => end === undefined || name <= end)
+      .sort((one, other) => (one < other ? -1 : 1));
+    const silent = others.filter((_, at) => answers[at] === undefined);
+    this.silent = silent;
+    // What clocks say is not about buckets that were always shared.
+    const isSaidByClocks = places.shared.get(bucketId) !== 'always';
+    return { keys: told.map((name) => this.mergedKey(name, pages, isSaidByClocks)), last, silent };
+  }
+
+  private mergedKey(name: string, pages: readonly Page[], isSaidByClocks: boolean): FoundKey {
+    const key = Buffer.from(name, 'latin1');
+    const shardId = this.parts.places.shardOf({ key });
+    let object = noObject;
+    let seen: Context = noContext;
+    for (const page of pages) {
+      const known = page.seen.get(shardId);
+      if (known === undefined) continue;
+      const theirs = isSaidByClocks ? known : noContext;
+      object = merged(object, seen, page.objects.get(name) ?? noObject, theirs);
+      seen = joined(seen, theirs);
+    }
+    return { key, object };
+  }
+
+  private async here(bucketId: BucketId, after: Buffer): Promise<Found> {
+    const { copies, journal, maps, store } = this.parts;
+    const held = maps.current.shards.flatMap(({ id }): HeldCopy | readonly HeldCopy[] => copies.get(id) ?? []);
+    const shards = held.map(({ shardId, copy }) => ({ shardId, seen: copy.clock.base, isForgotten: false }));
+    const limits = { keys: maxKeys, bytes: maxBytes, keysOnly: false };
+    const page = await scanStretch(store, bucketId, after, () => true, limits);
+    // What the log may not have kept is told to nobody.
+    if (held.some((copy) => copy.isDurable === false)) await new Promise<void>((done) => journal.afterDurable(done));
+    const keys = page.pairs.map(({ key, value }) => ({
+      key: Buffer.from(key),
+      object: decodeObject(Buffer.from(value)),
+    }));
+    return { keys, shards, last: page.more ? Buffer.from(page.resumeAfter) : undefined };
+  }
+
+  private ask(node: NodeId, bucketId: BucketId, after: Buffer): Promise<Found | undefined> {
+    return new Promise((resolve) =>
+      this.parts.peers.ask(
+        node,
+        Question.Gathered,
+        (writer) => {
+          writer.count(bucketId);
+          writer.piece(after);
+        },
+        (answer) => resolve(typeof answer === 'string' ? undefined : readFound(answer)),
+        patienceMs,
+      ),
+    );
+  }
+}

@@ -1,0 +1,71 @@
+/**
+ * Finds out whether a watcher has seen events that the cluster no longer has, as after a rollback of all disks. A copy takes a new actor
+ * at each start, so later writes never fill that gap.
+ *
+ * Invariant: events count as lost only when every node of the map has answered, and none has them.
+ */
+import type { NodeId, ShardId } from '../../../base/index.js';
+import type { Copies } from '../copies/copies.js';
+import { type Peers, Question } from '../nodes/peers.js';
+import type { Places } from '../nodes/places.js';
+import { beyond, type Context, noContext, readContext, writeContext } from '../values/context.js';
+
+export type SeenShard = { readonly shardId: ShardId; readonly seen: Context };
+export type LostEventsParts = { readonly copies: Copies; readonly peers: Peers; readonly places: Places };
+
+const patienceMs = 500;
+
+export class LostEvents {
+  constructor(private readonly parts: LostEventsParts) {
+    parts.peers.answer(Question.WatchedClocks, (_, question, answer) => {
+      const shards = Array.from({ length: question.countOf(1) }, () => question.count() as ShardId);
+      answer((writer) => {
+        for (const shardId of shards) writeContext(writer, this.clockOf(shardId));
+      });
+    });
+  }
+
+  private clockOf(shardId: ShardId): Context {
+    return this.parts.copies.get(shardId)?.copy.clock.base ?? noContext;
+  }
+
+  /** Asks one node after the other while an event is missing. Nearly always another replica has it. undefined: a node does not answer. */
+  async areAmong(shards: readonly SeenShard[]): Promise<boolean | undefined> {
+    const { places } = this.parts;
+    const nodes = new Set([
+      ...shards.flatMap(({ shardId }) => places.replicasOf(shardId)),
+      ...places.others,
+      places.nodeId,
+    ]);
+    let missing = shards;
+    // Twice, because a copy may be handed to a node that was asked before.
+    for (const node of [...nodes, ...nodes]) {
+      const clocks = await this.clocksOf(node, missing);
+      if (clocks === undefined) return undefined;
+      missing = missing
+        .map(({ shardId, seen }, at) => ({ shardId, seen: beyond(seen, clocks[at] as Context) }))
+        .filter(({ seen }) => seen.size > 0);
+      if (missing.length === 0) return false;
+    }
+    return true;
+  }
+
+  /** undefined: the node does not answer. */
+  private async clocksOf(node: NodeId, shards: readonly SeenShard[]): Promise<readonly Context[] | undefined> {
+    const { peers, places } = this.parts;
+    if (node === places.nodeId) return shards.map(({ shardId }) => this.clockOf(shardId));
+    if (peers.isAway(node)) return undefined;
+    return new Promise((resolve) =>
+      peers.ask(
+        node,
+        Question.WatchedClocks,
+        (writer) => {
+          writer.count(shards.length);
+          for (const { shardId } of shards) writer.count(shardId);
+        },
+        (answer) => resolve(typeof answer === 'string' ? undefined : shards.map(() => readContext(answer))),
+        patienceMs,
+      ),
+    );
+  }
+}

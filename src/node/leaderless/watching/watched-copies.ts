@@ -1,0 +1,349 @@
+/**
+ * What whoever watches a leaderless bucket is told: keys that changed after what he has seen, or all there are. Any node answers, by its own
+ * copies, and asks others for shards of which it has none.
+ *
+ * Invariants:
+ * 1. Of what is told to be seen every event shows in what was told, in this answer or before. It is on the disk.
+ * 2. Where memory has not every event in between, it says so: `isForgotten`.
+ */
+import {
+  append,
+  type BucketId,
+  type Clock,
+  emptyBytes,
+  keyBehind,
+  type NodeId,
+  prefixEnd,
+  type ShardId,
+} from '../../../base/index.js';
+import type { Store } from '../../../storage/state-machine/index.js';
+import type { Copies } from '../copies/copies.js';
+import type { HeldCopy } from '../copies/held-copy.js';
+import type { Journal } from '../copies/journal.js';
+import { nameOf, type ObjectKey } from '../copies/object-key.js';
+import { type Peers, Question } from '../nodes/peers.js';
+import type { Places } from '../nodes/places.js';
+import { scanStretch } from '../repair/stretches.js';
+import type { ByteReader, ByteWriter } from '../values/bytes.js';
+import { type Context, readContext, writeContext } from '../values/context.js';
+import { decodeObject, encodeObject, type MergeObject } from '../values/merge-object.js';
+import { LostEvents, type SeenShard } from './lost-events.js';
+
+export type WatchedKeys = { readonly bucketId: BucketId; readonly prefix: Buffer; readonly isExact: boolean };
+export type FoundKey = { readonly key: Buffer; readonly object: MergeObject };
+
+export type FoundShard = {
+  readonly shardId: ShardId;
+  readonly seen: Context;
+  readonly isForgotten: boolean;
+};
+
+export type Found = {
+  /** In no order where changes are told; by their bytes where everything is. */
+  readonly keys: readonly FoundKey[];
+  /** Those that somebody could tell of. */
+  readonly shards: readonly FoundShard[];
+  /** Of everything: there is more behind it; undefined: there is not. */
+  readonly last: Buffer | undefined;
+  /** Of changes: further shards of this node were left for the next request. */
+  readonly hasMore?: boolean;
+};
+
+export type WatchedCopiesParts = {
+  readonly clock: Clock;
+  readonly store: Store;
+  readonly copies: Copies;
+  readonly journal: Journal;
+  readonly peers: Peers;
+  readonly places: Places;
+  readonly onFatal: (error: unknown) => void;
+};
+
+const patienceMs = 1000;
+const maxKeys = 1000;
+const maxBytes = 256 * 1024;
+/** At most, for a shard, an actor, or the lengths of a key and its object. */
+const headBytes = 16;
+const nothing: Found = { keys: [], shards: [], last: undefined };
+
+/** What a watcher has seen of shards; `after` where he is being told everything: keys up to it he knows. */
+export type Asked = {
+  readonly keys: WatchedKeys;
+  readonly shards: readonly { readonly shardId: ShardId; readonly seen: Context }[];
+  readonly after: Buffer | undefined;
+};
+
+export class WatchedCopies {
+  private readonly lostEvents: LostEvents;
+  /** The cluster's time, by which expired values are hidden. */
+  readonly wallMs = (): number => this.parts.clock.wallMs();
+
+  constructor(private readonly parts: WatchedCopiesParts) {
+    this.lostEvents = new LostEvents(parts);
+    parts.peers.answer(Question.Watched, (_, question, answer) => {
+      this.here(readAsked(question), parts.peers.maxBytes).then(
+        (found) => answer((writer) => writeFound(writer, found)),
+        parts.onFatal,
+      );
+    });
+  }
+
+  /** Told of every key of a leaderless bucket that changes here, a moment before. */
+  follow(onChange: (bucketId: BucketId, key: Buffer) => void): void {
+    this.parts.copies.onEvent = (_, { bucketId, key }) => onChange(bucketId, key);
+  }
+
+  /** Whether changes of the shard are followed here; those of others have to be asked for. */
+  isHere(shardId: ShardId): boolean {
+    return this.parts.places.isReplica(shardId) && this.parts.copies.isComplete(shardId);
+  }
+
+  /** Whether no node has some of these events any more; undefined: a node that may have them does not answer. */
+  hasLost(shards: readonly SeenShard[]): Promise<boolean | undefined> {
+    return this.lostEvents.areAmong(shards);
+  }
+
+  /** `admit` is awaited before changed keys are read on this node, and may reject. */
+  async find({ keys, shards, after }: Asked, admit?: () => Promise<void>): Promise<Found> {
+    const byNode = new Map<NodeId, Asked['shards'][number][]>();
+    for (const shard of shards) {
+      const node = this.nodeFor(shard.shardId);
+      const others = byNode.get(node);
+      if (others === undefined) byNode.set(node, [shard]);
+      else others.push(shard);
+    }
+    const all = await Promise.all(
+      [...byNode].map(([node, some]) => {
+        const asked = { keys, shards: some, after };
+        return node === this.parts.places.nodeId ? this.here(asked, undefined, admit) : this.ask(node, asked);
+      }),
+    );
+    return after === undefined ? this.recalled(keys, shards, joinedFound(all)) : mergedPages(all);
+  }
+
+  /** A node that has just begun remembers little: another one may know what changed. */
+  private async recalled(keys: WatchedKeys, shards: Asked['shards'], found: Found): Promise<Found> {
+    const { places, peers } = this.parts;
+    const forgotten = new Set(found.shards.flatMap(({ shardId, isForgotten }) => (isForgotten ? shardId : [])));
+    if (forgotten.size === 0) return found;
+    const recalled = new Map<ShardId, Found>();
+    for (const node of places.others.filter((each) => !peers.isAway(each))) {
+      const asked = shards.filter(
+        ({ shardId }) => forgotten.has(shardId) && !recalled.has(shardId) && places.isReplica(shardId, node),
+      );
+      if (asked.length === 0) continue;
+      const answer = await this.ask(node, { keys, shards: asked, after: undefined });
+      for (const shard of answer.shards) {
+        const of = answer.keys.filter(({ key }) => places.shardOf({ key }) === shard.shardId);
+        if (!shard.isForgotten) recalled.set(shard.shardId, { keys: of, shards: [shard], last: undefined });
+      }
+    }
+    const others = found.shards.filter(({ shardId }) => !recalled.has(shardId));
+    const kept = found.keys.filter(({ key }) => !recalled.has(places.shardOf({ key })));
+    return joinedFound([{ ...found, keys: kept, shards: others }, ...recalled.values()]);
+  }
+
+  private nodeFor(shardId: ShardId): NodeId {
+    const { places, peers } = this.parts;
+    if (this.isHere(shardId)) return places.nodeId;
+    const others = places.replicasOf(shardId).filter((node) => node !== places.nodeId);
+    return others.find((node) => !peers.isAway(node)) ?? others[0] ?? places.nodeId;
+  }
+
+  private ask(node: NodeId, asked: Asked): Promise<Found> {
+    return new Promise((resolve) =>
+      this.parts.peers.ask(
+        node,
+        Question.Watched,
+        (writer) => writeAsked(writer, asked),
+        (answer) => resolve(typeof answer === 'string' ? nothing : readFound(answer)),
+        patienceMs,
+      ),
+    );
+  }
+
+  /** `roomBytes`: of the message that is to carry it. */
+  private async here(asked: Asked, roomBytes?: number, admit?: () => Promise<void>): Promise<Found> {
+    const shards = asked.shards.filter(({ shardId }) => this.isHere(shardId));
+    const found = await (asked.after === undefined
+      ? this.changes(asked.keys, shards, roomBytes, admit)
+      : this.page({ ...asked, shards }));
+    // What the log may not have kept is told to nobody.
+    const isDurable = shards.every(({ shardId }) => this.parts.copies.get(shardId)?.isDurable !== false);
+    if (!isDurable) await new Promise<void>((resolve) => this.parts.journal.afterDurable(resolve));
+    return found;
+  }
+
+  /** A shard whose changes find no room counts as one that has forgotten them: then everything is told, in pages. */
+  private async changes(
+    keys: WatchedKeys,
+    asked: Asked['shards'],
+    roomBytes: number | undefined,
+    admit?: () => Promise<void>,
+  ): Promise<Found> {
+    const { copies } = this.parts;
+    const found: FoundKey[] = [];
+    const shards: FoundShard[] = [];
+    const heads = asked.reduce((sum, { shardId }) => sum + 2 + (copies.get(shardId)?.copy.clock.base.size ?? 0), 0);
+    const maxShardBytes = 2 * this.parts.peers.maxBytes;
+    let leftBytes = roomBytes === undefined ? maxShardBytes : Math.max(0, roomBytes - heads * headBytes);
+    for (const { shardId, seen } of asked) {
+      // This node's own watcher has a full page by now.
+      if (roomBytes === undefined && leftBytes <= maxShardBytes / 2)
+        return { keys: found, shards, last: undefined, hasMore: true };
+      const copy = copies.get(shardId);
+      const news = copy === undefined ? { keys: [], seen, isForgotten: false } : newsOf(copy, keys, seen);
+      if (news.keys.length > 0) await admit?.();
+      // The copy may have been removed during the wait. It would report its keys as deleted, or never respond.
+      if (copies.get(shardId) !== copy || !this.isHere(shardId)) continue;
+      const some =
+        copy === undefined
+          ? noKeys
+          : await lookAll(copy, news.keys, roomBytes === undefined ? maxShardBytes : leftBytes);
+      append(found, some?.keys ?? []);
+      leftBytes -= some?.bytes ?? 0;
+      shards.push({ shardId, seen: news.seen, isForgotten: news.isForgotten || some === undefined });
+    }
+    return { keys: found, shards, last: undefined };
+  }
+
+  /** What was seen before the page is read shows in it. */
+  private async page({
+    keys: { bucketId, prefix, isExact },
+    shards: asked,
+    after = emptyBytes,
+  }: Asked): Promise<Found> {
+    const { copies, places, store } = this.parts;
+    const shards = asked.map(({ shardId }) => {
+      const seen: Context = copies.get(shardId)?.copy.clock.base ?? new Map();
+      return { shardId, seen, isForgotten: false };
+    });
+    if (shards.length === 0) return nothing;
+    const wanted = new Set(shards.map(({ shardId }) => shardId));
+    const page = await scanStretch(store, bucketId, after, (key) => wanted.has(places.shardOf({ key })), {
+      ...{ keys: maxKeys, bytes: maxBytes, keysOnly: false },
+      ...{ gte: prefix, lt: isExact ? keyBehind(prefix) : prefixEnd(prefix) },
+    });
+    const keys = page.pairs.map(({ key, value }) => ({
+      key: Buffer.from(key),
+      object: decodeObject(Buffer.from(value)),
+    }));
+    return { keys, shards, last: page.more ? Buffer.from(page.resumeAfter) : undefined };
+  }
+}
+
+type News = { readonly keys: readonly ObjectKey[]; readonly seen: Context; readonly isForgotten: boolean };
+
+/** Keys of events that were not seen. */
+function newsOf({ copy, events }: HeldCopy, { bucketId, prefix, isExact }: WatchedKeys, known: Context): News {
+  const seen = copy.clock.base;
+  let missing = 0;
+  for (const [actor, number] of seen) missing += Math.max(0, number - (known.get(actor) ?? 0));
+  if (missing === 0) return { keys: [], seen, isForgotten: false };
+  const keys = new Map<string, ObjectKey>();
+  events.eachKnown((actor, number, of) => {
+    if (number <= (known.get(actor) ?? 0) || number > (seen.get(actor) ?? 0)) return;
+    missing--;
+    if (of.bucketId !== bucketId) return;
+    const isSelected = isExact ? of.key.equals(prefix) : of.key.subarray(0, prefix.length).equals(prefix);
+    if (isSelected) keys.set(nameOf(of), { bucketId, key: Buffer.from(of.key) });
+  });
+  return { keys: [...keys.values()], seen, isForgotten: missing > 0 };
+}
+
+const bytesOf = ({ key, object }: FoundKey): number => headBytes + key.length + encodeObject(object).length;
+
+const look = (copy: HeldCopy, key: ObjectKey): Promise<FoundKey> =>
+  new Promise((resolve) => copy.look(key, (object) => resolve({ key: key.key, object })));
+
+const noKeys = { keys: [], bytes: 0 };
+
+/** undefined: they are too many, or larger than `maxBytes`. The rest is not read then. */
+async function lookAll(
+  copy: HeldCopy,
+  keys: readonly ObjectKey[],
+  maxBytes: number,
+): Promise<{ readonly keys: readonly FoundKey[]; readonly bytes: number } | undefined> {
+  if (keys.length > maxKeys) return undefined;
+  const found: FoundKey[] = [];
+  let bytes = 0;
+  for (const key of keys) {
+    const one = await look(copy, key);
+    bytes += bytesOf(one);
+    if (bytes > maxBytes) return undefined;
+    found.push(one);
+  }
+  return { keys: found, bytes };
+}
+
+const joinedFound = (all: readonly Found[]): Found => ({
+  keys: all.flatMap(({ keys }) => keys),
+  shards: all.flatMap(({ shards }) => shards),
+  last: undefined,
+  hasMore: all.some(({ hasMore }) => hasMore),
+});
+
+/** Keys up to where all of them have told everything. */
+function mergedPages(all: readonly Found[]): Found {
+  const ends = all.flatMap(({ last }) => last ?? []).sort(Buffer.compare);
+  const [last] = ends;
+  const keys = all.flatMap((page) => page.keys).sort((one, other) => Buffer.compare(one.key, other.key));
+  const told = last === undefined ? keys : keys.filter(({ key }) => Buffer.compare(key, last) <= 0);
+  return { keys: told, shards: all.flatMap(({ shards }) => shards), last };
+}
+
+function writeAsked(writer: ByteWriter, { keys, shards, after }: Asked): void {
+  writer.count(keys.bucketId);
+  writer.piece(keys.prefix);
+  writer.u8(keys.isExact ? 1 : 0);
+  writer.u8(after === undefined ? 0 : 1);
+  writer.piece(after ?? emptyBytes);
+  writer.count(shards.length);
+  for (const { shardId, seen } of shards) {
+    writer.count(shardId);
+    writeContext(writer, seen);
+  }
+}
+
+function readAsked(reader: ByteReader): Asked {
+  const bucketId = reader.count() as BucketId;
+  const keys = { bucketId, prefix: Buffer.from(reader.piece()), isExact: reader.u8() === 1 };
+  const isPage = reader.u8() === 1;
+  const after = Buffer.from(reader.piece());
+  const shards: { shardId: ShardId; seen: Context }[] = [];
+  for (let left = reader.countOf(2); left > 0; left--) {
+    shards.push({ shardId: reader.count() as ShardId, seen: readContext(reader) });
+  }
+  return { keys, shards, after: isPage ? after : undefined };
+}
+
+export function writeFound(writer: ByteWriter, { keys, shards, last }: Found): void {
+  writer.count(shards.length);
+  for (const { shardId, seen, isForgotten } of shards) {
+    writer.count(shardId);
+    writeContext(writer, seen);
+    writer.u8(isForgotten ? 1 : 0);
+  }
+  writer.u8(last === undefined ? 0 : 1);
+  writer.piece(last ?? emptyBytes);
+  writer.count(keys.length);
+  for (const { key, object } of keys) {
+    writer.piece(key);
+    writer.piece(encodeObject(object));
+  }
+}
+
+export function readFound(reader: ByteReader): Found {
+  const shards: FoundShard[] = [];
+  for (let left = reader.countOf(3); left > 0; left--) {
+    shards.push({ shardId: reader.count() as ShardId, seen: readContext(reader), isForgotten: reader.u8() === 1 });
+  }
+  const isMore = reader.u8() === 1;
+  const last = Buffer.from(reader.piece());
+  const keys: FoundKey[] = [];
+  for (let left = reader.countOf(2); left > 0; left--) {
+    const key = Buffer.from(reader.piece());
+    keys.push({ key, object: decodeObject(Buffer.from(reader.piece())) });
+  }
+  return { keys, shards, last: isMore ? last : undefined };
+}

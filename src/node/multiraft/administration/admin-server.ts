@@ -1,0 +1,237 @@
+/** Administration of this node over its admin subject: JSON in, JSON out. */
+import {
+  assertNever,
+  type BucketId,
+  type Clock,
+  firstFeatureLevel,
+  isRingraftError,
+  messageOf,
+  type NodeId,
+  newestFeatureLevel,
+  noReplica,
+  type ReplicaId,
+  RingraftError,
+  type ShardId,
+} from '../../../base/index.js';
+import { metricsText } from '../../../protocol/metrics/index.js';
+import type { Bus, BusSubscription } from '../../../protocol/transport/index.js';
+import {
+  type AdminAnswer,
+  type AdminRequest,
+  adminSubject,
+  encodeAnswer,
+  encodeCopyPiece,
+  errorAnswer,
+  type FollowedMirror,
+  type InspectedSource,
+  type Mirroring,
+  type NodeLevel,
+  type NodeStatus,
+  type NodeTraffic,
+  type RecoveryAnswer,
+  type RecoveryRequest,
+  slowDiskWords,
+} from '../../../protocol/wire/index.js';
+import type { Store } from '../../../storage/state-machine/index.js';
+import type { BackupServer } from '../backups/backup-server.js';
+import type { Comparisons } from '../digests/comparisons.js';
+import { digestAnswer } from '../digests/digest-answers.js';
+import type { SlowDiskOf } from '../disks/slow-disk.js';
+import type { Group } from '../groups/group.js';
+import type { Groups } from '../groups/groups.js';
+import type { HostOptions } from '../groups/options.js';
+import type { LeaseKeeper } from '../leases/lease-keeper.js';
+import type { LocalMap } from '../map/local-map.js';
+import type { DirectoryLevel } from '../replicas/directory-level.js';
+import { takeInLearner } from '../replicas/membership.js';
+import type { Replicas } from '../replicas/replicas.js';
+import { parseAdminRequest } from './admin-requests.js';
+import type { SystemShard } from './system-shard.js';
+
+export type AdminServerParts = {
+  readonly bus: Bus;
+  readonly clock: Clock;
+  readonly options: HostOptions;
+  readonly maps: LocalMap;
+  readonly directoryLevel: DirectoryLevel;
+  readonly groups: Groups;
+  readonly replicas: Replicas;
+  readonly system: SystemShard;
+  readonly store: Pick<Store, 'digests' | 'damage'>;
+  readonly comparisons: Pick<Comparisons, 'tell'>;
+  /** The same of leaderless copies. */
+  readonly compareLeaderless: Comparisons['tell'];
+  /** See `StateDamage`. */
+  readonly onOutvoted: (group: Group, index: number, mayGo: boolean) => void;
+  readonly backups: Pick<BackupServer, 'answer'>;
+  readonly leases: Pick<LeaseKeeper, 'list'>;
+  readonly slowDisks: () => readonly SlowDiskOf[];
+  /** With `only`: of that shard alone, in detail. */
+  readonly status: (only?: ShardId) => NodeStatus;
+  readonly traffic: () => NodeTraffic;
+  readonly mirrors: () => NodeMirrors | undefined;
+  readonly recovery: () => NodeRecovery | undefined;
+};
+
+/** The part of the node that takes part in a forced recovery. */
+export type NodeRecovery = { answer(request: RecoveryRequest): Promise<RecoveryAnswer> };
+
+/** The part of the node that follows the sources of mirrors. */
+export type NodeMirrors = {
+  readonly status: readonly FollowedMirror[];
+  inspect(source: Mirroring): Promise<InspectedSource>;
+};
+
+export class AdminServer {
+  private subscription: BusSubscription | undefined;
+
+  constructor(private readonly parts: AdminServerParts) {}
+
+  start(): void {
+    const { bus, options } = this.parts;
+    this.subscription = bus.subscribe('client', adminSubject(options.cluster, options.nodeId), (message) => {
+      const { replyTo } = message;
+      void this.answer(message.payload).then((answer) => {
+        if (replyTo === undefined) return;
+        const bytes =
+          'lines' in answer
+            ? encodeCopyPiece(answer.piece, answer.lines)
+            : encodeAnswer(answer, bus.maxPayloadBytes, 'ask for one shard');
+        bus.publish('client', replyTo, bytes);
+      });
+    });
+  }
+
+  stop(): void {
+    this.subscription?.unsubscribe();
+  }
+
+  private async answer(payload: Buffer): Promise<AdminAnswer> {
+    try {
+      return await this.execute(parseAdminRequest(payload));
+    } catch (error) {
+      if (!isRingraftError(error)) throw error;
+      return errorAnswer(error);
+    }
+  }
+
+  private async execute(request: AdminRequest): Promise<AdminAnswer> {
+    switch (request.op) {
+      case 'status':
+        return { status: this.parts.status(request.shardId as ShardId | undefined) };
+      case 'metrics':
+        return { metrics: await metricsText([this.parts.status()]) };
+      case 'traffic':
+        return { traffic: this.parts.traffic() };
+      case 'transferLeader':
+        this.transferLeader(request.shardId, request.to);
+        return { done: true };
+      case 'replaceReplica': {
+        const group = this.group(request.shardId);
+        // The node lives, its replica does not: a group that went quiet under it would wait for ever.
+        if (group.leaderNode === request.nodeId) group.raft.leaderUnreachable(this.parts.clock.nowMs());
+        try {
+          this.checkLevel(request.nodeId, request.level);
+          const shard = this.parts.maps.shard(group.shardId);
+          takeInLearner(group, shard, request.nodeId as NodeId, request.newReplicaId as ReplicaId);
+        } finally {
+          this.parts.groups.mark(group);
+        }
+        return { member: request.newReplicaId, level: this.parts.directoryLevel.current };
+      }
+      case 'rebuildReplica':
+        this.parts.replicas.rebuild(request.shardId as ShardId, 'asked for by an administrator');
+        return { done: true };
+      case 'digest': {
+        const { shardId, index, isWhole = false } = request;
+        return { digest: digestAnswer(this.parts.store, this.group(shardId), index, isWhole) };
+      }
+      case 'outvoted': {
+        const group = this.group(request.shardId);
+        if (group.replicaId === request.replicaId) this.parts.onOutvoted(group, request.index, request.mayGo);
+        return { done: true };
+      }
+      case 'comparisons': {
+        const { order = [], leaderlessOrder = [] } = request;
+        const led = this.parts.comparisons.tell(order as readonly ShardId[]);
+        return { ...led, leaderless: this.parts.compareLeaderless(leaderlessOrder as readonly ShardId[]) };
+      }
+      case 'hold':
+      case 'cut':
+      case 'copies':
+      case 'copyPart':
+      case 'mergedKeys':
+      case 'letGo':
+        return this.parts.backups.answer(request);
+      case 'leases':
+        return this.parts.leases.list(request.bucket as BucketId, request.after ?? undefined);
+      case 'inspectSource':
+        return this.parts.mirrors()?.inspect(request) ?? { source: null, problem: 'the node is still starting' };
+      case 'recovery':
+        return (
+          this.parts.recovery()?.answer(request) ??
+          Promise.reject(new RingraftError('BUSY', 'the node is still starting'))
+        );
+      case 'hostReplica':
+        this.parts.replicas.accept(request);
+        return { done: true };
+      case 'map':
+        return { map: this.parts.maps.current };
+      case 'founding':
+        return { founding: this.parts.maps.isFounded || this.parts.system.hasRecords ? 'established' : 'founding' };
+      case 'featureLevel':
+        return this.prepare(request.prepare ?? firstFeatureLevel);
+      default:
+        return assertNever(request, 'admin request');
+    }
+  }
+
+  /** Marks the data directory for a level, where this node speaks it. */
+  private async prepare(wanted: number): Promise<NodeLevel> {
+    const { directoryLevel, options } = this.parts;
+    const { highestLevel: level = newestFeatureLevel } = options;
+    if (wanted <= level && wanted > directoryLevel.current) {
+      await directoryLevel.raise(wanted).catch((cause: unknown) => {
+        const message = `the data directory cannot be marked for feature level ${wanted}: ${messageOf(cause)}`;
+        throw new RingraftError('BUSY', message, { cause });
+      });
+    }
+    return { level, prepared: directoryLevel.current };
+  }
+
+  /**
+   * A replica gets every record of its shard. What this node's directory is marked for may be in force already, whatever its
+   * map says.
+   */
+  private checkLevel(node: string, speaks = firstFeatureLevel): void {
+    const { current } = this.parts.directoryLevel;
+    if (speaks >= current) return;
+    const message = `${node} speaks feature level ${speaks}, and the records of this cluster may be of level ${current}`;
+    throw new RingraftError('CONFIG', message);
+  }
+
+  private group(shard: number): Group {
+    const group = this.parts.groups.get(shard as ShardId);
+    if (group === undefined) throw new RingraftError('WRONG_SHARD', `this node holds no replica of shard ${shard}`);
+    return group;
+  }
+
+  private transferLeader(shard: number, to: string): void {
+    const group = this.group(shard);
+    const target = group.voterOn(to as NodeId);
+    if (target === noReplica)
+      throw new RingraftError('BAD_REQUEST', `node ${to} holds no voting replica of shard ${shard}`);
+    const slow = this.parts.slowDisks().find(({ nodeId }) => nodeId === to);
+    if (slow !== undefined && group.raft.isLeader) {
+      throw new RingraftError('BUSY', `${to} would hand the shard over again. ${slowDiskWords(to, slow)}`);
+    }
+    const started = group.raft.transferLeadership(target, this.parts.clock.nowMs());
+    this.parts.groups.mark(group);
+    if (started === 'notLeader') {
+      const leader = group.leaderNode;
+      throw new RingraftError('NOT_LEADER', `node ${leader ?? '(none)'} leads shard ${shard}`, { fields: { leader } });
+    }
+    if (started === 'changeInFlight') throw new RingraftError('BUSY', 'the membership of the shard is changing');
+    if (started === 'notVoter') throw new RingraftError('BAD_REQUEST', `the replica on ${to} does not vote`);
+  }
+}

@@ -1,0 +1,43 @@
+/** Answers whoever asks any node for the cluster map, with the leaders that this one knows of. */
+import type { Bus, BusSubscription } from '../../../protocol/transport/index.js';
+import { type ClusterMapAnswer, encodeAnswer, mapSubject, queueGroup } from '../../../protocol/wire/index.js';
+import type { Groups } from '../groups/groups.js';
+import type { HostOptions } from '../groups/options.js';
+import type { LocalMap } from '../map/local-map.js';
+
+export type MapServerParts = {
+  readonly bus: Bus;
+  readonly options: Pick<HostOptions, 'cluster'>;
+  readonly maps: LocalMap;
+  readonly groups: Groups;
+};
+
+export class MapServer {
+  private subscription: BusSubscription | undefined;
+
+  constructor(private readonly parts: MapServerParts) {}
+
+  start(): void {
+    const { bus, options } = this.parts;
+    this.subscription = bus.subscribe(
+      'client',
+      mapSubject(options.cluster),
+      ({ replyTo }) => {
+        if (replyTo !== undefined) bus.publish('client', replyTo, this.answer());
+      },
+      { queue: queueGroup },
+    );
+  }
+
+  stop(): void {
+    this.subscription?.unsubscribe();
+  }
+
+  private answer(): Buffer {
+    const { bus, maps, groups } = this.parts;
+    const map = maps.current;
+    const leaders = map.shards.map((shard) => groups.get(shard.id)?.leaderNode ?? null);
+    const found: ClusterMapAnswer = { map, leaders };
+    return encodeAnswer(found, bus.maxPayloadBytes, 'raise it, the cluster map has no parts');
+  }
+}

@@ -1,0 +1,140 @@
+/** What whoever takes a backup asks of a node: to hold and to cut the shards that it leads, and for the copies that it keeps. */
+import { gzipSync } from 'node:zlib';
+import { assertNever, levelFor, RingraftError, type ShardId, supports } from '../../../base/index.js';
+import type { Bus } from '../../../protocol/transport/index.js';
+import {
+  type BackupAnswer,
+  type BackupRequest,
+  type ClusterMap,
+  type CopyPart,
+  type CopyPieceHead,
+  copyParts,
+  levelOf,
+  type MapBucket,
+} from '../../../protocol/wire/index.js';
+import type { Store } from '../../../storage/state-machine/index.js';
+import type { Leaderless } from '../../leaderless/index.js';
+import { Holds, type HoldsParts } from './holds.js';
+import { mergedLines } from './merged-keys.js';
+
+const pieceBytes = 256 * 1024;
+/** For the head of a piece. */
+const headBytes = 8 * 1024;
+
+type PartQuestion = Extract<BackupRequest, { readonly op: 'copyPart' }>;
+
+export type BackupServerParts = HoldsParts & {
+  readonly bus: Pick<Bus, 'maxPayloadBytes'>;
+  readonly store: Pick<Store, 'copies'>;
+  /** Absent: there is none here yet. */
+  readonly leaderless: () => Leaderless | undefined;
+};
+
+export class BackupServer {
+  private readonly holds: Holds;
+
+  constructor(private readonly parts: BackupServerParts) {
+    const { groups, store, maps } = parts;
+    this.holds = new Holds(parts);
+    store.copies.replicaHere = (shardId) => groups.get(shardId)?.replicaId;
+    this.onMap(maps.current);
+  }
+
+  get counters(): Readonly<Record<string, number>> {
+    return this.holds.counters;
+  }
+
+  /** Another map is in force. */
+  onMap({ settings }: ClusterMap): void {
+    this.parts.store.copies.setRate(settings.snapshotBytesPerSecond);
+  }
+
+  async answer(request: BackupRequest): Promise<BackupAnswer> {
+    const { copies } = this.parts.store;
+    switch (request.op) {
+      case 'hold':
+        this.checkLevel();
+        return { held: this.holds.hold(request.cut, request.forMs) };
+      case 'cut':
+        return { cut: this.holds.cut(request) };
+      case 'copies':
+        return { copies: await copies.of(request.cut, request.base) };
+      case 'copyPart':
+        return this.piece(request);
+      case 'mergedKeys':
+        return this.merged(request);
+      case 'letGo':
+        copies.letGo(request.cut);
+        return { done: true };
+      default:
+        return assertNever(request, 'request of a backup');
+    }
+  }
+
+  private checkLevel(): void {
+    const { current, featureLevel } = this.parts.maps;
+    if (supports(featureLevel, 'backups')) return;
+    const message = `backups need feature level ${levelFor('backups')}, and the cluster has ${levelOf(current)}; kvctl cluster status says what it waits for`;
+    throw new RingraftError('CONFIG', message);
+  }
+
+  /** Of a piece. */
+  private get usualBytes(): number {
+    return Math.min(pieceBytes, (this.parts.bus.maxPayloadBytes - headBytes) / 2);
+  }
+
+  private async piece({
+    cut,
+    shardId,
+    part,
+    after,
+    decided = [],
+    since,
+    whole = [],
+    buckets,
+  }: PartQuestion): Promise<BackupAnswer> {
+    const { store } = this.parts;
+    const question = { part: partNamed(part), after, decided, since, whole, buckets };
+    const piece = await store.copies.read(cut, shardId as ShardId, question, this.usualBytes);
+    if (piece === undefined) {
+      throw new RingraftError('NOT_FOUND', `this node has no copy of shard ${shardId} for the backup, or no more`);
+    }
+    const { records, next } = piece;
+    return this.pieceOf(piece.lines, { records, ...(next === undefined ? {} : { next }) });
+  }
+
+  private async merged(request: Extract<BackupRequest, { readonly op: 'mergedKeys' }>): Promise<BackupAnswer> {
+    const { leaderless, maps } = this.parts;
+    const bucket = maps.bucket(request.bucket as MapBucket['id']);
+    const { lines, next, silent } = await mergedLines(
+      leaderless(),
+      bucket,
+      request,
+      this.parts.clock.wallMs(),
+      this.usualBytes,
+    );
+    return this.pieceOf(lines.map((line) => `${line}\n`).join(''), {
+      records: lines.length,
+      ...(next === undefined ? {} : { next }),
+      ...(silent.length === 0 ? {} : { silent }),
+    });
+  }
+
+  private pieceOf(text: string, head: CopyPieceHead): BackupAnswer {
+    const { bus } = this.parts;
+    const maxBytes = bus.maxPayloadBytes - headBytes;
+    const lines = Buffer.from(text);
+    if (lines.length <= maxBytes) return { piece: head, lines };
+    // One long record: bytes that are no text take a third more in JSON.
+    const packed = gzipSync(lines);
+    if (packed.length <= maxBytes) return { piece: { ...head, isPacked: true }, lines: packed };
+    const message = `what a backup has of some keys takes ${packed.length} bytes, a message of this NATS server at most ${bus.maxPayloadBytes} (max_payload)`;
+    throw new RingraftError('TOO_LARGE', message);
+  }
+}
+
+function partNamed(name: string): CopyPart {
+  const part = copyParts.find((each) => each === name);
+  if (part !== undefined) return part;
+  throw new RingraftError('BAD_REQUEST', `a copy has ${copyParts.join(', ')}, and no ${JSON.stringify(name)}`);
+}

@@ -1,0 +1,110 @@
+/**
+ * One moment for all shards that are led here: their writes are held, then each log gets a barrier, and everything goes on. Whoever takes the
+ * backup asks all nodes for the one, and then for the other (docs/protocol.md, "Backups").
+ *
+ * Invariants:
+ * 1. Between the beginning of a hold and its barrier nothing that changes data is proposed to the shard: neither writes of clients, nor the
+ *    ends of transactions, nor what the leader does by itself.
+ * 2. A barrier stands in the term of its hold, or there is none.
+ * 3. Nobody waits for longer than `maxHoldMs`, whatever becomes of the backup.
+ */
+import {
+  type Clock,
+  emptyBytes,
+  type NodeId,
+  noReplica,
+  RingraftError,
+  systemBucketId,
+  systemShardId,
+} from '../../../base/index.js';
+import {
+  type BackupRequest,
+  type Barrier,
+  CommandKind,
+  type CutShard,
+  encodeBarrier,
+  type HeldShard,
+  ownCommand,
+} from '../../../protocol/wire/index.js';
+import type { Group } from '../groups/group.js';
+import type { Groups } from '../groups/groups.js';
+import { proposeOwn } from '../groups/own-entries.js';
+import type { LocalMap } from '../map/local-map.js';
+
+const maxHoldMs = 1000;
+
+type CutOrder = Extract<BackupRequest, { readonly op: 'cut' }>;
+
+export type HoldsParts = {
+  readonly clock: Clock;
+  readonly maps: LocalMap;
+  readonly groups: Groups;
+  readonly options: { readonly nodeId: NodeId };
+};
+
+export class Holds {
+  readonly counters = { shardsHeld: 0, shardsCut: 0 };
+
+  constructor(private readonly parts: HoldsParts) {}
+
+  private leads({ shardId, raft, leaderTerm, isRemoved, installing }: Group): boolean {
+    const isInOffice = raft.isLeader && leaderTerm === raft.currentTerm;
+    return shardId !== systemShardId && isInOffice && !isRemoved && !installing && !this.parts.groups.isParting;
+  }
+
+  /** Gives what is held from now on. Throws BUSY while another backup does the same. */
+  hold(cut: string, forMs: number): readonly HeldShard[] {
+    const led = [...this.parts.groups].filter((group) => this.leads(group));
+    if (led.some((group) => group.isHeld && group.hold?.cut !== cut)) {
+      throw new RingraftError('BUSY', 'another backup begins at this very moment');
+    }
+    for (const group of led) group.hold = { cut, term: group.raft.currentTerm };
+    this.counters.shardsHeld += led.length;
+    this.parts.clock.after(Math.min(forMs, maxHoldMs), () => this.release(cut));
+    return led.map(({ shardId, raft }) => ({ shardId, term: raft.currentTerm }));
+  }
+
+  /** Gives the shards that have their barrier in the log. All that was held goes on. */
+  cut({ cut, shards, over }: CutOrder): readonly CutShard[] {
+    const done: CutShard[] = [];
+    for (const { shardId, term, nodeId } of shards) {
+      const group = this.parts.groups.get(shardId as Group['shardId']);
+      if (group === undefined || !this.isHeldFor(group, cut, term)) continue;
+      group.hold = undefined;
+      const barrier = this.propose(
+        group,
+        { cut, ...(over === undefined ? {} : { over }) },
+        nodeId as NodeId | undefined,
+      );
+      if (barrier !== undefined) done.push(barrier);
+      this.parts.groups.mark(group);
+    }
+    this.release(cut);
+    this.counters.shardsCut += done.length;
+    return done;
+  }
+
+  private isHeldFor(group: Group, cut: string, term: number): boolean {
+    return group.hold?.cut === cut && group.hold.term === term && group.isHeld && this.leads(group);
+  }
+
+  private propose(group: Group, about: Omit<Barrier, 'replicaId'>, node: NodeId | undefined): CutShard | undefined {
+    const { shardId, raft, nodes } = group;
+    const wanted = node === undefined ? noReplica : group.voterOn(node);
+    const replicaId = wanted !== noReplica && raft.isResponsive(wanted) ? wanted : group.replicaId;
+    const value = encodeBarrier({ ...about, replicaId });
+    const proposed = proposeOwn(this.parts, group, [
+      ownCommand(CommandKind.Barrier, systemBucketId, emptyBytes, { value }),
+    ]);
+    const nodeId = nodes.get(replicaId) ?? this.parts.options.nodeId;
+    return proposed === undefined ? undefined : { shardId, ...proposed, nodeId };
+  }
+
+  private release(cut: string): void {
+    for (const group of this.parts.groups) {
+      if (group.hold?.cut !== cut) continue;
+      group.hold = undefined;
+      this.parts.groups.mark(group);
+    }
+  }
+}

@@ -1,0 +1,54 @@
+/** Keys of a leaderless bucket as lines of a backup, merged from the copies of all nodes. */
+import { isUtf8 } from 'node:buffer';
+import { RingraftError } from '../../../base/index.js';
+import type { BackupRequest, MapBucket, MergeKind } from '../../../protocol/wire/index.js';
+import { isLeaderless, type Leaderless, memberExpiries, shown } from '../../leaderless/index.js';
+
+type Question = Extract<BackupRequest, { readonly op: 'mergedKeys' }>;
+
+const bytesField = (name: string, bytes: Buffer): object =>
+  isUtf8(bytes) ? { [name]: bytes.toString() } : { [`${name}B64`]: bytes.toString('base64') };
+
+export type MergedLines = {
+  readonly lines: readonly string[];
+  readonly next: string | undefined;
+  readonly silent: readonly string[];
+};
+
+/** About `maxBytes`, or one key: all nodes together tell more than a message takes. */
+export async function mergedLines(
+  leaderless: Leaderless | undefined,
+  bucket: MapBucket | undefined,
+  { after = '' }: Question,
+  nowMs: number,
+  maxBytes: number,
+): Promise<MergedLines> {
+  if (leaderless === undefined || bucket === undefined || !isLeaderless(bucket)) {
+    throw new RingraftError('NOT_FOUND', 'this node knows no such leaderless bucket');
+  }
+  const { keys, last, silent } = await leaderless.gathered.gather(bucket.id, Buffer.from(after, 'base64'));
+  const lines: string[] = [];
+  let bytes = 0;
+  let told: Buffer | undefined;
+  for (const { key, object } of keys) {
+    const { found, value, values, expiresAtMs } = shown(object, bucket.merging.kind as MergeKind, '', nowMs);
+    if (!found) continue;
+    // The members of a set come as several values, too: they are in its value.
+    const hasSiblings = bucket.merging.kind === 'siblings' && values.length > 1;
+    const expiries = memberExpiries(object, bucket.merging.kind as MergeKind, nowMs);
+    const line = JSON.stringify({
+      bucket: bucket.id,
+      ...bytesField('key', key),
+      ...bytesField('value', value),
+      ...(hasSiblings ? { siblings: values.map((one) => bytesField('value', one)) } : {}),
+      ...(expiresAtMs > 0 ? { expiresAtMs } : {}),
+      // The restore of release 0.2 keeps a time that all members share, and passes over the other field.
+      [typeof expiries === 'number' ? 'expiresAtMs' : 'memberExpiries']: expiries,
+    });
+    bytes += line.length + 1;
+    if (told !== undefined && bytes > maxBytes) return { lines, next: told.toString('base64'), silent };
+    told = key;
+    lines.push(line);
+  }
+  return { lines, next: last?.toString('base64'), silent };
+}

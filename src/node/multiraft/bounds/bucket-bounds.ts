@@ -1,0 +1,160 @@
+/**
+ * Keeps buckets within their bounds (docs/caches.md). Every replica counts what it holds of them, so that a new leader knows it. The
+ * leader says of each write whether it has room, and evicts through the log. Where no bucket has a bound nothing happens here.
+ */
+import { type BucketId, systemShardId } from '../../../base/index.js';
+import {
+  type BucketUse,
+  type ClusterMap,
+  encodeFullBuckets,
+  type MapBucket,
+  type Operation,
+  OperationKind,
+} from '../../../protocol/wire/index.js';
+import type { AppliedEntry, ReadValue } from '../../../storage/state-machine/index.js';
+import type { Group } from '../groups/group.js';
+import { additionsOf, bytesByBucket } from './additions.js';
+import { LedBucket, type LedBucketParts } from './led-bucket.js';
+
+const everyMs = 50;
+
+export class BucketBounds {
+  private bounded: ReadonlyMap<BucketId, MapBucket> = new Map();
+  private readonly led = new Map<Group, Map<BucketId, LedBucket>>();
+  /** What the order of one bucket in one shard may take. */
+  private memoryBytes = 0;
+  private dueMs = 0;
+  readonly counters = { evictedKeys: 0, droppedHistories: 0 };
+
+  constructor(private readonly parts: LedBucketParts) {}
+
+  start(): void {
+    this.onMap(this.parts.maps.current);
+  }
+
+  onMap({ buckets }: ClusterMap): void {
+    const bounded = buckets.filter(({ maxBytes, isRemoved }) => maxBytes !== undefined && !isRemoved);
+    if (bounded.length === 0 && this.bounded.size === 0) return;
+    this.bounded = new Map(bounded.map((bucket) => [bucket.id, bucket]));
+    this.parts.store.tallies.keepOnly(this.bounded);
+    this.lookAtAll();
+  }
+
+  onRole(group: Group): void {
+    if (this.bounded.size > 0) this.lookAt(group);
+  }
+
+  onApplied(group: Group, applied: readonly AppliedEntry[]): void {
+    if (this.led.size === 0) return;
+    for (const led of this.led.get(group)?.values() ?? []) {
+      if (led.term !== group.raft.currentTerm) continue;
+      this.counters[led.hasPolicy ? 'evictedKeys' : 'droppedHistories'] += led.onApplied(applied);
+    }
+  }
+
+  check(nowMs: number): void {
+    if (this.bounded.size === 0 || (nowMs < this.dueMs && nowMs >= this.dueMs - everyMs)) return;
+    this.dueMs = nowMs + everyMs;
+    this.lookAtAll();
+  }
+
+  private lookAtAll(): void {
+    const { groups, store } = this.parts;
+    const leading = [...groups].filter(({ raft, shardId }) => raft.isLeader && shardId !== systemShardId);
+    const ordered = [...this.bounded.values()].filter(({ evict, history }) => (evict ?? history) !== undefined);
+    this.memoryBytes = store.tallies.orderMemoryBytes / Math.max(1, leading.length * ordered.length);
+    for (const [group, buckets] of this.led) {
+      for (const [id, led] of buckets) {
+        if (this.bounded.has(id) && group.raft.isLeader && !group.isRemoved) continue;
+        led.end();
+        buckets.delete(id);
+      }
+      if (buckets.size === 0) this.led.delete(group);
+    }
+    for (const group of groups) this.lookAt(group);
+  }
+
+  private lookAt(group: Group): void {
+    for (const bucket of this.bounded.values()) {
+      if (this.ledOf(group, bucket)?.wantsRoom === true) this.parts.groups.mark(group);
+    }
+  }
+
+  /** Has the bucket counted in the shard, whoever leads it. undefined: it is not led here, or there is no state to count. */
+  private ledOf(group: Group, bucket: MapBucket): LedBucket | undefined {
+    const { shardId, raft } = group;
+    if (shardId === systemShardId || group.isRemoved || group.installing || raft.isRestoring) return undefined;
+    const tally = this.parts.store.tallies.of(shardId, bucket.id);
+    if (tally === undefined || !raft.isLeader) return undefined;
+    let led = this.led.get(group)?.get(bucket.id);
+    if (led?.tally !== tally || led.term !== raft.currentTerm) {
+      led?.end();
+      led = new LedBucket(this.parts, group, tally, bucket);
+      this.led.set(group, (this.led.get(group) ?? new Map<BucketId, LedBucket>()).set(bucket.id, led));
+    }
+    led.follow(bucket, this.memoryBytes);
+    return led;
+  }
+
+  /** Why the leader wants to be asked again later. */
+  delayOf(group: Group, operation: Operation): string | undefined {
+    if (this.bounded.size === 0) return undefined;
+    const additions = additionsOf(operation, this.bounded);
+    if (additions.length === 0) return undefined;
+    for (const [bucket, bytes] of bytesByBucket(additions)) {
+      const led = this.ledOf(group, bucket);
+      const delay = led === undefined ? 'the shard is not ready to count what it holds' : led.delayOf(bytes);
+      if (delay !== undefined) return delay;
+    }
+    return undefined;
+  }
+
+  /** The write is going to be proposed. Gives the buckets that have no room for it, as its command names them. */
+  admit(group: Group, operation: Operation): Buffer | undefined {
+    if (this.bounded.size === 0) return undefined;
+    const additions = additionsOf(operation, this.bounded);
+    if (additions.length === 0) return undefined;
+    const full: BucketId[] = [];
+    for (const [bucket, bytes] of bytesByBucket(additions)) {
+      const led = this.ledOf(group, bucket);
+      if (led?.isFullFor(bytes) === true) full.push(bucket.id);
+      else for (const addition of additions) if (addition.bucket === bucket) led?.reserve(addition);
+    }
+    return full.length === 0 ? undefined : encodeFullBuckets(full);
+  }
+
+  /** Before the writes that have gathered are proposed. */
+  makeRoom(group: Group): void {
+    if (this.led.size === 0 || !this.led.has(group) || this.parts.groups.isParting) return;
+    for (const bucket of this.bounded.values()) this.ledOf(group, bucket)?.makeRoom();
+  }
+
+  /** After that. */
+  onProposed(group: Group): void {
+    if (this.led.size === 0) return;
+    for (const led of this.led.get(group)?.values() ?? []) led.onProposed();
+  }
+
+  /** A read of a replica here found this. */
+  noteRead(group: Group, { kind, bucketId, key }: Operation, found: ReadValue): void {
+    if (this.led.size === 0 || found === undefined || kind !== OperationKind.Get) return;
+    const led = this.led.get(group)?.get(bucketId);
+    led?.noteRead({ key, revision: found.revision, bytes: key.length + found.value.length });
+  }
+
+  /** Of every bucket with a bound. */
+  get uses(): readonly BucketUse[] {
+    return Array.from(this.bounded.keys(), (id) => {
+      const use = { id, bytes: 0, keys: 0, part: 0, fullest: 0 };
+      for (const [{ raft }, buckets] of this.led) {
+        const led = buckets.get(id);
+        if (led?.isReady !== true || !raft.isLeader) continue;
+        use.bytes += led.tally.bytes;
+        use.keys += led.tally.keys;
+        use.part += led.part;
+        use.fullest = Math.max(use.fullest, led.tally.bytes / Math.max(1, led.shareBytes));
+      }
+      return use;
+    });
+  }
+}

@@ -1,0 +1,328 @@
+/**
+ * A bucket with a bound in a shard that is led here, for one term: whether a write has room, and what goes to make some.
+ *
+ * Invariants:
+ * 1. A write that may add is taken only when all that was proposed before this began is applied, and the shard is counted.
+ * 2. What it may add is reserved from then until it is applied. So without a policy the shard stays within its share.
+ * 3. With a policy the shard holds no more than its share, `slack` of that, and one write. Evictions count once they are applied.
+ * 4. Without a policy no key is evicted, but the versions of removed keys give way to a write that fits without them. No listing shows
+ *    those keys, so a user could not purge them by name.
+ */
+import { type Clock, highest, mapKey } from '../../../base/index.js';
+import { ringSize } from '../../../protocol/ring/index.js';
+import { type Command, CommandKind, type MapBucket, ownCommand } from '../../../protocol/wire/index.js';
+import {
+  type AppliedEntry,
+  type BucketTally,
+  KeyOrder,
+  type SizedKey,
+  type Store,
+} from '../../../storage/state-machine/index.js';
+import type { Group } from '../groups/group.js';
+import type { Groups } from '../groups/groups.js';
+import { proposeOwn } from '../groups/own-entries.js';
+import type { LocalMap } from '../map/local-map.js';
+import type { Addition } from './additions.js';
+
+/** Of the share. */
+const slack = 0.25;
+/** The part of the share that versions of removed keys free beyond what one write needs, so that the next writes do not wait. */
+const sparePart = 1 / 32;
+/** Of victims that are on their way at a time. Every replica reads their values. */
+const maxLeavingKeys = 4096;
+const maxLeavingBytes = 8 * 1024 * 1024;
+/** Of the keys in one entry. */
+const maxEntryKeyBytes = 64 * 1024;
+/** A search of the whole arc that found nothing, or failed, is not made again for so long. */
+const searchRestMs = 1000;
+
+export type LedBucketParts = {
+  readonly clock: Clock;
+  readonly maps: LocalMap;
+  readonly groups: Groups;
+  readonly store: Pick<Store, 'tallies' | 'transactionsIn' | 'leasesOf'>;
+};
+
+/** What writes and evictions are going to do that are not applied yet. */
+class Expected {
+  maxAddedBytes = 0;
+  /** Without what the writes replace, as far as that is known. */
+  likelyAddedBytes = 0;
+  leavingBytes = 0;
+  leavingKeys = 0;
+  /** Of the last entry that has any of it. */
+  index = 0;
+  /** Those that it writes. */
+  readonly keys: string[] = [];
+
+  add(other: Partial<Expected>, sign = 1): void {
+    this.maxAddedBytes += sign * (other.maxAddedBytes ?? 0);
+    this.likelyAddedBytes += sign * (other.likelyAddedBytes ?? 0);
+    this.leavingBytes += sign * (other.leavingBytes ?? 0);
+    this.leavingKeys += sign * (other.leavingKeys ?? 0);
+  }
+}
+
+export class LedBucket {
+  readonly term: number;
+  private readonly firstIndex: number;
+  private order: KeyOrder | undefined;
+  /** Without a policy: the removed keys that have versions left. Absent until a write needs their space. */
+  private removed: KeyOrder | undefined;
+  /** The free space that those are to make. */
+  private wantedBytes = 0;
+  private gathered: Expected | undefined;
+  private readonly proposed: Expected[] = [];
+  /** By key, of writes on their way: one that is sent again, or by many, replaces the one before. */
+  private readonly reservedBytes = new Map<string, number>();
+  /** Of both. */
+  private readonly expected = new Expected();
+  private readonly evictingIndexes = new Set<number>();
+  /** Victims that a transaction has, while others are chosen in their stead. */
+  private readonly locked: SizedKey[] = [];
+  private memoryBytes = 0;
+  private searchFrom: Buffer | undefined;
+  private isSearching = false;
+  private searchDueMs = Number.NEGATIVE_INFINITY;
+
+  constructor(
+    private readonly parts: LedBucketParts,
+    private readonly group: Group,
+    readonly tally: BucketTally,
+    private bucket: MapBucket,
+  ) {
+    this.term = group.raft.currentTerm;
+    this.firstIndex = group.raft.lastIndex;
+  }
+
+  /** The bucket as the map has it now, and what its order may take of memory. */
+  follow(bucket: MapBucket, memoryBytes: number): void {
+    const { evict } = bucket;
+    this.bucket = bucket;
+    if (evict !== this.order?.policyName) {
+      this.end();
+      this.order = evict && new KeyOrder(evict, memoryBytes, () => this.keysThere);
+      this.tally.follower = this.order;
+    }
+    this.memoryBytes = memoryBytes;
+    if (this.victims !== undefined) this.victims.maxMemoryBytes = memoryBytes;
+  }
+
+  end(): void {
+    if (this.victims !== undefined) this.tally.follower = undefined;
+    this.order = undefined;
+    this.removed = undefined;
+  }
+
+  /** The keys that may go to make room. */
+  private get victims(): KeyOrder | undefined {
+    return this.order ?? this.removed;
+  }
+
+  get hasPolicy(): boolean {
+    return this.order !== undefined;
+  }
+
+  private get keysThere(): number {
+    if (this.tally.state !== 'counted') return Number.POSITIVE_INFINITY;
+    const keys = this.hasPolicy ? this.tally.keys : this.tally.removedKeys;
+    return keys - this.expected.leavingKeys - this.locked.length;
+  }
+
+  /** Of the ring, and so of the bound. */
+  get part(): number {
+    return (this.tally.arc.end - this.tally.arc.start) / ringSize;
+  }
+
+  get shareBytes(): number {
+    return Math.floor((this.bucket.maxBytes ?? 0) * this.part);
+  }
+
+  get isReady(): boolean {
+    return this.tally.state === 'counted' && this.group.raft.appliedIndex >= this.firstIndex;
+  }
+
+  /** What the shard holds, with what transactions may write that have locked their keys. */
+  private heldBytes(): number {
+    const table = this.parts.store.transactionsIn(this.group.shardId);
+    let { bytes } = this.tally;
+    if (!table.hasLocks) return bytes;
+    for (const { bucketId, key, lock } of table.locks) {
+      const plans = [lock.thenPlan, lock.elsePlan].map((plan) =>
+        plan?.isRemoved === false ? key.length + plan.value.length : 0,
+      );
+      if (bucketId === this.bucket.id) bytes += highest(plans, 0);
+    }
+    return bytes;
+  }
+
+  /** Whether so many more bytes have no room, and no eviction would make it. */
+  isFullFor(bytes: number): boolean {
+    const staying = this.order?.leasedBytes ?? this.heldBytes() + this.expected.maxAddedBytes;
+    return staying + bytes > this.shareBytes;
+  }
+
+  /** Why a write that may add so much is to be asked again later. */
+  delayOf(bytes: number): string | undefined {
+    const { name } = this.bucket;
+    if (!this.isReady) return `the shard is counting what it holds of bucket ${name}`;
+    if (!this.hasPolicy)
+      return this.dropsVersionsFor(bytes) ? `bucket ${name} is dropping the history of removed keys` : undefined;
+    if (this.isFullFor(bytes)) return undefined;
+    const isBehind = this.heldBytes() + this.expected.maxAddedBytes > (1 + slack) * this.shareBytes;
+    return isBehind ? `bucket ${name} is written faster than it evicts` : undefined;
+  }
+
+  /** Has the versions of removed keys dropped, if a write of so many bytes fits only without them. Returns whether it does. */
+  dropsVersionsFor(bytes: number): boolean {
+    const { tally } = this;
+    if (!this.isFullFor(bytes) || this.isFullFor(bytes - tally.removedBytes)) return false;
+    this.wantedBytes = Math.max(this.wantedBytes, bytes + Math.floor(sparePart * this.shareBytes));
+    if (this.removed === undefined) {
+      const removed = new KeyOrder('fifo', this.memoryBytes, () => this.keysThere);
+      this.removed = removed;
+      tally.follower = {
+        noteWritten: (written, isRemoved) => (isRemoved ? removed.noteWritten(written) : removed.noteGone(written.key)),
+        noteGone: (key) => removed.noteGone(key),
+      };
+    }
+    this.parts.groups.mark(this.group);
+    return true;
+  }
+
+  /** The write is going to be proposed. */
+  reserve({ key, bytes, isReplacing }: Addition): void {
+    const name = isReplacing && this.order !== undefined ? mapKey(key) : undefined;
+    const replacedBytes = name === undefined ? 0 : (this.reservedBytes.get(name) ?? this.order?.bytesOf(key) ?? 0);
+    const { keys } = this.expect({ maxAddedBytes: bytes, likelyAddedBytes: Math.max(0, bytes - replacedBytes) });
+    if (name === undefined) return;
+    keys.push(name);
+    this.reservedBytes.set(name, bytes);
+  }
+
+  private expect(more: Partial<Expected>): Expected {
+    this.gathered ??= new Expected();
+    this.gathered.add(more);
+    this.expected.add(more);
+    return this.gathered;
+  }
+
+  /** All that has gathered is in the log by now, or never will be. */
+  onProposed(): void {
+    if (this.gathered === undefined) return;
+    this.gathered.index = this.group.raft.lastIndex;
+    this.proposed.push(this.gathered);
+    this.gathered = undefined;
+    this.release();
+  }
+
+  /** Gives how many victims these entries removed. */
+  onApplied(applied: readonly AppliedEntry[]): number {
+    this.release();
+    let evicted = 0;
+    for (const { entry, outcomes } of applied) {
+      if (this.evictingIndexes.delete(entry.index)) evicted += outcomes.filter(({ found }) => found).length;
+    }
+    return evicted;
+  }
+
+  /** The tally has what is applied. */
+  private release(): void {
+    const { appliedIndex } = this.group.raft;
+    while ((this.proposed[0]?.index ?? Number.POSITIVE_INFINITY) <= appliedIndex) {
+      const applied = this.proposed.shift() as Expected;
+      this.expected.add(applied, -1);
+      for (const name of applied.keys) this.reservedBytes.delete(name);
+    }
+  }
+
+  noteRead(read: SizedKey): void {
+    this.order?.noteRead(read);
+  }
+
+  /** Whether more has to go, and may be chosen now. */
+  get wantsRoom(): boolean {
+    if (this.victims === undefined || !this.isReady || this.isSearching) return false;
+    const { likelyAddedBytes, leavingBytes, leavingKeys } = this.expected;
+    if (leavingKeys >= maxLeavingKeys || leavingBytes >= maxLeavingBytes) return false;
+    if (this.order === undefined) return this.lacksWantedBytes;
+    const isOver = this.heldBytes() + likelyAddedBytes - leavingBytes > this.shareBytes;
+    return isOver && this.tally.bytes - leavingBytes > this.order.leasedBytes;
+  }
+
+  private get lacksWantedBytes(): boolean {
+    const { leavingBytes } = this.expected;
+    if (this.wantedBytes === 0 || this.tally.removedBytes <= leavingBytes) return false;
+    return this.isFullFor(this.wantedBytes - leavingBytes);
+  }
+
+  /** Proposes evictions, ahead of the writes that have gathered. */
+  makeRoom(): void {
+    const { victims: order, group, parts } = this;
+    if (order === undefined) return;
+    for (let victims = this.choose(order); victims.length > 0; victims = this.choose(order)) {
+      const proposed = proposeOwn(
+        parts,
+        group,
+        victims.map((victim) => this.commandFor(victim)),
+      );
+      // Then they are unknown keys, which are found again.
+      if (proposed === undefined) break;
+      this.evictingIndexes.add(proposed.index);
+    }
+    for (const key of this.locked.splice(0)) order.noteWritten(key);
+    if (!this.lacksWantedBytes) this.wantedBytes = 0;
+  }
+
+  /** A `Reclaim` that keeps no versions leaves a live key alone, and tells no watcher of a removal a second time. */
+  private commandFor({ key, revision }: SizedKey): Command {
+    const { id } = this.bucket;
+    if (!this.hasPolicy) return ownCommand(CommandKind.Reclaim, id, key, {});
+    return ownCommand(CommandKind.Evict, id, key, { expectedRevision: revision });
+  }
+
+  /** Victims for one entry. */
+  private choose(order: KeyOrder): readonly SizedKey[] {
+    const { store, clock } = this.parts;
+    const { shardId } = this.group;
+    const bucketId = this.bucket.id;
+    const victims: SizedKey[] = [];
+    for (let keyBytes = 0; keyBytes < maxEntryKeyBytes && this.wantsRoom; ) {
+      if (order.lacksColdKeys && clock.nowMs() >= this.searchDueMs) {
+        this.search(order);
+        break;
+      }
+      const victim = order.takeVictim();
+      if (victim === undefined) break;
+      const { key, bytes } = victim;
+      if (this.hasPolicy && store.leasesOf(shardId).holding(bucketId, key) !== undefined) order.noteLeased(victim);
+      else if (store.transactionsIn(shardId).lockOf({ bucketId, key }) !== undefined) this.locked.push(victim);
+      else {
+        victims.push(victim);
+        keyBytes += key.length;
+        this.expect({ leavingBytes: bytes, leavingKeys: 1 });
+      }
+    }
+    return victims;
+  }
+
+  private search(order: KeyOrder): void {
+    const { store, clock, groups } = this.parts;
+    const from = this.searchFrom;
+    const end = (isInVain: boolean): void => {
+      this.isSearching = false;
+      if (isInVain) this.searchDueMs = clock.nowMs() + searchRestMs;
+      if (order === this.victims && !groups.hasEnded) groups.mark(this.group);
+    };
+    this.isSearching = true;
+    store.tallies.coldKeys(this.group.shardId, this.bucket.id, order, from, !this.hasPolicy).then(
+      ({ keys, next }) =>
+        groups.guard(() => {
+          order.noteCold(keys);
+          this.searchFrom = next;
+          end(keys.length === 0 && (from === undefined || from === next));
+        }),
+      () => end(true),
+    );
+  }
+}

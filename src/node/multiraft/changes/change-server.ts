@@ -1,0 +1,427 @@
+/**
+ * Tells nodes that have watchers what changed in the shards that are led here: at once where there is something, else as soon as there is,
+ * or when the time is over. Whoever asks says up to where it knows everything, so nothing is kept of it between two questions.
+ *
+ * Invariants:
+ * 1. Every question is answered once, or its node has stopped.
+ * 2. What is told of a shard is all that was applied after what the asker knows, up to the revision in the answer; or it says that some of
+ *    it is forgotten.
+ * 3. Nothing is told of a shard that lies otherwise in the asker's map: its revisions would be taken for those of the other half.
+ * 4. A leader that hears no quorum answers that it does not lead: its silence would be taken for "nothing has changed".
+ * 5. A request that the node has no capacity for gets a response that tells of no shard. The sender repeats it after a pause.
+ */
+import {
+  type BucketId,
+  type Clock,
+  emptyBytes,
+  type Logger,
+  type NodeId,
+  type ShardId,
+  usualWorkLimits,
+  WorkQueue,
+} from '../../../base/index.js';
+import { ringHash } from '../../../protocol/ring/index.js';
+import type { Bus, BusMessage, BusSubscription } from '../../../protocol/transport/index.js';
+import {
+  type ChangesAnswer,
+  type ChangesRequest,
+  changesSubject,
+  decodeChangesRequest,
+  encodeChangesAnswer,
+  KeyChange,
+  type ResetReason,
+  type ShardChange,
+  type ShardChanges,
+} from '../../../protocol/wire/index.js';
+import type { Change, Removal, Store } from '../../../storage/state-machine/index.js';
+import type { Group } from '../groups/group.js';
+import type { Groups } from '../groups/groups.js';
+import type { HostOptions } from '../groups/options.js';
+import type { LocalMap } from '../map/local-map.js';
+import type { Reads } from '../operations/reads.js';
+import { QuietShards } from './quiet-shards.js';
+
+/** A follower that went away is not waited with for longer. */
+const maxWaitMs = 10_000;
+/** Less than whoever asks waits for. */
+const maxConfirmMs = 800;
+const quorumCheckEveryMs = 100;
+const maxRemovalsATime = 1000;
+/** Of one shard in one response. */
+export const maxChangesATime = 4096;
+/** Each node has one request here for each watched bucket. */
+export const maxWaitingRequests = 65_536;
+/** Another node waits this long for removals. */
+const removalsPatienceMs = 500;
+/** After the last question somebody may still come back. */
+const watchedMs = 60_000;
+/** A longer one is read by those who are told of it. */
+const maxValueBytes = 64 * 1024;
+/** Of a change, beside its key and value. */
+const changeOverheadBytes = 40;
+const answerOverheadBytes = 16 * 1024;
+const resetCounters = {
+  expired: 'watchResetsExpired',
+  replaced: 'watchResetsReplaced',
+  diverged: 'watchResetsDiverged',
+} as const;
+
+type Done = (answer: ChangesAnswer) => void;
+type Question = {
+  readonly request: ChangesRequest;
+  readonly dueMs: number;
+  readonly done: Done;
+  readonly bucketId: BucketId;
+  /** Up to here there was nothing to tell; below 0: the newest revision is. */
+  readonly looked: Map<ShardId, number>;
+  /** There is something to tell that cannot wait. */
+  hasNews: boolean;
+};
+
+export type ChangeServerParts = {
+  readonly bus: Bus;
+  readonly clock: Clock;
+  readonly logger: Logger;
+  readonly options: Pick<HostOptions, 'cluster' | 'nodeId'>;
+  readonly groups: Groups;
+  readonly store: Store;
+  readonly maps: LocalMap;
+  readonly reads: Pick<Reads, 'confirm'>;
+  readonly peers: { lastHeardMs(node: NodeId): number };
+};
+
+export class ChangeServer {
+  private subscription: BusSubscription | undefined;
+  private readonly waiting = new Set<Question>();
+  private readonly quiet: QuietShards<Question>;
+  private readonly removalReads: WorkQueue;
+  /** Something happened to one of their shards in this turn. */
+  private readonly stirred = new Set<Question>();
+  private askedMs = Number.NEGATIVE_INFINITY;
+  private quorumCheckDueMs = Number.NEGATIVE_INFINITY;
+  readonly counters = {
+    ...{ changeQuestions: 0, changeQuestionsRefused: 0, watchReadsRefused: 0, watchPagesCut: 0 },
+    ...{ watchResetsExpired: 0, watchResetsReplaced: 0, watchResetsDiverged: 0 },
+  };
+
+  constructor(private readonly parts: ChangeServerParts) {
+    this.quiet = new QuietShards(parts.store);
+    this.removalReads = new WorkQueue(parts.clock, 'reads of removals', { ...usualWorkLimits, maxRunning: 4 });
+  }
+
+  start(): void {
+    const { bus, options } = this.parts;
+    const subject = changesSubject(options.cluster, options.nodeId);
+    this.subscription = bus.subscribe('client', subject, (message) => this.receive(message));
+  }
+
+  stop(): void {
+    this.subscription?.unsubscribe();
+  }
+
+  private receive({ payload, replyTo }: BusMessage): void {
+    if (replyTo === undefined) return;
+    let request: ChangesRequest;
+    try {
+      request = decodeChangesRequest(payload);
+    } catch {
+      this.parts.logger.warn({}, 'dropped a malformed question for changes');
+      return;
+    }
+    this.ask(request, (answer) => this.parts.bus.publish('client', replyTo, encodeChangesAnswer(answer)));
+  }
+
+  /** For the watchers of this node as well, who ask in memory. */
+  ask(request: ChangesRequest, done: Done): void {
+    this.counters.changeQuestions++;
+    this.askedMs = this.parts.clock.nowMs();
+    this.parts.store.rememberValues(true);
+    if (request.removals || request.isOver) this.admitRemovals(request, done);
+    else if (request.isFresh) {
+      this.confirm(request, (led) => done(this.found(questionOf(request, 0, done), (shard) => led.has(shard))));
+    } else this.tellOrWait(request, done);
+  }
+
+  /** Watchers of this node were sent a reset. */
+  countResets(reason: ResetReason, watchers: number): void {
+    this.counters[resetCounters[reason]] += watchers;
+  }
+
+  /** A watch request of this node reached a limit. */
+  countLimit(name: 'watchReadsRefused' | 'watchPagesCut'): void {
+    this.counters[name]++;
+  }
+
+  private refuse(done: Done): void {
+    this.counters.changeQuestionsRefused++;
+    done({ shards: [], notLed: [], leaders: [] });
+  }
+
+  private ledGroup(shardId: number): Group | undefined {
+    const group = this.parts.groups.get(shardId as ShardId);
+    return group?.isReadable === true && group.raft.isLeader && this.hearsQuorum(group) ? group : undefined;
+  }
+
+  private hearsQuorum({ raft, nodes }: Group): boolean {
+    const { clock, peers } = this.parts;
+    const nowMs = clock.nowMs();
+    return raft.hearsQuorum((replica) => {
+      const node = nodes.get(replica);
+      return node === undefined ? Number.POSITIVE_INFINITY : nowMs - peers.lastHeardMs(node);
+    });
+  }
+
+  private liesAsAsked(shardId: ShardId, { shardCount = 0 }: ChangesRequest): boolean {
+    if (shardCount === 0) return true;
+    const { maps } = this.parts;
+    return shardCount <= maps.current.shards.length && maps.halvesOf(shardId, shardCount).length === 0;
+  }
+
+  /** Both halves of a split remember what changed in the whole. */
+  private *ownOf<Kind extends { readonly key: Buffer }>(shardId: ShardId, changes: Iterable<Kind>): Generator<Kind> {
+    const { maps } = this.parts;
+    for (const change of changes) if (!maps.hasSplits || maps.shardAt(ringHash(change.key)) === shardId) yield change;
+  }
+
+  /**
+   * Calls back with those that are certainly led here, once they have applied what was committed when it was asked. One that cannot say so soon
+   * holds up none of the others: its leader may have lost the majority, or its disk.
+   */
+  private confirm({ shards }: ChangesRequest, done: (led: ReadonlySet<ShardId>) => void): void {
+    const led = new Set<ShardId>();
+    let open = 1;
+    const timer = this.parts.clock.after(maxConfirmMs, () => {
+      open = Number.POSITIVE_INFINITY;
+      done(new Set(led));
+    });
+    const settle = (): void => {
+      if (--open > 0) return;
+      timer.cancel();
+      done(led);
+    };
+    for (const shard of shards as ShardId[]) {
+      const group = this.ledGroup(shard);
+      if (group === undefined) continue;
+      open++;
+      this.parts.reads.confirm(group, (index) => {
+        if (index !== undefined && this.ledGroup(shard) !== undefined) led.add(shard);
+        settle();
+      });
+    }
+    settle();
+  }
+
+  private tellOrWait(request: ChangesRequest, done: Done): void {
+    const dueMs = this.parts.clock.nowMs() + Math.min(request.waitMs, maxWaitMs);
+    const question = questionOf(request, dueMs, done);
+    const answer = this.found(question);
+    if (request.waitMs === 0 || question.hasNews) {
+      done(answer);
+      return;
+    }
+    if (this.waiting.size >= maxWaitingRequests) {
+      this.counters.changeQuestionsRefused++;
+      // An empty response would be taken for "nothing has changed", and repeated at once.
+      done({ shards: [], notLed: request.shards, leaders: request.shards.map(() => '') });
+      return;
+    }
+    this.waiting.add(question);
+    this.quiet.add(question);
+  }
+
+  private end(question: Question, answer: ChangesAnswer): void {
+    this.waiting.delete(question);
+    this.stirred.delete(question);
+    this.quiet.remove(question);
+    question.done(answer);
+  }
+
+  onApplied({ shardId }: Group): void {
+    if (this.waiting.size === 0) return;
+    for (const question of this.quiet.advance(shardId)) this.stirred.add(question);
+  }
+
+  onRole({ shardId }: Group): void {
+    for (const question of this.quiet.requestsOf(shardId)) this.stirred.add(question);
+  }
+
+  /** Another map is in force. */
+  onMap(): void {
+    if (!this.parts.maps.hasSplits) return;
+    for (const question of this.waiting) this.stirred.add(question);
+    this.parts.groups.schedule();
+  }
+
+  flush(): void {
+    if (this.stirred.size === 0) return;
+    for (const question of [...this.stirred]) {
+      const answer = this.found(question);
+      if (question.hasNews) this.end(question, answer);
+    }
+    this.stirred.clear();
+  }
+
+  /** Answers those whose time is over; to be called every now and then. */
+  check(nowMs: number): void {
+    for (const question of [...this.waiting]) {
+      if (question.dueMs <= nowMs) this.end(question, this.found(question));
+    }
+    if (nowMs >= this.quorumCheckDueMs) {
+      this.quorumCheckDueMs = nowMs + quorumCheckEveryMs;
+      for (const shardId of this.quiet.shardIds) {
+        if (this.ledGroup(shardId) !== undefined) continue;
+        for (const question of this.quiet.requestsOf(shardId)) this.end(question, this.found(question));
+      }
+    }
+    if (nowMs - this.askedMs > watchedMs) this.parts.store.rememberValues(false);
+  }
+
+  /** Shards where nothing happened since the asker knows them are left out, unless the newest revision is wanted. */
+  private found(
+    question: Question,
+    isLed = (shard: ShardId): boolean => this.ledGroup(shard) !== undefined,
+  ): ChangesAnswer {
+    const { request } = question;
+    const answer: ChangesAnswer = { shards: [], notLed: [], leaders: [] };
+    const { since, isFresh } = request;
+    let room = this.roomFor(request);
+    for (const [at, shard] of (request.shards as ShardId[]).entries()) {
+      if (!isLed(shard) || !this.liesAsAsked(shard, request)) {
+        question.hasNews = true;
+        answer.notLed.push(shard);
+        answer.leaders.push(this.parts.groups.get(shard)?.leaderNode ?? '');
+        continue;
+      }
+      const known = this.quiet.knownOf(question, shard);
+      const told = this.changesOf(shard, known, request, room);
+      question.hasNews ||= told.changes.length > 0 || told.isForgotten || told.hasMore === true || known < 0;
+      const failoverLog = this.failoverLogFor(shard, request.failoverNumbers?.[at]);
+      if (!isFresh && told.revision + 1 === since[at] && failoverLog === undefined) continue;
+      room -= bytesOf(told.changes) + (failoverLog?.length ?? 0);
+      answer.shards.push(failoverLog === undefined ? told : { ...told, failoverLog });
+      if (room <= 0) break;
+    }
+    return answer;
+  }
+
+  /** undefined: the asker wants none, or has the span of the newest revision. */
+  private failoverLogFor(shardId: ShardId, known: number | undefined): Buffer | undefined {
+    if (known === undefined) return undefined;
+    const { store } = this.parts;
+    const log = store.places.failoverLogOf(shardId);
+    return log.numberAt(store.revisionOf(shardId)) === known ? undefined : log.bytes;
+  }
+
+  private roomFor({ maxBytes }: ChangesRequest): number {
+    return Math.min(this.parts.bus.maxPayloadBytes - answerOverheadBytes, maxBytes || Number.POSITIVE_INFINITY);
+  }
+
+  private changesOf(shard: ShardId, known: number, request: ChangesRequest, room: number): ShardChanges {
+    const { store } = this.parts;
+    const { bucketId, prefix = emptyBytes, isExact = false } = request;
+    const revision = store.revisionOf(shard);
+    const maxCount = heedsHasMore(request) ? maxChangesATime : Number.POSITIVE_INFINITY;
+    const changes = known < 0 ? [] : store.changesSince(shard, known, bucketId as BucketId, { prefix, isExact });
+    if (changes === undefined) return { shard, revision, isForgotten: true, changes: [] };
+    const head = { shard, revision, isForgotten: false };
+    return fitting(head, this.ownOf(shard, changes), (change) => this.told(change), room, maxCount);
+  }
+
+  /** What memory of changes has no room for is in that of values, unless the key has changed again: then that is told, too. */
+  private told(change: Change): ShardChange {
+    const told = toldChange(change);
+    if (!told.lacksValue) return told;
+    const found = this.parts.store.getNow(change.bucketId, change.key, 0);
+    if (typeof found !== 'object' || found.value?.revision !== change.revision) return told;
+    const { value } = found.value;
+    return value.length > maxValueBytes ? told : { ...told, value: Buffer.from(value), lacksValue: false };
+  }
+
+  private admitRemovals(request: ChangesRequest, done: Done): void {
+    this.removalReads.add({
+      deadlineMs: this.parts.clock.nowMs() + removalsPatienceMs,
+      run: (turn) => void this.tellRemovals(request, done).finally(() => turn.end()),
+      refuse: () => this.refuse(done),
+    });
+  }
+
+  private async tellRemovals(request: ChangesRequest, done: Done): Promise<void> {
+    const { shards, since, bucketId, isOver } = request;
+    const shardId = shards[0] as ShardId;
+    if (this.ledGroup(shardId) === undefined) {
+      done({ shards: [], notLed: [shardId], leaders: [''] });
+      return;
+    }
+    const { store, clock } = this.parts;
+    const newest = store.revisionOf(shardId);
+    try {
+      const known = (since[0] ?? 1) - 1;
+      const removals = isOver
+        ? await store.overSince(shardId, bucketId as BucketId, known, clock.wallMs())
+        : await store.removalsSince(shardId, known, maxRemovalsATime);
+      if (!this.liesAsAsked(shardId, request)) {
+        done({ shards: [], notLed: [shardId], leaders: [''] });
+        return;
+      }
+      const last = removals?.at(-1)?.revision ?? newest;
+      const revision = (removals?.length ?? 0) < maxRemovalsATime ? Math.max(newest, last) : last;
+      const wanted = [...this.ownOf(shardId, removals ?? [])].filter((removal) => removal.bucketId === bucketId);
+      const head = { shard: shardId, revision, isForgotten: removals === undefined };
+      done({ shards: [fitting(head, wanted, toldRemoval, this.roomFor(request))], notLed: [], leaders: [] });
+    } catch (error) {
+      // Whatever does not read here: another replica leads soon.
+      this.parts.logger.warn({ shardId, error: String(error) }, 'could not tell which keys went');
+      done({ shards: [], notLed: [shardId], leaders: [''] });
+    }
+  }
+}
+
+/** A node of release 0.2 sends neither field. It takes a response for all there is, and tells its watchers that they have caught up. */
+const heedsHasMore = ({ maxBytes = 0, failoverNumbers = [] }: ChangesRequest): boolean =>
+  maxBytes > 0 || failoverNumbers.length > 0;
+
+const questionOf = (request: ChangesRequest, dueMs: number, done: Done): Question => ({
+  ...{ request, dueMs, done, bucketId: request.bucketId as BucketId },
+  looked: new Map((request.shards as ShardId[]).map((shard, at) => [shard, (request.since[at] ?? 0) - 1])),
+  hasNews: false,
+});
+
+const bytesOf = (changes: readonly ShardChange[]): number => {
+  let bytes = 0;
+  for (const { key, value } of changes) bytes += changeOverheadBytes + key.length + value.length;
+  return bytes;
+};
+
+/** As many changes as fit into `room`, and one at least. The values of the others are not read. */
+function fitting<Kind>(
+  head: Omit<ShardChanges, 'changes'>,
+  all: Iterable<Kind>,
+  told: (change: Kind) => ShardChange,
+  room: number,
+  maxCount = Number.POSITIVE_INFINITY,
+): ShardChanges {
+  const changes: ShardChange[] = [];
+  let bytes = 0;
+  for (const one of all) {
+    const change = told(one);
+    const last = changes.at(-1);
+    bytes += bytesOf([change]);
+    const isFull = bytes > room || changes.length === maxCount;
+    if (isFull && last !== undefined) return { ...head, changes, revision: last.revision, hasMore: true };
+    changes.push(change);
+  }
+  return { ...head, changes };
+}
+
+const toldChange = ({ revision, kind, bucketId, key, value, expiresAtMs, isLeased }: Change): ShardChange => ({
+  revision,
+  kind,
+  bucketId,
+  key,
+  value: value ?? emptyBytes,
+  lacksValue: value === undefined && kind === KeyChange.Put,
+  expiresAtMs,
+  ...(isLeased && { isLeased }),
+});
+
+const toldRemoval = (removal: Removal): ShardChange => toldChange({ ...removal, value: undefined, expiresAtMs: 0 });

@@ -1,0 +1,175 @@
+/**
+ * Compares the replicas of the shards that are led here: now and then, and on order (`LedShard` has one of them). What differs is told to
+ * whoever asks, and to the replica that is outvoted.
+ */
+import {
+  type Clock,
+  type Logger,
+  levelFor,
+  type ReplicaId,
+  RingraftError,
+  type ShardId,
+  supports,
+} from '../../../base/index.js';
+import type { Bus, BusMessage, BusSubscription } from '../../../protocol/transport/index.js';
+import {
+  type AdminAnswer,
+  type AdminRequest,
+  adminSubject,
+  levelOf,
+  type ReplicaDifference,
+  type ShardComparisons,
+} from '../../../protocol/wire/index.js';
+import type { Store } from '../../../storage/state-machine/index.js';
+import type { Group } from '../groups/group.js';
+import type { Groups } from '../groups/groups.js';
+import type { HostOptions } from '../groups/options.js';
+import type { LocalMap } from '../map/local-map.js';
+import { digestAnswer } from './digest-answers.js';
+import { LedShard } from './led-shard.js';
+
+/** So many of the shards that are led here are compared at a time: the engine keeps for each what it held when that began. */
+const maxAtOnce = 4;
+const lookEveryMs = 1000;
+/** While one is being compared, or waits for it. */
+const lookOftenMs = 100;
+
+export type ComparisonsParts = {
+  readonly bus: Bus;
+  readonly clock: Clock;
+  readonly logger: Logger;
+  readonly store: Pick<Store, 'digests' | 'damage'>;
+  readonly maps: LocalMap;
+  readonly groups: Groups;
+  readonly options: Pick<HostOptions, 'cluster'>;
+  /** The replica here holds something else than a majority of its shard: see `StateDamage`. */
+  readonly onOutvoted: (group: Group, index: number, mayGo: boolean) => void;
+};
+
+export class Comparisons {
+  private readonly led = new Map<ShardId, LedShard>();
+  private readonly underWay = new Set<ShardId>();
+  private readonly inbox: string;
+  private subscription: BusSubscription | undefined;
+  private lookMs = 0;
+  readonly counters = { shardsCompared: 0, differencesFound: 0 };
+
+  constructor(private readonly parts: ComparisonsParts) {
+    this.inbox = parts.bus.newInbox();
+  }
+
+  start(): void {
+    this.subscription = this.parts.bus.subscribe('client', `${this.inbox}.*`, (message) => this.hear(message));
+  }
+
+  stop(): void {
+    this.subscription?.unsubscribe();
+  }
+
+  check(nowMs: number): void {
+    const { groups, maps } = this.parts;
+    // An entry in the system shard's log is proof that the cluster was founded: whoever begins late goes by it.
+    if (!maps.isFounded || nowMs < this.lookMs || groups.isParting || !supports(maps.featureLevel, 'digests')) return;
+    this.noteLed(nowMs);
+    const waiting: LedShard[] = [];
+    for (const [id, shard] of this.led) {
+      if (shard.advance(nowMs)) this.underWay.add(id);
+      else {
+        this.underWay.delete(id);
+        if (shard.isOrdered || nowMs >= shard.dueMs) waiting.push(shard);
+      }
+    }
+    const next = waiting.sort(
+      (one, other) => Number(other.isOrdered) - Number(one.isOrdered) || one.dueMs - other.dueMs,
+    );
+    for (const shard of next.slice(0, Math.max(0, maxAtOnce - this.underWay.size))) shard.begin(nowMs);
+    this.lookMs = nowMs + (this.underWay.size + waiting.length > 0 ? lookOftenMs : lookEveryMs);
+  }
+
+  /** Follows who leads. */
+  private noteLed(nowMs: number): void {
+    const { groups } = this.parts;
+    for (const [id, { group, term }] of this.led) {
+      const isLed = groups.get(id) === group && group.raft.isLeader && group.raft.currentTerm === term;
+      if (isLed) continue;
+      group.difference = undefined;
+      this.led.delete(id);
+      this.underWay.delete(id);
+    }
+    for (const group of groups) {
+      if (group.raft.isLeader && !this.led.has(group.shardId)) this.led.set(group.shardId, this.ledShard(group, nowMs));
+    }
+  }
+
+  private ledShard(group: Group, nowMs: number): LedShard {
+    const onCompared = (index: number, difference: ReplicaDifference | undefined): void => {
+      this.counters.shardsCompared++;
+      if (difference === undefined) return;
+      this.counters.differencesFound++;
+      this.parts.logger.error({ shardId: group.shardId, index, ...difference }, 'the replicas of a shard differ');
+    };
+    const parts = {
+      ...this.parts,
+      ask: (replicaId: ReplicaId, index: number, isWhole: boolean): void => this.ask(group, replicaId, index, isWhole),
+      tellOutvoted: (replicaId: ReplicaId, index: number, mayGo: boolean): void =>
+        this.tellOutvoted(group, replicaId, index, mayGo),
+      onCompared,
+    };
+    return new LedShard(parts, group, nowMs);
+  }
+
+  private ask(group: Group, replicaId: ReplicaId, index: number, isWhole: boolean): void {
+    const { shardId } = group;
+    if (replicaId === group.replicaId) {
+      const answer = digestAnswer(this.parts.store, group, index, isWhole);
+      this.led.get(shardId)?.hear(index, isWhole, answer, this.parts.clock.nowMs());
+      return;
+    }
+    const replyTo = `${this.inbox}.${shardId}-${index}-${isWhole ? 'whole' : 'root'}`;
+    this.send(group, replicaId, { op: 'digest', shardId, index, isWhole }, replyTo);
+  }
+
+  private hear({ subject, payload, noResponders }: BusMessage): void {
+    const [shardId, index, what] = subject.slice(this.inbox.length + 1).split('-');
+    const answer = noResponders ? undefined : (JSON.parse(payload.toString()) as AdminAnswer);
+    // Who refuses is as good as away.
+    if (answer === undefined || !('digest' in answer)) return;
+    const shard = this.led.get(Number(shardId) as ShardId);
+    shard?.hear(Number(index), what === 'whole', answer.digest, this.parts.clock.nowMs());
+  }
+
+  private tellOutvoted(group: Group, replicaId: ReplicaId, index: number, mayGo: boolean): void {
+    const { shardId } = group;
+    if (replicaId === group.replicaId) this.parts.onOutvoted(group, index, mayGo);
+    else this.send(group, replicaId, { op: 'outvoted', shardId, replicaId, index, mayGo });
+  }
+
+  private send(group: Group, replicaId: ReplicaId, request: AdminRequest, replyTo?: string): void {
+    const { bus, options } = this.parts;
+    const node = group.nodes.get(replicaId);
+    if (node === undefined) return;
+    const subject = adminSubject(options.cluster, node);
+    bus.publish('client', subject, Buffer.from(JSON.stringify(request)), replyTo === undefined ? {} : { replyTo });
+  }
+
+  /** Of the shards that are led here. Those in `order` are to be compared anew. Throws CONFIG while the cluster has no such entries. */
+  tell(order: readonly ShardId[]): ShardComparisons {
+    const { clock, maps } = this.parts;
+    if (order.length > 0 && !supports(maps.featureLevel, 'digests')) {
+      const message = `replicas are compared from feature level ${levelFor('digests')} on; this cluster has ${levelOf(maps.current)}`;
+      throw new RingraftError('CONFIG', message);
+    }
+    const nowMs = clock.nowMs();
+    this.noteLed(nowMs);
+    for (const id of order) {
+      const shard = this.led.get(id);
+      if (shard !== undefined) shard.isOrdered = true;
+    }
+    if (order.length > 0) this.lookMs = nowMs;
+    const led = [...this.led];
+    return {
+      comparisons: led.flatMap(([, shard]) => shard.comparison(nowMs) ?? []),
+      underWay: led.flatMap(([id, { isOrdered }]) => (isOrdered || this.underWay.has(id) ? [id] : [])),
+    };
+  }
+}

@@ -1,0 +1,74 @@
+/** What the digests of a shard's replicas say together. Pure. */
+import type { BucketId, NodeId, ReplicaId } from '../../../base/index.js';
+import type { DigestAnswer, HashText, ReplicaDifference } from '../../../protocol/wire/index.js';
+import { type Arc, HashTree } from '../../../storage/state-machine/index.js';
+
+/** Whoever looks for them needs no more. */
+const maxArcs = 8;
+
+export type ComparedReplica = {
+  readonly id: ReplicaId;
+  /** Where it lives; undefined: nobody knows. */
+  readonly node: NodeId | undefined;
+  /** undefined: it did not answer. */
+  readonly answer: DigestAnswer | undefined;
+};
+
+export type Verdict = {
+  /** Replicas that hold the same, the most of them first. */
+  readonly sides: readonly (readonly ComparedReplica[])[];
+  /** They could not be compared. */
+  readonly missing: readonly ComparedReplica[];
+  /** They hold something else than a majority of all. */
+  readonly outvoted: readonly ComparedReplica[];
+};
+
+/** Of every voter of the shard. */
+export function judgeReplicas(replicas: readonly ComparedReplica[]): Verdict {
+  const byRoot = new Map<HashText, ComparedReplica[]>();
+  for (const replica of replicas) {
+    const { state, root } = replica.answer ?? {};
+    if (state !== 'ready' || root === undefined) continue;
+    const side = byRoot.get(root);
+    if (side === undefined) byRoot.set(root, [replica]);
+    else side.push(replica);
+  }
+  const sides = [...byRoot.values()].sort((one, other) => other.length - one.length);
+  const compared = new Set(sides.flat());
+  const isDecided = 2 * (sides[0]?.length ?? 0) > replicas.length;
+  return {
+    sides,
+    missing: replicas.filter((replica) => !compared.has(replica)),
+    outvoted: isDecided ? sides.slice(1).flat() : [],
+  };
+}
+
+/** Where the sides differ, by what one of each has told as a whole; undefined: there is one side at most. */
+export function differenceOf({ sides, outvoted }: Verdict, arc: Arc): ReplicaDifference | undefined {
+  const [first, ...others] = sides.map(([one]) => one?.answer ?? {});
+  if (first === undefined || others.length === 0) return undefined;
+  const buckets = new Set<BucketId>();
+  const places = new Map<number, Arc>();
+  for (const other of others) {
+    for (const id of differingBuckets(first, other)) buckets.add(id);
+    for (const place of differingArcs(first, other, arc)) places.set(place.start, place);
+  }
+  const arcs = [...places.values()].sort((one, other) => one.start - other.start).slice(0, maxArcs);
+  return {
+    sides: sides.map((side) => side.flatMap(({ node }) => node ?? []).sort()),
+    isDecided: outvoted.length > 0,
+    buckets: [...buckets].sort((one, other) => one - other),
+    arcs: arcs.map(({ start, end }) => [start, end]),
+  };
+}
+
+function differingBuckets(one: Partial<DigestAnswer>, other: Partial<DigestAnswer>): readonly BucketId[] {
+  const [hashes, others] = [new Map(one.buckets), new Map(other.buckets)];
+  return [...new Set([...hashes.keys(), ...others.keys()])].filter((id) => hashes.get(id) !== others.get(id));
+}
+
+function differingArcs(one: Partial<DigestAnswer>, other: Partial<DigestAnswer>, arc: Arc): readonly Arc[] {
+  const [leaves, others] = [one.leaves, other.leaves].map((text = '') => Buffer.from(text, 'base64'));
+  if (leaves === undefined || leaves.length === 0 || leaves.length !== others?.length) return [arc];
+  return HashTree.decode(arc, leaves).differences(HashTree.decode(arc, others));
+}

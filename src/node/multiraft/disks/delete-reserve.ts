@@ -1,0 +1,113 @@
+/**
+ * Disk space that the node holds in a file, so that it can log and apply deletes, move live values and restart on a disk without any
+ * free space. Another program may take whatever becomes free, so the file is never released as a whole: it shrinks by what one write
+ * needs, just before that write, and grows again afterwards.
+ *
+ * Invariants:
+ * 1. The file changes its size in one operation at a time. The writes themselves may overlap and nest.
+ * 2. While little is free, the node takes back only what it released or freed itself: the rest may be another node's loan.
+ */
+
+export type ReserveFile = {
+  readonly heldBytes: number;
+  /** Grows as far as the disk allows: a full disk is no error. */
+  resize(bytes: number): Promise<void>;
+};
+
+const mebibyte = 1024 * 1024;
+/** Added to each loan for partial blocks, metadata and errors of the estimate. */
+const slackBytes = 256 * 1024;
+/** Free space up to this amount may have been released by other nodes on the same file system. */
+const sharedBytes = 8 * mebibyte;
+/** For a small log segment and batches of deletes. */
+const minBytes = 4 * mebibyte;
+/** For the writes that were accepted before the deletes, and for reopening the engine. */
+const maxBacklogBytes = 28 * mebibyte;
+const maxShareOfDisk = 0.2;
+
+export type ValueFileSizes = { readonly bytes: number; readonly largestBytes: number };
+
+/** A value file is removed only after its live values have been copied, so the reserve includes the largest one. */
+export function deleteReserveBytes({ bytes, largestBytes }: ValueFileSizes, diskBytes: number): number {
+  const wanted = minBytes + Math.min(maxBacklogBytes, bytes) + largestBytes;
+  return Math.min(Math.ceil(wanted / mebibyte) * mebibyte, Math.floor(diskBytes * maxShareOfDisk));
+}
+
+export class DeleteReserve {
+  targetBytes: number;
+  /** Released for writes that are in progress. */
+  private lentBytes = 0;
+  private lastFreeBytes = Number.POSITIVE_INFINITY;
+  private resizing: Promise<unknown> = Promise.resolve();
+
+  constructor(
+    private readonly file: ReserveFile,
+    private readonly freeBytes: () => Promise<number>,
+  ) {
+    this.targetBytes = file.heldBytes;
+  }
+
+  get heldBytes(): number {
+    return this.file.heldBytes;
+  }
+
+  canLend(bytes: number): boolean {
+    return this.lastFreeBytes + this.heldBytes >= bytes + slackBytes;
+  }
+
+  /** As `SpaceLender.lend` of src/storage/engine. */
+  async lend<T>(bytes: number, write: () => Promise<T>, freedBytes = 0): Promise<T> {
+    const releasedBytes = await this.inTurn(() => this.release(bytes));
+    let unusedBytes = releasedBytes;
+    try {
+      const result = await write();
+      unusedBytes = Math.max(0, releasedBytes - bytes) + freedBytes;
+      return result;
+    } finally {
+      this.lentBytes -= releasedBytes;
+      if (unusedBytes > 0) await this.inTurn(() => this.grow(unusedBytes, 0)).catch(() => {});
+    }
+  }
+
+  /** Brings the file to its target size, as far as there is free space. */
+  settle(): Promise<void> {
+    return this.inTurn(() =>
+      this.heldBytes > this.targetBytes
+        ? this.file.resize(this.targetBytes)
+        : this.grow(Number.POSITIVE_INFINITY, sharedBytes),
+    );
+  }
+
+  private inTurn<T>(operation: () => Promise<T>): Promise<T> {
+    const result = this.resizing.then(operation);
+    this.resizing = result.catch(() => {});
+    return result;
+  }
+
+  /** Free space that no write in progress counts on. A file system that does not report it is not full. */
+  private async measure(): Promise<number> {
+    const freeBytes = await this.freeBytes().catch(() => Number.POSITIVE_INFINITY);
+    this.lastFreeBytes = Math.max(0, freeBytes - this.lentBytes);
+    return this.lastFreeBytes;
+  }
+
+  private async release(bytes: number): Promise<number> {
+    const freeBytes = await this.measure();
+    if (freeBytes >= bytes + sharedBytes) return 0;
+    if (!this.canLend(bytes)) {
+      const message = `${bytes + slackBytes} bytes are needed, and ${freeBytes + this.heldBytes} are free or reserved`;
+      throw Object.assign(new Error(message), { code: 'ENOSPC' });
+    }
+    const releasedBytes = Math.min(this.heldBytes, bytes + slackBytes);
+    if (releasedBytes > 0) await this.file.resize(this.heldBytes - releasedBytes);
+    this.lentBytes += releasedBytes;
+    return releasedBytes;
+  }
+
+  private async grow(maxBytes: number, leftFreeBytes: number): Promise<void> {
+    const bytes = Math.min(maxBytes, this.targetBytes - this.heldBytes, (await this.measure()) - leftFreeBytes);
+    if (bytes <= 0) return;
+    await this.file.resize(this.heldBytes + bytes);
+    await this.measure();
+  }
+}

@@ -1,0 +1,78 @@
+/** What this node knows of its disk and the others', and what follows from that for who leads. */
+import type { Logger, NodeId } from '../../../base/index.js';
+import type { ComparedDiskSpeed } from '../../../protocol/wire/index.js';
+import type { Wal } from '../../../storage/wal/index.js';
+import type { Groups } from '../groups/groups.js';
+import type { HostOptions } from '../groups/options.js';
+import type { Fitness } from '../turn/group-inbox.js';
+import type { Peers } from '../turn/peers.js';
+import type { Duty } from '../turn/ticker.js';
+import type { DiskRoom } from './disk-room.js';
+import { DiskWatch } from './disk-watch.js';
+import { FullDisk } from './full-disk.js';
+import { SlowDisk, type SlowDiskOf } from './slow-disk.js';
+
+export type DisksParts = {
+  readonly logger: Logger;
+  readonly wal: Wal;
+  /** Absent: there is always room. */
+  readonly room?: DiskRoom;
+  readonly groups: Groups;
+  readonly peers: Peers;
+  readonly options: HostOptions;
+};
+
+export class Disks implements Fitness, Duty {
+  private readonly watch: DiskWatch;
+  private readonly slow: SlowDisk;
+  private readonly full: FullDisk;
+
+  constructor(private readonly parts: DisksParts) {
+    this.watch = new DiskWatch({ ...parts, stallMs: parts.options.limits.diskStallMs });
+    this.slow = new SlowDisk(parts);
+    this.full = new FullDisk(parts);
+  }
+
+  check(nowMs: number): void {
+    this.watch.check(nowMs);
+    // Before the node stops it gives up what it leads, to whomever it can.
+    if (!this.parts.groups.isParting) this.slow.check(nowMs);
+    this.full.check(nowMs);
+  }
+
+  get isStalled(): boolean {
+    return this.watch.isStalled;
+  }
+
+  get takesEntries(): boolean {
+    return !this.parts.wal.isOverrun;
+  }
+
+  refusesToLead(by: NodeId): boolean {
+    return this.full.isFull || this.slow.isPushedToLead(by);
+  }
+
+  /** Whether a node should not lead, by its own account. */
+  isUnfit(node: NodeId): boolean {
+    return this.parts.peers.isDiskSlow(node) === true || this.full.isFullOn(node);
+  }
+
+  /** Who knows whether the disk of another node is full. */
+  askForFullDisks(isFullOn: (node: NodeId) => boolean): void {
+    this.full.isFullOn = isFullOn;
+  }
+
+  /** Of this node. */
+  get speed(): ComparedDiskSpeed {
+    return this.slow.speed;
+  }
+
+  /** Nodes whose disks are much slower than others', as far as this one knows. */
+  get slowOnes(): readonly SlowDiskOf[] {
+    return this.slow.slowDisks(this.parts.options.nodeId);
+  }
+
+  get counters(): { readonly diskStalls: number } {
+    return { diskStalls: this.watch.stalls };
+  }
+}

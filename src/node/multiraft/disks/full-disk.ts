@@ -1,0 +1,62 @@
+/**
+ * What a node does whose disk is full: others lead in its stead, where theirs have room. Where none has, it goes on leading, for the
+ * sake of reads and deletes, and refuses all other writes.
+ */
+import type { NodeId, ReplicaId } from '../../../base/index.js';
+import type { Group } from '../groups/group.js';
+import type { Groups } from '../groups/groups.js';
+import type { HostOptions } from '../groups/options.js';
+import { StandIns } from '../groups/stand-ins.js';
+import type { DiskRoom } from './disk-room.js';
+
+export type FullDiskParts = {
+  /** Absent: there is always room. */
+  readonly room?: Pick<DiskRoom, 'isFull'>;
+  readonly groups: Groups;
+  readonly options: Pick<HostOptions, 'raft'>;
+};
+
+export class FullDisk {
+  /** Whether the disk of another node is full, by its own account. */
+  isFullOn: (node: NodeId) => boolean = () => false;
+  private wasFull = false;
+
+  constructor(private readonly parts: FullDiskParts) {}
+
+  /** A node whose disk is full does not take a leadership that it is offered. */
+  get isFull(): boolean {
+    return this.parts.room?.isFull === true;
+  }
+
+  check(nowMs: number): void {
+    const { isFull } = this;
+    if (!isFull && !this.wasFull) return;
+    this.wasFull = isFull;
+    for (const group of this.parts.groups) {
+      if (!isFull) this.welcome(group);
+      else if (group.raft.isLeader) this.relieve(group, nowMs);
+    }
+  }
+
+  private welcome(group: Group): void {
+    group.whileFull = 'taken';
+    group.roomier = new StandIns();
+  }
+
+  private relieve(group: Group, nowMs: number): void {
+    const { raft, roomier, nodes } = group;
+    if (roomier.isNew(raft.currentTerm)) group.whileFull = 'elsewhere';
+    if (!roomier.isDue(nowMs)) return;
+    const hasRoom = (id: ReplicaId): boolean => !this.isFullOn(nodes.get(id) as NodeId);
+    const next = roomier.candidates(group).find(hasRoom);
+    if (next === undefined) {
+      group.whileFull = roomier.expected(group).some(hasRoom) ? 'elsewhere' : 'refused';
+      roomier.lookAgain(nowMs);
+      return;
+    }
+    group.whileFull = 'elsewhere';
+    raft.transferLeadership(next, nowMs);
+    roomier.noteAsked(next, nowMs + this.parts.options.raft.electionTimeoutMs);
+    this.parts.groups.mark(group);
+  }
+}

@@ -1,0 +1,174 @@
+/**
+ * Gathers the writes that one group receives in one turn into as few log entries as their size allows.
+ *
+ * Invariants: 1. commands keep the order of arrival. 2. An entry exceeds `maxEntryBytes`, or `maxEntryOldBytes` of old values, only
+ * when a single command does. 3. `operations[i]` of a taken entry is where `commands[i]` came from.
+ */
+import { assert, mapKey } from '../../../base/index.js';
+import {
+  type Command,
+  type CommandBatch,
+  CommandKind,
+  encodeCommandBatch,
+  OperationKind,
+  type SessionReference,
+} from '../../../protocol/wire/index.js';
+import { maxEntryOldBytes } from '../../../storage/state-machine/index.js';
+import type { PendingOperation } from './pending.js';
+
+const commandOverheadBytes = 48;
+
+const commandKinds = {
+  [OperationKind.Put]: CommandKind.Put,
+  [OperationKind.Delete]: CommandKind.Delete,
+  [OperationKind.Increment]: CommandKind.Increment,
+  [OperationKind.Append]: CommandKind.Append,
+  [OperationKind.Touch]: CommandKind.Touch,
+  [OperationKind.Purge]: CommandKind.Purge,
+  [OperationKind.GrantLease]: CommandKind.GrantLease,
+  [OperationKind.Transaction]: CommandKind.Transaction,
+  [OperationKind.Restore]: CommandKind.Restore,
+  [OperationKind.Refuse]: CommandKind.Refuse,
+} as const;
+
+/** The mutation an operation asks for; undefined for reads, and for what is unknown here. */
+export const commandKindOf = (kind: OperationKind): CommandKind | undefined =>
+  commandKinds[kind as keyof typeof commandKinds];
+
+/** Nothing is left of what is purged, a lease has no value, and what is restored has all its versions with it. */
+const withoutVersions: ReadonlySet<OperationKind> = new Set([
+  OperationKind.Purge,
+  OperationKind.GrantLease,
+  OperationKind.Restore,
+]);
+
+type Building = {
+  readonly batch: CommandBatch;
+  /** Which of the batch's sessions the last command was of; 0: none yet. */
+  session: number;
+  /** Where each client's session is, once there are several: most entries speak for one client. */
+  sessions: Map<string, number> | undefined;
+  readonly operations: PendingOperation[];
+  bytes: number;
+  /** Of the old values that its commands need whole. */
+  oldBytes: number;
+};
+
+export type BuiltEntry = {
+  readonly data: Buffer;
+  readonly batch: CommandBatch;
+  readonly operations: readonly PendingOperation[];
+};
+
+/** The place, from 1 on, of the client's session among those of the entry. */
+function sessionIn(building: Building, clientId: string, ackedBelow: number): number {
+  const { sessions } = building.batch;
+  const last = sessions[building.session - 1];
+  const known = last?.clientId === clientId ? building.session : building.sessions?.get(clientId);
+  if (known !== undefined) {
+    building.session = known;
+    const reference = sessions[known - 1];
+    if (reference !== undefined && reference.ackedBelow < ackedBelow) reference.ackedBelow = ackedBelow;
+    return known;
+  }
+  building.session = sessions.push({ clientId, ackedBelow });
+  if (building.session === 1) return 1;
+  building.sessions ??= new Map([[(sessions[0] as SessionReference).clientId, 1]]);
+  building.sessions.set(clientId, building.session);
+  return building.session;
+}
+
+export class CommandBuilder {
+  private building: Building[] = [];
+  /** See `OldValues.bytesFor`. */
+  oldBytesOf: ((command: Command) => number) | undefined;
+
+  constructor(private readonly maxEntryBytes: number) {}
+
+  get isEmpty(): boolean {
+    return this.building.length === 0;
+  }
+
+  /**
+   * `nowMs` is the leader's wall clock: the time all replicas will use to decide about this command. `maxValueBytes` is
+   * what a value may grow to, `maxVersions` how many of its versions are kept, `fullBuckets` where it may add nothing.
+   */
+  add(
+    pending: PendingOperation,
+    batch: SessionReference,
+    nowMs: number,
+    maxValueBytes: number,
+    maxVersions = 0,
+    fullBuckets?: Buffer,
+  ): void {
+    const { operation } = pending;
+    const kind = commandKindOf(operation.kind);
+    assert(kind !== undefined, 'only writes become commands');
+    const isItsOwn = operation.clientId.length > 0;
+    const clientId = isItsOwn ? mapKey(operation.clientId) : batch.clientId;
+    const ackedBelow = isItsOwn ? 0 : batch.ackedBelow;
+    const { key, value, expectedValue, lease } = operation;
+    const bytes = key.length + value.length + expectedValue.length + (lease?.length ?? 0) + commandOverheadBytes;
+    const command: Command = {
+      kind,
+      bucketId: operation.bucketId,
+      key: operation.key,
+      value: operation.value,
+      condition: operation.condition,
+      expectedRevision: operation.expectedRevision,
+      expectedValue: operation.expectedValue,
+      expiresAtMs: 0,
+      session: 0,
+      sequence: operation.sequence,
+      maxValueBytes: operation.kind === OperationKind.Append ? maxValueBytes : 0,
+      maxOldValueBytes: operation.maxOldValueBytes,
+      maxVersions: withoutVersions.has(operation.kind) ? 0 : maxVersions,
+      versionsTtlMs: 0,
+    };
+    if (lease !== undefined) command.lease = lease;
+    if (fullBuckets !== undefined) command.fullBuckets = fullBuckets;
+    const oldBytes = this.oldBytesOf?.(command) ?? 0;
+    let current = this.building[this.building.length - 1];
+    if (
+      current === undefined ||
+      current.bytes + bytes > this.maxEntryBytes ||
+      current.oldBytes + oldBytes > maxEntryOldBytes
+    ) {
+      current = {
+        batch: { timeStampMs: nowMs, featureLevel: 0, sessions: [], commands: [] },
+        session: 0,
+        sessions: undefined,
+        operations: [],
+        bytes: 0,
+        oldBytes: 0,
+      };
+      this.building.push(current);
+    }
+    if (operation.sequence > 0) command.session = sessionIn(current, clientId, ackedBelow);
+    if (operation.ttlMs > 0) command.expiresAtMs = current.batch.timeStampMs + operation.ttlMs;
+    current.batch.commands.push(command);
+    current.operations.push(pending);
+    current.bytes += bytes;
+    current.oldBytes += oldBytes;
+  }
+
+  /** Commands may have waited for the disk or for a backup's hold. Their TTLs count from now, so that none begins before its request. */
+  restamp(nowMs: number): void {
+    for (const { batch } of this.building) {
+      const lateMs = nowMs - batch.timeStampMs;
+      if (lateMs === 0) continue;
+      batch.timeStampMs = nowMs;
+      for (const command of batch.commands) if (command.expiresAtMs > 0) command.expiresAtMs += lateMs;
+    }
+  }
+
+  /** The entries of this turn, by the rules of a feature level; the builder is empty afterwards. */
+  take(featureLevel = 0): readonly BuiltEntry[] {
+    const built = this.building.map(({ batch, operations }) => {
+      batch.featureLevel = featureLevel;
+      return { data: encodeCommandBatch(batch), batch, operations };
+    });
+    this.building = [];
+    return built;
+  }
+}

@@ -1,0 +1,270 @@
+/**
+ * The leases of the shards that are led here: renewed, shown and ended.
+ *
+ * Invariants:
+ * 1. Only the log ends a lease. The leader counts how long it has left, by a clock that does not jump, and then proposes its end.
+ * 2. It counts from the last renewal, or from when it first saw the lease as the leader of its term; not while this node slept, since nobody
+ *    could renew then. So neither an election nor a pause ends what is renewed in time.
+ * 3. Whoever is told "renewed" was told by a leader that still led after the request had come (ReadIndex), and had proposed no end.
+ * 4. What hangs on a lease that is over is proposed to go until nothing does: one entry at a time, of at most `maxCommands`.
+ */
+import { type BucketId, type Clock, supports, systemShardId } from '../../../base/index.js';
+import {
+  areLocksHeld,
+  type Command,
+  CommandKind,
+  ConditionKind,
+  encodeLeaseFacts,
+  type LeasePosition,
+  type ListedLeases,
+  locksHeldWords,
+  type Operation,
+  OperationKind,
+  ownCommand,
+} from '../../../protocol/wire/index.js';
+import type { AppliedEntry, Lease, LeaseTable, Store } from '../../../storage/state-machine/index.js';
+import type { Group } from '../groups/group.js';
+import type { Groups } from '../groups/groups.js';
+import { proposeOwn } from '../groups/own-entries.js';
+import type { PendingOperation } from '../groups/pending.js';
+import { keptVersions } from '../map/kept-versions.js';
+import type { LocalMap } from '../map/local-map.js';
+import type { Answers } from '../operations/answers.js';
+import { isSingleUse, lineOf } from '../operations/lock-keys.js';
+import { elsewhereResult, errorResult, okResult } from '../operations/results.js';
+import type { AppliedFollower, RoleFollower } from '../turn/subscribers.js';
+import { leasePage } from './lease-list.js';
+import { migrationOf } from './lease-migration.js';
+import { LedLeases } from './led-leases.js';
+
+const everyMs = 50;
+/** Of what goes by between two looks no more counts: the node has slept, or was too busy to hear of renewals. */
+const maxStepMs = 100;
+/** Of one entry. */
+const maxCommands = 256;
+/** Of the names of keys in an answer. */
+const maxShownBytes = 64 * 1024;
+
+export type LeaseKeeperParts = {
+  readonly clock: Clock;
+  readonly store: Pick<Store, 'oldValues' | 'leasesOf' | 'places'>;
+  readonly maps: LocalMap;
+  readonly groups: Groups;
+  readonly answers: Answers;
+};
+
+export class LeaseKeeper implements AppliedFollower, RoleFollower {
+  private readonly led = new Map<Group, LedLeases>();
+  /** How long this node was awake. */
+  private awakeMs = 0;
+  private lookedMs: number | undefined;
+  private nextMs = Number.NEGATIVE_INFINITY;
+  readonly counters = { leasesRenewed: 0, leasesEnded: 0 };
+
+  constructor(private readonly parts: LeaseKeeperParts) {}
+
+  private now(nowMs = this.parts.clock.nowMs()): number {
+    this.awakeMs += Math.min(maxStepMs, Math.max(0, nowMs - (this.lookedMs ?? nowMs)));
+    this.lookedMs = nowMs;
+    return this.awakeMs;
+  }
+
+  check(nowMs: number): void {
+    const awakeMs = this.now(nowMs);
+    if (awakeMs < this.nextMs) return;
+    this.nextMs = awakeMs + everyMs;
+    const { maps, groups } = this.parts;
+    if (!supports(maps.featureLevel, 'leases')) return;
+    for (const group of groups) if (group.shardId !== systemShardId && this.leads(group)) this.look(group);
+  }
+
+  private leads({ raft, leaderTerm, isRemoved, installing }: Group): boolean {
+    const isInOffice = raft.isLeader && leaderTerm === raft.currentTerm;
+    return isInOffice && !isRemoved && !installing && !this.parts.groups.isParting;
+  }
+
+  private ledOf(group: Group): LedLeases {
+    const known = this.led.get(group);
+    if (known?.term === group.leaderTerm) return known;
+    const led = new LedLeases(group.leaderTerm);
+    this.led.set(group, led);
+    return led;
+  }
+
+  /** Has end what is to end. */
+  private look(group: Group): void {
+    const leases = this.parts.store.leasesOf(group.shardId);
+    if (leases.size === 0 && !this.led.has(group)) return;
+    const led = this.ledOf(group);
+    for (const { pending, revision } of led.takeEnded(leases)) {
+      this.parts.answers.answer(pending, okResult(pending.operation.requestId, revision, true));
+    }
+    if (led.proposedAt !== undefined) return;
+    const due = led.due(leases, this.now(), maxCommands);
+    if (due.length > 0) this.propose(group, led, due);
+    else this.migrate(group, led, leases);
+  }
+
+  private migrate(group: Group, led: LedLeases, leases: LeaseTable): void {
+    const { maps } = this.parts;
+    const { legacy } = leases;
+    if (!supports(maps.featureLevel, 'leaseRecords') || legacy.keys.size + legacy.leases.size === 0) return;
+    const commands = migrationOf(leases, maps.current.buckets, maxCommands);
+    if (commands.length > 0) this.proposeCommands(group, led, commands);
+  }
+
+  private proposeCommands(group: Group, led: LedLeases, commands: Command[]): boolean {
+    const proposed = proposeOwn(this.parts, group, commands);
+    if (proposed === undefined) return false;
+    led.proposedAt = proposed.index;
+    group.proposals.push({ index: proposed.index, term: proposed.term, operations: [] });
+    this.parts.groups.mark(group);
+    return true;
+  }
+
+  private propose(group: Group, led: LedLeases, due: readonly Lease[]): void {
+    const { maps, store } = this.parts;
+    const commands: Command[] = [];
+    const ending: Lease[] = [];
+    for (const lease of due) {
+      if (commands.length >= maxCommands) break;
+      const { bucketId, name, revision: expectedRevision } = lease;
+      if (!lease.isOver) {
+        ending.push(lease);
+        commands.push(ownCommand(CommandKind.EndLease, bucketId, name, { expectedRevision }));
+      }
+      const bucket = maps.bucket(bucketId);
+      for (const { key, revision } of lease.keys) {
+        if (commands.length >= maxCommands) break;
+        // Otherwise every acquisition of a lock would leave versions behind, and fill the bucket's quota.
+        const kept = keptVersions(isSingleUse(key, name) ? undefined : bucket);
+        commands.push(ownCommand(CommandKind.ExpireLeased, bucketId, key, { ...kept, expectedRevision: revision }));
+      }
+    }
+    // The next look finds what does not fit into this entry.
+    const [entry = []] = store.oldValues.divide(group.shardId, commands);
+    ending.length = entry.filter(({ kind }) => kind === CommandKind.EndLease).length;
+    // It is looked at again soon, and a renewal may come before.
+    if (!this.proposeCommands(group, led, entry)) return;
+    for (const lease of ending) led.end(lease);
+    this.counters.leasesEnded += ending.length;
+  }
+
+  onApplied(group: Group, applied: readonly AppliedEntry[]): void {
+    if (this.led.size === 0) return;
+    const led = this.led.get(group);
+    const own = led?.proposedAt === undefined ? undefined : applied.find(({ entry }) => entry.index === led.proposedAt);
+    if (led === undefined || own === undefined) return;
+    led.proposedAt = undefined;
+    // A key that something else holds fast is asked for again at the next look.
+    const isStuck = own.outcomes.every(({ found }) => !found);
+    if (this.leads(group) && !isStuck) this.look(group);
+  }
+
+  /** Whoever leads from here on counts anew. An end that was asked for may have been proposed. */
+  onRole(group: Group): void {
+    const led = this.led.get(group);
+    if (led === undefined || led.term === group.leaderTerm) return;
+    this.led.delete(group);
+    this.giveUp(group, led);
+  }
+
+  /** Leases that are the other half's now have not ended. */
+  onCut(group: Group): void {
+    this.onRemoved(group);
+  }
+
+  onRemoved(group: Group): void {
+    const led = this.led.get(group);
+    this.led.delete(group);
+    if (led !== undefined) this.giveUp(group, led);
+  }
+
+  private giveUp(group: Group, { waiting }: LedLeases): void {
+    const { answers } = this.parts;
+    for (const { pending } of waiting) {
+      answers.answer(pending, answers.notLeader(pending.operation.requestId, group.leaderNode, true));
+    }
+  }
+
+  /** Of an operation whose read index is applied. */
+  serve(group: Group, pending: PendingOperation): void {
+    const { answers, store, maps, clock } = this.parts;
+    const { requestId, kind, bucketId, key, condition, expectedRevision } = pending.operation;
+    if (!this.leads(group)) {
+      answers.answer(pending, answers.notLeader(requestId, group.leaderNode, false));
+      return;
+    }
+    if (store.places.hasLost(group.shardId, key)) {
+      answers.answer(pending, elsewhereResult(requestId));
+      return;
+    }
+    const wanted = condition === ConditionKind.Revision ? expectedRevision : 0;
+    const leases = store.leasesOf(group.shardId);
+    const lease = leases.find(bucketId, key, wanted);
+    const led = this.ledOf(group);
+    if (kind === OperationKind.EndLease) {
+      this.end(group, led, pending, lease ?? this.formerLease(leases, pending.operation, wanted));
+    } else if (lease === undefined) {
+      const isShown = kind === OperationKind.ShowLease;
+      const over = errorResult(requestId, 'LEASE_OVER', 'there is no such lease: it is over, or was never granted');
+      answers.answer(pending, isShown ? okResult(requestId, 0, false) : over);
+    } else if (kind === OperationKind.ShowLease) {
+      this.show(led, pending, lease);
+    } else if (areLocksHeld(maps.current, clock.wallMs()) && lineOf(key) !== undefined) {
+      // A waiter of before the recovery renews its lease before it takes the lock.
+      answers.answer(pending, errorResult(requestId, 'BUSY', locksHeldWords));
+    } else if (led.isEnding(lease)) {
+      answers.answer(pending, errorResult(requestId, 'BUSY', 'the lease is about to end'));
+    } else {
+      led.renew(lease, this.now());
+      this.counters.leasesRenewed++;
+      answers.answer(pending, okResult(requestId, lease.revision, true));
+    }
+  }
+
+  /** A lease of this name that is over and still has keys, or an orphan of a bucket that this one replaced. */
+  private formerLease(leases: LeaseTable, { bucketId, key }: Operation, revision: number): Lease | undefined {
+    const over = leases.get(revision);
+    if (over?.bucketId === bucketId && over.name.equals(key)) return over;
+    const replaced = this.parts.maps.bucket(bucketId)?.replaces ?? [];
+    return replaced.map((id) => leases.find(id, key, revision)).find((orphan) => orphan !== undefined);
+  }
+
+  private end(group: Group, led: LedLeases, pending: PendingOperation, lease: Lease | undefined): void {
+    if (lease === undefined) {
+      this.parts.answers.answer(pending, okResult(pending.operation.requestId, 0, false));
+      return;
+    }
+    led.end(lease);
+    led.waiting.push({ pending, revision: lease.revision });
+    // Otherwise the next look comes when that entry is applied.
+    if (led.proposedAt === undefined) this.look(group);
+  }
+
+  /** One page of a bucket's leases in the shards that this node leads. */
+  list(bucketId: BucketId, after?: LeasePosition): ListedLeases {
+    const { groups, store } = this.parts;
+    const shards = [...groups]
+      .filter((group) => group.shardId !== systemShardId && this.leads(group))
+      .map((group) => ({
+        shardId: group.shardId,
+        leases: store.leasesOf(group.shardId),
+        leftMs: (lease: Lease) => this.ledOf(group).leftMs(lease, this.now()),
+      }));
+    return leasePage(shards, bucketId, after);
+  }
+
+  private show(led: LedLeases, pending: PendingOperation, lease: Lease): void {
+    const keys: Buffer[] = [];
+    let bytes = 0;
+    for (const { key } of lease.keys) {
+      bytes += key.length;
+      if (bytes > maxShownBytes) break;
+      keys.push(key);
+    }
+    const leftMs = led.leftMs(lease, this.now());
+    const value = encodeLeaseFacts({ ttlMs: lease.ttlMs, leftMs, keys, keyCount: lease.keys.size });
+    this.parts.answers.answer(pending, okResult(pending.operation.requestId, lease.revision, true, value));
+  }
+}

@@ -1,0 +1,61 @@
+/**
+ * Queries of indexes, which come as scans do. Only a replica that has built the index answers for its shard: with less than all there is
+ * nobody would know what is missing.
+ */
+import { RingraftError } from '../../../base/index.js';
+import { type IndexQuery, maxQueriedEntries, type ScanRequest } from '../../../protocol/wire/index.js';
+import { type FieldIndex, type ShardQuery, type Store, wantedIndexes } from '../../../storage/state-machine/index.js';
+import type { Group } from '../groups/group.js';
+import type { Groups } from '../groups/groups.js';
+import type { LocalMap } from '../map/local-map.js';
+
+export type IndexQueriesParts = { readonly store: Store; readonly maps: LocalMap; readonly groups: Groups };
+
+export type AskedIndex = { readonly index: FieldIndex; readonly query: IndexQuery };
+
+export class IndexQueries {
+  constructor(private readonly parts: IndexQueriesParts) {}
+
+  /** undefined: the request is a scan. Throws BUSY where the sender has a newer map, and NOT_FOUND for an index that is gone. */
+  asked({ bucketId, mapEpoch, query }: ScanRequest): AskedIndex | undefined {
+    if (query == null) return undefined;
+    if ((query.entries?.length ?? 0) > maxQueriedEntries)
+      throw new RingraftError('BAD_REQUEST', `a query names at most ${maxQueriedEntries} entries`);
+    const { maps } = this.parts;
+    const bucket = maps.bucket(bucketId);
+    const index = wantedIndexes(bucket === undefined ? [] : [bucket]).find(({ id }) => id === query.indexId);
+    if (index !== undefined) return { index, query };
+    if (mapEpoch > maps.current.epoch) throw new RingraftError('BUSY', 'this node has not heard of the index yet');
+    throw new RingraftError('NOT_FOUND', `an index of bucket ${bucket?.name} was dropped`);
+  }
+
+  hasAll(shards: Iterable<Pick<Group, 'shardId'>>, { index }: AskedIndex): boolean {
+    for (const { shardId } of shards) if (this.parts.store.indexes.builtPartOf(shardId, index) !== 1) return false;
+    return true;
+  }
+
+  /** Throws BUSY where no other replica is to be asked: with how much there is. */
+  mayAnswer(group: Group, asked: AskedIndex): boolean {
+    if (this.hasAll([group], asked)) return true;
+    if (group.raft.isLeader) throw new RingraftError('BUSY', this.progressOf(asked));
+    return false;
+  }
+
+  private progressOf({ index }: AskedIndex): string {
+    const { store, groups, maps } = this.parts;
+    const parts = [...groups].flatMap(({ shardId }) => store.indexes.builtPartOf(shardId, index) ?? []);
+    const percent = Math.floor((100 * parts.reduce((sum, part) => sum + part, 0)) / Math.max(1, parts.length));
+    const bucket = maps.bucket(index.bucketId);
+    const name = bucket?.indexes?.find(({ id }) => id === index.id)?.name;
+    return `index ${name} of bucket ${bucket?.name} is being built: ${percent} % on this node`;
+  }
+
+  /** What is asked for, beside what every scan says. */
+  detailsOf(
+    request: ScanRequest,
+    { index, query }: AskedIndex,
+  ): Pick<ShardQuery, 'index' | 'wanted' | 'gte' | 'lt' | 'counts' | 'everyPlace' | 'entries'> {
+    const { gte, lt, counts, everyPlace = false, entries = [] } = query;
+    return { index, wanted: { gte, lt }, gte: request.gte, lt: request.lt, counts, everyPlace, entries };
+  }
+}

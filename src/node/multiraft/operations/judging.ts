@@ -1,0 +1,222 @@
+/**
+ * What is wrong with an operation, and what the answer to it says. Nothing here changes anything.
+ *
+ * Invariant: what the state machine could not take, or store, is refused here. In the log it would stop every replica, again and again.
+ */
+import { emptyBytes, levelFor, type NodeId, supports } from '../../../base/index.js';
+import {
+  ConditionKind,
+  ConsistencyLevel,
+  isLeaseKind,
+  isReadKind,
+  longestInEdit,
+  type MapBucket,
+  maxTtlMs,
+  type Operation,
+  type OperationBatch,
+  OperationKind,
+  type OperationResult,
+} from '../../../protocol/wire/index.js';
+import { numberIn, type Store } from '../../../storage/state-machine/index.js';
+import type { Wal } from '../../../storage/wal/index.js';
+import { commandKindOf } from '../groups/command-builder.js';
+import type { Group } from '../groups/group.js';
+import type { MemoryRoom } from '../groups/memory-room.js';
+import type { HostLimits, HostOptions } from '../groups/options.js';
+import type { LocalMap } from '../map/local-map.js';
+import { type Answers, writtenBytesOf } from './answers.js';
+import { faultOfLease, needsLeases } from './lease-checks.js';
+import { bucketLimitWords, exceedsBucketLimit, isRefusedByShard } from './oversized-writes.js';
+import { errorResult } from './results.js';
+
+export const isRead = ({ kind }: Operation): boolean => isReadKind(kind);
+/** Of leaderless buckets alone. */
+const isMergeKind = (kind: OperationKind): boolean =>
+  kind === OperationKind.TakeOver ||
+  kind === OperationKind.Edit ||
+  (kind >= OperationKind.Add && kind <= OperationKind.Disable);
+export const isWrite = ({ kind }: Operation): boolean => commandKindOf(kind) !== undefined;
+
+/** Writes that begin a time to live where the bucket has one for all its keys. */
+export const givesTime = (kind: OperationKind): boolean =>
+  kind === OperationKind.Put || kind === OperationKind.Increment || kind === OperationKind.Append;
+
+export const isOfTransaction = ({ kind }: Operation): boolean =>
+  kind === OperationKind.Transaction || kind === OperationKind.Decision;
+
+const clientIdBytes = 8;
+/** Numbers the state machine keeps have 48 bits. */
+const isStorable = (value: number): boolean => Number.isSafeInteger(value) && value >= 0 && value < 2 ** 48;
+
+const conditionKinds: ReadonlySet<number> = new Set(Object.values(ConditionKind));
+
+/** What is wrong with all of a batch. */
+export const faultOfBatch = ({ clientId, ackedBelow }: OperationBatch): string | undefined =>
+  clientId.length === clientIdBytes && isStorable(ackedBelow)
+    ? undefined
+    : 'a client id has 8 bytes, a sequence at most 2^48 - 1';
+
+/** What is wrong with an operation wherever it is sent. */
+function faultOfForm(operation: Operation): string | undefined {
+  const { kind, clientId, condition, level } = operation;
+  const isKnown = isRead(operation) || isWrite(operation) || isMergeKind(kind) || isLeaseKind(kind);
+  if (!isKnown || kind === OperationKind.Refuse) return `unknown kind of operation: ${kind}`;
+  if (clientId.length !== 0 && clientId.length !== clientIdBytes) return 'a client id has 8 bytes';
+  if (kind === OperationKind.Increment && Number.isNaN(numberIn(operation.value))) {
+    return 'an amount is a whole number within 2^53';
+  }
+  if (!conditionKinds.has(condition) || !Number.isSafeInteger(operation.expectedRevision)) {
+    return `unknown condition ${condition}, or a revision beyond 2^53`;
+  }
+  if (!isStorable(operation.sequence)) return 'a sequence is at most 2^48 - 1';
+  if (operation.maxOldValueBytes > 0 && clientId.length === 0 && kind !== OperationKind.Transaction) {
+    return 'a write that tells the old value has a client id of its own: its answer is remembered under that';
+  }
+  if (!(operation.ttlMs <= maxTtlMs)) return 'a time to live is at most ten years';
+  if (needsLeases(operation)) return faultOfLease(operation);
+  return level > ConsistencyLevel.One ? `unknown consistency level: ${level}` : undefined;
+}
+
+/** What is too long. */
+export function faultOfSize(
+  operation: Pick<Operation, 'key' | 'value' | 'expectedValue'>,
+  bucket: MapBucket,
+  limits: HostLimits,
+): string | undefined {
+  if (operation.key.length > limits.maxKeyBytes) return `a key has at most ${limits.maxKeyBytes} bytes`;
+  if (Math.max(operation.value.length, operation.expectedValue.length) > limits.maxValueBytes) {
+    return `a value has at most ${limits.maxValueBytes} bytes`;
+  }
+  return exceedsBucketLimit(operation, bucket) ? bucketLimitWords(bucket) : undefined;
+}
+
+/** To whoever wanted to write. */
+export const followsWords = ({ name, mirror }: MapBucket): string =>
+  `bucket ${name} follows bucket ${mirror?.bucket} of ${mirror?.from} and takes no other writes; kvctl mirror promote ends that`;
+
+/** The same. */
+function fullDiskWords(node: NodeId, isLogFull: boolean): string {
+  const taken = isLogFull ? 'not even deletes are taken' : 'only reads and deletes are taken';
+  return `nothing was written: the disk of ${node} is full, and ${taken} until there is room`;
+}
+
+/** Removals give room unless they return the value, and what ends a transaction or keeps a lease takes none. */
+const takesMemory = ({ kind, maxOldValueBytes }: Operation): boolean =>
+  !isReadKind(kind) &&
+  !isLeaseKind(kind) &&
+  (kind !== OperationKind.Delete || maxOldValueBytes > 0) &&
+  kind !== OperationKind.Purge &&
+  kind !== OperationKind.Decision;
+
+export type JudgeParts = {
+  readonly options: Pick<HostOptions, 'nodeId' | 'limits'>;
+  readonly maps: LocalMap;
+  readonly store: Pick<Store, 'isDropped' | 'pendingWriteBytes'>;
+  readonly wal: Pick<Wal, 'fullSinceMs'>;
+  readonly answers: Answers;
+  readonly memory?: MemoryRoom | undefined;
+};
+
+export class Judge {
+  constructor(private readonly parts: JudgeParts) {}
+
+  /** Why no replica here takes it; `mapEpoch`: of the map that its sender has. */
+  refusalOf(operation: Operation, bucket: MapBucket | undefined, mapEpoch: number): OperationResult | undefined {
+    const { maps, store } = this.parts;
+    const { requestId } = operation;
+    const form = faultOfForm(operation);
+    if (form !== undefined) return errorResult(requestId, 'BAD_REQUEST', form);
+    // What is left of a transaction ends also where its bucket has gone. `StepJudge` looks at the others.
+    if (!isOfTransaction(operation) && (bucket === undefined || store.isDropped(bucket.id))) {
+      const { code, message } = maps.refusalOf(operation.bucketId, mapEpoch);
+      return errorResult(requestId, code, message);
+    }
+    if (operation.key.length === 0) return errorResult(requestId, 'BAD_REQUEST', 'the key is empty');
+    const size = bucket === undefined ? undefined : this.faultOfSize(operation, bucket);
+    if (size !== undefined) return errorResult(requestId, 'TOO_LARGE', size);
+    const delay = this.delayOf(operation);
+    return delay === undefined ? undefined : errorResult(requestId, 'BUSY', delay);
+  }
+
+  private faultOfSize(operation: Operation, bucket: MapBucket): string | undefined {
+    const { options, maps } = this.parts;
+    // The values of a transaction are looked at one by one. What is restored was taken before.
+    if (isOfTransaction(operation) || operation.kind >= OperationKind.Restore) {
+      return faultOfSize({ ...operation, value: emptyBytes }, bucket, options.limits);
+    }
+    if (operation.kind === OperationKind.Edit) return this.faultOfEditSize(operation, bucket);
+    const isLeftToShard = isRefusedByShard(operation, bucket, maps.featureLevel);
+    return faultOfSize(operation, isLeftToShard ? { ...bucket, maxValueBytes: 0 } : bucket, options.limits);
+  }
+
+  /** The limits of a value hold for each member and each value of an edit. A malformed edit is refused where it is applied. */
+  private faultOfEditSize(operation: Operation, bucket: MapBucket): string | undefined {
+    const { limits } = this.parts.options;
+    if (faultOfSize(operation, bucket, limits) === undefined) return undefined;
+    return faultOfSize({ ...operation, value: longestInEdit(operation.value) }, bucket, limits);
+  }
+
+  /** Why it is to be asked again later. */
+  private delayOf(operation: Operation): string | undefined {
+    const { options, maps, store, answers, memory } = this.parts;
+    const { maxInflightOperations, maxPendingWriteBytes } = options.limits;
+    if (operation.maxOldValueBytes > 0 && !supports(maps.featureLevel, 'oldValues')) {
+      return `this node has not heard yet that every node tells old values (feature level ${levelFor('oldValues')})`;
+    }
+    if (operation.kind === OperationKind.Purge && !supports(maps.featureLevel, 'history')) {
+      return `this node has not heard yet that every node purges (feature level ${levelFor('history')})`;
+    }
+    if (needsLeases(operation) && !supports(maps.featureLevel, 'leases')) {
+      return `this node has not heard yet that every node knows leases (feature level ${levelFor('leases')})`;
+    }
+    if (operation.kind === OperationKind.Restore && !supports(maps.featureLevel, 'backups')) {
+      return `this node has not heard yet that every node restores keys (feature level ${levelFor('backups')})`;
+    }
+    if (operation.kind === OperationKind.Edit && !supports(maps.featureLevel, 'edits')) {
+      return `this node has not heard yet that every node takes edits (feature level ${levelFor('edits')})`;
+    }
+    if (isOfTransaction(operation) && !supports(maps.featureLevel, 'transactions')) {
+      return `this node has not heard yet that every node knows transactions (feature level ${levelFor('transactions')})`;
+    }
+    if (answers.inflight >= maxInflightOperations) return `${answers.inflight} operations are in flight on this node`;
+    if (memory !== undefined && takesMemory(operation)) {
+      const refusal = memory.refusalOf(writtenBytesOf(operation), answers.bytesAheadOf(operation));
+      if (refusal !== undefined) return refusal;
+    }
+    return isWrite(operation) && store.pendingWriteBytes > maxPendingWriteBytes
+      ? 'the store is behind with its writes'
+      : undefined;
+  }
+
+  /** Why a bucket with a leader has no such operation. */
+  misfitOf(operation: Operation, bucket: MapBucket): OperationResult | undefined {
+    const { requestId, kind, merging } = operation;
+    if (bucket.mirror !== undefined && isWrite(operation) && !isOfTransaction(operation)) {
+      return errorResult(requestId, 'BAD_REQUEST', followsWords(bucket));
+    }
+    if (!isMergeKind(kind) && merging.length === 0) return undefined;
+    return errorResult(
+      requestId,
+      'BAD_REQUEST',
+      `bucket ${bucket.name} has leaders: this is of leaderless buckets alone`,
+    );
+  }
+
+  /** Whether a node with a full disk takes this write: it frees space, and the log can hold it. */
+  isTakenWhileFull({ kind, maxOldValueBytes }: Operation): boolean {
+    const isRemoval = kind === OperationKind.Delete || kind === OperationKind.Purge;
+    // One that tells the old value keeps it on disk, with its request.
+    return isRemoval && maxOldValueBytes === 0 && this.parts.wal.fullSinceMs === undefined;
+  }
+
+  /** Why the leader does not take it. */
+  obstacleTo(operation: Operation, group: Group): OperationResult | undefined {
+    const { options, wal, answers } = this.parts;
+    const { requestId } = operation;
+    if (group.isStuck) return answers.stuck(requestId, group);
+    if (group.whileFull === 'taken' || !isWrite(operation)) return undefined;
+    if (this.isTakenWhileFull(operation)) return undefined;
+    if (group.whileFull === 'elsewhere') return answers.notLeader(requestId, undefined, false);
+    return errorResult(requestId, 'DISK_FULL', fullDiskWords(options.nodeId, wal.fullSinceMs !== undefined));
+  }
+}

@@ -1,0 +1,51 @@
+/**
+ * Keeps leases within their share of a memory bound. Every replica holds all leases of its shard in memory, and nothing can evict them.
+ * A leader counts those of all replicas on its node. Renewals, revocations and writes of keys that are leased already are never refused.
+ */
+import type { Clock, ShardId } from '../../../base/index.js';
+import { type Operation, OperationKind } from '../../../protocol/wire/index.js';
+import type { Store } from '../../../storage/state-machine/index.js';
+import type { HostLimits } from '../groups/options.js';
+
+/** The sum over all replicas is not taken for every write. */
+const recountMs = 20;
+
+export type LeaseMemoryParts = {
+  readonly clock: Pick<Clock, 'nowMs'>;
+  readonly store: Pick<Store, 'leasesOf'>;
+  readonly groups: Iterable<{ readonly shardId: ShardId; readonly isReadable: boolean }>;
+  readonly options: { readonly limits: Pick<HostLimits, 'maxLeaseBytes'> };
+};
+
+export class LeaseMemory {
+  private bytes = 0;
+  private countedMs = Number.NEGATIVE_INFINITY;
+
+  constructor(
+    private readonly parts: LeaseMemoryParts,
+    private readonly counters: { leasesRefused: number },
+  ) {}
+
+  /** undefined: the write adds no lease and no leased key, or there is memory for it. */
+  whyRefused(shardId: ShardId, { kind, lease, bucketId, key }: Operation): string | undefined {
+    const isGrant = kind === OperationKind.GrantLease;
+    if (!isGrant && lease === undefined) return undefined;
+    const { store, options } = this.parts;
+    const { maxLeaseBytes } = options.limits;
+    if (maxLeaseBytes === undefined || this.count() < maxLeaseBytes) return undefined;
+    const leases = store.leasesOf(shardId);
+    if ((isGrant ? leases.find(bucketId, key) : leases.holding(bucketId, key)) !== undefined) return undefined;
+    this.counters.leasesRefused++;
+    return `leases and leased keys fill the ${maxLeaseBytes} bytes that this node's memory bound leaves for them`;
+  }
+
+  private count(): number {
+    const { clock, store, groups } = this.parts;
+    const nowMs = clock.nowMs();
+    if (nowMs - this.countedMs < recountMs) return this.bytes;
+    this.countedMs = nowMs;
+    this.bytes = 0;
+    for (const { shardId, isReadable } of groups) if (isReadable) this.bytes += store.leasesOf(shardId).bytes;
+    return this.bytes;
+  }
+}

@@ -1,0 +1,209 @@
+/** Operations on their way in: each is refused, or handed to the writes or reads of its group. */
+import { type Clock, isRingraftError, type Logger, momentOf } from '../../../base/index.js';
+import { ringHash } from '../../../protocol/ring/index.js';
+import type { Bus, BusMessage, BusSubscription, NodeDoor, ReplyTo } from '../../../protocol/transport/index.js';
+import {
+  type ClusterMap,
+  ConsistencyLevel,
+  decodeOperationBatch,
+  isLeaseKind,
+  maxToldBytes,
+  nodeSubject,
+  type OperationBatch,
+  OperationKind,
+  type OperationResult,
+} from '../../../protocol/wire/index.js';
+import { type Leaderless, type LeaderlessBucket, tooLate } from '../../leaderless/index.js';
+import type { BucketBounds } from '../bounds/bucket-bounds.js';
+import type { Groups } from '../groups/groups.js';
+import type { HostOptions } from '../groups/options.js';
+import type { PendingOperation } from '../groups/pending.js';
+import { HistoryCheck, otherHistoryWords } from '../map/history-check.js';
+import type { LocalMap } from '../map/local-map.js';
+import type { Answers } from './answers.js';
+import { faultOfBatch, isOfTransaction, isRead, isWrite, type Judge } from './judging.js';
+import type { Reads } from './reads.js';
+import { errorResult } from './results.js';
+import type { StepJudge } from './step-judging.js';
+import type { Writes } from './writes.js';
+
+export type OperationServerParts = {
+  readonly bus: Bus;
+  readonly clock: Clock;
+  readonly logger: Logger;
+  readonly options: Pick<HostOptions, 'cluster' | 'nodeId'>;
+  readonly maps: LocalMap;
+  readonly groups: Groups;
+  readonly judge: Judge;
+  readonly stepJudge: StepJudge;
+  readonly answers: Answers;
+  readonly writes: Writes;
+  readonly reads: Reads;
+  readonly bounds?: Pick<BucketBounds, 'delayOf'>;
+  /** Absent: there is none here yet. */
+  readonly leaderless: () => Leaderless | undefined;
+  readonly room?: { readonly isFull: boolean };
+};
+
+export class OperationServer {
+  private subscription: BusSubscription | undefined;
+  private readonly bucketFollowers: ((map: ClusterMap) => void)[] = [];
+  private buckets: ClusterMap['buckets'] | undefined;
+  private readonly history = new HistoryCheck();
+  readonly counters = { batches: 0 };
+
+  constructor(private readonly parts: OperationServerParts) {}
+
+  start(): void {
+    const { bus, options } = this.parts;
+    const subject = nodeSubject(options.cluster, options.nodeId);
+    this.subscription = bus.subscribe('client', subject, (message) => this.receive(message));
+  }
+
+  stop(): void {
+    this.subscription?.unsubscribe();
+  }
+
+  /** For the client of this process. */
+  get door(): NodeDoor {
+    const { groups, options } = this.parts;
+    return {
+      nodeId: options.nodeId,
+      get isOpen() {
+        return !groups.hasEnded;
+      },
+      take: (batch, tell) => this.take(batch, tell),
+      followBuckets: (onMap) => void this.bucketFollowers.push(onMap),
+    };
+  }
+
+  /** The client of this process decides some requests by its map alone, so it must not know buckets that the node knows to be gone. */
+  onMap(map: ClusterMap): void {
+    if (map.buckets === this.buckets) return;
+    this.buckets = map.buckets;
+    for (const onMap of this.bucketFollowers) onMap(map);
+  }
+
+  private receive({ replyTo, payload }: BusMessage): void {
+    if (replyTo === undefined) return;
+    let batch: OperationBatch;
+    try {
+      batch = decodeOperationBatch(payload);
+    } catch (error) {
+      if (!isRingraftError(error)) throw error;
+      this.parts.logger.warn({ error: error.message }, 'dropped a malformed batch of operations');
+      return;
+    }
+    this.take(batch, replyTo);
+  }
+
+  /** Operations of one client, whichever way they came. The batch is the node's from here on; each operation is answered once. */
+  take(batch: OperationBatch, replyTo: ReplyTo): void {
+    const { clock, maps, groups, answers } = this.parts;
+    const fault = faultOfBatch(batch);
+    if (fault === undefined && this.history.admits(maps.current, batch.mapEpoch, batch.mapBranches)) {
+      this.counters.batches++;
+      const wallMs = clock.wallMs();
+      const takenAt = momentOf(clock.nowMs());
+      for (const operation of batch.operations)
+        this.accept({ operation, replyTo, takenAt, steps: undefined }, batch, wallMs);
+    } else {
+      const code = fault === undefined ? 'WRONG_SHARD' : 'BAD_REQUEST';
+      for (const { requestId } of batch.operations) {
+        answers.refuse(replyTo, errorResult(requestId, code, fault ?? otherHistoryWords));
+      }
+    }
+    groups.schedule();
+  }
+
+  /** Every node takes every one of them. `leftMs`: until the client gives the attempt up. */
+  private acceptLeaderless(pending: PendingOperation, bucket: LeaderlessBucket, leftMs: number): void {
+    const { operation, replyTo } = pending;
+    const { groups, maps, answers, judge, leaderless, room } = this.parts;
+    if (leftMs < 0 && !isRead(operation)) {
+      answers.refuse(replyTo, tooLate(operation.requestId));
+      return;
+    }
+    // Nobody asks a node that has left the cluster for what it alone has.
+    const isGone = !isRead(operation) && !maps.hasNode(this.parts.options.nodeId);
+    const lacksSpace = room?.isFull === true && !isRead(operation) && !judge.isTakenWhileFull(operation);
+    const isElsewhere = groups.isParting || !maps.isFounded || isGone || lacksSpace;
+    const here = leaderless();
+    if (here === undefined || isElsewhere) {
+      answers.refuse(replyTo, answers.notLeader(operation.requestId, undefined, false));
+      return;
+    }
+    answers.begin(pending);
+    pending.steps = 'leaderless';
+    const answer = (result: OperationResult): void => {
+      answers.answer(pending, result);
+      groups.schedule();
+    };
+    // A read that seems late on arrival may come from a client whose clock is wrong.
+    here.take(operation, bucket, answer, leftMs < 0 ? undefined : leftMs);
+  }
+
+  private accept(pending: PendingOperation, batch: OperationBatch, wallMs: number): void {
+    const { operation, replyTo } = pending;
+    const { bus, maps, groups, judge, stepJudge, answers, writes, reads } = this.parts;
+    const bucket = maps.bucket(operation.bucketId);
+    const refusal = judge.refusalOf(operation, bucket, batch.mapEpoch);
+    if (refusal !== undefined) {
+      answers.refuse(replyTo, refusal);
+      return;
+    }
+    if (bucket?.merging !== undefined && !isOfTransaction(operation)) {
+      const { notAfterMs = 0 } = batch;
+      this.acceptLeaderless(
+        pending,
+        bucket as LeaderlessBucket,
+        notAfterMs > 0 ? notAfterMs - wallMs : Number.POSITIVE_INFINITY,
+      );
+      return;
+    }
+    // A step of a transaction may name a bucket that is gone.
+    const misfit = bucket && judge.misfitOf(operation, bucket);
+    if (misfit !== undefined) {
+      answers.refuse(replyTo, misfit);
+      return;
+    }
+    const group = groups.get(maps.shardAt(ringHash(operation.key)));
+    if (group === undefined) {
+      answers.refuse(replyTo, errorResult(operation.requestId, 'WRONG_SHARD', 'this node holds no replica of the key'));
+      return;
+    }
+    const { level } = operation;
+    const isForAnyReplica = level === ConsistencyLevel.Quorum || level === ConsistencyLevel.One;
+    if (isForAnyReplica && isRead(operation) && !isLeaseKind(operation.kind) && reads.takeForReplica(group, pending))
+      return;
+    const { isParting } = groups;
+    if (!group.raft.isLeader || isParting || !maps.isFounded) {
+      // Answered by what becomes of the copy that was proposed.
+      if (isWrite(operation) && writes.isProposed(group, pending)) return;
+      const leader = isParting && group.raft.isLeader ? undefined : group.leaderNode;
+      answers.refuse(replyTo, answers.notLeader(operation.requestId, leader, false));
+      return;
+    }
+    const isStep = operation.kind === OperationKind.Transaction;
+    const obstacle =
+      judge.obstacleTo(operation, group) ??
+      (isStep ? stepJudge.complete(operation, group.shardId, batch.mapEpoch) : undefined);
+    if (obstacle !== undefined) {
+      answers.refuse(replyTo, obstacle);
+      return;
+    }
+    const delay = this.parts.bounds?.delayOf(group, operation);
+    if (delay !== undefined) {
+      // Answered by what becomes of the copy that was proposed.
+      if (!writes.isProposed(group, pending)) answers.refuse(replyTo, errorResult(operation.requestId, 'BUSY', delay));
+      return;
+    }
+    if (!isWrite(operation)) reads.take(group, pending);
+    else {
+      // What was removed must not turn out to fit into no message.
+      operation.maxOldValueBytes = Math.min(operation.maxOldValueBytes, maxToldBytes(bus.maxPayloadBytes));
+      writes.take(group, pending, batch, bucket, wallMs);
+    }
+    groups.mark(group);
+  }
+}

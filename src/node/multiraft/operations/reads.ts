@@ -1,0 +1,245 @@
+/**
+ * Reads of this node: those that any replica answers at once, and those that wait until their group's leader is known to lead and the
+ * index that told is applied.
+ *
+ * Invariants:
+ * 1. A read that asks for it is served only after the core vouched for an index (ReadIndex or lease) that is applied.
+ * 2. It shows all that was decided for its key before it came, also where another shard has decided that.
+ */
+import { append, type Clock, type Moment, momentOf } from '../../../base/index.js';
+import type { Bus, LargeAnswers } from '../../../protocol/transport/index.js';
+import { ConsistencyLevel, gatesBucket, isLeaseKind, type KeyLock } from '../../../protocol/wire/index.js';
+import type { ReadState } from '../../../raft/index.js';
+import type { Store } from '../../../storage/state-machine/index.js';
+import type { BucketBounds } from '../bounds/bucket-bounds.js';
+import type { Group } from '../groups/group.js';
+import type { Groups } from '../groups/groups.js';
+import type { Confirmation, PendingOperation, ReadRound, ReadSteps } from '../groups/pending.js';
+import type { LocalMap } from '../map/local-map.js';
+import { mayHide, type Settling } from '../transactions/settling.js';
+import type { AppliedFollower, ReadAsker, TurnEnder } from '../turn/subscribers.js';
+import type { Answers } from './answers.js';
+import { LeaderReads, type ServableRead } from './leader-reads.js';
+import { ReplicaReads } from './replica-reads.js';
+import { errorResult } from './results.js';
+
+const unsettled = 'a transaction has the key, and the shard where it is decided does not answer';
+
+/** Whoever keeps the leases of the shards that are led here. */
+export type LeaseServer = { serve(group: Group, pending: PendingOperation): void };
+
+export type ReadsParts = {
+  readonly leases: LeaseServer;
+  readonly bus: Pick<Bus, 'maxPayloadBytes'>;
+  readonly clock: Clock;
+  readonly store: Store;
+  readonly largeAnswers: LargeAnswers;
+  readonly groups: Groups;
+  readonly maps: Pick<LocalMap, 'bucket'>;
+  readonly bounds?: Pick<BucketBounds, 'noteRead'>;
+  readonly answers: Answers;
+  readonly settling: Pick<Settling, 'reveal'>;
+};
+
+/** Of reads that are known to have come while this replica led. */
+function confirmedSteps(reads: readonly PendingOperation[], confirmedAt: Moment): ReadSteps {
+  const steps: ReadSteps = { confirmedAt, appliedAt: undefined };
+  for (const pending of reads) pending.steps = steps;
+  return steps;
+}
+
+export class Reads implements ReadAsker, AppliedFollower, TurnEnder {
+  readonly counters = { gets: 0 };
+  private readonly replicaReads: ReplicaReads;
+  private readonly leaderReads: LeaderReads;
+  /** How often home was asked for a read: what was decided before it came shows after that. */
+  private readonly informed = new WeakMap<PendingOperation, number>();
+
+  constructor(private readonly parts: ReadsParts) {
+    this.replicaReads = new ReplicaReads(parts);
+    this.leaderReads = new LeaderReads({ ...parts, waitsForTransaction: (read) => this.waitsForTransaction(read) });
+  }
+
+  /** A read of a level that does not need its leader; false: this one does. */
+  takeForReplica(group: Group, pending: PendingOperation): boolean {
+    const { answers } = this.parts;
+    // It may be answered before the call returns.
+    answers.inflight++;
+    if (this.replicaReads.serve(group, pending)) {
+      this.counters.gets++;
+      return true;
+    }
+    answers.inflight--;
+    return false;
+  }
+
+  /** A read of a group that is led here. */
+  take(group: Group, pending: PendingOperation): void {
+    this.parts.answers.inflight++;
+    this.counters.gets++;
+    if (pending.operation.level === ConsistencyLevel.Lease) group.newLeaseReads.push(pending);
+    else group.newReads.push(pending);
+  }
+
+  private waitsForTransaction({ pending, group }: ServableRead): boolean {
+    const { store, settling, answers } = this.parts;
+    const table = store.transactionsIn(group.shardId);
+    if (!table.hasLocks) return false;
+    const lock = table.lockOf(pending.operation);
+    if (!mayHide(lock)) return false;
+    const asked = this.informed.get(pending) ?? 0;
+    // Nothing there may mean that the old value is over by now, and a new one decided since. Once it is over nothing more is decided.
+    if (asked > 1 || (asked === 1 && this.isThere(pending))) return false;
+    settling.reveal(group, [lock], (isKnown) => {
+      pending.freeAt = this.now;
+      this.informed.set(pending, asked + 1);
+      if (isKnown) this.takeAgain(group, pending);
+      else answers.answer(pending, errorResult(pending.operation.requestId, 'NO_QUORUM', unsettled));
+    });
+    return true;
+  }
+
+  /** Whether memory has a value of the key whose time is not over. */
+  private isThere({ operation: { bucketId, key } }: PendingOperation): boolean {
+    const found = this.parts.store.getNow(bucketId, key, this.parts.clock.wallMs(), 0);
+    return typeof found === 'number' || found?.value !== undefined;
+  }
+
+  /** What was decided may be known to another leader alone: so this one vouches for itself anew. */
+  private takeAgain(group: Group, pending: PendingOperation): void {
+    if (group.isRemoved) this.parts.answers.answerNotLeader([pending], group);
+    else {
+      group.newReads.push(pending);
+      this.parts.groups.mark(group);
+    }
+  }
+
+  /** Tells a read index of now, once it is applied, and all that was decided by now; nothing when this replica does not lead the shard. */
+  confirm(group: Group, confirmation: Confirmation): void {
+    const { settling } = this.parts;
+    this.confirmLog(group, (index) => {
+      const hiding = index === undefined ? [] : this.hidingLocks(group);
+      if (hiding.length === 0) confirmation(index);
+      else
+        settling.reveal(group, hiding, (isKnown) => {
+          if (isKnown) this.confirmLog(group, confirmation);
+          else confirmation(undefined);
+        });
+    });
+  }
+
+  /** No scan, find or watch shows a gate of a unique index, so none waits for the transaction that has locked one. */
+  private hidingLocks({ shardId }: Group): readonly KeyLock[] {
+    const { store, maps } = this.parts;
+    const table = store.transactionsIn(shardId);
+    if (!table.hasLocks) return [];
+    const gates = maps.bucket(gatesBucket.id) === gatesBucket ? gatesBucket.id : undefined;
+    const locks: KeyLock[] = [];
+    for (const { bucketId, lock } of table.locks) if (bucketId !== gates && mayHide(lock)) locks.push(lock);
+    return locks;
+  }
+
+  private confirmLog(group: Group, confirmation: Confirmation): void {
+    const { groups } = this.parts;
+    if (!group.raft.isLeader || groups.isParting) {
+      confirmation(undefined);
+      return;
+    }
+    group.newConfirmations.push(confirmation);
+    groups.mark(group);
+  }
+
+  /** This turn's reads become one ReadIndex request. */
+  ask(group: Group, nowMs: number): void {
+    const { raft } = group;
+    if (group.newLeaseReads.length > 0) this.askLease(group, nowMs);
+    if (group.newReads.length === 0 && group.newConfirmations.length === 0) return;
+    const round: ReadRound = { reads: group.newReads, confirmations: group.newConfirmations };
+    group.newReads = [];
+    group.newConfirmations = [];
+    if (raft.readIndex(round) === 'notLeader') this.drop(round, group);
+  }
+
+  /** Without a lease they are reads like the others. */
+  private askLease(group: Group, nowMs: number): void {
+    const { raft, newLeaseReads: reads } = group;
+    group.newLeaseReads = [];
+    if (!raft.askLease(nowMs)) {
+      append(group.newReads, reads);
+      return;
+    }
+    const now = momentOf(nowMs);
+    const steps = confirmedSteps(reads, now);
+    group.addWaiting({ index: raft.leaseReadIndex, level: ConsistencyLevel.Lease, reads, confirmations: [], steps });
+    this.serveWaiting(group, now);
+  }
+
+  onReadStates(group: Group, readStates: readonly ReadState[], dropped: readonly unknown[]): void {
+    for (const context of dropped) this.drop(context as ReadRound, group);
+    if (readStates.length === 0) return;
+    const { now } = this;
+    for (const { context, index } of readStates) {
+      const { reads, confirmations } = context as ReadRound;
+      const steps = confirmedSteps(reads, now);
+      group.addWaiting({ index, level: ConsistencyLevel.Linearizable, reads, confirmations, steps });
+    }
+    this.serveWaiting(group, now);
+  }
+
+  onApplied(group: Group): void {
+    if (group.waitingReads.length > 0) this.serveWaiting(group, this.now);
+  }
+
+  private get now(): Moment {
+    return momentOf(this.parts.clock.nowMs());
+  }
+
+  /** Takes the reads whose index is applied out of the group's line; they are served at the end of the turn. */
+  serveWaiting(group: Group, now = this.now): void {
+    const { waitingReads } = group;
+    const { appliedIndex } = group.raft;
+    let served = 0;
+    for (const waiting of waitingReads) {
+      if (waiting.index > appliedIndex) break;
+      served++;
+    }
+    if (served === 0) return;
+    for (const waiting of waitingReads.splice(0, served)) {
+      if (waiting.steps !== undefined) waiting.steps.appliedAt = now;
+      for (const pending of waiting.reads) {
+        if (isLeaseKind(pending.operation.kind)) this.parts.leases.serve(group, pending);
+        else this.leaderReads.add({ pending, level: waiting.level, group });
+      }
+      for (const confirmation of waiting.confirmations) confirmation(waiting.index);
+    }
+  }
+
+  flush(): void {
+    this.leaderReads.serve();
+  }
+
+  /** The replica applies nothing more: what waits for that is read elsewhere, or not at all. */
+  giveUp(group: Group): void {
+    const { answers, groups } = this.parts;
+    for (const { reads, confirmations } of group.waitingReads.splice(0)) {
+      answers.answerAll(reads, (id) => answers.stuck(id, group));
+      for (const confirmation of confirmations) confirmation(undefined);
+    }
+    groups.schedule();
+  }
+
+  onRemoved(group: Group): void {
+    for (const context of group.raft.takeReads()) this.drop(context as ReadRound, group);
+    const rounds = [...group.waitingReads.splice(0), { reads: group.newReads, confirmations: group.newConfirmations }];
+    for (const round of rounds) this.drop(round, group);
+    this.parts.answers.answerNotLeader(group.newLeaseReads, group);
+    group.newReads = [];
+    group.newLeaseReads = [];
+    group.newConfirmations = [];
+  }
+
+  private drop(round: ReadRound, group: Group): void {
+    this.parts.answers.answerNotLeader(round.reads, group);
+    for (const confirmation of round.confirmations) confirmation(undefined);
+  }
+}

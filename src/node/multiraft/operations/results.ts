@@ -1,0 +1,142 @@
+/** Results of operations, as they are sent. Hot: plain mutable objects of one shape. */
+import { type ErrorCode, emptyBytes } from '../../../base/index.js';
+import {
+  blankResult,
+  ConditionKind,
+  ConsistencyLevel,
+  codeNumber,
+  codeOf,
+  maxToldBytes,
+  missingVersionMessage,
+  type Operation,
+  OperationKind,
+  type OperationResult,
+  refusalWords,
+} from '../../../protocol/wire/index.js';
+import type { ReadKey, ReadValue, Store } from '../../../storage/state-machine/index.js';
+
+/** A result of `code` 0. */
+export function okResult(
+  requestId: number,
+  revision: number,
+  found: boolean,
+  value: Buffer = emptyBytes,
+  servedLevel: ConsistencyLevel = ConsistencyLevel.Default,
+): OperationResult {
+  const result = blankResult();
+  result.requestId = requestId;
+  result.revision = revision;
+  result.found = found;
+  result.value = value;
+  result.servedLevel = servedLevel;
+  return result;
+}
+
+/** What memory has for a read, as `Store.getNow` tells it. Versions are always looked up. */
+export function readNow(
+  store: Store,
+  operation: Operation,
+  nowMs: number,
+  maxBytes: number | undefined,
+): ReturnType<Store['getNow']> {
+  const { kind, bucketId, key } = operation;
+  if (kind === OperationKind.History) return undefined;
+  if (kind === OperationKind.Exists) return store.reader.getHeadNow(operation, nowMs);
+  return store.getNow(bucketId, key, nowMs, maxBytes);
+}
+
+/** What the store is asked for a read. */
+export function readKeyOf(operation: Operation, maxPayloadBytes: number): ReadKey {
+  const { kind, bucketId, key, condition, expectedRevision } = operation;
+  if (kind !== OperationKind.History) return operation;
+  const isOne = condition === ConditionKind.Revision;
+  const versions = isOne
+    ? { revision: expectedRevision }
+    : { upTo: expectedRevision, maxBytes: maxToldBytes(maxPayloadBytes) };
+  return { bucketId, key, versions };
+}
+
+/** Told with a read of one revision that found nothing. */
+const whyNoVersion = ({ kind, condition, expectedRevision }: Operation): string =>
+  kind === OperationKind.History && condition === ConditionKind.Revision
+    ? `${missingVersionMessage} ${expectedRevision} is kept for this key`
+    : '';
+
+/** The answer to a read of one key that found this. */
+export function readResult(
+  operation: Operation,
+  value: ReadValue,
+  servedLevel: ConsistencyLevel,
+  appliedIndex: number,
+): OperationResult {
+  const { requestId, kind } = operation;
+  const bytes = kind === OperationKind.Exists ? undefined : value?.value;
+  const result = okResult(requestId, value?.revision ?? 0, value !== undefined, bytes, servedLevel);
+  result.expiresAtMs = value?.expiresAtMs ?? 0;
+  result.appliedIndex = appliedIndex;
+  if (value === undefined) result.message = whyNoVersion(operation);
+  return result;
+}
+
+export const errorResult = (
+  requestId: number,
+  code: ErrorCode,
+  message: string,
+  options: { readonly maybeHappened?: boolean; readonly leaderHint?: string; readonly revision?: number } = {},
+): OperationResult => ({
+  requestId,
+  code: codeNumber(code),
+  value: emptyBytes,
+  revision: options.revision ?? 0,
+  found: false,
+  maybeHappened: options.maybeHappened ?? false,
+  servedLevel: ConsistencyLevel.Default,
+  maybeStale: false,
+  leaderHint: options.leaderHint ?? '',
+  message,
+  number: 0,
+  expiresAtMs: 0,
+  appliedIndex: 0,
+  ageMs: 0,
+  replica: null,
+  shownIndex: 0,
+  merged: emptyBytes,
+});
+
+/** Of a value that waits for its turn to be sent. A write that it tells of has happened, and its answer is remembered. */
+export const busyResult = (requestId: number, maybeHappened = false): OperationResult =>
+  errorResult(requestId, 'BUSY', 'too much waits to be sent from this node', { maybeHappened });
+
+export const replacedResult = (requestId: number): OperationResult =>
+  errorResult(requestId, 'BUSY', 'the replica was replaced or found damaged while it was read');
+
+export const reusedIdWords =
+  'nothing was written: the request id was used for another kind of write on this key; give each write an id of its own';
+
+const tooMuchToTell = 'what the transaction reads does not fit into one message; nothing was changed';
+
+/** What the state machine refused, where the code alone does not say it. */
+export const messageOfOutcome = (code: number, { maxOldValueBytes, kind, lease, value }: Operation): string => {
+  if (codeOf(code) === 'WRONG_SHARD') return splitWords;
+  if (kind === OperationKind.Transaction) return codeOf(code) === 'TOO_LARGE' ? tooMuchToTell : '';
+  switch (codeOf(code)) {
+    case 'LEASE_OVER':
+      return 'nothing was written: its lease is over, or was never granted';
+    case 'BUCKET_FULL':
+      return `nothing was written: ${refusalWords(code)}`;
+    case 'CONFLICT':
+      return kind === OperationKind.GrantLease ? 'there is a lease of this name' : '';
+    case 'TOO_LARGE':
+      if (kind === OperationKind.Refuse) return value.toString();
+      if (kind === OperationKind.GrantLease) return 'the shard of this {tag} has as many leases as it may have';
+      if (lease !== undefined) return 'as many keys of this shard hang on leases as may do so';
+      if (maxOldValueBytes === 0) break;
+      return `the value has more than the ${maxOldValueBytes} bytes that can be told, and stays as it is`;
+  }
+  return refusalWords(code) ?? '';
+};
+
+const splitWords = 'the shard was split, and the key is in the other half';
+
+export const elsewhereResult = (requestId: number): OperationResult =>
+  errorResult(requestId, 'WRONG_SHARD', splitWords);

@@ -1,0 +1,90 @@
+/** Admission of pages of scans and finds: how many are read and wait on a node, and the budget of each. */
+import { type Clock, RingraftError, usualWorkLimits, type WorkLimits, WorkQueue } from '../../../base/index.js';
+import type { ScanRequest } from '../../../protocol/wire/index.js';
+import { PageBudget, type PageLimits, usualPageLimits } from '../../../storage/state-machine/index.js';
+
+/** Of the requests that wait. Their bounds may be as long as a message. */
+export const maxWaitingScanBytes = 4 * 1024 * 1024;
+
+/** Short pages mostly wait for the engine: two at a time would leave the node idle. */
+const pageQueueLimits: WorkLimits = { ...usualWorkLimits, maxRunningShort: 16 };
+const maxShortPageKeys = 128;
+
+/** Look-ups of unique values are steps of writes, and mostly wait for the engine. They have a queue of their own, which never rests. */
+const lookUpLimits: WorkLimits = { ...usualWorkLimits, maxRunning: 16 };
+
+export type PageJob = {
+  readonly request: ScanRequest;
+  /** Must call `end` when the page is read. */
+  read(budget: PageBudget, end: () => void): void;
+  refuse(error: RingraftError): void;
+};
+
+export type ScanAdmissionParts = {
+  readonly clock: Clock;
+  /** A count that rises with every point operation. */
+  readonly demand: () => number;
+  readonly maxPageReadBytes: number | undefined;
+};
+
+export class ScanAdmission {
+  private readonly pages: WorkQueue;
+  private readonly lookUps: WorkQueue;
+  private readonly pageLimits: PageLimits;
+  private waitingBytes = 0;
+  private refusedForBytes = 0;
+  private pagesCut = 0;
+
+  constructor(private readonly parts: ScanAdmissionParts) {
+    this.pages = new WorkQueue(parts.clock, 'scans', pageQueueLimits, parts.demand);
+    this.lookUps = new WorkQueue(parts.clock, 'look-ups of unique values', lookUpLimits);
+    this.pageLimits = { ...usualPageLimits, maxReadBytes: parts.maxPageReadBytes ?? usualPageLimits.maxReadBytes };
+  }
+
+  get counters(): Readonly<Record<string, number>> {
+    const [pages, lookUps] = [this.pages.figures, this.lookUps.figures];
+    return {
+      scansWaiting: pages.waiting + lookUps.waiting,
+      scansRefused: pages.refused + lookUps.refused + this.refusedForBytes,
+      scansDropped: pages.dropped + lookUps.dropped,
+      scanBudgetsSpent: this.pagesCut,
+    };
+  }
+
+  /** Of a request that has just arrived. Clients that wait 1.6 s or more, as released ones do, tell no time-out: they get BUSY before that. */
+  deadlineOf({ timeoutMs = 0 }: ScanRequest): number {
+    return timeoutMs > 0 ? this.parts.clock.nowMs() + timeoutMs : Number.POSITIVE_INFINITY;
+  }
+
+  stop(): void {
+    this.pages.refuseWaiting();
+    this.lookUps.refuseWaiting();
+  }
+
+  add(deadlineMs: number, requestBytes: number, job: PageJob): void {
+    if (this.waitingBytes > 0 && this.waitingBytes + requestBytes > maxWaitingScanBytes) {
+      this.refusedForBytes++;
+      job.refuse(new RingraftError('BUSY', `scan requests of ${this.waitingBytes} bytes are waiting on this node`));
+      return;
+    }
+    this.waitingBytes += requestBytes;
+    const { query, limit } = job.request;
+    const queue = (query?.entries?.length ?? 0) > 0 ? this.lookUps : this.pages;
+    queue.add({
+      deadlineMs,
+      isShort: limit > 0 && limit <= maxShortPageKeys && (query?.prefix.length ?? 0) === 0,
+      refuse: (error) => {
+        this.waitingBytes -= requestBytes;
+        job.refuse(error);
+      },
+      run: (turn) => {
+        this.waitingBytes -= requestBytes;
+        const budget = new PageBudget(this.pageLimits, turn);
+        job.read(budget, () => {
+          if (budget.isSpent()) this.pagesCut++;
+          turn.end();
+        });
+      },
+    });
+  }
+}

@@ -1,0 +1,338 @@
+/**
+ * Pages of a scan: the keys, in order, of those asked-for shards that this node has a replica of.
+ *
+ * Invariants:
+ * 1. Every shard in a page was vouched for by its leader's ReadIndex in that page's request, or, at level `one`, has a whole
+ *    replica here, perhaps that of a shard that has yet to split; a shard that was not is named in `notLed` and none of its keys is in the page.
+ * 2. No replica's state was replaced, not even in part, while the page was read.
+ * 3. A shard is what it is in the client's map: one that was split since is answered for with all its halves, or not at all.
+ * 4. A page is read in a turn of `ScanAdmission`, which begins after the leaders have answered: no turn waits for another node.
+ */
+import { type Clock, emptyBytes, isRingraftError, type Logger, messageOf, type ShardId } from '../../../base/index.js';
+import { ringHash } from '../../../protocol/ring/index.js';
+import {
+  type Bus,
+  type BusMessage,
+  type BusSubscription,
+  type LargeAnswers,
+  minLargeBytes,
+} from '../../../protocol/transport/index.js';
+import {
+  ConsistencyLevel,
+  codeNumber,
+  decodeScanRequest,
+  encodeScanPage,
+  type ScanPage,
+  type ScanRequest,
+  scanSubject,
+} from '../../../protocol/wire/index.js';
+import type { PageBudget, ScanPageResult, ScanQuery, Store } from '../../../storage/state-machine/index.js';
+import type { Leaderless, LeaderlessBucket } from '../../leaderless/index.js';
+import type { Group } from '../groups/group.js';
+import type { Groups } from '../groups/groups.js';
+import type { HostOptions } from '../groups/options.js';
+import { HistoryCheck, otherHistoryWords } from '../map/history-check.js';
+import type { LocalMap } from '../map/local-map.js';
+import { type AskedIndex, IndexQueries } from './index-queries.js';
+import type { ReadIndexes } from './read-indexes.js';
+import { ScanAdmission } from './scan-admission.js';
+import { ScanLayouts } from './scan-layouts.js';
+
+/** Room left in a message for what surrounds the pairs. */
+const pageOverheadBytes = 16 * 1024;
+const maxPageKeys = 10_000;
+/** No time to live was over then. What is left of a removed key says that it was over before. */
+const neverMs = 1;
+/** Of the entries of an index, those that are taken to have the key prefix of a find. */
+const prefixShare = 1 / 16;
+const shownKeyBytes = 200;
+
+export type ScanServerParts = {
+  readonly bus: Bus;
+  readonly clock: Clock;
+  readonly logger: Logger;
+  readonly store: Store;
+  readonly largeAnswers: LargeAnswers;
+  readonly options: HostOptions;
+  readonly maps: LocalMap;
+  readonly groups: Groups;
+  readonly readIndexes: Pick<ReadIndexes, 'confirm'>;
+  readonly leaderless: () => Leaderless | undefined;
+  /** A count that rises with every point operation. */
+  readonly demand: () => number;
+};
+
+type Answer = (page: ScanPage) => void;
+
+/** A request that has arrived. `inTurn` runs `read` when it is admitted, and the turn lasts until the page is answered. */
+type Asking = {
+  readonly request: ScanRequest;
+  readonly answer: Answer;
+  readonly inTurn: (read: (budget: PageBudget) => void) => void;
+};
+
+export class ScanServer {
+  private subscription: BusSubscription | undefined;
+  private scans = 0;
+  private readonly admission: ScanAdmission;
+  private readonly queries: IndexQueries;
+  private readonly layouts = new ScanLayouts();
+  private readonly history = new HistoryCheck();
+
+  constructor(private readonly parts: ScanServerParts) {
+    this.queries = new IndexQueries(parts);
+    this.admission = new ScanAdmission({ ...parts, maxPageReadBytes: parts.options.limits.maxPageReadBytes });
+  }
+
+  get counters(): Readonly<Record<string, number>> {
+    return { scans: this.scans, ...this.admission.counters };
+  }
+
+  start(): void {
+    const { bus, options } = this.parts;
+    const subject = scanSubject(options.cluster, options.nodeId);
+    this.subscription = bus.subscribe('client', subject, (message) => this.receive(message));
+  }
+
+  stop(): void {
+    this.subscription?.unsubscribe();
+    this.admission.stop();
+  }
+
+  private receive(message: BusMessage): void {
+    const { replyTo } = message;
+    if (replyTo === undefined) return;
+    let endTurn = (): void => {};
+    const answer: Answer = (page) => {
+      this.answer(replyTo, page);
+      endTurn();
+    };
+    const refuse = (error: unknown): void => {
+      if (!isRingraftError(error)) throw error;
+      answer(failure(error.code, error.message));
+    };
+    try {
+      // Copied: a request that waits must not keep the connection's whole read buffer.
+      const request = decodeScanRequest(Buffer.from(message.payload));
+      const { length } = message.payload;
+      const deadlineMs = this.admission.deadlineOf(request);
+      const inTurn: Asking['inTurn'] = (read) =>
+        this.admission.add(deadlineMs, length, {
+          request,
+          refuse,
+          read: (budget, end) => {
+            endTurn = end;
+            try {
+              read(budget);
+            } catch (error) {
+              refuse(error);
+            }
+          },
+        });
+      this.serve({ request, answer, inTurn }, replyTo);
+    } catch (error) {
+      refuse(error);
+    }
+  }
+
+  private answer(replyTo: string, page: ScanPage): void {
+    const { bus, largeAnswers } = this.parts;
+    const payload = encodeFitting(page, bus.maxPayloadBytes);
+    const send = (): void => bus.publish('client', replyTo, payload);
+    if (payload.length < minLargeBytes) {
+      send();
+      return;
+    }
+    const refuse = (): void => this.answer(replyTo, failure('BUSY', 'too much waits to be sent from this node'));
+    largeAnswers.add(replyTo, { bytes: payload.length, heldBytes: payload.length, send, refuse });
+  }
+
+  private serve(asking: Asking, replyTo: string): void {
+    const { request, answer } = asking;
+    this.scans++;
+    if (request.level > ConsistencyLevel.One || request.level === ConsistencyLevel.Quorum) {
+      answer(failure('BAD_REQUEST', `a scan is linearizable or of level one, not ${request.level}`));
+      return;
+    }
+    const { maps, store } = this.parts;
+    if (!this.history.admits(maps.current, request.mapEpoch, request.mapBranches)) {
+      answer(failure('WRONG_SHARD', otherHistoryWords));
+      return;
+    }
+    if (maps.bucket(request.bucketId) === undefined || store.isDropped(request.bucketId)) {
+      const { code, message } = maps.refusalOf(request.bucketId, request.mapEpoch);
+      answer(failure(code, message));
+      return;
+    }
+    const bucket = maps.bucket(request.bucketId);
+    if (bucket?.merging !== undefined) {
+      asking.inTurn((budget) => this.scanLeaderless(asking, bucket as LeaderlessBucket, budget));
+      return;
+    }
+    const shardCount = this.layouts.shardCountOf(request, replyTo, maps.current);
+    if (request.shards.length === 0) answer(failure('BAD_REQUEST', 'a scan names its shards'));
+    else if (shardCount === undefined) answer(emptyPage(request.shards));
+    else {
+      const noteAndAnswer: Answer = (page) => {
+        if (page.code === 0 && page.notLed.length < request.shards.length)
+          this.layouts.notePage(request, replyTo, shardCount, page);
+        answer(page);
+      };
+      this.scanShards({ ...asking, answer: noteAndAnswer }, shardCount);
+    }
+  }
+
+  private scanShards({ request, answer, inTurn }: Asking, shardCount: number): void {
+    const { maps, groups, readIndexes } = this.parts;
+    const asked = this.queries.asked(request);
+    const mayBeUnsplit = request.level === ConsistencyLevel.One && asked === undefined;
+    const confirmed: Confirmed = new Map();
+    const notLed = new Set<number>();
+    const countHere = maps.current.shards.length;
+    const partsOf = (shard: ShardId): readonly ShardId[] =>
+      maps.shard(shard) === undefined ? [shard] : [shard, ...maps.halvesOf(shard, shardCount).map(({ id }) => id)];
+    const wholes = (request.shards as ShardId[]).map((shard) => ({ shard, parts: partsOf(shard) }));
+    const read = (): void => {
+      for (const { shard, parts } of wholes) if (notLed.has(shard)) for (const part of parts) confirmed.delete(part);
+      const isHeld = (): boolean => [...confirmed].every(([id, { group }]) => this.holderOf(id as ShardId) === group);
+      const isAsAsked = (): boolean =>
+        maps.current.shards.length === countHere && isUnchanged(confirmed) && (!mayBeUnsplit || isHeld());
+      const vouched = { confirmed, notLed: [...notLed], isAsAsked };
+      if (confirmed.size === 0) answer(emptyPage(request.shards));
+      else inTurn((budget) => this.readPage(request, asked, vouched, budget, answer));
+    };
+    let waiting = wholes.reduce((sum, { parts }) => sum + parts.length, 0);
+    for (const { shard, parts } of wholes) {
+      for (const part of parts) {
+        const group = mayBeUnsplit ? this.holderOf(part) : groups.get(part);
+        const settle = (isConfirmed: boolean): void => {
+          if (isConfirmed && group !== undefined) confirmed.set(part, { group, installations: group.installations });
+          else notLed.add(shard);
+          if (--waiting === 0) read();
+        };
+        if (group?.isReadable !== true || this.isForOthers(group)) settle(false);
+        else if (asked !== undefined && !this.queries.mayAnswer(group, asked)) settle(false);
+        else if (request.level === ConsistencyLevel.One) settle(true);
+        else readIndexes.confirm(group, settle);
+      }
+    }
+  }
+
+  /** The shard's replica, or the replica that still has its keys: without a majority a split is never applied. */
+  private holderOf(shardId: ShardId): Group | undefined {
+    const { maps, groups, store } = this.parts;
+    const own = groups.get(shardId);
+    const shard = maps.shard(shardId);
+    if (own !== undefined || shard?.split === undefined) return own;
+    const whole = this.holderOf(shard.split.from);
+    if (whole === undefined || whole.raft.appliedIndex === 0) return undefined;
+    return (store.places.arcOf(whole.shardId)?.end ?? 0) >= shard.arcEnd ? whole : undefined;
+  }
+
+  private scanLeaderless({ request, answer }: Asking, bucket: LeaderlessBucket, budget: PageBudget): void {
+    const leaderless = this.parts.leaderless();
+    if (leaderless === undefined) {
+      answer(failure('BUSY', 'this node has only begun to start'));
+      return;
+    }
+    const maxBytes = this.parts.bus.maxPayloadBytes - pageOverheadBytes;
+    leaderless.scan(request, bucket, { maxBytes, budget }, (error, page) =>
+      answer(error === undefined ? page : failure('CORRUPT', messageOf(error))),
+    );
+  }
+
+  private leasesIn(confirmed: Confirmed, { bucketId }: ScanRequest): Pick<ScanQuery, 'holding'> {
+    const { store, maps } = this.parts;
+    let leases = 0;
+    for (const { group } of confirmed.values()) leases += store.leasesOf(group.shardId).size;
+    if (leases === 0) return {};
+    const tables = new Map([...confirmed].map(([shardId, { group }]) => [shardId, store.leasesOf(group.shardId)]));
+    return { holding: (key) => tables.get(maps.shardAt(ringHash(key)))?.holding(bucketId, key) };
+  }
+
+  /** The index here may hide keys, and others have one. */
+  private isForOthers({ raft }: Group): boolean {
+    return this.parts.store.damage.index !== undefined && raft.configuration.voters.length > 1;
+  }
+
+  private readPage(
+    request: ScanRequest,
+    asked: AskedIndex | undefined,
+    { confirmed, notLed, isAsAsked }: Vouched,
+    budget: PageBudget,
+    answer: Answer,
+  ): void {
+    const empty = emptyPage(notLed);
+    if (!isAsAsked()) {
+      answer({ ...empty, notLed: request.shards });
+      return;
+    }
+    const { store, bus, clock, maps, groups } = this.parts;
+    const maxBytes = bus.maxPayloadBytes - pageOverheadBytes;
+    const prefix = request.query?.prefix ?? emptyBytes;
+    const isAsked = (key: Buffer): boolean =>
+      (prefix.length === 0 || prefix.equals(key.subarray(0, prefix.length))) &&
+      confirmed.has(maps.shardAt(ringHash(key)));
+    const page = {
+      reverse: request.reverse,
+      keysOnly: request.keysOnly,
+      limit: Math.min(request.limit || maxPageKeys, maxPageKeys),
+      maxBytes: request.maxBytes > 0 ? Math.min(request.maxBytes, maxBytes) : maxBytes,
+      accept: isAsked,
+      share: Math.min(1, confirmed.size / groups.size) * (prefix.length > 0 ? prefixShare : 1),
+      budget,
+      nowMs: request.withOver ? neverMs : clock.wallMs(),
+    };
+    const readFrom = [...confirmed.values()].map(({ group }) => group);
+    const isWhole = (): boolean => asked === undefined || this.queries.hasAll(readFrom, asked);
+    const give = (error: Error | undefined, { pairs, more, resumeAfter }: ScanPageResult): void => {
+      // Also one that was found damaged just now, where others can answer for it.
+      const isElsewhere = readFrom.some((group) => this.isForOthers(group)) || !isWhole();
+      if (!isAsAsked() || isElsewhere) answer({ ...empty, notLed: request.shards });
+      else if (error !== undefined) answer(failure('CORRUPT', messageOf(error)));
+      else answer({ ...empty, pairs: [...pairs], more, resumeAfter });
+    };
+    if (!isWhole()) answer({ ...empty, notLed: request.shards });
+    else if (asked === undefined) {
+      const lt = request.lt.length === 0 ? undefined : request.lt;
+      store.scan(request.bucketId, { ...page, gte: request.gte, lt, ...this.leasesIn(confirmed, request) }, give);
+    } else {
+      const shardIds = readFrom.map(({ shardId }) => shardId);
+      store.find(shardIds, { ...page, ...this.queries.detailsOf(request, asked) }, give);
+    }
+  }
+}
+
+/** The replicas a page is read from, and how often their state had been replaced before. */
+type Confirmed = Map<number, { readonly group: Group; readonly installations: number }>;
+
+/** `isAsAsked`: no shard was split, and no state replaced, since the request came. */
+type Vouched = { readonly confirmed: Confirmed; readonly notLed: number[]; readonly isAsAsked: () => boolean };
+
+function isUnchanged(confirmed: Confirmed): boolean {
+  for (const { group, installations } of confirmed.values()) {
+    if (!group.isReadable || group.installations !== installations) return false;
+  }
+  return true;
+}
+
+/** A page holds one pair at least, and its value may have grown, by appending, beyond what a message carries. */
+function encodeFitting(page: ScanPage, maxPayloadBytes: number): Buffer {
+  const payload = encodeScanPage(page);
+  if (payload.length <= maxPayloadBytes) return payload;
+  const [pair] = page.pairs;
+  const key = pair?.key.subarray(0, shownKeyBytes).toString() ?? '';
+  const message = `the value of ${key} has ${pair?.value.length} bytes; a message of this NATS server carries ${maxPayloadBytes} (max_payload): scan keys only`;
+  return encodeScanPage(failure('TOO_LARGE', message));
+}
+
+const emptyPage = (notLed: number[]): ScanPage => ({
+  ...{ code: 0, message: '', pairs: [], more: false },
+  ...{ resumeAfter: emptyBytes, notLed, tellsExpiry: true },
+});
+
+const failure = (code: Parameters<typeof codeNumber>[0], message: string): ScanPage => ({
+  ...emptyPage([]),
+  code: codeNumber(code),
+  message,
+});

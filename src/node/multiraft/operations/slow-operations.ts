@@ -1,0 +1,86 @@
+/** The slowest operations of the last hour, a few of every five minutes. Where their time went is reckoned for these alone. */
+import { type Clock, type Moment, momentOf, msBetween } from '../../../base/index.js';
+import { ringHash } from '../../../protocol/ring/index.js';
+import type { SlowOperation } from '../../../protocol/wire/index.js';
+import type { PendingOperation } from '../groups/pending.js';
+import type { LocalMap } from '../map/local-map.js';
+import { type StepTimes, stepsOf, waitedMsOf } from './operation-steps.js';
+
+const windowMs = 300_000;
+const windows = 12;
+const maxKept = 16;
+/** A key may be long, and a message has an end. */
+const maxKeyBytes = 256;
+
+type Kept = Omit<SlowOperation, 'tookMs' | 'steps'> & { tookMs: number; readonly steps?: StepTimes };
+
+export class SlowOperations {
+  /** The newest last; each with its slowest first. */
+  private readonly kept: Kept[][] = [[]];
+  /** Their answers have not left yet. */
+  private leaving: { readonly kept: Kept; readonly answeredAt: Moment }[] = [];
+  private endMs: number;
+  /** Whatever took no longer is none of the slowest. */
+  private leastMs = 0;
+
+  constructor(
+    private readonly clock: Pick<Clock, 'nowMs' | 'wallMs'>,
+    private readonly maps: Pick<LocalMap, 'shardAt'>,
+  ) {
+    this.endMs = clock.nowMs() + windowMs;
+  }
+
+  /** It was answered. Hot. */
+  note(pending: PendingOperation, nowMs: number, tookMs: number): void {
+    if (nowMs >= this.endMs) this.turnOver(nowMs);
+    if (tookMs > this.leastMs) this.keep(pending, momentOf(nowMs), tookMs);
+  }
+
+  /** All that was answered has left. Hot. */
+  noteLeft(): void {
+    if (this.leaving.length === 0) return;
+    const now = momentOf(this.clock.nowMs());
+    for (const { kept, answeredAt } of this.leaving) {
+      const ms = msBetween(answeredAt, now);
+      kept.tookMs += ms;
+      if (kept.steps !== undefined) kept.steps.answerMs = (kept.steps.answerMs ?? 0) + ms;
+    }
+    this.leaving = [];
+  }
+
+  private turnOver(nowMs: number): void {
+    while (nowMs >= this.endMs) {
+      this.endMs += windowMs;
+      this.leastMs = 0;
+      this.kept.push([]);
+      if (this.kept.length > windows) this.kept.shift();
+    }
+  }
+
+  private keep(pending: PendingOperation, answeredAt: Moment, tookMs: number): void {
+    const { kind, bucketId, key } = pending.operation;
+    const waitedMs = waitedMsOf(pending);
+    const steps = stepsOf(pending, answeredAt);
+    const kept: Kept = {
+      atMs: this.clock.wallMs(),
+      kind,
+      bucketId,
+      key: key.subarray(0, maxKeyBytes).toString('base64'),
+      shardId: this.maps.shardAt(ringHash(key)),
+      tookMs,
+      ...(waitedMs !== undefined && { waitedMs }),
+      ...(steps !== undefined && { steps }),
+    };
+    const slowest = this.kept.at(-1) as Kept[];
+    const place = slowest.findIndex((other) => other.tookMs < tookMs);
+    slowest.splice(place < 0 ? slowest.length : place, 0, kept);
+    if (slowest.length > maxKept) slowest.pop();
+    if (slowest.length === maxKept) this.leastMs = (slowest.at(-1) as Kept).tookMs;
+    this.leaving.push({ kept, answeredAt });
+  }
+
+  get slowest(): readonly SlowOperation[] {
+    this.turnOver(this.clock.nowMs());
+    return this.kept.flat().sort((a, b) => b.tookMs - a.tookMs);
+  }
+}

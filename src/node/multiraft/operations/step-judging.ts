@@ -1,0 +1,227 @@
+/**
+ * Steps of transactions on their way into a log: what is wrong with one, and what the leader says of its keys beside what was asked.
+ *
+ * Invariant: as with other writes, what the state machine could not take is refused here.
+ */
+import { emptyBytes, mapKey, messageOf, type ShardId, systemBucketId } from '../../../base/index.js';
+import { ringHash } from '../../../protocol/ring/index.js';
+import {
+  Branch,
+  type BucketIndex,
+  ComparedPart,
+  ComparisonOperator,
+  decodeStep,
+  encodeIndexIds,
+  encodeStep,
+  gatesBucketId,
+  hasIndexId,
+  isKeptUnique,
+  type KeyName,
+  keysOfStep,
+  type MapBucket,
+  maxTtlMs,
+  mirrorsBucket,
+  type Operation,
+  OperationKind,
+  type OperationResult,
+  StepKind,
+  type TransactionOperation,
+  type TransactionStep,
+} from '../../../protocol/wire/index.js';
+import {
+  faultOfLists,
+  gatesOfValue,
+  isWriteInTransaction,
+  numberIn,
+  type Store,
+} from '../../../storage/state-machine/index.js';
+import type { HostLimits } from '../groups/options.js';
+import type { LocalMap } from '../map/local-map.js';
+import { faultOfSize, followsWords, givesTime } from './judging.js';
+import { errorResult } from './results.js';
+
+const identityBytes = 8;
+const kinds: ReadonlySet<number> = new Set(Object.values(StepKind));
+const branches: ReadonlySet<number> = new Set(Object.values(Branch));
+const parts: ReadonlySet<number> = new Set(Object.values(ComparedPart));
+const operators: ReadonlySet<number> = new Set(Object.values(ComparisonOperator));
+
+/** Steps whose answer somebody needs. */
+const tells = (kind: StepKind): boolean => kind !== StepKind.Finish && kind !== StepKind.Forget;
+/** Steps that have comparisons and operations. */
+const hasWork = (kind: StepKind): boolean =>
+  kind === StepKind.Transact || kind === StepKind.Prepare || kind === StepKind.Decide;
+
+function faultOfOperation({ kind, value, ttlMs }: TransactionOperation): string | undefined {
+  if (isWriteInTransaction(kind) === undefined) return `a transaction has no operation of kind ${kind}`;
+  if (kind === OperationKind.Increment && Number.isNaN(numberIn(value)))
+    return 'an amount is a whole number within 2^53';
+  return ttlMs <= maxTtlMs ? undefined : 'a time to live is at most ten years';
+}
+
+function faultOfStep(step: TransactionStep, { sequence, maxOldValueBytes }: Operation): string | undefined {
+  const { kind, attempt, home, comparisons, thenDo, elseDo, requestClient, branch } = step;
+  if (!kinds.has(kind) || !branches.has(branch)) return `unknown step of a transaction: ${kind}`;
+  if (tells(kind) && (sequence === 0 || maxOldValueBytes === 0)) {
+    return 'a step of a transaction has a sequence and an answer';
+  }
+  const attempts = kind === StepKind.Forget ? step.attempts : [attempt];
+  if (kind !== StepKind.Transact && attempts.some(({ length }) => length !== identityBytes)) {
+    return 'an attempt has 8 bytes';
+  }
+  if (kind === StepKind.Prepare && home === null) return 'a transaction over several shards has a home';
+  if (requestClient.length !== 0 && requestClient.length !== identityBytes) return 'a request has 8 bytes';
+  if (!comparisons.every(({ part, operator }) => parts.has(part) && operators.has(operator)))
+    return 'unknown comparison';
+  for (const operation of [...thenDo, ...elseDo]) {
+    const fault = faultOfOperation(operation);
+    if (fault !== undefined) return fault;
+  }
+  return undefined;
+}
+
+export type StepJudgeParts = {
+  /** See `ClusterTime`. */
+  readonly clock: { readonly disputedMs: number };
+  readonly options: { readonly limits: HostLimits };
+  readonly maps: LocalMap;
+  readonly store: Pick<Store, 'isDropped' | 'getNow'>;
+};
+
+/** What the decoder makes is ours. */
+type Own<T> = { -readonly [Name in keyof T]: T[Name] };
+
+/** A mirror holds what its source holds: its own TTL and size limit apply from its promotion on. */
+const inForce = (bucket: MapBucket): MapBucket =>
+  bucket.mirror === undefined ? bucket : { ...bucket, ttlMs: 0, maxValueBytes: 0 };
+
+/** A unique index does not hold up a mirror. Changes arrive one by one, so two keys may share a value for a moment. */
+const isCheckedAtSource = ({ kind }: TransactionOperation, { mirror, indexes }: MapBucket): boolean =>
+  mirror !== undefined && kind === OperationKind.Put && indexes?.some(isKeptUnique) === true;
+
+function markChecked(operation: Own<TransactionOperation>, indexes: readonly BucketIndex[]): void {
+  operation.isUnique = true;
+  operation.checkedIndexes = encodeIndexIds(indexes);
+}
+
+export class StepJudge {
+  constructor(private readonly parts: StepJudgeParts) {}
+
+  /** Why the shard does not take the step. Otherwise the operation has the step as the log is to have it. */
+  complete(operation: Operation, shardId: ShardId, mapEpoch: number): OperationResult | undefined {
+    const { requestId } = operation;
+    let step: TransactionStep;
+    try {
+      step = decodeStep(operation.value);
+    } catch (error) {
+      return errorResult(requestId, 'BAD_REQUEST', messageOf(error));
+    }
+    const fault = faultOfStep(step, operation);
+    if (fault !== undefined) return errorResult(requestId, 'BAD_REQUEST', fault);
+    // The others end what has begun, also where a bucket has gone meanwhile.
+    if (!hasWork(step.kind)) return undefined;
+    for (const name of keysOfStep(step)) {
+      const refusal = this.refusalOfKey(requestId, name, shardId, mapEpoch);
+      if (refusal !== undefined) return refusal;
+    }
+    let isChanged = false;
+    for (const one of [...step.thenDo, ...step.elseDo]) {
+      const { bucketId, key, value, ttlMs, kind } = one;
+      const bucket = inForce(this.parts.maps.bucket(bucketId) as MapBucket);
+      const size =
+        faultOfSize({ key, value, expectedValue: emptyBytes }, bucket, this.parts.options.limits) ??
+        this.faultOfOldCheck(one, bucket);
+      if (size !== undefined) return errorResult(requestId, 'TOO_LARGE', size);
+      if (bucket.mirror !== undefined && kind !== OperationKind.Get && !this.isOfMirror(step)) {
+        return errorResult(requestId, 'BAD_REQUEST', followsWords(bucket));
+      }
+      if (isCheckedAtSource(one, bucket)) {
+        markChecked(one, (bucket.indexes ?? []).filter(isKeptUnique));
+        isChanged = true;
+      } else if (this.missesIndex(one, step, bucket)) {
+        (one as Own<TransactionOperation>).isUnique = false;
+        isChanged = true;
+      }
+      const isToldTime = ttlMs === 0 && givesTime(kind) && bucket.ttlMs > 0;
+      const isToldMore = kind === OperationKind.Append || (bucket.history ?? 0) > 1;
+      if (!isToldTime && !isToldMore) continue;
+      isChanged = true;
+      this.tellMore(one, bucket, isToldTime);
+    }
+    if (this.prolong(step)) isChanged = true;
+    // Nearly never.
+    if (isChanged) operation.value = encodeStep(step);
+    return undefined;
+  }
+
+  /**
+   * A client of release 0.2 checks the elements that an index holds, and takes no notice of further ones. The key may keep a list that it
+   * has: the shard has just read that value into memory, to refuse the client's first attempt.
+   */
+  private faultOfOldCheck(operation: TransactionOperation, { indexes = [] }: MapBucket): string | undefined {
+    const { kind, bucketId, key, value, isUnique, checkedIndexes = emptyBytes } = operation;
+    if (isUnique !== true || checkedIndexes.length > 0 || kind !== OperationKind.Put) return undefined;
+    return faultOfLists(indexes.filter(isKeptUnique), key, value, () => {
+      const found = this.parts.store.getNow(bucketId, key, 0);
+      return typeof found === 'object' ? found.value?.value : undefined;
+    });
+  }
+
+  /**
+   * The coordinator's map may lack the newest unique index. Below feature level 15 the shard cannot tell, and a client of release 0.2 does not
+   * say which indexes it has checked. Its gates show that, where the step names all of them: a Prepare step does not.
+   */
+  private missesIndex(operation: TransactionOperation, step: TransactionStep, { indexes }: MapBucket): boolean {
+    const { kind, key, value, isUnique, checkedIndexes = emptyBytes } = operation;
+    if (isUnique !== true || indexes === undefined) return false;
+    const unnamed = indexes.filter((index) => isKeptUnique(index) && !hasIndexId(checkedIndexes, index.id));
+    if (checkedIndexes.length > 0) return unnamed.length > 0;
+    if (kind !== OperationKind.Put || step.kind === StepKind.Prepare) return false;
+    const gates = [...step.keys, ...step.thenDo, ...step.elseDo].filter(({ bucketId }) => bucketId === gatesBucketId);
+    const passed = new Set(gates.map((gate) => mapKey(gate.key)));
+    return gatesOfValue(unnamed, key, value).some((gate) => !passed.has(mapKey(gate)));
+  }
+
+  /** While clocks are in dispute a TTL counts from the latest of them. True: the step was changed. */
+  private prolong({ thenDo, elseDo }: TransactionStep): boolean {
+    const { disputedMs } = this.parts.clock;
+    if (disputedMs === 0) return false;
+    for (const one of [...thenDo, ...elseDo]) if (one.ttlMs > 0) (one as Own<TransactionOperation>).ttlMs += disputedMs;
+    return true;
+  }
+
+  /** Whether it also writes down how far a mirror is: then it is of whoever follows. */
+  private isOfMirror({ thenDo }: TransactionStep): boolean {
+    return thenDo.some(({ bucketId }) => this.parts.maps.bucket(bucketId)?.name === mirrorsBucket);
+  }
+
+  private refusalOfKey(
+    requestId: number,
+    { bucketId, key }: KeyName,
+    shardId: ShardId,
+    mapEpoch: number,
+  ): OperationResult | undefined {
+    const { maps, store } = this.parts;
+    const bucket = maps.bucket(bucketId);
+    if (bucket === undefined || bucketId === systemBucketId || store.isDropped(bucketId)) {
+      const { code, message } = maps.refusalOf(bucketId, mapEpoch);
+      return errorResult(requestId, code, message);
+    }
+    if (bucket.merging !== undefined) {
+      return errorResult(requestId, 'BAD_REQUEST', `bucket ${bucket.name} is leaderless: it has no transactions`);
+    }
+    if (key.length === 0) return errorResult(requestId, 'BAD_REQUEST', 'the key is empty');
+    // Of keys that a split has parted the state machine tells: it may have done the step before.
+    return maps.founding.shardAt(ringHash(key)) === maps.founding.shardAt(maps.arcOf(shardId).start)
+      ? undefined
+      : errorResult(requestId, 'WRONG_SHARD', 'a key of the step lies in another shard');
+  }
+
+  private tellMore(operation: TransactionOperation, bucket: MapBucket, hasTimeOfBucket: boolean): void {
+    const own = operation as Own<TransactionOperation>;
+    const { maxValueBytes } = this.parts.options.limits;
+    if (hasTimeOfBucket) own.ttlMs = bucket.ttlMs;
+    if (operation.kind === OperationKind.Append) own.maxValueBytes = bucket.maxValueBytes || maxValueBytes;
+    own.maxVersions = bucket.history ?? 0;
+  }
+}

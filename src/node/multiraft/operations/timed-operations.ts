@@ -1,0 +1,110 @@
+/** How long operations take here, from the message that brought them to their answer; which of them are slow, and which keys are busy. */
+import { type Clock, LatencyCounts, momentOf, msBetween, type ShardId } from '../../../base/index.js';
+import {
+  bucketLevels,
+  ConsistencyLevel,
+  codeOf,
+  decodeTrace,
+  type NodeTraffic,
+  type Operation,
+  type OperationLatencies,
+  type OperationResult,
+  okCode,
+  type TraceParent,
+} from '../../../protocol/wire/index.js';
+import type { PendingOperation } from '../groups/pending.js';
+import type { LocalMap } from '../map/local-map.js';
+import type { TurnEnder } from '../turn/subscribers.js';
+import { BusyKeys, countedPart } from './busy-keys.js';
+import { isRead } from './judging.js';
+import { SlowOperations } from './slow-operations.js';
+import { WorkMeter } from './work-meter.js';
+
+const levels = bucketLevels.length + 1;
+
+/** An operation that was answered here, of a caller who is in a trace. */
+export type TracedOperation = {
+  readonly parent: TraceParent;
+  /** `OperationKind`. */
+  readonly kind: number;
+  readonly bucket: string;
+  /** Since 1970. */
+  readonly beganAtMs: number;
+  readonly tookMs: number;
+  readonly error: string | undefined;
+};
+
+export type TimedOperationsParts = {
+  readonly clock: Clock;
+  readonly maps: LocalMap;
+  /** Absent: nobody gathers traces. */
+  readonly onTraced?: ((traced: TracedOperation) => void) | undefined;
+};
+
+export class TimedOperations implements TurnEnder {
+  /** By bucket kind, then: writes, reads of each level. */
+  private readonly counts = Array.from({ length: 2 * levels }, () => new LatencyCounts());
+  readonly work = new WorkMeter(countedPart);
+  private readonly busy: BusyKeys;
+  private readonly slow: SlowOperations;
+
+  constructor(private readonly parts: TimedOperationsParts) {
+    this.busy = new BusyKeys(parts.clock, parts.maps, (operation, shardId, position) =>
+      this.noteWork(operation, shardId, position),
+    );
+    this.slow = new SlowOperations(parts.clock, parts.maps);
+  }
+
+  /** It was answered. Hot. */
+  note(pending: PendingOperation, result: OperationResult): void {
+    const { operation, takenAt, steps } = pending;
+    const { level } = operation;
+    const isLeaderless = steps === 'leaderless';
+    // Without a level of its own a read has that of its bucket, which clients name where it is not the strongest.
+    const usual = isLeaderless ? ConsistencyLevel.Quorum : ConsistencyLevel.Linearizable;
+    const place = isRead(operation) ? level || usual : 0;
+    const nowMs = this.parts.clock.nowMs();
+    const now = momentOf(nowMs);
+    (this.counts[(isLeaderless ? levels : 0) + place] as LatencyCounts).note(takenAt, now);
+    this.busy.note(operation);
+    const tookMs = msBetween(takenAt, now);
+    this.slow.note(pending, nowMs, tookMs);
+    if (operation.trace !== undefined) this.tell(operation, operation.trace, result, tookMs);
+  }
+
+  private noteWork(operation: Operation, shardId: ShardId, position: number): void {
+    const { level, bucketId } = operation;
+    const isOfAnyReplica = isRead(operation) && (level === ConsistencyLevel.Quorum || level === ConsistencyLevel.One);
+    if (isOfAnyReplica || this.parts.maps.bucket(bucketId)?.merging !== undefined) this.work.noteOfReplica();
+    else this.work.noteOfLeader(shardId, position, isRead(operation));
+  }
+
+  private tell({ kind, bucketId }: Operation, trace: Buffer, { code, message }: OperationResult, tookMs: number): void {
+    const { clock, maps, onTraced } = this.parts;
+    const parent = onTraced && decodeTrace(trace);
+    if (parent === undefined) return;
+    const error =
+      code === okCode ? undefined : [codeOf(code) ?? code, message].filter((part) => part !== '').join(': ');
+    const bucket = maps.bucket(bucketId)?.name ?? '';
+    onTraced?.({ parent, kind, bucket, beganAtMs: clock.wallMs() - tookMs, tookMs, error });
+  }
+
+  /** What was answered has left. */
+  flush(): void {
+    this.slow.noteLeft();
+  }
+
+  /** Of kinds that there were. */
+  get figures(): readonly OperationLatencies[] {
+    return this.counts.flatMap((counts, at) => {
+      const { figures } = counts;
+      if (figures.counts.every((count) => count === 0)) return [];
+      const level = bucketLevels[(at % levels) - 1];
+      return [{ ...figures, bucketKind: at < levels ? 'raft' : 'leaderless', ...(level && { level }) }] as const;
+    });
+  }
+
+  get traffic(): NodeTraffic {
+    return { ...this.busy.traffic, slow: this.slow.slowest };
+  }
+}

@@ -1,0 +1,295 @@
+/**
+ * Writes that a leader here has taken: they gather, become entries of their group's log, and are answered when it is known what came of
+ * those.
+ *
+ * Invariants:
+ * 1. A write is answered ok or CONFLICT only after its entry was applied here, hence durable on a majority.
+ * 2. A write whose fate this node cannot know (leadership lost after it was proposed) is answered NOT_LEADER with
+ *    `maybeHappened`; every other refusal means that it did not and will not happen.
+ * 3. A write whose key a transaction has waits until it is free.
+ * 4. While a backup holds the shard nothing is proposed: it gathers.
+ * 5. A write that came twice is answered by what becomes of the copy that may take effect: who hears that one was refused would take it
+ *    for both.
+ */
+import { type Clock, emptyBytes, momentOf } from '../../../base/index.js';
+import {
+  type CommandBatch,
+  decodeCommandBatch,
+  locksHeldWords,
+  type MapBucket,
+  type OperationBatch,
+  OperationKind,
+  type OperationResult,
+  okCode,
+  type SessionReference,
+} from '../../../protocol/wire/index.js';
+import type { Entry } from '../../../raft/index.js';
+import {
+  type AppliedEntry,
+  lockedOutcome,
+  type Outcome,
+  reusedIdOutcome,
+  type Store,
+} from '../../../storage/state-machine/index.js';
+import type { BucketBounds } from '../bounds/bucket-bounds.js';
+import type { Group } from '../groups/group.js';
+import type { Groups } from '../groups/groups.js';
+import type { HostOptions } from '../groups/options.js';
+import type { PendingOperation, PendingProposal, WriteSteps } from '../groups/pending.js';
+import type { LocalMap } from '../map/local-map.js';
+import type { AppliedFollower, Proposer, RoleFollower } from '../turn/subscribers.js';
+import type { Answers } from './answers.js';
+import { givesTime } from './judging.js';
+import { LeaseMemory } from './lease-memory.js';
+import { LeaseRules } from './lease-rules.js';
+import { lockedWrite, takeFree, takeGivenUp } from './locked-writes.js';
+import { isRefusedByShard, turnIntoRefusal } from './oversized-writes.js';
+import { errorResult, messageOfOutcome, okResult, reusedIdWords } from './results.js';
+import { proposedAsWell } from './twin-writes.js';
+
+export type WritesParts = {
+  /** For `disputedMs` see `ClusterTime`. */
+  readonly clock: Clock & { readonly disputedMs?: number };
+  readonly options: Pick<HostOptions, 'limits'>;
+  readonly store: Pick<Store, 'foresee' | 'oldValues' | 'transactionsIn' | 'leasesOf' | 'droppedBuckets'>;
+  readonly groups: Groups;
+  readonly maps: LocalMap;
+  readonly answers: Answers;
+  readonly bounds?: Pick<BucketBounds, 'delayOf' | 'admit' | 'makeRoom' | 'onProposed'>;
+};
+
+export class Writes implements Proposer, AppliedFollower, RoleFollower {
+  readonly counters = { puts: 0, deletes: 0, leasesRefused: 0 };
+  private mayHaveLockedWrites = false;
+  private readonly leaseRules: LeaseRules;
+  private readonly leaseMemory: LeaseMemory;
+
+  constructor(private readonly parts: WritesParts) {
+    this.leaseRules = new LeaseRules(parts.store);
+    this.leaseMemory = new LeaseMemory(parts, this.counters);
+  }
+
+  /** `wallMs`: the time all replicas will use to decide about it. */
+  take(
+    group: Group,
+    pending: PendingOperation,
+    batch: OperationBatch,
+    bucket: MapBucket | undefined,
+    wallMs: number,
+  ): void {
+    const { answers } = this.parts;
+    const { operation } = pending;
+    answers.begin(pending);
+    if (operation.kind === OperationKind.Delete || operation.kind === OperationKind.Purge) this.counters.deletes++;
+    else this.counters.puts++;
+    if (bucket !== undefined && isRefusedByShard(operation, bucket, this.parts.maps.featureLevel)) {
+      turnIntoRefusal(operation, bucket);
+    }
+    if (operation.ttlMs === 0 && givesTime(operation.kind))
+      operation.ttlMs = this.leaseRules.defaultTtlMs(operation, bucket);
+    // A lease counts by the monotonic clock.
+    if (operation.ttlMs > 0 && operation.kind !== OperationKind.GrantLease)
+      operation.ttlMs += this.parts.clock.disputedMs ?? 0;
+    const whyFull = this.leaseMemory.whyRefused(group.shardId, operation);
+    if (whyFull !== undefined) {
+      answers.answer(pending, errorResult(operation.requestId, 'TOO_LARGE', whyFull));
+      return;
+    }
+    const why = bucket && this.leaseRules.whyWaits(group.shardId, operation, bucket);
+    const isHeld = this.leaseRules.isHeldBack(operation, this.parts.maps.current, wallMs);
+    if (why !== undefined || isHeld) {
+      answers.answer(pending, errorResult(operation.requestId, 'BUSY', why ?? locksHeldWords));
+      return;
+    }
+    this.gather(group, pending, batch, bucket, wallMs);
+  }
+
+  private gather(
+    group: Group,
+    pending: PendingOperation,
+    session: SessionReference,
+    bucket: MapBucket | undefined,
+    wallMs: number,
+  ): void {
+    const maxValueBytes = bucket?.maxValueBytes || this.parts.options.limits.maxValueBytes;
+    const fullBuckets = this.parts.bounds?.admit(group, pending.operation);
+    if (group.builder.oldBytesOf === undefined) this.weighOldValues(group);
+    group.builder.add(pending, session, wallMs, maxValueBytes, bucket?.history, fullBuckets);
+  }
+
+  private weighOldValues({ builder, shardId }: Group): void {
+    builder.oldBytesOf = (command) => this.parts.store.oldValues.bytesFor(shardId, command);
+  }
+
+  /** Proposes again what did nothing while a transaction had its key, where that has gone. */
+  private retryFree(group: Group): void {
+    const { clock, maps, store, groups, bounds } = this.parts;
+    if (group.lockedWrites.length === 0) return;
+    const free = takeFree(group, store);
+    for (const { pending, session } of free) {
+      pending.freeAt = momentOf(clock.nowMs());
+      // Other writes may have taken its space while it waited.
+      const delay = bounds?.delayOf(group, pending.operation);
+      if (delay !== undefined) this.refuse([pending], group, (id) => errorResult(id, 'BUSY', delay));
+      else this.gather(group, pending, session, maps.bucket(pending.operation.bucketId), clock.wallMs());
+    }
+    if (free.length > 0) groups.mark(group);
+  }
+
+  check(nowMs: number): void {
+    if (!this.mayHaveLockedWrites) return;
+    this.mayHaveLockedWrites = false;
+    for (const group of this.parts.groups) {
+      if (group.lockedWrites.length === 0) continue;
+      this.mayHaveLockedWrites = true;
+      const operations = takeGivenUp(group, nowMs).map(({ pending }) => pending);
+      for (const pending of operations) pending.freeAt = momentOf(nowMs);
+      this.refuse(operations, group, (id) => errorResult(id, 'BUSY', 'a transaction has the key'));
+      if (operations.length > 0) this.parts.groups.schedule();
+    }
+  }
+
+  /** Whether a copy of it was proposed, and is not decided yet. */
+  isProposed(group: Group, pending: PendingOperation): boolean {
+    return proposedAsWell(group, [pending]).size > 0;
+  }
+
+  hasGathered({ builder }: Group): boolean {
+    return !builder.isEmpty;
+  }
+
+  propose(group: Group): void {
+    if (group.isHeld) return;
+    const { bounds } = this.parts;
+    bounds?.makeRoom(group);
+    if (!group.builder.isEmpty) this.proposeGathered(group);
+    bounds?.onProposed(group);
+  }
+
+  private proposeGathered(group: Group): void {
+    const { featureLevel } = this.parts.maps;
+    group.builder.restamp(this.parts.clock.wallMs());
+    for (const { data, batch, operations } of group.builder.take(featureLevel)) {
+      const proposed = group.spans.propose(group.raft, data, featureLevel);
+      if (typeof proposed !== 'string') {
+        const proposedAt = momentOf(this.parts.clock.nowMs());
+        const steps: WriteSteps = { proposedAt, durableAt: undefined, committedAt: undefined };
+        for (const pending of operations) pending.steps = steps;
+        group.proposals.push({ index: proposed.index, term: proposed.term, operations, steps });
+        this.parts.store.foresee(group.shardId, batch);
+      } else if (proposed === 'busy') {
+        this.refuse(operations, group, (id) => errorResult(id, 'BUSY', 'too much is waiting for a majority'));
+      } else {
+        this.refuseAsNotLeader(operations, group);
+      }
+    }
+  }
+
+  /** The operations behind the entries have their outcome. */
+  onApplied(group: Group, applied: readonly AppliedEntry[]): void {
+    const { proposals } = group;
+    let done = 0;
+    for (const { entry, outcomes } of applied) {
+      const proposal = proposals[done];
+      if (proposal === undefined || proposal.index > entry.index) continue;
+      done++;
+      if (proposal.term !== entry.term) {
+        // Another leader's entry stands where ours would have been: ours never will.
+        this.refuseAsNotLeader(proposal.operations, group, proposal);
+        proposal.settle?.('lost');
+        continue;
+      }
+      proposal.settle?.('applied');
+      this.answerApplied(group, proposal.operations, outcomes, entry);
+    }
+    if (done > 0) proposals.splice(0, done);
+    this.retryFree(group);
+  }
+
+  private answerApplied(
+    group: Group,
+    operations: readonly PendingOperation[],
+    outcomes: readonly Outcome[],
+    entry: Entry,
+  ): void {
+    const { index } = entry;
+    let batch: CommandBatch | undefined;
+    for (let at = 0; at < operations.length; at++) {
+      const pending = operations[at] as PendingOperation;
+      const outcome = outcomes[at];
+      if (outcome === undefined) continue;
+      if (outcome === lockedOutcome) {
+        batch ??= decodeCommandBatch(entry.data);
+        group.lockedWrites.push(lockedWrite(pending, batch, at, this.parts.clock));
+        this.mayHaveLockedWrites = true;
+        continue;
+      }
+      const { operation } = pending;
+      const result = okResult(operation.requestId, outcome.revision, outcome.found);
+      result.appliedIndex = index;
+      if (operation.maxOldValueBytes > 0) {
+        result.found = outcome.oldValue !== undefined;
+        result.value = outcome.oldValue ?? emptyBytes;
+      }
+      if (outcome.number !== undefined) result.number = outcome.number;
+      if (outcome.code !== okCode) {
+        result.code = outcome.code;
+        result.message = outcome === reusedIdOutcome ? reusedIdWords : messageOfOutcome(outcome.code, operation);
+      }
+      this.parts.answers.answer(pending, result);
+    }
+  }
+
+  /** Proposals of a leadership that has ended have an unknown fate. */
+  onRole(group: Group): void {
+    const { leaderTerm, proposals } = group;
+    // Those of the term that has just begun were made in this very turn.
+    const orphaned = proposals.findIndex(({ term }) => term === leaderTerm);
+    this.giveUp(group, proposals.splice(0, orphaned < 0 ? proposals.length : orphaned));
+    // Those that waited for a write of the log, which may hang, were never proposed.
+    if (leaderTerm > 0) return;
+    for (const { operations } of group.builder.take()) this.refuseAsNotLeader(operations, group);
+    this.refuseAsNotLeader(this.takeLocked(group), group);
+  }
+
+  private takeLocked(group: Group): readonly PendingOperation[] {
+    const locked = group.lockedWrites.map(({ pending }) => pending);
+    group.lockedWrites = [];
+    return locked;
+  }
+
+  /** What was not proposed will not happen. */
+  onRemoved(group: Group): void {
+    for (const { operations } of group.builder.take()) this.parts.answers.answerNotLeader(operations, group);
+    this.parts.answers.answerNotLeader(this.takeLocked(group), group);
+    this.giveUp(group, group.proposals.splice(0));
+  }
+
+  private giveUp(group: Group, proposals: readonly PendingProposal[]): void {
+    const { answers } = this.parts;
+    for (const { operations, settle } of proposals) {
+      settle?.('unknown');
+      answers.answerAll(operations, (id) => answers.notLeader(id, group.leaderNode, true));
+    }
+  }
+
+  /** They will not take effect; `own`: the proposal they were in. */
+  private refuse(
+    operations: readonly PendingOperation[],
+    group: Group,
+    result: (requestId: number) => OperationResult,
+    own?: PendingProposal,
+  ): void {
+    const { answers } = this.parts;
+    const twins = proposedAsWell(group, operations, own);
+    for (const pending of operations) {
+      if (twins.has(pending)) answers.end(pending);
+      else answers.answer(pending, result(pending.operation.requestId));
+    }
+  }
+
+  private refuseAsNotLeader(operations: readonly PendingOperation[], group: Group, own?: PendingProposal): void {
+    const { answers } = this.parts;
+    this.refuse(operations, group, (id) => answers.notLeader(id, group.leaderNode, false), own);
+  }
+}

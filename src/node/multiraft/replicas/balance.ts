@@ -1,0 +1,100 @@
+/**
+ * Keeps leaders where the placement wants them: a leader that is not its shard's preferred one hands leadership over
+ * once the preferred replica is alive and has caught up. One transfer at a time, so that a node that returns is not
+ * flooded.
+ */
+import { type Logger, type NodeId, noReplica, type ReplicaId } from '../../../base/index.js';
+import type { Group } from '../groups/group.js';
+
+/** How far behind a replica may be and still be asked to lead: the transfer itself brings it the rest. */
+const nearlyCaughtUpEntries = 64;
+
+/** While it waits for the target a leader takes no writes: it must be there to answer. */
+function mayTakeOver({ raft }: Group, replica: ReplicaId): boolean {
+  const target = raft.progressOf(replica);
+  if (target?.state !== 'replicate' || !raft.isResponsive(replica)) return false;
+  return raft.lastIndex - target.matchIndex <= nearlyCaughtUpEntries;
+}
+
+/** Starts at most one transfer, and none to a node that should not lead; returns the group it concerns. */
+export function balanceLeaders(
+  groups: Iterable<Group>,
+  nowMs: number,
+  logger: Logger,
+  isUnfit: (node: NodeId) => boolean = () => false,
+): Group | undefined {
+  for (const group of groups) {
+    const { raft } = group;
+    if (!raft.isLeader) continue;
+    const { preferredLeader } = group;
+    if (preferredLeader === noReplica || preferredLeader === group.replicaId) continue;
+    if (isUnfit(group.preferredNode) || !group.handOverTries.mayTry(raft.currentTerm, nowMs)) continue;
+    if (!mayTakeOver(group, preferredLeader)) continue;
+    if (raft.transferLeadership(preferredLeader, nowMs) !== 'started') continue;
+    group.handOverTries.note(raft.currentTerm, nowMs);
+    logger.debug({ shardId: group.shardId, to: group.preferredNode }, 'handing leadership over');
+    return group;
+  }
+  return undefined;
+}
+
+/**
+ * Hands over what is led here to nodes that are fit to lead, the one that leads least first; gives the groups it concerns. What
+ * nobody fit can take over now stays.
+ */
+export function giveUpLeading(
+  groups: Iterable<Group>,
+  nowMs: number,
+  isUnfit: (node: NodeId) => boolean,
+): readonly Group[] {
+  const all = [...groups];
+  const led = new Map<NodeId, number>();
+  const ledBy = (node: NodeId): number => led.get(node) ?? 0;
+  for (const { leaderNode } of all) if (leaderNode !== undefined) led.set(leaderNode, ledBy(leaderNode) + 1);
+  return all.filter((group) => {
+    const { raft, nodes, handOverTries, transferTurns } = group;
+    if (!raft.isLeader || !handOverTries.mayTry(raft.currentTerm, nowMs)) return false;
+    const heirs = raft.configuration.voters.flatMap((replica) => {
+      const node = nodes.get(replica);
+      const isFit = replica !== group.replicaId && node !== undefined && !isUnfit(node) && mayTakeOver(group, replica);
+      return isFit ? [{ replica, node }] : [];
+    });
+    const candidates = heirs.sort((a, b) => ledBy(a.node) - ledBy(b.node)).map(({ replica }) => replica);
+    const target = transferTurns.start(raft, candidates, nowMs);
+    const heir = heirs.find(({ replica }) => replica === target);
+    if (heir === undefined) return false;
+    handOverTries.note(raft.currentTerm, nowMs);
+    led.set(heir.node, ledBy(heir.node) + 1);
+    return true;
+  });
+}
+
+/**
+ * Hands every leadership over to the follower that is furthest along, to one that is unfit to lead only where there is no other; how
+ * many transfers it started.
+ */
+export function handOverAll(
+  groups: Iterable<Group>,
+  nowMs: number,
+  isUnfit: (node: NodeId) => boolean = () => false,
+): number {
+  let started = 0;
+  for (const group of groups) {
+    const { raft } = group;
+    if (!raft.isLeader) continue;
+    const unfitness = (replica: ReplicaId): number => {
+      const node = group.nodes.get(replica);
+      return node !== undefined && isUnfit(node) ? 1 : 0;
+    };
+    const voters = raft.configuration.voters.filter((id) => id !== group.replicaId);
+    const candidates = raft.status.progress
+      .filter((peer) => peer.recentlyActive && voters.includes(peer.replicaId))
+      .sort((a, b) => unfitness(a.replicaId) - unfitness(b.replicaId) || b.matchIndex - a.matchIndex)
+      .map(({ replicaId }) => replicaId);
+    const ready = candidates.filter((id) => unfitness(id) === 0 && mayTakeOver(group, id));
+    // Turns are taken among equals only: an earlier time-out is no reason to prefer a follower that is unfit or behind.
+    const asked = ready.length > 0 ? ready : candidates.slice(0, 1);
+    if (group.transferTurns.start(raft, asked, nowMs) !== undefined) started++;
+  }
+  return started;
+}

@@ -1,0 +1,163 @@
+/**
+ * Carries out what a forced recovery has decided for a shard (`MapShard.forced`), each time a replica is opened. That includes a replica which a
+ * split creates later, with the configuration of before the recovery.
+ *
+ * Invariants:
+ * 1. The chosen replica keeps its whole log. Behind it come a configuration of this replica alone, and the leap of the revisions.
+ * 2. No other replica of before the recovery takes part again: two of them might be a majority of an old configuration.
+ * 3. Each step can be repeated after a crash. The log's last term says whether it was done.
+ * 4. A replica is not forced once its shard has other replicas again: it would lead alone beside them.
+ */
+import {
+  type Clock,
+  emptyBytes,
+  type NodeId,
+  noReplica,
+  type Random,
+  systemBucketId,
+  systemShardId,
+} from '../../../base/index.js';
+import {
+  CommandKind,
+  encodeCommandBatch,
+  type ForcedReplica,
+  type MapRecovery,
+  type MapShard,
+  ownCommand,
+  withFailoverNumber,
+} from '../../../protocol/wire/index.js';
+import {
+  type Configuration,
+  type Entry,
+  EntryType,
+  encodeConfiguration,
+  type HardState,
+  type SnapshotMetadata,
+} from '../../../raft/index.js';
+import { type ShardPosition, type Store, splitOrderOf } from '../../../storage/state-machine/index.js';
+import type { RecoveredGroup, Wal } from '../../../storage/wal/index.js';
+import { allShards, arcOf, isPlacedOn, type LocalMap } from '../map/local-map.js';
+import { uniqueRuleCommands } from '../map/unique-commands.js';
+
+export type ReplicaLog = {
+  readonly hardState: HardState;
+  readonly snapshot: SnapshotMetadata;
+  readonly entries: readonly Entry[];
+};
+
+export type ForcingParts = {
+  readonly clock: Clock;
+  readonly random: Random;
+  readonly wal: Wal;
+  readonly store: Pick<Store, 'replacer'>;
+  readonly maps: LocalMap;
+};
+
+const soleVoter = ({ replicaId, nodeId }: ForcedReplica): Configuration => ({
+  ...{ voters: [replicaId], outgoing: [], learners: [], learnersNext: [] },
+  nodes: { [replicaId]: nodeId },
+});
+
+export const isChosen = ({ forced }: MapShard, nodeId: NodeId, replicaId: number): boolean =>
+  forced?.nodeId === nodeId && forced.replicaId === replicaId;
+
+/** Whether a move has ended since the recovery. That takes a leader, so the chosen replica was forced before. */
+const hasMovedOn = (shard: MapShard, chosen: NodeId): boolean =>
+  shard.isSplitting !== true && (shard.replicas.length - (shard.adding ?? 0) > 1 || !isPlacedOn(shard, chosen));
+
+/** The groups of the log, with the empty replicas that this node is to create. The caller commits the log. */
+export async function withEmptyReplicas({ wal, store, maps }: ForcingParts, nodeId: NodeId): Promise<Wal['recovered']> {
+  const groups = new Map(wal.recovered);
+  for (const shard of allShards(maps.current)) {
+    const { id: shardId, forced } = shard;
+    if (forced?.isEmpty !== true || forced.nodeId !== nodeId) continue;
+    if (groups.get(shardId)?.replicaId === forced.replicaId) continue;
+    // The log begins after a snapshot, so that later replicas get the arc with one.
+    const snapshot = { index: 1, term: 1, configuration: soleVoter(forced) };
+    const isCut = shard.split !== undefined || maps.halvesOf(shardId).length > 0;
+    await store.replacer.beginEmpty({ shardId, arc: arcOf(shard) }, snapshot, isCut);
+    const hardState = { currentTerm: 1, votedFor: noReplica, commitIndex: 1 };
+    wal.appendGroup(shardId, forced.replicaId, snapshot);
+    groups.set(shardId, { shardId, replicaId: forced.replicaId, hardState, snapshot, entries: [], damage: undefined });
+  }
+  return groups;
+}
+
+export const hasUsableState = ({ appliedIndex, needsSnapshot }: ShardPosition): boolean =>
+  appliedIndex > 0 && !needsSnapshot;
+
+/** Begins a log behind the state, if the recovery chose that state and it has not been forced yet. The caller commits the log. */
+export function logOfChosenState(
+  { wal }: ForcingParts,
+  nodeId: NodeId,
+  shard: MapShard,
+  recovered: RecoveredGroup | undefined,
+  position: ShardPosition,
+): RecoveredGroup | undefined {
+  const { id: shardId, forced } = shard;
+  if (forced?.isFromState !== true || forced.nodeId !== nodeId || recovered?.replicaId === forced.replicaId) return;
+  const { appliedIndex: index, appliedTerm: term, configuration } = position;
+  if (!hasUsableState(position) || term >= forced.term || hasMovedOn(shard, nodeId)) return;
+  const snapshot = { index, term, configuration };
+  const hardState = { currentTerm: term, votedFor: noReplica, commitIndex: index };
+  wal.appendGroup(shardId, forced.replicaId, snapshot);
+  return { shardId, replicaId: forced.replicaId, hardState, snapshot, entries: [], damage: undefined };
+}
+
+/** The log to go on with, or why the replica is given up. The caller commits the log. */
+export function afterRecovery(
+  parts: ForcingParts,
+  nodeId: NodeId,
+  shard: MapShard,
+  replicaId: RecoveredGroup['replicaId'],
+  log: ReplicaLog,
+): ReplicaLog | { readonly damage: string } {
+  const { forced } = shard;
+  const { recovery } = parts.maps.current;
+  const last = log.entries.at(-1) ?? log.snapshot;
+  if (forced === undefined || recovery === undefined || last.index === 0) return log;
+  if (isChosen(shard, nodeId, replicaId)) {
+    if (last.term >= forced.term) return log;
+    if (hasMovedOn(shard, nodeId)) return { damage: 'it is from a copy of the disk taken before a forced recovery' };
+    return force(parts, shard, forced, recovery, log);
+  }
+  if (log.hardState.currentTerm >= forced.term) return log;
+  return { damage: `a forced recovery went on with the replica on ${forced.nodeId}` };
+}
+
+function force(
+  { clock, random, wal, maps }: ForcingParts,
+  shard: MapShard,
+  forced: ForcedReplica,
+  recovery: MapRecovery,
+  { hardState, snapshot, entries }: ReplicaLog,
+): ReplicaLog {
+  const { term } = forced;
+  const { index } = entries.at(-1) ?? snapshot;
+  // A split that no surviving map has was never applied on a survivor. Its id may be given to another shard.
+  const isLostSplit = (entry: Entry): boolean => (splitOrderOf(entry)?.into ?? 0) > recovery.shardCount;
+  const kept = entries.map((entry) =>
+    isLostSplit(entry) ? { ...entry, type: EntryType.NoOp, data: emptyBytes } : entry,
+  );
+  const leap = ownCommand(CommandKind.Recover, systemBucketId, emptyBytes, { expectedRevision: recovery.revision });
+  // The log may lack the rules of unique indexes, and writes can arrive before the leader's periodic check adds them.
+  const commands = [leap, ...(shard.id === systemShardId ? [] : uniqueRuleCommands(maps.current))];
+  const batch = { timeStampMs: clock.wallMs(), featureLevel: maps.featureLevel, sessions: [], commands };
+  const configuration = encodeConfiguration({ ...soleVoter(forced), epoch: shard.epoch });
+  const all: readonly Entry[] = [
+    ...kept,
+    { term, index: index + 1, type: EntryType.Configuration, data: configuration },
+    {
+      ...{ term, index: index + 2, type: EntryType.Normal },
+      data: withFailoverNumber(encodeCommandBatch(batch), random.nextU32() || 1),
+    },
+  ];
+  const raised = {
+    currentTerm: Math.max(term, hardState.currentTerm),
+    votedFor: noReplica,
+    commitIndex: hardState.commitIndex,
+  };
+  wal.appendHardState(shard.id, raised);
+  wal.appendEntries(shard.id, all.slice(all.findIndex((entry, at) => entry !== entries[at])));
+  return { hardState: raised, snapshot, entries: all };
+}

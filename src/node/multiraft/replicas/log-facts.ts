@@ -1,0 +1,33 @@
+/** What the log says of the replicas here, for a start on which their state does not. */
+import type { ShardId } from '../../../base/index.js';
+import { type Configuration, decodeConfiguration, EntryType } from '../../../raft/index.js';
+import type { RecoveredGroup, Wal } from '../../../storage/wal/index.js';
+
+export type LogFacts = {
+  readonly hasReplicas: boolean;
+  /** Some replica has taken writes, or may have: the cluster is founded. */
+  readonly hasData: boolean;
+  /** Shards of which nobody else has a replica. */
+  readonly soleReplicas: readonly ShardId[];
+};
+
+function newestConfiguration({ snapshot, entries }: RecoveredGroup): Configuration {
+  const change = entries.findLast(({ type }) => type === EntryType.Configuration);
+  return change === undefined ? snapshot.configuration : decodeConfiguration(change.data);
+}
+
+function isSole(group: RecoveredGroup): boolean {
+  const { voters, outgoing } = newestConfiguration(group);
+  return voters.length > 0 && [...voters, ...outgoing].every((id) => id === group.replicaId);
+}
+
+export function logFacts({ recovered, damage }: Pick<Wal, 'recovered' | 'damage'>): LogFacts {
+  const groups = [...recovered.values()];
+  const hasWrites = ({ snapshot, entries }: RecoveredGroup): boolean =>
+    snapshot.index > 0 || entries.some(({ type }) => type === EntryType.Normal);
+  return {
+    hasReplicas: groups.length > 0,
+    hasData: damage !== undefined || groups.some(hasWrites),
+    soleReplicas: groups.filter(isSole).map(({ shardId }) => shardId),
+  };
+}

@@ -1,0 +1,52 @@
+/** Replicas and leaders go where the map wants them, step by step; quickly while there are steps to take. */
+import type { Clock, Logger, NodeId } from '../../../base/index.js';
+import type { ShardReport } from '../../../protocol/wire/index.js';
+import type { Groups } from '../groups/groups.js';
+import { balanceLeaders } from './balance.js';
+import type { Replicas } from './replicas.js';
+
+const usualIntervalMs = 1000;
+const busyIntervalMs = 100;
+/** While there is something to tell the manager. */
+const reportIntervalMs = 250;
+const soonMs = 10;
+
+export type PlacementParts = {
+  readonly clock: Clock;
+  readonly logger: Logger;
+  readonly groups: Groups;
+  readonly replicas: Replicas;
+  /** Whether a node should not lead. */
+  readonly isUnfit: (node: NodeId) => boolean;
+  /** Told of the shards led here that are not as the map wants them; not when there are none. */
+  readonly onReports: (reports: readonly ShardReport[]) => void;
+};
+
+export class Placement {
+  private dueMs = 0;
+
+  constructor(private readonly parts: PlacementParts) {}
+
+  start(): void {
+    this.dueMs = this.parts.clock.nowMs() + usualIntervalMs;
+  }
+
+  /** Another one is in force. */
+  onMap(): void {
+    this.dueMs = Math.min(this.dueMs, this.parts.clock.nowMs() + soonMs);
+  }
+
+  check(nowMs: number): void {
+    const { logger, groups, replicas, isUnfit, onReports } = this.parts;
+    // Before the node stops it gives up what it leads, to whomever it can.
+    if (nowMs < this.dueMs || groups.isParting) return;
+    const hasChanged = replicas.step(nowMs);
+    const moved = balanceLeaders(groups, nowMs, logger, isUnfit);
+    if (moved !== undefined) groups.mark(moved);
+    this.dueMs = nowMs + (hasChanged || moved !== undefined ? busyIntervalMs : usualIntervalMs);
+    const reports = replicas.reports();
+    if (reports.length === 0) return;
+    this.dueMs = Math.min(this.dueMs, nowMs + reportIntervalMs);
+    onReports(reports);
+  }
+}

@@ -1,0 +1,189 @@
+/**
+ * Notices that this node runs on an older copy of its disk, and has its replicas replaced: they may have forgotten entries and votes.
+ *
+ * There are two kinds of proof. A shard's leader names an entry that the replica here acknowledged and no longer has (`Audit`). Or another
+ * node has heard a greater log mark from this one than its disk has. The log mark grows with every synced write of the log, and every
+ * envelope carries it. Nodes remember each other's marks in memory only, so a cluster that is rolled back as a whole proves nothing.
+ *
+ * Invariants:
+ * 1. One proof condemns every replica whose id the node had at its start. The halves of a split have the id of the whole.
+ * 2. The marks of an envelope are judged before its messages, so a node with a proof gets no vote from a condemned replica.
+ * 3. The log mark leaps past all earlier ones, durably only after the tombstones: a crash in between repeats the proof.
+ * 4. A replica without which its shard has no majority is kept, because no leader could take in its replacement.
+ */
+import { assertNever, type Clock, type Logger, type NodeId, type ReplicaId } from '../../../base/index.js';
+import type { LogMarks } from '../../../protocol/wire/index.js';
+import { type Configuration, type Contradiction, type Message, members } from '../../../raft/index.js';
+import { firstLogMarkOf, logMarksPerLife, type NodeNotebook } from '../../../storage/state-machine/index.js';
+import type { Wal } from '../../../storage/wal/index.js';
+import type { Group } from '../groups/group.js';
+import type { Groups } from '../groups/groups.js';
+import type { HostOptions } from '../groups/options.js';
+import type { RollbackPort } from '../turn/group-inbox.js';
+import type { Peers } from '../turn/peers.js';
+import type { Replicas } from './replicas.js';
+
+export type RollbackWatchParts = {
+  readonly clock: Clock;
+  readonly logger: Logger;
+  readonly options: HostOptions;
+  readonly wal: Pick<Wal, 'durableBatch'>;
+  readonly notebook: Pick<NodeNotebook, 'logMarkBase' | 'noteLogMarkBase' | 'noteIncarnation'>;
+  readonly groups: Groups;
+  readonly peers: Pick<Peers, 'haveAllTestified'>;
+  readonly replicas: Pick<Replicas, 'ids' | 'condemn'>;
+  /** The leaderless copies here may lack writes that they acknowledged. */
+  readonly onRollback: () => void;
+  /** See `HostParts`. */
+  readonly restart?: () => void;
+};
+
+const olderDisk = 'this node runs on an older copy of its disk';
+
+function isReplaceable({ raft, replicaId }: Group): boolean {
+  const { voters, outgoing } = raft.configuration;
+  return [voters, outgoing].every((half) => !half.includes(replicaId) || 2 * (half.length - 1) > half.length);
+}
+
+export class RollbackWatch implements RollbackPort {
+  readonly counters = { rollbacksFound: 0 };
+  private base = 0;
+  private readonly startBatch: number;
+  /** The ids of the replicas that the disk had at the start, until they are condemned. */
+  private startIds: ReadonlySet<ReplicaId> = new Set();
+  /** The replicas of invariant 4, each with the configuration that it had on the older disk. */
+  private readonly kept = new Map<Group, Configuration>();
+  private waitsUntilMs = Number.NEGATIVE_INFINITY;
+  private isRestarting = false;
+
+  constructor(private readonly parts: RollbackWatchParts) {
+    this.startBatch = parts.wal.durableBatch;
+  }
+
+  /** Call it after the replicas are open, and before any envelope is sent. */
+  async open(): Promise<void> {
+    this.base = await this.parts.notebook.logMarkBase();
+    this.startIds = this.parts.replicas.ids;
+  }
+
+  start(): void {
+    const { clock, options } = this.parts;
+    if (this.startBatch > 0) this.waitsUntilMs = clock.nowMs() + options.raft.electionTimeoutMs;
+  }
+
+  get logMark(): number {
+    return this.base + this.parts.wal.durableBatch;
+  }
+
+  onMarks(from: NodeId, { heardLogMark, earlierLogMark }: LogMarks): void {
+    const isOlderStart = earlierLogMark > this.base + this.startBatch;
+    if ((!isOlderStart && heardLogMark <= this.logMark) || this.parts.groups.hasEnded) return;
+    // A greater mark under this life's own number: the machine may have been resumed with its memory, so no replica is above suspicion.
+    const ids = isOlderStart ? this.startIds : this.parts.replicas.ids;
+    this.condemn(ids, `${from} has seen writes that its log no longer has`, Math.max(heardLogMark, earlierLogMark));
+  }
+
+  onGreaterLife(from: NodeId, incarnation: number): void {
+    const { logger, notebook, groups, options, restart } = this.parts;
+    if (this.isRestarting || groups.hasEnded || restart === undefined) return;
+    this.isRestarting = true;
+    const fields = { from, known: incarnation, own: options.incarnation };
+    logger.warn(
+      fields,
+      'another node knows a later start of this one than its disk does: restarting with a greater number',
+    );
+    notebook.noteIncarnation(incarnation).then(restart, (error: unknown) => groups.fail(error));
+  }
+
+  /** Hot. */
+  admits(group: Group, { type, from }: Message, nowMs: number): boolean {
+    // After a start, elections wait for the other nodes: any of them may have a proof.
+    if (type === 'VoteRequest' || type === 'VoteResponse') {
+      return nowMs >= this.waitsUntilMs || this.parts.peers.haveAllTestified;
+    }
+    if (this.kept.size === 0 || (type !== 'AppendRequest' && type !== 'HeartbeatRequest')) return true;
+    const { configuration } = group.raft;
+    if (this.kept.get(group) !== configuration || members(configuration).includes(from)) return true;
+    // The shard has got more replicas since the copy was taken, and one of them leads.
+    this.kept.delete(group);
+    this.giveUp((id) => id === group.replicaId, [group]);
+    return false;
+  }
+
+  onContradiction(group: Group, { type, detail }: Contradiction): void {
+    const { logger, groups, replicas } = this.parts;
+    const { shardId, replicaId, raft } = group;
+    switch (type) {
+      case 'forgotten':
+        if (!this.kept.has(group) || isReplaceable(group)) {
+          this.condemn(this.startIds.has(replicaId) ? this.startIds : replicas.ids, `shard ${shardId}: ${detail}`, 0);
+        }
+        // Of two voters the other one has every committed entry, and is elected again.
+        if (!group.isRemoved) raft.leaveTerm();
+        break;
+      case 'twoLeaders':
+        logger.error(
+          { shardId, detail },
+          'a member has voted twice, as from an older copy of its disk: electing again',
+        );
+        raft.leaveTerm();
+        break;
+      case 'leaderLacksCommitted':
+        this.setAside(group, detail);
+        return;
+      default:
+        assertNever(type);
+    }
+    groups.mark(group);
+  }
+
+  /** The replica may have the last copy of acknowledged writes, so only the operator has it replaced. */
+  private setAside(group: Group, detail: string): void {
+    const { logger, options } = this.parts;
+    const { shardId } = group;
+    group.hasStandIn = true;
+    if (group.damage !== undefined) return;
+    const advice = `\`kvctl shard rebuild ${shardId} --node ${options.nodeId}\` discards them`;
+    group.damage = `it has writes that the other replicas lost: ${detail}. ${advice}`;
+    const message =
+      'the other replicas have lost committed writes, as from an older copy of a disk: this one takes no part';
+    logger.error({ shardId, detail, advice }, message);
+  }
+
+  /** `seenMark`: the greatest log mark of this node that another node is known to have heard. */
+  private condemn(ids: ReadonlySet<ReplicaId>, proof: string, seenMark: number): void {
+    const { logger, groups, options, onRollback } = this.parts;
+    const suspects = [...groups].filter(({ replicaId }) => ids.has(replicaId));
+    const kept = suspects.filter((group) => !isReplaceable(group));
+    const replaced = suspects.filter(isReplaceable);
+    this.startIds = new Set();
+    this.base = Math.max(firstLogMarkOf(options.incarnation), seenMark, this.logMark) + logMarksPerLife;
+    // A node that started without replicas has nothing to distrust, and only its mark has to move on.
+    if (ids.size > 0) {
+      this.counters.rollbacksFound++;
+      const shards = replaced.map(({ shardId }) => shardId);
+      logger.error({ proof, shards }, `${olderDisk}: its replicas are rebuilt from the other nodes`);
+      onRollback();
+    }
+    for (const group of kept) {
+      group.isOfOlderDisk = true;
+      this.kept.set(group, group.raft.configuration);
+    }
+    if (kept.length > 0) {
+      const shards = kept.map(({ shardId }) => shardId);
+      logger.error(
+        { shards },
+        'these shards have too few other replicas for a rebuild: they go on from the older copy',
+      );
+    }
+    this.giveUp((id) => ids.has(id) && !kept.some(({ replicaId }) => replicaId === id), replaced);
+  }
+
+  private giveUp(isLostHalf: (id: ReplicaId) => boolean, replaced: readonly Group[]): void {
+    const { replicas, notebook, groups } = this.parts;
+    replicas
+      .condemn(replaced, isLostHalf, olderDisk)
+      .then(() => notebook.noteLogMarkBase(this.base))
+      .catch((error: unknown) => groups.fail(error));
+  }
+}

@@ -1,0 +1,365 @@
+/**
+ * The links to the other nodes: everything the groups of this node say to a peer in one turn leaves in one envelope.
+ *
+ * Invariants:
+ * 1. A message for another life of this node (its incarnation), or from a life of the peer that has ended, is dropped
+ *    (docs/pitfalls.md 23).
+ * 2. A link that had nothing to say for `keepaliveMs` sends an empty envelope, so that a dead peer is noticed
+ *    (NATS answers "no responders") even where no group has traffic.
+ * 3. Nothing is kept for a peer while the bus is disconnected: Raft sends anew what still matters.
+ * 4. Whatever an envelope holds, it leaves: in parts, where the server takes no message of that length.
+ */
+import {
+  type Clock,
+  isRingraftError,
+  joined,
+  type Logger,
+  type NodeId,
+  type ShardId,
+  supports,
+} from '../../../base/index.js';
+import type { Bus, BusMessage, BusSubscription } from '../../../protocol/transport/index.js';
+import {
+  type ClusterMap,
+  type DiskNews,
+  type DiskSpeed,
+  DiskState,
+  decodeEnvelope,
+  type Envelope,
+  envelopeItemBytes,
+  envelopePieces,
+  type LogMarks,
+  levelOf,
+  type PeerStatus,
+  raftPartSubject,
+  raftSubject,
+} from '../../../protocol/wire/index.js';
+import type { Message } from '../../../raft/index.js';
+import type { Group } from '../groups/group.js';
+import type { HostOptions } from '../groups/options.js';
+import { PartCollector, partsOf } from './envelope-parts.js';
+
+type Item = { readonly shardId: ShardId; readonly message: Message };
+
+/** Of one envelope, beside its items. */
+const envelopeOverheadBytes = 160;
+const tellDiskEveryMs = 500;
+
+type PeerLink = {
+  readonly nodeId: NodeId;
+  readonly subject: string;
+  readonly inbox: string;
+  incarnation: number;
+  outbox: Item[];
+  outboxBytes: number;
+  lastSentMs: number;
+  lastHeardMs: number;
+  isSilent: boolean;
+  /** When it is to hear of this node's disk again. */
+  tellDiskDueMs: number;
+  /** What it said of its own; undefined: nothing, as an older node. */
+  disk: DiskSpeed | undefined;
+  /** What the next envelope tells it. */
+  readonly marks: { -readonly [Field in keyof LogMarks]: number };
+  /** It has addressed this life of the node. */
+  knowsThisLife: boolean;
+  /** It has told what it remembers of this node, or NATS has said that it is not there. */
+  hasTestified: boolean;
+};
+
+/** Compares what the other nodes remember of this one with what its disk has. */
+export type PeersMemory = {
+  readonly logMark: number;
+  /** Called for every envelope that is addressed to this life, before its messages. */
+  onMarks(from: NodeId, marks: LogMarks): void;
+  /** The peer drops all that this life sends, because it knows one with a greater number. */
+  onGreaterLife(from: NodeId, incarnation: number): void;
+};
+
+export type PeersOptions = Pick<HostOptions, 'cluster' | 'nodeId' | 'incarnation'> & {
+  readonly raft: Pick<HostOptions['raft'], 'heartbeatIntervalMs' | 'electionTimeoutMs'>;
+};
+
+export type PeersEvents = {
+  /** `nowMs`: when it arrived. */
+  onMessage(from: NodeId, shardId: ShardId, message: Message, nowMs: number): void;
+  /** NATS said that nobody listens where the peer should. Called for every such answer. */
+  onUnreachable(peer: NodeId): void;
+  /** Nothing was heard of the peer for an election timeout, or it was and is there again, or it began a new life. */
+  onSuspicion(peer: NodeId): void;
+};
+
+export class Peers {
+  private readonly links = new Map<NodeId, PeerLink>();
+  /** Nodes that a forced recovery has removed get no link. They would learn the new terms, and elect a leader in a greater one. */
+  private lost: ReadonlySet<NodeId> = new Set();
+  private events: PeersEvents | undefined;
+  private memory: PeersMemory | undefined;
+  private tellsMarks = false;
+  private readonly subscriptions: BusSubscription[] = [];
+  private readonly inbox: string;
+  /** By the subject they come on, which names the sender. */
+  private readonly collectors = new Map<string, PartCollector>();
+  private keepaliveMs: number;
+  private wholesParted = 0;
+  private diskNews: DiskNews = { diskWriteMs: 0, diskState: DiskState.Well };
+  private envelopesSent = 0;
+  private envelopesReceived = 0;
+  private messagesSent = 0;
+  messagesDropped = 0;
+
+  constructor(
+    private readonly bus: Bus,
+    private readonly clock: Clock,
+    private readonly options: PeersOptions,
+    private readonly logger: Logger,
+  ) {
+    this.inbox = bus.newInbox();
+    this.keepaliveMs = options.raft.heartbeatIntervalMs;
+  }
+
+  start(events: PeersEvents, memory?: PeersMemory): void {
+    this.memory = memory;
+    this.events = events;
+    const { cluster, nodeId } = this.options;
+    this.subscriptions.push(
+      this.bus.subscribe('raft', raftSubject(cluster, nodeId), (message) => this.receive(message)),
+      this.bus.subscribe('raft', raftPartSubject(cluster, nodeId, '*'), (message) => this.receivePart(message)),
+      this.bus.subscribe('raft', `${this.inbox}.*`, (message) => this.receiveStatus(message)),
+    );
+  }
+
+  stop(): void {
+    for (const subscription of this.subscriptions.splice(0)) subscription.unsubscribe();
+  }
+
+  add(nodeId: NodeId): void {
+    if (nodeId === this.options.nodeId || this.links.has(nodeId) || this.lost.has(nodeId)) return;
+    this.links.set(nodeId, {
+      nodeId,
+      subject: raftSubject(this.options.cluster, nodeId),
+      inbox: `${this.inbox}.${nodeId}`,
+      incarnation: 0,
+      outbox: [],
+      outboxBytes: 0,
+      lastSentMs: Number.NEGATIVE_INFINITY,
+      lastHeardMs: Number.NEGATIVE_INFINITY,
+      isSilent: false,
+      tellDiskDueMs: Number.NEGATIVE_INFINITY,
+      disk: undefined,
+      marks: { logMark: 0, heardLogMark: 0, earlierLogMark: 0 },
+      knowsThisLife: false,
+      hasTestified: false,
+    });
+  }
+
+  /** Its members live on these nodes: all of them are spoken to. */
+  onMembership({ nodes }: Group): void {
+    for (const nodeId of nodes.values()) this.add(nodeId);
+  }
+
+  /** Nodes that left the cluster are not spoken to any more. */
+  onMap(map: ClusterMap): void {
+    this.tellsMarks = supports(levelOf(map), 'logMarks');
+    const nodes = new Set(map.nodes.map(({ id }) => id));
+    this.lost = new Set(map.recovery?.lost.filter((nodeId) => !nodes.has(nodeId)));
+    for (const nodeId of this.links.keys()) if (!nodes.has(nodeId)) this.links.delete(nodeId);
+    for (const nodeId of nodes) this.add(nodeId);
+  }
+
+  get counters(): Readonly<Record<string, number>> {
+    return {
+      envelopesSent: this.envelopesSent,
+      envelopesReceived: this.envelopesReceived,
+      raftMessagesSent: this.messagesSent,
+      raftMessagesDropped: this.messagesDropped,
+    };
+  }
+
+  /** Whether every peer has told what it remembers of this node, or is known to be away. */
+  get haveAllTestified(): boolean {
+    return !this.tellsMarks || [...this.links.values()].every(({ hasTestified }) => hasTestified);
+  }
+
+  /** Monotonic time of the last word from the peer; -Infinity when there was none. */
+  lastHeardMs(nodeId: NodeId): number {
+    return this.links.get(nodeId)?.lastHeardMs ?? Number.NEGATIVE_INFINITY;
+  }
+
+  status(nowMs: number): readonly PeerStatus[] {
+    return [...this.links.values()].map(({ nodeId, lastHeardMs, isSilent }) => ({
+      nodeId,
+      heardAgoMs: Number.isFinite(lastHeardMs) ? Math.round(nowMs - lastHeardMs) : null,
+      isSilent,
+    }));
+  }
+
+  /** From now on the others hear this of the node's own disk; at once when it is slow now, or well. */
+  tellDisk({ writeMs, isSlow }: DiskSpeed): void {
+    const diskState = isSlow ? DiskState.Slow : DiskState.Well;
+    if (diskState !== this.diskNews.diskState) {
+      for (const link of this.links.values()) link.tellDiskDueMs = Number.NEGATIVE_INFINITY;
+    }
+    this.diskNews = { diskWriteMs: writeMs ?? 0, diskState };
+  }
+
+  /** What the others that are there say of their disks. */
+  disks(): readonly (DiskSpeed & { readonly nodeId: NodeId })[] {
+    return [...this.links.values()].flatMap(({ nodeId, disk, isSilent }) =>
+      disk === undefined || isSilent ? [] : [{ nodeId, ...disk }],
+    );
+  }
+
+  /** undefined: it does not tell. */
+  isDiskSlow(nodeId: NodeId): boolean | undefined {
+    return this.links.get(nodeId)?.disk?.isSlow;
+  }
+
+  /** Queues a message for the end of the turn. */
+  send(to: NodeId, shardId: ShardId, message: Message): void {
+    const link = this.links.get(to);
+    if (link === undefined) return;
+    const item = { shardId, message };
+    const bytes = envelopeItemBytes(item);
+    if (link.outbox.length > 0 && link.outboxBytes + bytes + envelopeOverheadBytes > this.bus.maxPayloadBytes) {
+      this.sendEnvelope(link, this.clock.nowMs());
+    }
+    link.outbox.push(item);
+    link.outboxBytes += bytes;
+  }
+
+  /** Ends the turn: every queued message leaves; links that have been silent say that they are there. */
+  flush(nowMs: number): void {
+    for (const link of this.links.values()) {
+      if (link.outbox.length > 0 || nowMs - link.lastSentMs >= this.keepaliveMs) this.sendEnvelope(link, nowMs);
+    }
+  }
+
+  /** Keeps the links alive at every so many intervals only. */
+  slowDown(factor: number): void {
+    this.keepaliveMs = factor * this.options.raft.heartbeatIntervalMs;
+  }
+
+  /** Whether some link has been silent for as long as it may. */
+  isKeepaliveDue(nowMs: number): boolean {
+    for (const link of this.links.values()) if (nowMs - link.lastSentMs >= this.keepaliveMs) return true;
+    return false;
+  }
+
+  /** Looks for peers that have fallen silent. */
+  check(nowMs: number): void {
+    for (const link of this.links.values()) {
+      if (link.isSilent || nowMs - link.lastHeardMs < this.options.raft.electionTimeoutMs) continue;
+      link.isSilent = true;
+      this.events?.onSuspicion(link.nodeId);
+    }
+  }
+
+  private sendEnvelope(link: PeerLink, nowMs: number): void {
+    const items = link.outbox;
+    link.outbox = [];
+    link.outboxBytes = 0;
+    link.lastSentMs = nowMs;
+    if (!this.bus.isConnected('raft')) {
+      this.messagesDropped += items.length;
+      return;
+    }
+    this.envelopesSent++;
+    this.messagesSent += items.length;
+    const { nodeId, incarnation } = this.options;
+    let news: DiskNews | undefined;
+    if (nowMs >= link.tellDiskDueMs) {
+      news = this.diskNews;
+      link.tellDiskDueMs = nowMs + tellDiskEveryMs;
+    }
+    link.marks.logMark = this.memory?.logMark ?? 0;
+    const marks = this.tellsMarks ? link.marks : undefined;
+    const pieces = envelopePieces(nodeId, incarnation, link.incarnation, items, news, marks);
+    const { bus } = this;
+    const bytes = pieces.reduce((sum, { length }) => sum + length, 0);
+    if (bytes > bus.maxPayloadBytes)
+      this.publishParts(link, partsOf(joined(pieces), bus.maxPayloadBytes, this.wholesParted++));
+    else if (pieces.length > 1 && bus.publishPieces !== undefined)
+      bus.publishPieces('raft', link.subject, pieces, link.inbox);
+    else bus.publish('raft', link.subject, joined(pieces), { replyTo: link.inbox });
+  }
+
+  private publishParts({ nodeId }: PeerLink, parts: readonly Buffer[]): void {
+    const subject = raftPartSubject(this.options.cluster, nodeId, this.options.nodeId);
+    for (const part of parts) this.bus.publish('raft', subject, part);
+  }
+
+  private receivePart(message: BusMessage): void {
+    const { subject } = message;
+    let collector = this.collectors.get(subject);
+    if (collector === undefined) {
+      collector = new PartCollector();
+      this.collectors.set(subject, collector);
+    }
+    const payload = collector.add(message.payload);
+    if (payload !== undefined) this.receive({ ...message, payload });
+  }
+
+  private receiveStatus(message: BusMessage): void {
+    if (!message.noResponders) return;
+    const peer = message.subject.slice(this.inbox.length + 1) as NodeId;
+    const link = this.links.get(peer);
+    if (link === undefined) return;
+    link.hasTestified = true;
+    this.events?.onUnreachable(peer);
+  }
+
+  private receive(message: BusMessage): void {
+    let envelope: Envelope;
+    try {
+      envelope = decodeEnvelope(message.payload);
+    } catch (error) {
+      if (!isRingraftError(error)) throw error;
+      this.logger.warn({ subject: message.subject, error: error.message }, 'dropped a malformed envelope');
+      return;
+    }
+    this.envelopesReceived++;
+    this.add(envelope.fromNode);
+    const link = this.links.get(envelope.fromNode);
+    if (link === undefined || !this.isCurrent(link, envelope)) {
+      this.messagesDropped += envelope.items.length;
+      return;
+    }
+    link.hasTestified = true;
+    this.memory?.onMarks(link.nodeId, envelope);
+    const { diskState, diskWriteMs } = envelope;
+    if (diskState !== DiskState.Untold) {
+      link.disk = { writeMs: diskWriteMs === 0 ? null : diskWriteMs, isSlow: diskState === DiskState.Slow };
+    }
+    link.lastHeardMs = this.clock.nowMs();
+    if (link.isSilent) {
+      link.isSilent = false;
+      this.events?.onSuspicion(link.nodeId);
+    }
+    // After what groups were told with a time of its own: to a group time that goes back is a clock that jumped.
+    const nowMs = this.clock.nowMs();
+    for (const item of envelope.items) this.events?.onMessage(link.nodeId, item.shardId, item.message, nowMs);
+  }
+
+  /** Lives are numbered upwards: what comes late from an earlier one must never be taken for a newer one. */
+  private isCurrent(link: PeerLink, { fromIncarnation, toIncarnation, logMark }: Envelope): boolean {
+    const { marks } = link;
+    if (fromIncarnation < link.incarnation) return false;
+    if (fromIncarnation > link.incarnation) {
+      const isAnotherLife = link.incarnation !== 0;
+      link.incarnation = fromIncarnation;
+      link.disk = undefined;
+      marks.earlierLogMark = Math.max(marks.earlierLogMark, marks.heardLogMark);
+      marks.heardLogMark = 0;
+      // Its elections wait for an envelope from here.
+      if (isAnotherLife && this.tellsMarks) link.lastSentMs = Number.NEGATIVE_INFINITY;
+      if (isAnotherLife) this.events?.onSuspicion(link.nodeId);
+    }
+    if (logMark > marks.heardLogMark) marks.heardLogMark = logMark;
+    const { incarnation } = this.options;
+    if (toIncarnation === incarnation) link.knowsThisLife = true;
+    // A peer that knew this life has met a second process under this name, which is not to be outbid.
+    else if (toIncarnation > incarnation && !link.knowsThisLife) this.memory?.onGreaterLife(link.nodeId, toIncarnation);
+    return toIncarnation === 0 || toIncarnation === incarnation;
+  }
+}

@@ -1,0 +1,31 @@
+/** A bucket that was removed is dropped by every shard. From the entry on that says so there is nothing of it, and its data may go at any time. */
+import { emptyBytes } from '../../../base/index.js';
+import { type Command, CommandKind, ownCommand } from '../../../protocol/wire/index.js';
+import type { Store } from '../../../storage/state-machine/index.js';
+import type { Group } from '../groups/group.js';
+import { MapNews, type MapNewsParts } from './map-news.js';
+
+const keepsLeases = Buffer.of(1);
+
+export type BucketDropsParts = MapNewsParts & { readonly store: Pick<Store, 'droppedBuckets'> };
+
+export class BucketDrops extends MapNews {
+  constructor(private readonly parts: BucketDropsParts) {
+    super(parts);
+  }
+
+  protected get mayHaveNews(): boolean {
+    return this.parts.maps.removedBuckets.size > 0;
+  }
+
+  protected newsFor({ shardId }: Group): Command[] {
+    const { removedBuckets } = this.parts.maps;
+    const dropped = this.parts.store.droppedBuckets(shardId);
+    if (removedBuckets.size <= dropped.size) return [];
+    const replaced = new Set(this.parts.maps.current.buckets.flatMap(({ replaces = [] }) => replaces));
+    return removedBuckets.without(dropped).map((bucketId) => {
+      const value = replaced.has(bucketId) ? keepsLeases : emptyBytes;
+      return ownCommand(CommandKind.DropBucket, bucketId, emptyBytes, { value });
+    });
+  }
+}

@@ -1,0 +1,50 @@
+/** A shard that the map has split is told so by its leader. The upper half has no replicas before that entry is applied. */
+import { emptyBytes, systemBucketId } from '../../../base/index.js';
+import { type Command, CommandKind, encodeSplitOrder, ownCommand } from '../../../protocol/wire/index.js';
+import { isJoint } from '../../../raft/index.js';
+import type { Store } from '../../../storage/state-machine/index.js';
+import type { Group } from '../groups/group.js';
+import { MapNews, type MapNewsParts } from './map-news.js';
+
+/** Operations on the upper half wait meanwhile. */
+const splitEveryMs = 20;
+const lostSplitEveryMs = 1000;
+
+export type SplitNewsParts = MapNewsParts & { readonly store: Pick<Store, 'places'> };
+
+export class SplitNews extends MapNews {
+  constructor(
+    protected readonly parts: SplitNewsParts,
+    everyMs = splitEveryMs,
+  ) {
+    super(parts, everyMs);
+  }
+
+  protected get mayHaveNews(): boolean {
+    return this.parts.maps.isSplitting;
+  }
+
+  protected newsFor({ shardId, raft }: Group): Command[] {
+    const { maps, store } = this.parts;
+    const end = store.places.positionOf(shardId).keptArc?.end ?? Number.POSITIVE_INFINITY;
+    // After a forced recovery the log may lack several splits. The first of them cut off the end of the arc.
+    const half = maps.halvesOf(shardId).findLast(({ split, arcStart }) => split?.from === shardId && arcStart < end);
+    // Both halves begin with the voters of this moment.
+    if (half === undefined || isJoint(raft.configuration)) return [];
+    if (half.isSplitting !== true && half.forced === undefined) return [];
+    const value = encodeSplitOrder({ at: half.arcStart, into: half.id });
+    return [ownCommand(CommandKind.Split, systemBucketId, emptyBytes, { value })];
+  }
+}
+
+/** The replica that a forced recovery chose may lack a split whose half has survived, and so is not splitting in the map. */
+export class LostSplitNews extends SplitNews {
+  constructor(parts: SplitNewsParts) {
+    super(parts, lostSplitEveryMs);
+  }
+
+  protected override get mayHaveNews(): boolean {
+    const { maps } = this.parts;
+    return maps.current.recovery !== undefined && maps.hasSplits && !maps.isSplitting;
+  }
+}

@@ -1,0 +1,45 @@
+/** Every shard is told which values may exist once in a bucket, and refuses from then on what brings them in unlooked for. */
+import { type BucketId, supports } from '../../../base/index.js';
+import type { Command, UniqueRule } from '../../../protocol/wire/index.js';
+import type { Store } from '../../../storage/state-machine/index.js';
+import type { Group } from '../groups/group.js';
+import { commandOf, type Rules, rulesOf } from '../map/unique-commands.js';
+import { MapNews, type MapNewsParts } from './map-news.js';
+
+export type UniqueRulesParts = MapNewsParts & {
+  readonly store: { readonly indexes: Pick<Store['indexes'], 'uniqueFieldsIn'> };
+};
+
+const idsOf = (rule: UniqueRule | undefined): string => (rule?.indexes ?? []).map(({ id }) => id).join();
+
+export class UniqueRules extends MapNews {
+  private rules: Rules;
+
+  constructor(private readonly parts: UniqueRulesParts) {
+    super(parts);
+    this.rules = rulesOf(parts.maps.current);
+  }
+
+  override onMap(): void {
+    this.rules = rulesOf(this.parts.maps.current);
+    super.onMap();
+  }
+
+  protected get mayHaveNews(): boolean {
+    return supports(this.parts.maps.featureLevel, 'uniqueIndexes');
+  }
+
+  /** A leader with an older map tells nothing of what the shard knows by a newer one. */
+  protected newsFor({ shardId }: Group): Command[] {
+    const { store, maps } = this.parts;
+    const known = store.indexes.uniqueFieldsIn(shardId);
+    if (known.isEmpty && this.rules.size === 0) return [];
+    const { epoch } = maps.current;
+    const ids = new Set([...known.all().keys(), ...this.rules.keys()]);
+    const isNews = (id: BucketId): boolean => {
+      const rule = known.find(id);
+      return idsOf(rule) !== idsOf(this.rules.get(id)) && (rule?.epoch ?? 0) < epoch;
+    };
+    return [...ids].filter(isNews).map((id) => commandOf(id, this.rules.get(id) ?? { epoch, indexes: [] }));
+  }
+}

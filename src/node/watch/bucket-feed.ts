@@ -1,0 +1,368 @@
+/**
+ * The changes of a bucket, as they reach a node that has watchers of it: one question at a time to each node that leads some of its shards,
+ * for all watchers together.
+ *
+ * Invariants:
+ * 1. Of each shard everything up to `revision` was told to `onChanges`, in order, once it is known; or `onGap` said that some was not.
+ * 2. A revision never falls. Where a shard's does, or its history is another one, the feed takes nothing more and calls `onRewound`.
+ * 3. When a shard that was heard becomes lost, `onLost` is called.
+ */
+import type { BucketId, Clock, NodeId, ShardId, Timer } from '../../base/index.js';
+import { type ChangesRequest, FailoverLog, type ShardChange, type ShardChanges } from '../../protocol/wire/index.js';
+import type { Change } from '../../storage/state-machine/index.js';
+import type { ChangeQuestions } from './change-questions.js';
+import type { Leaders } from './leaders.js';
+import { changesAfter, noneRecent, type Recent, type RecentChanges } from './recent-changes.js';
+
+/** How long a leader waits for something to tell. Its death is noticed as soon. */
+const waitMs = 1000;
+/** Where no leader is known, or it does not answer. */
+const retryMs = 50;
+/** A shard is lost when its leader was silent for so long, whatever became of the requests to it. */
+const maxSilenceMs = 2200;
+/** It is lost sooner, so long after a request has failed. A transfer of leadership takes less, and so does a retry after one lost message. */
+const graceMs = 600;
+
+export type ShardFeed = {
+  readonly shardId: ShardId;
+  revision: number;
+  /** All up to `revision` is known. */
+  isKnown: boolean;
+  /** From then on the shard is lost: it may have changes that this node does not hear of. */
+  lostMs: number;
+  /** Begun anew where something was lost. */
+  recent: Recent;
+  /** The shard's own, as of `revision` or later. */
+  failoverLog: FailoverLog;
+  /** When a token was first found to be ahead of `revision`. */
+  overtakenMs: number | undefined;
+};
+
+export type BucketFeedParts = {
+  readonly clock: Clock;
+  readonly questions: Pick<ChangeQuestions, 'ask'>;
+  readonly leaders: Leaders;
+  readonly bucketId: BucketId;
+  /** In the order of the ring. */
+  readonly shards: readonly ShardId[];
+  /** Memory of what was told lately. */
+  readonly recent: RecentChanges;
+  readonly onChanges: (shard: ShardFeed, changes: readonly Change[]) => void;
+  /** What came after `known` is lost to memory. */
+  readonly onGap: (shard: ShardFeed, known: number) => void;
+  /** What is known here is not of the history that a shard has now. */
+  readonly onRewound: () => void;
+  readonly onLost: (shard: ShardFeed) => void;
+};
+
+export class BucketFeed {
+  readonly shards: readonly ShardFeed[];
+  private readonly byId: ReadonlyMap<ShardId, ShardFeed>;
+  /** The question that is under way to each node. An older one's answer counts as well. */
+  private readonly underWay = new Map<NodeId, { readonly shards: readonly ShardFeed[] }>();
+  /** Whom of late. */
+  private readonly asked = new Map<ShardFeed, NodeId>();
+  /** Somebody else leads them now. */
+  private readonly moved = new Set<ShardFeed>();
+  private timer: Timer | undefined;
+  /** Due when the next shard would be lost. */
+  private alarm: { readonly atMs: number; readonly timer: Timer } | undefined;
+  private lookedMs = Number.NEGATIVE_INFINITY;
+  private isStopped = false;
+  private onKnown: (() => void)[] = [];
+  /** How many came. */
+  answers = 0;
+  /** See `onRewound`. */
+  isRewound = false;
+
+  constructor(private readonly parts: BucketFeedParts) {
+    this.shards = parts.shards.map((shardId) => ({
+      shardId,
+      revision: 0,
+      isKnown: false,
+      lostMs: parts.clock.nowMs() + graceMs,
+      recent: noneRecent(0),
+      failoverLog: FailoverLog.initial,
+      overtakenMs: undefined,
+    }));
+    this.byId = new Map(this.shards.map((shard) => [shard.shardId, shard]));
+    this.lookBy(parts.clock.nowMs() + graceMs);
+    this.pump();
+  }
+
+  stop(): void {
+    this.isStopped = true;
+    this.timer?.cancel();
+    this.alarm?.timer.cancel();
+    this.tellNews();
+  }
+
+  private tellNews(): void {
+    this.answers++;
+    for (const done of this.onKnown.splice(0)) done();
+  }
+
+  /** Resolves when there are more answers than those, a shard is lost, or the time is over. */
+  nextNews(forMs: number, answers = this.answers): Promise<void> {
+    if (this.answers > answers) return Promise.resolve();
+    return new Promise((resolve) => {
+      const timer = this.parts.clock.after(forMs, resolve);
+      this.onKnown.push(() => {
+        timer.cancel();
+        resolve();
+      });
+    });
+  }
+
+  /** Whether the shard's leader was heard lately. */
+  isHeard(shard: ShardFeed): boolean {
+    return shard.isKnown && !this.isRewound && !this.isLost(shard);
+  }
+
+  isLost({ lostMs }: ShardFeed): boolean {
+    return this.parts.clock.nowMs() >= lostMs;
+  }
+
+  private lookBy(atMs: number): void {
+    if (this.isStopped || atMs >= (this.alarm?.atMs ?? Number.POSITIVE_INFINITY)) return;
+    const { clock } = this.parts;
+    this.alarm?.timer.cancel();
+    this.alarm = { atMs, timer: clock.after(Math.max(1, atMs - clock.nowMs()), () => this.lookForLost()) };
+  }
+
+  private lookForLost(): void {
+    const nowMs = this.parts.clock.nowMs();
+    const lost = this.shards.filter(({ lostMs }) => lostMs > this.lookedMs && lostMs <= nowMs);
+    this.lookedMs = nowMs;
+    this.alarm = undefined;
+    for (const { lostMs } of this.shards) if (lostMs > nowMs) this.lookBy(lostMs);
+    for (const shard of lost) this.parts.onLost(shard);
+    if (lost.length > 0) this.tellNews();
+  }
+
+  private expect(shard: ShardFeed, lostMs: number): void {
+    shard.lostMs = lostMs;
+    this.lookBy(lostMs);
+  }
+
+  /** Every change of the bucket in the shard after a revision; undefined: not all are known here. */
+  since(shard: ShardFeed, revision: number): readonly Change[] | undefined {
+    return changesAfter(shard.recent, revision);
+  }
+
+  /**
+   * Asks the leaders of some shards how far they are, and learns what there is up to there. Gives those that were not confirmed to lead,
+   * and those whose changes did not fit into one answer.
+   */
+  async confirm(shards: readonly ShardFeed[]): Promise<readonly ShardFeed[]> {
+    const { leaders, questions, bucketId } = this.parts;
+    const { byNode, others: open } = this.byLeader(shards);
+    const ask = async (node: NodeId, led: readonly ShardFeed[]): Promise<void> => {
+      const request = { ...questionAbout(led), waitMs: 0, isFresh: true, removals: false, isOver: false, bucketId };
+      const answer = await questions.ask(node, request);
+      const confirmed = new Set(answer?.shards.map(({ shard }) => shard));
+      const missed = new Set(this.takeAll(request, answer?.shards));
+      const cut = new Set(answer?.shards.flatMap(({ shard, hasMore }) => (hasMore === true ? shard : [])));
+      for (const shard of led) if (cut.has(shard.shardId)) missed.add(shard);
+      for (const shard of led) {
+        if (confirmed.has(shard.shardId) && !missed.has(shard)) continue;
+        open.push(shard);
+        if (missed.has(shard)) continue;
+        const at = answer?.notLed.indexOf(shard.shardId) ?? -1;
+        leaders.noteWrong(shard.shardId, node, (answer?.leaders[at] || undefined) as NodeId | undefined);
+      }
+    };
+    await Promise.all([...byNode].map(([node, led]) => ask(node, led)));
+    return open;
+  }
+
+  /** `others`: nobody is known to lead them. */
+  private byLeader(shards: readonly ShardFeed[]): { byNode: Map<NodeId, ShardFeed[]>; others: ShardFeed[] } {
+    const byNode = new Map<NodeId, ShardFeed[]>();
+    const others: ShardFeed[] = [];
+    for (const shard of shards) {
+      const node = this.parts.leaders.of(shard.shardId);
+      const led = node === undefined ? others : byNode.get(node);
+      if (led !== undefined) led.push(shard);
+      else byNode.set(node as NodeId, [shard]);
+    }
+    return { byNode, others };
+  }
+
+  /** Another node leads the shard than before. Whoever led it says so, unless he is dead: then nobody waits for his answer. */
+  onLeader(shardId: ShardId): void {
+    const shard = this.byId.get(shardId);
+    if (shard === undefined || !this.asked.has(shard)) return;
+    this.moved.add(shard);
+    this.pumpLater();
+  }
+
+  private pump(): void {
+    if (this.isStopped) return;
+    for (const shard of this.moved) {
+      if (this.asked.get(shard) !== this.parts.leaders.of(shard.shardId)) this.asked.delete(shard);
+    }
+    this.moved.clear();
+    const { byNode, others } = this.byLeader(this.shards.filter((shard) => !this.asked.has(shard)));
+    // One question for all that the node leads: else there would be more and more, each for fewer.
+    for (const [node, shards] of byNode) void this.ask(node, [...this.askedOf(node), ...shards]);
+    if (others.length > 0) this.pumpLater();
+  }
+
+  private askedOf(node: NodeId): readonly ShardFeed[] {
+    return this.underWay.get(node)?.shards.filter((shard) => this.asked.get(shard) === node) ?? [];
+  }
+
+  private pumpLater(): void {
+    this.timer ??= this.parts.clock.after(retryMs, () => {
+      this.timer = undefined;
+      this.pump();
+    });
+  }
+
+  private async ask(node: NodeId, shards: readonly ShardFeed[]): Promise<void> {
+    const { questions, bucketId } = this.parts;
+    const question = { shards };
+    this.underWay.set(node, question);
+    for (const shard of shards) this.asked.set(shard, node);
+    // A leader that was not heard lately is to respond at once: that ends the doubt, or shows sooner that it is silent.
+    const request = {
+      ...questionAbout(shards),
+      ...{
+        waitMs: shards.every((shard) => this.canWait(shard)) ? waitMs : 0,
+        isFresh: false,
+        removals: false,
+        isOver: false,
+        bucketId,
+      },
+    };
+    const answer = await questions.ask(node, request);
+    if (this.isStopped) return;
+    this.takeAll(request, answer?.shards);
+    const heardUntilMs = this.parts.clock.nowMs() + maxSilenceMs;
+    for (const shard of shards) if (answer?.notLed.includes(shard.shardId) === false) this.expect(shard, heardUntilMs);
+    // A later question has these shards as well.
+    const isLast = this.underWay.get(node) === question;
+    if (isLast) {
+      // About the others somebody else was asked meanwhile.
+      const asked = this.askedOf(node);
+      this.underWay.delete(node);
+      this.noteLeaders(node, asked, answer);
+      for (const shard of asked) this.asked.delete(shard);
+    }
+    this.tellNews();
+    if (isLast) this.pump();
+  }
+
+  /** The shard is not lost before a request that waits for changes is answered. */
+  private canWait({ isKnown, lostMs }: ShardFeed): boolean {
+    return isKnown && lostMs - this.parts.clock.nowMs() > waitMs + graceMs / 2;
+  }
+
+  private noteLeaders(
+    node: NodeId,
+    shards: readonly ShardFeed[],
+    answer: { readonly notLed: readonly number[]; readonly leaders: readonly string[] } | undefined,
+  ): void {
+    const { leaders, clock } = this.parts;
+    const nowMs = clock.nowMs();
+    for (const shard of shards) {
+      const at = answer === undefined ? -1 : answer.notLed.indexOf(shard.shardId);
+      if (answer !== undefined && at < 0) {
+        leaders.noteRight(shard.shardId, node);
+        continue;
+      }
+      if (nowMs + graceMs < shard.lostMs) this.expect(shard, nowMs + graceMs);
+      leaders.noteWrong(shard.shardId, node, (answer?.leaders[at] || undefined) as NodeId | undefined);
+    }
+  }
+
+  /** Gives those of which something is missing before what was told: they were asked about when less was known. */
+  private takeAll(
+    { shards, since, isFresh }: Pick<ChangesRequest, 'shards' | 'since' | 'isFresh'>,
+    all: readonly ShardChanges[] = [],
+  ): readonly ShardFeed[] {
+    const behind: ShardFeed[] = [];
+    const missed = all.flatMap((told) => {
+      const shard = this.byId.get(told.shard as ShardId);
+      if (shard === undefined) return [];
+      const known = (since[shards.indexOf(told.shard)] as number) - 1;
+      const isFromHere = !shard.isKnown || known >= 0;
+      if (told.revision < known) behind.push(shard);
+      if (isFromHere) this.take(shard, told);
+      return isFromHere || told.revision <= shard.revision ? [] : [shard];
+    });
+    // A new leader may not have applied everything yet. A confirmed one has.
+    if (behind.length > 0 && isFresh) this.rewind();
+    else if (behind.length > 0) void this.confirm(behind);
+    return missed;
+  }
+
+  private rewind(): void {
+    if (this.isRewound) return;
+    this.isRewound = true;
+    this.parts.onRewound();
+  }
+
+  /** Whether the log is of the history that is known here. */
+  continues(shard: ShardFeed, log: FailoverLog): boolean {
+    return !shard.isKnown || log.numberAt(shard.revision) === shard.failoverLog.numberAt(shard.revision);
+  }
+
+  private take(shard: ShardFeed, { revision, isForgotten, changes, failoverLog }: ShardChanges): void {
+    if (this.isRewound) return;
+    if (failoverLog !== undefined && failoverLog.length > 0 && revision >= shard.revision) {
+      const log = FailoverLog.decode(failoverLog);
+      if (!this.continues(shard, log)) {
+        this.rewind();
+        return;
+      }
+      shard.failoverLog = log;
+    }
+    if (revision > shard.revision) shard.overtakenMs = undefined;
+    if (!shard.isKnown) {
+      shard.isKnown = true;
+      shard.revision = revision;
+      shard.recent = noneRecent(revision);
+      return;
+    }
+    if (revision <= shard.revision) return;
+    const known = shard.revision;
+    if (isForgotten) {
+      shard.revision = revision;
+      shard.recent = noneRecent(revision);
+      this.parts.onGap(shard, known);
+      return;
+    }
+    const news = changes.filter((change) => change.revision > known).map(changeOf);
+    for (const change of news) this.parts.recent.add(shard.recent, change);
+    shard.revision = revision;
+    if (news.length > 0) this.parts.onChanges(shard, news);
+  }
+}
+
+const questionAbout = (shards: readonly ShardFeed[]): Pick<ChangesRequest, 'shards' | 'since' | 'failoverNumbers'> => ({
+  shards: shards.map(({ shardId }) => shardId),
+  since: shards.map(({ isKnown, revision }) => (isKnown ? revision + 1 : 0)),
+  failoverNumbers: shards.map(({ failoverLog, revision }) => failoverLog.numberAt(revision) ?? 0),
+});
+
+/** Bytes of its own: the message is longer. */
+export const changeOf = ({
+  revision,
+  kind,
+  bucketId,
+  key,
+  value,
+  lacksValue,
+  expiresAtMs,
+  isLeased,
+}: ShardChange): Change => ({
+  revision,
+  kind,
+  bucketId: bucketId as BucketId,
+  key: Buffer.from(key),
+  value: lacksValue ? undefined : Buffer.from(value),
+  expiresAtMs,
+  ...(isLeased === true && { isLeased }),
+});

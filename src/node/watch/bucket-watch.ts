@@ -1,0 +1,85 @@
+/** Everybody who watches a bucket at this node: what they hear of it, and who of them waits. */
+import { isRingraftError, type RingraftError, type ShardId } from '../../base/index.js';
+import type { RingraftClient } from '../../client/direct/index.js';
+import type { MapBucket } from '../../protocol/wire/index.js';
+import { Audiences, type AudiencesParts } from './audiences.js';
+import { BucketFeed, type BucketFeedParts } from './bucket-feed.js';
+import type { FoundValue, SharedValues } from './shared-values.js';
+import type { Identity } from './token.js';
+
+export type BucketWatchParts = Omit<BucketFeedParts, 'onChanges' | 'onGap' | 'onLost' | 'bucketId'> &
+  Pick<AudiencesParts, 'onWoken'> & {
+    readonly client: Pick<RingraftClient, 'getMany'>;
+    readonly bucket: MapBucket;
+    readonly values: SharedValues;
+  };
+
+export class BucketWatch {
+  readonly feed: BucketFeed;
+  readonly audiences: Audiences;
+  /** Revisions recur in another history, which has another `BucketWatch`. */
+  private readonly number: number;
+  /** Requests that need it, beside those that wait. */
+  users = 0;
+  usedMs: number;
+  /** Nobody is to wait any more. */
+  isReleased = false;
+  /** Kept here, because the map forgets it while the last watchers of a removed bucket are answered. */
+  identity: Identity | undefined;
+
+  constructor(private readonly parts: BucketWatchParts) {
+    this.number = parts.values.newReader();
+    this.audiences = new Audiences(parts);
+    this.usedMs = parts.clock.nowMs();
+    this.feed = new BucketFeed({
+      ...parts,
+      bucketId: parts.bucket.id,
+      onChanges: (shard, changes) => this.audiences.onChanges(shard, changes),
+      onGap: (shard, known) => this.audiences.onGap(shard, known),
+      // Requests for keys of other shards go back to waiting.
+      onLost: (shard) => this.audiences.onGap(shard, shard.revision),
+    });
+  }
+
+  get bucket(): MapBucket {
+    return this.parts.bucket;
+  }
+
+  get isUsed(): boolean {
+    return this.users > 0 || this.audiences.size > 0;
+  }
+
+  /** What the key holds at this revision or a later one; undefined: it is not there. */
+  read(key: Buffer, revision: number): Promise<FoundValue | undefined> {
+    return this.parts.values.read(`${this.number} ${revision} ${key.toString('latin1')}`, () => this.readNow(key));
+  }
+
+  private async readNow(key: Buffer): Promise<FoundValue | undefined> {
+    const [found] = await this.readMany([key]);
+    return found;
+  }
+
+  /** In the order of the keys. Rejects when one of them cannot be read. */
+  async readMany(keys: readonly Buffer[]): Promise<(FoundValue | undefined)[]> {
+    const { client, bucket } = this.parts;
+    const found = await client.getMany(bucket.name, keys, { consistency: 'linearizable', available: false });
+    return found.map((one) => {
+      if (!one.ok) throw one.error;
+      const { result } = one;
+      return result && { value: result.value, revision: result.revision, expiresAtMs: result.expiresAtMs ?? 0 };
+    });
+  }
+
+  /** Everybody is answered as if the time were over; those who wait with an error, where there is one. */
+  stop(reason?: RingraftError): void {
+    this.isReleased = true;
+    this.feed.stop();
+    this.audiences.end(reason);
+  }
+}
+
+/** The leader cannot be asked now: another try may find it. */
+export const isPassing = (error: unknown): boolean =>
+  ['NO_LEADER', 'TIMEOUT', 'BUSY', 'UNREACHABLE', 'NO_QUORUM'].some((code) => isRingraftError(error, code as 'BUSY'));
+
+export type ShardAt = (ringPosition: number) => ShardId;

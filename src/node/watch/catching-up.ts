@@ -1,0 +1,276 @@
+/**
+ * Reads what a watcher lacks where nobody remembers the changes: keys that went, then those that are there. For the first time it is
+ * everything.
+ *
+ * Invariants:
+ * 1. All that is told is of the time up to the targets, which were known when it began. What came later is told afterwards.
+ * 2. `standing.reading` says at every moment how far it has got, so a page can end whenever its budget is spent, even without an event.
+ */
+import { isRingraftError, keyBehind, RingraftError } from '../../base/index.js';
+import type { ScanItem } from '../../client/direct/index.js';
+import { placementBytes, ringHash } from '../../protocol/ring/index.js';
+import { KeyChange, type ShardChange } from '../../protocol/wire/index.js';
+import type { Change } from '../../storage/state-machine/index.js';
+import { changeOf, type ShardFeed } from './bucket-feed.js';
+import { isPassing } from './bucket-watch.js';
+import { backfillKind, minReadMs } from './read-turns.js';
+import type { FoundValue } from './shared-values.js';
+import type { Standing } from './standing.js';
+import type { Reading } from './token.js';
+import { isSelected } from './waiting.js';
+
+/** One page of the client's scan: it fetches none ahead that the response would have no room for. */
+const keysAScan = 5000;
+/** A scan's page has arrived as a whole, so it is worked through for so long even when the turn is spent. */
+const minScanUseMs = 20;
+/** While the leaders are heard, reads that fail are repeated for so long. The watcher may have left. */
+const maxReadMs = 5000;
+/** What a leader looks at for one response. */
+const removalsAnAnswer = 1000;
+/** A value's size is known only once it is read. All backfills of a node together ask for so many at a time. */
+const maxValuesATime = 64;
+const valueBytesATime = 256 * 1024;
+
+export class CatchingUp {
+  private places: ReadonlyMap<number, number> | undefined;
+  private valuesATime = 1;
+  private largestValueBytes = 1;
+
+  constructor(private readonly standing: Standing) {}
+
+  /** Everything there is, or what has changed since then, from now on. False: a shard has no leader in time. */
+  async begin(): Promise<boolean> {
+    const { feed } = this.standing.parts.watch;
+    while (!this.standing.shards.every(({ isKnown }) => isKnown)) {
+      if (this.standing.leftMs === 0) return false;
+      if (this.standing.patience.lacksLeader) this.standing.question.turns.release();
+      await feed.nextNews(this.standing.leftMs);
+    }
+    this.standing.reading = {
+      // Another node may have been further.
+      targets: this.standing.shards.map(({ revision }, at) => Math.max(revision, this.standing.since[at] as number)),
+      removals: this.isFirst ? undefined : { shard: 0, revision: this.standing.since[0] as number },
+      last: undefined,
+    };
+    return true;
+  }
+
+  /** False: there is more, and no room or no time for it. Rejects with BUSY. */
+  async read(): Promise<boolean> {
+    const { parts, question } = this.standing;
+    const { turns, selection } = question;
+    const giveUpMs = parts.clock.nowMs() + maxReadMs;
+    while (!turns.isClosed) {
+      await turns.take(backfillKind(selection));
+      if (turns.isClosed) break;
+      try {
+        return (await this.readRemovals(this.standing.reading as Reading)) && (await this.readKeys());
+      } catch (error) {
+        if (!isPassing(error)) throw error;
+        if (!this.mayRepeat(error, giveUpMs)) return false;
+      }
+      await this.standing.rest();
+    }
+    return false;
+  }
+
+  /** Throws the error where it says more than a response would. */
+  private mayRepeat(error: unknown, giveUpMs: number): boolean {
+    const { isNew, isReset, question, patience, parts, leftMs } = this.standing;
+    if (patience.lacksLeader) return leftMs > 0;
+    const isBusy = isRingraftError(error, 'BUSY');
+    const isLast = leftMs === 0 && isNew && !isReset && !isRingraftError(error, 'TIMEOUT');
+    if (question.events.count === 0 && (isBusy || isLast)) throw error;
+    return !isBusy && leftMs > 0 && parts.clock.nowMs() < giveUpMs;
+  }
+
+  private async readRemovals(reading: Reading): Promise<boolean> {
+    const { removals, targets } = reading;
+    if (removals === undefined) return true;
+    const { turns } = this.standing.question;
+    let { shard: at, revision } = removals;
+    for (let pages = 0; at < this.standing.shards.length; ) {
+      if (revision >= (targets[at] as number)) {
+        revision = this.standing.since[++at] ?? 0;
+        continue;
+      }
+      this.standing.reading = { ...reading, removals: { shard: at, revision } };
+      if (pages++ > 0 && turns.isSpent()) return turns.cut();
+      const told = await this.standing.removalsAfter(this.standing.shards[at] as ShardFeed, revision);
+      if (told === undefined)
+        throw new RingraftError('NO_LEADER', 'the leader of a shard does not say which keys went');
+      if (told.isForgotten) {
+        this.beginAnew(targets);
+        return true;
+      }
+      // Removals in other buckets are read as well, and not sent.
+      turns.spend(Math.min(removalsAnAnswer, told.revision - revision));
+      if (!this.addRemovals(told.changes, reading, at)) return false;
+      revision = told.revision;
+    }
+    this.standing.reading = { targets, removals: undefined, last: undefined };
+    return true;
+  }
+
+  private addRemovals(removals: readonly ShardChange[], reading: Reading, at: number): boolean {
+    for (const removal of removals) {
+      if (removal.revision > (reading.targets[at] as number)) break;
+      if (!isSelected(this.standing.question.selection, removal.key)) continue;
+      if (!this.standing.add(changeOf(removal))) return false;
+      this.standing.reading = { ...reading, removals: { shard: at, revision: removal.revision } };
+    }
+    return true;
+  }
+
+  /** Nobody remembers which keys went. */
+  private beginAnew(targets: Reading['targets']): void {
+    this.standing.question.events.clear();
+    this.standing.isReset = true;
+    this.standing.resetReason ??= 'expired';
+    this.standing.since = this.standing.shards.map(() => 0);
+    this.standing.reading = { targets, removals: undefined, last: undefined };
+  }
+
+  private async readKeys(): Promise<boolean> {
+    const reading = this.standing.reading as Reading;
+    const { selection } = this.standing.question;
+    const isWhole = selection.isExact && this.isFirst ? await this.readOne(selection.prefix) : await this.readRange();
+    // Keys that went while this was read are missing, too.
+    if (!isWhole || !(await this.standing.reachNow())) return false;
+    this.standing.since = [...reading.targets];
+    this.standing.reading = undefined;
+    this.standing.isNew = false;
+    return true;
+  }
+
+  /** The watcher has nothing yet. */
+  private get isFirst(): boolean {
+    return this.standing.since.every((revision) => revision === 0);
+  }
+
+  private get scanOptions() {
+    const timeoutMs = Math.max(minReadMs, Math.min(maxReadMs, this.standing.leftMs));
+    return { consistency: 'linearizable', available: false, timeoutMs } as const;
+  }
+
+  private async readOne(key: Buffer): Promise<boolean> {
+    const { parts, question } = this.standing;
+    const [found] = await parts.watch.readMany([key]);
+    if (found === undefined || !this.isOfReading(found.revision, 0)) return true;
+    // Only a key with a {tag} can be on a lease, and only a scan reports the lease.
+    if (placementBytes(key).length === key.length) return this.standing.add(this.putOf(key, found));
+    const options = { gte: key, lt: keyBehind(key), keysOnly: true, withOver: true, ...this.scanOptions };
+    for await (const { revision, lease } of parts.client.scan(question.bucket.name, options)) {
+      if (this.isOfReading(revision, 0)) return this.standing.add(this.putOf(key, found, lease));
+    }
+    // It was changed or removed meanwhile, which is reported afterwards.
+    return true;
+  }
+
+  /** What is newer than the targets is told afterwards, with everything else that is; until then the key is missing. */
+  private isOfReading(revision: number, at: number): boolean {
+    if (revision <= ((this.standing.reading as Reading).targets[at] as number))
+      return revision > (this.standing.since[at] as number);
+    this.standing.ahead[at] = Math.max(this.standing.ahead[at] as number, revision);
+    return false;
+  }
+
+  private putOf(key: Buffer, found: FoundValue, lease?: ScanItem['lease']): Change {
+    const bucketId = this.standing.question.bucket.id;
+    return { kind: KeyChange.Put, bucketId, key, ...found, ...(lease && { isLeased: true }) };
+  }
+
+  private async readRange(): Promise<boolean> {
+    const { turns } = this.standing.question;
+    for (;;) {
+      const outcome = await this.readSome();
+      if (outcome === 'all' || outcome === 'no room') return outcome === 'all';
+      if (turns.isSpent()) return turns.cut();
+    }
+  }
+
+  private scan(): AsyncIterable<ScanItem> {
+    const { isFirst } = this;
+    const { last } = this.standing.reading as Reading;
+    const { bucket, selection } = this.standing.question;
+    const { prefix, isExact } = selection;
+    return this.standing.parts.client.scan(bucket.name, {
+      ...(isExact ? { gte: prefix, lt: keyBehind(prefix) } : { prefix }),
+      ...(last === undefined ? {} : { gte: keyBehind(last) }),
+      // A watcher with an older value must hear that a newer one has expired, whichever clock says so.
+      ...{ keysOnly: !isFirst, withExpiry: true, withOver: !isFirst, limit: keysAScan, ...this.scanOptions },
+    });
+  }
+
+  private async readSome(): Promise<'all' | 'some' | 'no room'> {
+    const { isFirst } = this;
+    const { clock } = this.standing.parts;
+    const { turns } = this.standing.question;
+    let changed: ScanItem[] = [];
+    let keys = 0;
+    let last: Buffer | undefined;
+    let usedUntilMs: number | undefined;
+    let isCut = false;
+    for await (const item of this.scan()) {
+      usedUntilMs ??= clock.nowMs() + minScanUseMs;
+      last = item.key;
+      turns.spend(1);
+      if (this.isOfReading(item.revision, this.placeOf(item.key))) {
+        if (!isFirst) changed.push(item);
+        else if (!this.addItem(item)) return 'no room';
+      }
+      if (changed.length >= this.valuesATime) {
+        if (!(await this.addChanged(changed))) return 'no room';
+        changed = [];
+      }
+      isCut = ++keys === keysAScan || (clock.nowMs() >= usedUntilMs && turns.isSpent());
+      if (isCut) break;
+    }
+    if (!(await this.addChanged(changed))) return 'no room';
+    if (!isCut) return 'all';
+    this.standing.reading = { ...(this.standing.reading as Reading), last };
+    return 'some';
+  }
+
+  private placeOf(key: Buffer): number {
+    const { parts, shards } = this.standing;
+    this.places ??= new Map(shards.map(({ shardId }, at) => [shardId, at]));
+    return this.places.get(parts.shardAt(ringHash(key))) ?? -1;
+  }
+
+  private addItem({ key, value, revision, expiresAtMs = 0, lease }: ScanItem): boolean {
+    if (!this.standing.add(this.putOf(key, { value, revision, expiresAtMs }, lease))) return false;
+    this.standing.reading = { ...(this.standing.reading as Reading), last: key };
+    return true;
+  }
+
+  /** Written since, and over by now. */
+  private addOver(key: Buffer, revision: number): boolean {
+    const change = { kind: KeyChange.Expire, bucketId: this.standing.question.bucket.id, key, revision };
+    if (!this.standing.add({ ...change, value: undefined, expiresAtMs: 0 })) return false;
+    this.standing.reading = { ...(this.standing.reading as Reading), last: key };
+    return true;
+  }
+
+  /** Keys of the scan that were written since, with their values. One that went or was written meanwhile is told later. */
+  private async addChanged(items: readonly ScanItem[]): Promise<boolean> {
+    if (items.length === 0) return true;
+    const found = await this.standing.parts.watch.readMany(items.map(({ key }) => key));
+    this.noteSizes(found);
+    for (const [at, { key, revision, expiresAtMs = 0, lease }] of items.entries()) {
+      const now = found[at];
+      if (now === undefined && expiresAtMs > 0 && !this.addOver(key, revision)) return false;
+      if (now === undefined || !this.isOfReading(now.revision, this.placeOf(key))) continue;
+      if (!this.addItem({ key, ...now, ...(lease && { lease }) })) return false;
+    }
+    return true;
+  }
+
+  /** More values are read at a time only while they turn out to be small. */
+  private noteSizes(found: readonly (FoundValue | undefined)[]): void {
+    for (const one of found) this.largestValueBytes = Math.max(this.largestValueBytes, one?.value.length ?? 0);
+    const share = maxValuesATime / Math.max(1, this.standing.question.turns.queues.running('backfills'));
+    const fitting = valueBytesATime / this.largestValueBytes;
+    this.valuesATime = Math.max(1, Math.floor(Math.min(4 * this.valuesATime, share, fitting)));
+  }
+}

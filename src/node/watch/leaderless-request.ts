@@ -1,0 +1,327 @@
+/**
+ * One request of a watcher of a leaderless bucket. There are no revisions: the token says which writes were seen, by the clocks of the copies
+ * that told of them.
+ *
+ * Invariant: every write that the token has seen shows in what was told, in this answer or before.
+ */
+import { type BucketId, type Clock, RingraftError, type ShardId } from '../../base/index.js';
+import { ringHash } from '../../protocol/ring/index.js';
+import type { ResetReason } from '../../protocol/wire/index.js';
+import {
+  ByteReader,
+  ByteWriter,
+  beyond,
+  type Context,
+  encodeObject,
+  type Found,
+  type FoundKey,
+  joined,
+  type LeaderlessBucket,
+  noContext,
+  readContext,
+  type SiteEvents,
+  shown,
+  type WatchedCopies,
+  writeContext,
+} from '../leaderless/index.js';
+import type { ShardAt } from './bucket-watch.js';
+import type { Listener } from './listeners.js';
+import { minHoldMs } from './patience.js';
+import { backfillKind } from './read-turns.js';
+import type { AnsweredQuestion, WatchAnswer, WatchEvent } from './standing.js';
+import { leaderlessVersion, partsOfToken, withIdentity } from './token.js';
+
+const retryMs = 50;
+/** Changes of shards that have no copy here are asked for. */
+const askEveryMs = 500;
+
+export type LeaderlessRequestParts = {
+  readonly clock: Clock;
+  readonly copies: Pick<WatchedCopies, 'find' | 'isHere' | 'hasLost' | 'wallMs'>;
+  readonly shardAt: ShardAt;
+  /** In the order of the ring. */
+  readonly shards: readonly ShardId[];
+  readonly selectionNumber: number;
+  readonly listener: Listener;
+};
+
+const wrong = (): RingraftError => new RingraftError('BAD_REQUEST', '"since" is no token of a watch of this bucket');
+
+/** What both have seen. */
+function common(one: Context, other: Context): Context {
+  const both = new Map<number, number>();
+  for (const [actor, number] of one) {
+    const least = Math.min(number, other.get(actor) ?? 0);
+    if (least > 0) both.set(actor, least);
+  }
+  return both;
+}
+
+/** Whether something of it was written here: `seen` has this site's events alone. What only came from the other site is not told back. */
+const isOfSite = ({ object: { entries, context } }: FoundKey, seen: Context): boolean =>
+  entries.some(({ actor }) => seen.has(actor)) || [...context.keys()].some((actor) => seen.has(actor));
+
+type ToldToken = {
+  readonly bucketId: number;
+  readonly selectionNumber: number;
+  readonly isTold: boolean;
+  /** By shard, in the order of the ring. */
+  readonly seen: readonly Context[];
+  /** While everything is told: keys up to here are. */
+  readonly last: Buffer | undefined;
+  /** By shard: see `LeaderlessRequest.missing`. Empty where no shard has any. */
+  readonly missing: readonly Context[];
+};
+
+/** undefined: it is of another version. Throws CORRUPT. */
+function readToken(bytes: Buffer): ToldToken | undefined {
+  const reader = new ByteReader(bytes);
+  if (reader.u8() !== leaderlessVersion) return undefined;
+  const flags = reader.u8();
+  const bucketId = reader.count();
+  const selectionNumber = reader.count();
+  const seen = Array.from({ length: reader.countOf(1) }, () => readContext(reader));
+  const last = Buffer.from(reader.piece());
+  const missing = (flags & 4) === 0 ? [] : seen.map(() => readContext(reader));
+  const isTold = (flags & 1) !== 0;
+  return { bucketId, selectionNumber, isTold, seen, last: (flags & 2) !== 0 ? last : undefined, missing };
+}
+
+/** Whether the token has seen all these events of the bucket; `shards`: in the order of the ring. */
+export function hasSeen(
+  token: string,
+  { id }: { readonly id: BucketId },
+  shards: readonly ShardId[],
+  events: SiteEvents,
+): boolean {
+  try {
+    const told = readToken(Buffer.from(token, 'base64url'));
+    // Whoever is being told everything has seen nothing for certain.
+    if (told === undefined || told.last !== undefined || told.bucketId !== id) return false;
+    const { seen } = told;
+    return (
+      seen.length === shards.length &&
+      shards.every((shardId, at) =>
+        [...(events.get(shardId)?.stretches() ?? [])].every(([actor, , last]) => (seen[at]?.get(actor) ?? 0) >= last),
+      )
+    );
+  } catch (error) {
+    if (error instanceof RingraftError) return false;
+    throw error;
+  }
+}
+
+export class LeaderlessRequest {
+  private readonly endsMs: number;
+  private readonly shards: readonly ShardId[];
+  private seen = new Map<ShardId, Context>();
+  /** While everything is told: keys up to here are; undefined: that is over. */
+  private last: Buffer | undefined = Buffer.alloc(0);
+  private isTold = false;
+  private isReset = false;
+  private resetReason: ResetReason | undefined;
+  /** The token has an identity, and it is not known yet whether the cluster has all that the token has seen. */
+  private isUnproven = false;
+  /** Writes that the watcher was told and a copy lacks, while a node that may have them is away. The token keeps them until that is decided. */
+  private readonly missing = new Map<ShardId, Context>();
+  /** When the first of the searches began that have found no replica of some shard since. */
+  private failingSinceMs: number | undefined;
+
+  constructor(
+    private readonly parts: LeaderlessRequestParts,
+    private readonly question: AnsweredQuestion & { readonly bucket: LeaderlessBucket },
+  ) {
+    const { selection, since, timeoutMs, isFresh } = question;
+    if (isFresh) throw new RingraftError('BAD_REQUEST', 'in a leaderless bucket nobody knows the newest state');
+    if (question.isFromNow === true) {
+      throw new RingraftError('BAD_REQUEST', 'a watch of a leaderless bucket cannot skip the existing keys');
+    }
+    const { clock, shards, shardAt } = parts;
+    this.endsMs = clock.nowMs() + timeoutMs;
+    this.shards = selection.isExact ? [shardAt(ringHash(selection.prefix))] : shards;
+    if (since === undefined) return;
+    const { identity, rest } = partsOfToken(since);
+    if (identity !== undefined && question.foreign !== undefined) this.isReset = true;
+    else this.goOn(Buffer.from(question.isForSite === true ? since : rest, 'base64url'));
+    if (this.isReset) this.resetReason = question.foreign;
+    else this.isUnproven = identity !== undefined;
+  }
+
+  private goOn(token: Buffer): void {
+    try {
+      const told = readToken(token);
+      const isOfOthers = told !== undefined && told.selectionNumber !== this.parts.selectionNumber;
+      // A site may have followed another cluster before.
+      if (isOfOthers && this.question.isForSite !== true) throw wrong();
+      // Of a bucket of this name that was another one.
+      if (isOfOthers || told?.bucketId !== this.question.bucket.id || told.seen.length !== this.shards.length) {
+        this.isReset = true;
+        return;
+      }
+      this.seen = new Map(this.shards.map((shardId, at) => [shardId, told.seen[at] as Context]));
+      this.isTold = told.isTold;
+      this.last = told.last;
+      for (const [at, events] of told.missing.entries()) {
+        if (events.size > 0) this.missing.set(this.shards[at] as ShardId, events);
+      }
+    } catch (error) {
+      throw error instanceof RingraftError && error.code === 'CORRUPT' ? wrong() : error;
+    }
+  }
+
+  private told(isCaughtUp: boolean): WatchAnswer {
+    const writer = new ByteWriter();
+    writer.u8(leaderlessVersion);
+    writer.u8((isCaughtUp ? 1 : 0) | (this.last === undefined ? 0 : 2) | (this.missing.size === 0 ? 0 : 4));
+    writer.count(this.question.bucket.id);
+    writer.count(this.parts.selectionNumber);
+    writer.count(this.shards.length);
+    for (const shardId of this.shards) writeContext(writer, this.seen.get(shardId) ?? noContext);
+    writer.piece(this.last ?? Buffer.alloc(0));
+    if (this.missing.size > 0) {
+      for (const shardId of this.shards) writeContext(writer, this.missing.get(shardId) ?? noContext);
+    }
+    const { isForSite, bucket } = this.question;
+    const merge = isForSite === true ? { merge: bucket.merging.kind } : {};
+    const since = withIdentity(this.question.identity, writer.finish().toString('base64url'));
+    const resetReason = this.resetReason;
+    return { since, isCaughtUp, isReset: this.isReset, ...(resetReason && { resetReason }), ...merge };
+  }
+
+  private get leftMs(): number {
+    const { clock, listener } = this.parts;
+    return listener.isReleased ? 0 : Math.max(0, this.endsMs - clock.nowMs());
+  }
+
+  async answer(): Promise<WatchAnswer> {
+    const { events, turns } = this.question;
+    for (;;) {
+      const answer = this.last === undefined ? await this.changes() : await this.everything(this.last);
+      if (answer !== undefined) return answer;
+      if (this.last !== undefined) {
+        // A page of deleted keys has no event. Before the first page the token would say nothing new.
+        if (this.last.length > 0 && turns.isSpent()) return this.told(turns.cut());
+        continue;
+      }
+      if (events.count > 0 || this.isReset || !this.isTold) return this.told(true);
+      if (this.leftMs === 0) return this.told(true);
+      turns.release();
+      const isHere = this.missing.size === 0 && this.shards.every((shardId) => this.parts.copies.isHere(shardId));
+      await this.parts.listener.change(isHere ? this.leftMs : Math.min(askEveryMs, this.leftMs));
+    }
+  }
+
+  private get keys(): { readonly bucketId: BucketId; readonly prefix: Buffer; readonly isExact: boolean } {
+    return { bucketId: this.question.bucket.id, ...this.question.selection };
+  }
+
+  private async find(after: Buffer | undefined): ReturnType<WatchedCopies['find']> {
+    const shards = this.shards.map((shardId) => ({ shardId, seen: this.seen.get(shardId) ?? noContext }));
+    const { turns, selection } = this.question;
+    if (after !== undefined) await turns.take(backfillKind(selection));
+    const beganMs = this.parts.clock.nowMs();
+    const found = await this.parts.copies.find({ keys: this.keys, shards, after }, () => turns.take('leaderless'));
+    turns.spend(found.keys.length);
+    this.failingSinceMs = found.shards.length < shards.length ? (this.failingSinceMs ?? beganMs) : undefined;
+    return found;
+  }
+
+  /** Whether the token has seen writes that the cluster has lost. Only copies that lack some of them give cause to ask the other nodes. */
+  private async hasDiverged({ shards }: Found): Promise<boolean> {
+    if (!this.isUnproven) return false;
+    const ahead = shards.flatMap(({ shardId, seen }) => {
+      const more = beyond(joined(this.seen.get(shardId) ?? noContext, this.missing.get(shardId) ?? noContext), seen);
+      return more.size === 0 ? [] : { shardId, seen: more };
+    });
+    const isLost = ahead.length > 0 && (await this.parts.copies.hasLost(ahead));
+    for (const { shardId } of shards) this.missing.delete(shardId);
+    if (isLost === undefined) for (const { shardId, seen } of ahead) this.missing.set(shardId, seen);
+    this.isUnproven = shards.length < this.shards.length || this.missing.size > 0;
+    return isLost === true;
+  }
+
+  private rest(): Promise<void> {
+    this.question.turns.release();
+    return new Promise((resolve) => this.parts.clock.after(Math.min(retryMs, this.leftMs), resolve));
+  }
+
+  /** Some shard's copies do not answer. The request is given up soon, since another node may reach them. */
+  private async without(): Promise<WatchAnswer | undefined> {
+    const { since, events, hasBeat } = this.question;
+    const hasToken = since !== undefined || events.count > 0;
+    const nowMs = this.parts.clock.nowMs();
+    const isGivenUp = (hasToken || hasBeat === true) && nowMs - (this.failingSinceMs ?? nowMs) >= minHoldMs;
+    if (this.leftMs > 0 && !isGivenUp) {
+      await this.rest();
+      return undefined;
+    }
+    if (hasToken) return { ...this.told(false), lacksLeader: true };
+    throw new RingraftError('NO_LEADER', 'no node that has a copy of a shard answers');
+  }
+
+  private async everything(after: Buffer): Promise<WatchAnswer | undefined> {
+    const found = await this.find(after);
+    if (await this.hasDiverged(found)) return this.beginAnew('diverged');
+    if (found.shards.length < this.shards.length) return this.without();
+    for (const { shardId, seen } of found.shards) {
+      const before = this.seen.get(shardId);
+      this.seen.set(shardId, after.length === 0 || before === undefined ? seen : common(before, seen));
+    }
+    for (const one of found.keys) {
+      const event = this.eventOf(one);
+      if (event.op === 'put' && !this.question.events.add(event)) return this.told(false);
+      this.last = one.key;
+    }
+    this.last = found.last;
+    return undefined;
+  }
+
+  private beginAnew(reason: ResetReason = 'expired'): undefined {
+    this.resetReason ??= reason;
+    this.isUnproven = false;
+    this.missing.clear();
+    this.question.events.clear();
+    this.isReset = true;
+    this.last = Buffer.alloc(0);
+    return undefined;
+  }
+
+  private async changes(): Promise<WatchAnswer | undefined> {
+    const found = await this.find(undefined);
+    if (await this.hasDiverged(found)) return this.beginAnew('diverged');
+    if (found.shards.some(({ isForgotten }) => isForgotten)) return this.beginAnew();
+    const byShard = new Map<ShardId, FoundKey[]>();
+    for (const one of found.keys) {
+      const shardId = this.parts.shardAt(ringHash(one.key));
+      const others = byShard.get(shardId);
+      if (others === undefined) byShard.set(shardId, [one]);
+      else others.push(one);
+    }
+    const before = this.question.events.count;
+    for (const { shardId, seen } of found.shards) {
+      for (const one of byShard.get(shardId) ?? []) {
+        if (this.question.isForSite === true && !isOfSite(one, seen)) continue;
+        if (this.question.events.add(this.eventOf(one))) continue;
+        // What a shard has to tell is told as a whole. Too much for any answer is read in the order of the keys.
+        const isStuck = before === 0 && [...byShard.keys()][0] === shardId;
+        return isStuck ? this.beginAnew() : this.told(false);
+      }
+      this.seen.set(shardId, seen);
+    }
+    if (found.hasMore === true) return this.told(this.question.turns.cut());
+    return found.shards.length < this.shards.length ? this.without() : undefined;
+  }
+
+  private eventOf({ key, object }: FoundKey): WatchEvent {
+    // Also what is said of a deleted key: the other site may have it.
+    if (this.question.isForSite === true) {
+      return { op: 'put', key, value: encodeObject(object), revision: 0, expiresAtMs: 0 };
+    }
+    const { kind } = this.question.bucket.merging;
+    const view = shown(object, kind, '', this.parts.copies.wallMs());
+    if (!view.found) return { op: 'del', key, revision: 0, expiresAtMs: 0 };
+    const { value, values, expiresAtMs } = view;
+    const event = { op: 'put', key, value, revision: 0, expiresAtMs } as const;
+    return kind === 'siblings' && values.length > 1 ? { ...event, siblings: values } : event;
+  }
+}

@@ -1,0 +1,83 @@
+/** Who listens for changes of a bucket's keys, from before he looks at them: so none comes unnoticed in between. */
+import { type Clock, isRingraftError, type RingraftError } from '../../base/index.js';
+import { type Selection, Waiting } from './waiting.js';
+
+export class Listener {
+  private isStirred = false;
+  private wake: (() => void) | undefined;
+  private failure: RingraftError | undefined;
+  /** Nobody is to wait any more. */
+  isReleased = false;
+
+  constructor(private readonly clock: Clock) {}
+
+  stir(): void {
+    this.isStirred = true;
+    this.wake?.();
+  }
+
+  release(reason: RingraftError | undefined): void {
+    this.isReleased = true;
+    this.failure = reason;
+    this.stir();
+  }
+
+  /** Resolves once something has changed since the last call, or since it was made; or when the time is over. */
+  async change(forMs: number): Promise<void> {
+    if (!this.isStirred) {
+      await new Promise<void>((resolve) => {
+        const timer = this.clock.after(forMs, resolve);
+        this.wake = () => {
+          timer.cancel();
+          resolve();
+        };
+      });
+    }
+    this.isStirred = false;
+    this.wake = undefined;
+    if (isRingraftError(this.failure)) throw this.failure;
+  }
+}
+
+export class Listeners {
+  private readonly buckets = new Map<number, Waiting<Listener>>();
+
+  constructor(private readonly clock: Clock) {}
+
+  get size(): number {
+    let size = 0;
+    for (const listening of this.buckets.values()) size += listening.all.size;
+    return size;
+  }
+
+  onChange(bucketId: number, key: Buffer): void {
+    if (this.buckets.size === 0) return;
+    for (const listener of this.buckets.get(bucketId)?.of(key) ?? []) listener.stir();
+  }
+
+  /** For as long as `use` takes. */
+  async during<T>(bucketId: number, selection: Selection, use: (listener: Listener) => Promise<T>): Promise<T> {
+    const listener = new Listener(this.clock);
+    const listening = this.buckets.get(bucketId) ?? new Waiting<Listener>();
+    this.buckets.set(bucketId, listening);
+    listening.add(selection, listener);
+    try {
+      return await use(listener);
+    } finally {
+      listening.remove(selection, listener);
+      if (listening.all.size === 0) this.buckets.delete(bucketId);
+    }
+  }
+
+  /** Of one bucket, or of all. */
+  release(bucketId?: number, reason?: RingraftError): void {
+    for (const [id, listening] of this.buckets) {
+      if (bucketId !== undefined && id !== bucketId) continue;
+      for (const listener of [...listening.all]) listener.release(reason);
+    }
+  }
+
+  get bucketIds(): readonly number[] {
+    return [...this.buckets.keys()];
+  }
+}

@@ -1,0 +1,268 @@
+/**
+ * Where a watcher stands, as it carries that itself: no node keeps anything of it between two requests, and any node goes on with it.
+ *
+ *   token    = [identity] version:u8 flags:u8 bucket:count selection:count shards:count vector [vector of what is ahead] [reading] [numbers]
+ *   identity = 3:u8 0:u8 cluster:u64 bucket:u64
+ *   reading  = vector of targets, removals: shard:count revision:count, last key: length:count bytes
+ *   vector   = a count for each shard, in the order of the ring
+ *   numbers  = a u32 for each shard: the number in its failover log of the greatest revision that the token has of it
+ *
+ * Release 0.2 ignores and drops the flag `isAheadUnsent`.
+ * It knows neither identity nor numbers. A token of a leaderless bucket has the same identity, and its own form behind that.
+ * As text it is base64 for addresses, without padding. Numbers are counts: seven bits a byte, the lowest first.
+ */
+import { crc32 } from 'node:zlib';
+import { highest, RingraftError } from '../../base/index.js';
+import type { Selection } from './waiting.js';
+
+const version = 1;
+/** The first byte of a token that has clocks instead of revisions. */
+export const leaderlessVersion = 2;
+const Flag = { isTold: 1, hasAhead: 2, isReading: 4, hasLast: 8, hasNumbers: 16, isAheadUnsent: 32 } as const;
+/** The first two bytes of an identity, in hexadecimal. */
+const identityMark = '0300';
+/** In characters. Its 18 bytes fill them exactly, so the rest of the token is appended as text. */
+const identityLength = 24;
+const maxShards = 65_535;
+
+/** By the place of a shard on the ring: a revision. */
+export type Revisions = readonly number[];
+
+/** What there is, or has changed while nobody remembered, is being read. */
+export type Reading = {
+  /** Once it is done, everything up to here is known. */
+  readonly targets: Revisions;
+  /** Keys that went are told first, shard by shard; undefined: all are. */
+  readonly removals: { readonly shard: number; readonly revision: number } | undefined;
+  /** Keys up to this one are told; undefined: none is. */
+  readonly last: Buffer | undefined;
+};
+
+/** Of the cluster and the bucket, as the cluster map has them. */
+export type Identity = { readonly cluster: string; readonly bucket: string };
+
+/** What a token says of one shard's history: this revision was given under this number. */
+export type Claim = { readonly revision: number; readonly number: number };
+
+export type Place = {
+  readonly bucketId: number;
+  /** What is watched: a token says nothing about anything else. */
+  readonly selection: number;
+  /** Everything up to here was told. */
+  readonly since: Revisions;
+  /** Keys that changed again were passed over: nothing is whole before it has reached this. */
+  readonly ahead: Revisions | undefined;
+  /** The watcher was sent no change between `since` and `ahead`. Otherwise it may have one, and must get nothing older of that key. */
+  readonly isAheadUnsent?: boolean | undefined;
+  /** The watcher knows that it has everything up to `since`. */
+  readonly isTold: boolean;
+  readonly reading: Reading | undefined;
+  readonly identity?: Identity | undefined;
+  /** Of the revisions that `newestOf` gives. */
+  readonly numbers?: readonly number[] | undefined;
+};
+
+/** For each shard, the greatest revision that the token depends on. Its number proves all earlier ones too. */
+export const newestOf = ({ since, ahead, reading }: Pick<Place, 'since' | 'ahead' | 'reading'>): Revisions =>
+  since.map((revision, at) => Math.max(revision, ahead?.[at] ?? 0, reading?.targets[at] ?? 0));
+
+export function claimsOf(place: Place): readonly Claim[] | undefined {
+  const { numbers } = place;
+  return numbers && newestOf(place).map((revision, at) => ({ revision, number: numbers[at] as number }));
+}
+
+export const withIdentity = (identity: Identity | undefined, token: string): string =>
+  identity === undefined
+    ? token
+    : Buffer.from(identityMark + identity.cluster + identity.bucket, 'hex').toString('base64url') + token;
+
+/** Splits a token into its identity, if it has one, and the rest. */
+export function partsOfToken(token: string): { readonly identity: Identity | undefined; readonly rest: string } {
+  const hex = Buffer.from(token.slice(0, identityLength), 'base64url').toString('hex');
+  if (hex.length < 36 || !hex.startsWith(identityMark)) return { identity: undefined, rest: token };
+  return { identity: { cluster: hex.slice(4, 20), bucket: hex.slice(20) }, rest: token.slice(identityLength) };
+}
+
+export const hasIdentity = (token: string): boolean => partsOfToken(token).identity !== undefined;
+
+/** A number for what is watched. */
+export const selectionOf = (cluster: string, { prefix, isExact }: Selection): number =>
+  crc32(prefix, crc32(`${cluster}${isExact ? '=' : '*'}`));
+
+class Writer {
+  private readonly bytes: number[] = [];
+
+  count(value: number): void {
+    let left = value;
+    while (left > 127) {
+      this.bytes.push((left % 128) | 128);
+      left = Math.floor(left / 128);
+    }
+    this.bytes.push(left);
+  }
+
+  vector(values: Revisions): void {
+    for (const value of values) this.count(value);
+  }
+
+  u32(value: number): void {
+    this.bytes.push(value >>> 24, (value >>> 16) & 255, (value >>> 8) & 255, value & 255);
+  }
+
+  piece(piece: Buffer): void {
+    this.count(piece.length);
+    for (const byte of piece) this.bytes.push(byte);
+  }
+
+  get text(): string {
+    return Buffer.from(this.bytes).toString('base64url');
+  }
+}
+
+export function encodePlace(place: Place): string {
+  const { bucketId, selection, since, ahead, isAheadUnsent, isTold, reading, identity, numbers } = place;
+  const writer = new Writer();
+  writer.count(version);
+  writer.count(
+    (isTold ? Flag.isTold : 0) |
+      (ahead === undefined ? 0 : Flag.hasAhead) |
+      (isAheadUnsent === true ? Flag.isAheadUnsent : 0) |
+      (reading === undefined ? 0 : Flag.isReading) |
+      (reading?.last === undefined ? 0 : Flag.hasLast) |
+      (numbers === undefined ? 0 : Flag.hasNumbers),
+  );
+  writer.count(bucketId);
+  writer.count(selection);
+  writer.count(since.length);
+  writer.vector(since);
+  if (ahead !== undefined) writer.vector(ahead.map((revision, at) => Math.max(0, revision - (since[at] as number))));
+  if (reading !== undefined) {
+    writer.vector(reading.targets);
+    writer.count(reading.removals === undefined ? 0 : reading.removals.shard + 1);
+    writer.count(reading.removals?.revision ?? 0);
+    if (reading.last !== undefined) writer.piece(reading.last);
+  }
+  for (const number of numbers ?? []) writer.u32(number);
+  return withIdentity(identity, writer.text);
+}
+
+const wrong = (what: string): RingraftError =>
+  new RingraftError('BAD_REQUEST', `"since" is no token of a watch: ${what}`);
+
+class Reader {
+  private at = 0;
+
+  constructor(private readonly bytes: Buffer) {}
+
+  count(): number {
+    let value = 0;
+    for (let factor = 1; factor <= Number.MAX_SAFE_INTEGER; factor *= 128) {
+      const byte = this.bytes[this.at++];
+      if (byte === undefined) throw wrong('it ends too early');
+      value += (byte & 127) * factor;
+      if (byte < 128 && Number.isSafeInteger(value)) return value;
+    }
+    throw wrong('a number in it is too great');
+  }
+
+  vector(length: number): Revisions {
+    return Array.from({ length }, () => this.count());
+  }
+
+  u32(): number {
+    if (this.bytes.length - this.at < 4) throw wrong('it ends too early');
+    this.at += 4;
+    return this.bytes.readUInt32BE(this.at - 4);
+  }
+
+  piece(): Buffer {
+    const length = this.count();
+    if (length > this.bytes.length - this.at) throw wrong('it ends too early');
+    this.at += length;
+    return this.bytes.subarray(this.at - length, this.at);
+  }
+
+  finish(): void {
+    if (this.at < this.bytes.length) throw wrong('it goes on after its end');
+  }
+}
+
+/** What tokens of both kinds of buckets begin with. */
+export type TokenHead = { readonly identity: Identity | undefined; readonly bucketId: number; readonly shards: number };
+
+/** undefined: the text is no token. */
+export function headOf(token: string): TokenHead | undefined {
+  const { identity, rest } = partsOfToken(token);
+  const reader = new Reader(Buffer.from(rest.slice(0, identityLength), 'base64url'));
+  try {
+    const [given, , bucketId, , shards] = reader.vector(5) as readonly [number, number, number, number, number];
+    return given === version || given === leaderlessVersion ? { identity, bucketId, shards } : undefined;
+  } catch (error) {
+    if (error instanceof RingraftError) return undefined;
+    throw error;
+  }
+}
+
+/** Throws BAD_REQUEST for a text that is no token. undefined: it is one of a leaderless bucket. */
+export function decodePlace(text: string): Place | undefined {
+  if (!/^[\w-]+$/.test(text)) throw wrong('it has characters that none has');
+  const { identity, rest } = partsOfToken(text);
+  const reader = new Reader(Buffer.from(rest, 'base64url'));
+  const given = reader.count();
+  if (given === leaderlessVersion) return undefined;
+  if (given !== version) throw wrong(`it is of version ${given}, this node reads ${version}`);
+  const flags = reader.count();
+  const bucketId = reader.count();
+  const selection = reader.count();
+  const shards = reader.count();
+  if (shards > maxShards) throw wrong('it speaks of too many shards');
+  const since = reader.vector(shards);
+  const has = (flag: number): boolean => (flags & flag) !== 0;
+  const ahead = has(Flag.hasAhead) ? reader.vector(shards).map((more, at) => (since[at] as number) + more) : undefined;
+  const reading = has(Flag.isReading) ? readingIn(reader, shards, has(Flag.hasLast)) : undefined;
+  const numbers = has(Flag.hasNumbers) ? since.map(() => reader.u32()) : undefined;
+  reader.finish();
+  const lineage = { ...(identity && { identity }), ...(numbers && { numbers }) };
+  const unsent = has(Flag.isAheadUnsent) && { isAheadUnsent: true };
+  return { bucketId, selection, since, ahead, ...unsent, isTold: has(Flag.isTold), reading, ...lineage };
+}
+
+function readingIn(reader: Reader, shards: number, hasLast: boolean): Reading {
+  const targets = reader.vector(shards);
+  const shard = reader.count() - 1;
+  const revision = reader.count();
+  const removals = shard < 0 ? undefined : { shard, revision };
+  return { targets, removals, last: hasLast ? reader.piece() : undefined };
+}
+
+/** The same place in the form that release 0.2 reads. Throws BAD_REQUEST for a text that is no token. */
+export function withoutLineage(token: string): string {
+  const place = decodePlace(token);
+  return place ? encodePlace({ ...place, identity: undefined, numbers: undefined }) : partsOfToken(token).rest;
+}
+
+/** The greatest revision that the token has of any shard; 0 for a leaderless bucket. */
+export function greatestRevision(token: string): number {
+  const place = decodePlace(token);
+  return place ? highest(newestOf(place), 0) : 0;
+}
+
+/** A token from which on all behind `since` is told, and nothing that is older than what was told up to `told`. Both are of one watch. */
+export function joinedTokens(since: string, told: string): string {
+  const [first, last] = [decodePlace(since), decodePlace(told)];
+  if (first === undefined || last === undefined || first.since.length !== last.since.length) return since;
+  // The number of `told` is that of its newest revision, so the joined token has to reach as far.
+  const reached = newestOf(last.numbers === undefined ? { ...last, reading: undefined } : last);
+  const ahead = first.since.map((revision, at) => Math.max(revision, first.ahead?.[at] ?? 0, reached[at] as number));
+  const numbers = newestOf(first).map(
+    (revision, at) => ((reached[at] as number) >= revision ? last : first).numbers?.[at],
+  );
+  const identity = first.identity ?? last.identity;
+  return encodePlace({
+    ...first,
+    ahead,
+    isAheadUnsent: false,
+    identity,
+    numbers: numbers.every((number) => number !== undefined) ? numbers : undefined,
+  });
+}

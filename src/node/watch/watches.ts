@@ -1,0 +1,379 @@
+/**
+ * The watches of a node: `kv.watch` is answered here, for whoever asks it. A bucket that nobody asked about for a while is not followed any
+ * more.
+ */
+import {
+  type BucketId,
+  levelFor,
+  lowest,
+  RingraftError,
+  type ShardId,
+  supports,
+  type Timer,
+} from '../../base/index.js';
+import type { RingraftClient } from '../../client/direct/index.js';
+import type { ClusterMap, MapBucket, ResetReason } from '../../protocol/wire/index.js';
+import { isLeaderless, type LeaderlessBucket, type WatchedCopies } from '../leaderless/index.js';
+import { type Asker, Audience, type Woken } from './audiences.js';
+import { BucketWatch, isPassing, type ShardAt } from './bucket-watch.js';
+import { ChangeQuestions, type ChangeQuestionsParts } from './change-questions.js';
+import { IdentityJudge, identityIn } from './identity-judge.js';
+import { LeaderlessRequest } from './leaderless-request.js';
+import { Leaders, type ShardHomes } from './leaders.js';
+import { Listeners } from './listeners.js';
+import { backfillKind, ReadQueues, ReadTurns } from './read-turns.js';
+import { RecentChanges } from './recent-changes.js';
+import { SharedValues } from './shared-values.js';
+import type { AnsweredQuestion, WatchAnswer, WatchQuestion, WatchRequestParts } from './standing.js';
+import { selectionOf } from './token.js';
+import { WatchRequest } from './watch-request.js';
+
+/** Recent changes of all watched buckets share the memory of at most so many. */
+const maxRecentShares = 4;
+const usualRecentBytes = 1024 * 1024;
+const keptMs = 60_000;
+const maxOtherNodes = 4;
+const sweepMs = 10_000;
+
+/** Where shards lie. */
+export type Layout = {
+  readonly shardAt: ShardAt;
+  /** Those of users' keys, in the order of the ring. */
+  readonly shards: readonly ShardId[];
+};
+
+/** What the cluster map says at the moment. */
+export type WatchedMap = ShardHomes & {
+  readonly level: number;
+  /** Absent: tokens have no lineage. */
+  readonly current?: ClusterMap;
+  /** It stays as it is when a shard is split. */
+  readonly layout: Layout;
+  /** Before any split: copies of leaderless buckets go by it. */
+  readonly founding: Layout;
+  /** The bucket is there no more. */
+  isRemoved(bucket: Pick<MapBucket, 'id'>): boolean;
+  /** The bucket follows one of another cluster. */
+  follows(bucket: Pick<MapBucket, 'id'>): boolean;
+};
+
+export type WatchesParts = ChangeQuestionsParts & {
+  readonly map: WatchedMap;
+  readonly client: Pick<RingraftClient, 'getMany' | 'scan'>;
+  /** Memory of what was told lately, a bucket. */
+  readonly recentBytes?: number;
+  /** Told when another site asks, and what it was answered. */
+  readonly otherSites?: {
+    heard(bucket: MapBucket, since: string | undefined, settled: string | undefined): void;
+    told(bucket: MapBucket, answer: WatchAnswer): void;
+  };
+  /** Of leaderless buckets; undefined: this node serves none. */
+  readonly copies?: WatchedCopies | undefined;
+};
+
+/** Who writes the bucket as well has to be followed from here: else its clocks would say nothing of what came from there. */
+function checkSite({ name, merging }: MapBucket, isFollowing: boolean): void {
+  if (merging === undefined) throw new RingraftError('BAD_REQUEST', `bucket ${name} has leaders: one site writes it`);
+  if (isFollowing) return;
+  throw new RingraftError('BAD_REQUEST', `bucket ${name} follows nobody there: run kvctl mirror create there as well`);
+}
+
+export class Watches {
+  private readonly questions: ChangeQuestions;
+  private readonly leaders: Leaders;
+  private readonly buckets = new Map<number, WatchRequestParts>();
+  private referrals = 0;
+  private timer: Timer | undefined;
+  private isStopped = false;
+  private readonly listeners: Listeners;
+  private readonly reads: ReadQueues;
+  private readonly recent: RecentChanges;
+  private readonly values: SharedValues;
+  private readonly identities = new IdentityJudge(() => this.questions.askForMap());
+
+  constructor(private readonly parts: WatchesParts) {
+    this.listeners = new Listeners(parts.clock);
+    parts.map.followLeaders((shardId) => {
+      for (const { watch } of this.buckets.values()) watch.feed.onLeader(shardId);
+    });
+    parts.copies?.follow((bucketId, key) => this.listeners.onChange(bucketId, key));
+    this.reads = new ReadQueues(parts.clock, (name) => parts.own.countLimit?.(name));
+    const { recentBytes = usualRecentBytes } = parts;
+    this.recent = new RecentChanges(() => recentBytes * Math.min(maxRecentShares, this.buckets.size));
+    this.values = new SharedValues(parts.clock);
+    this.questions = new ChangeQuestions(parts);
+    this.leaders = new Leaders(parts.map, parts.clock, (node) => this.questions.isResting(node));
+    this.sweepLater();
+  }
+
+  /** Requests that wait for a change. */
+  get waiting(): number {
+    let waiting = this.listeners.size;
+    for (const { watch } of this.buckets.values()) waiting += watch.audiences.size;
+    return waiting;
+  }
+
+  /** Rejects with NOT_FOUND once the bucket is removed, with NO_LEADER when there is nothing to begin with in time. */
+  answer<Message>(question: WatchQuestion<Message>): Promise<Message> {
+    return new Promise((answer, fail) => this.ask(question, { answer, fail }));
+  }
+
+  /** The same for many who wait: of each nothing is kept but who asks, and for what. */
+  ask<Message>(question: WatchQuestion<Message>, asker: Asker<Message>): void {
+    const { bucket, selection, since, isForSite } = question;
+    const { current } = this.parts.map;
+    // Another site merges what it is told and deletes nothing for a reset, so its tokens need no lineage.
+    if (since === undefined || current === undefined || isForSite === true) {
+      this.askJudged(question, asker, undefined);
+      return;
+    }
+    const presented = { bucket, selection, since };
+    const verdict = this.identities.verdictOf(current, presented);
+    if (verdict !== 'unknown') {
+      this.askJudged(question, asker, verdict === 'own' ? undefined : verdict);
+      return;
+    }
+    this.identities.askManager(presented).then(
+      (reason) => this.askJudged(question, asker, reason),
+      (error) => asker.fail(error),
+    );
+  }
+
+  private askJudged<Message>(
+    question: WatchQuestion<Message>,
+    asker: Asker<Message>,
+    foreign: ResetReason | undefined,
+  ): void {
+    try {
+      this.askNow(question, asker, foreign);
+    } catch (error) {
+      asker.fail(error);
+    }
+  }
+
+  private askNow<Message>(
+    question: WatchQuestion<Message>,
+    asker: Asker<Message>,
+    foreign: ResetReason | undefined,
+  ): void {
+    if (this.isStopped) throw new RingraftError('BUSY', 'this node is stopping');
+    if (!supports(this.parts.map.level, 'watches')) {
+      throw new RingraftError(
+        'BUSY',
+        `watches begin at feature level ${levelFor('watches')}: some node is not updated yet`,
+      );
+    }
+    const { bucket, selection, pages, timeoutMs } = question;
+    // Whoever looked the bucket up may know an older map. No other map would end his watch.
+    if (this.parts.map.isRemoved(bucket)) throw this.errorOfRemoved(bucket.id, bucket.name);
+    if (question.isForSite === true) checkSite(bucket, this.parts.map.follows(bucket));
+    if (isLeaderless(bucket)) {
+      const events = pages.begin();
+      const turns = new ReadTurns(this.reads, this.parts.clock.nowMs() + timeoutMs);
+      const hasLineage = pages.hasLineage === true && question.isForSite !== true;
+      const identity = hasLineage ? identityIn(this.parts.map.current, bucket.id) : undefined;
+      this.answerLeaderless({ ...question, bucket, events, turns, identity, foreign })
+        .then((answer) => events.finish(this.withOtherNodes(this.counted(answer))))
+        .then(
+          (message) => turns.close([asker.answer(message)]),
+          (error) => {
+            turns.close();
+            asker.fail(error);
+          },
+        );
+      return;
+    }
+    const { clock } = this.parts;
+    const endsMs = clock.nowMs() + timeoutMs;
+    const { since, isFresh, isFromNow, isStrict, hasBeat } = question;
+    const audience = new Audience(selection, pages, [{ endsMs, asker: asker as Asker }]);
+    const asked = { since, isFresh, isFromNow, isStrict, foreign, hasBeat };
+    const parts = this.partsOf(bucket);
+    const turns = new ReadTurns(this.reads, endsMs);
+    const serve = (): Promise<void> =>
+      this.serve(parts, audience, { ...asked, turns, timeoutMs: Math.max(0, endsMs - clock.nowMs()) });
+    // A request without a token is a backfill. In the queue it takes much less memory than once it has begun.
+    if (since === undefined && isFromNow !== true)
+      turns.take(backfillKind(selection)).then(serve, (error) => asker.fail(error));
+    else void serve();
+  }
+
+  /** One who asks, or all of an audience that has waited. */
+  private async serve(
+    parts: WatchRequestParts,
+    audience: Audience,
+    asked: Pick<
+      AnsweredQuestion,
+      'since' | 'timeoutMs' | 'isFresh' | 'isFromNow' | 'isStrict' | 'foreign' | 'hasBeat' | 'turns'
+    >,
+    woken?: Woken,
+  ): Promise<void> {
+    const { watch, clock } = parts;
+    const { since, timeoutMs, isFresh, isFromNow, isStrict, foreign, hasBeat, turns } = asked;
+    const { selection, pages, waiters } = audience;
+    const events = pages.begin();
+    const beganMs = clock.nowMs();
+    watch.users++;
+    watch.identity ??= identityIn(this.parts.map.current, watch.bucket.id);
+    try {
+      const request = new WatchRequest(parts, {
+        bucket: watch.bucket,
+        selection,
+        since,
+        timeoutMs,
+        isFresh,
+        isFromNow,
+        isStrict,
+        hasBeat,
+        events,
+        turns,
+        woken,
+        foreign,
+        identity: pages.hasLineage === true ? watch.identity : undefined,
+        maxTokenLength: pages.maxTokenLength,
+        selectionNumber: selectionOf(this.parts.cluster, selection),
+        onWait: () => watch.audiences.add(audience),
+      });
+      const answer = await request.answer();
+      if (answer === undefined) return;
+      const message = events.finish(this.withOtherNodes(this.counted(answer, waiters.length)));
+      turns.close(waiters.map(({ asker }) => asker.answer(message)));
+    } catch (error) {
+      const leftMs = timeoutMs - (clock.nowMs() - beganMs);
+      // Nothing was told yet, and the shards are others now, or have another history.
+      if (woken === undefined && leftMs > 0 && isPassing(error) && this.isOutdated(watch)) {
+        await this.serve(this.partsOf(watch.bucket), audience, { ...asked, timeoutMs: leftMs });
+      } else for (const { asker } of waiters) asker.fail(error);
+    } finally {
+      turns.close();
+      watch.users--;
+      watch.usedMs = clock.nowMs();
+    }
+  }
+
+  private counted(answer: WatchAnswer, watchers = 1): WatchAnswer {
+    if (answer.resetReason !== undefined) this.parts.own.countResets?.(answer.resetReason, watchers);
+    return answer;
+  }
+
+  /** Each response names other ones, so that a watcher comes to try all nodes of a large cluster. */
+  private withOtherNodes(answer: WatchAnswer): WatchAnswer {
+    if (answer.lacksLeader !== true) return answer;
+    const { map, nodeId } = this.parts;
+    const nodes = new Set(map.layout.shards.flatMap((shardId) => map.replicasOf(shardId)));
+    const others = [...nodes].filter((node) => node !== nodeId);
+    const first = this.referrals++ % Math.max(1, others.length);
+    return { ...answer, otherNodes: [...others.slice(first), ...others.slice(0, first)].slice(0, maxOtherNodes) };
+  }
+
+  private isOutdated({ feed, bucket }: BucketWatch): boolean {
+    const { map } = this.parts;
+    if (this.isStopped || map.isRemoved(bucket)) return false;
+    return feed.isRewound || feed.shards.length !== map.layout.shards.length;
+  }
+
+  private answerLeaderless(question: AnsweredQuestion & { readonly bucket: LeaderlessBucket }): Promise<WatchAnswer> {
+    const { clock, copies, map, cluster } = this.parts;
+    const { bucket, selection } = question;
+    if (copies === undefined) throw new RingraftError('BUSY', 'this node has only begun to start');
+    const { shardAt, shards } = map.founding;
+    const parts = { clock, copies, shardAt, shards, selectionNumber: selectionOf(cluster, selection) };
+    const otherSites = question.isForSite === true ? this.parts.otherSites : undefined;
+    otherSites?.heard(bucket, question.since, question.settled);
+    return this.listeners.during(bucket.id, selection, async (listener) => {
+      const answer = await new LeaderlessRequest({ ...parts, listener }, question).answer();
+      otherSites?.told(bucket, answer);
+      return answer;
+    });
+  }
+
+  private partsOf(bucket: MapBucket): WatchRequestParts {
+    let parts = this.buckets.get(bucket.id);
+    if (parts === undefined) {
+      parts = this.newParts(bucket);
+      this.buckets.set(bucket.id, parts);
+    }
+    return parts;
+  }
+
+  private newParts(bucket: MapBucket): WatchRequestParts {
+    const { clock, client, map } = this.parts;
+    const questions: WatchRequestParts['questions'] = {
+      ask: (node, request) => this.questions.ask(node, { ...request, shardCount: shards.length }),
+    };
+    const leaders = this.leaders;
+    const onWoken = (audience: Audience, woken: Woken): void => {
+      // Whose time ends first has the answer in time, and with him all.
+      const endsMs = lowest(audience.waiters.map((waiter) => waiter.endsMs));
+      const timeoutMs = Math.max(0, endsMs - clock.nowMs());
+      const turns = new ReadTurns(this.reads, endsMs);
+      void this.serve(parts, audience, { since: undefined, timeoutMs, isFresh: false, turns }, woken);
+    };
+    const { shards, shardAt } = map.layout;
+    // The watchers are answered with tokens of the old history, and the next feed judges those.
+    const onRewound = (): void => {
+      if (!watch.isReleased) this.end(bucket.id, watch);
+    };
+    const watch: BucketWatch = new BucketWatch({
+      onRewound,
+      clock,
+      client,
+      questions,
+      leaders,
+      bucket,
+      shards,
+      recent: this.recent,
+      values: this.values,
+      onWoken,
+    });
+    const parts = { clock, client, watch, questions, leaders, shardAt, minShards: map.founding.shards.length };
+    return parts;
+  }
+
+  private sweepLater(): void {
+    this.timer = this.parts.clock.after(sweepMs, () => {
+      const nowMs = this.parts.clock.nowMs();
+      for (const [id, { watch }] of this.buckets) {
+        if (!watch.isUsed && nowMs - watch.usedMs > keptMs) this.end(id, watch);
+      }
+      this.sweepLater();
+    });
+  }
+
+  private end(id: number, watch: BucketWatch, reason?: RingraftError): void {
+    this.buckets.delete(id);
+    watch.stop(reason);
+  }
+
+  /** A bucket that a restore has replaced was never missing. Its watchers ask again, and get a reset from the new one. */
+  private errorOfRemoved(id: BucketId, name?: string): RingraftError {
+    const successor = this.parts.map.current?.buckets.find(({ replaces }) => replaces?.includes(id));
+    if (successor !== undefined) return new RingraftError('BUSY', `bucket ${successor.name} was replaced: ask again`);
+    return new RingraftError('NOT_FOUND', `${name === undefined ? 'the bucket' : `bucket ${name}`} was removed`);
+  }
+
+  /** There is another cluster map. */
+  onMap(): void {
+    for (const id of this.listeners.bucketIds) {
+      if (!this.parts.map.isRemoved({ id: id as BucketId })) continue;
+      this.listeners.release(id, this.errorOfRemoved(id as BucketId));
+    }
+    for (const [id, { watch }] of this.buckets) {
+      const { bucket } = watch;
+      // Everybody is answered with a token of the shards as they were, and asks again.
+      if (this.isOutdated(watch)) this.end(id, watch);
+      if (!this.parts.map.isRemoved(bucket)) continue;
+      this.end(id, watch, this.errorOfRemoved(bucket.id, bucket.name));
+    }
+  }
+
+  /** Everybody who waits is answered, and asks another node. */
+  stop(): void {
+    this.isStopped = true;
+    this.timer?.cancel();
+    this.reads.refuseWaiting();
+    for (const [id, { watch }] of this.buckets) this.end(id, watch);
+    this.listeners.release();
+    this.questions.close();
+  }
+}

@@ -1,0 +1,153 @@
+/** What is asked of an index, as programs say it, as people write it, and as the places that it comes to. */
+import { described, isRecord, ownOptions, RingraftError } from '../../base/index.js';
+import { allPlaces, checkedLength, type Places, placesLike, placesOf, placesOfPrefix, type Scalar } from './entries.js';
+import type { Source } from './source.js';
+
+/** Together: what meets all of them. None: everything in the index. */
+export type Conditions = {
+  readonly eq?: Scalar;
+  readonly gt?: Scalar;
+  readonly gte?: Scalar;
+  readonly lt?: Scalar;
+  readonly lte?: Scalar;
+  /** Of a text. */
+  readonly prefix?: string;
+};
+
+/** An index by its name, and what is asked of it; a plain value is meant to be equal. */
+export type Where = { readonly [index: string]: Scalar | Conditions };
+
+export type Asked = { readonly index: string; readonly conditions: Conditions };
+
+const conditionNames = ['eq', 'gt', 'gte', 'lt', 'lte', 'prefix'] as const;
+type ConditionName = (typeof conditionNames)[number];
+
+const bad = (message: string): RingraftError => new RingraftError('BAD_REQUEST', message);
+
+const placesMeeting: { readonly [Name in ConditionName]: (operand: Scalar) => Places } = {
+  eq: placesOf,
+  gt: (operand) => ({ gte: placesOf(operand).lt, lt: placesLike(operand).lt }),
+  gte: (operand) => ({ gte: placesOf(operand).gte, lt: placesLike(operand).lt }),
+  lt: (operand) => ({ gte: placesLike(operand).gte, lt: placesOf(operand).gte }),
+  lte: (operand) => ({ gte: placesLike(operand).gte, lt: placesOf(operand).lt }),
+  prefix: (operand) => placesOfPrefix(String(operand)),
+};
+
+function checkOperand(name: ConditionName, operand: unknown): asserts operand is Scalar {
+  if (typeof operand === 'string') {
+    if (name !== 'eq') checkedLength(operand);
+    return;
+  }
+  if (name === 'prefix') throw bad('prefix takes a text');
+  if (operand === null || typeof operand === 'boolean') return;
+  if (typeof operand === 'number' && Number.isFinite(operand)) return;
+  throw bad(`${name} takes a text, a number, true, false or null, not ${described(operand)}`);
+}
+
+/** Where all the conditions are met; undefined: nowhere. */
+export function placesFor(conditions: Conditions): Places | undefined {
+  let { gte, lt } = allPlaces;
+  for (const name of conditionNames) {
+    const operand = conditions[name];
+    if (operand === undefined) continue;
+    checkOperand(name, operand);
+    const places = placesMeeting[name](operand);
+    if (Buffer.compare(places.gte, gte) > 0) gte = places.gte;
+    if (Buffer.compare(places.lt, lt) < 0) lt = places.lt;
+  }
+  return Buffer.compare(gte, lt) < 0 ? { gte, lt } : undefined;
+}
+
+/** Parts of keys are texts, whatever they look like. */
+export function placesIn(source: Source, conditions: Conditions): Places | undefined {
+  if (source.type === 'value') return placesFor(conditions);
+  return placesFor(Object.fromEntries(Object.entries(conditions).map(([name, operand]) => [name, String(operand)])));
+}
+
+/** `{age: {gte: 18}}`, as it comes from a program. Throws BAD_REQUEST. */
+export function askedWhere(where: unknown): Asked {
+  const [entry, ...others] = isRecord(where) ? Object.entries(ownOptions(where)) : [];
+  if (entry === undefined || others.length > 0) {
+    throw bad(
+      'where names exactly one index, and what is asked of it: {"email":"anna@example.org"} or {"age":{"gte":18}}',
+    );
+  }
+  const [index, asked] = entry;
+  const isScalar = asked === null || ['string', 'number', 'boolean'].includes(typeof asked);
+  const conditions = isScalar ? { eq: asked as Scalar } : conditionsIn(index, asked);
+  placesFor(conditions);
+  return { index, conditions };
+}
+
+/**
+ * Conditions that are undefined are left out. Only a literal `{}` asks for everything: a missing variable, a `Date` or an id object has no
+ * conditions either, and must not find every key.
+ */
+function conditionsIn(index: string, asked: unknown): Conditions {
+  const given = isRecord(asked) ? Object.entries(ownOptions(asked)) : [];
+  const unknown = given.find(([name]) => !conditionNames.includes(name as ConditionName));
+  if (unknown !== undefined || Array.isArray(asked)) {
+    throw bad(
+      `what is asked of an index has ${conditionNames.join(', ')}, not ${unknown === undefined ? 'a list' : JSON.stringify(unknown[0])}`,
+    );
+  }
+  const defined = given.filter(([, operand]) => operand !== undefined);
+  if (defined.length > 0 || (given.length === 0 && isLiteral(asked))) return Object.fromEntries(defined);
+  const what = given.length > 0 ? `${given.map(([name]) => name).join(' and ')} undefined` : described(asked);
+  throw bad(
+    `${index} is asked for ${what}, which is no condition: give a text, a number, true, false or null, or {} for all that the index has`,
+  );
+}
+
+/** Made by `{}`, in this realm or another, or by `Object.create(null)`. */
+function isLiteral(value: unknown): boolean {
+  return isRecord(value) && Object.getPrototypeOf(Object.getPrototypeOf(value) ?? Object.prototype) === null;
+}
+
+/** A number, true, false, null or a text in quotes as JSON has them; anything else is a text as it stands. */
+export function scalarIn(text: string): Scalar {
+  try {
+    const value: unknown = JSON.parse(text);
+    if (typeof value !== 'object' || value === null) return value as Scalar;
+  } catch {}
+  return text;
+}
+
+/** Behind `=`: `an*` is a beginning, `18..30` a range with both its ends. In quotes neither means anything. */
+function equalTo(operand: string): Conditions {
+  if (operand.startsWith('"')) return { eq: scalarIn(operand) };
+  const range = operand.indexOf('..');
+  if (range >= 0) {
+    const [low, high] = [operand.slice(0, range), operand.slice(range + 2)];
+    return { ...(low === '' ? {} : { gte: scalarIn(low) }), ...(high === '' ? {} : { lte: scalarIn(high) }) };
+  }
+  return operand.endsWith('*') ? { prefix: operand.slice(0, -1) } : { eq: scalarIn(operand) };
+}
+
+const signs: ReadonlyMap<string, (operand: string) => Conditions> = new Map([
+  ['>=', (operand) => ({ gte: scalarIn(operand) })],
+  ['<=', (operand) => ({ lte: scalarIn(operand) })],
+  ['=', equalTo],
+  ['==', equalTo],
+  ['>', (operand) => ({ gt: scalarIn(operand) })],
+  ['<', (operand) => ({ lt: scalarIn(operand) })],
+]);
+
+/** The longest sign counts, also one that an index cannot answer: `age<>18` must not ask for texts below `>18`. */
+const conditionPattern = /^(.*?)(===?|=>|=<(?=[\d\s-])|<>|!==?|[<>]=?|=)(.*)$/s;
+
+/** `points>=100` as people write it; without a sign all that the index has. */
+export function parseCondition(text: string): Asked {
+  const [, before, sign = '', after = ''] = conditionPattern.exec(text) ?? [];
+  if (before === undefined) return { index: text, conditions: {} };
+  const index = before.trimEnd();
+  // Blanks before the sign show that those behind it are no part of the value.
+  const operand = index === before ? after : after.trimStart();
+  const conditionsOf = signs.get(sign);
+  if (conditionsOf === undefined || index === '' || (operand === '' && sign !== '=')) {
+    const forms =
+      'email=anna@example.org, age>=18, age=18..30 or name=an*; a text that begins with a sign goes in double quotes';
+    throw bad(`${JSON.stringify(text)} is no condition: write ${forms}`);
+  }
+  return { index, conditions: conditionsOf(operand) };
+}

@@ -1,0 +1,79 @@
+/**
+ * What an index is over: a path into values that are JSON, or a part of the key. Written as `$.address.city`, `$['first name']`,
+ * `$.lines[0].sku`, `$.lines[*].sku` for every element, `$` for a value that is a number or a text itself, and `key:2` for the second part of
+ * keys between `/` or `.`.
+ */
+import { RingraftError } from '../../base/index.js';
+
+/** Every element of a list. */
+const everyElement = Symbol('every element');
+type Step = string | number | typeof everyElement;
+
+export type Source =
+  | { readonly type: 'value'; readonly steps: readonly Step[] }
+  | { readonly type: 'key' /** From 0 on. */; readonly part: number };
+
+const maxSourceBytes = 200;
+
+const keyPart = /^key:([1-9]\d?)$/;
+/** One step of a path, from `lastIndex` on: a name, a place in a list, every element, a name in quotes. */
+const step = /\.([^.[\]'"\s]+)|\[(\d{1,9})\]|\[(\*)\]|\['((?:[^'\\]|\\['\\])*)'\]|\["((?:[^"\\]|\\["\\])*)"\]/y;
+
+const unescaped = (quoted: string): string => quoted.replace(/\\(.)/g, '$1');
+
+const sourceForms =
+  "an index is over $.name, $.a.b, $['a b'] or $.lines[*].sku of values that are JSON, or over key:2, the second part of keys";
+
+const wrong = (text: string, what: string): RingraftError =>
+  new RingraftError('BAD_REQUEST', `${JSON.stringify(text)} is no path: ${what}`);
+
+/** Throws BAD_REQUEST with what there is instead. */
+export function parseSource(text: string): Source {
+  if (Buffer.byteLength(text) > maxSourceBytes)
+    throw wrong(`${text.slice(0, 40)}...`, `at most ${maxSourceBytes} bytes`);
+  const part = keyPart.exec(text)?.[1];
+  if (part !== undefined) return { type: 'key', part: Number(part) - 1 };
+  if (!text.startsWith('$')) throw wrong(text, sourceForms);
+  const steps: Step[] = [];
+  for (step.lastIndex = 1; step.lastIndex < text.length; ) {
+    const at = step.lastIndex;
+    const found = step.exec(text);
+    if (found === null) throw wrong(text, `what follows ${text.slice(0, at)} is no step; ${sourceForms}`);
+    const [, name, place, every, single, double] = found;
+    if (name !== undefined) steps.push(name);
+    else if (place !== undefined) steps.push(Number(place));
+    else if (every !== undefined) steps.push(everyElement);
+    else steps.push(unescaped(single ?? double ?? ''));
+  }
+  return { type: 'value', steps };
+}
+
+/** What the steps lead to; nothing where one leads nowhere. */
+export function* selected(value: unknown, steps: readonly Step[], at = 0): Generator<unknown> {
+  if (at === steps.length) {
+    yield value;
+    return;
+  }
+  const next = steps[at] as Step;
+  if (typeof value !== 'object' || value === null) return;
+  if (next === everyElement) {
+    if (Array.isArray(value)) for (const element of value) yield* selected(element, steps, at + 1);
+  } else if (Array.isArray(value) === (typeof next === 'number') && Object.hasOwn(value, next)) {
+    yield* selected((value as Readonly<Record<string | number, unknown>>)[next], steps, at + 1);
+  }
+}
+
+const slash = 0x2f;
+const dot = 0x2e;
+
+/** The bytes of a key at this place between `/` or `.`; undefined: it has fewer parts. */
+export function partOfKey(key: Buffer, part: number): Buffer | undefined {
+  let start = 0;
+  let left = part;
+  for (let at = 0; at <= key.length; at++) {
+    if (at < key.length && key[at] !== slash && key[at] !== dot) continue;
+    if (left-- === 0) return key.subarray(start, at);
+    start = at + 1;
+  }
+  return undefined;
+}

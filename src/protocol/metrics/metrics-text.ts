@@ -1,0 +1,83 @@
+/** Figures of nodes as Prometheus text. The only file that imports prom-client. */
+import { type Metric, Registry } from 'prom-client';
+import { type LatencyFigures, latencyBoundsMs } from '../../base/index.js';
+import type { NodeStatus } from '../wire/index.js';
+import { nodeFigures, upHelp } from './node-figures.js';
+
+export const metricsContentType = Registry.PROMETHEUS_CONTENT_TYPE;
+
+type Labels = Readonly<Record<string, string>>;
+type Sample = { readonly metricName?: string; readonly labels: Labels; readonly value: number };
+type Type = 'gauge' | 'counter' | 'histogram';
+
+/** All samples of one name: they stand together, whichever node they are of. */
+class Family {
+  private readonly values: Sample[] = [];
+
+  constructor(
+    readonly name: string,
+    readonly help: string,
+    readonly type: Type,
+  ) {}
+
+  add(labels: Labels, value: number): void {
+    this.values.push({ labels, value });
+  }
+
+  /** In seconds. Buckets count what is in those before them, too. */
+  addLatencies(labels: Labels, { counts, sumMs }: LatencyFigures): void {
+    let passed = 0;
+    for (const [at, count] of counts.entries()) {
+      passed += count;
+      const boundMs = latencyBoundsMs[at];
+      const le = boundMs === undefined ? '+Inf' : String(boundMs / 1000);
+      this.values.push({ metricName: `${this.name}_bucket`, labels: { ...labels, le }, value: passed });
+    }
+    this.values.push({ metricName: `${this.name}_sum`, labels, value: sumMs / 1000 });
+    this.values.push({ metricName: `${this.name}_count`, labels, value: passed });
+  }
+
+  /** What the registry asks of a metric. */
+  async get() {
+    const { name, help, type, values } = this;
+    return { name, help, type, values, aggregator: 'sum' as const };
+  }
+}
+
+/** What no node tells by itself. */
+export type ClusterFigures = {
+  readonly cluster: string;
+  /** Of the cluster, and do not answer. */
+  readonly silentNodes: readonly string[];
+  /** By the name behind `ringraft_cluster_`. */
+  readonly gauges: readonly { readonly name: string; readonly help: string; readonly value: number }[];
+};
+
+/** One scrape. Every sample of a node has the labels `node` and `cluster`. */
+export function metricsText(statuses: readonly NodeStatus[], ofCluster?: ClusterFigures): Promise<string> {
+  const families = new Map<string, Family>();
+  const family = (type: Type, name: string, help: string): Family => {
+    const known = families.get(name);
+    if (known !== undefined) return known;
+    const made = new Family(`ringraft_${name}`, help, type);
+    families.set(name, made);
+    return made;
+  };
+  for (const status of statuses) {
+    const own = { node: status.nodeId, cluster: status.cluster };
+    nodeFigures(status, {
+      gauge: (name, help, value, labels) => family('gauge', name, help).add({ ...labels, ...own }, value),
+      counter: (name, help, value, labels) => family('counter', name, help).add({ ...labels, ...own }, value),
+      latencies: (name, help, figures, labels) =>
+        family('histogram', name, help).addLatencies({ ...labels, ...own }, figures),
+    });
+  }
+  if (ofCluster !== undefined) {
+    const { cluster, silentNodes, gauges } = ofCluster;
+    for (const node of silentNodes) family('gauge', 'up', upHelp).add({ node, cluster }, 0);
+    for (const { name, help, value } of gauges) family('gauge', `cluster_${name}`, help).add({ cluster }, value);
+  }
+  const registry = new Registry();
+  for (const made of families.values()) registry.registerMetric(made as unknown as Metric);
+  return registry.metrics();
+}

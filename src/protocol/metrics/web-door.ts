@@ -1,0 +1,78 @@
+/** A few pages of plain text over HTTP, for programs that watch others: nothing can be changed there. */
+import { createServer, type ServerResponse } from 'node:http';
+import { type AddressInfo, isIPv6 } from 'node:net';
+import { messageOf, RingraftError } from '../../base/index.js';
+
+export type Page = { readonly status: number; readonly text: string; readonly type?: string };
+
+/** By path, as `/metrics`. */
+export type Pages = Readonly<Record<string, () => Page | Promise<Page>>>;
+
+export type WebDoor = {
+  /** With the port that it has. */
+  readonly url: string;
+  close(): Promise<void>;
+};
+
+type WebAddress = { readonly host: string; readonly port: number };
+
+const localHost = '127.0.0.1';
+const plainText = 'text/plain; charset=utf-8';
+
+/** `9100` and `localhost:9100` are for this machine alone, `0.0.0.0:9100` and `[::]:9100` for every address it has. Throws CONFIG. */
+export function parseWebAddress(text: string): WebAddress {
+  const [, bracketed, plain, digits = text] = /^(?:\[([^\]]+)\]|([^:\s]*)):(\d+)$/.exec(text) ?? [];
+  const port = /^\d+$/.test(digits) ? Number(digits) : Number.NaN;
+  const isAddress = bracketed === undefined || isIPv6(bracketed);
+  if (port >= 0 && port <= 65_535 && isAddress) return { host: bracketed || plain || localHost, port };
+  throw new RingraftError('CONFIG', `${text} is no address to listen on: 9100 is one, or 0.0.0.0:9100`);
+}
+
+/** Rejects with UNREACHABLE where the address cannot be had. */
+export async function openWebDoor(address: string, pages: Pages): Promise<WebDoor> {
+  const { host, port } = parseWebAddress(address);
+  const server = createServer((request, response) => {
+    const { method = '' } = request;
+    if (method !== 'GET' && method !== 'HEAD') {
+      response.setHeader('allow', 'GET, HEAD');
+      answer(response, { status: 405, text: 'only GET' });
+      return;
+    }
+    const [path = '/'] = (request.url ?? '/').split('?', 1);
+    const page = Object.hasOwn(pages, path) ? pages[path] : undefined;
+    if (page === undefined) answer(response, { status: 404, text: `there are ${Object.keys(pages).join(', ')}` });
+    else void pageOf(page).then((found) => answer(response, found));
+  });
+  await new Promise<void>((resolve, reject) => {
+    server.once('error', (cause) => {
+      reject(new RingraftError('UNREACHABLE', `cannot listen on ${address}: ${messageOf(cause)}`, { cause }));
+    });
+    server.listen(port, host, resolve);
+  });
+  const { port: ownPort } = server.address() as AddressInfo;
+  return {
+    url: `http://${isIPv6(host) ? `[${host}]` : host}:${ownPort}`,
+    close: () =>
+      new Promise((resolve) => {
+        server.close(() => resolve());
+        server.closeAllConnections();
+      }),
+  };
+}
+
+const pageOf = async (page: Pages[string]): Promise<Page> => {
+  try {
+    return await page();
+  } catch (error) {
+    return { status: 500, text: messageOf(error) };
+  }
+};
+
+function answer(response: ServerResponse, { status, text, type = plainText }: Page): void {
+  response.writeHead(status, {
+    'content-type': type,
+    'cache-control': 'no-store',
+    'x-content-type-options': 'nosniff',
+  });
+  response.end(text.endsWith('\n') ? text : `${text}\n`);
+}

@@ -1,0 +1,79 @@
+/** Reads a key-value bucket of JetStream, for those who move from it. */
+import { messageOf, messageTtlOf, RingraftError } from '../../base/index.js';
+import type { NatsConnection } from './nats-client.js';
+import { type LaneEvents, NatsLane } from './nats-lane.js';
+import type { NatsOptions } from './nats-options.js';
+
+export type JetStreamEntry = {
+  readonly key: Buffer;
+  readonly value: Buffer;
+  /** Milliseconds since 1970; undefined: for ever. */
+  readonly expiresAtMs: number | undefined;
+};
+
+const nanosPerMs = 1_000_000;
+const usualTimeoutMs = 5000;
+/** Asked for at a time: few, for each may have a mebibyte. */
+const messagesPerPage = 64;
+/** The server forgets a consumer that nobody has asked for so long. */
+const consumerLifeMs = 60_000;
+
+const nobodyListens: LaneEvents = { connectionChanged: () => {}, failed: () => {}, limitChanged: () => {} };
+
+/** Of a single message, as servers from 2.11 on know it: a duration, or seconds. */
+function ownLifeMs(text: string | undefined): number | undefined {
+  if (text === undefined || text === '' || text === 'never') return undefined;
+  return messageTtlOf(text);
+}
+
+/** Every key with its newest value. A key that changes meanwhile comes with its old or its new one. */
+export async function* readJetStreamBucket(options: NatsOptions, bucket: string): AsyncGenerator<JetStreamEntry> {
+  if (!/^[-\w]+$/.test(bucket)) throw new RingraftError('BAD_REQUEST', `no bucket of JetStream is called ${bucket}`);
+  const lane = new NatsLane('client', options, nobodyListens);
+  const stream = `KV_${bucket}`;
+  try {
+    await lane.open();
+    const connection = lane.connection as NatsConnection;
+    const manager = await connection.jetstreamManager();
+    const { config, state } = await manager.streams.info(stream);
+    if (state.messages === 0) return;
+    const { name } = await manager.consumers.add(stream, {
+      deliver_policy: 'last_per_subject' as never,
+      ack_policy: 'none' as never,
+      // A mirror has no subjects of its own.
+      filter_subject: config.subjects?.[0] ?? '>',
+      inactive_threshold: consumerLifeMs * nanosPerMs,
+      mem_storage: true,
+      num_replicas: 1,
+    });
+    const consumer = await connection.jetstream().consumers.get(stream, name);
+    for (let pending = 1; pending > 0; ) {
+      let count = 0;
+      for await (const message of await consumer.fetch({ max_messages: messagesPerPage, expires: usualTimeoutMs })) {
+        count++;
+        ({ pending } = message.info);
+        const { headers } = message;
+        const isGone = (headers?.get('KV-Operation') ?? '') !== '' || (headers?.get('Nats-Marker-Reason') ?? '') !== '';
+        if (!isGone) {
+          const lifeMs =
+            ownLifeMs(headers?.get('Nats-TTL')) ?? (config.max_age > 0 ? config.max_age / nanosPerMs : undefined);
+          const storedAtMs = message.info.timestampNanos / nanosPerMs;
+          yield {
+            key: Buffer.from(message.subject.replace(/^\$KV\.[^.]+\./, '')),
+            value: Buffer.from(message.data),
+            expiresAtMs: lifeMs === undefined ? undefined : Math.ceil(storedAtMs + lifeMs),
+          };
+        }
+        if (pending === 0) break;
+      }
+      if (count === 0) throw new RingraftError('TIMEOUT', `JetStream sends nothing more of ${bucket}`);
+    }
+  } catch (cause) {
+    if (cause instanceof RingraftError) throw cause;
+    const isMissing = /stream not found/i.test(messageOf(cause));
+    const what = isMissing ? 'there is no such bucket' : messageOf(cause);
+    throw new RingraftError(isMissing ? 'NOT_FOUND' : 'UNREACHABLE', `JetStream, bucket ${bucket}: ${what}`, { cause });
+  } finally {
+    await lane.close();
+  }
+}

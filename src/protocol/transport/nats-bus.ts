@@ -1,0 +1,201 @@
+/**
+ * The bus over NATS: one connection a lane.
+ *
+ * Invariants:
+ * 1. Nothing published while a lane is down is sent when it is up again: stale consensus traffic is worse than none.
+ * 2. No message asks for an answer on an internal subject: NATS does not check who may publish on a reply subject, so
+ *    an application could have a node say to another, with the node's permissions, what the application stored before.
+ */
+import { asBuffer, lowest, RingraftError } from '../../base/index.js';
+import { isInternalSubject } from '../wire/index.js';
+import type { Bus, BusMessage, BusSubscription, Lane, PublishOptions, TlsServer } from './bus.js';
+import { publishPieces } from './large-sends.js';
+import { createInbox, isTooLong, publishOptions, readHeaders, streamDomainOf } from './nats-client.js';
+import { NatsLane } from './nats-lane.js';
+import type { NatsOptions } from './nats-options.js';
+import { wrongNatsOption } from './nats-options.js';
+
+/** For so long after a server with a smaller limit took over, what was measured by the former one is lost, and no mistake. */
+const formerLimitMs = 10_000;
+
+class NatsBus implements Bus {
+  maxPayloadBytes: number;
+  private formerLimit = { bytes: 0, untilMs: 0 };
+  private readonly lanes: ReadonlyMap<Lane, NatsLane>;
+  private readonly connectionListeners: ((lane: Lane, connected: boolean) => void)[] = [];
+  private readonly errorListeners: ((lane: Lane, error: RingraftError) => void)[] = [];
+  private closing: Promise<void> | undefined;
+
+  constructor(
+    private readonly options: NatsOptions,
+    wanted: readonly Lane[],
+    private readonly onPayload?: (bytes: number) => void,
+  ) {
+    const events = {
+      connectionChanged: (lane: Lane, connected: boolean): void => {
+        for (const listener of this.connectionListeners) listener(lane, connected);
+      },
+      failed: (lane: Lane, error: RingraftError): void => {
+        for (const listener of this.errorListeners) listener(lane, error);
+      },
+      limitChanged: (): void => this.takeLimit(),
+    };
+    this.lanes = new Map(wanted.map((name) => [name, new NatsLane(name, options, events)]));
+    this.maxPayloadBytes = this.minLimit();
+  }
+
+  /** Rejects unless every lane is connected; then none is. */
+  async open(): Promise<void> {
+    const opened = await Promise.allSettled([...this.lanes.values()].map((lane) => lane.open()));
+    const failed = opened.find((result) => result.status === 'rejected');
+    this.formerLimit.bytes = 0;
+    if (failed === undefined) return;
+    await this.close();
+    throw failed.reason;
+  }
+
+  get keepsStreams(): boolean {
+    return [...this.lanes.values()].some(({ connection }) => connection?.info?.jetstream === true);
+  }
+
+  get streamDomain(): string | undefined {
+    const connections = [...this.lanes.values()].flatMap(({ connection }) => connection ?? []);
+    return connections.map(streamDomainOf).find((domain) => domain !== undefined);
+  }
+
+  get hasSingleServer(): boolean {
+    return [...this.lanes.values()].every(({ connection }) => {
+      const { info } = connection ?? {};
+      // One that has lost all others still names its cluster; one of an earlier release may name none, and still tell of others.
+      return info !== undefined && info.cluster === undefined && (info.connect_urls ?? []).length === 0;
+    });
+  }
+
+  get tlsServers(): readonly TlsServer[] {
+    const servers = [...this.lanes.values()].flatMap(({ tlsServers }) => tlsServers);
+    return [...new Map(servers.map((server) => [server.shown, server])).values()];
+  }
+
+  private lane(name: Lane): NatsLane {
+    const lane = this.lanes.get(name);
+    if (lane === undefined) throw new RangeError(`this bus was connected without the lane ${name}`);
+    return lane;
+  }
+
+  /** Lanes may be with different servers. */
+  private minLimit(): number {
+    return lowest([...this.lanes.values()].map(({ maxPayloadBytes }) => maxPayloadBytes));
+  }
+
+  private takeLimit(): void {
+    const bytes = this.minLimit();
+    if (bytes < this.maxPayloadBytes) {
+      this.formerLimit = { bytes: this.maxPayloadBytes, untilMs: performance.now() + formerLimitMs };
+    }
+    this.maxPayloadBytes = bytes;
+  }
+
+  subscribe(
+    lane: Lane,
+    subject: string,
+    handler: (message: BusMessage) => void,
+    options: { readonly queue?: string } = {},
+  ): BusSubscription {
+    return this.lane(lane).subscribe(subject, options.queue, (message) => {
+      try {
+        const { subject, data, reply } = message;
+        this.onPayload?.(data.length);
+        const replyTo = isInternalSubject(reply) ? undefined : reply || undefined;
+        handler({ subject, payload: asBuffer(data), replyTo, ...readHeaders(message) });
+      } catch (bug) {
+        // The client would stop reading and say nothing; a broken invariant has to stop the process.
+        queueMicrotask(() => {
+          throw bug;
+        });
+      }
+    });
+  }
+
+  publish(lane: Lane, subject: string, payload: Buffer, options?: PublishOptions): void {
+    const { connection } = this.lane(lane);
+    if (payload.length > this.maxPayloadBytes) {
+      this.refuseTooLarge(payload.length, '');
+      return;
+    }
+    if (connection === undefined || connection.isClosed() || this.closing !== undefined) return;
+    this.onPayload?.(payload.length);
+    if (options === undefined) {
+      connection.publish(subject, payload);
+      return;
+    }
+    try {
+      connection.publish(subject, payload, publishOptions(options));
+    } catch (cause) {
+      // Only the client knows how long headers become.
+      if (!isTooLong(cause)) throw cause;
+      this.refuseTooLarge(payload.length, ' with headers');
+    }
+  }
+
+  publishPieces(lane: Lane, subject: string, pieces: readonly Buffer[], replyTo: string): void {
+    const { connection } = this.lane(lane);
+    const bytes = pieces.reduce((sum, { length }) => sum + length, 0);
+    if (bytes > this.maxPayloadBytes) this.refuseTooLarge(bytes, '');
+    else if (connection !== undefined && this.isConnected(lane)) {
+      this.onPayload?.(bytes);
+      publishPieces(connection, { subject, replyTo, bytes }, pieces);
+    }
+  }
+
+  private refuseTooLarge(bytes: number, kind: string): void {
+    if (bytes <= this.formerLimit.bytes && performance.now() < this.formerLimit.untilMs) return;
+    const what = `a message of ${bytes} bytes${kind}; NATS takes ${this.maxPayloadBytes} (its max_payload)`;
+    throw new RingraftError('TOO_LARGE', what);
+  }
+
+  isConnected(name: Lane): boolean {
+    const { connection } = this.lane(name);
+    return connection !== undefined && !connection.isClosed() && this.closing === undefined;
+  }
+
+  onConnectionChange(listener: (lane: Lane, connected: boolean) => void): void {
+    this.connectionListeners.push(listener);
+  }
+
+  onError(listener: (lane: Lane, error: RingraftError) => void): void {
+    this.errorListeners.push(listener);
+  }
+
+  newInbox(): string {
+    return createInbox(this.options.inboxPrefix);
+  }
+
+  flush(lane: Lane): Promise<void> {
+    return this.lane(lane).flush();
+  }
+
+  close(): Promise<void> {
+    this.closing ??= Promise.all([...this.lanes.values()].map((lane) => lane.close())).then(() => {});
+    return this.closing;
+  }
+}
+
+/**
+ * Connects, one connection a lane. Rejects with UNREACHABLE when no server lets it in in time, DENIED when one refuses the
+ * log-in, BAD_REQUEST for an option it does not know.
+ * Later interruptions are mended for ever, and told to `onConnectionChange`; why they last, to `onError`.
+ * `onPayload` is told of every message that comes or goes.
+ */
+export async function connectNats(
+  options: NatsOptions,
+  wanted: readonly Lane[],
+  onPayload?: (bytes: number) => void,
+): Promise<Bus> {
+  const wrong = wrongNatsOption(options);
+  if (wrong !== undefined) throw wrong;
+  // The library would go to 127.0.0.1:4222, which may be anybody's.
+  if (options.servers.length === 0) throw new RingraftError('CONFIG', 'no NATS server was named');
+  const bus = new NatsBus(options, wanted, onPayload);
+  await bus.open();
+  return bus;
+}

@@ -1,0 +1,355 @@
+/**
+ * One lane: a connection to NATS, and another one whenever it has ended or its server is about to.
+ *
+ * The client library (2.29) can connect again by itself. But it waits by the wall clock, gives up after a second refused log-in, and
+ * stays until the server has left. It also takes a server for dead whose answer to a ping waits behind a lot of requests; here any word
+ * of the server counts.
+ *
+ * Invariants:
+ * 1. There is always a connection, or an attempt to make one, until the lane is closed: nothing a server says ends it.
+ * 2. All waiting is by the monotonic clock.
+ * 3. Whoever listens does so on every connection that stands. Where a server leaves in good order (lame duck mode) that
+ *    is two for a moment, and a message may be heard twice; none is lost.
+ */
+import { setTimeout as sleep } from 'node:timers/promises';
+import { isRingraftError, RingraftError } from '../../base/index.js';
+import type { BusSubscription, Lane, TlsServer } from './bus.js';
+import {
+  type Attempt,
+  dialNats,
+  hangUp,
+  isConnection,
+  isEncrypted,
+  isLoginRefusal,
+  lastErrorOf,
+  type Msg,
+  type NatsConnection,
+  type Refusal,
+  type Status,
+  type Subscription,
+} from './nats-client.js';
+import type { NatsOptions } from './nats-options.js';
+import { type PooledServer, ServerPool } from './server-pool.js';
+
+const defaultConnectTimeoutMs = 5000;
+/** Between two rounds through all servers; and where one of them says no, which costs it more. */
+const retryMs = 100;
+const refusedRetryMs = 1000;
+const pingMs = 1000;
+/** So many pings in a row without a word from the server, and it is gone. */
+const maxSilentPings = 2;
+/** Permissions can change while a connection stands, and nobody tells. */
+const listenAgainMs = 2000;
+/** Of one attempt, however long the caller waits: another server may answer. */
+const maxAttemptMs = 10_000;
+const usualPayloadBytes = 1024 * 1024;
+
+/** Somebody who listens, whatever connections there are. */
+type Listener = {
+  readonly subject: string;
+  readonly queue: string | undefined;
+  readonly callback: (message: Msg) => void;
+  on: { readonly subscription: Subscription; readonly connection: NatsConnection }[];
+  isOpen: boolean;
+  refusal: RingraftError | undefined;
+};
+
+export type LaneEvents = {
+  readonly connectionChanged: (lane: Lane, connected: boolean) => void;
+  readonly failed: (lane: Lane, error: RingraftError) => void;
+  /** `maxPayloadBytes` is another. */
+  readonly limitChanged: () => void;
+};
+
+/** One round trip. False: the connection ended before; the client would wait for ever. */
+const flushed = (connection: NatsConnection): Promise<boolean> =>
+  Promise.race([connection.flush().then(() => true), connection.closed().then(() => false)]).catch(() => false);
+
+/** Once the server has had, and sent, everything that was on its way. */
+const hungUp = (connection: NatsConnection): Promise<unknown> =>
+  Promise.race([connection.drain(), connection.closed()]).catch(() => connection.close());
+
+function unsubscribe(listener: Listener): void {
+  for (const { subscription } of listener.on.splice(0)) if (!subscription.isClosed()) subscription.unsubscribe();
+}
+
+/** Once everything was heard that the server had sent, however much that is; or the connection has ended. */
+async function drained({ on }: Listener): Promise<void> {
+  const standing = on.filter(({ subscription }) => !subscription.isClosed());
+  await Promise.all(
+    standing.map(({ subscription, connection }) =>
+      Promise.race([subscription.drain().catch(() => {}), connection.closed()]),
+    ),
+  );
+}
+
+const joined = (refusals: ReadonlyMap<PooledServer, Refusal>): RingraftError => {
+  const places = new Map<string, string[]>();
+  for (const [{ shown }, { what }] of refusals) places.set(what, [...(places.get(what) ?? []), shown]);
+  const sentences = [...places].map(([what, shown]) => what.replace('PLACES', () => shown.sort().join(', ')));
+  const all = [...refusals.values()];
+  const first = all.find(({ code }) => code === 'DENIED') ?? all[0];
+  return new RingraftError(first?.code ?? 'UNREACHABLE', sentences.join('; '), { cause: first?.cause });
+};
+
+export class NatsLane {
+  /** Where messages go; undefined while there is none. */
+  connection: NatsConnection | undefined;
+  maxPayloadBytes = usualPayloadBytes;
+  private readonly pool: ServerPool;
+  private readonly closing = new AbortController();
+  private readonly listeners = new Set<Listener>();
+  /** Why servers refused the lane, in their own words, since it was connected last. */
+  private readonly lastWords = new Map<PooledServer, Refusal>();
+  private usesTls = false;
+  private isDialling = false;
+  private isListeningAgain = false;
+
+  constructor(
+    readonly name: Lane,
+    private readonly options: NatsOptions,
+    private readonly events: LaneEvents,
+  ) {
+    this.pool = new ServerPool(options.servers);
+  }
+
+  /** The first connection: tried again until the time is out, since servers and clients may start together. */
+  async open(): Promise<void> {
+    const deadlineMs = performance.now() + (this.options.connectTimeoutMs ?? defaultConnectTimeoutMs);
+    for (;;) {
+      const refusals = await this.dialAll();
+      if (refusals === undefined) return;
+      if (this.isClosed) throw new RingraftError('CLOSED', 'the connection to NATS was closed');
+      const error = joined(refusals);
+      if (error.code === 'DENIED' || performance.now() >= deadlineMs) throw error;
+      await this.pause(retryMs);
+    }
+  }
+
+  get tlsServers(): readonly TlsServer[] {
+    return this.usesTls ? this.pool.all : [];
+  }
+
+  private get attemptMs(): number {
+    return Math.min(this.options.connectTimeoutMs ?? defaultConnectTimeoutMs, maxAttemptMs);
+  }
+
+  /** Asks each server once, until one takes the lane in. Otherwise: why none did. */
+  private async dialAll(): Promise<ReadonlyMap<PooledServer, Refusal> | undefined> {
+    const refusals = new Map<PooledServer, Refusal>();
+    for (let left = this.pool.size; left > 0 && !this.isClosed; left--) {
+      const server = this.pool.next();
+      const attempt = await this.dial(server);
+      if (isConnection(attempt)) {
+        this.take(attempt, server);
+        return undefined;
+      }
+      if (attempt.isMute !== true) this.lastWords.set(server, attempt);
+      refusals.set(server, this.lastWords.get(server) ?? attempt);
+    }
+    return refusals;
+  }
+
+  private async dial(server: PooledServer): Promise<Attempt> {
+    const { signal } = this.closing;
+    const attempt = await dialNats(server, this.options, { lane: this.name, timeoutMs: this.attemptMs, signal });
+    if (!isConnection(attempt)) return attempt;
+    const isLeaving = attempt.info?.ldm === true;
+    if (!isLeaving && !this.isClosed) return attempt;
+    await attempt.close();
+    return { code: 'UNREACHABLE', what: 'NATS at PLACES is shutting down', cause: undefined };
+  }
+
+  private take(connection: NatsConnection, server: PooledServer): void {
+    const former = this.connection;
+    this.connection = connection;
+    this.usesTls = isEncrypted(connection);
+    this.lastWords.clear();
+    this.heed(connection, server);
+    for (const listener of this.listeners) this.listen(listener, connection);
+    void this.watch(connection, server);
+    void this.ping(connection);
+    void connection.closed().then((error) => this.onEnd(connection, error));
+    if (former !== undefined) void this.leave(former, connection);
+    else this.events.connectionChanged(this.name, true);
+  }
+
+  /** Everything the former server still sends is heard, and everything it was sent is passed on. */
+  private async leave(former: NatsConnection, next: NatsConnection): Promise<void> {
+    // The new one has heard who listens before the former forgets it.
+    await flushed(next);
+    await hungUp(former);
+  }
+
+  private heed({ info }: NatsConnection, server: PooledServer): void {
+    if (info === undefined) return;
+    this.pool.learn(server, info.connect_urls ?? []);
+    if (info.max_payload === this.maxPayloadBytes) return;
+    this.maxPayloadBytes = info.max_payload;
+    this.events.limitChanged();
+  }
+
+  private async watch(connection: NatsConnection, server: PooledServer): Promise<void> {
+    for await (const status of connection.status()) {
+      this.heed(connection, server);
+      if (status.type === 'ldm' && connection === this.connection) void this.dialOn();
+      else if (status.type === 'error') this.onStatusError(connection, status);
+    }
+  }
+
+  /** A server that sends anything is there, however late its answers to pings are. */
+  private async ping(connection: NatsConnection): Promise<void> {
+    let pongs = 0;
+    let heard = -1;
+    let silent = 0;
+    const ended = new AbortController();
+    void connection.closed().then(() => ended.abort());
+    for (;;) {
+      connection.flush().then(
+        () => pongs++,
+        () => {},
+      );
+      await sleep(pingMs, undefined, { signal: ended.signal }).catch(() => {});
+      if (connection.isClosed()) return;
+      const now = pongs + connection.stats().inMsgs;
+      silent = now === heard ? silent + 1 : 0;
+      heard = now;
+      if (silent === maxSilentPings) hangUp(connection);
+    }
+  }
+
+  private onStatusError(connection: NatsConnection, { permissionContext: refused }: Status): void {
+    if (refused === undefined) {
+      // What ends the connection is told at its end.
+      if (!connection.isClosed()) this.report('UNREACHABLE', `NATS reports: ${lastErrorOf(connection)}`);
+      return;
+    }
+    const { operation, subject } = refused;
+    const error = new RingraftError('DENIED', `NATS refuses this user the ${operation} to ${subject}`, {
+      fields: { subject },
+    });
+    const deaf = [...this.listeners].filter((listener) => operation === 'subscription' && listener.subject === subject);
+    const isKnown = deaf.length > 0 && deaf.every(({ refusal }) => refusal !== undefined);
+    for (const listener of deaf) listener.refusal = error;
+    if (deaf.length > 0) void this.listenAgain();
+    if (!isKnown) this.events.failed(this.name, error);
+  }
+
+  /** Until the server lets everybody listen who wants to. */
+  private async listenAgain(): Promise<void> {
+    if (this.isListeningAgain) return;
+    this.isListeningAgain = true;
+    for (;;) {
+      await this.pause(listenAgainMs);
+      const { connection } = this;
+      const deaf = [...this.listeners].filter(({ refusal }) => refusal !== undefined);
+      if (deaf.length === 0 || this.isClosed) break;
+      if (connection === undefined) continue;
+      const tried = new Map(deaf.map((listener) => [listener, listener.refusal]));
+      for (const listener of deaf) {
+        unsubscribe(listener);
+        this.listen(listener, connection);
+      }
+      const isAnswered = await flushed(connection);
+      // What the server refused before that is told a little later.
+      await new Promise(setImmediate);
+      if (!isAnswered) continue;
+      for (const [listener, refusal] of tried) if (listener.refusal === refusal) listener.refusal = undefined;
+    }
+    this.isListeningAgain = false;
+  }
+
+  private onEnd(connection: NatsConnection, error: unknown): void {
+    if (connection !== this.connection || this.isClosed) return;
+    this.connection = undefined;
+    this.events.connectionChanged(this.name, false);
+    if (error instanceof Error && !('syscall' in error)) {
+      const code = isLoginRefusal(error.message) ? 'DENIED' : 'UNREACHABLE';
+      this.report(code, `NATS has ended the connection: ${error.message}`);
+    }
+    void this.dialOn();
+  }
+
+  /** For as long as it takes. */
+  private async dialOn(): Promise<void> {
+    if (this.isDialling) return;
+    this.isDialling = true;
+    let told = '';
+    while (!this.isClosed) {
+      const refusals = await this.dialAll().catch((error: unknown): RingraftError => {
+        // Files with certificates and keys may be away while they are renewed.
+        if (isRingraftError(error)) return error;
+        throw error;
+      });
+      if (refusals === undefined || this.isClosed) break;
+      const error = isRingraftError(refusals) ? refusals : joined(refusals);
+      const isRefused = /refused|cannot|expired/.test(error.message);
+      if (isRefused && error.message !== told && this.connection === undefined) {
+        told = error.message;
+        this.report(error.code, error.message);
+      }
+      await this.pause(isRefused ? refusedRetryMs : retryMs + Math.random() * retryMs);
+    }
+    this.isDialling = false;
+  }
+
+  private report(code: RingraftError['code'], message: string): void {
+    this.events.failed(this.name, new RingraftError(code, message));
+  }
+
+  private async pause(delayMs: number): Promise<void> {
+    await sleep(delayMs, undefined, { signal: this.closing.signal }).catch(() => {});
+  }
+
+  private get isClosed(): boolean {
+    return this.closing.signal.aborted;
+  }
+
+  private listen(listener: Listener, connection: NatsConnection): void {
+    if (connection.isClosed() || connection.isDraining()) return;
+    const { subject, queue, callback } = listener;
+    const subscription = connection.subscribe(subject, {
+      ...(queue === undefined ? {} : { queue }),
+      // What is not permitted is told by the connection's status.
+      callback: (error, message) => {
+        if (error === null && listener.isOpen) callback(message);
+      },
+    });
+    listener.on = [...listener.on.filter((other) => !other.subscription.isClosed()), { subscription, connection }];
+  }
+
+  subscribe(subject: string, queue: string | undefined, callback: (message: Msg) => void): BusSubscription {
+    const listener: Listener = { subject, queue, callback, on: [], isOpen: true, refusal: undefined };
+    this.listeners.add(listener);
+    if (this.connection !== undefined) this.listen(listener, this.connection);
+    const end = (): void => {
+      listener.isOpen = false;
+      unsubscribe(listener);
+    };
+    return {
+      get refusal() {
+        return listener.refusal;
+      },
+      unsubscribe: () => {
+        this.listeners.delete(listener);
+        end();
+      },
+      drain: async () => {
+        this.listeners.delete(listener);
+        await drained(listener);
+        end();
+      },
+    };
+  }
+
+  async flush(): Promise<void> {
+    const isAnswered = this.connection !== undefined && (await flushed(this.connection));
+    if (!isAnswered) throw new RingraftError('UNREACHABLE', 'the connection to NATS is lost');
+  }
+
+  /** Sends what is pending, then hangs up. */
+  async close(): Promise<void> {
+    this.closing.abort();
+    if (this.connection !== undefined) await hungUp(this.connection);
+  }
+}

@@ -1,0 +1,46 @@
+import type { ErrorCode } from '../../base/index.js';
+
+/** Numbers of the error codes on the wire; 0 is "ok". For ever: add, never reuse. */
+const numbers: Readonly<Record<ErrorCode, number>> = {
+  NOT_FOUND: 1,
+  CONFLICT: 2,
+  NO_LEADER: 3,
+  NOT_LEADER: 4,
+  NO_QUORUM: 5,
+  TIMEOUT: 6,
+  BUSY: 7,
+  TOO_LARGE: 8,
+  BAD_REQUEST: 9,
+  DENIED: 10,
+  WRONG_SHARD: 11,
+  SESSION_EXPIRED: 12,
+  DISK_FULL: 13,
+  CORRUPT: 14,
+  LOCKED: 15,
+  CONFIG: 16,
+  UNREACHABLE: 17,
+  CLOSED: 18,
+  TOO_STALE: 19,
+  LEASE_OVER: 20,
+  NOT_UNIQUE: 21,
+  BUCKET_FULL: 22,
+};
+
+const byNumber = new Map<number, ErrorCode>(
+  (Object.entries(numbers) as [ErrorCode, number][]).map(([code, number]) => [number, code]),
+);
+
+const bucketFullWords =
+  "the bucket is full in the key's shard (delete or purge keys, revoke leases, or see --max-bytes and --evict of kvctl bucket config)";
+
+/** Why a write could not be done with what its key holds; undefined: its code says it. */
+export function refusalWords(code: number): string | undefined {
+  if (code === numbers.BUCKET_FULL) return bucketFullWords;
+  if (code === numbers.BAD_REQUEST) return 'the value is not a whole number, or would be none within 2^53';
+  return code === numbers.TOO_LARGE ? 'the value would be larger than a value may be' : undefined;
+}
+
+export const okCode = 0;
+export const codeNumber = (code: ErrorCode): number => numbers[code];
+/** undefined for 0 and for numbers of a newer version. */
+export const codeOf = (number: number): ErrorCode | undefined => byNumber.get(number);

@@ -1,0 +1,32 @@
+/** Mutations that no client asked for: a node's own. */
+import { type BucketId, emptyBytes } from '../../base/index.js';
+import { type Command, type CommandKind, ConditionKind } from './operations.js';
+
+/** Without a condition, and of no session: whoever sends it bears that it may be applied twice. */
+export const ownCommand = (
+  kind: CommandKind,
+  bucketId: BucketId,
+  key: Buffer,
+  {
+    value = emptyBytes,
+    expiresAtMs = 0,
+    maxVersions = 0,
+    versionsTtlMs = 0,
+    expectedRevision = 0,
+  }: Partial<Pick<Command, 'value' | 'expiresAtMs' | 'maxVersions' | 'versionsTtlMs' | 'expectedRevision'>> = {},
+): Command => ({
+  kind,
+  bucketId,
+  key,
+  value,
+  condition: ConditionKind.None,
+  expectedRevision,
+  expectedValue: emptyBytes,
+  expiresAtMs,
+  session: 0,
+  sequence: 0,
+  maxValueBytes: 0,
+  maxOldValueBytes: 0,
+  maxVersions,
+  versionsTtlMs,
+});

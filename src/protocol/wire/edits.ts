@@ -1,0 +1,127 @@
+/**
+ * The value of an `Edit`: many changes to one set or map, which a node applies as one write (docs/data-format.md). Counts come before
+ * what they count, so that a node refuses an oversized edit before it allocates memory for it.
+ */
+import { emptyBytes, isRingraftError, RingraftError } from '../../base/index.js';
+import { maxTtlMs } from './buckets.js';
+import { OperationKind } from './operations.js';
+
+export type EditPart = {
+  readonly kind: OperationKind;
+  /** Empty: the field that the operation names, if any. */
+  readonly field: Buffer;
+  /** The members of an `Add` or `Remove`, the value of a `Put`, the amount of an `Increment` as decimal text. Otherwise empty. */
+  readonly values: readonly Buffer[];
+  /** 0 or absent: the TTL of the operation. */
+  readonly ttlMs?: number;
+};
+
+/** Each member counts as one item, and so does each other change. */
+export const maxEditItems = 65_536;
+
+const { Put, Delete, Increment, Add, Remove, Enable, Disable } = OperationKind;
+
+/** How many values a part of each kind has; undefined: any number. */
+const valueCounts: ReadonlyMap<number, number | undefined> = new Map([
+  [Put, 1],
+  [Increment, 1],
+  [Delete, 0],
+  [Enable, 0],
+  [Disable, 0],
+  [Add, undefined],
+  [Remove, undefined],
+]);
+
+const incrementsFlag = 1;
+/** In the kind of a part. */
+const ttlFlag = 0x80;
+const lengthBytes = 4;
+const ttlBytes = 6;
+
+const maxRepeatedBytes = 4096;
+
+/**
+ * Whether a client may send the encoded edit to another node after a silence. An increment would count twice. A member that two nodes
+ * added takes its space twice, so a large edit could overfill its key.
+ */
+export const isEditRepeatable = (encoded: Buffer): boolean =>
+  encoded[0] !== incrementsFlag && encoded.length <= maxRepeatedBytes;
+
+/** Throws TOO_LARGE. */
+export function checkEditItems(items: number): void {
+  if (items <= maxEditItems) return;
+  throw new RingraftError('TOO_LARGE', `an edit has at most ${maxEditItems} members and other changes`);
+}
+
+function checkedTtl(ttlMs: number): number {
+  if (ttlMs <= maxTtlMs) return ttlMs;
+  throw new RingraftError('BAD_REQUEST', 'a time to live is at most ten years');
+}
+
+/** Throws BAD_REQUEST or TOO_LARGE. */
+export function encodeEdit(parts: readonly EditPart[]): Buffer {
+  let [size, items] = [1 + lengthBytes, 0];
+  for (const { field, values, ttlMs } of parts) {
+    size += 1 + (ttlMs ? ttlBytes : 0) + 2 * lengthBytes + field.length;
+    for (const value of values) size += lengthBytes + value.length;
+    items += Math.max(1, values.length);
+  }
+  checkEditItems(items);
+  const bytes = Buffer.allocUnsafe(size);
+  let at = bytes.writeUInt8(parts.some(({ kind }) => kind === Increment) ? incrementsFlag : 0);
+  const writePiece = (piece: Buffer): void => {
+    at = bytes.writeUInt32BE(piece.length, at);
+    at += piece.copy(bytes, at);
+  };
+  at = bytes.writeUInt32BE(parts.length, at);
+  for (const { kind, field, values, ttlMs } of parts) {
+    at = bytes.writeUInt8(ttlMs ? kind | ttlFlag : kind, at);
+    if (ttlMs) at = bytes.writeUIntBE(checkedTtl(ttlMs), at, ttlBytes);
+    writePiece(field);
+    at = bytes.writeUInt32BE(values.length, at);
+    for (const value of values) writePiece(value);
+  }
+  return bytes;
+}
+
+const malformed = (): RingraftError => new RingraftError('BAD_REQUEST', 'the changes of the edit are malformed');
+
+/** Fields and values are views. Throws BAD_REQUEST or TOO_LARGE. */
+export function decodeEdit(bytes: Buffer): readonly EditPart[] {
+  let at = 1;
+  const skip = (length: number): number => {
+    if (at + length > bytes.length) throw malformed();
+    at += length;
+    return at - length;
+  };
+  const readLength = (): number => bytes.readUInt32BE(skip(lengthBytes));
+  const readPiece = (): Buffer => bytes.subarray(skip(readLength()), at);
+  const parts: EditPart[] = [];
+  let items = 0;
+  for (let left = readLength(); left > 0; left--) {
+    const head = bytes.readUInt8(skip(1));
+    const kind = (head & ~ttlFlag) as OperationKind;
+    const ttlMs = head === kind ? 0 : checkedTtl(bytes.readUIntBE(skip(ttlBytes), ttlBytes));
+    const field = readPiece();
+    const count = readLength();
+    if (!valueCounts.has(kind) || (valueCounts.get(kind) ?? count) !== count) throw malformed();
+    items += Math.max(1, count);
+    checkEditItems(items);
+    parts.push({ kind, field, values: Array.from({ length: count }, readPiece), ttlMs });
+  }
+  if (at < bytes.length) throw malformed();
+  return parts;
+}
+
+/** The longest member or value of an encoded edit. Empty for one that `decodeEdit` refuses. */
+export function longestInEdit(bytes: Buffer): Buffer {
+  let longest = emptyBytes;
+  try {
+    for (const { values } of decodeEdit(bytes)) {
+      for (const value of values) if (value.length > longest.length) longest = value;
+    }
+  } catch (error) {
+    if (!isRingraftError(error)) throw error;
+  }
+  return longest;
+}

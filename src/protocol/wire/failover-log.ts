@@ -1,0 +1,56 @@
+/**
+ * The failover log of a shard, as in Couchbase's DCP: under which leadership each revision was given. A span is the revisions of one
+ * leadership, and has the random number that the leader drew. Raft terms would not do, because they recur after a rollback.
+ *
+ *   log = (first revision:u48 number:u32)*      the oldest span first
+ *
+ * Invariants:
+ * 1. First revisions rise. Only the newest span may be without revisions, so leaderships that write nothing push no span out.
+ * 2. Two histories that gave a revision under the same number are equal up to that revision.
+ */
+import { RingraftError } from '../../base/index.js';
+
+/** Spans that a shard keeps. */
+export const maxSpans = 256;
+const revisionBytes = 6;
+const spanBytes = revisionBytes + 4;
+
+/** Never changed. */
+export class FailoverLog {
+  /** Revisions from before the first number was drawn have the number 0. */
+  static readonly initial = new FailoverLog(Buffer.alloc(spanBytes));
+
+  private constructor(readonly bytes: Buffer) {}
+
+  /** Copies the bytes. Throws CORRUPT. */
+  static decode(bytes: Uint8Array): FailoverLog {
+    if (bytes.length === 0 || bytes.length % spanBytes !== 0) {
+      throw new RingraftError('CORRUPT', `a failover log cannot have ${bytes.length} bytes`);
+    }
+    const own = Buffer.alloc(bytes.length);
+    own.set(bytes);
+    return new FailoverLog(own);
+  }
+
+  /** The number under which the revision was given, or the next ones will be. undefined: its span is no longer kept. */
+  numberAt(revision: number): number | undefined {
+    // Every history begins with revision 0.
+    if (revision === 0) return 0;
+    for (let at = this.bytes.length - spanBytes; at >= 0; at -= spanBytes) {
+      if (this.bytes.readUIntBE(at, revisionBytes) <= revision) return this.bytes.readUInt32BE(at + revisionBytes);
+    }
+    return undefined;
+  }
+
+  /** The log once a leadership has begun to write; `revision` is the newest that was given before. */
+  opened(number: number, revision: number): FailoverLog {
+    const { bytes } = this;
+    const isNewestEmpty = bytes.readUIntBE(bytes.length - spanBytes, revisionBytes) > revision;
+    const end = isNewestEmpty ? bytes.length - spanBytes : bytes.length;
+    const start = Math.max(0, end - (maxSpans - 1) * spanBytes);
+    const next = Buffer.alloc(end - start + spanBytes);
+    const at = bytes.copy(next, 0, start, end);
+    next.writeUInt32BE(number, next.writeUIntBE(revision + 1, at, revisionBytes));
+    return new FailoverLog(next);
+  }
+}

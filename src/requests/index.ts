@@ -1,8 +1,0 @@
-export type { ResetReason } from '../wire/index.js';
-export type { ChangeReader, ReadPage } from './change-reader.js';
-export { connectRequests } from './connect.js';
-export { findCluster } from './discovery.js';
-export type { SitePage, SiteReader } from './site-reader.js';
-export type { RequestsOptions } from './types.js';
-export type { ChangePage, Watched, WatchedChange } from './watch-question.js';
-export { Watcher } from './watcher.js';

@@ -1,0 +1,188 @@
+/** LevelDB under the engine port, for machines without a RocksDB binding. The only file that imports `classic-level`. */
+import { join } from 'node:path';
+import type { ClassicLevel } from 'classic-level';
+import { asBuffer, RingraftError } from '../../base/index.js';
+import { type DeletionSample, Deletions } from './deletions.js';
+import type {
+  Engine,
+  EngineBatch,
+  EngineCallback,
+  EngineIterator,
+  EngineMemory,
+  EnginePair,
+  EngineRange,
+  EngineTable,
+} from './engine.js';
+import { openError } from './engine-errors.js';
+
+type Level = ClassicLevel<Buffer, Buffer>;
+type ChainedBatch = ReturnType<Level['batch']>;
+type LevelIterator = ReturnType<Level['iterator']>;
+
+const usualMemory: EngineMemory = { blockCacheBytes: 32 * 1024 * 1024, writeBufferBytes: 16 * 1024 * 1024 };
+
+/** Makes any key longer than keys may be. */
+const keyNobodyHas = Buffer.alloc(66_000);
+
+class ClassicBatch implements EngineBatch {
+  size = 0;
+  private readonly deleted: DeletionSample[] = [];
+
+  constructor(
+    private readonly batch: ChainedBatch,
+    private readonly deletions: Deletions,
+  ) {}
+
+  put(key: Buffer, value: Buffer): void {
+    this.batch.put(key, value);
+    this.size++;
+  }
+
+  delete(key: Buffer): void {
+    this.batch.del(key);
+    this.size++;
+    const sample = this.deletions.sample(key);
+    if (sample !== undefined) this.deleted.push(sample);
+  }
+
+  /**
+   * Always synced. When its table in memory is full LevelDB goes on in a new log and closes the old one unsynced (`MakeRoomForWrite` in
+   * db_impl.cc); a sync is of the new one alone, and recovery reads every log to the end of what is whole there, then the next one. So
+   * what is not durable before the next batch is written can be missing while that one is there (contract 3).
+   */
+  write(_sync: boolean, callback: (error: Error | undefined) => void): void {
+    this.batch.write({ sync: true }).then(
+      () => {
+        this.deletions.add(this.deleted);
+        callback(undefined);
+      },
+      (error: Error) => callback(error),
+    );
+  }
+}
+
+class ClassicIterator implements EngineIterator {
+  constructor(
+    private readonly iterator: LevelIterator,
+    private readonly keysOnly: boolean,
+  ) {}
+
+  next(count: number, callback: EngineCallback<readonly EnginePair[]>): void {
+    this.iterator.nextv(count).then(
+      (pairs) =>
+        callback(
+          undefined,
+          (pairs as [Buffer, Buffer][]).map(
+            ([key, value]) => [asBuffer(key), this.keysOnly ? Buffer.alloc(0) : asBuffer(value)] as const,
+          ),
+        ),
+      (error: Error) => callback(error, []),
+    );
+  }
+
+  seek(key: Buffer): void {
+    this.iterator.seek(key);
+  }
+
+  close(callback: () => void = () => {}): void {
+    this.iterator.close().then(callback, callback);
+  }
+}
+
+class ClassicEngine implements Engine {
+  readonly name = 'classic-level';
+  readonly deletions = new Deletions();
+  private opened: Level | undefined;
+
+  constructor(
+    private readonly path: string,
+    private readonly memory: EngineMemory,
+  ) {}
+
+  private get level(): Level {
+    if (this.opened === undefined) throw new RingraftError('CLOSED', 'the engine is not open');
+    return this.opened;
+  }
+
+  async open(): Promise<void> {
+    // Only now: most nodes have the other engine.
+    const { ClassicLevel } = await import('classic-level');
+    const level: Level = new ClassicLevel(this.path, {
+      keyEncoding: 'buffer',
+      valueEncoding: 'buffer',
+      cacheSize: this.memory.blockCacheBytes,
+      writeBufferSize: this.memory.writeBufferBytes,
+    });
+    // It would open by itself on the next turn, and tell of that here.
+    level.on('error', () => {});
+    try {
+      await level.open();
+    } catch (error) {
+      throw openError(this.path, (error as { cause?: unknown }).cause ?? error);
+    }
+    this.opened = level;
+  }
+
+  async close(): Promise<void> {
+    await this.opened?.close();
+  }
+
+  getMany(keys: readonly Buffer[], callback: EngineCallback<readonly (Buffer | undefined)[]>): void {
+    this.level.getMany([...keys]).then(
+      (values) =>
+        callback(
+          undefined,
+          values.map((value) => (value === undefined ? undefined : asBuffer(value))),
+        ),
+      (error: Error) => callback(error, []),
+    );
+  }
+
+  batch(): EngineBatch {
+    return new ClassicBatch(this.level.batch(), this.deletions);
+  }
+
+  iterate({ gte, lt, reverse = false, keysOnly = false }: EngineRange): EngineIterator {
+    const iterator = this.level.iterator({ gte, lt, reverse, keys: true, values: true });
+    return new ClassicIterator(iterator, keysOnly);
+  }
+
+  tables(): readonly EngineTable[] {
+    return [...this.level.getProperty('leveldb.sstables').matchAll(tableLine)].map(([, number, bytes, keys]) => ({
+      path: join(this.path, `${(number as string).padStart(6, '0')}.ldb`),
+      bytes: Number(bytes),
+      beginsWith: ({ userKey, sequence, type }) =>
+        (keys as string).startsWith(`'${escaped(userKey)}' @ ${sequence} : ${type} .. '`),
+      // What is escaped there cannot be told from what looks like it.
+      keys: undefined,
+    }));
+  }
+
+  /**
+   * What is in memory goes to the lowest level that has nothing of its range above it (`PickLevelForMemTableOutput` in version_set.cc),
+   * marks of deleted keys and all, and that level is not compacted. So once more, with something that lies above it.
+   */
+  async compactRange(gte: Buffer, lt: Buffer): Promise<void> {
+    const compact = (): Promise<void> => this.level.compactRange(gte, lt, { keyEncoding: 'buffer' });
+    await compact();
+    await this.level.batch(
+      [gte, lt].map((key) => ({ type: 'del', key: Buffer.concat([key, keyNobodyHas]) })),
+      { sync: true },
+    );
+    await compact();
+  }
+
+  approximateBytes(gte: Buffer, lt: Buffer): Promise<number | undefined> {
+    return this.level.approximateSize(gte, lt, { keyEncoding: 'buffer' });
+  }
+}
+
+/** Number, bytes, first and last key of a file: ` 5:8123['k0' @ 1 : 1 .. 'k99' @ 100 : 1]`. */
+const tableLine = /^ (\d+):(\d+)\[('.*)\]$/gm;
+
+/** As LevelDB shows a key. */
+const escaped = (key: Buffer): string =>
+  key.toString('latin1').replace(/[^ -~]/g, (byte) => `\\x${byte.charCodeAt(0).toString(16).padStart(2, '0')}`);
+
+/** One LevelDB database in this directory. `open` rejects with LOCKED when another process has it. */
+export const classicEngine = (path: string, memory = usualMemory): Engine => new ClassicEngine(path, memory);

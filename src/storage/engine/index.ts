@@ -1,0 +1,12 @@
+export { type EngineType, engineTypes } from '../../base/index.js';
+export * from './choice.js';
+export * from './deletions.js';
+export * from './engine.js';
+export { isEngineDamage, isWantOfRoom } from './engine-errors.js';
+export { EnginePart } from './engine-part.js';
+export { type MemoryEngine, memoryEngine } from './memory-engine.js';
+export { openEngine } from './open.js';
+export { rocksdbDirectory } from './rocks-binding.js';
+export { decompress } from './snappy.js';
+export * from './table-checks.js';
+export { type SpaceLender, WaitingEngine } from './waiting-engine.js';

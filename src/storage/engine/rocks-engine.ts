@@ -1,0 +1,299 @@
+/**
+ * RocksDB under the engine port. The only file that imports `level-rocksdb`, which opens and closes the database; batches, reads
+ * and iterators go to the binding under it: the layers between encode keys that are bytes already, one by one.
+ */
+import { mkdir, statfs } from 'node:fs/promises';
+import { join } from 'node:path';
+import { setTimeout } from 'node:timers/promises';
+import type { RocksBinding, RocksChainedBatch, RocksIterator, RocksLevel } from 'level-rocksdb';
+import { assert, emptyBytes, RingraftError } from '../../base/index.js';
+import { type DeletionSample, Deletions } from './deletions.js';
+import type {
+  Engine,
+  EngineBatch,
+  EngineCallback,
+  EngineIterator,
+  EngineMemory,
+  EnginePair,
+  EngineRange,
+  EngineTable,
+} from './engine.js';
+import { openError } from './engine-errors.js';
+import { loadRocksdb } from './rocks-binding.js';
+
+const usualMemory: EngineMemory = { blockCacheBytes: 8 * 1024 * 1024, writeBufferBytes: 16 * 1024 * 1024 };
+
+/** A batch that took more gives its memory back when it is collected. */
+const maxKeptBytes = 2 * 1024 * 1024;
+const maxSpares = 2;
+
+const recoveryPauseMs = 100;
+const maxRecoveryMs = 20_000;
+/** Nothing has it. */
+const noKey = Buffer.of(0);
+
+/**
+ * What batches are written in. The binding frees one when V8 collects it, and V8 knows nothing of its size: hundreds of megabytes
+ * would wait for that. So they are used again, with the memory that they have.
+ */
+class BatchMemory {
+  private readonly spares: RocksChainedBatch[] = [];
+  /** Whether a write has failed. */
+  hasFailed = false;
+  /** The binding checks nothing: a write or a seek after the database was closed is a segmentation fault. */
+  isClosed = false;
+
+  constructor(private readonly db: RocksBinding) {}
+
+  take(): RocksChainedBatch {
+    return this.spares.pop() ?? this.db.batch();
+  }
+
+  giveBack(batch: RocksChainedBatch, bytes: number): void {
+    if (bytes > maxKeptBytes || this.spares.length === maxSpares) return;
+    batch._clear();
+    this.spares.push(batch);
+  }
+}
+
+class RocksBatch implements EngineBatch {
+  size = 0;
+  private bytes = 0;
+  private batch: RocksChainedBatch | undefined;
+  private readonly deleted: DeletionSample[] = [];
+
+  constructor(
+    private readonly memory: BatchMemory,
+    private readonly deletions: Deletions,
+  ) {
+    this.batch = memory.take();
+  }
+
+  /** It may be another's once it is written. */
+  private get open(): RocksChainedBatch {
+    assert(this.batch !== undefined, 'a batch is not used after it was written');
+    return this.batch;
+  }
+
+  put(key: Buffer, value: Buffer): void {
+    assert(key.length > 0, 'a key is not empty');
+    this.open._put(key, value);
+    this.size++;
+    this.bytes += key.length + value.length;
+  }
+
+  delete(key: Buffer): void {
+    assert(key.length > 0, 'a key is not empty');
+    this.open._del(key);
+    this.size++;
+    this.bytes += key.length;
+    const sample = this.deletions.sample(key);
+    if (sample !== undefined) this.deleted.push(sample);
+  }
+
+  /**
+   * Always synced. RocksDB syncs all its logs with one, but what was not synced of an older log can be missing while a newer one is
+   * there, and recovery goes on past the gap: the binding turns `paranoid_checks` off, and then `RecoverLogFiles` (db_impl_open.cc) is
+   * not told of damage, at which `kPointInTimeRecovery` would stop (contract 3).
+   */
+  write(_sync: boolean, callback: (error: Error | undefined) => void): void {
+    const batch = this.open;
+    this.batch = undefined;
+    if (this.memory.isClosed) {
+      setImmediate(callback, notOpen());
+      return;
+    }
+    batch._write({ sync: true }, (error) => {
+      this.memory.giveBack(batch, this.bytes);
+      this.deletions.add(this.deleted);
+      if (error) this.memory.hasFailed = true;
+      callback(error ?? undefined);
+    });
+  }
+}
+
+class RocksRangeIterator implements EngineIterator {
+  constructor(
+    private readonly iterator: RocksIterator,
+    private readonly keysOnly: boolean,
+    private readonly database: { readonly isClosed: boolean },
+  ) {}
+
+  next(count: number, callback: EngineCallback<readonly EnginePair[]>): void {
+    if (this.database.isClosed) {
+      setImmediate(callback, notOpen(), []);
+      return;
+    }
+    const pairs: EnginePair[] = [];
+    const step = (): void => {
+      this.iterator.next((error, key, value) => {
+        if (error) return callback(error, pairs);
+        if (key === undefined) return callback(undefined, pairs);
+        this.add(pairs, key, value);
+        this.takeReadAhead(pairs, count);
+        // The first that is read comes alone.
+        if (pairs.length > 1 || count === 1 || this.iterator.finished) callback(undefined, pairs);
+        else step();
+      });
+    };
+    step();
+  }
+
+  /** What is in memory already; asked for one by one, each would take a turn of its own. */
+  private takeReadAhead(pairs: EnginePair[], count: number): void {
+    const { cache } = this.iterator;
+    while (cache !== null && cache.length > 0 && pairs.length < count) {
+      const key = cache.pop() as Buffer;
+      this.add(pairs, key, cache.pop());
+    }
+  }
+
+  private add(pairs: EnginePair[], key: Buffer, value: Buffer | undefined): void {
+    pairs.push([key, this.keysOnly || value === undefined ? emptyBytes : value]);
+  }
+
+  seek(key: Buffer): void {
+    if (!this.database.isClosed) this.iterator.seek(key);
+  }
+
+  close(callback: () => void = () => {}): void {
+    // Closing the database has ended the iterator, and the binding would never call back.
+    if (this.database.isClosed) setImmediate(callback);
+    else this.iterator.end(() => callback());
+  }
+}
+
+class RocksEngine implements Engine {
+  readonly name = 'rocksdb';
+  readonly deletions = new Deletions();
+  private level: RocksLevel | undefined;
+  private batches: BatchMemory | undefined;
+
+  constructor(
+    private readonly path: string,
+    private readonly memory: EngineMemory,
+  ) {}
+
+  private get db(): RocksBinding {
+    if (this.level === undefined) throw notOpen();
+    return this.level.db.db;
+  }
+
+  async open(): Promise<void> {
+    // Only now: not every machine has a build of it.
+    const { default: levelRocksdb } = await loadRocksdb();
+    await mkdir(this.path, { recursive: true });
+    this.level = await new Promise((resolve, reject) => {
+      levelRocksdb(
+        this.path,
+        {
+          keyEncoding: 'binary',
+          valueEncoding: 'binary',
+          cacheSize: this.memory.blockCacheBytes,
+          writeBufferSize: this.memory.writeBufferBytes,
+          compression: true,
+        },
+        (error, db) => {
+          if (error || db === undefined) reject(openError(this.path, error?.cause ?? error));
+          else resolve(db);
+        },
+      );
+    });
+    this.batches = new BatchMemory(this.db);
+  }
+
+  async close(): Promise<void> {
+    if (this.batches?.hasFailed === true) await this.untilRecovered();
+    const { level } = this;
+    this.level = undefined;
+    if (this.batches !== undefined) this.batches.isClosed = true;
+    this.batches = undefined;
+    if (level === undefined) return;
+    await new Promise<void>((resolve, reject) => level.close((error) => (error ? reject(error) : resolve())));
+  }
+
+  /** Without the space for a table there is nothing to wait for. */
+  private async untilRecovered(): Promise<void> {
+    const { bavail, bsize } = await statfs(this.path);
+    if (bavail * bsize >= this.memory.writeBufferBytes) await this.recover(maxRecoveryMs);
+  }
+
+  /**
+   * After it found no space for a table, RocksDB retries every second and refuses writes meanwhile (`RecoverFromRetryableBGIOError` in
+   * error_handler.cc). Closing it between two tries never returns: that thread ends without clearing `recovery_in_prog_`.
+   */
+  readonly recover = async (maxMs: number): Promise<boolean> => {
+    for (let waitedMs = 0; this.batches !== undefined; waitedMs += recoveryPauseMs) {
+      if (await this.takesWrites()) return true;
+      if (waitedMs >= maxMs) break;
+      await setTimeout(recoveryPauseMs);
+    }
+    return false;
+  };
+
+  private takesWrites(): Promise<boolean> {
+    const batch = this.batch();
+    batch.delete(noKey);
+    return new Promise((resolve) => batch.write(false, (error) => resolve(error === undefined)));
+  }
+
+  getMany(keys: readonly Buffer[], callback: EngineCallback<readonly (Buffer | undefined)[]>): void {
+    this.db.getMany(keys as Buffer[], (error, values) => callback(error ?? undefined, values ?? []));
+  }
+
+  batch(): EngineBatch {
+    if (this.batches === undefined) throw notOpen();
+    return new RocksBatch(this.batches, this.deletions);
+  }
+
+  iterate({ gte, lt, reverse = false, keysOnly = false, readAheadBytes }: EngineRange): EngineIterator {
+    if (this.batches === undefined) throw notOpen();
+    const options = {
+      gte,
+      lt,
+      reverse,
+      values: !keysOnly,
+      keyAsBuffer: true,
+      valueAsBuffer: true,
+      ...(readAheadBytes === undefined ? {} : { highWaterMark: readAheadBytes }),
+    };
+    return new RocksRangeIterator(this.db.iterator(options), keysOnly, this.batches);
+  }
+
+  tables(): readonly EngineTable[] {
+    return [...this.db.getProperty('rocksdb.sstables').matchAll(tableLine)].map(
+      ([, number, bytes, first, from, to]) => ({
+        path: join(this.path, `${(number as string).padStart(6, '0')}.sst`),
+        bytes: Number(bytes),
+        beginsWith: ({ userKey, sequence, type }) =>
+          first === `'${userKey.toString('hex').toUpperCase()}' seq:${sequence}, type:${type}`,
+        keys: { gte: Buffer.from(from as string, 'hex'), lte: Buffer.from(to as string, 'hex') },
+      }),
+    );
+  }
+
+  /**
+   * A file that has nothing below it is moved down as it is, marks of deleted keys and all. RocksDB finds it once something was written
+   * later and a snapshot is released (`ComputeBottommostFilesMarkedForCompaction` in version_set.cc), as at the end of each iterator.
+   */
+  compactRange(gte: Buffer, lt: Buffer): Promise<void> {
+    return new Promise((resolve, reject) => {
+      this.db.compactRange(gte, lt, (error) => (error ? reject(error) : resolve()));
+    });
+  }
+
+  approximateBytes(gte: Buffer, lt: Buffer): Promise<number | undefined> {
+    return new Promise((resolve, reject) => {
+      this.db.approximateSize(gte, lt, (error, bytes) => (error ? reject(error) : resolve(bytes)));
+    });
+  }
+}
+
+/** Number, bytes, sequence numbers, first and last key of a file: ` 8:8914[1 .. 500]['6B30' seq:1, type:1 .. '6B39' seq:100, type:1](0)`. */
+const tableLine =
+  /^ (\d+):(\d+)\[\d+ \.\. \d+\]\[('([0-9A-F]*)' seq:\d+, type:\d+) \.\. '([0-9A-F]*)' seq:\d+, type:\d+\]/gm;
+
+const notOpen = (): RingraftError => new RingraftError('CLOSED', 'the engine is not open');
+
+/** One RocksDB database in this directory. `open` rejects with LOCKED when another process has it. */
+export const rocksEngine = (path: string, memory = usualMemory): Engine => new RocksEngine(path, memory);

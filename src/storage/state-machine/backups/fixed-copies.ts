@@ -1,0 +1,138 @@
+/**
+ * Copies of shards for backups: each as the shard was after a barrier in its log that names the replica here.
+ *
+ * Invariants:
+ * 1. A copy is of the state after exactly that entry, whatever is applied meanwhile. Nobody waits for it.
+ * 2. Copies are bounded: of `maxCuts` moments at most, and let go of when nobody asked for any of that moment for `maxIdleMs`. The engine
+ *    cannot give back what they hold.
+ */
+import { type Clock, messageOf, type ShardId, type Timer, TokenBucket } from '../../../base/index.js';
+import type { Barrier, CopyFacts } from '../../../protocol/wire/index.js';
+import type { Engine } from '../../engine/index.js';
+import type { ChangeRing } from '../changes/change-ring.js';
+import { isUnreadable } from '../records/sound-reads.js';
+import type { DamagedShards } from '../shards/damaged-shards.js';
+import type { HeldBuckets } from '../shards/held-buckets.js';
+import type { ShardState } from '../shards/shard-state.js';
+import type { WritePipeline } from '../shards/write-pipeline.js';
+import { type CopyPiece, type CopyQuestion, FixedCopy } from './fixed-copy.js';
+
+const maxCuts = 3;
+/** Whoever takes a backup may be started again meanwhile, and go on. */
+const maxIdleMs = 300_000;
+const lookEveryMs = 10_000;
+const usualBytesPerSecond = 32 * 1024 * 1024;
+
+type Cut = { readonly copies: Map<ShardId, FixedCopy>; askedMs: number };
+
+export type FixedCopiesParts = {
+  readonly engine: Engine;
+  readonly clock: Clock;
+  readonly pipeline: WritePipeline;
+  readonly buckets: HeldBuckets;
+  readonly damage: DamagedShards;
+  readonly changes: ChangeRing;
+  /** Rises with reads and writes. */
+  readonly demand: () => number;
+};
+
+export class FixedCopies {
+  private readonly cuts = new Map<string, Cut>();
+  private readonly pace: TokenBucket;
+  private timer: Timer | undefined;
+  private isStopped = false;
+  /** Which replica of the shard is here. Of the host. */
+  replicaHere: (shardId: ShardId) => number | undefined = () => undefined;
+
+  constructor(private readonly parts: FixedCopiesParts) {
+    this.pace = new TokenBucket(parts.clock, usualBytesPerSecond);
+  }
+
+  /** All copies together are read no faster. */
+  setRate(bytesPerSecond: number): void {
+    this.pace.setRate(bytesPerSecond);
+  }
+
+  /** The shard is as it is after the barrier. Returns at once. */
+  take(shard: ShardState, { cut, replicaId }: Barrier): void {
+    const { engine, clock, pipeline, buckets, damage, changes, demand } = this.parts;
+    const { shardId, arc, position, revision, timeMs } = shard;
+    if (this.isStopped || this.replicaHere(shardId) !== replicaId || damage.reasonOf(shardId) !== undefined) return;
+    const { copies } = this.cutNamed(cut);
+    const head = { lastChange: shard.lastChange, revision };
+    const place = shard.keptArc === undefined ? {} : { arcEnd: arc.end };
+    const facts = { shardId, index: position.appliedIndex, term: position.appliedTerm, revision, timeMs, ...place };
+    pipeline.whenWrittenAlone(shard, () => {
+      if (this.isStopped || this.cuts.get(cut)?.copies !== copies) return;
+      const bucketIds = buckets.of(position);
+      void copies.get(shardId)?.close();
+      copies.set(
+        shardId,
+        new FixedCopy({ engine, facts, arc, bucketIds, pace: this.pace, clock, demand, changes, head }),
+      );
+    });
+  }
+
+  private cutNamed(name: string): Cut {
+    const known = this.cuts.get(name);
+    if (known !== undefined) return known;
+    const oldest = [...this.cuts].sort(([, one], [, other]) => one.askedMs - other.askedMs);
+    for (const [other] of oldest.slice(0, Math.max(0, oldest.length + 1 - maxCuts))) this.letGo(other);
+    const cut = { copies: new Map<ShardId, FixedCopy>(), askedMs: this.parts.clock.nowMs() };
+    this.cuts.set(name, cut);
+    this.schedule();
+    return cut;
+  }
+
+  private schedule(): void {
+    if (this.timer !== undefined || this.cuts.size === 0) return;
+    this.timer = this.parts.clock.after(lookEveryMs, () => {
+      this.timer = undefined;
+      const sinceMs = this.parts.clock.nowMs() - maxIdleMs;
+      for (const [name, { askedMs }] of [...this.cuts]) if (askedMs < sinceMs) this.letGo(name);
+      this.schedule();
+    });
+  }
+
+  private asked(name: string): Cut | undefined {
+    const cut = this.cuts.get(name);
+    if (cut !== undefined) cut.askedMs = this.parts.clock.nowMs();
+    return cut;
+  }
+
+  /** What the copies of this moment say of themselves, and of what has changed since another one. */
+  of(cut: string, base?: string): Promise<readonly CopyFacts[]> {
+    return Promise.all(Array.from(this.asked(cut)?.copies.values() ?? [], (copy) => copy.factsSince(base)));
+  }
+
+  /** undefined: there is no such copy, or no more. */
+  async read(cut: string, shardId: ShardId, question: CopyQuestion, maxBytes: number): Promise<CopyPiece | undefined> {
+    const copy = this.asked(cut)?.copies.get(shardId);
+    try {
+      return await copy?.read(question, maxBytes);
+    } catch (error) {
+      if (isUnreadable(error)) this.parts.damage.note(shardId, messageOf(error));
+      throw error;
+    }
+  }
+
+  letGo(cut: string): void {
+    const known = this.cuts.get(cut);
+    this.cuts.delete(cut);
+    if (this.cuts.size === 0) {
+      this.timer?.cancel();
+      this.timer = undefined;
+    }
+    for (const copy of known?.copies.values() ?? []) void copy.close();
+  }
+
+  /** Resolves once nothing of it touches the engine any more. */
+  async stop(): Promise<void> {
+    this.isStopped = true;
+    this.timer?.cancel();
+    this.pace.close();
+    const copies = [...this.cuts.values()].flatMap((cut) => [...cut.copies.values()]);
+    this.cuts.clear();
+    await Promise.all(copies.map((copy) => copy.close()));
+  }
+}

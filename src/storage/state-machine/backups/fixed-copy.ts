@@ -1,0 +1,440 @@
+/**
+ * One shard as it was after one entry of its log, for as long as a backup needs it: the engine keeps that state for an iterator. It is read a
+ * piece at a time, from wherever the last one ended, so that a question may be asked twice.
+ *
+ * Invariants:
+ * 1. Everything that is read is of that one state. What a transaction had locked there is told as `decided` says, by whoever knows all
+ *    shards at that moment.
+ * 2. Whoever has what `keys` and `settled` told of an earlier state, takes away what `gone` names, and puts in what they tell `since` then,
+ *    has what they tell of this one as a whole. That holds because
+ *    - every write gives its key a greater revision than all before, also the end of a transaction that an earlier copy told as settled;
+ *    - a key that goes leaves a record (`removals.ts`), and so do versions that are forgotten later;
+ *    - a key is among those of leases by its last write alone: `gone` names it then, and those of leases are told as a whole;
+ *    - a key that was restored has an old revision, and a bucket has its name only once it is restored: until then all of it counts.
+ */
+import {
+  BackgroundWork,
+  type BucketId,
+  type Clock,
+  emptyBytes,
+  keyBehind,
+  mapKey,
+  RingraftError,
+  type TokenBucket,
+} from '../../../base/index.js';
+import { ringHash } from '../../../protocol/ring/index.js';
+import {
+  type CopyFacts,
+  type CopyPart,
+  type DecidedAttempt,
+  decodeDecision,
+  decodeKeyLock,
+  type KeyName,
+  nameOf,
+} from '../../../protocol/wire/index.js';
+import type { Engine, EngineIterator, EnginePair, EngineRange } from '../../engine/index.js';
+import type { ChangeHead, ChangeRing } from '../changes/change-ring.js';
+import { RememberedCuts } from '../changes/remembered-cuts.js';
+import { decodeRemoval, isForgotten, isKnownSince, removalKey } from '../changes/removals.js';
+import { decodeHangingKey, decodeLeaseRecord } from '../leases/lease-records.js';
+import {
+  type Arc,
+  bucketOfDataKey,
+  dataKey,
+  dataRange,
+  isSystemKey,
+  SystemKind,
+  systemKey,
+  systemRange,
+  userKeyOfDataKey,
+} from '../records/keys.js';
+import { PairCheck } from '../records/pair-check.js';
+import { closed } from '../records/ranges.js';
+import { unreadable } from '../records/sound-reads.js';
+import { decodeValue, isLive, revisionOfValueAt, type StoredValue, versionsIn } from '../records/stored-values.js';
+import { readTransactionKey, transactionRange } from '../records/transaction-records.js';
+import { isRemoved } from '../records/versions.js';
+import { decisionLine, goneLine, keyLine, type LeaseOfLine, leaseLine, lockLine } from './record-lines.js';
+import { settledIn, settledValue } from './settled-keys.js';
+
+const pairsPerRead = 64;
+const changesPerRead = 1000;
+const recentMs = 120_000;
+/** Whoever asks is not to wait for long, however slowly it is read and however little has changed. */
+const maxPieceMs = 2000;
+
+export type CopyPiece = {
+  readonly lines: string;
+  readonly records: number;
+  /** Undefined: there is no more. */
+  readonly next: string | undefined;
+};
+
+export type CopyQuestion = {
+  readonly part: CopyPart;
+  readonly after: string | undefined;
+  readonly decided: readonly DecidedAttempt[];
+  /** Only what has changed after this revision; but all of these buckets. */
+  readonly since?: number | undefined;
+  readonly whole?: readonly number[];
+  /** Nothing is told of others: the store has one of its own, and a shard drops a removed one a moment later. Absent: all. */
+  readonly buckets?: readonly number[] | undefined;
+};
+
+export type FixedCopyParts = {
+  readonly engine: Engine;
+  readonly facts: CopyFacts;
+  readonly arc: Arc;
+  readonly bucketIds: readonly BucketId[];
+  /** Waited for while data are read. */
+  readonly pace: TokenBucket;
+  readonly clock: Clock;
+  /** Rises with reads and writes of others. */
+  readonly demand: () => number;
+  readonly changes: ChangeRing;
+  /** Where the changes of the shard end that it has. */
+  readonly head: ChangeHead;
+};
+
+/** `isOneKey`: nothing else can be there. */
+type Range = EngineRange & { readonly isOneKey?: boolean };
+
+type IsWanted = (bucketId: BucketId) => boolean;
+type LineOf = (pair: EnginePair) => Promise<string | undefined> | string | undefined;
+type Leases = {
+  /** By the revisions of their grants, those that are not over. */
+  readonly names: ReadonlyMap<number, Buffer>;
+  /** Of keys that hang on any. */
+  readonly hanging: ReadonlySet<string>;
+};
+
+const wholeEngine: EngineRange = { gte: Buffer.of(0), lt: Buffer.alloc(64, 0xff) };
+
+export class FixedCopy {
+  private readonly iterator: EngineIterator;
+  /** The last key that the iterator gave; undefined: it stands elsewhere. */
+  private readUpTo: Buffer | undefined;
+  /** One thing is read at a time. */
+  private reading: Promise<unknown> = Promise.resolve();
+  private leases: Leases | undefined;
+  /** Whoever asks for changes has asked a moment ago. */
+  private isBaseRecent = false;
+  private changed: { since: number; keys: ReadonlyMap<BucketId, readonly Range[]> | undefined } | undefined;
+  private closing: Promise<void> | undefined;
+
+  /** The engine holds the shard as it is to be at this very moment. */
+  constructor(private readonly parts: FixedCopyParts) {
+    this.iterator = parts.engine.iterate(wholeEngine);
+  }
+
+  get facts(): CopyFacts {
+    return this.parts.facts;
+  }
+
+  /** Resolves once nothing of it touches the engine any more. */
+  close(): Promise<void> {
+    this.closing ??= this.reading.then(() => closed(this.iterator));
+    return this.closing;
+  }
+
+  /** About `maxBytes`, or one record. Rejects with CORRUPT where the state does not read. */
+  read(question: CopyQuestion, maxBytes: number): Promise<CopyPiece> {
+    const piece = this.reading.then(() => {
+      if (this.closing !== undefined) throw new RingraftError('NOT_FOUND', 'the copy was let go of');
+      return this.readPart(question, maxBytes);
+    });
+    this.reading = piece.catch(() => {});
+    return piece;
+  }
+
+  /** With `since` where everything is known that has changed since this cut. */
+  factsSince(base: string | undefined): Promise<CopyFacts> {
+    const { facts } = this.parts;
+    if (base === undefined) return Promise.resolve(facts);
+    const told = this.reading.then(async () => {
+      const since = this.closing === undefined ? await this.revisionAt(base) : undefined;
+      return since === undefined ? facts : { ...facts, since };
+    });
+    this.reading = told.catch(() => {});
+    return told;
+  }
+
+  private async revisionAt(base: string): Promise<number | undefined> {
+    const { shardId, timeMs } = this.parts.facts;
+    const cuts = await this.recordOf(systemKey(shardId, SystemKind.Cuts));
+    const cut = cuts === undefined ? undefined : RememberedCuts.decode(cuts).find(base);
+    const first = cut === undefined ? undefined : await this.recordOf(removalKey(shardId, 0));
+    if (cut === undefined || first === undefined) return undefined;
+    this.isBaseRecent = timeMs - cut.timeMs < recentMs;
+    return isKnownSince(first, cut.revision) ? cut.revision : undefined;
+  }
+
+  private async recordOf(key: Buffer): Promise<Buffer | undefined> {
+    const [pair] = await this.pairsFrom(key, keyBehind(key), 1);
+    if (pair === undefined) return undefined;
+    await new PairCheck(this.parts.engine).check([pair]);
+    return pair[1];
+  }
+
+  private async readPart(question: CopyQuestion, maxBytes: number): Promise<CopyPiece> {
+    const { part, after, decided, since, whole = [], buckets } = question;
+    const { arc, bucketIds, facts } = this.parts;
+    const branches = new Map(decided);
+    const wanted = new Set(buckets);
+    const isWanted: IsWanted = (id) => buckets === undefined || wanted.has(id);
+    switch (part) {
+      case 'transactions':
+        return this.collect([transactionRange(arc)], after, maxBytes, transactionLine);
+      case 'settled':
+        return this.collect([transactionRange(arc)], after, maxBytes, (pair) =>
+          this.settledLine(pair, branches, isWanted),
+        );
+      case 'leases': {
+        const ranges = [SystemKind.Leases, SystemKind.LeasedKeys].map((kind) => systemRange(facts.shardId, kind));
+        const leases = await this.leasesHere();
+        const settled = await this.settledKeys(branches);
+        return this.collect(ranges, after, maxBytes, (pair) => this.leasedLine(pair, leases, settled, isWanted));
+      }
+      case 'gone': {
+        const { shardId } = facts;
+        const removals = {
+          ...systemRange(shardId, SystemKind.Removals),
+          gte: removalKey(shardId, Math.max(1, since ?? 0)),
+        };
+        const ranges = [removals, systemRange(shardId, SystemKind.LeasedKeys), transactionRange(arc)];
+        return this.collect(ranges, after, maxBytes, (pair) => {
+          const name = goneIn(pair, branches, since ?? 0);
+          return name !== undefined && isWanted(name.bucketId) ? goneLine(name) : undefined;
+        });
+      }
+      default: {
+        const isWhole = new Set(whole);
+        const leases = await this.leasesHere();
+        const settled = await this.settledKeys(branches);
+        const changed = since === undefined ? undefined : await this.changedKeys(since);
+        const ranges = [...bucketIds]
+          .filter(isWanted)
+          .sort((one, other) => one - other)
+          .flatMap((id) => {
+            const all = dataRange(id, arc.start, arc.end);
+            return changed === undefined || isWhole.has(id) ? [all] : (changed.get(id) ?? []);
+          });
+        return this.collect(ranges, after, maxBytes, ([key, value]) => {
+          if (since !== undefined && revisionOfValueAt(value, 0) <= since && !isWhole.has(bucketOfDataKey(key))) {
+            return undefined;
+          }
+          const name = { bucketId: bucketOfDataKey(key), key: userKeyOfDataKey(key) };
+          if (leases.hanging.size + settled.size > 0) {
+            const text = nameOf(name);
+            if (leases.hanging.has(text) || settled.has(text)) return undefined;
+          }
+          return this.lineOfKey(name, decodeValue(value), undefined, since !== undefined);
+        });
+      }
+    }
+  }
+
+  /**
+   * By their buckets, the keys that were written after a revision, in order. undefined: memory has forgotten some of it, and whoever wants
+   * to know has to look at all keys.
+   */
+  private async changedKeys(since: number): Promise<ReadonlyMap<BucketId, readonly Range[]> | undefined> {
+    if (this.changed?.since === since) return this.changed.keys;
+    const { changes, clock } = this.parts;
+    const work = new BackgroundWork(clock);
+    const found = new Map<string, Buffer>();
+    let { head } = this.parts;
+    while (head.revision > since) {
+      const some = changes.keysBefore(head, since, changesPerRead);
+      if (some === undefined) break;
+      for (const { bucketId, key } of some.changes) {
+        const stored = dataKey(bucketId, ringHash(key), key);
+        found.set(mapKey(stored), stored);
+      }
+      head = some.head;
+      await work.rest();
+    }
+    // An archive asks every few seconds, and is not to read all data each time.
+    if (head.revision > since && this.isBaseRecent) changes.grow();
+    const keys = head.revision > since ? undefined : rangesByBucket([...found.values()].sort(Buffer.compare));
+    this.changed = { since, keys };
+    return keys;
+  }
+
+  /** Of what expired and left nothing only those are told who may have an older value. */
+  private lineOfKey(name: KeyName, stored: StoredValue, lease?: LeaseOfLine, mayBeKnown = false): string | undefined {
+    const isOver = !isLive(stored, this.parts.facts.timeMs) && !isRemoved(stored);
+    if (!isOver || versionsIn(stored).length > 0) return keyLine(name, stored, lease);
+    return mayBeKnown ? goneLine(name) : undefined;
+  }
+
+  /** `ranges` are in order. */
+  private async collect(
+    ranges: readonly Range[],
+    after: string | undefined,
+    maxBytes: number,
+    lineOf: LineOf,
+  ): Promise<CopyPiece> {
+    const { engine, pace, clock, demand } = this.parts;
+    const last = after === undefined ? emptyBytes : Buffer.from(after, 'base64');
+    // Single keys are what changed lately: an archive has to keep up with those who write.
+    const work = new BackgroundWork(clock, ranges[0]?.isOneKey === true ? undefined : demand);
+    const untilMs = clock.nowMs() + maxPieceMs;
+    const lines: string[] = [];
+    let bytes = 0;
+    let told: Buffer | undefined;
+    for (const { gte, lt, isOneKey = false } of ranges) {
+      if (Buffer.compare(last, lt) >= 0) continue;
+      const check = new PairCheck(engine);
+      let from: Buffer | undefined = Buffer.compare(last, gte) >= 0 ? keyBehind(last) : gte;
+      while (from !== undefined) {
+        const pairs: readonly EnginePair[] = await this.pairsFrom(from, lt, isOneKey ? 1 : pairsPerRead);
+        await check.check(pairs);
+        from = undefined;
+        for (const pair of pairs) {
+          const line = await lineOf(pair);
+          from = pair[0];
+          if (line === undefined) continue;
+          // A long record may need a whole message.
+          if (told !== undefined && line.length >= maxBytes) return pieceOf(lines, told);
+          told = from;
+          lines.push(line);
+          bytes += line.length + 1;
+          if (bytes >= maxBytes) return pieceOf(lines, from);
+        }
+        await work.rest();
+        const readBytes = pairs.reduce((sum, [key, value]) => sum + key.length + value.length, 0);
+        await pace.take(readBytes);
+        if (clock.nowMs() >= untilMs && from !== undefined) return pieceOf(lines, from);
+        from = from === undefined || isOneKey ? undefined : keyBehind(from);
+      }
+    }
+    return pieceOf(lines, undefined);
+  }
+
+  /** The next ones, as many as come at once; none: the range is exhausted. */
+  private async pairsFrom(from: Buffer, lt: Buffer, count = pairsPerRead): Promise<readonly EnginePair[]> {
+    // To look for a place costs as much as to read on for a while, and what was read ahead is lost.
+    if (this.readUpTo === undefined || !from.equals(keyBehind(this.readUpTo))) this.iterator.seek(from);
+    // Where it stands after a read that fails nobody knows.
+    this.readUpTo = undefined;
+    const pairs = await new Promise<readonly EnginePair[]>((resolve, reject) => {
+      this.iterator.next(count, (error, some) => (error === undefined ? resolve(some) : reject(unreadable(error))));
+    });
+    this.readUpTo = pairs.at(-1)?.[0];
+    const end = pairs.findIndex(([key]) => Buffer.compare(key, lt) >= 0);
+    return end < 0 ? pairs : pairs.slice(0, end);
+  }
+
+  private async *pairsOf({ gte, lt }: EngineRange): AsyncGenerator<EnginePair> {
+    const check = new PairCheck(this.parts.engine);
+    for (let from = gte; ; ) {
+      const pairs = await this.pairsFrom(from, lt);
+      const last = pairs.at(-1);
+      if (last === undefined) return;
+      await check.check(pairs);
+      yield* pairs;
+      from = keyBehind(last[0]);
+    }
+  }
+
+  private async valueOf({ bucketId, key }: KeyName): Promise<StoredValue | undefined> {
+    const value = await this.recordOf(dataKey(bucketId, ringHash(key), key));
+    return value === undefined ? undefined : decodeValue(value);
+  }
+
+  private async leasesHere(): Promise<Leases> {
+    if (this.leases !== undefined) return this.leases;
+    const { shardId } = this.parts.facts;
+    const names = new Map<number, Buffer>();
+    const hanging = new Set<string>();
+    for await (const [key, record] of this.pairsOf(systemRange(shardId, SystemKind.Leases))) {
+      const { revision, name, isOver } = decodeLeaseRecord(key, record);
+      if (!isOver) names.set(revision, name);
+    }
+    for await (const [key, record] of this.pairsOf(systemRange(shardId, SystemKind.LeasedKeys)))
+      hanging.add(nameOf(decodeHangingKey(key, record)));
+    this.leases = { names, hanging };
+    return this.leases;
+  }
+
+  /** A lease, or a key that hangs on one. What a lease that is over has left is about to go. */
+  private async leasedLine(
+    [key, record]: EnginePair,
+    { names }: Leases,
+    settled: ReadonlySet<string>,
+    isWanted: IsWanted,
+  ): Promise<string | undefined> {
+    if (key[3] === SystemKind.Leases) {
+      const { bucketId, name, ttlMs, isOver } = decodeLeaseRecord(key, record);
+      return isOver || !isWanted(bucketId) ? undefined : leaseLine(bucketId, name, ttlMs);
+    }
+    const { leaseRevision, ...name } = decodeHangingKey(key, record);
+    if (!isWanted(name.bucketId)) return undefined;
+    // The transaction has let go of it.
+    if (settled.has(nameOf(name))) return undefined;
+    const lease = names.get(leaseRevision);
+    if (lease === undefined) return undefined;
+    const stored = await this.valueOf(name);
+    return stored && this.lineOfKey(name, stored, { name: lease, isLegacy: name.isLegacy });
+  }
+
+  /** Names of the keys that `settled` tells of. */
+  private async settledKeys(branches: ReadonlyMap<string, number>): Promise<ReadonlySet<string>> {
+    const names = new Set<string>();
+    if (branches.size === 0) return names;
+    for await (const pair of this.pairsOf(transactionRange(this.parts.arc))) {
+      const settled = settledIn(pair, branches);
+      if (settled !== undefined) names.add(nameOf(settled.name));
+    }
+    return names;
+  }
+
+  private async settledLine(
+    pair: EnginePair,
+    branches: ReadonlyMap<string, number>,
+    isWanted: IsWanted,
+  ): Promise<string | undefined> {
+    const settled = settledIn(pair, branches);
+    if (settled === undefined || !isWanted(settled.name.bucketId)) return undefined;
+    const { name, plan } = settled;
+    const stored = settledValue(plan, await this.valueOf(name), this.parts.facts);
+    return stored === undefined ? undefined : this.lineOfKey(name, stored);
+  }
+}
+
+function rangesByBucket(keys: readonly Buffer[]): ReadonlyMap<BucketId, readonly Range[]> {
+  const found = new Map<BucketId, Range[]>();
+  for (const key of keys) {
+    const id = bucketOfDataKey(key);
+    const ranges = found.get(id) ?? [];
+    found.set(id, ranges);
+    ranges.push({ gte: key, lt: keyBehind(key), isOneKey: true });
+  }
+  return found;
+}
+
+const pieceOf = (lines: readonly string[], last: Buffer | undefined): CopyPiece => ({
+  lines: lines.map((line) => `${line}\n`).join(''),
+  records: lines.length,
+  next: last?.toString('base64'),
+});
+
+function transactionLine([key, record]: EnginePair): string | undefined {
+  const about = readTransactionKey(key);
+  if ('lock' in about) return lockLine(decodeKeyLock(record).attempt);
+  return about.isGivenUp ? undefined : decisionLine(about.attempt, decodeDecision(record).branch);
+}
+
+/** A key that an earlier copy may have told of, and this one does not, or anew. */
+function goneIn(pair: EnginePair, branches: ReadonlyMap<string, number>, since: number): KeyName | undefined {
+  const [key, record] = pair;
+  if (!isSystemKey(key)) return settledIn(pair, branches)?.name;
+  if (key[3] === SystemKind.Removals) {
+    const removal = decodeRemoval(key, record);
+    // Versions are forgotten without a new revision: some may have gone since.
+    return removal.revision > since || isForgotten(key) ? removal : undefined;
+  }
+  const hanging = decodeHangingKey(key, record);
+  return hanging.revision > since ? hanging : undefined;
+}

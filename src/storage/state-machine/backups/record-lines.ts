@@ -1,0 +1,57 @@
+/** What a backup has of a shard, as lines of JSON that say themselves what they are (docs/data-format.md, "Backups"). */
+import { isUtf8 } from 'node:buffer';
+import type { BucketId } from '../../../base/index.js';
+import { changeWords, KeyChange, type Version } from '../../../protocol/wire/index.js';
+import { type StoredValue, valueIn, versionsIn } from '../records/stored-values.js';
+import { versionsOf } from '../records/versions.js';
+
+/** Text where it is text, else base64, as everywhere in the API. */
+const bytesField = (name: string, bytes: Buffer): object =>
+  isUtf8(bytes) ? { [name]: bytes.toString() } : { [`${name}B64`]: bytes.toString('base64') };
+
+/** The same field as it stands in a line. */
+const bytesText = (name: string, bytes: Buffer): string =>
+  isUtf8(bytes) ? `"${name}":${JSON.stringify(bytes.toString())}` : `"${name}B64":"${bytes.toString('base64')}"`;
+
+/** `op` is there where the version is no value, but the end of one. */
+const versionFields = ({ revision, writtenAtMs, kind, value }: Version): object => ({
+  revision,
+  ...(writtenAtMs > 0 ? { writtenAtMs } : {}),
+  ...(kind === KeyChange.Put ? bytesField('value', value) : { op: changeWords[kind] }),
+});
+
+export type KeyOfLine = { readonly bucketId: BucketId; readonly key: Buffer };
+
+/** The lease that a key is attached to. `isLegacy`: by a record from before feature level 15. */
+export type LeaseOfLine = { readonly name: Buffer; readonly isLegacy: boolean };
+
+export function keyLine({ bucketId, key }: KeyOfLine, stored: StoredValue, lease?: LeaseOfLine): string {
+  if (lease === undefined && stored.expiresAtMs === 0 && versionsIn(stored).length === 0) {
+    // Nearly all keys: the same line, and no objects are made for it.
+    const value = bytesText('value', valueIn(stored));
+    return `{"bucket":${bucketId},${bytesText('key', key)},"revision":${stored.revision},${value}}`;
+  }
+  const [newest, ...older] = [...versionsOf(stored)] as [Version, ...Version[]];
+  const isValue = newest.kind === KeyChange.Put;
+  return JSON.stringify({
+    bucket: bucketId,
+    ...bytesField('key', key),
+    ...versionFields(newest),
+    ...(isValue && stored.expiresAtMs > 0 ? { expiresAtMs: stored.expiresAtMs } : {}),
+    ...(lease === undefined ? {} : bytesField('lease', lease.name)),
+    ...(isValue && stored.expiresAtMs > 0 && lease?.isLegacy === false ? { isOwnExpiry: true } : {}),
+    ...(older.length === 0 ? {} : { history: older.map(versionFields) }),
+  });
+}
+
+/** What an earlier backup has of the key counts no more. */
+export const goneLine = ({ bucketId, key }: KeyOfLine): string =>
+  JSON.stringify({ bucket: bucketId, ...bytesField('key', key), gone: true });
+
+export const leaseLine = (bucketId: BucketId, name: Buffer, ttlMs: number): string =>
+  JSON.stringify({ bucket: bucketId, ...bytesField('lease', name), ttlMs });
+
+export const lockLine = (attempt: Buffer): string =>
+  JSON.stringify({ attempt: attempt.toString('base64'), isOpen: true });
+export const decisionLine = (attempt: Buffer, branch: number): string =>
+  JSON.stringify({ attempt: attempt.toString('base64'), branch });

@@ -1,0 +1,54 @@
+/** Keys that transactions had at the moment of a backup, as what was decided elsewhere by then leaves them. */
+import { emptyBytes } from '../../../base/index.js';
+import {
+  Branch,
+  type CopyFacts,
+  decodeKeyLock,
+  KeyChange,
+  type KeyLock,
+  type KeyName,
+  type KeyPlan,
+} from '../../../protocol/wire/index.js';
+import type { EnginePair } from '../../engine/index.js';
+import { decodeValue, encodedValueBytes, isLive, type StoredValue, writeValue } from '../records/stored-values.js';
+import { readTransactionKey } from '../records/transaction-records.js';
+import { isRemoved, removedAtMs, versionsAfter } from '../records/versions.js';
+
+const planOf = ({ thenPlan, elsePlan }: KeyLock, branch: number): KeyPlan | null =>
+  branch === Branch.Then ? thenPlan : elsePlan;
+
+/** A key that a transaction had, which was decided for, and what becomes of it; undefined: it stays as it is. */
+export function settledIn(
+  [key, record]: EnginePair,
+  branches: ReadonlyMap<string, number>,
+): { readonly name: KeyName; readonly plan: KeyPlan } | undefined {
+  const about = readTransactionKey(key);
+  if (!('lock' in about)) return undefined;
+  const lock = decodeKeyLock(record);
+  const branch = branches.get(lock.attempt.toString('base64'));
+  const plan = branch === undefined ? null : planOf(lock, branch);
+  return plan === null ? undefined : { name: about.lock, plan };
+}
+
+/** As the key would have been a moment later; undefined: it would have been gone. See `KeyWriter`. */
+export function settledValue(
+  { isRemoved: isGone, value, expiresAtMs, maxVersions }: KeyPlan,
+  held: StoredValue | undefined,
+  { revision, timeMs }: CopyFacts,
+): StoredValue | undefined {
+  const keepsVersions = maxVersions > 1;
+  const wasRemoved = held !== undefined && isRemoved(held);
+  // It was gone before, and stays as it is.
+  if (isGone && (held === undefined || wasRemoved)) return keepsVersions ? held : undefined;
+  const isOver = held !== undefined && !wasRemoved && !isLive(held, timeMs);
+  const ended = isOver && !isGone && keepsVersions ? revision + 1 : 0;
+  const kind = isGone ? (isOver ? KeyChange.Expire : KeyChange.Delete) : KeyChange.Put;
+  const versions = keepsVersions
+    ? versionsAfter({ writtenAtMs: timeMs, kind }, value.length, held, maxVersions, ended)
+    : emptyBytes;
+  if (isGone && versions.length === 0) return undefined;
+  const endMs = isGone ? removedAtMs : expiresAtMs;
+  const encoded = Buffer.alloc(encodedValueBytes(endMs, value, false, versions));
+  writeValue(encoded, 0, Math.max(revision, ended) + 1, endMs, value, false, versions);
+  return decodeValue(encoded);
+}

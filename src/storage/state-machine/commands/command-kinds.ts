@@ -1,0 +1,92 @@
+/** The commands by their kinds. */
+import { assert } from '../../../base/index.js';
+import { type Command, CommandKind, ConditionKind } from '../../../protocol/wire/index.js';
+import { append } from './append.js';
+import { barrier } from './barrier.js';
+import { deleteKey } from './delete.js';
+import { digest } from './digest.js';
+import { dropBucket } from './drop-bucket.js';
+import type { Effect } from './effect.js';
+import { endLease } from './end-lease.js';
+import { evict } from './evict.js';
+import { expireLeased } from './expire-leased.js';
+import { grantLease } from './grant-lease.js';
+import { increment } from './increment.js';
+import { migrateLeased } from './migrate-leased.js';
+import { purge } from './purge.js';
+import { put } from './put.js';
+import { reclaim } from './reclaim.js';
+import { recover } from './recover.js';
+import { refuse } from './refuse.js';
+import { restore } from './restore.js';
+import { setUniqueFields } from './set-unique-fields.js';
+import { split } from './split.js';
+import { touch } from './touch.js';
+
+/** All but transactions, which are about several keys. */
+const effects: Readonly<Partial<Record<CommandKind, Effect>>> = {
+  [CommandKind.Put]: put,
+  [CommandKind.Delete]: deleteKey,
+  [CommandKind.Increment]: increment,
+  [CommandKind.Append]: append,
+  [CommandKind.Touch]: touch,
+  [CommandKind.Reclaim]: reclaim,
+  [CommandKind.Purge]: purge,
+  [CommandKind.Evict]: evict,
+  [CommandKind.Refuse]: refuse,
+  [CommandKind.GrantLease]: grantLease,
+  [CommandKind.EndLease]: endLease,
+  [CommandKind.ExpireLeased]: expireLeased,
+  [CommandKind.MigrateLeased]: migrateLeased,
+  [CommandKind.DropBucket]: dropBucket,
+  [CommandKind.Digest]: digest,
+  [CommandKind.UniqueFields]: setUniqueFields,
+  [CommandKind.Barrier]: barrier,
+  [CommandKind.Restore]: restore,
+  [CommandKind.Split]: split,
+  [CommandKind.Recover]: recover,
+};
+
+export function effectOf(kind: CommandKind): Effect {
+  const effect = effects[kind];
+  assert(effect !== undefined, () => `unexpected kind of command: ${kind}`);
+  return effect;
+}
+
+/** Whether its key is the name of a lease. */
+const isOfLease = (kind: CommandKind): boolean => kind === CommandKind.GrantLease || kind === CommandKind.EndLease;
+
+/** Whether the outcome of a command depends on what its key held before. */
+export const needsOldValue = ({ kind, condition, maxOldValueBytes, maxVersions, fullBuckets }: Command): boolean =>
+  (kind !== CommandKind.Put && kind !== CommandKind.Restore && !isOfLease(kind)) ||
+  condition !== ConditionKind.None ||
+  maxOldValueBytes > 0 ||
+  maxVersions > 1 ||
+  fullBuckets !== undefined;
+
+/** Whether a command reads the bytes of the old value, in a bucket without indexes. Others need its revision, expiry time and size. */
+export function needsOldBytes({ kind, condition, maxOldValueBytes, maxVersions, fullBuckets }: Command): boolean {
+  if (condition === ConditionKind.Value || maxOldValueBytes > 0) return true;
+  switch (kind) {
+    case CommandKind.Purge:
+    case CommandKind.Evict:
+    case CommandKind.Refuse:
+      return false;
+    case CommandKind.Delete:
+    case CommandKind.Reclaim:
+    case CommandKind.ExpireLeased:
+      return maxVersions > 1;
+    case CommandKind.Put:
+      return maxVersions > 1 || fullBuckets !== undefined;
+    default:
+      return true;
+  }
+}
+
+/** Whether it is about one key. */
+export const hasKey = ({ kind }: Command): boolean =>
+  kind === CommandKind.Restore || (kind !== CommandKind.Transaction && kind < CommandKind.DropBucket);
+
+/** Whether it has something to do although its bucket was dropped, as the end of an orphaned lease has; the others do nothing then. */
+export const outlivesBucket = ({ kind }: Command): boolean =>
+  kind === CommandKind.DropBucket || kind === CommandKind.Reclaim || kind === CommandKind.EndLease;

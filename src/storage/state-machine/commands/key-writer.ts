@@ -1,0 +1,287 @@
+/**
+ * Writes what commands make of a shard's keys: the value goes to memory, and with it to the engine, and what follows from it there. Hot:
+ * nothing is made for a put beside its bytes.
+ */
+import { type BucketId, emptyBytes, supports, systemBucketId } from '../../../base/index.js';
+import { ringHash } from '../../../protocol/ring/index.js';
+import { type Barrier, type Command, KeyChange, type Version } from '../../../protocol/wire/index.js';
+import type { ChangeRing } from '../changes/change-ring.js';
+import { encodeRemoval, encodeRemovalsFrom, forgottenKey, removalKey } from '../changes/removals.js';
+import { type Held, heldIn } from '../indexes/field-entries.js';
+import type { Lease } from '../leases/lease-table.js';
+import { dataKey, expiryKey, indexValue, SystemKind, systemKey } from '../records/keys.js';
+import { type StoredValue, storedBytesOf, valueIn, versionsIn } from '../records/stored-values.js';
+import { isRemoved, removedAtMs } from '../records/versions.js';
+import type { HeldBuckets } from '../shards/held-buckets.js';
+import { encodeDroppedBuckets } from '../shards/shard-records.js';
+import type { ShardState } from '../shards/shard-state.js';
+import type { WritePipeline } from '../shards/write-pipeline.js';
+import type { Reader } from '../values/reader.js';
+import type { ValueTable } from '../values/value-table.js';
+import { type Keeping, versionsEndMs, versionsWith } from './kept-versions.js';
+
+/** What the engine said of a key that is there: all of it where versions are kept. */
+type Known = Pick<StoredValue, 'expiresAtMs'> & Partial<StoredValue>;
+
+/** The key of a command, and how many versions it keeps. */
+type KeyOf = Pick<Command, 'bucketId' | 'key'> & Keeping;
+
+const dataKeyOf = ({ bucketId, key }: KeyOf): Buffer => dataKey(bucketId, ringHash(key), key);
+
+export type KeyWriterParts = {
+  readonly pipeline: WritePipeline;
+  readonly values: ValueTable;
+  readonly reader: Reader;
+  readonly buckets: HeldBuckets;
+  readonly changes: ChangeRing;
+  /** See `ExpiryHints`. */
+  readonly hints: { noteGrowth(hints: number): void };
+  /** See `RemovalKeeper`. */
+  readonly removals: { trim(shard: ShardState): void };
+  readonly onDropped: (shard: ShardState, bucketId: BucketId) => void;
+};
+
+export class KeyWriter {
+  constructor(private readonly parts: KeyWriterParts) {}
+
+  /** Gives the revision. `before` is what the engine was asked for, if it was: memory need not know the key. `field` is stored in place of the revision. */
+  put(shard: ShardState, of: KeyOf, expiresAtMs: number, value: Buffer, before?: Known, field?: number): number {
+    const { values, pipeline, reader, buckets, changes } = this.parts;
+    const { bucketId, key } = of;
+    const reference = values.find(bucketId, key);
+    const isKnown = reference !== 0 && !values.isDeleted(reference);
+    const expiredAtMs = isKnown ? values.expiresAtMs(reference) : (before?.expiresAtMs ?? 0);
+    const isAdded = !isKnown && before === undefined;
+    const versions = versionsWith(shard, of, KeyChange.Put, value.length, before as StoredValue | undefined);
+    const revision = ++shard.revision;
+    const pending = pipeline.pendingOf(shard);
+    const { hasChecksums } = shard;
+    const { values: into } = pending;
+    const oldBytes = before && storedBytesOf(before);
+    const stored = field ?? revision;
+    values.put(into, reference, bucketId, key, stored, expiresAtMs, value, isAdded, hasChecksums, versions, oldBytes);
+    buckets.noteWritten(bucketId);
+    if (isAdded) pipeline.noteAdded(bucketId, key);
+    if (expiredAtMs > removedAtMs && expiredAtMs !== expiresAtMs) this.removeHint(shard, of, expiredAtMs);
+    if (expiresAtMs > 0) this.addHint(shard, of, expiresAtMs);
+    reader.noteMutation(bucketId, key);
+    if (shard.leases.keyCount > 0) shard.leases.letGo(pending, bucketId, key);
+    changes.note(shard, KeyChange.Put, bucketId, key, value, expiresAtMs);
+    if (shard.hasIndexOf(bucketId)) this.index(shard, of, before as StoredValue | undefined, { value, expiresAtMs });
+    return revision;
+  }
+
+  /** A put that attaches the key to a lease. */
+  putLeased(shard: ShardState, command: Command, lease: Lease, before?: Known): number {
+    const revision = this.put(shard, command, shard.expiryOf(command.expiresAtMs), command.value, before);
+    this.parts.changes.noteLeased(shard);
+    this.hang(shard, lease, command, revision);
+    return revision;
+  }
+
+  /** The key is as it was elsewhere, with its revision: nobody is told of a change. */
+  restore(shard: ShardState, of: KeyOf, newest: Version, endMs: number, versions: Buffer): void {
+    const { values, pipeline, reader, buckets } = this.parts;
+    const { bucketId, key } = of;
+    const { revision, value, writtenAtMs } = newest;
+    const reference = values.find(bucketId, key);
+    const isAdded = reference === 0 || values.isDeleted(reference);
+    const pending = pipeline.pendingOf(shard);
+    const { hasChecksums } = shard;
+    values.put(pending.values, reference, bucketId, key, revision, endMs, value, isAdded, hasChecksums, versions);
+    buckets.noteWritten(bucketId);
+    if (isAdded) pipeline.noteAdded(bucketId, key);
+    if (endMs > 0) this.addHint(shard, of, endMs === removedAtMs ? writtenAtMs : endMs);
+    reader.noteMutation(bucketId, key);
+    if (shard.leases.keyCount > 0) shard.leases.letGo(pending, bucketId, key);
+    if (shard.hasIndexOf(bucketId)) this.index(shard, of, undefined, { value, expiresAtMs: endMs });
+  }
+
+  /** Somebody removes a key that is there. Gives the revision. `before`: what it held. */
+  remove(shard: ShardState, of: KeyOf, before: StoredValue): number {
+    const revision = this.noteRemoval(shard, of, KeyChange.Delete);
+    this.end(shard, of, revision, KeyChange.Delete, before, before);
+    return revision;
+  }
+
+  /** The same, and none of the versions stays that it had. */
+  purge(shard: ShardState, of: KeyOf, before: StoredValue): number {
+    const revision = this.noteRemoval(shard, of, KeyChange.Delete);
+    this.end(shard, of, revision, KeyChange.Delete, before, undefined);
+    return revision;
+  }
+
+  /** What a key held, and what it holds from now on; undefined: nothing. */
+  private index(
+    shard: ShardState,
+    { bucketId, key }: KeyOf,
+    before: StoredValue | undefined,
+    after: Held | undefined,
+  ): void {
+    const { indexChanges } = this.parts.pipeline.pendingOf(shard);
+    shard.indexes?.note(indexChanges, bucketId, key, heldIn(before), after);
+  }
+
+  /** The time of the key is over. Gives the revision, 0 where the shard's rules have none for it. */
+  expire(shard: ShardState, of: KeyOf, before: StoredValue): number {
+    if (isRemoved(before)) {
+      this.expireVersions(shard, of, before);
+      return 0;
+    }
+    const revision = supports(shard.featureLevel, 'removalRecords') ? this.noteRemoval(shard, of, KeyChange.Expire) : 0;
+    this.end(shard, of, revision, KeyChange.Expire, before, before);
+    return revision;
+  }
+
+  /** What is left of a key are its versions, or nothing. `kept`: what it held, where that stays as a version. */
+  private end(
+    shard: ShardState,
+    of: KeyOf,
+    revision: number,
+    kind: KeyChange,
+    before: StoredValue,
+    kept: StoredValue | undefined,
+  ): void {
+    if (shard.hasIndexOf(of.bucketId)) this.index(shard, of, before, undefined);
+    if (shard.leases.keyCount > 0) shard.leases.letGo(this.parts.pipeline.pendingOf(shard), of.bucketId, of.key);
+    // A hint that is due goes with the leader's `Reclaim`.
+    if (before.expiresAtMs > shard.timeMs) this.removeHint(shard, of, before.expiresAtMs);
+    const versions = versionsWith(shard, of, kind, 0, kept);
+    if (versions.length === 0) {
+      this.forget(shard, of);
+      return;
+    }
+    const { values, pipeline, reader } = this.parts;
+    const { bucketId, key } = of;
+    const { values: gathered } = pipeline.pendingOf(shard);
+    const reference = values.find(bucketId, key);
+    const { hasChecksums } = shard;
+    values.put(gathered, reference, bucketId, key, revision, removedAtMs, emptyBytes, false, hasChecksums, versions);
+    reader.noteMutation(bucketId, key);
+    // Whoever leads knows for how long they stay, and says it when this is found.
+    this.addHint(shard, of, shard.timeMs);
+  }
+
+  /** The key was removed before, and nobody is told of it again. */
+  private expireVersions(shard: ShardState, of: KeyOf, left: StoredValue): void {
+    const endMs = versionsEndMs(left, of);
+    if (endMs <= shard.timeMs) this.forgetVersions(shard, of);
+    else if (Number.isFinite(endMs)) this.addHint(shard, of, endMs);
+  }
+
+  /** Who watches knows that the key went. A backup has its versions, and one that builds on it has to know that they are there no more. */
+  private forgetVersions(shard: ShardState, of: KeyOf): void {
+    this.forget(shard, of);
+    if (!supports(shard.featureLevel, 'incrementalBackups')) return;
+    const record = encodeRemoval(KeyChange.Expire, shard.timeMs, of.bucketId, of.key);
+    this.putRemoval(shard, forgottenKey(shard.shardId, shard.revision, of.bucketId, of.key), record);
+  }
+
+  private putRemoval(shard: ShardState, key: Buffer, record: Buffer): void {
+    this.parts.pipeline.pendingOf(shard).put(key, record);
+    if (shard.removals.add(key.length + record.length)) this.parts.removals.trim(shard);
+  }
+
+  private noteRemoval(shard: ShardState, of: KeyOf, kind: KeyChange): number {
+    const { bucketId, key } = of;
+    const revision = this.noteGone(shard, of, kind);
+    if (!supports(shard.featureLevel, 'removalRecords')) return revision;
+    this.putRemoval(shard, removalKey(shard.shardId, revision), encodeRemoval(kind, shard.timeMs, bucketId, key));
+    return revision;
+  }
+
+  /** From here on every removal leaves its record. */
+  beginRemovals(shard: ShardState): void {
+    shard.removalsFrom = shard.revision;
+    this.parts.pipeline.pendingOf(shard).put(removalKey(shard.shardId, 0), encodeRemovalsFrom(shard.revision));
+  }
+
+  /** Tells whoever watches; gives the revision. */
+  noteGone(shard: ShardState, { bucketId, key }: KeyOf, kind: KeyChange): number {
+    const revision = ++shard.revision;
+    this.parts.changes.note(shard, kind, bucketId, key, undefined, 0);
+    return revision;
+  }
+
+  /** The key is there no more, and nobody is told. */
+  forget(shard: ShardState, { bucketId, key }: KeyOf): void {
+    const { values, pipeline, reader } = this.parts;
+    values.delete(pipeline.pendingOf(shard).values, values.find(bucketId, key), bucketId, key);
+    reader.noteMutation(bucketId, key);
+  }
+
+  private addHint(shard: ShardState, of: KeyOf, expiresAtMs: number): void {
+    this.parts.pipeline.pendingOf(shard).put(expiryKey(expiresAtMs, dataKeyOf(of)), indexValue);
+    this.parts.hints.noteGrowth(1);
+  }
+
+  /** That the key expires at this time is said no more. */
+  removeHint(shard: ShardState, of: KeyOf, expiresAtMs: number): void {
+    if (expiresAtMs === 0) return;
+    this.parts.pipeline.pendingOf(shard).delete(expiryKey(expiresAtMs, dataKeyOf(of)));
+    this.parts.hints.noteGrowth(-1);
+  }
+
+  /** Gives the revision, by which this lease differs from all others. It is of no key, so nobody is told of a change. */
+  grantLease(shard: ShardState, bucketId: BucketId, name: Buffer, ttlMs: number): number {
+    const revision = this.noteGone(shard, { bucketId: systemBucketId, key: emptyBytes }, KeyChange.Delete);
+    const isLegacy = !supports(shard.featureLevel, 'leaseRecords');
+    shard.leases.grant(this.parts.pipeline.pendingOf(shard), { bucketId, name, revision, ttlMs, isLegacy });
+    return revision;
+  }
+
+  endLease(shard: ShardState, lease: Lease): void {
+    shard.leases.end(this.parts.pipeline.pendingOf(shard), lease);
+  }
+
+  /** The key was just written, with this revision, and hangs on the lease from here on. */
+  hang(shard: ShardState, lease: Lease, { bucketId, key }: KeyOf, revision: number): void {
+    const isLegacy = !supports(shard.featureLevel, 'leaseRecords');
+    shard.leases.hang(this.parts.pipeline.pendingOf(shard), lease, { bucketId, key, revision, isLegacy });
+  }
+
+  /** The key is on the lease by a record of the shard's feature level, in place of any that it had. */
+  reattach(shard: ShardState, lease: Lease, of: KeyOf, revision: number): void {
+    shard.leases.letGo(this.parts.pipeline.pendingOf(shard), of.bucketId, of.key);
+    this.hang(shard, lease, of, revision);
+  }
+
+  noteMigrated(shard: ShardState, lease: Lease): void {
+    shard.leases.noteMigrated(this.parts.pipeline.pendingOf(shard), lease);
+  }
+
+  /** The key keeps its revision, which is its place in the line of a lock. So watchers are not told. */
+  removeExpiry(shard: ShardState, of: KeyOf, held: StoredValue): void {
+    const { values, pipeline, reader } = this.parts;
+    const { bucketId, key } = of;
+    const [value, versions] = [Buffer.from(valueIn(held)), Buffer.from(versionsIn(held))];
+    if (shard.hasIndexOf(bucketId)) this.index(shard, of, held, { value, expiresAtMs: 0 });
+    const { values: gathered } = pipeline.pendingOf(shard);
+    const reference = values.find(bucketId, key);
+    values.put(gathered, reference, bucketId, key, held.revision, 0, value, false, shard.hasChecksums, versions);
+    this.removeHint(shard, of, held.expiresAtMs);
+    reader.noteMutation(bucketId, key);
+  }
+
+  /** A backup has the shard as it is now. */
+  noteCut(shard: ShardState, { cut, over }: Barrier): void {
+    shard.cuts = shard.cuts.with({ name: cut, revision: shard.revision, timeMs: shard.timeMs }, over);
+    this.parts.pipeline.pendingOf(shard).put(systemKey(shard.shardId, SystemKind.Cuts), shard.cuts.encode());
+  }
+
+  noteUniqueFields(shard: ShardState): void {
+    const key = systemKey(shard.shardId, SystemKind.UniqueFields);
+    this.parts.pipeline.pendingOf(shard).put(key, shard.uniqueFields.encode());
+  }
+
+  /** The shard has dropped the bucket just now. */
+  noteDropped(shard: ShardState, bucketId: BucketId, keepsLeases = false): void {
+    const key = systemKey(shard.shardId, SystemKind.DroppedBuckets);
+    const pending = this.parts.pipeline.pendingOf(shard);
+    pending.put(key, encodeDroppedBuckets(shard.droppedBuckets, shard.featureLevel));
+    if (keepsLeases) shard.leases.orphanBucket(pending, bucketId);
+    else shard.leases.dropBucket(pending, bucketId);
+    if (shard.uniqueFields.drop(bucketId)) this.noteUniqueFields(shard);
+    this.parts.onDropped(shard, bucketId);
+  }
+}

@@ -1,0 +1,122 @@
+/**
+ * Bounds the old values that a node holds in order to apply entries, over all its shards.
+ *
+ * Invariants:
+ * 1. Nothing here changes an outcome. It decides when values are read, and how a leader divides commands among entries.
+ * 2. Entries that do not fit into the shared budget are applied one at a time on the whole node.
+ */
+import type { ShardId } from '../../../base/index.js';
+import type { Command, CommandBatch, KeyName } from '../../../protocol/wire/index.js';
+import type { IndexEntry } from '../records/index-entries.js';
+import type { ShardState } from '../shards/shard-state.js';
+import type { WritePipeline } from '../shards/write-pipeline.js';
+import type { Reader } from '../values/reader.js';
+import { dataKeyOf, keptBytesOf, maxReadBytes, unknownKeysOf, unsizedBytes } from './look-ups.js';
+
+/** A leader begins a new entry when the old values that its commands need whole would exceed this. */
+export const maxEntryOldBytes = 16 * 1024 * 1024;
+/** For the look-ups of all shards together. */
+const maxSharedBytes = 2 * maxReadBytes;
+/** A look-up of this size never waits. */
+const negligibleBytes = 64 * 1024;
+const maxForeseenValueBytes = 4096;
+/** Keys that are read ahead at a time without asking for their sizes. */
+const maxForeseenUnsized = 16;
+
+const isWorthForeseeing = (entry: IndexEntry | undefined): boolean =>
+  typeof entry === 'object' ? entry.bytes <= maxForeseenValueBytes : entry === 'small';
+
+export class OldValues {
+  private sharedBytes = 0;
+  private foreseenUnsized = 0;
+  /** The first has the turn. */
+  private readonly turns: (() => void)[] = [];
+  /** The engine is about to close: no further read may begin. */
+  isStopped = false;
+  readonly counters = { entriesAppliedAlone: 0 };
+
+  constructor(
+    private readonly shards: ReadonlyMap<ShardId, ShardState>,
+    private readonly reader: Reader,
+    private readonly pipeline: WritePipeline,
+  ) {}
+
+  /** The bytes of old values that replicas will hold for a command, as far as this node's memory tells. */
+  bytesFor(shardId: ShardId, command: Command): number {
+    const shard = this.shards.get(shardId);
+    return shard === undefined ? 0 : keptBytesOf(shard, command, this.reader);
+  }
+
+  /** Divides commands among entries, in their order. */
+  divide(shardId: ShardId, commands: readonly Command[]): Command[][] {
+    const entries: Command[][] = [];
+    let entryBytes = Number.POSITIVE_INFINITY;
+    for (const command of commands) {
+      const bytes = this.bytesFor(shardId, command);
+      if (entryBytes + bytes > maxEntryOldBytes) {
+        entries.push([]);
+        entryBytes = 0;
+      }
+      entries.at(-1)?.push(command);
+      entryBytes += bytes;
+    }
+    return entries;
+  }
+
+  /** Reads into memory what is going to decide about commands that are not applied yet. Of many values it reads only the small ones. */
+  foresee(shard: ShardState, batch: CommandBatch): void {
+    const names = unknownKeysOf(shard, batch, this.reader);
+    if (names.length > 0) this.readAhead(names);
+  }
+
+  private readAhead(names: readonly KeyName[]): void {
+    const { reader } = this;
+    if (this.foreseenUnsized + names.length <= maxForeseenUnsized) {
+      this.foreseenUnsized += names.length;
+      reader.foresee(names.map(dataKeyOf), () => {
+        this.foreseenUnsized -= names.length;
+      });
+      return;
+    }
+    reader.heads.entries(names, (entries) => {
+      const small = names.filter((_, at) => isWorthForeseeing(entries[at]));
+      if (small.length > 0 && !this.isStopped) reader.foresee(small.map(dataKeyOf));
+    });
+  }
+
+  /** Whether one look-up may hold so much now. Commands may write as much again, so the engine must not be behind. */
+  admits(bytes: number): boolean {
+    if (bytes <= negligibleBytes) return true;
+    return bytes <= maxReadBytes && this.sharedBytes + bytes <= maxSharedBytes && !this.pipeline.isBehind;
+  }
+
+  /** The bytes to reserve for a look-up whose sizes are not asked for first; undefined: they have to be. Half of the budget stays free. */
+  guess(heldBytes: number, unknownKeys: number): number | undefined {
+    const bytes = heldBytes + unknownKeys * unsizedBytes;
+    return this.sharedBytes + bytes <= maxReadBytes && this.admits(bytes) ? bytes : undefined;
+  }
+
+  reserve(bytes: number): void {
+    this.sharedBytes += bytes;
+  }
+
+  release(bytes: number): void {
+    this.sharedBytes -= bytes;
+  }
+
+  /** Runs `apply` after all earlier turns have ended. It has to call `endTurn`. */
+  inTurn(apply: () => void): void {
+    this.counters.entriesAppliedAlone++;
+    if (this.turns.push(apply) === 1) apply();
+  }
+
+  /** If the shard has much to write, the next turn begins when the engine has it. */
+  endTurn(shard: ShardState): void {
+    const next = (): void => {
+      this.turns.shift();
+      this.turns[0]?.();
+    };
+    if (this.pipeline.hasFullBatch(shard)) this.pipeline.whenWritten(shard, next);
+    else next();
+  }
+}

@@ -1,0 +1,37 @@
+/** Put: the key has this value from now on. Hot. */
+import { type Command, codeNumber, decodeLease } from '../../../protocol/wire/index.js';
+import { maxHangingKeys } from '../leases/lease-table.js';
+import type { StoredValue } from '../records/stored-values.js';
+import type { Outcome } from '../sessions/outcome.js';
+import type { ShardState } from '../shards/shard-state.js';
+import type { Effect, KeyEffect } from './effect.js';
+import type { KeyWriter } from './key-writer.js';
+
+const leaseOver = codeNumber('LEASE_OVER');
+const tooLarge = codeNumber('TOO_LARGE');
+
+export const put: Effect = (writer, shard, command, before) =>
+  command.lease === undefined
+    ? plainPut(writer, shard, command, before)
+    : putLeased(writer, shard, command, command.lease, before);
+
+/** The value hangs on nothing. */
+export const plainPut: KeyEffect = (writer, shard, command, before) => {
+  const revision = writer.put(shard, command, shard.expiryOf(command.expiresAtMs), command.value, before);
+  return { code: 0, revision, found: true };
+};
+
+/** The value stays for as long as its lease, at most. */
+function putLeased(
+  writer: KeyWriter,
+  shard: ShardState,
+  command: Command,
+  reference: Buffer,
+  before?: StoredValue,
+): Outcome {
+  const { name, revision: wanted } = decodeLease(reference);
+  const lease = shard.leases.find(command.bucketId, name, wanted);
+  if (lease === undefined) return { code: leaseOver, revision: 0, found: false };
+  if (shard.leases.keyCount >= maxHangingKeys) return { code: tooLarge, revision: 0, found: false };
+  return { code: 0, revision: writer.putLeased(shard, command, lease, before), found: true };
+}

@@ -1,0 +1,33 @@
+/**
+ * Restore: the key holds what it had in a backup, under the revision of that time. Whatever the shard gives from here on is greater than all
+ * that were given out before the backup was restored.
+ */
+import {
+  type Command,
+  codeNumber,
+  decodeLease,
+  decodeRestored,
+  KeyChange,
+  type Version,
+} from '../../../protocol/wire/index.js';
+import { removedAtMs, versionsBehind } from '../records/versions.js';
+import type { Effect } from './effect.js';
+
+const leaseOver = codeNumber('LEASE_OVER');
+
+const leaseNameOf = ({ lease }: Command): Buffer | undefined =>
+  lease === undefined ? undefined : decodeLease(lease).name;
+
+export const restore: Effect = (writer, shard, command) => {
+  if (command.expectedRevision > shard.revision) shard.revision = command.expectedRevision;
+  if (command.value.length === 0) return { code: 0, revision: shard.revision, found: false };
+  const { versions, expiresAtMs } = decodeRestored(command.value);
+  const newest = versions[0] as Version;
+  const name = leaseNameOf(command);
+  const lease = name === undefined ? undefined : shard.leases.find(command.bucketId, name);
+  if (name !== undefined && lease === undefined) return { code: leaseOver, revision: 0, found: false };
+  const endMs = newest.kind === KeyChange.Put ? expiresAtMs : removedAtMs;
+  writer.restore(shard, command, newest, endMs, versionsBehind(versions as readonly [Version, ...Version[]]));
+  if (lease !== undefined) writer.hang(shard, lease, command, newest.revision);
+  return { code: 0, revision: newest.revision, found: true };
+};

@@ -1,0 +1,14 @@
+/** Split: no key changes. What becomes of the shard takes many turns, before and after the entry (`Splitter`). */
+
+import { CommandKind, decodeSplitOrder, type SplitOrder } from '../../../protocol/wire/index.js';
+import type { Entry } from '../../../raft/index.js';
+import type { Effect } from './effect.js';
+import { type PreparedEntry, prepare } from './prepared-entry.js';
+
+export const split: Effect = () => ({ code: 0, revision: 0, found: true });
+
+/** The command stands alone in its entry. Said again, as by the next leader, it changes nothing. */
+export const splitOrderIn = ({ commands }: PreparedEntry): SplitOrder | undefined =>
+  commands[0]?.kind === CommandKind.Split ? decodeSplitOrder(commands[0].value) : undefined;
+
+export const splitOrderOf = (entry: Entry): SplitOrder | undefined => splitOrderIn(prepare(entry));

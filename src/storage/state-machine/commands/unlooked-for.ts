@@ -1,0 +1,53 @@
+/** Whether a single write brings in a value that may exist once: nobody has looked for it in other shards. */
+import { emptyBytes, supports } from '../../../base/index.js';
+import { type Command, CommandKind, type KeyName, type TransactionOperation } from '../../../protocol/wire/index.js';
+import { heldIn } from '../indexes/field-entries.js';
+import type { StoredValue } from '../records/stored-values.js';
+import type { ShardState } from '../shards/shard-state.js';
+import { append } from './append.js';
+import { increment } from './increment.js';
+import { plannedChange } from './planned-change.js';
+
+/** undefined: the key gets no value. */
+export function valueAfter(
+  shard: ShardState,
+  command: Command,
+  held: StoredValue | undefined,
+  current: StoredValue | undefined,
+): Buffer | undefined {
+  const { kind } = command;
+  if (kind === CommandKind.Put) return command.value;
+  if (kind !== CommandKind.Increment && kind !== CommandKind.Append) return undefined;
+  const effect = kind === CommandKind.Increment ? increment : append;
+  return plannedChange(effect, shard, command, held, current).plan?.value;
+}
+
+export function bringsUnlookedFor(
+  shard: ShardState,
+  command: Command,
+  held: StoredValue | undefined,
+  current: StoredValue | undefined,
+): boolean {
+  if (!shard.uniqueFields.has(command.bucketId)) return false;
+  const value = valueAfter(shard, command, held, current);
+  return value !== undefined && isUnlookedFor(shard, command, held, value);
+}
+
+/**
+ * Whether a write adds something to a unique index that its coordinator has not checked. A coordinator that names the indexes refuses too
+ * long a list itself. The refusal is NOT_UNIQUE in every case: a single write of release 0.2 takes any other one of its step for success.
+ */
+export function isUnlookedFor(
+  { uniqueFields, featureLevel }: ShardState,
+  write: KeyName & Pick<TransactionOperation, 'isUnique' | 'checkedIndexes'>,
+  held: StoredValue | undefined,
+  value: Buffer,
+): boolean {
+  if (!uniqueFields.has(write.bucketId)) return false;
+  const { isUnique = false, checkedIndexes = emptyBytes } = write;
+  if (!supports(featureLevel, 'checkedIndexes'))
+    return !isUnique && uniqueFields.additionsOf(write, heldIn(held), value).hasNewValue;
+  const { hasNewValue, isTooLong } = uniqueFields.additionsOf(write, heldIn(held), value, checkedIndexes);
+  const isCheckedForAll = isUnique && checkedIndexes.length === 0;
+  return isTooLong || (hasNewValue && !isCheckedForAll);
+}

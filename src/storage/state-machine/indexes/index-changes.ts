@@ -1,0 +1,67 @@
+/**
+ * What a shard's mutations did to the indexes of its buckets and the engine does not show yet: queries lay it over what that shows. Names
+ * are keys of the engine as map keys, whose order is that of the bytes.
+ */
+import { lowerBound } from '../../../base/index.js';
+import type { EngineBatch } from '../../engine/index.js';
+
+/** null: the entry goes. */
+export type EntryChange = readonly [name: string, record: Buffer | null];
+
+/** What a change takes beside its bytes; rough. */
+const overheadBytes = 96;
+
+export class IndexChanges {
+  private readonly records = new Map<string, Buffer | null>();
+  private readonly names: string[] = [];
+  private isSorted = true;
+  private writing: { readonly batch: EngineBatch; next: number } | undefined;
+  bytes = 0;
+
+  get size(): number {
+    return this.names.length;
+  }
+
+  set(name: string, record: Buffer | null): void {
+    if (!this.records.has(name)) {
+      this.names.push(name);
+      this.isSorted = false;
+      this.bytes += name.length + overheadBytes;
+    }
+    this.records.set(name, record);
+    this.bytes += record?.length ?? 0;
+  }
+
+  /** From `gte` to before `lt`, in order. */
+  within(gte: string, lt: string): readonly EntryChange[] {
+    if (!this.isSorted) this.names.sort();
+    this.isSorted = true;
+    const start = lowerBound(this.names, (name) => name < gte);
+    const end = lowerBound(this.names, (name) => name < lt);
+    return this.names.slice(start, end).map((name) => [name, this.records.get(name) as Buffer | null]);
+  }
+
+  /** Nothing changes here any more, and all of it is going into the batch. */
+  beginWriting(batch: EngineBatch): void {
+    if (!this.isSorted) this.names.sort();
+    this.isSorted = true;
+    this.writing = { batch, next: 0 };
+  }
+
+  /** Puts at most `count` more into the batch; how many fewer there were. */
+  write(count: number): number {
+    const { names, records } = this;
+    const writing = this.writing;
+    if (writing === undefined) return count;
+    const end = Math.min(names.length, writing.next + count);
+    const left = count - (end - writing.next);
+    for (; writing.next < end; writing.next++) {
+      const name = names[writing.next] as string;
+      const record = records.get(name);
+      const key = Buffer.from(name, 'latin1');
+      if (record == null) writing.batch.delete(key);
+      else writing.batch.put(key, record);
+    }
+    return left;
+  }
+}

@@ -1,0 +1,62 @@
+/**
+ * Leases as records of their shard (docs/data-format.md).
+ *
+ *   lease       = time to live:u48 flags:u8 bucket:u16 name      under the revision of its grant
+ *   hanging key = revision of its lease:u48 bucket:u16 key       under the revision of its write, its bucket:u16 and its key
+ *
+ * A legacy record is one from before feature level 15. That of a key is under the revision alone, which recurs after a restore.
+ */
+import type { BucketId, ShardId } from '../../../base/index.js';
+import { copyBytes, SystemKind, systemKey } from '../records/keys.js';
+import { u16At, u48At, writeU16, writeU48 } from '../records/numbers.js';
+import type { HangingKey, Lease } from './lease-table.js';
+
+/** Of a record's key. */
+const revisionAt = 4;
+const leaseHeaderBytes = 9;
+const keyHeaderBytes = 8;
+const legacyKeyBytes = 10;
+const overFlag = 1;
+const currentFlag = 2;
+
+export function hangingRecordKey(shardId: ShardId, { revision, bucketId, key, isLegacy }: HangingKey): Buffer {
+  const bytes = systemKey(shardId, SystemKind.LeasedKeys, revision, isLegacy ? 0 : 2 + key.length);
+  if (isLegacy) return bytes;
+  writeU16(bytes, bucketId, legacyKeyBytes);
+  copyBytes(key, bytes, legacyKeyBytes + 2);
+  return bytes;
+}
+
+export function encodeLeaseRecord({ ttlMs, isOver, isLegacy, bucketId, name }: Omit<Lease, 'keys'>): Buffer {
+  const bytes = Buffer.allocUnsafe(leaseHeaderBytes + name.length);
+  writeU48(bytes, ttlMs, 0);
+  bytes[6] = (isOver ? overFlag : 0) | (isLegacy ? 0 : currentFlag);
+  writeU16(bytes, bucketId, 7);
+  copyBytes(name, bytes, leaseHeaderBytes);
+  return bytes;
+}
+
+export const decodeLeaseRecord = (key: Buffer, record: Buffer): Omit<Lease, 'keys'> => ({
+  revision: u48At(key, revisionAt),
+  ttlMs: u48At(record, 0),
+  isOver: ((record[6] as number) & overFlag) !== 0,
+  isLegacy: ((record[6] as number) & currentFlag) === 0,
+  bucketId: u16At(record, 7) as BucketId,
+  name: Buffer.from(record.subarray(leaseHeaderBytes)),
+});
+
+export function encodeHangingKey({ revision }: Pick<Lease, 'revision'>, { bucketId, key }: HangingKey): Buffer {
+  const bytes = Buffer.allocUnsafe(keyHeaderBytes + key.length);
+  writeU48(bytes, revision, 0);
+  writeU16(bytes, bucketId, 6);
+  copyBytes(key, bytes, keyHeaderBytes);
+  return bytes;
+}
+
+export const decodeHangingKey = (key: Buffer, record: Buffer): HangingKey & { readonly leaseRevision: number } => ({
+  revision: u48At(key, revisionAt),
+  isLegacy: key.length === legacyKeyBytes,
+  leaseRevision: u48At(record, 0),
+  bucketId: u16At(record, 6) as BucketId,
+  key: Buffer.from(record.subarray(keyHeaderBytes)),
+});

@@ -1,0 +1,52 @@
+/**
+ * What the ordered index says about the stored value of a key, so that listing and counting keys need not read large values. These
+ * bytes are on disk (docs/data-format.md).
+ *
+ *   entry = 1                                         nothing is known: written below feature level 15 (empty in the first release)
+ *         | 2                                         the stored value is small
+ *         | 3 revision:u48 expires:u48 bytes:u32      the head of a large stored value
+ *
+ * Invariant: an entry is written in the batch of every write that would make it untrue.
+ */
+import { supports } from '../../../base/index.js';
+import { indexValue } from './keys.js';
+import { u32At, u48At, writeU32, writeU48 } from './numbers.js';
+import { expiryOfValueAt, revisionOfValueAt } from './stored-values.js';
+
+/** All that is known of a stored value without its bytes. */
+export type ValueHead = {
+  readonly revision: number;
+  /** Milliseconds since 1970; 0: never. */
+  readonly expiresAtMs: number;
+  /** As it is stored, with its older versions. */
+  readonly bytes: number;
+};
+
+/** A stored value of this size is large. No smaller one is kept in a value file. */
+export const minHeadedBytes = 512;
+
+const smallKind = 2;
+const headKind = 3;
+const headBytes = 17;
+const smallEntry = Buffer.of(smallKind);
+
+/** The entry for a stored value, in a shard at this feature level. */
+export function indexEntryOf(encoded: Buffer, featureLevel: number): Buffer {
+  if (!supports(featureLevel, 'valueHeads')) return indexValue;
+  if (encoded.length < minHeadedBytes) return smallEntry;
+  const entry = Buffer.allocUnsafe(headBytes);
+  entry[0] = headKind;
+  writeU48(entry, revisionOfValueAt(encoded, 0), 1);
+  writeU48(entry, expiryOfValueAt(encoded, 0), 7);
+  writeU32(entry, encoded.length, 13);
+  return entry;
+}
+
+/** `unknown`: the value may have any size. */
+export type IndexEntry = ValueHead | 'small' | 'unknown';
+
+export function decodeIndexEntry(entry: Buffer): IndexEntry {
+  if (entry.length === 1 && entry[0] === smallKind) return 'small';
+  if (entry.length !== headBytes || entry[0] !== headKind) return 'unknown';
+  return { revision: u48At(entry, 1), expiresAtMs: u48At(entry, 7), bytes: u32At(entry, 13) };
+}

@@ -1,0 +1,254 @@
+/**
+ * Keys as bytes in the engine, and what stands under them (docs/data-format.md). Numbers are big-endian, so that byte order is number
+ * order.
+ *
+ *   data key    = "d" bucket:u16 ring:u32 user-key       value = see `stored-values.ts`
+ *   index key   = "i" bucket:u16 user-key                value = see `index-entries.ts`
+ *   expiry key  = "x" expires:u48 data-key               value = `indexValue`; a hint, see `ExpiredKey`
+ *   system key  = "s" shard:u16 kind:u8 [index:u48]
+ *   request key = "q" ...                                 see `remembered-keys.ts`
+ *   field key   = "f" ...                                 see `../indexes/field-keys.ts`
+ *   file record = "v" ...                                 see `src/storage/value-files/format.ts`
+ *
+ * A shard is an arc of the ring, so its data are one contiguous range a bucket. These constants are on disk: changing
+ * one loses data.
+ */
+import { type BucketId, emptyBytes, type ShardId } from '../../../base/index.js';
+import { u32At, writeU16, writeU32, writeU48 } from './numbers.js';
+
+/** A part of the ring. */
+export type Arc = {
+  /** First ring position. */
+  readonly start: number;
+  /** Past the last; at most 2^32. */
+  readonly end: number;
+};
+
+export const isOnArc = (ring: number, { start, end }: Arc): boolean => ring >= start && ring < end;
+
+export type ShardPlace = { readonly shardId: ShardId; readonly arc: Arc };
+
+export const dataTag = 0x64;
+const indexTag = 0x69;
+const systemTag = 0x73;
+const expiryTag = 0x78;
+const expiryHeaderBytes = 7;
+/** Of a data key, before the user's. */
+export const dataHeaderBytes = 7;
+const indexHeaderBytes = 3;
+const ringEnd = 0x1_0000_0000;
+
+export const SystemKind = {
+  Position: 1,
+  SessionTable: 2,
+  Outcomes: 3,
+  Installing: 4,
+  Marker: 5,
+  Started: 6,
+  Incarnation: 7,
+  ClusterMap: 8,
+  DroppedBuckets: 9,
+  ParkedSession: 10,
+  Deletions: 11,
+  Copy: 12,
+  CopyEvents: 13,
+  Removals: 14,
+  FieldIndexes: 15,
+  Leases: 30,
+  LeasedKeys: 31,
+  UniqueFields: 32,
+  Cuts: 33,
+  Arc: 40,
+  FailoverLog: 41,
+} as const;
+export type SystemKind = (typeof SystemKind)[keyof typeof SystemKind];
+
+/** What a shard's state is beside its data: goes with snapshots, and is removed with it. */
+export const shardRecords = [
+  SystemKind.Position,
+  SystemKind.SessionTable,
+  SystemKind.Outcomes,
+  SystemKind.DroppedBuckets,
+  SystemKind.ParkedSession,
+  SystemKind.Copy,
+  SystemKind.CopyEvents,
+  SystemKind.Removals,
+  SystemKind.Leases,
+  SystemKind.LeasedKeys,
+  SystemKind.UniqueFields,
+  SystemKind.Cuts,
+  SystemKind.Arc,
+  SystemKind.FailoverLog,
+] as const;
+
+/** What this replica alone has: removed with the shard, and in no snapshot. */
+export const replicaRecords = [SystemKind.FieldIndexes] as const;
+
+/** What the node keeps of itself (`NodeNotebook`), one each, under the system shard's id. */
+export const nodeRecords = [SystemKind.Started, SystemKind.Incarnation, SystemKind.ClusterMap] as const;
+
+/** Of these a shard has one each. */
+export const singleRecords: readonly SystemKind[] = [
+  SystemKind.Position,
+  SystemKind.SessionTable,
+  SystemKind.DroppedBuckets,
+  SystemKind.Arc,
+  SystemKind.FailoverLog,
+];
+
+export const lastBucketId = 0xffff as BucketId;
+
+/** Up to here a loop is quicker than a call of `copy`. */
+const shortBytes = 48;
+
+export function copyBytes(key: Buffer, to: Buffer, at: number): void {
+  const { length } = key;
+  if (length > shortBytes) key.copy(to, at);
+  else for (let from = 0; from < length; from++) to[at + from] = key[from] as number;
+}
+
+export const dataKeyBytes = (key: Buffer): number => dataHeaderBytes + key.length;
+
+/** Writes a data key; gives where it ends. */
+export function writeDataKey(bytes: Buffer, at: number, bucketId: BucketId, ring: number, key: Buffer): number {
+  bytes[at] = dataTag;
+  writeU16(bytes, bucketId, at + 1);
+  writeU32(bytes, ring, at + 3);
+  copyBytes(key, bytes, at + dataHeaderBytes);
+  return at + dataHeaderBytes + key.length;
+}
+
+/** Whether the data key of so many bytes that is there is the one of this key. */
+export function isDataKeyOf(bytes: Buffer, at: number, length: number, bucketId: BucketId, key: Buffer): boolean {
+  if (length !== dataHeaderBytes + key.length || bucketOfDataKey(bytes, at) !== bucketId) return false;
+  const from = at + dataHeaderBytes;
+  if (key.length > shortBytes) return key.compare(bytes, from, from + key.length) === 0;
+  for (let next = 0; next < key.length; next++) if (bytes[from + next] !== key[next]) return false;
+  return true;
+}
+
+export function dataKey(bucketId: BucketId, ring: number, key: Buffer): Buffer {
+  const bytes = Buffer.allocUnsafe(dataKeyBytes(key));
+  writeDataKey(bytes, 0, bucketId, ring, key);
+  return bytes;
+}
+
+const scratch = Buffer.allocUnsafeSlow(1024);
+
+/** The data key as a map key, for whoever does not need its bytes. */
+export function dataName(bucketId: BucketId, ring: number, key: Buffer): string {
+  const length = dataHeaderBytes + key.length;
+  const bytes = length > scratch.length ? Buffer.allocUnsafe(length) : scratch;
+  writeDataKey(bytes, 0, bucketId, ring, key);
+  return bytes.toString('latin1', 0, length);
+}
+
+/** Of a data key that begins there; so below. */
+export const ringOfDataKey = (bytes: Buffer, at = 0): number => u32At(bytes, at + 3);
+export const bucketOfDataKey = (bytes: Buffer, at = 0): BucketId =>
+  (((bytes[at + 1] as number) << 8) | (bytes[at + 2] as number)) as BucketId;
+/** Of a data key as a map key. */
+export const bucketOfName = (name: string): BucketId => ((name.charCodeAt(1) << 8) | name.charCodeAt(2)) as BucketId;
+export const userKeyOfDataKey = (bytes: Buffer): Buffer => bytes.subarray(dataHeaderBytes);
+/** The user's key, of a data key as a map key; such strings are in the order of their bytes. */
+export const userKeyOfName = (name: string): string => name.slice(dataHeaderBytes);
+/** In data keys: from here on it is a place on the ring, and the key there. */
+export const ringPlaceAt = 3;
+export const isSystemKey = (bytes: Buffer): boolean => bytes[0] === systemTag;
+export const isDataKey = (bytes: Buffer): boolean => bytes[0] === dataTag;
+
+/** The data of one bucket on the arc [start, end). */
+export function dataRange(
+  bucketId: BucketId,
+  start: number,
+  end: number,
+): { readonly gte: Buffer; readonly lt: Buffer } {
+  const lt = end >= ringEnd ? tagged(dataTag, bucketId + 1) : dataKey(bucketId, end, emptyBytes);
+  return { gte: dataKey(bucketId, start, emptyBytes), lt };
+}
+
+/** Tag and u16; past the last u16 the next tag. */
+function tagged(tag: number, number: number): Buffer {
+  if (number > 0xffff) return Buffer.from([tag + 1]);
+  const bytes = Buffer.from([tag, 0, 0]);
+  bytes.writeUInt16BE(number, 1);
+  return bytes;
+}
+
+export function indexKey(bucketId: BucketId, key: Buffer): Buffer {
+  const bytes = Buffer.allocUnsafe(indexHeaderBytes + key.length);
+  bytes[0] = indexTag;
+  writeU16(bytes, bucketId, 1);
+  copyBytes(key, bytes, indexHeaderBytes);
+  return bytes;
+}
+
+/**
+ * The value of keys that have nothing to say beside that they are there: in the ordered index, and of times to live. Not empty:
+ * RocksDB's binding copies each value, and never frees the copy of an empty one (32 bytes a put).
+ */
+export const indexValue = Buffer.from([1]);
+
+export const userKeyOfIndexKey = (bytes: Buffer): Buffer => bytes.subarray(indexHeaderBytes);
+
+/** The index of a bucket from `gte` (a user key) to before `lt`; an undefined end: to the end of the bucket. */
+export const indexRange = (bucketId: BucketId, gte: Buffer, lt: Buffer | undefined): { gte: Buffer; lt: Buffer } => ({
+  gte: indexKey(bucketId, gte),
+  lt: lt === undefined ? tagged(indexTag, bucketId + 1) : indexKey(bucketId, lt),
+});
+
+/** The caller fills the last `moreBytes`. */
+export function systemKey(shardId: ShardId, kind: SystemKind, index?: number, moreBytes = 0): Buffer {
+  const bytes = Buffer.allocUnsafe((index === undefined ? 4 : 10) + moreBytes);
+  bytes[0] = systemTag;
+  writeU16(bytes, shardId, 1);
+  bytes[3] = kind;
+  if (index !== undefined) writeU48(bytes, index, 4);
+  return bytes;
+}
+
+/** Everything the system keeps of one kind for a shard. */
+export const systemRange = (shardId: ShardId, kind: SystemKind): { readonly gte: Buffer; readonly lt: Buffer } => ({
+  gte: systemKey(shardId, kind),
+  lt: systemKey(shardId, (kind + 1) as SystemKind),
+});
+
+/**
+ * Says that a key expires at a time: found again in the order of time. A hint alone: what the key's value says holds, and
+ * a hint may outlive it.
+ */
+export function expiryKey(expiresAtMs: number, storedKey: Buffer): Buffer {
+  const bytes = Buffer.allocUnsafe(expiryHeaderBytes + storedKey.length);
+  bytes[0] = expiryTag;
+  writeU48(bytes, expiresAtMs, 1);
+  storedKey.copy(bytes, expiryHeaderBytes);
+  return bytes;
+}
+
+/** Of everything that expires up to `nowMs`, after the hint `after`. */
+export function expiryRange(nowMs: number, after: Buffer | undefined): { readonly gte: Buffer; readonly lt: Buffer } {
+  const gte = after === undefined ? expiryKey(0, emptyBytes) : Buffer.concat([after, Buffer.from([0])]);
+  return { gte, lt: expiryKey(nowMs + 1, emptyBytes) };
+}
+
+/** A key whose time was over when the hint was found. */
+export type ExpiredKey = {
+  readonly bucketId: BucketId;
+  readonly key: Buffer;
+  readonly expiresAtMs: number;
+  /** As it stands in the engine. */
+  readonly hint: Buffer;
+};
+
+/** The data key of an expired one. */
+export const storedKeyOf = ({ hint }: Pick<ExpiredKey, 'hint'>): Buffer => hint.subarray(expiryHeaderBytes);
+
+export function decodeExpiryKey(hint: Buffer): ExpiredKey {
+  const storedKey = hint.subarray(expiryHeaderBytes);
+  return {
+    bucketId: bucketOfDataKey(storedKey),
+    key: userKeyOfDataKey(storedKey),
+    expiresAtMs: hint.readUIntBE(1, 6),
+    hint,
+  };
+}

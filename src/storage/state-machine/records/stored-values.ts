@@ -1,0 +1,139 @@
+/**
+ * Values as bytes in the engine (docs/data-format.md); what is said here is on disk.
+ *
+ *   value = flags:u8 revision:u48 [expires:u48] [length of versions:u32] bytes [versions] [crc:u32]
+ */
+import { assert, emptyBytes } from '../../../base/index.js';
+import { u32At, u48At, writeU32, writeU48 } from './numbers.js';
+
+/** A value with what the state machine knows of it. */
+export type StoredValue = {
+  readonly revision: number;
+  /** Milliseconds since 1970; 0: never. */
+  readonly expiresAtMs: number;
+  /** As it stands in the engine. */
+  readonly encoded: Buffer;
+};
+
+/** What memory knows of a key: null, that there is none; undefined: nothing, only the engine can tell. */
+export type Known = StoredValue | null | undefined;
+
+/** Where a stored value says what: flags first. */
+const expiresFlag = 1;
+/** Its last four bytes are a checksum (`checksums.ts`). */
+const checksumFlag = 2;
+/** Older versions stand behind the user's bytes (`versions.ts`). */
+const versionsFlag = 4;
+const versionsLengthBytes = 4;
+const revisionAt = 1;
+const expiryAt = 7;
+export const checksumBytes = 4;
+const headerBytesOf = (flags: number): number =>
+  ((flags & expiresFlag) === 0 ? 7 : 13) + ((flags & versionsFlag) === 0 ? 0 : versionsLengthBytes);
+const checksumBytesOf = (flags: number): number => ((flags & checksumFlag) === 0 ? 0 : checksumBytes);
+
+/** What the older versions of a stored value take there. */
+function versionsBytesAt(bytes: Buffer, at: number): number {
+  const flags = bytes[at] as number;
+  return (flags & versionsFlag) === 0 ? 0 : u32At(bytes, at + headerBytesOf(flags) - versionsLengthBytes);
+}
+
+/** How many bytes before the user's a stored value has there. */
+export const valueHeaderBytesAt = (bytes: Buffer, at: number): number => headerBytesOf(bytes[at] as number);
+/** And behind them. */
+export const valueTrailerBytesAt = (bytes: Buffer, at: number): number =>
+  versionsBytesAt(bytes, at) + checksumBytesOf(bytes[at] as number);
+export const hasChecksumAt = (bytes: Buffer, at: number): boolean => ((bytes[at] as number) & checksumFlag) !== 0;
+export const revisionOfValueAt = (bytes: Buffer, at: number): number => u48At(bytes, at + revisionAt);
+export const expiryOfValueAt = (bytes: Buffer, at: number): number =>
+  ((bytes[at] as number) & expiresFlag) === 0 ? 0 : u48At(bytes, at + expiryAt);
+
+const flagsOf = (expiresAtMs: number, isChecked: boolean, versions: Buffer): number =>
+  (expiresAtMs > 0 ? expiresFlag : 0) | (isChecked ? checksumFlag : 0) | (versions.length > 0 ? versionsFlag : 0);
+
+/** `isChecked`: with room for a checksum. */
+export function encodedValueBytes(
+  expiresAtMs: number,
+  value: Buffer,
+  isChecked = false,
+  versions: Buffer = emptyBytes,
+): number {
+  const flags = flagsOf(expiresAtMs, isChecked, versions);
+  return headerBytesOf(flags) + value.length + versions.length + checksumBytesOf(flags);
+}
+
+/** Writes a value as it stands in the engine; the checksum is the caller's, who has the key. */
+export function writeValue(
+  bytes: Buffer,
+  at: number,
+  revision: number,
+  expiresAtMs: number,
+  value: Buffer,
+  isChecked = false,
+  versions: Buffer = emptyBytes,
+): void {
+  const flags = flagsOf(expiresAtMs, isChecked, versions);
+  bytes[at] = flags;
+  writeU48(bytes, revision, at + revisionAt);
+  if (expiresAtMs > 0) writeU48(bytes, expiresAtMs, at + expiryAt);
+  const valueAt = at + headerBytesOf(flags);
+  bytes.set(value, valueAt);
+  if (versions.length === 0) return;
+  writeU32(bytes, versions.length, valueAt - versionsLengthBytes);
+  bytes.set(versions, valueAt + value.length);
+}
+
+/** Whether it can be a stored value at all: damaged bytes may be anything. */
+export function isWellFormed(encoded: Buffer): boolean {
+  const flags = encoded[0] ?? 0xff;
+  if (flags > (expiresFlag | checksumFlag | versionsFlag) || encoded.length < headerBytesOf(flags)) return false;
+  return encoded.length >= headerBytesOf(flags) + valueTrailerBytesAt(encoded, 0);
+}
+
+export const decodeValue = (encoded: Buffer): StoredValue => ({
+  revision: revisionOfValueAt(encoded, 0),
+  expiresAtMs: expiryOfValueAt(encoded, 0),
+  encoded,
+});
+
+/** The user's bytes: a view. */
+export const valueIn = ({ encoded }: StoredValue): Buffer =>
+  encoded.subarray(valueHeaderBytesAt(encoded, 0), encoded.length - valueTrailerBytesAt(encoded, 0));
+
+/** The older versions that go with it (`versions.ts`): a view; empty where the bucket keeps none. */
+export function versionsIn({ encoded }: StoredValue): Buffer {
+  const bytes = versionsBytesAt(encoded, 0);
+  if (bytes === 0) return emptyBytes;
+  const end = encoded.length - checksumBytesOf(encoded[0] as number);
+  return encoded.subarray(end - bytes, end);
+}
+
+export const isLive = (stored: Pick<StoredValue, 'expiresAtMs'>, nowMs: number): boolean =>
+  stored.expiresAtMs === 0 || stored.expiresAtMs > nowMs;
+
+/** The user's bytes and the older versions together. */
+export const contentBytesOf = (stored: StoredValue): number =>
+  stored instanceof ValueOutline ? stored.contentBytes : valueIn(stored).length + versionsIn(stored).length;
+
+export const storedBytesOf = (stored: Partial<StoredValue>): number | undefined =>
+  stored instanceof ValueOutline ? stored.storedBytes : stored.encoded?.length;
+
+/** A stored value without its bytes, for commands that do not need them. A command that reads them stops the node: it must not guess. */
+export class ValueOutline implements StoredValue {
+  readonly revision: number;
+  readonly expiresAtMs: number;
+  readonly storedBytes: number;
+  readonly contentBytes: number;
+
+  constructor(whole: StoredValue) {
+    this.revision = whole.revision;
+    this.expiresAtMs = whole.expiresAtMs;
+    this.storedBytes = whole.encoded.length;
+    this.contentBytes = contentBytesOf(whole);
+  }
+
+  get encoded(): Buffer {
+    assert(false, 'a command reads an old value whose bytes were not kept');
+    return emptyBytes;
+  }
+}

@@ -1,0 +1,112 @@
+/**
+ * The older versions of a value, inside its record: they go wherever the value goes, and nothing else has to know of them. What is said
+ * here is on disk (docs/data-format.md).
+ *
+ *   versions = written:u48 kind:u8 older*                                   of the value itself, then the older ones, the newest first
+ *   older    = revision:u48 written:u48 kind:u8 length:u32 bytes
+ *
+ * A key that was removed and keeps its versions is a record without a value, whose time to live was over in 1970: no read sees it.
+ */
+import { emptyBytes } from '../../../base/index.js';
+import { KeyChange, type Version } from '../../../protocol/wire/index.js';
+import { u48At, writeU48 } from './numbers.js';
+import { type StoredValue, valueIn, versionsIn } from './stored-values.js';
+
+/** When keys expire that were removed and keep their versions. No time to live ends then. */
+export const removedAtMs = 1;
+
+const headBytes = 7;
+const olderBytes = 17;
+/** Of a value and its older versions together. What does not fit goes, the oldest first; the value itself always fits. */
+export const maxVersionsBytes = 900_000;
+
+export const isRemoved = ({ expiresAtMs }: Pick<StoredValue, 'expiresAtMs'>): boolean => expiresAtMs === removedAtMs;
+
+/** When a key was removed whose versions are left. */
+export const endedAtMs = (left: StoredValue): number => headOf(versionsIn(left)).writtenAtMs;
+
+/** Where the older versions end that still count: `left` at most, in so many bytes. */
+function endOf(older: Buffer, left: number, maxBytes: number): number {
+  let end = 0;
+  for (let count = 0; count < left && end < older.length; count++) {
+    const next = end + olderBytes + older.readUInt32BE(end + olderBytes - 4);
+    if (next > maxBytes) break;
+    end = next;
+  }
+  return end;
+}
+
+function writeHead(bytes: Buffer, at: number, { writtenAtMs, kind }: Pick<Version, 'writtenAtMs' | 'kind'>): number {
+  bytes[writeU48(bytes, writtenAtMs, at)] = kind;
+  return at + headBytes;
+}
+
+/** What stands before the older versions of a value: of one that has none nothing but the value is known. */
+const headOf = (versions: Buffer): Pick<Version, 'writtenAtMs' | 'kind'> =>
+  versions.length === 0
+    ? { writtenAtMs: 0, kind: KeyChange.Put }
+    : { writtenAtMs: u48At(versions, 0), kind: versions[headBytes - 1] as KeyChange };
+
+/**
+ * The versions that go with a new one, of `valueBytes`, which replaces `before`. `maxVersions`: with the new one. `ended`: the time to
+ * live of `before` was over, and this is the revision of that.
+ */
+export function versionsAfter(
+  written: Pick<Version, 'writtenAtMs' | 'kind'>,
+  valueBytes: number,
+  before: StoredValue | undefined,
+  maxVersions: number,
+  ended = 0,
+): Buffer {
+  const versions = before === undefined ? emptyBytes : versionsIn(before);
+  const value = before === undefined ? emptyBytes : valueIn(before);
+  const left = maxVersions - 1 - Number(ended > 0);
+  const room = maxVersionsBytes - valueBytes - (ended > 0 ? olderBytes : 0) - olderBytes - value.length;
+  const hasBefore = before !== undefined && left > 0 && room >= 0;
+  const older = versions.subarray(headBytes);
+  const kept = hasBefore ? endOf(older, left - 1, room) : 0;
+  const beforeBytes = hasBefore ? olderBytes + value.length : 0;
+  const bytes = Buffer.allocUnsafe(headBytes + (ended > 0 ? olderBytes : 0) + beforeBytes + kept);
+  let at = writeHead(bytes, 0, written);
+  if (ended > 0)
+    at = writeOlder(bytes, at, ended, { writtenAtMs: written.writtenAtMs, kind: KeyChange.Expire }, emptyBytes);
+  if (hasBefore) at = writeOlder(bytes, at, before.revision, headOf(versions), value);
+  older.copy(bytes, at, 0, kept);
+  return bytes;
+}
+
+function writeOlder(
+  bytes: Buffer,
+  start: number,
+  revision: number,
+  head: Pick<Version, 'writtenAtMs' | 'kind'>,
+  value: Buffer,
+): number {
+  const at = bytes.writeUInt32BE(value.length, writeHead(bytes, writeU48(bytes, revision, start), head));
+  return at + value.copy(bytes, at);
+}
+
+/** Those that go with the first of them, which is the newest. */
+export function versionsBehind([newest, ...older]: readonly [Version, ...Version[]]): Buffer {
+  if (older.length === 0 && newest.writtenAtMs === 0 && newest.kind === KeyChange.Put) return emptyBytes;
+  const bytes = Buffer.allocUnsafe(older.reduce((sum, { value }) => sum + olderBytes + value.length, headBytes));
+  let at = writeHead(bytes, 0, newest);
+  for (const version of older) at = writeOlder(bytes, at, version.revision, version, version.value);
+  return bytes;
+}
+
+/** All versions of a key, the newest first; views. */
+export function* versionsOf(stored: StoredValue): Generator<Version> {
+  const versions = versionsIn(stored);
+  yield { revision: stored.revision, ...headOf(versions), value: valueIn(stored) };
+  for (let at = headBytes; at < versions.length; ) {
+    const valueAt = at + olderBytes;
+    const end = valueAt + versions.readUInt32BE(valueAt - 4);
+    yield {
+      revision: u48At(versions, at),
+      ...headOf(versions.subarray(at + 6)),
+      value: versions.subarray(valueAt, end),
+    };
+    at = end;
+  }
+}

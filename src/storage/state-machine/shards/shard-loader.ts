@@ -1,0 +1,83 @@
+/** Reads back what a shard's state is beside its data. */
+import { systemShardId } from '../../../base/index.js';
+import { FailoverLog } from '../../../protocol/wire/index.js';
+import type { Engine } from '../../engine/index.js';
+import { RememberedCuts } from '../changes/remembered-cuts.js';
+import { decodeRemovalsFrom, removalKey } from '../changes/removals.js';
+import type { KnownIndexes } from '../indexes/known-indexes.js';
+import { ShardIndexes } from '../indexes/shard-indexes.js';
+import { UniqueFields } from '../indexes/unique-fields.js';
+import type { LeaseTable } from '../leases/lease-table.js';
+import { SystemKind, systemKey, systemRange } from '../records/keys.js';
+import { readAll } from '../records/ranges.js';
+import { readAllSoundly } from '../records/sound-reads.js';
+import { readTransactionKey, transactionRange } from '../records/transaction-records.js';
+import { replayOutcomes } from '../sessions/outcome-record.js';
+import { decodeDroppedBuckets, decodeKeptArc } from './shard-records.js';
+import type { ShardState } from './shard-state.js';
+
+/**
+ * `shard` is a new one, and stays so where this gives false: there is nothing of it here. Rejects with CORRUPT. `leases`: memory has them
+ * already, as after a split.
+ */
+export async function loadShard(
+  engine: Engine,
+  shard: ShardState,
+  known: KnownIndexes,
+  leases?: LeaseTable,
+): Promise<boolean> {
+  const { shardId } = shard;
+  const kinds = [
+    SystemKind.Position,
+    SystemKind.SessionTable,
+    SystemKind.DroppedBuckets,
+    SystemKind.FailoverLog,
+  ] as const;
+  const others = [SystemKind.FieldIndexes, SystemKind.UniqueFields, SystemKind.Cuts, SystemKind.Arc] as const;
+  const keys = [...[...kinds, ...others].map((kind) => systemKey(shardId, kind)), removalKey(shardId, 0)];
+  const [position, table, dropped, failovers, indexes, unique, cuts, arc, removalsFrom] = await readAllSoundly(
+    engine,
+    keys,
+  );
+  if (position === undefined) return false;
+  shard.decodePosition(position);
+  if (arc !== undefined) shard.keptArc = decodeKeptArc(arc);
+  if (dropped !== undefined) shard.droppedBuckets = decodeDroppedBuckets(dropped);
+  if (failovers !== undefined) shard.failoverLog = FailoverLog.decode(failovers);
+  if (indexes !== undefined) shard.indexes = ShardIndexes.decode(indexes, (bucketId) => known.of(bucketId));
+  if (unique !== undefined) shard.uniqueFields = UniqueFields.decode(unique);
+  if (cuts !== undefined) shard.cuts = RememberedCuts.decode(cuts);
+  if (removalsFrom !== undefined) shard.removalsFrom = decodeRemovalsFrom(removalsFrom);
+  shard.sessionTableIndex = 0;
+  if (table !== undefined) {
+    shard.sessionTableIndex = table.readUIntBE(0, 6);
+    shard.sessions.decode(table.subarray(6));
+  }
+  if (leases === undefined) await loadLeases(engine, shard);
+  else shard.leases = leases;
+  for (const [key, record] of await readAll(engine, systemRange(shardId, SystemKind.Outcomes))) {
+    const index = key.readUIntBE(4, 6);
+    if (index > shard.sessionTableIndex) replayOutcomes(shard.sessions, record);
+    shard.noteOutcomeRecord(index);
+  }
+  if (shardId !== systemShardId) await loadTransactions(engine, shard);
+  return true;
+}
+
+async function loadLeases(engine: Engine, shard: ShardState): Promise<void> {
+  const leases = await readAll(engine, systemRange(shard.shardId, SystemKind.Leases));
+  const leasedKeys = await readAll(engine, systemRange(shard.shardId, SystemKind.LeasedKeys));
+  shard.leases.load(leases, leasedKeys, (bucketId) => shard.hasDropped(bucketId));
+}
+
+async function loadTransactions(engine: Engine, { arc, transactions }: ShardState): Promise<void> {
+  // Copies: what an iterator gives is part of more.
+  for (const [key, value] of await readAll(engine, transactionRange(arc))) {
+    const record = Buffer.from(value);
+    const about = readTransactionKey(Buffer.from(key));
+    if ('lock' in about) transactions.loadLock(about.lock, record);
+    else if (about.isGivenUp)
+      transactions.giveUp(about.attempt, { key: Buffer.from(key), atMs: record.readUIntBE(0, 6) });
+    else transactions.loadDecision(about.attempt, record);
+  }
+}

@@ -1,0 +1,102 @@
+/** The records that a shard's state begins with, as bytes (docs/data-format.md): where it stands and lies, and the buckets it has dropped. */
+import {
+  type BucketId,
+  firstFeatureLevel,
+  type IdRange,
+  IdRanges,
+  RingraftError,
+  type ShardId,
+  supports,
+} from '../../../base/index.js';
+import { type Configuration, decodeConfiguration, encodeConfiguration } from '../../../raft/index.js';
+import type { Arc } from '../records/keys.js';
+import { writeU48 } from '../records/numbers.js';
+
+/** As 3, and the feature level behind the version. Written from the second level on. */
+const positionWithLevelByte = 4;
+/** The layout of 2; from here on records of outcomes hold those of many entries. */
+const positionVersion = 3;
+/** Before session time was kept. */
+const positionWithoutSessionTime = 1;
+const numbersBytes = 30;
+const oldNumbersBytes = 24;
+
+export type PositionRecord = {
+  readonly featureLevel: number;
+  readonly appliedIndex: number;
+  readonly appliedTerm: number;
+  readonly revision: number;
+  readonly timeMs: number;
+  readonly sessionTimeMs: number;
+  readonly configuration: Configuration;
+};
+
+/** version:u8 [feature level:u8], then u48s: index, term, revision, log time, session time; then the configuration. */
+export function encodePosition(record: PositionRecord): Buffer {
+  const configuration = encodeConfiguration(record.configuration);
+  const start = supports(record.featureLevel, 'levelInRecords') ? 2 : 1;
+  const bytes = Buffer.allocUnsafe(start + numbersBytes + configuration.length);
+  bytes[0] = start === 1 ? positionVersion : positionWithLevelByte;
+  if (start === 2) bytes[1] = record.featureLevel;
+  writeU48(bytes, record.appliedIndex, start);
+  writeU48(bytes, record.appliedTerm, start + 6);
+  writeU48(bytes, record.revision, start + 12);
+  writeU48(bytes, record.timeMs, start + 18);
+  writeU48(bytes, record.sessionTimeMs, start + 24);
+  configuration.copy(bytes, start + numbersBytes);
+  return bytes;
+}
+
+export function decodePosition(shardId: ShardId, bytes: Buffer): PositionRecord {
+  const version = bytes[0] as number;
+  const isOld = version === positionWithoutSessionTime;
+  if (version < positionWithoutSessionTime || version > positionWithLevelByte) {
+    throw new RingraftError('CORRUPT', `shard ${shardId}: unknown format ${version} of its position`);
+  }
+  const start = version === positionWithLevelByte ? 2 : 1;
+  return {
+    featureLevel: start === 2 ? (bytes[1] as number) : firstFeatureLevel,
+    appliedIndex: bytes.readUIntBE(start, 6),
+    appliedTerm: bytes.readUIntBE(start + 6, 6),
+    revision: bytes.readUIntBE(start + 12, 6),
+    timeMs: bytes.readUIntBE(start + 18, 6),
+    // What sessions were last used at was log time then.
+    sessionTimeMs: bytes.readUIntBE(start + (isOld ? 18 : 24), 6),
+    configuration: decodeConfiguration(bytes.subarray(start + (isOld ? oldNumbersBytes : numbersBytes))),
+  };
+}
+
+/** u16s, in order: the ids; or 0, which is none, and then first and last id of each range. */
+export function encodeDroppedBuckets(dropped: IdRanges<BucketId>, featureLevel: number): Buffer {
+  const numbers = supports(featureLevel, 'bucketIdRanges') ? [0, ...dropped.ranges.flat()] : [...dropped];
+  const bytes = Buffer.alloc(2 * numbers.length);
+  for (const [at, number] of numbers.entries()) bytes.writeUInt16BE(number, 2 * at);
+  return bytes;
+}
+
+export function decodeDroppedBuckets(bytes: Buffer): IdRanges<BucketId> {
+  const numbers = Array.from({ length: bytes.length / 2 }, (_, at) => bytes.readUInt16BE(2 * at) as BucketId);
+  if (numbers[0] !== 0) return IdRanges.of(numbers);
+  const ranges: IdRange[] = [];
+  for (let at = 1; at < numbers.length; at += 2) ranges.push([numbers[at] as number, numbers[at + 1] as number]);
+  return new IdRanges(ranges);
+}
+
+/** Where a shard lies that came of a split, or was split. */
+export type KeptArc = Arc & {
+  /** Session time. Until then nothing is forgotten of a session on its client's word. */
+  readonly keepsOutcomesUntilMs: number;
+};
+
+/** u48s: start, end, `keepsOutcomesUntilMs`. */
+export function encodeKeptArc({ start, end, keepsOutcomesUntilMs }: KeptArc): Buffer {
+  const bytes = Buffer.allocUnsafe(18);
+  writeU48(bytes, keepsOutcomesUntilMs, writeU48(bytes, end, writeU48(bytes, start, 0)));
+  return bytes;
+}
+
+export const decodeKeptArc = (bytes: Buffer): KeptArc => ({
+  start: bytes.readUIntBE(0, 6),
+  end: bytes.readUIntBE(6, 6),
+  keepsOutcomesUntilMs: bytes.readUIntBE(12, 6),
+});

@@ -1,0 +1,51 @@
+/**
+ * Writes copies of a shard's system records under the id of its new half. The shard waits for all of them, and each batch waits for the
+ * disk. So batches are large, and the next one is filled while the engine writes the last.
+ */
+import type { ShardId } from '../../../base/index.js';
+import type { Engine, EngineBatch } from '../../engine/index.js';
+import { u16At, writeU16 } from '../records/numbers.js';
+import { writeBatch } from '../records/ranges.js';
+
+/** Other shards get a turn after so much. */
+const maxBatchRecords = 8192;
+const maxBatchBytes = 1024 * 1024;
+const shardIdAt = 1;
+
+export class RecordCopies {
+  private batch: EngineBatch | undefined;
+  private bytes = 0;
+  private writing: Promise<void> | undefined;
+
+  constructor(
+    private readonly engine: Engine,
+    private readonly to: ShardId,
+  ) {}
+
+  /** Returns whether the caller has to `flush`. The key is unchanged afterwards. */
+  add(key: Buffer, record: Buffer): boolean {
+    this.batch ??= this.engine.batch();
+    const from = u16At(key, shardIdAt);
+    writeU16(key, this.to, shardIdAt);
+    this.batch.put(key, record);
+    writeU16(key, from, shardIdAt);
+    this.bytes += key.length + record.length;
+    return this.batch.size >= maxBatchRecords || this.bytes >= maxBatchBytes;
+  }
+
+  /** Waits for the previous batch, and begins to write this one. */
+  async flush(): Promise<void> {
+    await this.writing;
+    this.writing = this.batch && writeBatch(this.batch, false);
+    // The next `flush` or `finish` rejects with the error.
+    this.writing?.catch(() => {});
+    this.batch = undefined;
+    this.bytes = 0;
+  }
+
+  /** Resolves once the engine has all copies. */
+  async finish(): Promise<void> {
+    await this.flush();
+    await this.writing;
+  }
+}

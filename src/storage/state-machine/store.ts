@@ -1,0 +1,497 @@
+/**
+ * The state machine of a node: all its shards over one engine. What is done is in the rooms beside this file; here it is put together.
+ *
+ * Invariants:
+ * 1. What `apply` reports is visible to every read that begins afterwards.
+ * 2. A failed write of the engine stops the node (`onFailure`); nothing is reported applied after it.
+ */
+import { type BucketId, type IdRanges, messageOf, RingraftError, type ShardId } from '../../base/index.js';
+import { ringHash } from '../../protocol/ring/index.js';
+import type { CommandBatch, MapBucket } from '../../protocol/wire/index.js';
+import type { Configuration, Entry, SnapshotMetadata } from '../../raft/index.js';
+import type { Engine } from '../engine/index.js';
+import { FixedCopies } from './backups/fixed-copies.js';
+import { type Change, type ChangedKey, type ChangeFilter, ChangeRing } from './changes/change-ring.js';
+import type { Removal } from './changes/removals.js';
+import { type AppliedEntry, Applier } from './commands/apply.js';
+import { CopyRecords, DirectShard } from './commands/direct-shard.js';
+import { EntryQueue } from './commands/entry-queue.js';
+import { KeyWriter } from './commands/key-writer.js';
+import { OldValues } from './commands/old-values.js';
+import { Digests } from './digests/digests.js';
+import { KnownIndexes } from './indexes/known-indexes.js';
+import type { LeaseTable } from './leases/lease-table.js';
+import { type Arc, dataRange, SystemKind, systemKey } from './records/keys.js';
+import { bytesOfRange } from './records/ranges.js';
+import { isUnreadable, readAllSoundly } from './records/sound-reads.js';
+import { defaultSessionLimits } from './sessions/sessions.js';
+import { DamagedShards } from './shards/damaged-shards.js';
+import { HeldBuckets } from './shards/held-buckets.js';
+import { findInShards, type ShardQuery } from './shards/shard-find.js';
+import { loadShard } from './shards/shard-loader.js';
+import { ShardPlaces } from './shards/shard-places.js';
+import { type ArcOf, type ShardPosition, ShardState } from './shards/shard-state.js';
+import type { TransactionTable } from './shards/transaction-table.js';
+import { pendingLimits, WritePipeline } from './shards/write-pipeline.js';
+import { type SnapshotSource, snapshotOf } from './snapshots/snapshot-source.js';
+import { StateReplacer } from './snapshots/state-replacer.js';
+import { Splitter, type SplitterParts } from './splits/splitter.js';
+import type { StoreOptions, StoreStatistics } from './store-options.js';
+import { Transactions } from './transactions/transactions.js';
+import { Compactor } from './upkeep/compactor.js';
+import { keysOver } from './upkeep/expired-keys.js';
+import { defaultMinHintsPerPass, ExpiryHints } from './upkeep/expiry-hints.js';
+import { IndexKeeper } from './upkeep/index-keeper.js';
+import { RemovalKeeper } from './upkeep/removal-keeper.js';
+import { ShardCleaner } from './upkeep/shard-cleaner.js';
+import { TallyKeeper } from './upkeep/tally-keeper.js';
+import type { ScanCallback, ScanParts } from './values/page.js';
+import { type FoundNow, Reader } from './values/reader.js';
+import { type ScanQuery, scan } from './values/scan.js';
+import { type FoundStretch, readStretch, type StretchQuery } from './values/shard-stretch.js';
+import { ValueTable } from './values/value-table.js';
+
+type Synced = (error: Error | undefined, durable: readonly ShardPosition[]) => void;
+
+export class Store {
+  /** See `useArcs`. */
+  private arcOf: ArcOf = (shardId) => {
+    throw new RingraftError('WRONG_SHARD', `nobody has said where shard ${shardId} lies`);
+  };
+  private readonly shards = new Map<ShardId, ShardState>();
+  readonly places = new ShardPlaces(this.shards);
+  private readonly changes: ChangeRing;
+  readonly damage = new DamagedShards();
+  readonly buckets: HeldBuckets;
+  private readonly values: ValueTable;
+  private readonly pipeline: WritePipeline;
+  readonly reader: Reader;
+  private readonly entries: EntryQueue;
+  readonly oldValues: OldValues;
+  readonly splitter: Splitter;
+  private entryCount = 0;
+  private readonly writer: KeyWriter;
+  readonly replacer: StateReplacer;
+  private readonly cleaner: ShardCleaner;
+  readonly removals: RemovalKeeper;
+  readonly hints: ExpiryHints;
+  readonly digests: Digests;
+  readonly copyRecords: CopyRecords;
+  /** For backups. */
+  readonly copies: FixedCopies;
+  private readonly knownIndexes = new KnownIndexes();
+  readonly indexes: IndexKeeper;
+  readonly tallies: TallyKeeper;
+  private readonly compactor: Compactor | undefined;
+
+  private constructor(
+    private readonly engine: Engine,
+    private readonly options: StoreOptions,
+  ) {
+    const { clock, cacheBytes, files, onFailure, pending = pendingLimits(cacheBytes) } = options;
+    const { freeBytes = () => Promise.resolve(Number.POSITIVE_INFINITY) } = options;
+    const { damage, shards } = this;
+    this.changes = new ChangeRing(options.changeBytes);
+    const buckets = new HeldBuckets(engine, shards, damage);
+    const { orderBytes: orderMemoryBytes = cacheBytes, minHintsPerPass = defaultMinHintsPerPass } = options;
+    const values = new ValueTable(cacheBytes, ringHash, options.policyBytes);
+    const pipeline = new WritePipeline(engine, values, clock, pending, onFailure);
+    const reader = new Reader(engine, values, (key, error) => this.noteDamage(key, error));
+    this.copyRecords = new CopyRecords(engine);
+    this.buckets = buckets;
+    this.values = values;
+    this.pipeline = pipeline;
+    this.reader = reader;
+    const removals = new RemovalKeeper({ engine, clock, pipeline, damage, shards, onFailure });
+    const hints = new ExpiryHints({ engine, clock, reader, pipeline, shards, minHintsPerPass });
+    this.removals = removals;
+    this.hints = hints;
+    this.cleaner = new ShardCleaner({
+      engine,
+      clock,
+      reader,
+      sync: () => this.syncApplied(),
+      isOpen: (shard) => shards.get(shard.shardId) === shard,
+      onFailure,
+      hints,
+      onRemoved: (bucketId) => buckets.forget(bucketId),
+    });
+    const onDropped = (shard: ShardState, bucketId: BucketId): void => {
+      if (buckets.noteDropped(bucketId)) this.cleaner.removeBucket(shard, bucketId);
+    };
+    const writer = new KeyWriter({
+      pipeline,
+      values,
+      reader,
+      buckets,
+      changes: this.changes,
+      hints,
+      removals,
+      onDropped,
+    });
+    this.writer = writer;
+    const digests = new Digests({ engine, clock, pipeline, buckets, damage, shards, onFailure });
+    this.digests = digests;
+    const demand = (): number => this.entryCount + reader.statistics.hits + reader.statistics.misses;
+    const copies = new FixedCopies({ engine, clock, pipeline, buckets, damage, changes: this.changes, demand });
+    this.copies = copies;
+    const onSlotOver = (shard: ShardState): void => {
+      this.cleaner.forgetWrites(shard);
+      removals.trim(shard);
+    };
+    const transactions = new Transactions(writer, pipeline);
+    const onDigest = (shard: ShardState): void => digests.take(shard);
+    const onBarrier: FixedCopies['take'] = (shard, barrier) => copies.take(shard, barrier);
+    const applier = new Applier(pipeline, reader, writer, onSlotOver, onDigest, onBarrier, transactions);
+    const sync = (): Promise<void> => this.syncApplied();
+    const open: SplitterParts['open'] = (id, leases) => this.openShard(id, leases).then(() => this.shard(id));
+    this.splitter = new Splitter({ engine, clock, pipeline, applier, damage, removals, sync, open, onFailure });
+    this.oldValues = new OldValues(shards, reader, pipeline);
+    this.entries = new EntryQueue(engine, reader, applier, damage, this.splitter, this.oldValues);
+    const { knownIndexes: known } = this;
+    this.replacer = new StateReplacer({ engine, clock, files, reader, buckets, indexes: known });
+    this.indexes = new IndexKeeper({ engine, clock, pipeline, damage, shards, known, sync, onFailure });
+    this.tallies = new TallyKeeper({ engine, clock, pipeline, shards, orderMemoryBytes });
+    const { deletions } = engine;
+    this.compactor = deletions && new Compactor({ engine, deletions, clock, freeBytes });
+  }
+
+  /** Over an engine that is open already and stays the caller's to close. */
+  static async open(engine: Engine, options: StoreOptions): Promise<Store> {
+    const store = new Store(engine, options);
+    await store.buckets.find(true);
+    await store.indexes.find();
+    await store.compactor?.start();
+    return store;
+  }
+
+  /** Asked whenever it matters where a shard lies that no split has cut. Before this no shard can be opened. */
+  useArcs(arcOf: ArcOf): void {
+    this.arcOf = arcOf;
+  }
+
+  /** How the cache is divided among the buckets there are. */
+  useBuckets(buckets: readonly Pick<MapBucket, 'id' | 'cacheShare' | 'cacheEvict' | 'isRemoved'>[]): void {
+    const shares = buckets.filter(({ cacheShare, isRemoved }) => cacheShare > 0 && !isRemoved);
+    this.values.useShares(new Map(shares.map(({ id, cacheShare }) => [id, cacheShare])));
+    this.values.usePolicies(new Map(shares.flatMap(({ id, cacheEvict }) => (cacheEvict ? [[id, cacheEvict]] : []))));
+  }
+
+  /** Of the memory that it was opened with, the rest is somebody else's for now. */
+  usePartOfMemory(part: number): void {
+    this.values.resize(Math.floor(this.options.cacheBytes * part));
+  }
+
+  /** Whether a shard here has dropped the bucket: it was removed, whatever map this node has. */
+  isDropped(bucketId: BucketId): boolean {
+    return this.buckets.isDropped(bucketId);
+  }
+
+  /** The buckets that the shard has dropped. */
+  droppedBuckets(shardId: ShardId): IdRanges<BucketId> {
+    return this.shard(shardId).droppedBuckets;
+  }
+
+  /** Whether the shard has ever applied a mutation here, in this or an earlier life. False for one that is not open. */
+  hasMutations(shardId: ShardId): boolean {
+    return (this.shards.get(shardId)?.revision ?? 0) > 0;
+  }
+
+  private noteDamage(dataKey: Buffer, error: Error): void {
+    for (const shardId of this.places.holdersOf(dataKey)) this.damage.note(shardId, messageOf(error));
+  }
+
+  /** Bytes applied and not yet in the engine. */
+  get pendingWriteBytes(): number {
+    return this.pipeline.pendingBytes;
+  }
+
+  /** What the value cache holds beside its size. */
+  get cacheOverheadBytes(): number {
+    return this.values.overheadBytes;
+  }
+
+  get statistics(): StoreStatistics {
+    return {
+      unwrittenEntries: this.values.unwritten,
+      cachedBytes: this.values.bytes,
+      cacheHits: this.reader.statistics.hits,
+      cacheMisses: this.reader.statistics.misses,
+      valueFiles: this.engine.apart?.figures(),
+      engineBatches: this.pipeline.statistics.batches,
+      engineMutations: this.pipeline.statistics.mutations,
+    };
+  }
+
+  private shard(shardId: ShardId): ShardState {
+    const shard = this.shards.get(shardId);
+    if (shard === undefined) throw new RingraftError('WRONG_SHARD', `shard ${shardId} is not open here`);
+    return shard;
+  }
+
+  private putNewShard(shardId: ShardId): ShardState {
+    const { sessions = defaultSessionLimits, removals } = this.options;
+    const shard = new ShardState(shardId, (id) => this.arcOf(id), sessions, removals);
+    this.shards.set(shardId, shard);
+    return shard;
+  }
+
+  /**
+   * Loads a shard; finishes an installation that a crash interrupted. `appliedIndex` 0: there is nothing of it here.
+   * `needsSnapshot`: an installation was interrupted and its staged bytes are gone, or what the shard keeps beside its data does not
+   * read (`damage`). `leases`: see `loadShard`.
+   */
+  async openShard(shardId: ShardId, leases?: LeaseTable): Promise<ShardPosition> {
+    const shard = this.putNewShard(shardId);
+    shard.isLeaving = true;
+    const isWhole = await this.replacer.resume(shard);
+    this.buckets.noteOpened(shardId);
+    try {
+      await this.load(shard, leases);
+      shard.needsSnapshot = !isWhole;
+      shard.isLeaving = false;
+      this.indexes.adopt(shard);
+      return shard.position;
+    } catch (error) {
+      if (!isUnreadable(error)) throw error;
+      this.damage.note(shardId, messageOf(error));
+      const empty = this.putNewShard(shardId);
+      empty.needsSnapshot = true;
+      return empty.position;
+    }
+  }
+
+  private async load(shard: ShardState, leases?: LeaseTable): Promise<void> {
+    if (!(await loadShard(this.engine, shard, this.knownIndexes, leases))) return;
+    this.pipeline.noteWritten(shard.position);
+    for (const id of this.buckets.noteLoaded(shard)) this.cleaner.removeBucket(shard, id);
+  }
+
+  /** Begins a shard that has applied nothing. */
+  createShard(shardId: ShardId, configuration: Configuration): void {
+    const shard = this.shard(shardId);
+    shard.configuration = configuration;
+    this.pipeline.noteWritten(shard.position);
+  }
+
+  /**
+   * Applies committed entries. `done` runs once their effects are visible to reads: before this returns unless something has to be looked
+   * up, and in the order of the calls for one shard. Never, from the first entry on that needs a value which cannot be read (`damage`).
+   */
+  apply(shardId: ShardId, entries: readonly Entry[], done: (applied: readonly AppliedEntry[]) => void): void {
+    this.entryCount += entries.length;
+    this.entries.apply(this.shard(shardId), entries, done);
+  }
+
+  /** The leader has proposed these commands: what decides about them is read into memory while others write them to their logs. */
+  foresee(shardId: ShardId, batch: CommandBatch): void {
+    const shard = this.shards.get(shardId);
+    if (shard !== undefined) this.oldValues.foresee(shard, batch);
+  }
+
+  /** The shard, which is open, for whoever keeps its log: nothing is applied to it otherwise. */
+  direct(shardId: ShardId): DirectShard {
+    return new DirectShard(this.shard(shardId), this.writer, this.pipeline);
+  }
+
+  /** Whether an entry waits for a value that cannot be read: the shard applies nothing more. */
+  isStuck(shardId: ShardId): boolean {
+    return this.shards.get(shardId)?.isStuck === true;
+  }
+
+  /** Of transactions over several shards: the keys that they have here, and what was decided here. Changes with every entry. */
+  transactionsIn(shardId: ShardId): TransactionTable {
+    return this.shard(shardId).transactions;
+  }
+
+  /** What memory can serve (see `Reader.getNow`); undefined when the engine has to be asked (`getMany`). */
+  getNow(bucketId: BucketId, key: Buffer, nowMs: number, maxBytes?: number): FoundNow {
+    return this.reader.getNow({ bucketId, key }, nowMs, maxBytes);
+  }
+
+  readonly getMany: Reader['getMany'] = (...asked) => this.reader.getMany(...asked);
+
+  /** One page of a bucket's keys in order. */
+  scan(bucketId: BucketId, query: ScanQuery, callback: ScanCallback): void {
+    scan(this.scanParts, this.pipeline.addedKeys, bucketId, query, callback);
+  }
+
+  /** One page of what an index has of these shards, which are to have built it. */
+  find(shardIds: readonly ShardId[], query: ShardQuery, callback: ScanCallback): void {
+    const shards = shardIds.map((id) => this.shard(id));
+    findInShards(this.scanParts, shards, query, callback);
+  }
+
+  private get scanParts(): ScanParts {
+    const { engine, reader } = this;
+    return { engine, reader, onDamagedIndex: (error) => this.damage.noteIndex(messageOf(error)) };
+  }
+
+  /** See `shard-stretch.ts`. What is found at the beginning of a shard has all that was applied by now. */
+  async stretch(shardId: ShardId, bucketId: BucketId, query: StretchQuery): Promise<FoundStretch> {
+    const shard = this.shard(shardId);
+    if (query.after.length === 0) await this.written(shard);
+    try {
+      return await readStretch(this.engine, this.options.clock, bucketId, shard.arc, query);
+    } catch (error) {
+      if (isUnreadable(error)) this.damage.note(shardId, messageOf(error));
+      throw error;
+    }
+  }
+
+  /** Whether values go into the memory of changes: somebody watches. */
+  rememberValues(isWatched: boolean): void {
+    this.changes.keepsValues = isWatched;
+  }
+
+  /** What is applied of the shard's leases; it goes on with the shard. */
+  leasesOf(shardId: ShardId): LeaseTable {
+    return this.shard(shardId).leases;
+  }
+
+  /** What the engine's files have of a bucket on an arc; undefined where the engine cannot tell. */
+  approximateBytes(bucketId: BucketId, { start, end }: Arc): Promise<number | undefined> {
+    return bytesOfRange(this.engine, dataRange(bucketId, start, end));
+  }
+
+  /** The newest revision that the shard has given. */
+  revisionOf(shardId: ShardId): number {
+    return this.shard(shardId).revision;
+  }
+
+  /** What the shard applied after a revision, in order, or that of one bucket; undefined: memory has forgotten some of it. */
+  changesSince(shardId: ShardId, since: number, of?: BucketId, filter?: ChangeFilter): Iterable<Change> | undefined {
+    return this.changes.since(this.shard(shardId), since, of, filter);
+  }
+
+  /** The same of some buckets alone, and without values. */
+  changedKeysSince(
+    shardId: ShardId,
+    revision: number,
+    buckets: { has(bucketId: BucketId): boolean },
+  ): readonly ChangedKey[] | undefined {
+    return this.changes.keysSince(this.shard(shardId), revision, buckets);
+  }
+
+  /**
+   * Keys that went after a revision, in order, at most `count`: all that did by now are in the engine first. undefined: some are
+   * forgotten.
+   */
+  async removalsSince(shardId: ShardId, revision: number, count: number): Promise<readonly Removal[] | undefined> {
+    return this.removals.since(this.shard(shardId), revision, count);
+  }
+
+  /** Keys of a bucket that were written after a revision, and whose time is over at `wallMs`: still there, and shown to nobody. */
+  async overSince(shardId: ShardId, bucketId: BucketId, revision: number, wallMs: number): Promise<readonly Removal[]> {
+    const shard = this.shard(shardId);
+    await this.written(shard);
+    return keysOver(this.scanParts, shard, bucketId, revision, wallMs);
+  }
+
+  /** Makes everything applied durable and tells up to where, per shard. */
+  syncMarker(done: Synced): void {
+    this.pipeline.sync('applied', done);
+  }
+
+  /** Makes durable what the engine has been given, which is all but the newest, and tells up to where, per shard. */
+  syncWritten(done: Synced): void {
+    this.pipeline.sync('written', done);
+  }
+
+  /**
+   * The state of a shard at one applied position, that of now at the least, as a stream of bytes. Close it: it holds the engine's
+   * snapshot.
+   */
+  createSnapshot(shardId: ShardId): Promise<SnapshotSource> {
+    const shard = this.shard(shardId);
+    const { engine, pipeline, buckets, damage } = this;
+    const inheriting = shard.removals.inheriting?.then(() => this.createSnapshot(shardId));
+    return inheriting ?? snapshotOf({ engine, pipeline, buckets, damage }, shard);
+  }
+
+  /**
+   * Replaces a shard's state by a staged snapshot, which must be the one `expected` describes. Crash-safe: what began
+   * is finished by the next `openShard`. The shard must not apply anything meanwhile. Rejects with CORRUPT, the state
+   * untouched, when the staged bytes are not whole.
+   */
+  async installSnapshot(shardId: ShardId, path: string, expected: SnapshotMetadata): Promise<void> {
+    const shard = this.shard(shardId);
+    shard.isLeaving = true;
+    this.pipeline.keepStrays();
+    try {
+      await shard.untilApplied(this.options.clock);
+      await this.written(shard);
+      await this.replacer.install(shard, path, expected);
+    } finally {
+      shard.isLeaving = false;
+    }
+    this.damage.forget(shardId);
+    const fresh = this.putNewShard(shardId);
+    fresh.isLeaving = true;
+    await this.load(fresh);
+    fresh.isLeaving = false;
+    this.indexes.adopt(fresh);
+  }
+
+  /** Resolves once the engine has what the shard has applied by now, and nothing is under way. */
+  private written(shard: ShardState): Promise<void> {
+    return new Promise((resolve) => this.pipeline.whenWritten(shard, resolve));
+  }
+
+  /** Removes everything of a shard, durably, and opens it as a new one. Nothing may apply to it any more. Safe to repeat after a crash. */
+  async clearShard(shardId: ShardId): Promise<void> {
+    const old = this.shards.get(shardId);
+    if (old !== undefined) {
+      old.isLeaving = true;
+      await old.untilApplied(this.options.clock);
+      await this.written(old);
+    }
+    // Not all that an empty one would claim: a half may begin there meanwhile.
+    await this.replacer.clear({ shardId, arc: old?.keptArc ?? this.arcOf(shardId) });
+    const fresh = this.putNewShard(shardId);
+    this.damage.forget(shardId);
+    this.indexes.adopt(fresh);
+  }
+
+  /** Whether a shard has a state here, with or without a replica. */
+  async hasStateOf(shardId: ShardId): Promise<boolean> {
+    return (await readAllSoundly(this.engine, [systemKey(shardId, SystemKind.Position)]))[0] !== undefined;
+  }
+
+  /** Whether a removal of the shard, or an installation, has begun and not ended. */
+  async isInterrupted(shardId: ShardId): Promise<boolean> {
+    return (await readAllSoundly(this.engine, [systemKey(shardId, SystemKind.Installing)]))[0] !== undefined;
+  }
+
+  /** Removes what is left of a shard whose replica is gone; it is not open afterwards. Safe to repeat. */
+  async removeShard(shardId: ShardId): Promise<void> {
+    await this.replacer.markRemoval(shardId);
+    await this.clearShard(shardId);
+    this.shards.delete(shardId);
+    this.pipeline.forget(shardId);
+  }
+
+  /** Writes what was applied. The engine stays open. */
+  async close(): Promise<void> {
+    this.oldValues.isStopped = true;
+    await this.splitter.stop();
+    await this.removals.stop();
+    await this.hints.stop();
+    await this.indexes.stop();
+    await this.tallies.stop();
+    await this.cleaner.stop();
+    await this.digests.stop();
+    await this.copies.stop();
+    try {
+      await this.syncApplied();
+    } finally {
+      await this.compactor?.stop();
+    }
+  }
+
+  private syncApplied(): Promise<void> {
+    return new Promise((resolve, reject) => {
+      this.pipeline.sync('applied', (error) => (error === undefined ? resolve() : reject(error)));
+    });
+  }
+}

@@ -1,0 +1,136 @@
+/**
+ * What the operations of one branch come to, before anything is changed: the same code decides it that carries out single writes, and
+ * its changes are noted instead of made.
+ */
+import { emptyBytes } from '../../../base/index.js';
+import {
+  type Command,
+  CommandKind,
+  codeNumber,
+  isFullFor,
+  type KeyName,
+  type KeyPlan,
+  OperationKind,
+  type OperationOutcome,
+  okCode,
+  ownCommand,
+  type TransactionOperation,
+} from '../../../protocol/wire/index.js';
+import { append } from '../commands/append.js';
+import { deleteKey } from '../commands/delete.js';
+import { type ChangeTaker, type KeyEffect, type KeyWrite, refused } from '../commands/effect.js';
+import { addsBytes } from '../commands/full-bucket.js';
+import { increment } from '../commands/increment.js';
+import { dependsOnOld } from '../commands/look-ups.js';
+import { plannedChange } from '../commands/planned-change.js';
+import { plainPut } from '../commands/put.js';
+import { touch } from '../commands/touch.js';
+import { isUnlookedFor } from '../commands/unlooked-for.js';
+import { isLive, type StoredValue, valueIn } from '../records/stored-values.js';
+import type { ShardState } from '../shards/shard-state.js';
+
+/** What a key held, whether its time is over or not. */
+export type Before = (name: KeyName) => StoredValue | undefined;
+
+export type PlannedChange = KeyName & {
+  readonly plan: KeyPlan;
+  /** What the key held, where that matters. */
+  readonly held: StoredValue | undefined;
+  /** Gets its revision when the change is made. */
+  readonly outcome: PlannedOutcome;
+};
+
+export type PlannedOutcome = Omit<OperationOutcome, 'revision'> & { revision: number };
+
+export type BranchPlan = {
+  /** In the order of the operations. */
+  readonly outcomes: readonly OperationOutcome[];
+  readonly changes: readonly PlannedChange[];
+  /** When the first of the values ends that matter. */
+  readonly endMs: number;
+};
+
+const notUnique = codeNumber('NOT_UNIQUE');
+const bucketFull = codeNumber('BUCKET_FULL');
+
+const effects: Readonly<Partial<Record<OperationKind, KeyEffect>>> = {
+  [OperationKind.Put]: plainPut,
+  [OperationKind.Delete]: deleteKey,
+  [OperationKind.Increment]: increment,
+  [OperationKind.Append]: append,
+  [OperationKind.Touch]: touch,
+};
+
+/** Whether an operation of a transaction writes; undefined: no transaction has such an operation. */
+export function isWriteInTransaction(kind: OperationKind): boolean | undefined {
+  if (kind === OperationKind.Get) return false;
+  return effects[kind] === undefined ? undefined : true;
+}
+
+export const liveIn = (shard: ShardState, before: StoredValue | undefined): StoredValue | undefined =>
+  before !== undefined && isLive(before, shard.timeMs) ? before : undefined;
+
+const readOutcome = (place: number, current: StoredValue | undefined): OperationOutcome => ({
+  place,
+  code: okCode,
+  found: current !== undefined,
+  value: current === undefined ? emptyBytes : valueIn(current),
+  revision: current?.revision ?? 0,
+  expiresAtMs: current?.expiresAtMs ?? 0,
+});
+
+/** What a command would say that does the same alone. */
+function writeOf(shard: ShardState, operation: TransactionOperation): KeyWrite {
+  const { bucketId, key, value, ttlMs, maxVersions, maxValueBytes } = operation;
+  const expiresAtMs = ttlMs > 0 ? shard.timeMs - shard.aheadMs + ttlMs : 0;
+  return { bucketId, key, value, expiresAtMs, maxVersions, maxValueBytes, versionsTtlMs: 0 };
+}
+
+/** When a value ends, in log time. */
+export const endOf = (current: StoredValue | undefined): number => current?.expiresAtMs || Number.POSITIVE_INFINITY;
+
+const noPlan: BranchPlan = { outcomes: [], changes: [], endMs: Number.POSITIVE_INFINITY };
+
+/** `command`: the one that has the step. */
+export function planBranch(
+  shard: ShardState,
+  operations: readonly TransactionOperation[],
+  before: Before,
+  command: Pick<Command, 'fullBuckets'>,
+): BranchPlan {
+  if (operations.length === 0) return noPlan;
+  const changes: PlannedChange[] = [];
+  let endMs = Number.POSITIVE_INFINITY;
+  const outcomes = operations.map((operation) => {
+    const { kind, place, bucketId, key } = operation;
+    const held = dependsOnOld(shard, operation) ? before(operation) : undefined;
+    const current = liveIn(shard, held);
+    endMs = Math.min(endMs, endOf(current));
+    const effect = effects[kind];
+    if (effect === undefined) return readOutcome(place, current);
+    const { outcome, plan } = plannedChange(effect, shard, writeOf(shard, operation), held, current);
+    const isDuplicate = plan?.isRemoved === false && isUnlookedFor(shard, operation, held, plan.value);
+    const isFull =
+      plan?.isRemoved === false && isFullFor(command, bucketId) && addsBytes(shard, plan, before(operation));
+    const isRefused = isFull || isDuplicate;
+    const { code, found, revision, number } = isRefused ? refused(isFull ? bucketFull : notUnique, current) : outcome;
+    const told: PlannedOutcome = { place, code, found, value: emptyBytes, revision, expiresAtMs: 0 };
+    if (number !== undefined) Object.assign(told, { number });
+    if (plan !== undefined && !isRefused) changes.push({ bucketId, key, plan, held, outcome: told });
+    return told;
+  });
+  return { outcomes, changes, endMs };
+}
+
+/** Does to a key what was planned. Gives the revision, 0 where nothing was left to do. */
+export function carryOut(
+  writer: ChangeTaker,
+  shard: ShardState,
+  { bucketId, key }: KeyName,
+  { isRemoved, value, expiresAtMs, maxVersions }: KeyPlan,
+  before: StoredValue | undefined,
+): number {
+  if (!isRemoved) return writer.put(shard, { bucketId, key, maxVersions }, expiresAtMs, value, before);
+  const command = ownCommand(CommandKind.Delete, bucketId, key, { maxVersions });
+  return deleteKey(writer, shard, command, before, liveIn(shard, before)).revision;
+}

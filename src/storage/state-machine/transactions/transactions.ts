@@ -1,0 +1,281 @@
+/**
+ * Steps of transactions, as a shard applies them (docs/protocol.md, "Transactions").
+ *
+ * Invariants:
+ * 1. A step first finds out what all of it comes to, and then changes all of it or nothing.
+ * 2. Home decides for no attempt that it was told to give up. It remembers those for longer than a message lasts.
+ * 3. A request that has a name is decided by one attempt at most: that is remembered under the name in the entry that decides.
+ * 4. While a key is locked nothing changes it but `Finish` of the attempt that has it.
+ */
+import { assert, assertNever, emptyBytes, mapKey, supports } from '../../../base/index.js';
+import {
+  Branch,
+  type Command,
+  type Comparison,
+  codeNumber,
+  encodeTransactionAnswer,
+  isAnyKey,
+  type KeyLock,
+  type KeyName,
+  type KeyPlan,
+  keysOfStep,
+  type OperationOutcome,
+  okCode,
+  StepKind,
+  type TransactionAnswer,
+  TransactionStatus,
+  type TransactionStep,
+} from '../../../protocol/wire/index.js';
+import { isScattered, scatteredOutcome } from '../commands/after-split.js';
+import { ofDroppedBucket, refused } from '../commands/effect.js';
+import type { KeyWriter } from '../commands/key-writer.js';
+import { planDependsOnOld } from '../commands/look-ups.js';
+import { givenUpKey } from '../records/transaction-records.js';
+import { elsewhereOutcome, lockedOutcome, type Outcome } from '../sessions/outcome.js';
+import type { ShardState } from '../shards/shard-state.js';
+import type { WritePipeline } from '../shards/write-pipeline.js';
+import { comparisonHolds } from './comparisons.js';
+import { fitAsJson } from './json-bytes.js';
+import { type Before, type BranchPlan, carryOut, endOf, liveIn, planBranch } from './plans.js';
+
+const tooLarge = codeNumber('TOO_LARGE');
+/** Coordinators give up far sooner (`maxAttemptMs`). */
+const rememberedMs = 7_200_000;
+/** Longer than any there will be: an answer is measured before its revisions are known. */
+const longestRevision = 2 ** 48;
+const noOutcomes: readonly OperationOutcome[] = [];
+const done: Outcome = { code: okCode, revision: 0, found: true };
+
+/** What was remembered of a request that other attempts may have been made for. */
+export type RequestMemory = {
+  recallFor(command: Command, clientId: string, sequence: number): Outcome | undefined;
+  rememberFor(command: Command, clientId: string, sequence: number, outcome: Outcome): void;
+};
+
+/** A step with what it is decided by. */
+export type StepCase = {
+  readonly shard: ShardState;
+  readonly command: Command;
+  readonly step: TransactionStep;
+  readonly before: Before;
+  readonly memory: RequestMemory | undefined;
+};
+
+export class Transactions {
+  constructor(
+    private readonly writer: KeyWriter,
+    private readonly pipeline: WritePipeline,
+  ) {}
+
+  apply(asked: StepCase): Outcome {
+    const { kind } = asked.step;
+    switch (kind) {
+      case StepKind.Transact:
+        return this.transact(asked);
+      case StepKind.Prepare:
+        return this.prepare(asked);
+      case StepKind.Decide:
+        return this.decide(asked);
+      case StepKind.Abort:
+        return this.abort(asked);
+      case StepKind.Finish:
+        return this.finish(asked);
+      case StepKind.Forget:
+        return this.forget(asked);
+      default:
+        return assertNever(kind, 'step of a transaction');
+    }
+  }
+
+  private transact(asked: StepCase): Outcome {
+    const { shard, step } = asked;
+    if (isScattered(shard, step)) return scatteredOutcome;
+    if (isLocked(asked)) return lockedOutcome;
+    if (isOfDroppedBucket(asked)) return ofDroppedBucket;
+    if (isOutdated(asked)) return answered(TransactionStatus.Outdated, emptyBytes);
+    const branch = allHold(asked) ? Branch.Then : Branch.Else;
+    const plan = planBranch(shard, branch === Branch.Then ? step.thenDo : step.elseDo, asked.before, asked.command);
+    return this.carryOutAll(asked, branch, plan, []);
+  }
+
+  private prepare(asked: StepCase): Outcome {
+    const { shard, command, step, before } = asked;
+    const { attempt, home, comparisons } = step;
+    if (isScattered(shard, step)) return scatteredOutcome;
+    if (isLocked(asked)) return answered(TransactionStatus.Blocked, attempt);
+    if (isOfDroppedBucket(asked)) return ofDroppedBucket;
+    if (isOutdated(asked)) return answered(TransactionStatus.Outdated, attempt);
+    assert(home !== null, 'a transaction over several shards has a home');
+    const thenPlan = planBranch(shard, step.thenDo, before, command);
+    const elsePlan = planBranch(shard, step.elseDo, before, command);
+    let endMs = Math.min(thenPlan.endMs, elsePlan.endMs);
+    let holds = true;
+    for (const comparison of comparisons) {
+      const current = liveIn(shard, before(comparison));
+      endMs = Math.min(endMs, endOf(current));
+      holds &&= comparisonHolds(comparison, current);
+    }
+    const outcome = telling({
+      status: TransactionStatus.Prepared,
+      attempt,
+      branch: Branch.None,
+      outcomes: thenPlan.outcomes,
+      elseOutcomes: elsePlan.outcomes,
+      holds,
+      timeMs: clockOf(shard),
+      expiresAtMs: Number.isFinite(endMs) ? endMs - shard.aheadMs : 0,
+    });
+    if (!fits(outcome, command)) return refused(tooLarge, undefined);
+    lockAll(shard, step, home, thenPlan, elsePlan);
+    return outcome;
+  }
+
+  private decide(asked: StepCase): Outcome {
+    const { shard, command, step, memory } = asked;
+    const { attempt, requestSequence, notAfterMs } = step;
+    assert(memory !== undefined, 'whoever decides is remembered');
+    const client = step.requestClient.length === 0 ? undefined : mapKey(step.requestClient);
+    const known = client === undefined ? undefined : memory.recallFor(command, client, requestSequence);
+    if (known !== undefined) return known;
+    if (isScattered(shard, step)) return scatteredOutcome;
+    if (isOfDroppedBucket(asked)) return ofDroppedBucket;
+    if (clockOf(shard) > notAfterMs || shard.transactions.isGivenUp(attempt) || isLocked(asked)) {
+      return answered(TransactionStatus.Aborted, attempt);
+    }
+    if (isOutdated(asked)) return answered(TransactionStatus.Outdated, attempt);
+    const branch = step.othersHold && allHold(asked) ? Branch.Then : Branch.Else;
+    const isThen = branch === Branch.Then;
+    const plan = planBranch(shard, isThen ? step.thenDo : step.elseDo, asked.before, command);
+    const outcome = this.carryOutAll(asked, branch, plan, isThen ? step.othersThen : step.othersElse);
+    if (outcome.code === okCode && client !== undefined) memory.rememberFor(command, client, requestSequence, outcome);
+    return outcome;
+  }
+
+  /** Unless it has decided by then, home never will. What it has decided for others to do is there until they have done it. */
+  private abort({ shard, command, step }: StepCase): Outcome {
+    const { attempt } = step;
+    // Log time follows a clock that jumps ahead, and the attempt may still be decided once that is back.
+    const { transactions, sessionTimeMs: timeMs } = shard;
+    const decision = transactions.decisionFor(attempt);
+    if (decision !== undefined) return answered(TransactionStatus.Done, attempt, decision.branch);
+    const pending = this.pipeline.pendingOf(shard);
+    for (const key of transactions.forgetGivenUp(timeMs - rememberedMs)) pending.delete(key);
+    if (!transactions.isGivenUp(attempt)) {
+      const key = givenUpKey(command, attempt);
+      const record = Buffer.alloc(6);
+      record.writeUIntBE(timeMs, 0, 6);
+      transactions.giveUp(Buffer.from(attempt), { key, atMs: timeMs });
+      pending.put(key, record);
+    }
+    return answered(TransactionStatus.Aborted, attempt);
+  }
+
+  /** `others`: what was found out elsewhere, and is done there once it is decided here. */
+  private carryOutAll(
+    { shard, command, step }: StepCase,
+    branch: Branch,
+    { outcomes, changes }: BranchPlan,
+    others: readonly OperationOutcome[],
+  ): Outcome {
+    const { attempt } = step;
+    const all = others.length === 0 ? outcomes : [...outcomes, ...others].sort((one, other) => one.place - other.place);
+    const impossible = all.find(({ code }) => code !== okCode);
+    if (impossible !== undefined) {
+      return answered(TransactionStatus.Impossible, attempt, branch, [impossible]);
+    }
+    // Only values make it long.
+    if (all.some(({ value }) => value.length > 0)) {
+      const longest = all.map((outcome) => ({ ...outcome, revision: longestRevision }));
+      if (!fits(answered(TransactionStatus.Done, attempt, branch, longest), command))
+        return refused(tooLarge, undefined);
+      const isLimited = step.maxJsonBytes > 0 && supports(shard.featureLevel, 'jsonLimits');
+      if (isLimited && !fitAsJson(all, step.maxJsonBytes)) return refused(tooLarge, undefined);
+    }
+    for (const change of changes) {
+      change.outcome.revision = carryOut(this.writer, shard, change, change.plan, change.held);
+    }
+    if (step.kind === StepKind.Decide) keepDecision(shard, command, step, branch);
+    return answered(TransactionStatus.Done, attempt, branch, all);
+  }
+
+  /** Keys that another attempt has, or none, stay as they are: so it may come late, and twice. */
+  private finish({ shard, step, before }: StepCase): Outcome {
+    const { transactions } = shard;
+    for (const name of step.keys) {
+      const lock = transactions.lockOf(name);
+      if (lock?.attempt.equals(step.attempt) !== true) continue;
+      const plan = planOf(lock, step.branch);
+      if (plan !== null && !shard.hasDropped(name.bucketId)) {
+        const held = planDependsOnOld(shard, name, plan) ? before(name) : undefined;
+        carryOut(this.writer, shard, name, plan, held);
+      }
+      transactions.unlock(name);
+    }
+    // Home must not forget its decision while the other half has keys to let go of.
+    return isScattered(shard, step) ? elsewhereOutcome : done;
+  }
+
+  private forget({ shard, step }: StepCase): Outcome {
+    for (const attempt of step.attempts) shard.transactions.forget(attempt);
+    return done;
+  }
+}
+
+function keepDecision(shard: ShardState, command: Command, { attempt, keys }: TransactionStep, branch: Branch): void {
+  const home = { bucketId: command.bucketId, key: command.key };
+  shard.transactions.decide({ attempt, branch, atMs: shard.timeMs, keys, home });
+}
+
+/** What the outcome tells is its old value: it is remembered, and sent, as one. */
+const telling = (answer: TransactionAnswer): Outcome => ({
+  code: okCode,
+  revision: 0,
+  found: true,
+  oldValue: encodeTransactionAnswer(answer),
+});
+
+const answered = (
+  status: TransactionStatus,
+  attempt: Buffer,
+  branch: Branch = Branch.None,
+  outcomes = noOutcomes,
+): Outcome =>
+  telling({ status, attempt, branch, outcomes, elseOutcomes: noOutcomes, holds: false, timeMs: 0, expiresAtMs: 0 });
+
+const fits = ({ oldValue = emptyBytes }: Outcome, { maxOldValueBytes }: Command): boolean =>
+  oldValue.length <= maxOldValueBytes;
+
+const isLocked = ({ shard: { transactions }, step }: StepCase): boolean =>
+  transactions.hasLocks && isAnyKey(step, (name) => transactions.lockOf(name) !== undefined);
+
+const isOfDroppedBucket = ({ shard, step }: StepCase): boolean =>
+  shard.droppedBuckets.size > 0 && isAnyKey(step, ({ bucketId }) => shard.hasDropped(bucketId));
+
+const holds = ({ shard, before }: StepCase, comparison: Comparison): boolean =>
+  comparisonHolds(comparison, liveIn(shard, before(comparison)));
+
+const allHold = (asked: StepCase): boolean =>
+  asked.step.comparisons.every((comparison) => comparison.isNeeded === true || holds(asked, comparison));
+
+/** What whoever coordinates has found out before is not so any more. */
+const isOutdated = (asked: StepCase): boolean =>
+  asked.step.comparisons.some((comparison) => comparison.isNeeded === true && !holds(asked, comparison));
+
+/** What the leader's clock said: log time of a shard may be ahead, where one was wrong once, and is not comparable with another's. */
+const clockOf = ({ timeMs, aheadMs }: ShardState): number => timeMs - aheadMs;
+
+/** Every key of the step, with what becomes of it in either branch. None of them is locked yet. */
+function lockAll(shard: ShardState, step: TransactionStep, home: KeyName, then: BranchPlan, other: BranchPlan): void {
+  const { transactions, timeMs: sinceMs } = shard;
+  const { attempt } = step;
+  const lock = (name: KeyName, thenPlan: KeyPlan | null, elsePlan: KeyPlan | null): void =>
+    transactions.lock(name, { attempt, home, sinceMs, thenPlan, elsePlan });
+  for (const change of then.changes) lock(change, change.plan, null);
+  for (const change of other.changes) lock(change, transactions.lockOf(change)?.thenPlan ?? null, change.plan);
+  for (const name of keysOfStep(step)) if (transactions.lockOf(name) === undefined) lock(name, null, null);
+}
+
+const planOf = ({ thenPlan, elsePlan }: KeyLock, branch: Branch): KeyPlan | null => {
+  if (branch === Branch.None) return null;
+  return branch === Branch.Then ? thenPlan : elsePlan;
+};

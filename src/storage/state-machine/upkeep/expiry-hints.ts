@@ -1,0 +1,199 @@
+/**
+ * The expiry hints of a node, and their upkeep. A write removes the hint of the value that it replaces or removes, if it knows that value.
+ * A put of a key that is not in memory does not, and neither does the removal of a bucket. So whenever the number of hints has doubled, a
+ * pass in the background removes those that are stale.
+ *
+ * Invariants:
+ * 1. Hints are a node's own: removing a stale one needs no log entry.
+ * 2. A pass reads the values of a sample of each page, and all of them only where the sample has stale hints. Keys that are never
+ *    overwritten thus cost next to nothing.
+ */
+import { BackgroundWork, type BucketId, type Clock, type ShardId } from '../../../base/index.js';
+import type { MapBucket } from '../../../protocol/wire/index.js';
+import type { Engine } from '../../engine/index.js';
+import { isIntact } from '../records/checksums.js';
+import { decodeExpiryKey, type ExpiredKey, expiryKey, expiryRange, storedKeyOf } from '../records/keys.js';
+import { pages } from '../records/ranges.js';
+import { readAllSoundly } from '../records/sound-reads.js';
+import { decodeValue, type StoredValue } from '../records/stored-values.js';
+import { endedAtMs, isRemoved } from '../records/versions.js';
+import { PipelineWaits } from '../shards/pipeline-waits.js';
+import type { ShardState } from '../shards/shard-state.js';
+import type { WritePipeline } from '../shards/write-pipeline.js';
+import type { Reader } from '../values/reader.js';
+import { expiredKeys } from './expired-keys.js';
+
+/** Fewer new hints are not worth a pass. */
+export const defaultMinHintsPerPass = 16_384;
+const hintsPerPage = 1024;
+const samplesPerPage = 16;
+const minStaleSamples = 2;
+/** Of the values that are read at a time, going by the largest so far. */
+const maxReadBytes = 4 * 1024 * 1024;
+const maxReadValues = 128;
+const firstReadValues = 16;
+const lastTimeMs = 2 ** 48 - 2;
+
+/** undefined: one of them does not read. */
+type FoundValues = readonly (StoredValue | undefined)[] | undefined;
+
+export type ExpiryHintsParts = {
+  readonly engine: Engine;
+  readonly clock: Clock;
+  readonly reader: Reader;
+  readonly pipeline: WritePipeline;
+  readonly shards: ReadonlyMap<ShardId, ShardState>;
+  readonly minHintsPerPass: number;
+};
+
+export class ExpiryHints {
+  private bucketTtlsMs: ReadonlyMap<BucketId, number> = new Map();
+  /** What the last pass left. */
+  private keptHints = 0;
+  /** Hints that were added since the last pass began, less those that were removed. */
+  private growth = 0;
+  private passes = 0;
+  private running: Promise<void> | undefined;
+  private readonly waits: PipelineWaits;
+  /** Stale hints that passes removed. */
+  prunedHints = 0;
+
+  constructor(private readonly parts: ExpiryHintsParts) {
+    this.waits = new PipelineWaits(parts.pipeline);
+  }
+
+  /** The versions of a removed key stay for the TTL of its bucket. */
+  useBuckets(buckets: readonly Pick<MapBucket, 'id' | 'ttlMs'>[]): void {
+    this.bucketTtlsMs = new Map(buckets.flatMap(({ id, ttlMs = 0 }) => (ttlMs > 0 ? [[id, ttlMs]] : [])));
+  }
+
+  /** See `expiredKeys`. */
+  due(nowMs: number, after: Buffer | undefined, count: number): Promise<readonly ExpiredKey[]> {
+    return expiredKeys(this.parts.engine, nowMs, after, count);
+  }
+
+  /** Removes the stale ones of these hints, reading a few values at a time. Returns how many it removed. */
+  async dropStale(hints: readonly ExpiredKey[], mayDrop: (hint: ExpiredKey) => boolean = () => true): Promise<number> {
+    let dropped = 0;
+    let largestBytes = 1;
+    for (let at = 0, count = firstReadValues; at < hints.length && !this.waits.isStopped && !this.isStateReplaced; ) {
+      const some = hints.slice(at, at + count);
+      const values = await this.valuesOf(some);
+      const stale = (await this.staleAmong(some, values)).filter(mayDrop);
+      if (this.waits.isStopped || this.isStateReplaced) break;
+      this.drop(stale);
+      dropped += stale.length;
+      at += count;
+      for (const value of values ?? []) largestBytes = Math.max(largestBytes, value?.encoded.length ?? 0);
+      count = Math.max(1, Math.min(maxReadValues, Math.floor(maxReadBytes / largestBytes)));
+    }
+    return dropped;
+  }
+
+  /** The hints whose keys are gone or have another expiry. Keys that cannot be read keep their hints. */
+  private async staleAmong(hints: readonly ExpiredKey[], values: FoundValues): Promise<readonly ExpiredKey[]> {
+    if (values === undefined) return [];
+    const stale: ExpiredKey[] = [];
+    const ofRemovedKeys: { readonly hint: ExpiredKey; readonly proper: Buffer }[] = [];
+    for (const [at, hint] of hints.entries()) {
+      const value = values[at];
+      if (value === undefined || (!isRemoved(value) && value.expiresAtMs !== hint.expiresAtMs)) stale.push(hint);
+      const ttlMs = this.bucketTtlsMs.get(hint.bucketId);
+      if (value === undefined || !isRemoved(value) || ttlMs === undefined) continue;
+      const endMs = endedAtMs(value) + ttlMs;
+      if (endMs !== hint.expiresAtMs) ofRemovedKeys.push({ hint, proper: expiryKey(endMs, storedKeyOf(hint)) });
+    }
+    if (ofRemovedKeys.length === 0) return stale;
+    // A removed key needs one hint. After a change of the bucket's TTL, that may have any time.
+    const keys = ofRemovedKeys.map(({ proper }) => proper);
+    const found = await readAllSoundly(this.parts.engine, keys).catch(() => []);
+    return [...stale, ...ofRemovedKeys.filter((_, at) => found[at] !== undefined).map(({ hint }) => hint)];
+  }
+
+  /** Past the cache, where they would displace values that clients read. */
+  private async valuesOf(hints: readonly ExpiredKey[]): Promise<FoundValues> {
+    const { engine, reader } = this.parts;
+    const keys = hints.map(storedKeyOf);
+    const stored = await readAllSoundly(engine, keys).catch(() => undefined);
+    if (stored?.every((encoded, at) => encoded === undefined || isIntact(keys[at] as Buffer, encoded)) !== true) return;
+    return hints.map((hint, at) => {
+      const known = reader.peek(hint.bucketId, hint.key);
+      const encoded = stored[at];
+      return known === undefined ? encoded && decodeValue(encoded) : (known ?? undefined);
+    });
+  }
+
+  /** Removes hints that no leader will ask this node to remove. */
+  drop(hints: readonly ExpiredKey[]): void {
+    for (const { hint } of hints) this.parts.pipeline.deleteStray(hint);
+  }
+
+  /** So many hints were added, or may have become stale; negative: so many were removed. Hot. */
+  noteGrowth(hints: number): void {
+    this.growth = Math.max(-this.keptHints, this.growth + hints);
+    if (this.running === undefined && this.isPassDue) this.running = this.run();
+  }
+
+  private get isPassDue(): boolean {
+    return this.growth >= Math.max(this.parts.minHintsPerPass, this.keptHints) && !this.waits.isStopped;
+  }
+
+  /** While a state is replaced its keys are missing, and come back with their hints. */
+  private get isStateReplaced(): boolean {
+    for (const { isLeaving } of this.parts.shards.values()) if (isLeaving) return true;
+    return false;
+  }
+
+  /** Resolves once no pass is under way. */
+  async untilIdle(): Promise<void> {
+    await this.running;
+  }
+
+  /** Resolves once nothing of it touches the engine any more. */
+  stop(): Promise<void> {
+    this.waits.stop();
+    return this.untilIdle();
+  }
+
+  private async run(): Promise<void> {
+    // The caller is in the middle of an entry.
+    await new Promise<void>((resolve) => this.parts.clock.defer(resolve));
+    // Damage is for reads and comparisons to report, and a pass is never needed.
+    while (this.isPassDue) await this.pass().catch(() => {});
+    this.running = undefined;
+  }
+
+  private async pass(): Promise<void> {
+    const { engine, clock } = this.parts;
+    this.growth = 0;
+    this.passes++;
+    await this.flush('applied');
+    if (this.waits.isStopped) return;
+    const work = new BackgroundWork(clock);
+    const range = { ...expiryRange(lastTimeMs, undefined), keysOnly: true, readAheadBytes: 256 * 1024 };
+    let kept = 0;
+    for await (const pairs of pages(engine, range, hintsPerPage)) {
+      const pruned = await this.prune(pairs.map(([hint]) => hint));
+      if (this.waits.isStopped) return;
+      kept += pairs.length - pruned;
+      // A pass that the writes have overtaken does not rest.
+      if (!this.isPassDue) await work.rest();
+    }
+    this.keptHints = kept;
+  }
+
+  /** Returns how many of the hints it removed. */
+  private async prune(page: readonly Buffer[]): Promise<number> {
+    const stride = Math.ceil(page.length / samplesPerPage);
+    const samples = page.filter((_, at) => (at + this.passes) % stride === 0).map(decodeExpiryKey);
+    if ((await this.staleAmong(samples, await this.valuesOf(samples))).length < minStaleSamples) return 0;
+    const pruned = await this.dropStale(page.map(decodeExpiryKey));
+    this.prunedHints += pruned;
+    if (pruned > 0) await this.flush('written');
+    return pruned;
+  }
+
+  private flush(what: 'applied' | 'written'): Promise<void> {
+    return this.waits.until((end) => this.parts.pipeline.sync(what, end));
+  }
+}

@@ -1,0 +1,230 @@
+/**
+ * Keeps the removal records of each shard within their limits, and copies them to the new half of a split. Both happen in the background,
+ * on each replica by itself: the records decide no command, and digests leave them out.
+ *
+ * Invariants:
+ * 1. `removalsFrom` rises before a record goes, and falls only once the engine has every record after it. So a crash costs a watcher a
+ *    reset at most, and never an event.
+ * 2. Changes go through the shard's pending writes, and none is made to a state that is being replaced. So they are ordered with snapshots.
+ */
+import { BackgroundWork, type Clock, messageOf, RingraftError, type ShardId } from '../../../base/index.js';
+import { ringHash } from '../../../protocol/ring/index.js';
+import type { Engine, EnginePair, EngineRange } from '../../engine/index.js';
+import {
+  decodeRemoval,
+  decodeRemovalsFrom,
+  encodeRemovalsFrom,
+  isForgotten,
+  type Removal,
+  readRemovals,
+  removalKey,
+  removalRange,
+  revisionOfRemoval,
+  timeOfRemoval,
+} from '../changes/removals.js';
+import { isOnArc } from '../records/keys.js';
+import { PairCheck } from '../records/pair-check.js';
+import { pages, pagesOf } from '../records/ranges.js';
+import { isUnreadable } from '../records/sound-reads.js';
+import type { DamagedShards } from '../shards/damaged-shards.js';
+import { PipelineWaits } from '../shards/pipeline-waits.js';
+import type { ShardState } from '../shards/shard-state.js';
+import type { WritePipeline } from '../shards/write-pipeline.js';
+
+const recordsPerPage = 1024;
+const readAheadBytes = 256 * 1024;
+/** With more than this pending for the shard, the work waits for the engine. */
+const maxPendingBytes = 1024 * 1024;
+
+export type RemovalKeeperParts = {
+  readonly engine: Engine;
+  readonly clock: Clock;
+  readonly pipeline: WritePipeline;
+  readonly damage: DamagedShards;
+  readonly shards: ReadonlyMap<ShardId, ShardState>;
+  readonly onFailure: (error: Error) => void;
+};
+
+const bytesOf = ([key, record]: EnginePair): number => key.length + record.length;
+
+const rangeFrom = (shardId: ShardId, revision: number): EngineRange => ({
+  ...removalRange(shardId, revision),
+  readAheadBytes,
+});
+
+export class RemovalKeeper {
+  private readonly due = new Set<ShardState>();
+  private trimming: Promise<void> | undefined;
+  private readonly copying = new Set<Promise<void>>();
+  private readonly waits: PipelineWaits;
+  /** Records that a limit removed before their time. */
+  droppedRecords = 0;
+
+  constructor(private readonly parts: RemovalKeeperParts) {
+    this.waits = new PipelineWaits(parts.pipeline);
+  }
+
+  /** Has the oldest records removed: those that no watcher or backup is promised any more, and those beyond the limits. Returns at once. */
+  trim(shard: ShardState): void {
+    this.due.add(shard);
+    this.trimming ??= this.trimAll();
+  }
+
+  /**
+   * Gives the new half of a split its part of the records of the whole. Returns at once. Until that is done the half says that it knows
+   * no removal from before the split.
+   */
+  inherit(whole: ShardState, half: ShardState): void {
+    const copying: Promise<void> = this.copy(whole, half)
+      .catch((error: unknown) => this.fail(whole, error))
+      .finally(() => {
+        half.removals.inheriting = undefined;
+        this.copying.delete(copying);
+        this.trim(half);
+      });
+    half.removals.inheriting = copying;
+    this.copying.add(copying);
+  }
+
+  /** See `Store.removalsSince`. Rejects where the state is replaced or removed meanwhile: the engine then lacks records that it had. */
+  async since(shard: ShardState, revision: number, count: number): Promise<readonly Removal[] | undefined> {
+    await shard.removals.inheriting;
+    await this.waits.written(shard);
+    const removals = await readRemovals(this.parts.engine, shard.shardId, revision, count);
+    if (!this.isOpen(shard))
+      throw new RingraftError('WRONG_SHARD', `shard ${shard.shardId} was closed while its removals were read`);
+    return revision < shard.removalsFrom ? undefined : removals;
+  }
+
+  /** Resolves once no copy and no trim is under way. */
+  async untilIdle(): Promise<void> {
+    while (this.trimming !== undefined || this.copying.size > 0) await Promise.all([this.trimming, ...this.copying]);
+  }
+
+  /** Resolves once nothing of it touches the engine any more. */
+  stop(): Promise<void> {
+    this.waits.stop();
+    return this.untilIdle();
+  }
+
+  private isOpen(shard: ShardState): boolean {
+    const isCurrent = !this.waits.isStopped && this.parts.shards.get(shard.shardId) === shard;
+    return isCurrent && !shard.isLeaving && !shard.needsSnapshot;
+  }
+
+  private fail(shard: ShardState, error: unknown): void {
+    if (this.waits.isStopped) return;
+    if (isUnreadable(error)) this.parts.damage.note(shard.shardId, messageOf(error));
+    else this.parts.onFailure(error instanceof Error ? error : new Error(String(error)));
+  }
+
+  private async trimAll(): Promise<void> {
+    // The caller is in the middle of an entry.
+    await new Promise<void>((resolve) => this.parts.clock.defer(resolve));
+    for (const shard of this.due) {
+      this.due.delete(shard);
+      if (shard.removals.inheriting !== undefined || !Number.isFinite(shard.removalsFrom)) continue;
+      await this.trimNow(shard).catch((error: unknown) => this.fail(shard, error));
+    }
+    this.trimming = undefined;
+  }
+
+  /** It never rests: a trim costs a fraction of the removals that made it due, and has to keep up with them. */
+  private async trimNow(shard: ShardState): Promise<void> {
+    const { removals, shardId } = shard;
+    if (!this.isOpen(shard)) return;
+    await (removals.isCounted ? this.waits.written(shard) : this.count(shard));
+    if (!this.isOpen(shard) || !removals.isCounted) return;
+    for await (const pairs of pages(this.parts.engine, rangeFrom(shardId, removals.firstRevision), recordsPerPage)) {
+      if (!this.isOpen(shard) || this.dropOldest(shard, pairs) < pairs.length) return;
+      await this.pace(shard);
+    }
+  }
+
+  private async count(shard: ShardState): Promise<void> {
+    const { engine, pipeline } = this.parts;
+    const { removals, shardId } = shard;
+    removals.records = 0;
+    removals.bytes = 0;
+    const iterators: ReturnType<Engine['iterate']>[] = [];
+    await this.waits.until((end) =>
+      pipeline.whenWrittenAlone(shard, () => {
+        if (this.isOpen(shard)) iterators.push(engine.iterate(rangeFrom(shardId, 1)));
+        end();
+      }),
+    );
+    if (iterators.length === 0) return;
+    for await (const pairs of pagesOf(iterators, recordsPerPage)) {
+      if (!this.isOpen(shard)) return;
+      removals.records += pairs.length;
+      for (const pair of pairs) removals.bytes += bytesOf(pair);
+    }
+    removals.isCounted = true;
+  }
+
+  /** Removes records from the beginning of the page, and returns their number. */
+  private dropOldest(shard: ShardState, pairs: readonly EnginePair[]): number {
+    const { pipeline } = this.parts;
+    const { removals, shardId, timeMs } = shard;
+    const neededFrom = shard.cuts.oldestRevision(timeMs, shard.removalsFrom);
+    let dropped = 0;
+    for (const pair of pairs) {
+      const [key, record] = pair;
+      const isNeeded = revisionOfRemoval(key) >= neededFrom;
+      const isWanted = isNeeded || timeOfRemoval(record) >= timeMs - shard.rememberedMs;
+      if (isWanted && !removals.isOverLimit(isNeeded)) break;
+      if (isWanted) this.droppedRecords++;
+      pipeline.pendingOf(shard).delete(key);
+      removals.remove(bytesOf(pair));
+      dropped++;
+    }
+    const [last] = pairs[dropped - 1] ?? [];
+    if (last === undefined) return 0;
+    removals.firstRevision = revisionOfRemoval(last);
+    // An interrupted copy leaves records below `removalsFrom`.
+    if (removals.firstRevision >= shard.removalsFrom) {
+      shard.removalsFrom = removals.firstRevision;
+      pipeline.pendingOf(shard).put(removalKey(shardId, 0), encodeRemovalsFrom(shard.removalsFrom, isForgotten(last)));
+    }
+    pipeline.touch(shard);
+    return dropped;
+  }
+
+  private async pace(shard: ShardState): Promise<void> {
+    if ((shard.pending?.bytes ?? 0) > maxPendingBytes) await this.waits.written(shard);
+  }
+
+  private async copy(whole: ShardState, half: ShardState): Promise<void> {
+    const { engine, pipeline, clock } = this.parts;
+    // The half may be split again meanwhile, and its new half then copies from it.
+    const { arc, removalsFrom: splitRevision } = half;
+    if (!Number.isFinite(splitRevision)) return;
+    // The whole may itself be the new half of a split a moment ago.
+    await whole.removals.inheriting;
+    if (!this.isOpen(whole)) return;
+    const range = { ...rangeFrom(whole.shardId, 0), lt: removalKey(whole.shardId, splitRevision + 1) };
+    const check = new PairCheck(engine);
+    const work = new BackgroundWork(clock);
+    let from = splitRevision;
+    for await (const pairs of pages(engine, range, recordsPerPage)) {
+      await check.check(pairs);
+      if (!this.isOpen(half)) return;
+      const pending = pipeline.pendingOf(half);
+      for (const [key, record] of pairs) {
+        const revision = revisionOfRemoval(key);
+        if (revision === 0) from = Math.min(from, decodeRemovalsFrom(record));
+        // Only backups ask for forgotten versions, and none builds on a backup from before the split.
+        else if (!isForgotten(key) && isOnArc(ringHash(decodeRemoval(key, record).key), arc))
+          pending.put(removalKey(half.shardId, revision), record);
+      }
+      pipeline.touch(half);
+      await this.pace(half);
+      await work.rest();
+    }
+    if (!this.isOpen(half)) return;
+    pipeline.pendingOf(half).put(removalKey(half.shardId, 0), encodeRemovalsFrom(from));
+    pipeline.touch(half);
+    await this.waits.written(half);
+    if (this.isOpen(half)) half.removalsFrom = from;
+  }
+}

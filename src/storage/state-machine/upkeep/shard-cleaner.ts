@@ -1,0 +1,125 @@
+/**
+ * Gives back the space of what shards need no more, a little at a time, beside the operations of users: data of buckets that were
+ * dropped, and what was remembered of writes for long enough.
+ *
+ * Invariants:
+ * 1. That a shard needs it no more is durable before anything of it is removed: a replay of the log never finds missing what it still
+ *    asks about.
+ * 2. What a shard was given after it was replaced is left alone: a cleaning is of one `ShardState`.
+ */
+import { BackgroundWork, type BucketId, type Clock, systemShardId } from '../../../base/index.js';
+import type { Engine } from '../../engine/index.js';
+import { bucketOfName, dataRange, SystemKind, systemRange } from '../records/keys.js';
+import { clearRange, pages, writeBatch } from '../records/ranges.js';
+import { requestRange, slotOf } from '../records/remembered-keys.js';
+import { isOfShard, type ShardState } from '../shards/shard-state.js';
+import type { Reader } from '../values/reader.js';
+import type { ExpiryHints } from './expiry-hints.js';
+
+export type ShardCleanerParts = {
+  readonly engine: Engine;
+  readonly clock: Clock;
+  readonly reader: Reader;
+  /** Makes everything applied durable. */
+  readonly sync: () => Promise<void>;
+  readonly isOpen: (shard: ShardState) => boolean;
+  readonly onFailure: (error: Error) => void;
+  readonly hints: Pick<ExpiryHints, 'noteGrowth'>;
+  /** The shard holds nothing more of the bucket. */
+  readonly onRemoved: (bucketId: BucketId) => Promise<void>;
+};
+
+/** `bucketId` undefined: what is remembered of writes. */
+type Task = { readonly shard: ShardState; readonly bucketId: BucketId | undefined };
+
+export class ShardCleaner {
+  private readonly tasks: Task[] = [];
+  private running: Promise<void> | undefined;
+  private stopped = false;
+
+  constructor(private readonly parts: ShardCleanerParts) {}
+
+  /** The shard has dropped the bucket. Returns at once. */
+  removeBucket(shard: ShardState, bucketId: BucketId): void {
+    this.add({ shard, bucketId });
+  }
+
+  /** A slot of the shard's session time is over. Returns at once. */
+  forgetWrites(shard: ShardState): void {
+    this.add({ shard, bucketId: undefined });
+  }
+
+  private add(task: Task): void {
+    this.tasks.push(task);
+    this.running ??= this.run().finally(() => {
+      this.running = undefined;
+    });
+  }
+
+  /** Resolves once nothing of it touches the engine any more; what is left is found later. */
+  async stop(): Promise<void> {
+    this.stopped = true;
+    await this.running;
+  }
+
+  private async run(): Promise<void> {
+    const { clock, sync, onFailure } = this.parts;
+    // Not within the turn that applied the command: others wait for that one.
+    await new Promise<void>((resolve) => clock.defer(resolve));
+    const work = new BackgroundWork(clock);
+    try {
+      while (this.tasks.length > 0 && !this.stopped) {
+        const tasks = this.tasks.splice(0);
+        await sync();
+        for (const { shard, bucketId } of tasks) {
+          if (!this.goesOn(shard)) continue;
+          if (bucketId === undefined) await this.forgetNow(shard, work);
+          else await this.removeNow(shard, bucketId, work);
+        }
+      }
+    } catch (error) {
+      if (!this.stopped) onFailure(error instanceof Error ? error : new Error(String(error)));
+    }
+  }
+
+  private goesOn(shard: ShardState): boolean {
+    return !this.stopped && this.parts.isOpen(shard);
+  }
+
+  private async removeNow(shard: ShardState, bucketId: BucketId, work: BackgroundWork): Promise<void> {
+    const { engine, reader } = this.parts;
+    const { shardId, arc } = shard;
+    const isCleared = (name: string): boolean => bucketOfName(name) === bucketId && isOfShard(name, { shardId, arc });
+    const cleared = reader.beginReplacing(isCleared);
+    let keys = 0;
+    const onCleared = (dataKey: Buffer): void => {
+      cleared.forget(dataKey);
+      keys++;
+    };
+    try {
+      const goesOn = (): boolean => this.goesOn(shard);
+      await clearRange(engine, dataRange(bucketId, arc.start, arc.end), { work, onCleared, goesOn });
+    } finally {
+      cleared.end();
+    }
+    // Each of the keys may have left an expiry hint.
+    this.parts.hints.noteGrowth(keys);
+    if (this.goesOn(shard)) await this.parts.onRemoved(bucketId);
+  }
+
+  private async forgetNow(shard: ShardState, work: BackgroundWork): Promise<void> {
+    const { engine } = this.parts;
+    // The system shard has no clients. Its arc is the whole ring, where the records of other shards count by their own slots.
+    if (shard.shardId === systemShardId) return;
+    const oldestThatCounts = shard.slot - 1;
+    for (const range of [requestRange(shard.arc), systemRange(shard.shardId, SystemKind.ParkedSession)]) {
+      for await (const pairs of pages(engine, { ...range, keysOnly: true })) {
+        if (!this.goesOn(shard)) return;
+        const batch = engine.batch();
+        for (const [key] of pairs) if (slotOf(key) < oldestThatCounts) batch.delete(key);
+        if (batch.size > 0) await writeBatch(batch, false);
+        await work.rest();
+      }
+    }
+  }
+}

@@ -1,0 +1,314 @@
+/**
+ * One page of a scan or find: the names that an index gives, a slice at a time, with what is stored under them.
+ *
+ * Invariants:
+ * 1. Values and heads are read after the names were taken, from memory first, and may be newer. A key that is deleted by then is left out.
+ * 2. The engine does not compare checksums where it reads in order. So a name without a value is looked up, and so is a name that is only
+ *    the place to resume from: a damaged one would hide true ones. An entry from an iterator only estimates a size.
+ * 3. One look-up reads about `maxSliceBytes` of values, or a single value. A page of keys alone reads no value that has a head.
+ * 4. Large values do not enter the cache.
+ */
+import { type BucketId, emptyBytes } from '../../../base/index.js';
+import { ringHash } from '../../../protocol/ring/index.js';
+import { encodeLease, type LeaseReference, type ScanPair } from '../../../protocol/wire/index.js';
+import type { Engine } from '../../engine/index.js';
+import { type IndexEntry, minHeadedBytes, type ValueHead } from '../records/index-entries.js';
+import { dataKey } from '../records/keys.js';
+import { checkKey } from '../records/pair-check.js';
+import { isLive, type StoredValue, valueIn } from '../records/stored-values.js';
+import { maxUnsizedValues } from './head-reads.js';
+import { maxSliceKeys, type PageBudget } from './page-budget.js';
+import type { Reader } from './reader.js';
+
+/** `revision` is that of the write that attached the key. */
+type Holding = { readonly revision: number; readonly lease: LeaseReference } | undefined;
+
+/** What a page is to hold, whatever its names are. */
+export type PageQuery = {
+  readonly keysOnly: boolean;
+  /** With `keysOnly`: whether a key of this revision is given with its value all the same. */
+  readonly needsValue?: (revision: number) => boolean;
+  readonly limit: number;
+  readonly maxBytes: number;
+  readonly nowMs: number;
+  /** A key whose value does not read is given, with an empty one. Else the scan ends with an error. */
+  readonly takesDamaged?: boolean;
+  /** The lease that a key is attached to now. Absent: the pairs name no leases. */
+  readonly holding?: (key: Buffer) => Holding;
+  /** Once it is spent the page ends, perhaps without any pair. Absent: it ends only when it is full. */
+  readonly budget?: PageBudget | undefined;
+};
+
+export type ScanPageResult = {
+  readonly pairs: readonly ScanPair[];
+  /** There may be more after `resumeAfter`. */
+  readonly more: boolean;
+  readonly resumeAfter: Buffer;
+};
+
+export type ScanCallback = (error: Error | undefined, page: ScanPageResult) => void;
+
+export type ScanParts = {
+  readonly engine: Engine;
+  readonly reader: Reader;
+  /** The index does not read as it was written. */
+  readonly onDamagedIndex: (error: Error) => void;
+};
+
+/** `entry` is what the ordered index showed for the key, if the name comes from there. */
+export type Candidate = { readonly name: Buffer; readonly key: Buffer; readonly entry?: IndexEntry };
+
+export type NameSlice = {
+  /** The names that are wanted, in order. */
+  readonly wanted: readonly Candidate[];
+  /** How many entries of the index were looked at. */
+  readonly entries: number;
+  /** The last name that was looked at, wanted or not. undefined: the index has no more. */
+  readonly last: Buffer | undefined;
+};
+
+/** What a scan goes through. */
+export type Names = {
+  next(callback: (error: Error | undefined, slice: NameSlice) => void): void;
+  close(): void;
+  /** As it stands in the engine. */
+  storedNameOf(name: Buffer): Buffer;
+  /** Whether the write of this revision may be newer than the key's name, so that only `holds` can tell. */
+  mayHaveMoved(key: Buffer, revision: number): boolean;
+  /** Whether a value still belongs there, which may be newer than the name. */
+  holds(name: Buffer, value: StoredValue): boolean;
+};
+
+const maxSliceBytes = 256 * 1024;
+/** A larger value would push many small ones out of the cache, for a reader that has moved on. */
+const maxCachedBytes = 16 * 1024;
+const pairOverheadBytes = 32;
+
+/** Revision 0, and nothing. */
+const unreadValue: StoredValue = { revision: 0, expiresAtMs: 0, encoded: Buffer.alloc(7) };
+
+/** A name on its way into the page. Mutable, since a page makes thousands. */
+type Item = {
+  readonly name: Buffer;
+  readonly key: Buffer;
+  /** null: the key was deleted. */
+  entry: IndexEntry | null;
+  /** The key's lease just before its head or value was read. */
+  held: Holding;
+};
+
+const isHead = (entry: IndexEntry | null | undefined): entry is ValueHead =>
+  typeof entry === 'object' && entry !== null;
+
+export function readPage(
+  parts: ScanParts,
+  names: Names,
+  bucketId: BucketId,
+  query: PageQuery,
+  callback: ScanCallback,
+): void {
+  new Page(parts, names, bucketId, query, callback).step();
+}
+
+/** Runs one of the callbacks once the names are found as the iterator showed them, or not. */
+export function checkNames(
+  parts: ScanParts,
+  storedNames: readonly Buffer[],
+  onSound: () => void,
+  onDamage: (error: Error) => void,
+): void {
+  const check = async (): Promise<void> => {
+    for (const name of storedNames) await checkKey(parts.engine, name);
+  };
+  check().then(onSound, (damage: Error) => {
+    parts.onDamagedIndex(damage);
+    onDamage(damage);
+  });
+}
+
+class Page {
+  private readonly pairs: ScanPair[] = [];
+  private bytes = 0;
+  /** What is left of the names' current slice: `unplanned` follows `planned`. */
+  private planned: Item[] = [];
+  private unplanned: readonly Candidate[] = [];
+  private lastOfSlice: Buffer | undefined;
+
+  constructor(
+    private readonly parts: ScanParts,
+    private readonly names: Names,
+    private readonly bucketId: BucketId,
+    private readonly query: PageQuery,
+    private readonly callback: ScanCallback,
+  ) {}
+
+  step(): void {
+    this.names.next((error, { wanted, entries, last }) => {
+      if (error !== undefined) {
+        this.parts.onDamagedIndex(error);
+        this.end(error);
+        return;
+      }
+      this.query.budget?.noteEntries(entries);
+      this.unplanned = wanted;
+      this.lastOfSlice = last;
+      this.goOn(undefined);
+    });
+  }
+
+  /** `done`: the last name of this slice that was dealt with. */
+  private goOn(done: Buffer | undefined): void {
+    const isSliceDone = this.planned.length + this.unplanned.length === 0;
+    const reached = isSliceDone ? this.lastOfSlice : done;
+    if (isSliceDone && reached === undefined) this.end(undefined);
+    else if (reached !== undefined && this.query.budget?.isSpent() === true) this.pauseAt(reached);
+    else if (isSliceDone) this.step();
+    else if (this.planned.length === 0) this.plan();
+    else this.read();
+  }
+
+  private pauseAt(name: Buffer): void {
+    if (name === this.pairs.at(-1)?.key) this.end(undefined, name);
+    else this.check([name], () => this.end(undefined, name));
+  }
+
+  /** Finds the sizes of no more values than the page has room for, and of one that says whether there is more. */
+  private plan(): void {
+    const { bucketId, query, parts } = this;
+    const count = Math.min(maxSliceKeys, query.limit - this.pairs.length + 1);
+    const asked: Item[] = [];
+    for (const { name, key, entry } of this.unplanned.slice(0, count)) {
+      const head = parts.reader.heads.peek(bucketId, key);
+      const item = { name, key, entry: head === undefined ? (entry ?? 'unknown') : head, held: query.holding?.(key) };
+      if (head === undefined && (entry === undefined || isHead(entry))) asked.push(item);
+      this.planned.push(item);
+    }
+    this.unplanned = this.unplanned.slice(count);
+    if (asked.length === 0) {
+      this.read();
+      return;
+    }
+    const keys = asked.map(({ key }) => ({ bucketId, key }));
+    parts.reader.heads.entries(keys, (entries) => {
+      for (const [at, item] of asked.entries()) item.entry = entries[at] as IndexEntry;
+      this.read();
+    });
+  }
+
+  /** About how many bytes must be read for the item. 0: its head says enough. */
+  private bytesToRead({ key, entry }: Item): number {
+    if (entry === null) return 0;
+    if (entry === 'small') return minHeadedBytes;
+    if (entry === 'unknown') return maxSliceBytes / maxUnsizedValues;
+    if (!isLive(entry, this.query.nowMs)) return 0;
+    return !this.givesValue(entry) && !this.names.mayHaveMoved(key, entry.revision) ? 0 : entry.bytes;
+  }
+
+  private givesValue({ revision }: Pick<ValueHead, 'revision'>): boolean {
+    return !this.query.keysOnly || this.query.needsValue?.(revision) === true;
+  }
+
+  private read(): void {
+    const { keysOnly, maxBytes, takesDamaged, holding, budget } = this.query;
+    const fetched: Item[] = [];
+    let count = 0;
+    let bytes = 0;
+    let room = maxBytes - this.bytes;
+    for (const item of this.planned) {
+      const more = this.bytesToRead(item);
+      if (!keysOnly && isHead(item.entry)) room -= more;
+      if (bytes > 0 && (bytes + more > maxSliceBytes || room < 0)) break;
+      count++;
+      bytes += more;
+      if (more === 0) continue;
+      item.held = holding?.(item.key);
+      fetched.push(item);
+    }
+    const items = this.planned.splice(0, count);
+    const dataKeys = fetched.map(({ key }) => dataKey(this.bucketId, ringHash(key), key));
+    const onValues: Parameters<Reader['fetch']>[1] = (error, found, damaged) => {
+      if (error !== undefined && takesDamaged !== true) {
+        this.end(error);
+        return;
+      }
+      const stored = damaged.size === 0 ? found : found.map((value, at) => (damaged.has(at) ? unreadValue : value));
+      for (const value of stored) budget?.noteRead(value?.encoded.length ?? 0);
+      const lost = fetched.filter(({ key }, at) => stored[at] === undefined && this.isUnknown(key));
+      const lostNames = lost.map(({ name }) => name);
+      this.check(lostNames, () => this.addAll(items, fetched, stored));
+    };
+    this.parts.reader.fetch(dataKeys, onValues, keysOnly ? minHeadedBytes - 1 : maxCachedBytes);
+  }
+
+  /** Memory does not say either that the key was deleted. */
+  private isUnknown(key: Buffer): boolean {
+    return !this.parts.reader.knows(this.bucketId, key);
+  }
+
+  private check(names: readonly Buffer[], onSound: () => void): void {
+    const storedNames = names.map((name) => this.names.storedNameOf(name));
+    if (names.length === 0) onSound();
+    else checkNames(this.parts, storedNames, onSound, (damage) => this.end(damage));
+  }
+
+  /** `fetched` are those of the items whose values are `stored`, in the same order. */
+  private addAll(items: readonly Item[], fetched: readonly Item[], stored: readonly (StoredValue | undefined)[]): void {
+    let next = 0;
+    for (const item of items) {
+      const hasRoom = item === fetched[next] ? this.addValue(item, stored[next++]) : this.addHead(item);
+      if (hasRoom) continue;
+      this.end(undefined, this.pairs.at(-1)?.key);
+      return;
+    }
+    const done = items.at(-1)?.name;
+    if (this.isFullBeforeNext()) this.end(undefined, this.pairs.at(-1)?.key);
+    else this.goOn(done);
+  }
+
+  /** Whether the next value is known to be there, and too large for what is left of the page. It is not read then. */
+  private isFullBeforeNext(): boolean {
+    const { keysOnly, limit, maxBytes, nowMs } = this.query;
+    const entry = this.planned[0]?.entry;
+    if (keysOnly || this.pairs.length === 0 || !isHead(entry)) return false;
+    return isLive(entry, nowMs) && (this.pairs.length >= limit || this.bytes + entry.bytes > maxBytes);
+  }
+
+  private addValue(item: Item, value: StoredValue | undefined): boolean {
+    if (value === undefined || !isLive(value, this.query.nowMs) || !this.names.holds(item.name, value)) return true;
+    return this.add(item, value, this.givesValue(value) ? valueIn(value) : emptyBytes);
+  }
+
+  private addHead(item: Item): boolean {
+    const head = item.entry as ValueHead | null;
+    return head === null || !isLive(head, this.query.nowMs) || this.add(item, head, emptyBytes);
+  }
+
+  /** False: the page is full, and there may be more. */
+  private add(item: Item, { revision, expiresAtMs }: Omit<ValueHead, 'bytes'>, value: Buffer): boolean {
+    const { limit, maxBytes } = this.query;
+    const lease = this.leaseOf(item, revision);
+    const bytes = item.name.length + value.length + (lease?.length ?? 0) + pairOverheadBytes;
+    const isFull = this.pairs.length >= limit || this.bytes + bytes > maxBytes;
+    if (isFull && this.pairs.length > 0) return false;
+    const pair = { key: item.name, value, revision, expiresAtMs };
+    this.pairs.push(lease === undefined ? pair : { ...pair, lease });
+    this.bytes += bytes;
+    return true;
+  }
+
+  /** The key may have been written while it was read: the value is that of `held`, or a newer one. */
+  private leaseOf({ key, held: before }: Item, revision: number): Buffer | undefined {
+    const held = before?.revision === revision ? before : this.query.holding?.(key);
+    return held?.revision === revision ? encodeLease(held.lease) : undefined;
+  }
+
+  /** Without `resumeAfter` there is no more. */
+  private end(error: Error | undefined, resumeAfter?: Buffer): void {
+    this.names.close();
+    this.callback(error, {
+      pairs: this.pairs,
+      more: resumeAfter !== undefined,
+      resumeAfter: resumeAfter ?? emptyBytes,
+    });
+  }
+}

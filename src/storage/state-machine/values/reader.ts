@@ -1,0 +1,287 @@
+/**
+ * Reads of single keys: from memory (`ValueTable`), and what that does not know from the engine.
+ *
+ * Invariants:
+ * 1. A value read from the engine enters memory only if no mutation of its key, and no replacement of its arc, came in between.
+ * 2. What comes from the engine was compared with its checksum, and so was what comes from memory and decides what is written. A plain
+ *    read that memory answers is not: that would cost more than 2 % of it.
+ */
+import { type BucketId, emptyBytes, mapKey } from '../../../base/index.js';
+import { ringHash } from '../../../protocol/ring/index.js';
+import type { Engine, Skipping } from '../../engine/index.js';
+import { isIntact } from '../records/checksums.js';
+import { dataKey, dataName } from '../records/keys.js';
+import { noDamage, readSoundly, type SoundReads, skippingAt, unreadable } from '../records/sound-reads.js';
+import { decodeValue, isLive, type Known, type StoredValue, ValueOutline, valueIn } from '../records/stored-values.js';
+import { type BucketKey, HeadReads } from './head-reads.js';
+import type { ValueTable } from './value-table.js';
+import { type AskedVersions, shownVersions } from './version-reads.js';
+
+export type ReadKey = {
+  readonly bucketId: BucketId;
+  readonly key: Buffer;
+  /** Absent: its value. */
+  readonly versions?: AskedVersions;
+};
+
+export type ReadValue = { readonly value: Buffer; readonly revision: number; readonly expiresAtMs: number } | undefined;
+
+/** Each makes mutations a little slower. */
+const maxAbsent = 1024;
+
+/** Data that are replaced as a whole. */
+export type Replacement = {
+  /** The engine holds the key no more, or soon. */
+  forget(dataKey: Buffer): void;
+  end(): void;
+};
+
+/**
+ * `damaged`: what is wrong with single keys, by their places; the first of it is the error. The values of the others are good.
+ */
+type Callback<T> = (error: Error | undefined, values: readonly T[], damaged: ReadonlyMap<number, Error>) => void;
+
+/** A value, or the size of one that is larger than was asked for. */
+export type FoundNow = { readonly value: ReadValue } | number | undefined;
+
+export class Reader {
+  /** Keys being read from the engine; false once a mutation came in between. */
+  private readonly filling = new Map<string, { valid: boolean; readers: number }>();
+  /** Of these it is known that the engine does not have them; the longest known first. */
+  private readonly absent = new Set<string>();
+  /** Arcs whose data are being replaced. */
+  private readonly replacing = new Set<(name: string) => boolean>();
+  readonly statistics = { hits: 0, misses: 0 };
+  readonly heads: HeadReads;
+
+  constructor(
+    private readonly engine: Engine,
+    private readonly values: ValueTable,
+    /** Told of every key whose value the engine does not give as it was written. */
+    private readonly onDamage: (dataKey: Buffer, error: Error) => void = () => {},
+  ) {
+    this.heads = new HeadReads(engine, values, (keys, callback, maxBytes) => this.fetch(keys, callback, maxBytes));
+  }
+
+  /** The state machine mutated this key. */
+  noteMutation(bucketId: BucketId, key: Buffer): void {
+    if (this.filling.size === 0) return;
+    const name = dataName(bucketId, ringHash(key), key);
+    const filling = this.filling.get(name);
+    if (filling === undefined) return;
+    filling.valid = false;
+    this.forgetAbsent(name);
+  }
+
+  /**
+   * The data of an arc are going to be replaced, key by key: to look for them in memory would keep everything else
+   * waiting. What is read of the arc before the end does not enter it.
+   */
+  beginReplacing(isOnArc: (name: string) => boolean): Replacement {
+    this.replacing.add(isOnArc);
+    for (const [name, filling] of this.filling) {
+      if (!isOnArc(name)) continue;
+      filling.valid = false;
+      this.forgetAbsent(name);
+    }
+    return {
+      forget: (dataKey) => this.values.forget(dataKey),
+      end: () => this.replacing.delete(isOnArc),
+    };
+  }
+
+  /** What memory knows, for whoever is going to mutate the key: to look is no use of it. `held`: what it had earlier, and may still have. */
+  peek(bucketId: BucketId, key: Buffer, held?: StoredValue): Known {
+    const reference = this.values.find(bucketId, key);
+    const isWhole = held !== undefined && !(held instanceof ValueOutline);
+    if (isWhole && reference !== 0 && this.values.isStill(reference, held)) return held;
+    const known = this.known(reference);
+    return known === undefined && this.isAbsent(bucketId, key) ? null : known;
+  }
+
+  /** Whether the engine need not be asked. */
+  knows(bucketId: BucketId, key: Buffer): boolean {
+    return this.values.find(bucketId, key) !== 0 || this.isAbsent(bucketId, key);
+  }
+
+  private isAbsent(bucketId: BucketId, key: Buffer): boolean {
+    return this.absent.size > 0 && this.absent.has(dataName(bucketId, ringHash(key), key));
+  }
+
+  private known(reference: number): Known {
+    if (reference === 0) return undefined;
+    if (this.values.isDeleted(reference)) return null;
+    return this.values.isIntact(reference) ? this.values.stored(reference) : undefined;
+  }
+
+  /** What memory knows, for a reader: the key stays longer. A skipped value counts as absent. */
+  private use(key: Buffer, at: number, skipping: Skipping | undefined): Known {
+    const { values } = this;
+    const reference = values.findDataKey(key);
+    if (reference === 0) return undefined;
+    values.use(reference);
+    if (skipping !== undefined && !values.isDeleted(reference) && values.storedBytes(reference) > skipping.maxBytes) {
+      skipping.onSkipped(at, values.storedBytes(reference));
+      return null;
+    }
+    return this.known(reference);
+  }
+
+  /** Served from memory, or undefined. Of a value that is larger than `maxBytes` about its size, and no copy is made. */
+  getNow({ bucketId, key }: ReadKey, nowMs: number, maxBytes = Number.POSITIVE_INFINITY): FoundNow {
+    const { values } = this;
+    const reference = values.find(bucketId, key);
+    if (reference === 0) {
+      this.statistics.misses++;
+      return undefined;
+    }
+    this.statistics.hits++;
+    values.use(reference);
+    if (values.isDeleted(reference)) return { value: undefined };
+    const expiresAtMs = values.expiresAtMs(reference);
+    if (expiresAtMs > 0 && expiresAtMs <= nowMs) return { value: undefined };
+    const bytes = values.valueBytes(reference);
+    if (bytes > maxBytes) return bytes;
+    return { value: { value: values.value(reference), revision: values.revision(reference), expiresAtMs } };
+  }
+
+  /** `getNow` with an empty value in place of the key's. */
+  getHeadNow({ bucketId, key }: BucketKey, nowMs: number): { readonly value: ReadValue } | undefined {
+    const found = this.getNow({ bucketId, key }, nowMs, -1);
+    if (typeof found !== 'number') return found;
+    return { value: withoutValue(this.heads.peek(bucketId, key), nowMs) };
+  }
+
+  /** The size of the key's stored value, 0 if it was deleted. undefined: memory does not know the key. */
+  storedBytesNow({ bucketId, key }: BucketKey): number | undefined {
+    const head = this.heads.peek(bucketId, key);
+    return head === null ? 0 : head?.bytes;
+  }
+
+  /** `getMany` with empty values in place of the keys'. */
+  getHeads(keys: readonly BucketKey[], nowMs: number, callback: Callback<ReadValue>): void {
+    this.heads.read(keys, (found) => {
+      const damaged = new Map<number, Error>();
+      const values = found.map((head, at) => {
+        if (!(head instanceof Error)) return withoutValue(head, nowMs);
+        damaged.set(at, head);
+        return undefined;
+      });
+      callback(damaged.values().next().value, values, damaged);
+    });
+  }
+
+  /** Values in the keys' order; those memory does not know in one look-up of the engine. */
+  getMany(keys: readonly ReadKey[], nowMs: number, callback: Callback<ReadValue>, skipping?: Skipping): void {
+    const dataKeys = keys.map(({ bucketId, key }) => dataKey(bucketId, ringHash(key), key));
+    const show: Callback<StoredValue | undefined> = (error, found, damaged) => {
+      const values = found.map((stored, at) => {
+        const versions = keys[at]?.versions;
+        return versions === undefined ? visible(stored, nowMs) : shownVersions(stored, nowMs, versions);
+      });
+      callback(error, values, damaged);
+    };
+    this.fetch(dataKeys, show, Number.POSITIVE_INFINITY, skipping);
+  }
+
+  /** Stored values by data key, expired ones too. Those larger than `maxCachedBytes` do not enter memory. */
+  fetch(
+    dataKeys: readonly Buffer[],
+    callback: Callback<StoredValue | undefined>,
+    maxCachedBytes = Number.POSITIVE_INFINITY,
+    skipping?: Skipping,
+  ): void {
+    const results = dataKeys.map((key, at) => this.use(key, at, skipping));
+    const missing: number[] = [];
+    results.forEach((known, at) => {
+      if (known === undefined) missing.push(at);
+    });
+    const missed = missing.map((at) => dataKeys[at] as Buffer);
+    for (const key of missed) this.beginFill(key);
+    const onFound = ({ values, damaged: unread }: SoundReads): void => {
+      const stored = results.map((known) => known ?? undefined);
+      let damaged: Map<number, Error> | undefined;
+      missing.forEach((at, position) => {
+        const key = missed[position] as Buffer;
+        const encoded = values[position];
+        const error =
+          unread.get(position) ?? (encoded === undefined || isIntact(key, encoded) ? undefined : notAsWritten);
+        const isCached = error === undefined && encoded !== undefined && encoded.length <= maxCachedBytes;
+        this.endFill(key, isCached ? encoded : undefined);
+        if (error === undefined) stored[at] = encoded === undefined ? undefined : decodeValue(encoded);
+        else {
+          damaged ??= new Map();
+          damaged.set(at, unreadable(error));
+          this.onDamage(key, error);
+        }
+      });
+      callback(damaged?.values().next().value, stored, damaged ?? noDamage);
+    };
+    readSoundly(
+      this.engine,
+      missed,
+      onFound,
+      skippingAt(skipping, (at) => missing[at] as number),
+    );
+  }
+
+  /** Reads what will be peeked at soon. Also that a key is absent is known then, for a while. */
+  foresee(dataKeys: readonly Buffer[], done?: () => void): void {
+    // From here on a mutation is noticed.
+    for (const key of dataKeys) this.beginFill(key);
+    this.fetch(dataKeys, (_, stored, damaged) => {
+      dataKeys.forEach((key, at) => {
+        const name = mapKey(key);
+        const isAbsent = stored[at] === undefined && !damaged.has(at) && this.filling.get(name)?.valid === true;
+        if (isAbsent && !this.absent.has(name)) this.absent.add(name);
+        else this.release(name);
+      });
+      for (const name of this.absent) {
+        if (this.absent.size <= maxAbsent) break;
+        this.forgetAbsent(name);
+      }
+      done?.();
+    });
+  }
+
+  private forgetAbsent(name: string): void {
+    if (this.absent.delete(name)) this.release(name);
+  }
+
+  private beginFill(key: Buffer): void {
+    const name = mapKey(key);
+    const filling = this.filling.get(name);
+    if (filling === undefined) this.filling.set(name, { valid: !this.isBeingReplaced(name), readers: 1 });
+    else filling.readers++;
+  }
+
+  private isBeingReplaced(name: string): boolean {
+    for (const isOnArc of this.replacing) if (isOnArc(name)) return true;
+    return false;
+  }
+
+  private endFill(key: Buffer, encoded: Buffer | undefined): void {
+    const name = mapKey(key);
+    const filling = this.filling.get(name);
+    if (filling === undefined) return;
+    if (filling.valid && encoded !== undefined) this.values.fill(key, encoded);
+    this.release(name);
+  }
+
+  private release(name: string): void {
+    const filling = this.filling.get(name);
+    if (filling !== undefined && --filling.readers === 0) this.filling.delete(name);
+  }
+}
+
+const visible = (stored: Known, nowMs: number): ReadValue =>
+  stored && isLive(stored, nowMs)
+    ? { value: valueIn(stored), revision: stored.revision, expiresAtMs: stored.expiresAtMs }
+    : undefined;
+
+const withoutValue = (head: Omit<StoredValue, 'encoded'> | null | undefined, nowMs: number): ReadValue =>
+  head && isLive(head, nowMs)
+    ? { value: emptyBytes, revision: head.revision, expiresAtMs: head.expiresAtMs }
+    : undefined;
+
+const notAsWritten = new Error('a value does not match its checksum');

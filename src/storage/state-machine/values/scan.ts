@@ -1,0 +1,89 @@
+/**
+ * Scans in key order: the keys of the ordered index of the bucket, merged with the keys that it does not show yet.
+ *
+ * Invariant: the iterator and the added keys are taken at one instant, so no key that was there throughout is missed.
+ */
+import { type BucketId, emptyBytes, mapKey } from '../../../base/index.js';
+import type { EnginePair } from '../../engine/index.js';
+import { decodeIndexEntry } from '../records/index-entries.js';
+import { indexKey, indexRange, userKeyOfIndexKey } from '../records/keys.js';
+import { AddedCursor, type AddedKeys } from './added-keys.js';
+import { type Candidate, type Names, type PageQuery, readPage, type ScanCallback, type ScanParts } from './page.js';
+import { maxSliceKeys } from './page-budget.js';
+
+export type ScanQuery = PageQuery & {
+  readonly gte: Buffer;
+  /** Exclusive; undefined: to the end of the bucket. */
+  readonly lt: Buffer | undefined;
+  readonly reverse: boolean;
+  /** Which keys are wanted at all. */
+  readonly accept: (key: Buffer) => boolean;
+  /** Which part of the keys in the interval that are, above 0, at most 1; a guess. */
+  readonly share: number;
+};
+
+const minSliceKeys = 16;
+/** Of a key of an index, by and large. */
+const usualKeyBytes = 32;
+
+/** How many names a query reads at a time, and about how many bytes that are. Some are of shards that are not asked for. */
+export function slicesFor({ limit, share, budget }: Pick<ScanQuery, 'limit' | 'share' | 'budget'>): {
+  readonly sliceKeys: number;
+  readonly readAheadBytes: number;
+} {
+  // One more says whether there are more.
+  const sliceKeys = Math.min(budget?.sliceKeys ?? maxSliceKeys, Math.max(minSliceKeys, Math.ceil((limit + 1) / share)));
+  return { sliceKeys, readAheadBytes: sliceKeys * usualKeyBytes };
+}
+
+/** Merges entries of the index with keys that it does not show yet, up to the last entry; without any, to the end. */
+function merge(entries: readonly EnginePair[], added: AddedCursor): Candidate[] {
+  const merged: Candidate[] = [];
+  let next = added.peek();
+  const take = (name: string): void => {
+    const key = Buffer.from(name, 'latin1');
+    merged.push({ name: key, key });
+    added.skip(name);
+    next = added.peek();
+  };
+  for (const [stored, entry] of entries) {
+    const key = userKeyOfIndexKey(stored);
+    const name = next === undefined ? '' : mapKey(key);
+    while (next !== undefined && added.precedes(next, name)) take(next);
+    if (next === name) take(name);
+    else merged.push({ name: key, key, entry: decodeIndexEntry(entry) });
+  }
+  if (entries.length === 0) while (next !== undefined) take(next);
+  return merged;
+}
+
+export function scan(
+  parts: ScanParts,
+  addedKeys: readonly AddedKeys[],
+  bucketId: BucketId,
+  query: ScanQuery,
+  callback: ScanCallback,
+): void {
+  const { gte, lt, reverse, accept } = query;
+  if (lt !== undefined && Buffer.compare(gte, lt) >= 0) {
+    callback(undefined, { pairs: [], more: false, resumeAfter: emptyBytes });
+    return;
+  }
+  const sources = addedKeys.map((keys) => keys.sorted(bucketId));
+  const added = new AddedCursor(sources, mapKey(gte), lt === undefined ? undefined : mapKey(lt), reverse);
+  const { sliceKeys, readAheadBytes } = slicesFor(query);
+  const iterator = parts.engine.iterate({ ...indexRange(bucketId, gte, lt), reverse, readAheadBytes });
+  const names: Names = {
+    next: (found) =>
+      iterator.next(sliceKeys, (error, entries) => {
+        const all = error === undefined ? merge(entries, added) : [];
+        const last = entries.length === 0 ? undefined : all.at(-1)?.name;
+        found(error, { wanted: all.filter(({ key }) => accept(key)), entries: all.length, last });
+      }),
+    close: () => iterator.close(),
+    storedNameOf: (key) => indexKey(bucketId, key),
+    mayHaveMoved: () => false,
+    holds: () => true,
+  };
+  readPage(parts, names, bucketId, query, callback);
+}

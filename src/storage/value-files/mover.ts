@@ -1,0 +1,184 @@
+/**
+ * Empties a value file: what is live in it is written to another one, and the tree lets go of it.
+ *
+ * Invariants:
+ * 1. Every value of the file is looked up before the file goes: no estimate decides that.
+ * 2. A pointer is replaced only in the turn of the line in which it was seen to be there still: no write of a user is undone.
+ * 3. Bytes move as they are. Damage stays what it is, for the reader to find.
+ */
+import { append, isMissing, RingraftError } from '../../base/index.js';
+import type { Appender } from './appender.js';
+import { type BlockPool, Chunk } from './chunk.js';
+import type { FileTable, KnownFile } from './file-table.js';
+import { decodeChunkHead, decodePointer, headBytesOf, nameOfFile, type Placed, recordKey } from './format.js';
+import type { OpenFiles } from './open-files.js';
+import type { ValueFileParts } from './options.js';
+import { livePointers, pagesIn, writeDurably } from './tree-reads.js';
+import type { WriteLine } from './write-line.js';
+
+/** Has the whole head of most chunks. */
+const firstReadBytes = 16 * 1024;
+const maxValuesOfSlice = 512;
+/** A directory entry and a pointer. */
+const entryOverheadBytes = 32;
+
+export type MoverParts = ValueFileParts & {
+  readonly table: FileTable;
+  readonly files: OpenFiles;
+  readonly pool: BlockPool;
+  readonly line: WriteLine;
+  /** Of what users write. */
+  readonly fresh: Appender;
+  /** Of what has outlived a file: it is likely to stay, and has files of its own. */
+  readonly lasting: Appender;
+};
+
+/** Between two slices. Rejects when the work is to end. */
+type Rest = () => Promise<void>;
+
+export class Mover {
+  movedBytes = 0;
+  private memory: Buffer | undefined;
+
+  constructor(private readonly parts: MoverParts) {}
+
+  /** Where it rejects the file stays, and some of its values may have moved. */
+  async empty(file: KnownFile, rest: Rest): Promise<void> {
+    const { tree, table, line, fresh, lasting } = this.parts;
+    // After this turn all that points into the file is in the tree.
+    await line.take(async () => {
+      for (const appender of [fresh, lasting]) if (appender.isWriting(file)) await appender.end();
+    });
+    let slice: Placed[] = [];
+    for await (const values of this.valuesIn(file, rest)) {
+      for (const value of values) {
+        if (this.isFull(slice, value)) {
+          await this.move(file, slice);
+          slice = [];
+          await rest();
+        }
+        slice.push(value);
+      }
+    }
+    await this.move(file, slice);
+    const remove = async (): Promise<void> => {
+      const batch = tree.batch();
+      batch.delete(recordKey(file.number));
+      // With it every batch before is durable, and so is the end of each value that was found dead.
+      await line.take(() => writeDurably(batch));
+      table.letGo(file);
+      await table.untilRemoved();
+    };
+    await this.withSpace(0, remove, file.bytes);
+  }
+
+  private withSpace(bytes: number, write: () => Promise<void>, freedBytes = 0): Promise<void> {
+    const { lender, isShortOfRoom } = this.parts;
+    return lender !== undefined && isShortOfRoom() ? lender.lend(bytes, write, freedBytes) : write();
+  }
+
+  /** Gives back what it keeps between files. */
+  pause(): void {
+    this.memory = undefined;
+  }
+
+  private isFull(slice: readonly Placed[], next: Placed): boolean {
+    const [first] = slice;
+    if (first === undefined) return false;
+    return slice.length === maxValuesOfSlice || next.offset + next.bytes - first.offset > this.parts.limits.sliceBytes;
+  }
+
+  /** In the order of the file; all that are live, and others. */
+  private async *valuesIn(file: KnownFile, rest: Rest): AsyncGenerator<readonly Placed[]> {
+    for (let offset = 0; offset < file.bytes; ) {
+      const values = await this.chunkAt(file, offset);
+      const last = values?.at(-1);
+      if (values === undefined || last === undefined) {
+        yield await this.searchTree(file, offset, rest);
+        return;
+      }
+      yield values;
+      offset = last.offset + last.bytes;
+    }
+  }
+
+  /** undefined: its head is torn or damaged. */
+  private async chunkAt({ number, bytes }: KnownFile, offset: number): Promise<readonly Placed[] | undefined> {
+    const { files } = this.parts;
+    const start = await files.read(number, offset, Math.min(firstReadBytes, bytes - offset)).catch(() => undefined);
+    const headBytes = start && headBytesOf(start);
+    if (start === undefined || headBytes === undefined || offset + headBytes > bytes) return undefined;
+    const head = headBytes <= start.length ? start.subarray(0, headBytes) : await files.read(number, offset, headBytes);
+    return decodeChunkHead(head, offset);
+  }
+
+  /** The slow way to what is live in a file from an offset on: it reads the whole tree. */
+  private async searchTree({ number }: KnownFile, minOffset: number, rest: Rest): Promise<readonly Placed[]> {
+    const { tree, rules } = this.parts;
+    const found: Placed[] = [];
+    for (const range of rules.ranges) {
+      for await (const pairs of pagesIn(tree, range)) {
+        const here = pairs.flatMap(([key, value]) => {
+          const pointer = decodePointer(value);
+          if (pointer?.file !== number || pointer.offset < minOffset) return [];
+          return [{ key: Buffer.from(key), offset: pointer.offset, bytes: pointer.bytes }];
+        });
+        append(found, here);
+        await rest();
+      }
+    }
+    return found.sort((one, other) => one.offset - other.offset);
+  }
+
+  private async move(file: KnownFile, slice: readonly Placed[]): Promise<void> {
+    const { tree, hasRoomFor } = this.parts;
+    const seen = await livePointers(tree, file.number, slice);
+    const live = slice.filter((_, at) => seen[at] !== undefined);
+    const [first, last] = [live[0], live.at(-1)];
+    if (first === undefined || last === undefined) return;
+    const bytes = await this.read(file, first.offset, last.offset + last.bytes - first.offset);
+    // A key is written to the file's directory and to the tree.
+    const neededBytes = live.reduce((sum, value) => sum + value.bytes + 2 * value.key.length + entryOverheadBytes, 0);
+    if (!hasRoomFor(neededBytes)) throw new RingraftError('DISK_FULL', 'the disk has no room for what is live in it');
+    await this.withSpace(neededBytes, () => this.copy(file, live, bytes, first.offset));
+  }
+
+  /** `bytes` are those of the file from `offset` on. */
+  private async copy(file: KnownFile, live: readonly Placed[], bytes: Buffer, offset: number): Promise<void> {
+    const { tree, line, pool, lasting } = this.parts;
+    // Only a write of the tree that fails concerns those behind in the line.
+    let failure: unknown;
+    await line.take(async () => {
+      const batch = tree.batch();
+      try {
+        const chunk = new Chunk(pool);
+        for (const [at, pointer] of (await livePointers(tree, file.number, live)).entries()) {
+          if (pointer === undefined) continue;
+          const start = pointer.offset - offset;
+          const stored = bytes.subarray(start, start + pointer.bytes);
+          chunk.add((live[at] as Placed).key, stored, pointer.isCompressed, pointer.seal);
+          this.movedBytes += stored.length;
+        }
+        if (chunk.values.length === 0) return;
+        await lasting.append(chunk, batch);
+      } catch (error) {
+        failure = error;
+        return;
+      }
+      await writeDurably(batch);
+    });
+    if (failure !== undefined) throw failure;
+  }
+
+  /** Holds until the next call. */
+  private async read({ number }: KnownFile, offset: number, length: number): Promise<Buffer> {
+    const { files, limits } = this.parts;
+    this.memory ??= Buffer.allocUnsafeSlow(limits.sliceBytes);
+    const into = length <= this.memory.length ? this.memory : undefined;
+    const bytes = await files.read(number, offset, length, into).catch((error: unknown) => {
+      if (!isMissing(error)) throw error;
+    });
+    if (bytes?.length !== length) throw new Error(`${nameOfFile(number)} lacks values that are live`);
+    return bytes;
+  }
+}

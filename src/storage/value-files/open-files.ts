@@ -1,0 +1,91 @@
+/** The value files of a directory on the disk. Those that were used last stay open. */
+import { join } from 'node:path';
+import { isMissing } from '../../base/index.js';
+import type { Disk, DiskFile } from '../wal/index.js';
+import { fileOfName, nameOfFile } from './format.js';
+
+const maxOpenFiles = 256;
+
+type Opened = { readonly opening: Promise<DiskFile>; users: number };
+
+export class OpenFiles {
+  /** The one that was used longest ago first. */
+  private readonly opened = new Map<number, Opened>();
+
+  constructor(
+    private readonly disk: Disk,
+    private readonly directory: string,
+  ) {}
+
+  private pathOf(file: number): string {
+    return join(this.directory, nameOfFile(file));
+  }
+
+  async list(): Promise<readonly number[]> {
+    const names = await this.disk.list(this.directory).catch((error: unknown) => {
+      if (isMissing(error)) return [];
+      throw error;
+    });
+    return names.flatMap((name) => fileOfName(name) ?? []);
+  }
+
+  /** An empty one, for the caller to write and to close. */
+  async create(file: number): Promise<DiskFile> {
+    await this.disk.makeDirectory(this.directory);
+    return this.disk.create(this.pathOf(file), 0);
+  }
+
+  /** As `DiskFile.read`. */
+  read(file: number, offset: number, bytes: number, into?: Buffer): Promise<Buffer> {
+    return this.use(file, (handle) => handle.read(offset, bytes, into));
+  }
+
+  sizeBytes(file: number): Promise<number> {
+    return this.use(file, (handle) => handle.sizeBytes());
+  }
+
+  private async use<T>(file: number, work: (handle: DiskFile) => Promise<T>): Promise<T> {
+    const { opened } = this;
+    const one = opened.get(file) ?? { opening: this.disk.open(this.pathOf(file)), users: 0 };
+    opened.delete(file);
+    opened.set(file, one);
+    one.users++;
+    try {
+      return await work(await one.opening);
+    } catch (error) {
+      // It is opened anew for whoever asks next.
+      if (opened.get(file) === one) opened.delete(file);
+      throw error;
+    } finally {
+      one.users--;
+      if (one.users === 0 && opened.get(file) !== one) void closeQuietly(one);
+      if (opened.size > maxOpenFiles) this.closeOldest();
+    }
+  }
+
+  private closeOldest(): void {
+    for (const file of this.opened.keys()) {
+      if (this.opened.size <= maxOpenFiles) return;
+      void this.close(file);
+    }
+  }
+
+  /** At once, or when those are done who read it now. */
+  private async close(file: number): Promise<void> {
+    const one = this.opened.get(file);
+    this.opened.delete(file);
+    if (one?.users === 0) await closeQuietly(one);
+  }
+
+  async remove(file: number): Promise<void> {
+    await this.close(file);
+    await this.disk.remove(this.pathOf(file));
+  }
+
+  async closeAll(): Promise<void> {
+    await Promise.all([...this.opened.keys()].map((file) => this.close(file)));
+  }
+}
+
+/** Nothing was written through it. */
+const closeQuietly = ({ opening }: Opened): Promise<void> => opening.then((handle) => handle.close()).catch(() => {});

@@ -1,0 +1,77 @@
+/** A batch that keeps large values apart, for a value file, and passes all else on to a batch of the tree. */
+import { mapKey } from '../../base/index.js';
+import type { EngineBatch } from '../engine/index.js';
+import { type BlockPool, Chunk, type ChunkValue } from './chunk.js';
+import { looksLikeNoise } from './compression.js';
+import { sealOf } from './format.js';
+import type { ValueFileParts } from './options.js';
+
+/** What saves less is not worth the time of its readers. */
+const maxCompressedShare = 7 / 8;
+
+export type Gathered = {
+  readonly inTree: EngineBatch;
+  /** undefined: no value is apart. */
+  readonly chunk: Chunk | undefined;
+  /** Whether it may replace or delete a value in a file. */
+  readonly mayMakeGarbage: boolean;
+};
+
+type Callback = (error: Error | undefined) => void;
+
+export class ValueBatch implements EngineBatch {
+  private readonly inTree: EngineBatch;
+  /** With its values by their keys: pointers come last into the batch, and must not undo what followed their values. */
+  private apart: { readonly chunk: Chunk; readonly byKey: Map<string, ChunkValue> } | undefined;
+  private mayMakeGarbage = false;
+
+  constructor(
+    private readonly parts: ValueFileParts,
+    private readonly pool: BlockPool,
+    private readonly submit: (gathered: Gathered, sync: boolean, callback: Callback) => void,
+  ) {
+    this.inTree = parts.tree.batch();
+  }
+
+  get size(): number {
+    return this.inTree.size + (this.apart?.chunk.values.length ?? 0);
+  }
+
+  put(key: Buffer, value: Buffer): void {
+    const mayBeApart = this.noteChange(key) && value.length >= this.parts.limits.minValueBytes;
+    if (!mayBeApart || !this.putApart(key, value)) this.inTree.put(key, value);
+  }
+
+  delete(key: Buffer): void {
+    this.noteChange(key);
+    this.inTree.delete(key);
+  }
+
+  /** Whether the key's values may lie in files. */
+  private noteChange(key: Buffer): boolean {
+    if (!this.parts.rules.isInRanges(key)) return false;
+    this.mayMakeGarbage = true;
+    const earlier = this.apart?.byKey.get(mapKey(key));
+    if (earlier !== undefined) earlier.isReplaced = true;
+    return true;
+  }
+
+  /** False: it is better in the tree. */
+  private putApart(key: Buffer, value: Buffer): boolean {
+    const { rules, limits, compression, maySeparate } = this.parts;
+    if (!rules.hasChecksum(value) || !maySeparate()) return false;
+    let stored = value;
+    if (!looksLikeNoise(value)) {
+      if (value.length < limits.minCompressibleBytes || compression.compress === undefined) return false;
+      const compressed = compression.compress(value);
+      if (compressed.length <= maxCompressedShare * value.length) stored = compressed;
+    }
+    this.apart ??= { chunk: new Chunk(this.pool), byKey: new Map() };
+    this.apart.byKey.set(mapKey(key), this.apart.chunk.add(key, stored, stored !== value, sealOf(value)));
+    return true;
+  }
+
+  write(sync: boolean, callback: Callback): void {
+    this.submit({ inTree: this.inTree, chunk: this.apart?.chunk, mayMakeGarbage: this.mayMakeGarbage }, sync, callback);
+  }
+}

@@ -1,0 +1,154 @@
+/**
+ * Puts values in the place of the pointers that the tree gives.
+ *
+ * Damage shows as it does in the tree. A look-up fails. An iterator shows something that is no value, here the pointer, and goes on:
+ * it reads ahead of its user, into ranges that are none of his business.
+ */
+import { isMissing, messageOf } from '../../base/index.js';
+import type { EngineCallback, EngineIterator, EnginePair, EngineRange, Skipping } from '../engine/index.js';
+import { claimedBytes } from './compression.js';
+import type { FileTable } from './file-table.js';
+import { decodePointer, nameOfFile, type Pointer, sealOf } from './format.js';
+import type { OpenFiles } from './open-files.js';
+import type { ValueFileParts } from './options.js';
+
+/** An iterator reads about so much of files for one call. */
+const pageBytes = 256 * 1024;
+/** What a compressed value is taken to grow by. */
+const usualGrowth = 4;
+/** No value is so large: the pointer is damaged. */
+const maxValueBytes = 256 * 1024 * 1024;
+
+const isDamage = (error: unknown): boolean => isMissing(error) || (error as NodeJS.ErrnoException).code === 'EIO';
+
+type Read = Buffer | number | undefined;
+
+export class ValueReads {
+  private readonly underWay = new Set<Promise<unknown>>();
+
+  constructor(
+    private readonly parts: ValueFileParts,
+    private readonly table: FileTable,
+    private readonly disk: OpenFiles,
+  ) {}
+
+  private pointerIn(key: Buffer, value: Buffer | undefined): Pointer | undefined {
+    const pointer = decodePointer(value);
+    return pointer !== undefined && this.parts.rules.isInRanges(key) ? pointer : undefined;
+  }
+
+  /** undefined: the file does not have it as it was written. A number: about the size of a value that is larger than `maxBytes`. */
+  private async read({ file, offset, bytes, isCompressed, seal }: Pointer, maxBytes: number): Promise<Read> {
+    if (bytes > maxValueBytes) return undefined;
+    if (bytes > maxBytes) return bytes * (isCompressed ? usualGrowth : 1);
+    try {
+      const stored = await this.disk.read(file, offset, bytes);
+      if (stored.length < bytes) return undefined;
+      const wholeBytes = isCompressed ? Math.min(claimedBytes(stored), maxValueBytes) : bytes;
+      if (wholeBytes > maxBytes) return wholeBytes;
+      const value = isCompressed ? this.parts.compression.decompress(stored) : stored;
+      return value !== undefined && value.length >= 4 && sealOf(value) === seal ? value : undefined;
+    } catch (cause) {
+      if (isDamage(cause)) return undefined;
+      throw new Error(`IO error: ${nameOfFile(file)}: ${messageOf(cause)}`, { cause });
+    }
+  }
+
+  /** Calls back once all reads have ended, also where one has failed. */
+  private readAll(
+    pointers: readonly (Pointer | undefined)[],
+    maxBytes: number,
+    callback: EngineCallback<Read[]>,
+  ): void {
+    let failure: Error | undefined;
+    const note = (error: Error): undefined => {
+      failure ??= error;
+    };
+    const reading = Promise.all(pointers.map((pointer) => pointer && this.read(pointer, maxBytes).catch(note))).then(
+      (values) => {
+        this.underWay.delete(reading);
+        callback(failure, values);
+      },
+    );
+    this.underWay.add(reading);
+  }
+
+  async untilEnded(): Promise<void> {
+    while (this.underWay.size > 0) await Promise.allSettled(this.underWay);
+  }
+
+  getMany(
+    keys: readonly Buffer[],
+    callback: EngineCallback<readonly (Buffer | undefined)[]>,
+    skipping?: Skipping,
+  ): void {
+    const reader = this.table.beginReading(false);
+    const end: typeof callback = (error, values) => {
+      this.table.endReading(reader);
+      callback(error, values);
+    };
+    this.parts.tree.getMany(keys, (error, found) => {
+      const pointerAt = (value: Buffer | undefined, at: number) => this.pointerIn(keys[at] as Buffer, value);
+      if (error !== undefined || !found.some(pointerAt)) return end(error, found);
+      const pointers = found.map(pointerAt);
+      const givenAt = (value: Read, at: number): Buffer | undefined => {
+        if (typeof value !== 'number') return value ?? found[at];
+        skipping?.onSkipped(at, value);
+        return undefined;
+      };
+      this.readAll(pointers, skipping?.maxBytes ?? Number.POSITIVE_INFINITY, (failure, values) => {
+        const damaged = pointers.find((pointer, at) => pointer !== undefined && values[at] === undefined);
+        if (failure !== undefined) end(failure, []);
+        else if (damaged === undefined) end(undefined, values.map(givenAt));
+        else end(new Error(`Corruption: ${nameOfFile(damaged.file)} lacks the value at byte ${damaged.offset}`), []);
+      });
+    });
+  }
+
+  iterate(range: EngineRange): EngineIterator {
+    const iterator = this.parts.tree.iterate(range);
+    if (range.keysOnly === true) return iterator;
+    const reader = this.table.beginReading(true);
+    /** What the tree has given, and was too much for one call. */
+    let held: readonly EnginePair[] = [];
+    const give = (pairs: readonly EnginePair[], count: number, callback: EngineCallback<readonly EnginePair[]>) => {
+      const pointers = this.pointersOfPage(pairs, count);
+      const page = pointers.length === pairs.length ? pairs : pairs.slice(0, pointers.length);
+      held = pairs.slice(page.length);
+      if (pointers.every((pointer) => pointer === undefined)) return callback(undefined, page);
+      this.readAll(pointers, Number.POSITIVE_INFINITY, (error, values) =>
+        callback(
+          error,
+          error === undefined ? page.map(([key, shown], at) => [key, (values[at] as Buffer | undefined) ?? shown]) : [],
+        ),
+      );
+    };
+    return {
+      next: (count, callback) => {
+        if (held.length > 0) this.parts.clock.defer(() => give(held, count, callback));
+        else iterator.next(count, (error, pairs) => (error ? callback(error, pairs) : give(pairs, count, callback)));
+      },
+      seek: (key) => {
+        held = [];
+        iterator.seek(key);
+      },
+      close: (callback) => {
+        this.table.endReading(reader);
+        iterator.close(callback);
+      },
+    };
+  }
+
+  /** One for each of the first pairs, as many as make a page. */
+  private pointersOfPage(pairs: readonly EnginePair[], count: number): readonly (Pointer | undefined)[] {
+    const pointers: (Pointer | undefined)[] = [];
+    let bytes = 0;
+    for (const [key, value] of pairs) {
+      if (pointers.length === count || bytes >= pageBytes) break;
+      const pointer = this.pointerIn(key, value);
+      if (pointer !== undefined) bytes += pointer.bytes * (pointer.isCompressed ? usualGrowth : 1);
+      pointers.push(pointer);
+    }
+    return pointers;
+  }
+}

@@ -1,0 +1,132 @@
+/** How many nodes the load wants, and why. Pure. Nodes count alike, whatever their weights. */
+import { highest, levelFor, RingraftError } from '../../base/index.js';
+import { counted, formatCount, shortList } from '../../base/text/index.js';
+import type { ClusterView, LoadView, NodeLoad, NodeView } from '../../protocol/wire/index.js';
+
+/** What one node should have to do. One of them at least is given. */
+export type Targets = { readonly processorShare?: number; readonly operationsPerSecond?: number };
+
+export type Seen = { readonly view: ClusterView; readonly shards: number; readonly replication: number };
+
+export type Advice = {
+  /** That are up. */
+  readonly nodes: number;
+  readonly wantedNodes: number;
+  /** As many as there are, or more. */
+  readonly wantedShards: number;
+  /** Why so many nodes, for people. */
+  readonly reasons: readonly string[];
+  /** What nodes alone do not put right. */
+  readonly hints: readonly string[];
+};
+
+/** Fewer nodes are wanted only where they would stay below this part of the target. Else the next rise would bring them back. */
+const shrinkPart = 0.8;
+/** With fewer, leaders cannot be spread evenly. */
+const minShardsPerNode = 4;
+
+type Measure = {
+  readonly target: number;
+  readonly of: (load: NodeLoad) => number;
+  readonly words: (value: number) => string;
+};
+
+function measuresOf({ processorShare, operationsPerSecond }: Targets): readonly Measure[] {
+  const ofProcessor: Omit<Measure, 'target'> = {
+    of: (load) => load.processorShare,
+    words: (value) => `${Math.round(100 * value)} % of a core`,
+  };
+  const ofOperations: Omit<Measure, 'target'> = {
+    of: (load) => load.operationsPerSecond,
+    words: (value) => `${formatCount(value)} operations a second`,
+  };
+  return [
+    ...(processorShare === undefined ? [] : [{ ...ofProcessor, target: processorShare }]),
+    ...(operationsPerSecond === undefined ? [] : [{ ...ofOperations, target: operationsPerSecond }]),
+  ];
+}
+
+export const upNodes = ({ nodes }: ClusterView): readonly NodeView[] =>
+  nodes.filter(({ condition }) => condition === 'up');
+
+const totalOf = ({ nodes }: LoadView, { of }: Measure): number => nodes.reduce((sum, node) => sum + of(node), 0);
+
+const isBeyond = (load: NodeLoad, measures: readonly Measure[]): boolean =>
+  measures.some(({ of, target }) => of(load) > target);
+
+/** Why no node should go, however little load there is; undefined: one may. */
+export function obstacleToFewer(view: ClusterView): string | undefined {
+  const up = upNodes(view);
+  const away = up.filter(({ liveness }) => liveness !== 'alive').map(({ id }) => id);
+  if (away.length > 0) return `no node should go while others do not answer: ${shortList(away)}`;
+  const full = up.filter(({ facts }) => facts?.diskRoom !== undefined).map(({ id }) => id);
+  return full.length > 0 ? `no node should go while disks are nearly full: ${shortList(full)}` : undefined;
+}
+
+function nodesFor(seen: Seen, load: LoadView, measures: readonly Measure[]): Pick<Advice, 'wantedNodes' | 'reasons'> {
+  const { view, replication } = seen;
+  const nodes = upNodes(view).length;
+  const neededAt = (part: number): number =>
+    highest(measures.map((measure) => Math.ceil(totalOf(load, measure) / (part * measure.target))));
+  const figures = measures.map((measure) => {
+    const { words, target } = measure;
+    return `all nodes together have ${words(totalOf(load, measure))}; one should have ${words(target)} at most`;
+  });
+  const wanting = (wantedNodes: number, ...reasons: readonly string[]) => ({
+    wantedNodes,
+    reasons: [...figures, ...reasons],
+  });
+  const ofReplicas = `${counted(replication, 'replica')} of each shard need as many nodes`;
+  if (neededAt(1) >= Math.max(nodes, replication)) return wanting(neededAt(1));
+  if (nodes <= replication) return wanting(replication, ofReplicas);
+  if (neededAt(shrinkPart) >= nodes) return wanting(nodes, `fewer nodes would be beyond ${100 * shrinkPart} % of that`);
+  const busy = load.nodes.filter((node) => isBeyond(node, measures)).map(({ node }) => node);
+  if (busy.length > 0) return wanting(nodes, `no node should go while some have more than that: ${shortList(busy)}`);
+  const obstacle = obstacleToFewer(view);
+  if (obstacle !== undefined) return wanting(nodes, obstacle);
+  return neededAt(shrinkPart) < replication ? wanting(replication, ofReplicas) : wanting(neededAt(shrinkPart));
+}
+
+/** Of shards that are more than a node should have, each by itself. */
+function hotShardHints(load: LoadView, measures: readonly Measure[]): readonly string[] {
+  const operations = load.nodes.reduce((sum, node) => sum + node.operationsPerSecond, 0);
+  const isTooMuch = (rate: number): boolean =>
+    operations > 0 && measures.some((measure) => (rate / operations) * totalOf(load, measure) > measure.target);
+  return load.shards
+    .filter(({ operationsPerSecond }) => isTooMuch(operationsPerSecond))
+    .map(({ shardId, operationsPerSecond, hottestShare }) =>
+      isTooMuch(operationsPerSecond * hottestShare)
+        ? `one key or tag of shard ${shardId} is more than a node should have, and neither nodes nor splits help: \`kvctl hot\` names it`
+        : `shard ${shardId} alone is more than a node should have: \`kvctl shard split ${shardId}\``,
+    );
+}
+
+/** Throws CONFLICT where the manager knows no load. */
+export function adviceFor(seen: Seen, targets: Targets): Advice {
+  const { view, shards, replication } = seen;
+  const { load } = view;
+  if (load === undefined) {
+    const message = `nodes tell their load from feature level ${levelFor('loadReports')} on: \`kvctl cluster status\` shows what holds the level`;
+    throw new RingraftError('CONFLICT', message);
+  }
+  const nodes = upNodes(view).length;
+  if (!load.isComplete) {
+    const reasons = ['the manager has only just begun to hear of the load: ask again in half a minute'];
+    return { nodes, wantedNodes: Math.max(nodes, replication), wantedShards: shards, reasons, hints: [] };
+  }
+  const measures = measuresOf(targets);
+  const byLoad = nodesFor(seen, load, measures);
+  const wantedNodes = Math.min(byLoad.wantedNodes, Math.max(nodes, replication, shards));
+  const ofShards = `with ${counted(shards, 'shard')} further nodes would lead nothing, though the load is for ${byLoad.wantedNodes}`;
+  const minShards = byLoad.wantedNodes > replication ? minShardsPerNode * byLoad.wantedNodes : 1;
+  // Doubling keeps the arcs equal.
+  const wantedShards = shards * 2 ** Math.max(0, Math.ceil(Math.log2(minShards / shards)));
+  const tooFew = `too few shards for the nodes that the load wants: \`kvctl cluster grow-shards ${wantedShards}\``;
+  return {
+    nodes,
+    wantedNodes,
+    wantedShards,
+    reasons: [...byLoad.reasons, ...(wantedNodes < byLoad.wantedNodes ? [ofShards] : [])],
+    hints: [...(wantedShards > shards ? [tooFew] : []), ...hotShardHints(load, measures).slice(0, 3)],
+  };
+}

@@ -1,0 +1,211 @@
+/**
+ * Adds and removes nodes as the load wants: look, take one small part of one step, pause, repeat.
+ *
+ * Invariants:
+ * 1. A step is kept in the cluster before anything of it is done, and until all of it is. So another autoscaler goes on with it, and a
+ *    command may run twice for one node.
+ * 2. The command that removes a node runs only when the cluster does not have that node.
+ * 3. A drain begins only with more than the minimum of nodes, and is called off when the others turn out too few.
+ */
+import { type Clock, formatDuration, isRingraftError, pauseUnlessAborted } from '../../base/index.js';
+import { isPassing, nodeIn } from '../../client/admin/index.js';
+import type { ManagerRequest, NodeView } from '../../protocol/wire/index.js';
+import { adviceFor, obstacleToFewer, type Seen, upNodes } from './advice.js';
+import { hasSiblings, minNodesOf, nextStep, type Policy, type Step, stepWords } from './steps.js';
+
+const lookEveryMs = 1000;
+/** After a command has failed, no step begins for so long. */
+const restAfterFailureMs = 60_000;
+const maxRemoveTries = 3;
+const hintEveryMs = 3_600_000;
+
+export type AutoscalerParts = {
+  readonly clock: Clock;
+  /** Ends it, in the midst of a step as well. */
+  readonly signal: AbortSignal;
+  readonly look: () => Promise<Seen>;
+  readonly order: (request: ManagerRequest) => Promise<unknown>;
+  readonly keptStep: () => Promise<Step | undefined>;
+  /** undefined: none is under way. */
+  readonly keepStep: (step: Step | undefined) => Promise<void>;
+  /** Resolves with how the command failed; undefined: it did not. */
+  readonly runCommand: (command: 'add' | 'remove', step: Step) => Promise<string | undefined>;
+  readonly say: (message: string) => void;
+};
+
+export class Autoscaler {
+  private step: Step | undefined;
+  /** False: the cluster may have another step than `step`. */
+  private isStepKnown = false;
+  private stepSinceMs = 0;
+  private wish: { readonly action: Step['action']; readonly sinceMs: number } | undefined;
+  private restsUntilMs = 0;
+  private removeTries = 0;
+  private lastState = '';
+  private readonly hintedMs = new Map<string, number>();
+
+  constructor(
+    private readonly parts: AutoscalerParts,
+    private readonly policy: Policy,
+  ) {}
+
+  /** Until the signal is aborted. Rejects with what will not pass, such as DENIED. */
+  async run(): Promise<void> {
+    const { clock, signal } = this.parts;
+    while (!signal.aborted) {
+      try {
+        await this.turn();
+      } catch (error) {
+        if (!isPassing(error)) throw error;
+        this.wish = undefined;
+        this.tellState(`no answer from the cluster at the moment (${error.code})`);
+      }
+      await pauseUnlessAborted(clock, lookEveryMs, signal);
+    }
+  }
+
+  private async turn(): Promise<void> {
+    const { clock, signal, look, keptStep, say } = this.parts;
+    if (!this.isStepKnown) {
+      this.noteStep(await keptStep());
+      if (this.step !== undefined) say(`going on with what was begun: ${stepWords(this.step)}`);
+    }
+    if (clock.nowMs() < this.restsUntilMs) return;
+    const seen = await look();
+    const { step } = this;
+    if (signal.aborted) return;
+    if (step === undefined) await this.decide(seen);
+    else if (step.action === 'remove') await this.remove(step, seen);
+    else await this.add(step, seen);
+  }
+
+  /** Said when it changes. */
+  private tellState(state: string): void {
+    if (state !== this.lastState) this.parts.say(state);
+    this.lastState = state;
+  }
+
+  private tellHints(hints: readonly string[]): void {
+    const nowMs = this.parts.clock.nowMs();
+    for (const [hint, atMs] of this.hintedMs) if (nowMs - atMs >= hintEveryMs) this.hintedMs.delete(hint);
+    for (const hint of hints.filter((each) => !this.hintedMs.has(each))) {
+      this.hintedMs.set(hint, nowMs);
+      this.parts.say(hint);
+    }
+  }
+
+  private noteStep(step: Step | undefined): void {
+    this.step = step;
+    this.isStepKnown = true;
+    this.stepSinceMs = this.parts.clock.nowMs();
+    this.wish = undefined;
+    this.removeTries = 0;
+  }
+
+  private async keep(step: Step | undefined, message: string): Promise<void> {
+    this.isStepKnown = false;
+    await this.parts.keepStep(step);
+    this.noteStep(step);
+    this.tellState(message);
+  }
+
+  private async decide(seen: Seen): Promise<void> {
+    const { policy, parts } = this;
+    const advice = adviceFor(seen, policy.targets);
+    this.tellHints(advice.hints);
+    const { step, why } = nextStep(seen, policy, advice);
+    if (step === undefined) {
+      this.wish = undefined;
+      return this.tellState(why);
+    }
+    const { action } = step;
+    const calmMs = action === 'add' ? policy.growAfterMs : policy.shrinkAfterMs;
+    if (this.wish?.action !== action) {
+      this.wish = { action, sinceMs: parts.clock.nowMs() };
+      this.tellState(
+        `${why}: a node ${action === 'add' ? 'comes' : 'goes'} if that lasts for ${formatDuration(calmMs)}`,
+      );
+    }
+    if (parts.clock.nowMs() - this.wish.sinceMs < calmMs) return;
+    const verb = action === 'add' ? `adding ${step.node} in zone ${step.zone}` : `removing ${step.node}`;
+    await this.keep(step, `${verb}: ${why} (${advice.reasons.join('; ')})`);
+    if (action === 'remove') await this.order({ op: 'drain', node: step.node });
+  }
+
+  /** What the manager refuses has changed since the last look. The next one shows how. */
+  private async order(request: ManagerRequest): Promise<void> {
+    if (this.parts.signal.aborted) return;
+    try {
+      await this.parts.order(request);
+    } catch (error) {
+      if (!isRingraftError(error, 'BAD_REQUEST') && !isRingraftError(error, 'NOT_FOUND')) throw error;
+      this.tellState(`the manager refuses to ${request.op}: ${error.message}`);
+    }
+  }
+
+  private async add(step: Step, { view }: Seen): Promise<void> {
+    const { clock, signal, runCommand } = this.parts;
+    const { stepTimeoutMs, maxNodes } = this.policy;
+    const { node } = step;
+    // A machine may have been started all the same.
+    const undo = (why: string): Promise<void> =>
+      this.keep({ ...step, action: 'remove' }, `${why}; what there may be of ${node} will be removed`);
+    if (nodeIn(view, node) !== undefined) return this.keep(undefined, `${node} has joined`);
+    if (step.action === 'await') {
+      if (clock.nowMs() - this.stepSinceMs < stepTimeoutMs) return;
+      return undo(`${node} has not joined within ${formatDuration(stepTimeoutMs)}`);
+    }
+    if (upNodes(view).length >= maxNodes) return undo(`there are ${maxNodes} nodes by now`);
+    const failure = await runCommand('add', step);
+    if (signal.aborted) return;
+    if (failure === undefined) return this.keep({ ...step, action: 'await' }, `waiting for ${node} to join`);
+    this.restsUntilMs = clock.nowMs() + restAfterFailureMs;
+    await undo(`the command that adds ${node} ${failure}`);
+  }
+
+  private async remove(step: Step, seen: Seen): Promise<void> {
+    const node = nodeIn(seen.view, step.node);
+    if (hasSiblings(seen.view, step.node))
+      return this.keep(undefined, `${step.node} shares its machine with other nodes, and stays`);
+    if (node === undefined) return this.endMachine(step);
+    // It was recommissioned, or joined late, or its drain was never ordered. Whether it should go is decided anew.
+    if (node.condition === 'up') return this.keep(undefined, `${node.id} is up, and stays`);
+    const need = this.needFor(node, seen);
+    if (need !== undefined) {
+      this.tellState(`calling off the drain of ${node.id}: ${need}`);
+      return this.order({ op: 'recommission', node: node.id });
+    }
+    if (node.condition === 'draining') return this.tellState(`waiting until ${node.id} is drained`);
+    this.tellState(`decommissioning ${node.id}`);
+    await this.order({ op: 'decommission', node: node.id });
+  }
+
+  /** Why a node that is going has to stay; undefined: it need not. */
+  private needFor(node: NodeView, seen: Seen): string | undefined {
+    const others = upNodes(seen.view).length;
+    const isTooFew = others < minNodesOf(seen, this.policy);
+    // One that is gone itself helps only by ending the step, so that another one is added.
+    if (node.liveness !== 'alive')
+      return isTooFew && node.condition === 'draining' ? 'too few others are up' : undefined;
+    if (node.condition === 'down') return undefined;
+    if (isTooFew) return 'too few others are up';
+    // Moving replicas is work too, and may ask for this one node.
+    if (adviceFor(seen, this.policy.targets).wantedNodes > others + 1) return 'the load has risen';
+    return obstacleToFewer(seen.view);
+  }
+
+  private async endMachine(step: Step): Promise<void> {
+    const { clock, signal, runCommand, say } = this.parts;
+    const failure = await runCommand('remove', step);
+    if (signal.aborted) return;
+    if (failure === undefined) return this.keep(undefined, `${step.node} is removed`);
+    const failed = `the command that removes ${step.node} ${failure}`;
+    this.restsUntilMs = clock.nowMs() + restAfterFailureMs;
+    if (++this.removeTries < maxRemoveTries)
+      return say(`${failed}; it runs again in ${formatDuration(restAfterFailureMs)}`);
+    await this.keep(
+      undefined,
+      `${failed}; giving up: ${step.node} is out of the cluster, but its machine may still run`,
+    );
+  }
+}

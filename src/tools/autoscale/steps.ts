@@ -1,0 +1,109 @@
+/**
+ * Which node is to come or go next. Pure.
+ *
+ * Invariant: only nodes whose names the autoscaler has given are ever removed.
+ */
+import { isNodeId } from '../../base/index.js';
+import { counted } from '../../base/text/index.js';
+import { movesLeft } from '../../client/admin/index.js';
+import { type ClusterView, isObject, type NodeView } from '../../protocol/wire/index.js';
+import { type Advice, type Seen, type Targets, upNodes } from './advice.js';
+
+export type Policy = {
+  readonly minNodes: number;
+  readonly maxNodes: number;
+  readonly targets: Targets;
+  /** Nodes are called this, a dash and a number. */
+  readonly prefix: string;
+  /** Of new nodes; empty: those that nodes are in. */
+  readonly zones: readonly string[];
+  /** A step is wanted for so long before it is taken. */
+  readonly growAfterMs: number;
+  readonly shrinkAfterMs: number;
+  /** For a command to end, and then again for its node to join. */
+  readonly stepTimeoutMs: number;
+};
+
+export type Step = {
+  /** `await`: the command that adds the node has run. `remove`: the node is drained and taken out, and then its command runs. */
+  readonly action: 'add' | 'await' | 'remove';
+  readonly node: string;
+  readonly zone: string;
+};
+
+/** Without a step `why` says why there is none. */
+export type Choice = { readonly step?: Step; readonly why: string };
+
+const actions: readonly unknown[] = ['add', 'await', 'remove'] satisfies Step['action'][];
+
+const isOwn = (node: string, { prefix }: Policy): boolean =>
+  node.startsWith(`${prefix}-`) && /^\d+$/.test(node.slice(prefix.length + 1));
+
+/** Those that `kvd --processes` runs beside it. They would end with its machine, and are not drained with it. */
+export const hasSiblings = (view: ClusterView, node: string): boolean =>
+  view.nodes.some(({ id }) => id.startsWith(`${node}-p`));
+
+export const minNodesOf = ({ replication }: Seen, { minNodes }: Policy): number => Math.max(minNodes, replication);
+
+/** The step in what was kept as JSON; undefined: it is none that this autoscaler could have begun. */
+export function stepIn(kept: unknown, policy: Policy): Step | undefined {
+  if (!isObject(kept)) return undefined;
+  const { action, node, zone } = kept;
+  // Zones are written as the names of nodes are.
+  const isName = (name: unknown): name is string => typeof name === 'string' && isNodeId(name);
+  if (!actions.includes(action) || !isName(node) || !isName(zone) || !isOwn(node, policy)) return undefined;
+  return { action: action as Step['action'], node, zone };
+}
+
+export const stepWords = ({ action, node, zone }: Step): string =>
+  action === 'remove' ? `remove ${node}` : `add ${node} in zone ${zone}`;
+
+const nodesIn = (view: ClusterView, zone: string): number => upNodes(view).filter((node) => node.zone === zone).length;
+
+/** In the zone that has fewest. Its number is the epoch of the map, so no node that was ever in the cluster had its name. */
+function addition(view: ClusterView, { prefix, zones }: Policy): Step {
+  const known = zones.length > 0 ? zones : view.nodes.map(({ zone }) => zone);
+  const [zone] = known.toSorted((a, b) => nodesIn(view, a) - nodesIn(view, b));
+  return { action: 'add', node: `${prefix}-${view.epoch}`, zone: zone as string };
+}
+
+const removal = ({ id, zone }: NodeView): Step => ({ action: 'remove', node: id, zone });
+
+/** The newest of the zone that has most. The last of a zone stays where replicas would else have to share zones. */
+function leaver({ view, replication }: Seen, policy: Policy): NodeView | undefined {
+  const up = upNodes(view);
+  const hasSpareZones = new Set(up.map(({ zone }) => zone)).size > replication;
+  const [first] = up
+    .filter(({ id, zone }) => isOwn(id, policy) && !hasSiblings(view, id) && (hasSpareZones || nodesIn(view, zone) > 1))
+    .sort((a, b) => nodesIn(view, b.zone) - nodesIn(view, a.zone) || b.id.localeCompare(a.id, 'en', { numeric: true }));
+  return first;
+}
+
+function fewer(seen: Seen, policy: Policy, why: string): Choice {
+  const [problem] = seen.view.problems;
+  if (problem !== undefined) return { why: `no node goes while there is a problem: ${problem}` };
+  const node = leaver(seen, policy);
+  if (node !== undefined) return { step: removal(node), why };
+  return { why: `${why}, but no node called ${policy.prefix}-NUMBER can go` };
+}
+
+export function nextStep(seen: Seen, policy: Policy, { nodes, wantedNodes }: Advice): Choice {
+  const { view } = seen;
+  const minNodes = minNodesOf(seen, policy);
+  const there = `${counted(nodes, 'node')} up`;
+  // Moves may be waiting for this very node.
+  if (nodes < minNodes) return { step: addition(view, policy), why: `${there}, and ${minNodes} is the minimum` };
+  if (movesLeft(view) > 0 || view.nodes.some(({ condition }) => condition === 'draining'))
+    return { why: `${there}; replicas are being moved` };
+  if (view.load?.isComplete !== true) return { why: `${there}; the manager has only just begun to hear of the load` };
+  const why = `${there}, and the load wants ${wantedNodes}`;
+  if (wantedNodes > nodes && nodes < policy.maxNodes) return { step: addition(view, policy), why };
+  const lost = view.nodes.find(
+    ({ id, condition, replicas }) =>
+      isOwn(id, policy) && !hasSiblings(view, id) && condition === 'down' && replicas === 0,
+  );
+  if (lost !== undefined) return { step: removal(lost), why: `${lost.id} is down, and others have what it held` };
+  if (wantedNodes > nodes) return { why: `${there}; the load wants more, but ${policy.maxNodes} is the maximum` };
+  if (wantedNodes === nodes) return { why: `${there}, as the load wants` };
+  return nodes > minNodes ? fewer(seen, policy, why) : { why: `${there}, which is the minimum` };
+}

@@ -1,0 +1,35 @@
+/** Files that are gathered before they go anywhere. */
+import { RingraftError } from '../../base/index.js';
+import type { Sizes, Storage } from './storage.js';
+
+export class MemoryStorage implements Storage {
+  readonly shown = 'memory';
+  private readonly files = new Map<string, Buffer>();
+  private bytes = 0;
+
+  constructor(private readonly maxBytes: number) {}
+
+  /** Rejects with TOO_LARGE. */
+  async put(name: string, bytes: Buffer): Promise<void> {
+    this.bytes += bytes.length - (this.files.get(name)?.length ?? 0);
+    if (this.bytes > this.maxBytes) throw new RingraftError('TOO_LARGE', `more than ${this.maxBytes} bytes of files`);
+    this.files.set(name, bytes);
+  }
+
+  async get(name: string): Promise<Buffer | undefined> {
+    return this.files.get(name);
+  }
+
+  async list(prefix: string): Promise<readonly string[]> {
+    return [...this.files.keys()].filter((name) => name.startsWith(prefix)).sort();
+  }
+
+  async sizes(prefix: string): Promise<Sizes> {
+    return new Map((await this.list(prefix)).map((name) => [name, this.files.get(name)?.length]));
+  }
+
+  async delete(name: string): Promise<void> {
+    this.bytes -= this.files.get(name)?.length ?? 0;
+    this.files.delete(name);
+  }
+}

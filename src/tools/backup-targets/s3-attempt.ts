@@ -1,0 +1,102 @@
+/** One attempt of a request: the SDK sends it, and the whole response is read within a time limit. */
+import { Readable } from 'node:stream';
+import type { Clock } from '../../base/index.js';
+import type { S3Response } from './s3-responses.js';
+import {
+  type $Command,
+  HttpRequest,
+  HttpResponse,
+  type S3Client,
+  type S3ClientResolvedConfig,
+  type ServiceInputTypes,
+  type ServiceOutputTypes,
+} from './s3-sdk.js';
+
+export type S3Command<Input extends ServiceInputTypes, Output extends ServiceOutputTypes> = $Command<
+  Input,
+  Output,
+  S3ClientResolvedConfig,
+  ServiceInputTypes,
+  ServiceOutputTypes
+>;
+
+export type Attempt =
+  | { readonly type: 'answered'; readonly response: S3Response; readonly output: unknown; readonly error: unknown }
+  | { readonly type: 'silent' | 'broken'; readonly error: unknown };
+
+export type AttemptLimits = {
+  /** The server may be silent for so long. */
+  readonly silenceMs: number;
+  /** Extra time before the response begins. The progress of an upload cannot be observed. */
+  readonly uploadMs: number;
+};
+
+type Watcher = { onProgress(): void; onResponse(response: S3Response): void };
+
+/** The SDK fails on a date that is not in AWS's format. No date of an object is used. */
+function withoutDates(response: HttpResponse, body: Buffer, isListing: boolean): HttpResponse {
+  const { 'last-modified': _modified, expires: _expires, ...headers } = response.headers;
+  const kept = isListing ? Buffer.from(body.toString().replace(/<LastModified>[^<]*<\/LastModified>/g, '')) : body;
+  return new HttpResponse({ ...response, headers, body: Readable.from([kept], { objectMode: false }) });
+}
+
+function watch<Input extends ServiceInputTypes, Output extends ServiceOutputTypes>(
+  command: S3Command<Input, Output>,
+  { onProgress, onResponse }: Watcher,
+): void {
+  command.middlewareStack.add(
+    (next) => (args) => {
+      // Some servers refuse this parameter, which only names the operation.
+      if (HttpRequest.isInstance(args.request)) delete args.request.query['x-id'];
+      return next(args);
+    },
+    { step: 'build' },
+  );
+  command.middlewareStack.add(
+    (next, { commandName }) =>
+      async (args) => {
+        const result = await next(args);
+        const response = result.response as HttpResponse;
+        const chunks: Buffer[] = [];
+        onProgress();
+        for await (const chunk of response.body as AsyncIterable<Buffer>) {
+          chunks.push(chunk);
+          onProgress();
+        }
+        const body = Buffer.concat(chunks);
+        onResponse({ status: response.statusCode, headers: response.headers, body });
+        return { ...result, response: withoutDates(response, body, commandName === 'ListObjectsV2Command') };
+      },
+    // Next to the socket, before the SDK parses anything.
+    { step: 'deserialize', priority: 'low' },
+  );
+}
+
+/** Never rejects. With a response, `error` is what the SDK made of it. */
+export async function attempt<Input extends ServiceInputTypes, Output extends ServiceOutputTypes>(
+  client: S3Client,
+  command: S3Command<Input, Output>,
+  clock: Clock,
+  { silenceMs, uploadMs }: AttemptLimits,
+): Promise<Attempt> {
+  const silence = new AbortController();
+  let timer = clock.after(silenceMs + uploadMs, () => silence.abort());
+  let response: S3Response | undefined;
+  watch(command, {
+    onProgress() {
+      timer.cancel();
+      timer = clock.after(silenceMs, () => silence.abort());
+    },
+    onResponse(whole) {
+      response = whole;
+    },
+  });
+  const { output, error } = await client.send(command, { abortSignal: silence.signal }).then(
+    (sent) => ({ output: sent, error: undefined }),
+    (failure: unknown) => ({ output: undefined, error: failure }),
+  );
+  timer.cancel();
+  // An abort ends a body without Content-Length as if it were whole.
+  if (silence.signal.aborted) return { type: 'silent', error };
+  return response === undefined ? { type: 'broken', error } : { type: 'answered', response, output, error };
+}

@@ -1,0 +1,102 @@
+/** The operations on objects by their keys. Each succeeds only on a response that S3 would give. Importing this file loads the SDK. */
+import { createHash } from 'node:crypto';
+import { unescape as percentDecoded } from 'node:querystring';
+import { type Clock, systemRandom } from '../../base/index.js';
+import { S3Connection } from './s3-connection.js';
+import type { S3Place } from './s3-place.js';
+import { S3Requests, s3Error } from './s3-requests.js';
+import { isListing, notS3 } from './s3-responses.js';
+import {
+  DeleteObjectCommand,
+  GetObjectCommand,
+  ListObjectsV2Command,
+  type ListObjectsV2CommandOutput,
+  PutObjectCommand,
+} from './s3-sdk.js';
+
+/** Object Lock needs a checksum. Every server knows MD5, which Node lacks in FIPS mode. */
+function checksumOf(bytes: Buffer): { ContentMD5: string } | { ChecksumSHA256: string } {
+  try {
+    return { ContentMD5: createHash('md5').update(bytes).digest('base64') };
+  } catch {
+    return { ChecksumSHA256: createHash('sha256').update(bytes).digest('base64') };
+  }
+}
+
+/**
+ * Servers differ in whether they encode the keys of a listing when asked, whether they say so, and whether `+` is a space. The right
+ * reading begins with the prefix. undefined: none does.
+ */
+function keyIn({ EncodingType }: ListObjectsV2CommandOutput, listed: string, prefix: string): string | undefined {
+  const decoded = [percentDecoded(listed.replaceAll('+', ' ')), percentDecoded(listed)];
+  return (EncodingType === 'url' ? [...decoded, listed] : [listed, ...decoded]).find((key) => key.startsWith(prefix));
+}
+
+export class S3Objects {
+  private constructor(
+    private readonly bucket: string,
+    private readonly requests: S3Requests,
+  ) {}
+
+  static async open(place: S3Place, clock: Clock): Promise<S3Objects> {
+    return new S3Objects(place.bucket, new S3Requests(await S3Connection.open(place), clock, systemRandom));
+  }
+
+  private shown(key: string): string {
+    return `s3://${this.bucket}/${key}`;
+  }
+
+  async put(key: string, bytes: Buffer): Promise<void> {
+    const about = { shown: this.shown(key), verb: 'written' } as const;
+    const input = { Bucket: this.bucket, Key: key, Body: bytes, ...checksumOf(bytes) };
+    const command = () => new PutObjectCommand(input);
+    const { response } = await this.requests.send({ ...about, uploadBytes: bytes.length }, command);
+    // S3 acknowledges an upload with an ETag and no body. After any other response, the object has to be there.
+    if (response.headers.etag !== undefined && response.body.length === 0) return;
+    if (!(await this.get(key))?.equals(bytes)) throw s3Error(about, notS3);
+  }
+
+  /** undefined: there is no such object. */
+  async get(key: string): Promise<Buffer | undefined> {
+    const about = { shown: this.shown(key), verb: 'read' } as const;
+    const command = () => new GetObjectCommand({ Bucket: this.bucket, Key: key });
+    const { status, body } = (await this.requests.send(about, command)).response;
+    if (status === 404) return undefined;
+    if (status !== 200) throw s3Error(about, `status ${status}: ${notS3}`);
+    if (body.length > 0) return body;
+    // Any server can send nothing. The listing has to confirm that the object is empty.
+    const sizes = await this.sizes(key);
+    if (!sizes.has(key) || (sizes.get(key) ?? 0) > 0) throw s3Error(about, notS3);
+    return body;
+  }
+
+  async delete(key: string): Promise<void> {
+    const about = { shown: this.shown(key), verb: 'deleted' } as const;
+    const command = () => new DeleteObjectCommand({ Bucket: this.bucket, Key: key });
+    const { status } = (await this.requests.send(about, command)).response;
+    // S3 acknowledges with 204, and some servers with 200. So do web servers, so the object has to be gone.
+    if (status !== 204 && status !== 404 && (await this.sizes(key)).has(key)) throw s3Error(about, notS3);
+  }
+
+  /** The objects whose keys begin with `prefix`. A size is undefined if the server does not report it. */
+  async sizes(prefix: string): Promise<ReadonlyMap<string, number | undefined>> {
+    const about = { shown: this.shown(prefix), verb: 'listed' } as const;
+    const sizes = new Map<string, number | undefined>();
+    const tokens = new Set<string>();
+    for (let token: string | undefined; ; ) {
+      const input = { Bucket: this.bucket, Prefix: prefix, EncodingType: 'url', ContinuationToken: token } as const;
+      const { response, output } = await this.requests.send(about, () => new ListObjectsV2Command(input));
+      if (output === undefined || !isListing(response)) throw s3Error(about, notS3);
+      const page = output as ListObjectsV2CommandOutput;
+      for (const { Key = '', Size } of page.Contents ?? []) {
+        const key = keyIn(page, Key, prefix);
+        if (key !== undefined) sizes.set(key, Size);
+      }
+      if (page.IsTruncated !== true) return sizes;
+      token = page.NextContinuationToken;
+      if (!token || tokens.has(token))
+        throw s3Error(about, 'the server cut the listing short and gave no way to continue it');
+      tokens.add(token);
+    }
+  }
+}

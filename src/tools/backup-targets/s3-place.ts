@@ -1,0 +1,66 @@
+/** What an `s3://` URL and the environment say about a bucket. The SDK is not needed for that. */
+import { RingraftError } from '../../base/index.js';
+
+export type S3Keys = {
+  readonly accessKeyId: string;
+  readonly secretAccessKey: string;
+  readonly sessionToken?: string;
+};
+
+/** A field that is undefined is not in the environment, and is left to the profile and to the SDK's defaults. */
+export type S3Place = {
+  readonly bucket: string;
+  /** Ends with `/`, unless it is empty. */
+  readonly prefix: string;
+  readonly profile: string | undefined;
+  readonly region: string | undefined;
+  readonly endpoint: string | undefined;
+  readonly keys: S3Keys | undefined;
+};
+
+const scheme = 's3://';
+export const isS3Url = (place: string): boolean => place.startsWith(scheme);
+export const s3UrlOf = ({ bucket, prefix }: S3Place): string => `${scheme}${bucket}/${prefix}`;
+
+/** Resolves `.` and `..` as in a path. Servers and proxies disagree about keys with such segments. */
+function prefixOf(segments: readonly string[], url: string): string {
+  const folders: string[] = [];
+  for (const segment of segments) {
+    if (segment === '' || segment === '.') continue;
+    if (segment !== '..') folders.push(`${segment}/`);
+    else if (folders.pop() === undefined) throw new RingraftError('CONFIG', `${url} leads out of its bucket`);
+  }
+  return folders.join('');
+}
+
+/** Returns the endpoint without a trailing slash. `source` names the setting. */
+export function checkedEndpoint(endpoint: string, source: string): string {
+  if (URL.canParse(endpoint) && /^https?:$/.test(new URL(endpoint).protocol)) {
+    return new URL(endpoint).href.replace(/\/+$/, '');
+  }
+  throw new RingraftError('CONFIG', `${source} is no URL that begins with http:// or https://: ${endpoint}`);
+}
+
+function keysIn(env: NodeJS.ProcessEnv): S3Keys | undefined {
+  const { AWS_ACCESS_KEY_ID: accessKeyId, AWS_SECRET_ACCESS_KEY: secretAccessKey, AWS_SESSION_TOKEN: token } = env;
+  if (!accessKeyId || !secretAccessKey) return undefined;
+  return { accessKeyId, secretAccessKey, ...(token ? { sessionToken: token.trim() } : {}) };
+}
+
+/** The folder is taken literally: `%20` is three characters, and `?` and `#` are part of the name. */
+export function s3PlaceIn(url: string, env: NodeJS.ProcessEnv): S3Place {
+  const [bucket = '', ...segments] = url.slice(scheme.length).split('/');
+  if (!/^[a-z0-9][a-z0-9.-]+$/i.test(bucket)) {
+    throw new RingraftError('CONFIG', `${url} is to be s3://BUCKET or s3://BUCKET/FOLDER`);
+  }
+  const variable = env.AWS_ENDPOINT_URL_S3 ? 'AWS_ENDPOINT_URL_S3' : 'AWS_ENDPOINT_URL';
+  const endpoint = env[variable];
+  return {
+    bucket,
+    prefix: prefixOf(segments, url),
+    profile: env.AWS_PROFILE || undefined,
+    region: env.AWS_REGION || env.AWS_DEFAULT_REGION || undefined,
+    endpoint: endpoint ? checkedEndpoint(endpoint, variable) : undefined,
+    keys: keysIn(env),
+  };
+}

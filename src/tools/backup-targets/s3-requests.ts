@@ -1,0 +1,197 @@
+/**
+ * Repeats a request to S3 while another attempt may do better: after a transient failure, in the bucket's own region, or with renewed
+ * credentials. Every request is idempotent.
+ */
+import {
+  type Clock,
+  type ErrorCode,
+  messageOf,
+  pause,
+  type Random,
+  RingraftError,
+  randomBetween,
+} from '../../base/index.js';
+import { type Attempt, type AttemptLimits, attempt, type S3Command } from './s3-attempt.js';
+import type { S3Connection } from './s3-connection.js';
+import {
+  errorCodeOf,
+  isExpired,
+  isNoSuchKey,
+  isOfStaleCredentials,
+  isTransient,
+  isWebPage,
+  notS3,
+  refusalIn,
+  type S3Refusal,
+  type S3Response,
+} from './s3-responses.js';
+import type { S3Client, ServiceInputTypes, ServiceOutputTypes } from './s3-sdk.js';
+
+export type S3Request = {
+  /** The URL of the object or folder, for messages. */
+  readonly shown: string;
+  readonly verb: 'written' | 'read' | 'deleted' | 'listed';
+  readonly uploadBytes?: number;
+};
+
+/** Sends a new command of the SDK. */
+type Send = (client: S3Client, limits: AttemptLimits) => Promise<Attempt>;
+
+/** A response with a status of 2xx, or S3's NoSuchKey to a read or a delete. `output` is undefined if the SDK could not parse it. */
+export type S3Result = { readonly response: S3Response; readonly output: unknown };
+
+type Failure = {
+  readonly code: ErrorCode;
+  readonly text: string;
+  readonly cause?: unknown;
+  /** `later`: after a backoff. */
+  readonly retry: 'never' | 'now' | 'later';
+};
+
+/** What the attempts of one request have met. */
+type History = {
+  timeouts: number;
+  hasRenewed: boolean;
+  /** The region that the server named. */
+  region: string | undefined;
+  /** A request was sent and its response was lost. */
+  mayHaveArrived: boolean;
+};
+
+const maxAttempts = 8;
+const firstBackoffMs = 200;
+const maxBackoffMs = 10_000;
+/** A hanging server is noticed soon, and a slow one gets more time after each timeout. */
+const silenceLimitsMs = [20_000, 60_000, 300_000] as const;
+/** 1.8 Mbit/s. */
+const minUploadBytesPerMs = 225;
+
+type SdkError = Partial<NodeJS.ErrnoException> & {
+  readonly $metadata?: { readonly httpStatusCode?: number; readonly clockSkewCorrected?: boolean };
+};
+
+/** A refused connection to a host with several addresses has a code and no message. */
+const reasonOf = (error: unknown): string => messageOf(error) || String((error as SdkError).code);
+
+export const s3Error = ({ shown, verb }: Pick<S3Request, 'shown' | 'verb'>, text: string): RingraftError =>
+  new RingraftError('UNREACHABLE', `${shown} was not ${verb}: ${text}`);
+
+function errorOf({ shown, verb }: S3Request, { code, text, cause }: Failure, history: History): RingraftError {
+  const { region, mayHaveArrived } = history;
+  const hint = region === undefined ? '' : ` (the bucket is in ${region}: set AWS_REGION=${region})`;
+  const isUnknown = mayHaveArrived && (verb === 'written' || verb === 'deleted');
+  const message = `${shown} was not ${isUnknown ? 'confirmed as ' : ''}${verb}: ${text}${hint}`;
+  return new RingraftError(code, message, { cause, happened: isUnknown ? 'unknown' : 'no' });
+}
+
+export class S3Requests {
+  /** An index of `silenceLimitsMs`. It stays raised, so that a slow link does not send every file twice. */
+  private patience = 0;
+  private hadCredentials = false;
+
+  constructor(
+    private readonly connection: S3Connection,
+    private readonly clock: Clock,
+    private readonly random: Random,
+  ) {}
+
+  async send<Input extends ServiceInputTypes, Output extends ServiceOutputTypes>(
+    request: S3Request,
+    command: () => S3Command<Input, Output>,
+  ): Promise<S3Result> {
+    const send: Send = (client, limits) => attempt(client, command(), this.clock, limits);
+    const history: History = { timeouts: 0, hasRenewed: false, region: undefined, mayHaveArrived: false };
+    for (let attempts = 1; ; attempts++) {
+      const { client } = this.connection;
+      const outcome = (await this.loadCredentials(client)) ?? (await this.sendOnce(client, send, request, history));
+      if ('response' in outcome) return outcome;
+      if (outcome.retry === 'never' || attempts === maxAttempts) throw errorOf(request, outcome, history);
+      const backoffMs = Math.min(firstBackoffMs * 2 ** (attempts - 1), maxBackoffMs);
+      if (outcome.retry === 'later') await pause(this.clock, randomBetween(this.random, backoffMs / 2, backoffMs));
+    }
+  }
+
+  /** The SDK caches them, and renews them before they expire. */
+  private async loadCredentials(client: S3Client): Promise<Failure | undefined> {
+    try {
+      await client.config.credentials();
+      this.hadCredentials = true;
+      return undefined;
+    } catch (cause) {
+      const { name, syscall, path, $metadata } = cause as SdkError;
+      const status = $metadata?.httpStatusCode ?? 0;
+      const text = this.connection.credentialsProblem(cause);
+      const isNetwork =
+        (syscall !== undefined && path === undefined) || /^(Timeout|Abort|Aggregate)Error$/.test(name ?? '');
+      const isBusy = status >= 500 || status === 429 || /^(Throttling|IDPCommunication)/.test(name ?? '');
+      this.connection.renewCredentials(client);
+      if (isNetwork || isBusy) return { code: 'UNREACHABLE', text, cause, retry: 'later' };
+      if (status >= 400) return { code: 'DENIED', text, cause, retry: 'never' };
+      // A source that has worked may be restarting, or its file may be half written.
+      return {
+        code: this.hadCredentials ? 'DENIED' : 'CONFIG',
+        text,
+        cause,
+        retry: this.hadCredentials ? 'later' : 'never',
+      };
+    }
+  }
+
+  private async sendOnce(
+    client: S3Client,
+    send: Send,
+    request: S3Request,
+    history: History,
+  ): Promise<S3Result | Failure> {
+    const { patience } = this;
+    const silenceMs = silenceLimitsMs[patience] ?? silenceLimitsMs[2];
+    const uploadMs = (request.uploadBytes ?? 0) / minUploadBytesPerMs;
+    const outcome = await send(client, { silenceMs, uploadMs });
+    if (outcome.type === 'answered') return this.judge(client, request, outcome, history);
+    const server = this.connection.endpoint ?? `S3 in ${this.connection.region}`;
+    const { error: cause } = outcome;
+    if (outcome.type === 'broken') {
+      const { name, code, syscall } = cause as SdkError;
+      if (name === 'EndpointError') return { code: 'CONFIG', text: reasonOf(cause), cause, retry: 'never' };
+      history.mayHaveArrived ||= syscall !== 'connect' && ['ECONNRESET', 'EPIPE', 'ETIMEDOUT'].includes(code ?? '');
+      return { code: 'UNREACHABLE', text: `${server}: ${reasonOf(cause)}`, cause, retry: 'later' };
+    }
+    history.mayHaveArrived = true;
+    this.patience = Math.max(this.patience, patience + 1);
+    const retry = ++history.timeouts < silenceLimitsMs.length ? 'now' : 'never';
+    return { code: 'UNREACHABLE', text: `${server} sent nothing for ${silenceMs / 1000} s`, cause, retry };
+  }
+
+  private judge(
+    client: S3Client,
+    { verb }: S3Request,
+    { response, output, error }: Extract<Attempt, { type: 'answered' }>,
+    history: History,
+  ): S3Result | Failure {
+    const { $metadata } = (error ?? {}) as SdkError;
+    // The SDK reports an error document in a response of 200 as 503.
+    const status = $metadata?.httpStatusCode ?? response.status;
+    if (status < 300)
+      return isWebPage(response) ? { code: 'UNREACHABLE', text: notS3, retry: 'never' } : { response, output };
+    const refusal = refusalIn({ ...response, status });
+    if (isNoSuchKey(refusal) && (verb === 'read' || verb === 'deleted')) return { response, output };
+    const retry = $metadata?.clockSkewCorrected === true ? 'now' : this.prepareRetry(client, refusal, history);
+    const advice = isExpired(refusal) ? ' (the credentials have expired: start the command again with new ones)' : '';
+    return { code: errorCodeOf(refusal), text: refusal.text + advice, cause: error, retry };
+  }
+
+  private prepareRetry(client: S3Client, refusal: S3Refusal, history: History): Failure['retry'] {
+    const { connection } = this;
+    if (refusal.region !== undefined && history.region === undefined) {
+      history.region = refusal.region;
+      connection.moveTo(refusal.region);
+      return 'now';
+    }
+    if (isOfStaleCredentials(refusal) && connection.canRenewCredentials && !history.hasRenewed) {
+      history.hasRenewed = true;
+      connection.renewCredentials(client);
+      return 'now';
+    }
+    return isTransient(refusal) ? 'later' : 'never';
+  }
+}

@@ -1,0 +1,85 @@
+/** Tells S3's responses from those of other servers, and says what a refusal means. */
+import type { ErrorCode } from '../../base/index.js';
+
+export type S3Response = {
+  readonly status: number;
+  readonly headers: Readonly<Record<string, string | undefined>>;
+  readonly body: Buffer;
+};
+
+export type S3Refusal = {
+  readonly status: number;
+  /** S3's error code. undefined: the body is no error document of S3. */
+  readonly code: string | undefined;
+  /** For people. */
+  readonly text: string;
+  /** The bucket's region, if the request was refused for its region and the server names the right one. */
+  readonly region: string | undefined;
+};
+
+export const notS3 = 'the response is not an S3 response; check AWS_ENDPOINT_URL';
+
+const transientCodes = new Set([
+  ...['RequestTimeout', 'OperationAborted', 'ConditionalRequestConflict', 'SlowDown', 'InternalError'],
+  // The body was damaged on its way.
+  ...['IncompleteBody', 'BadDigest', 'XAmzContentSHA256Mismatch'],
+]);
+const expiredCodes = new Set(['ExpiredToken', 'ExpiredTokenException', 'TokenRefreshRequired']);
+const invalidKeyCodes = new Set(['InvalidToken', 'InvalidTokenId', 'InvalidAccessKeyId']);
+const regionCodes = new Set([
+  ...['AuthorizationHeaderMalformed', 'IllegalLocationConstraintException', 'InvalidRegion', 'InvalidRegionName'],
+]);
+const configCodes = new Set(['InvalidBucketName', 'KeyTooLongError', 'XMinioInvalidObjectName']);
+
+const elementIn = (xml: string, name: string): string | undefined =>
+  new RegExp(`<${name}>([^<]*)</${name}>`).exec(xml)?.[1];
+
+/** No file of a backup begins with `<`. S3 marks its responses with a request id, also if an object does hold a page. */
+export function isWebPage({ headers, body }: S3Response): boolean {
+  if (headers['x-amz-request-id'] !== undefined) return false;
+  const start = body.subarray(0, 1024).toString().trimStart();
+  return start.startsWith('<') && /<(?:!doctype html|html|head|body|title|h1|p)[\s>]/i.test(start);
+}
+
+export const isListing = ({ body }: S3Response): boolean =>
+  /<\/ListBucketResult>|<ListBucketResult[^>]*\/>/.test(body.toString());
+
+const isMisdirected = ({ status, code }: Pick<S3Refusal, 'status' | 'code'>): boolean =>
+  (status >= 300 && status < 400) || regionCodes.has(code ?? '');
+
+export function refusalIn({ status, headers, body }: S3Response): S3Refusal {
+  const xml = body.toString();
+  const [code, message, region] = ['Code', 'Message', 'Region'].map((name) => elementIn(xml, name));
+  const plain = status >= 500 || status === 429 ? `status ${status}` : `status ${status}: ${notS3}`;
+  const named = region ?? headers['x-amz-bucket-region'];
+  return {
+    status,
+    code,
+    text: code === undefined ? plain : [code, message].filter(Boolean).join(': '),
+    // The region becomes part of a host name.
+    region: isMisdirected({ status, code }) && /^[\w-]+$/.test(named ?? '') ? named : undefined,
+  };
+}
+
+export const isTransient = ({ status, code = '' }: S3Refusal): boolean =>
+  status === 408 || status === 429 || status >= 500 || transientCodes.has(code);
+
+export const isExpired = ({ code = '' }: S3Refusal): boolean => expiredCodes.has(code);
+
+/** Newer credentials from the same source may be accepted. */
+export const isOfStaleCredentials = (refusal: S3Refusal): boolean =>
+  isExpired(refusal) || invalidKeyCodes.has(refusal.code ?? '');
+
+/** Only S3 can say that an object does not exist: the 404 of a web server says nothing about it. */
+export const isNoSuchKey = ({ status, code }: S3Refusal): boolean =>
+  status === 404 && code !== undefined && code !== 'NoSuchBucket';
+
+/** CONFIG and DENIED end an archive. After the others it tries again. */
+export function errorCodeOf(refusal: S3Refusal): ErrorCode {
+  const { status, code } = refusal;
+  if (status === 401 || status === 403 || isOfStaleCredentials(refusal)) return 'DENIED';
+  // A proxy may redirect to a maintenance page for a while.
+  const isTemporary = [302, 303, 307].includes(status) && refusal.region === undefined;
+  if ((isMisdirected(refusal) && !isTemporary) || configCodes.has(code ?? '')) return 'CONFIG';
+  return status === 404 && code !== undefined ? 'NOT_FOUND' : 'UNREACHABLE';
+}

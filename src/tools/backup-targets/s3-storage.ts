@@ -1,0 +1,55 @@
+/** Files as objects in a bucket of a server that speaks S3, under a prefix. The first operation loads the SDK. */
+import type { Clock } from '../../base/index.js';
+import type { S3Objects } from './s3-objects.js';
+import { type S3Place, s3UrlOf } from './s3-place.js';
+import { assertName, isName, type Sizes, type Storage } from './storage.js';
+
+export class S3Storage implements Storage {
+  readonly shown: string;
+  private opening: Promise<S3Objects> | undefined;
+
+  constructor(
+    private readonly place: S3Place,
+    private readonly clock: Clock,
+  ) {
+    this.shown = s3UrlOf(place);
+  }
+
+  private objects(): Promise<S3Objects> {
+    this.opening ??= import('./s3-objects.js').then(({ S3Objects }) => S3Objects.open(this.place, this.clock));
+    return this.opening;
+  }
+
+  private keyOf(name: string): string {
+    assertName(name);
+    return this.place.prefix + name;
+  }
+
+  async put(name: string, bytes: Buffer): Promise<void> {
+    return (await this.objects()).put(this.keyOf(name), bytes);
+  }
+
+  async get(name: string): Promise<Buffer | undefined> {
+    return (await this.objects()).get(this.keyOf(name));
+  }
+
+  async delete(name: string): Promise<void> {
+    return (await this.objects()).delete(this.keyOf(name));
+  }
+
+  async list(prefix: string): Promise<readonly string[]> {
+    return [...(await this.sizes(prefix)).keys()];
+  }
+
+  async sizes(prefix: string): Promise<Sizes> {
+    const folder = this.place.prefix;
+    const sizes = await (await this.objects()).sizes(folder + prefix);
+    const names = [...sizes.keys()].map((key) => key.slice(folder.length));
+    return new Map(
+      names
+        .filter(isName)
+        .sort()
+        .map((name) => [name, sizes.get(folder + name)]),
+    );
+  }
+}

@@ -1,0 +1,79 @@
+/** A backup, or a point in time, with all that it builds on. */
+import { RingraftError } from '../../base/index.js';
+import type { Storage } from '../backup-targets/index.js';
+import { inOrder } from './in-order.js';
+import { fileOf, type Manifest, readManifest } from './manifest.js';
+import { type Point, pointsBefore, readPoint } from './points.js';
+
+export type Layer = {
+  readonly manifest: Manifest;
+  /** A file that the manifest names; undefined: it is not there. */
+  readonly read: (name: string) => Promise<Buffer | undefined>;
+};
+
+export type Chain = {
+  readonly newest: Layer;
+  /** The id of the newest backup: `newest` itself, or the one that the points stand on. */
+  readonly backup: string;
+  readonly length: number;
+  /** Bytes of the files of all backups; points in time are small. */
+  readonly bytes: number;
+  /** The newest first; the last one has everything itself. Each is read when it is its turn, or a little before. */
+  readonly layers: () => AsyncGenerator<Layer>;
+};
+
+const readAhead = 6;
+
+export const layerOf = (store: Storage, manifest: Manifest): Layer => ({
+  manifest,
+  read: (name) => store.get(fileOf(manifest.id, name)),
+});
+
+async function* inTurn(fetches: readonly (() => Promise<Layer>)[]): AsyncGenerator<Layer> {
+  const fetched: Promise<Layer>[] = [];
+  for (let at = 0; at < fetches.length; at++) {
+    for (const fetch of fetches.slice(at + fetched.length, at + readAhead)) {
+      const layer = fetch();
+      // Nobody may come to ask.
+      layer.catch(() => {});
+      fetched.push(layer);
+    }
+    yield await (fetched.shift() as Promise<Layer>);
+  }
+}
+
+const chainOf = (newest: Layer, older: readonly (() => Promise<Layer>)[], manifests: readonly Manifest[]): Chain => ({
+  newest,
+  backup: (manifests[0] as Manifest).id,
+  length: 1 + older.length,
+  bytes: manifests.reduce((sum, { files }) => files.reduce((bytes, file) => bytes + file.bytes, sum), 0),
+  layers: () => inTurn([async () => newest, ...older]),
+});
+
+/** Those that a backup builds on. Throws CORRUPT where one of them is not there. */
+async function olderThan(store: Storage, { id, bases = [] }: Manifest): Promise<readonly Manifest[]> {
+  return inOrder(bases, async (base) => {
+    const manifest = await readManifest(store, base);
+    if (manifest !== undefined) return manifest;
+    throw new RingraftError('CORRUPT', `backup ${id} builds on ${base}, which is not there`);
+  });
+}
+
+export async function openChain(store: Storage, manifest: Manifest): Promise<Chain> {
+  const older = await olderThan(store, manifest);
+  const layers = older.map((one) => async () => layerOf(store, one));
+  return chainOf(layerOf(store, manifest), layers, [manifest, ...older]);
+}
+
+/** `points`: all that stand on the same backup. undefined: that one is not there, or not whole. */
+export async function openPoint(store: Storage, point: Point, points: readonly Point[]): Promise<Chain | undefined> {
+  const backup = await readManifest(store, point.backup);
+  if (backup === undefined) return undefined;
+  const older = pointsBefore(point, points, backup);
+  const manifests = [backup, ...(await olderThan(store, backup))];
+  const layers = [
+    ...older.map((one) => () => readPoint(store, one)),
+    ...manifests.map((manifest) => async () => layerOf(store, manifest)),
+  ];
+  return chainOf(await readPoint(store, point), layers, manifests);
+}

@@ -1,0 +1,57 @@
+/** Which backup the next one builds on: the newest of the same cluster, unless its chain is damaged, long, or as large as its beginning. */
+import type { Storage } from '../backup-targets/index.js';
+import { Catalog, isUnderAnotherKey, type KnownBackup } from './catalog.js';
+import { inOrder } from './in-order.js';
+import { bytesIn, isId, type Manifest } from './manifest.js';
+import type { ChosenBase } from './moment.js';
+
+/** Of backups on top of a full one. A restore reads them all. */
+export const maxIncrements = 30;
+/** While they are less than this together they may be larger than the full one. */
+const smallBytes = 64 * 1024 * 1024;
+/** Names begin with the time, so these are the newest. */
+const lookedAt = 8;
+
+export const noBase: ChosenBase = { base: undefined, over: [], fullBecause: undefined };
+
+/** It may have been the newest finished backup of the cluster. */
+const isLost = ({ id, fault }: KnownBackup): boolean =>
+  isId(id) && (fault?.kind === 'damaged' || fault?.kind === 'no-manifest' || fault?.kind === 'unreadable');
+
+/** The newest backup of the cluster that another can build on, if its chain is sound. Otherwise `fullBecause` names the fault, if any. */
+export async function findSoundBase(
+  catalog: Catalog,
+  cluster: string,
+): Promise<ChosenBase & { readonly base: Manifest | undefined }> {
+  const known = await inOrder(catalog.ids.slice(-lookedAt), (id) => catalog.entry(id));
+  const isOurs = ({ manifest }: KnownBackup): boolean => manifest?.cluster === cluster && manifest.cut !== undefined;
+  const newest = known.findLast((one) => isOurs(one) || isLost(one)) ?? known.findLast(isUnderAnotherKey);
+  if (newest === undefined) return { ...noBase, base: undefined };
+  const over = known.filter((one) => isOurs(one) && one !== newest).flatMap(({ manifest }) => manifest?.cut ?? []);
+  const { manifest, fault } = await catalog.checked(newest.id, 'contents-if-small');
+  return { base: fault === undefined ? manifest : undefined, over, fullBecause: fault?.reason };
+}
+
+export async function chooseBase(store: Storage, cluster: string): Promise<ChosenBase> {
+  const catalog = await Catalog.open(store);
+  const found = await findSoundBase(catalog, cluster);
+  const fullBecause = found.base && (await whyTooLong(catalog, found.base));
+  return fullBecause === undefined ? found : { ...found, base: undefined, fullBecause };
+}
+
+/** Whether another backup can build on this one. */
+export async function canBuildOn(store: Storage, base: Manifest): Promise<boolean> {
+  const catalog = await Catalog.open(store);
+  const { fault } = await catalog.checked(base.id, 'contents-if-small');
+  return fault === undefined && (await whyTooLong(catalog, base)) === undefined;
+}
+
+async function whyTooLong(catalog: Catalog, base: Manifest): Promise<string | undefined> {
+  const { bases = [] } = base;
+  if (bases.length >= maxIncrements) return `${bases.length} backups stand on the last full one`;
+  const older = await inOrder(bases, (id) => catalog.entry(id));
+  const sizes = [base, ...older.flatMap(({ manifest }) => manifest ?? [])].map(bytesIn);
+  const full = sizes.at(-1) ?? 0;
+  const increments = sizes.slice(0, -1).reduce((sum, bytes) => sum + bytes, 0);
+  return increments > Math.max(full, smallBytes) ? 'what stands on the last full one is larger than that' : undefined;
+}

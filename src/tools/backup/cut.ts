@@ -1,0 +1,233 @@
+/**
+ * Has all shards of a cluster cut at one moment: every leader holds its writes, and when all do, each puts a barrier into its log. A leader
+ * that changes, or a node that is late, makes it fail, and it is tried again with more time (docs/protocol.md, "Backups").
+ *
+ * Invariants:
+ * 1. No barrier is asked for before every shard is held.
+ * 2. A cut counts only where each shard has its barrier in the term of its hold, and the copy after it is there.
+ * 3. The copies have the arcs of one map: where a shard was split meanwhile, a half would be missing.
+ */
+import {
+  type Clock,
+  type Feature,
+  isRingraftError,
+  levelFor,
+  messageOf,
+  pause,
+  type Random,
+  RingraftError,
+  randomId,
+  supports,
+} from '../../base/index.js';
+import type { RingraftClient } from '../../client/direct/index.js';
+import {
+  type BackupAnswer,
+  type BackupRequest,
+  type ClusterMap,
+  type CopyFacts,
+  type CutShard,
+  levelOf,
+  type MapShard,
+} from '../../protocol/wire/index.js';
+
+export type CutParts = {
+  readonly client: Pick<RingraftClient, 'map' | 'askForBackup'>;
+  readonly clock: Clock;
+  readonly random: Random;
+  readonly signal: AbortSignal;
+  /** An earlier cut, on which the backup is to build: copies say since when they know what has changed. */
+  readonly base?: string | undefined;
+  /** Earlier cuts on which no backup will build any more. */
+  readonly over?: readonly string[] | undefined;
+};
+
+export type ShardCopy = CopyFacts & { readonly nodeId: string; readonly arc: readonly [start: number, end: number] };
+export type Cut = { readonly name: string; readonly takenAtMs: number; readonly copies: readonly ShardCopy[] };
+
+const leastHoldMs = 50;
+const mostHoldMs = 1000;
+const maxTries = 12;
+const answerMs = 1000;
+/** A follower hears a moment later that the barrier is committed. */
+const maxCopyMs = 5000;
+const lookEveryMs = 50;
+/** A new cluster has its feature level a moment after it can be written to. */
+const maxLevelWaitMs = 3000;
+
+type Answers = ReadonlyMap<string, BackupAnswer>;
+type Held = { readonly term: number; readonly nodeId: string };
+
+const nodesOf = ({ shards }: ClusterMap): readonly string[] => [
+  ...new Set(shards.flatMap(({ replicas, leaving }) => [...replicas.map(({ nodeId }) => nodeId), ...leaving])),
+];
+
+/** Rejects with CONFIG where the cluster goes on lacking the feature. `needs` begins the message. */
+export async function mapWithFeature(
+  { client, clock }: Pick<CutParts, 'client' | 'clock'>,
+  feature: Feature,
+  needs: string,
+): Promise<ClusterMap> {
+  for (const untilMs = clock.nowMs() + maxLevelWaitMs; ; await pause(clock, lookEveryMs)) {
+    const { map } = await client.map();
+    if (supports(levelOf(map), feature)) return map;
+    if (clock.nowMs() < untilMs) continue;
+    const message = `${needs} feature level ${levelFor(feature)}, and the cluster has ${levelOf(map)}: kvctl cluster status says what it waits for`;
+    throw new RingraftError('CONFIG', message);
+  }
+}
+
+/** Rejects with what stood in the way the last time. */
+export async function takeCut(parts: CutParts): Promise<Cut> {
+  const { clock, signal } = parts;
+  let failure: unknown;
+  // What came of earlier attempts nobody needs.
+  const over = [...(parts.over ?? [])];
+  for (let tries = 0; tries < maxTries && !signal.aborted; tries++) {
+    const map = await mapWithFeature(parts, 'backups', 'backups need');
+    const attempt = new Attempt({ ...parts, over }, map, tries);
+    try {
+      return await attempt.run();
+    } catch (error) {
+      if (!isRingraftError(error) || error.code === 'DENIED') throw error;
+      failure = error;
+      attempt.giveUp();
+      over.push(attempt.cut);
+    }
+    await pause(clock, lookEveryMs * 2 ** Math.min(tries, 5));
+  }
+  if (signal.aborted) throw new RingraftError('CLOSED', 'interrupted');
+  throw new RingraftError('BUSY', `the shards could not be held at one moment: ${messageOf(failure)}`, {
+    cause: failure,
+  });
+}
+
+class Attempt {
+  readonly cut: string;
+  private readonly nodes: readonly string[];
+
+  constructor(
+    private readonly parts: CutParts,
+    private readonly map: ClusterMap,
+    private readonly tries: number,
+  ) {
+    this.cut = randomId(parts.random).toString('hex');
+    this.nodes = nodesOf(map);
+  }
+
+  /** Shards remember the moments of backups. */
+  private get knowsCuts(): boolean {
+    return supports(levelOf(this.map), 'incrementalBackups');
+  }
+
+  giveUp(): void {
+    void this.askAll(this.nodes, () => ({ op: 'letGo', cut: this.cut }));
+  }
+
+  async run(): Promise<Cut> {
+    const { cut, map } = this;
+    const { clock, over = [] } = this.parts;
+    const askedMs = clock.nowMs();
+    await this.askAll(this.nodes, () => ({ op: 'copies', cut }));
+    const tripMs = clock.nowMs() - askedMs;
+    const forMs = Math.ceil(Math.min(mostHoldMs, (leastHoldMs + 3 * Math.min(tripMs, 300)) * 2 ** this.tries));
+    const held = await this.hold(forMs);
+    const takenAtMs = clock.wallMs();
+    const byNode = new Map<string, { shardId: number; term: number; nodeId?: string }[]>();
+    for (const [at, { id, replicas }] of map.shards.entries()) {
+      const { term, nodeId } = held.get(id) as Held;
+      // Leaders have enough to do; the others take turns.
+      const others = replicas.filter((replica) => replica.nodeId !== nodeId);
+      const keeper = others[(at + this.tries) % Math.max(1, others.length)];
+      const shard = { shardId: id, term, ...(keeper === undefined ? {} : { nodeId: keeper.nodeId }) };
+      byNode.set(nodeId, [...(byNode.get(nodeId) ?? []), shard]);
+    }
+    const answers = await this.askAll([...byNode.keys()], (node) => ({
+      op: 'cut',
+      cut,
+      shards: byNode.get(node) ?? [],
+      ...(this.knowsCuts && over.length > 0 ? { over } : {}),
+    }));
+    const barriers = [...answers.values()].flatMap((answer) => ('cut' in answer ? answer.cut : []));
+    this.expectAll('was not cut in time', (id) => barriers.some(({ shardId }) => shardId === id));
+    return { name: cut, takenAtMs, copies: await this.copiesAfter(barriers) };
+  }
+
+  /** Resolves as soon as every shard is held: one that is dead need not answer. */
+  private async hold(forMs: number): Promise<ReadonlyMap<number, Held>> {
+    const { cut, map, nodes } = this;
+    const held = new Map<number, Held>();
+    await new Promise<void>((resolve) => {
+      void this.askAll(
+        nodes,
+        () => ({ op: 'hold', cut, forMs }),
+        forMs,
+        (nodeId, answer) => {
+          for (const { shardId, term } of 'held' in answer ? answer.held : []) {
+            // Who was deposed may not know it.
+            if (term > (held.get(shardId)?.term ?? 0)) held.set(shardId, { term, nodeId });
+          }
+          if (map.shards.every(({ id }) => held.has(id))) resolve();
+        },
+      ).then(() => resolve());
+    });
+    this.expectAll('has no leader that holds its writes', (id) => held.has(id));
+    return held;
+  }
+
+  private expectAll(what: string, isThere: (shardId: number) => boolean): void {
+    const missing = this.map.shards.find(({ id }) => !isThere(id));
+    if (missing !== undefined) throw new RingraftError('BUSY', `shard ${missing.id} ${what}`);
+  }
+
+  /** What the copies say of themselves, once all are there. */
+  private async copiesAfter(barriers: readonly CutShard[]): Promise<readonly ShardCopy[]> {
+    const { cut } = this;
+    const { clock, base } = this.parts;
+    const question = { op: 'copies', cut, ...(this.knowsCuts && base !== undefined ? { base } : {}) } as const;
+    const keepers = [...new Set<string>(barriers.map(({ nodeId }) => nodeId))];
+    const untilMs = clock.nowMs() + maxCopyMs;
+    for (;;) {
+      const found: Omit<ShardCopy, 'arc'>[] = [];
+      for (const [nodeId, answer] of await this.askAll(keepers, () => question)) {
+        for (const copy of 'copies' in answer ? answer.copies : []) found.push({ ...copy, nodeId });
+      }
+      const copies = barriers.flatMap(
+        ({ shardId, index, term }) =>
+          found.find((copy) => copy.shardId === shardId && copy.index === index && copy.term === term) ?? [],
+      );
+      if (copies.length === barriers.length) return copies.map((copy) => ({ ...copy, arc: this.arcOf(copy) }));
+      if (clock.nowMs() >= untilMs) {
+        this.expectAll('has no copy', (id) => copies.some(({ shardId }) => shardId === id));
+      }
+      await pause(clock, lookEveryMs);
+    }
+  }
+
+  private arcOf({ shardId, arcEnd }: CopyFacts): ShardCopy['arc'] {
+    const shard = this.map.shards.find(({ id }) => id === shardId) as MapShard;
+    if (arcEnd !== undefined && arcEnd !== shard.arcEnd) throw new RingraftError('BUSY', `shard ${shardId} was split`);
+    return [shard.arcStart, shard.arcEnd];
+  }
+
+  /** Those that answer. Rejects only with what no other try would change. */
+  private async askAll(
+    nodes: readonly string[],
+    request: (node: string) => BackupRequest,
+    timeoutMs = answerMs,
+    onAnswer: (node: string, answer: BackupAnswer) => void = () => {},
+  ): Promise<Answers> {
+    const answers = new Map<string, BackupAnswer>();
+    await Promise.all(
+      nodes.map(async (node) => {
+        try {
+          const answer = await this.parts.client.askForBackup(node, request(node), timeoutMs);
+          answers.set(node, answer);
+          onAnswer(node, answer);
+        } catch (error) {
+          if (!isRingraftError(error)) throw error;
+        }
+      }),
+    );
+    return answers;
+  }
+}

@@ -1,0 +1,68 @@
+/** Gathers lines into files of a backup: each is whole by itself, packed with gzip, and known by its checksum. */
+import { createHash } from 'node:crypto';
+import type { Storage } from '../backup-targets/index.js';
+import { gzip } from './gzip.js';
+import { type BackupFile, fileOf, type Holds } from './manifest.js';
+
+/** Of lines, before they are packed. */
+const fileBytes = 8 * 1024 * 1024;
+const bucketPattern = /^\{"bucket":(\d+)/gm;
+
+export const sha256Of = (bytes: Buffer): string => createHash('sha256').update(bytes).digest('hex');
+
+class BegunFile {
+  private readonly writer = gzip.begin();
+  readonly buckets = new Set<number>();
+  lineBytes = 0;
+  records = 0;
+
+  add(lines: Buffer, records: number): Promise<void> {
+    for (const [, id] of lines.toString('latin1').matchAll(bucketPattern)) this.buckets.add(Number(id));
+    this.lineBytes += lines.length;
+    this.records += records;
+    return this.writer.write(lines);
+  }
+
+  end(): Promise<Buffer> {
+    return this.writer.end();
+  }
+}
+
+export class FileWriter {
+  private begun: BegunFile | undefined;
+
+  constructor(
+    private readonly files: Storage,
+    private readonly id: string,
+    private readonly holds: Holds,
+    /** Of a file that nobody else writes. */
+    private readonly nextName: () => string,
+  ) {}
+
+  /** Gives the file that is full with this. */
+  async add(lines: Buffer, records: number): Promise<BackupFile | undefined> {
+    if (records === 0) return undefined;
+    this.begun ??= new BegunFile();
+    await this.begun.add(lines, records);
+    return this.begun.lineBytes >= fileBytes ? this.finish() : undefined;
+  }
+
+  /** Gives the file with the rest; undefined: there is none. */
+  async finish(): Promise<BackupFile | undefined> {
+    const { begun } = this;
+    if (begun === undefined) return undefined;
+    this.begun = undefined;
+    const { records, buckets } = begun;
+    const bytes = await begun.end();
+    const name = this.nextName();
+    await this.files.put(fileOf(this.id, name), bytes);
+    return {
+      name,
+      holds: this.holds,
+      records,
+      bytes: bytes.length,
+      sha256: sha256Of(bytes),
+      buckets: [...buckets].sort((a, b) => a - b),
+    };
+  }
+}

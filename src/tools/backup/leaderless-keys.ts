@@ -1,0 +1,36 @@
+/** Keys of a leaderless bucket, merged from all nodes. They have no single moment: each is as it is found. */
+import { isRingraftError, pause, RingraftError } from '../../base/index.js';
+import type { ShownBucket } from '../../client/admin/index.js';
+import { type CopyingParts, pieceIn, type Stream } from './copying.js';
+
+const answerMs = 10_000;
+const maxTries = 20;
+const betweenMs = 300;
+
+/** Any of the nodes can tell. `onSilent`: these did not answer it. */
+export const leaderlessStream = (
+  { client, clock }: Pick<CopyingParts, 'client' | 'clock'>,
+  nodes: readonly string[],
+  { id: bucket }: ShownBucket,
+  onSilent: (nodes: readonly string[]) => void,
+): Stream => ({
+  name: `bucket/${bucket}`,
+  read: async (after) => {
+    const request = { op: 'mergedKeys', bucket, ...(after === undefined ? {} : { after }) } as const;
+    let failure: unknown;
+    for (let tries = 0; tries < maxTries; tries++) {
+      try {
+        const answer = await client.askForBackup(nodes[tries % nodes.length] as string, request, answerMs);
+        if (!('lines' in answer)) throw new RingraftError('BAD_REQUEST', 'a node gave an answer of another kind');
+        onSilent(answer.piece.silent ?? []);
+        return pieceIn(answer.piece, answer.lines);
+      } catch (error) {
+        const isPassing = ['TIMEOUT', 'UNREACHABLE', 'NOT_FOUND'] as const;
+        if (!isPassing.some((code) => isRingraftError(error, code))) throw error;
+        failure = error;
+      }
+      await pause(clock, betweenMs);
+    }
+    throw failure;
+  },
+});

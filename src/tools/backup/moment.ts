@@ -1,0 +1,99 @@
+/** What all shards are copied at, and what a manifest says of that moment: on which earlier one it builds, and what is copied as a whole. */
+import { highest } from '../../base/index.js';
+import { askBuckets, type ShownBucket, shownBucket } from '../../client/admin/index.js';
+import type { RingraftClient } from '../../client/direct/index.js';
+import { generationOf } from '../../protocol/wire/index.js';
+import { type Cut, type CutParts, takeCut } from './cut.js';
+import { formatVersion, fullFormatVersion, isInterim, type Manifest } from './manifest.js';
+import { keptSettings } from './settings.js';
+
+const managerMs = 10_000;
+/** Of moments between which buckets came and went. */
+const maxTries = 3;
+
+export type Base = Pick<Manifest, 'id' | 'cut' | 'generation' | 'bases' | 'buckets'>;
+
+export type ChosenBase = {
+  /** undefined: there is none. */
+  readonly base: Base | undefined;
+  /** Cuts of backups that none will build on once this one is there. */
+  readonly over: readonly string[];
+  /** Why there is no base although there are backups. */
+  readonly fullBecause: string | undefined;
+};
+
+export type MomentParts = Omit<CutParts, 'client'> & { readonly client: RingraftClient; readonly cluster: string };
+export type Moment = { readonly manifest: Omit<Manifest, 'files' | 'id'>; readonly cut: Cut };
+
+export async function takeMoment(parts: MomentParts, chosen: ChosenBase): Promise<Moment> {
+  const { client, cluster } = parts;
+  for (let tries = 1; ; tries++) {
+    const before = await askBuckets(client, managerMs);
+    const { map } = await client.map();
+    const generation = map.recovery === undefined ? undefined : generationOf(map);
+    const usable = inGeneration(chosen, generation);
+    const cut = await takeCut({ ...parts, base: usable.base?.cut, over: usable.over });
+    const after = await askBuckets(client, managerMs);
+    // A bucket that came or went meanwhile may be in some shards and not in others.
+    if (JSON.stringify(before.buckets) !== JSON.stringify(after.buckets) && tries < maxTries) {
+      letGo(client, cut);
+      continue;
+    }
+    const { takenAtMs, copies } = cut;
+    const buckets = before.buckets.map(shownBucket);
+    const manifest = {
+      ...{ format: 'ringraft-backup' as const, version: fullFormatVersion },
+      ...{ cluster, cut: cut.name },
+      ...(generation !== undefined && { generation }),
+      takenAtMs,
+      shards: copies.length,
+      revision: highest(copies.map(({ revision }) => revision)) + 1,
+      buckets,
+      settings: keptSettings(map.settings),
+      ...builtOn(usable, cut, buckets),
+    };
+    return { manifest, cut };
+  }
+}
+
+/**
+ * No backup builds on one from before a forced recovery, even where a shard remembers its cut. That backup may have the writes of a
+ * transaction whose decision was lost, and the shard has no change to report for those keys.
+ */
+function inGeneration(chosen: ChosenBase, generation: number | undefined): ChosenBase {
+  const { base } = chosen;
+  if (base === undefined || base.generation === generation) return chosen;
+  return {
+    ...chosen,
+    base: undefined,
+    fullBecause: `${base.id} is of another generation of the cluster: a forced recovery lies in between`,
+  };
+}
+
+/** What the manifest says of the base. */
+function builtOn(
+  { base, fullBecause }: ChosenBase,
+  { copies }: Cut,
+  buckets: readonly ShownBucket[],
+): Partial<Manifest> {
+  if (base === undefined) return fullBecause === undefined ? {} : { fullBecause };
+  const unknown = copies.filter(({ since }) => since === undefined);
+  if (unknown.length === copies.length)
+    return { fullBecause: `the cluster does not know what has changed since ${base.id}` };
+  const arcs = unknown.map(({ arc }) => arc).sort(([one], [other]) => one - other);
+  const whole = { arcs, buckets: wholeBuckets(base, buckets) };
+  return { version: formatVersion, bases: [base.id, ...(base.bases ?? [])], whole };
+}
+
+/** Those of which nothing counts that the base has. What was being restored then has revisions of another time. */
+export function wholeBuckets(base: Pick<Base, 'buckets'>, buckets: readonly ShownBucket[]): readonly number[] {
+  const known = new Set(base.buckets.filter(({ name }) => !isInterim(name)).map(({ id }) => id));
+  return buckets.map(({ id }) => id).filter((id) => !known.has(id));
+}
+
+/** Nobody needs the copies any more. */
+export function letGo(client: RingraftClient, { name: cut, copies }: Cut): void {
+  for (const node of new Set(copies.map(({ nodeId }) => nodeId))) {
+    client.askForBackup(node, { op: 'letGo', cut }).catch(() => {});
+  }
+}

@@ -1,0 +1,93 @@
+/**
+ * Points in time: what changed within some seconds, as one file beside the backup that they stand on. Its name says when it was taken, and how
+ * long after the one before it. So who looks for a time, or for a gap, needs no more than a list of names.
+ *
+ *   name = BACKUP/point-TIME-MILLISECONDS
+ *   file = length:u32 manifest, packed with gzip, then the files that it names, one after another
+ */
+import { RingraftError } from '../../base/index.js';
+import type { Sizes, Storage } from '../backup-targets/index.js';
+import type { Layer } from './chain.js';
+import { gzip } from './gzip.js';
+import { fileOf, type Manifest, manifestIn } from './manifest.js';
+
+export type Point = {
+  readonly name: string;
+  /** Id of the backup that it stands on. */
+  readonly backup: string;
+  readonly takenAtMs: number;
+  /** When the one before it was taken, or the backup. */
+  readonly afterMs: number;
+};
+
+const pattern = /^(.+)\/point-(\d{4}-\d\d-\d\dT)(\d\d)-(\d\d)-(\d\d\.\d{3}Z)-(\d+)$/;
+const lengthBytes = 4;
+
+/** No file may have a colon everywhere. */
+export const timeInName = (timeMs: number): string => new Date(timeMs).toISOString().replaceAll(':', '-');
+
+export const pointName = ({ backup, takenAtMs, afterMs }: Omit<Point, 'name'>): string =>
+  `${backup}/point-${timeInName(takenAtMs)}-${takenAtMs - afterMs}`;
+
+/** In the order of their times. */
+export const pointsIn = (names: readonly string[]): readonly Point[] =>
+  names
+    .flatMap((name): Point | readonly Point[] => {
+      const [, backup, day, hour, minute, second, sinceMs] = pattern.exec(name) ?? [];
+      if (backup === undefined) return [];
+      const takenAtMs = Date.parse(`${day}${hour}:${minute}:${second}`);
+      return { name, backup, takenAtMs, afterMs: takenAtMs - Number(sinceMs) };
+    })
+    .sort((one, other) => one.takenAtMs - other.takenAtMs);
+
+/** The points that `point` builds on, the newest first. `points`: all on its backup. Throws CORRUPT where one is missing. */
+export function pointsBefore(point: Point, points: readonly Point[], backup: Manifest): readonly Point[] {
+  const byTime = new Map(points.map((one) => [one.takenAtMs, one]));
+  const older: Point[] = [];
+  for (let { afterMs } = point; afterMs !== backup.takenAtMs; ) {
+    const before = byTime.get(afterMs);
+    if (before === undefined || before.afterMs >= afterMs) {
+      const time = new Date(afterMs).toISOString();
+      throw new RingraftError('CORRUPT', `${point.name} builds on ${time}, which is not there`);
+    }
+    older.push(before);
+    afterMs = before.afterMs;
+  }
+  return older;
+}
+
+/** Those of a backup's points that lead back to it without a missing or empty one. No file is read. */
+export function reachablePoints(points: readonly Point[], backup: Manifest, sizes: Sizes): readonly Point[] {
+  const reached = new Set([backup.takenAtMs]);
+  for (const { name, afterMs, takenAtMs } of points) {
+    if (reached.has(afterMs) && sizes.get(name) !== 0) reached.add(takenAtMs);
+  }
+  return points.filter(({ takenAtMs }) => reached.has(takenAtMs));
+}
+
+export async function encodePoint(store: Storage, manifest: Manifest): Promise<Buffer> {
+  const files = await Promise.all(manifest.files.map(({ name }) => store.get(fileOf(manifest.id, name))));
+  const writer = gzip.begin();
+  await writer.write(Buffer.from(JSON.stringify(manifest)));
+  const head = await writer.end();
+  const length = Buffer.alloc(lengthBytes);
+  length.writeUInt32BE(head.length, 0);
+  return Buffer.concat([length, head, ...files.flatMap((bytes) => bytes ?? [])]);
+}
+
+/** Rejects with CORRUPT where it is not there, or does not read. */
+export async function readPoint(store: Storage, { name }: Point): Promise<Layer> {
+  const bytes = await store.get(name);
+  if (bytes === undefined) throw new RingraftError('CORRUPT', `${name} is not there`);
+  let at = lengthBytes + (bytes.length < lengthBytes ? 0 : bytes.readUInt32BE(0));
+  const head = await gzip.decompress(bytes.subarray(lengthBytes, at)).catch((cause: unknown) => {
+    throw new RingraftError('CORRUPT', `${name} does not read`, { cause });
+  });
+  const manifest = manifestIn(head, name);
+  const files = new Map<string, Buffer>();
+  for (const file of manifest.files) {
+    files.set(file.name, bytes.subarray(at, at + file.bytes));
+    at += file.bytes;
+  }
+  return { manifest, read: async (file) => files.get(file) };
+}

@@ -1,0 +1,100 @@
+/** Lines of backups, file by file. Each is held against its checksum first. */
+import { RingraftError } from '../../base/index.js';
+import type { Chain, Layer } from './chain.js';
+import { sha256Of } from './file-writer.js';
+import { gzip } from './gzip.js';
+import { inOrder } from './in-order.js';
+import { LatestLines } from './latest-lines.js';
+import type { BackupFile, Holds, Manifest } from './manifest.js';
+import { keyIn, type Line, linesIn } from './records.js';
+
+/** Those that have something of the buckets. */
+export const filesWith = ({ files }: Manifest, holds: Holds, buckets: ReadonlySet<number>): readonly BackupFile[] =>
+  files.filter((file) => file.holds === holds && file.buckets.some((id) => buckets.has(id)));
+
+/** Throws CORRUPT where the file is not the one that was written. */
+async function readFile({ manifest: { id }, read }: Layer, file: BackupFile): Promise<Buffer> {
+  const bytes = await read(file.name);
+  if (bytes === undefined) throw new RingraftError('CORRUPT', `backup ${id} lacks its file ${file.name}`);
+  if (sha256Of(bytes) !== file.sha256) {
+    throw new RingraftError('CORRUPT', `${file.name} of backup ${id} is not as it was written`);
+  }
+  return bytes;
+}
+
+export async function readLines(layer: Layer, file: BackupFile): Promise<Iterable<Line>> {
+  return linesIn((await gzip.decompress(await readFile(layer, file))).toString(), file.name);
+}
+
+type OnFile = (file: BackupFile) => void;
+
+/** Reads every file that a restore of the buckets needs, and no other. Throws CORRUPT for a missing or changed one. */
+export async function checkFiles(chain: Chain, buckets: ReadonlySet<number>, onFile: OnFile): Promise<void> {
+  let lacksMerging = true;
+  for await (const layer of chain.layers()) {
+    const needed: Holds[] = ['keys', 'gone'];
+    if (layer === chain.newest) needed.push('leases');
+    if (lacksMerging && layer.manifest.isLedAlone !== true) {
+      needed.push('merging');
+      lacksMerging = false;
+    }
+    await inOrder(
+      needed.flatMap((holds) => filesWith(layer.manifest, holds, buckets)),
+      async (file) => {
+        await readFile(layer, file);
+        onFile(file);
+      },
+    );
+  }
+}
+
+/** Those of the keys of one bucket that hold, a file at a time. */
+export async function* keyLines(chain: Chain, bucketId: number, onFile: OnFile): AsyncGenerator<readonly Line[]> {
+  const ids = new Set([bucketId]);
+  const latest = new LatestLines(chain.length - 1);
+  for await (const layer of chain.layers()) {
+    for (const file of filesWith(layer.manifest, 'keys', ids)) {
+      const lines = Array.from(await readLines(layer, file)).filter(({ bucket }) => bucket === bucketId);
+      yield lines.filter((line) => latest.take(line));
+      onFile(file);
+    }
+    await passLayer(layer, latest, ids, onFile);
+  }
+}
+
+/** How many keys of the bucket with this prefix were on a lease. */
+export async function countLeased({ newest }: Chain, bucketId: number, prefix: Buffer): Promise<number> {
+  let count = 0;
+  for (const file of filesWith(newest.manifest, 'leases', new Set([bucketId]))) {
+    for (const line of await readLines(newest, file)) {
+      if (line.bucket === bucketId && keyIn(line)?.subarray(0, prefix.length).equals(prefix) === true) count++;
+    }
+  }
+  return count;
+}
+
+/** All keys of this backup were taken: what follows is of older ones. */
+export async function passLayer(
+  layer: Layer,
+  latest: LatestLines,
+  buckets: ReadonlySet<number>,
+  onFile: OnFile,
+): Promise<void> {
+  for (const file of filesWith(layer.manifest, 'gone', buckets)) {
+    for (const line of await readLines(layer, file)) latest.forget(line);
+    onFile(file);
+  }
+  latest.next(layer.manifest);
+}
+
+/** Of a leaderless bucket the newest backup that has any has all. */
+export async function* mergingLines(chain: Chain, bucketId: number, onFile: OnFile): AsyncGenerator<readonly Line[]> {
+  for await (const layer of chain.layers()) {
+    if (layer.manifest.isLedAlone === true) continue;
+    for (const file of filesWith(layer.manifest, 'merging', new Set([bucketId]))) {
+      yield Array.from(await readLines(layer, file)).filter(({ bucket }) => bucket === bucketId);
+      onFile(file);
+    }
+    return;
+  }
+}

@@ -1,0 +1,79 @@
+/** Lines of a backup's files, and what a client makes of them again. */
+import { type MemberExpiries, RingraftError } from '../../base/index.js';
+import { changeOfWord, KeyChange, type RestoredKey, type Version } from '../../protocol/wire/index.js';
+
+type VersionLine = {
+  readonly revision?: number;
+  readonly writtenAtMs?: number;
+  /** What became of the key, where it has no value. */
+  readonly op?: string;
+  readonly value?: string;
+  readonly valueB64?: string;
+};
+
+export type Line = VersionLine & {
+  readonly bucket: number;
+  readonly key?: string;
+  readonly keyB64?: string;
+  readonly expiresAtMs?: number;
+  readonly history?: readonly VersionLine[];
+  /** Of a key: the lease that it hangs on. Without a key: a lease. */
+  readonly lease?: string;
+  readonly leaseB64?: string;
+  /** Of a leased key: its writer gave it `expiresAtMs`. Without this mark that may be the TTL of its bucket. */
+  readonly isOwnExpiry?: boolean;
+  readonly ttlMs?: number;
+  /** What older backups have of the key counts no more, and there is nothing else. */
+  readonly gone?: boolean;
+  /** Of a leaderless bucket: all values, where several stand side by side. */
+  readonly siblings?: readonly { readonly value?: string; readonly valueB64?: string }[];
+  /** Of a leaderless set or map whose members or fields do not all expire together. */
+  readonly memberExpiries?: MemberExpiries;
+};
+
+const bytesOf = (text: string | undefined, base64: string | undefined): Buffer | undefined => {
+  if (text !== undefined) return Buffer.from(text);
+  return base64 === undefined ? undefined : Buffer.from(base64, 'base64');
+};
+
+export const keyIn = ({ key, keyB64 }: Line): Buffer | undefined => bytesOf(key, keyB64);
+export const leaseIn = ({ lease, leaseB64 }: Line): Buffer | undefined => bytesOf(lease, leaseB64);
+export const valueIn = ({ value, valueB64 }: Pick<VersionLine, 'value' | 'valueB64'>): Buffer =>
+  bytesOf(value, valueB64) ?? Buffer.alloc(0);
+
+const versionIn = (line: VersionLine): Version => ({
+  revision: line.revision ?? 0,
+  writtenAtMs: line.writtenAtMs ?? 0,
+  kind: line.op === undefined ? KeyChange.Put : (changeOfWord(line.op) ?? KeyChange.Delete),
+  value: valueIn(line),
+});
+
+/** undefined: its time is over, and nothing is left of it. */
+export function restoredKey(line: Line, floor: number, nowMs: number): RestoredKey | undefined {
+  const key = keyIn(line);
+  if (key === undefined || line.gone === true) return undefined;
+  const { expiresAtMs, history = [] } = line;
+  const isOver = expiresAtMs !== undefined && expiresAtMs <= nowMs;
+  if (isOver && history.length === 0) return undefined;
+  const lease = leaseIn(line);
+  return {
+    key,
+    versions: [versionIn(line), ...history.map(versionIn)],
+    floor,
+    expiresAtMs: expiresAtMs ?? 0,
+    ...(lease === undefined ? {} : { lease }),
+  };
+}
+
+export function* linesIn(text: string, file: string): Generator<Line> {
+  for (let from = 0; from < text.length; ) {
+    const end = text.indexOf('\n', from);
+    if (end < 0) throw new RingraftError('CORRUPT', `${file} ends in the midst of a line`);
+    try {
+      yield JSON.parse(text.slice(from, end)) as Line;
+    } catch (cause) {
+      throw new RingraftError('CORRUPT', `${file} has a line that does not read`, { cause });
+    }
+    from = end + 1;
+  }
+}

@@ -1,0 +1,290 @@
+/**
+ * Brings back what a backup has: whole buckets, into a cluster of any shape, or keys of one bucket that begin alike.
+ *
+ * Invariants:
+ * 1. A bucket that is restored as a whole gets its name once all of it is there. Until then nothing that users see has changed.
+ * 2. No two restores fill the same bucket. A later one removes what an earlier one has of it, and that one fails.
+ * 3. Every file that the restore needs is compared with its checksum before the cluster is changed.
+ */
+import { isRingraftError, messageOf, type Random, RingraftError, randomId } from '../../base/index.js';
+import { askBuckets, createUniqueIndex, orderBucket, type ShownBucket } from '../../client/admin/index.js';
+import type { RingraftClient } from '../../client/direct/index.js';
+import {
+  type BucketWish,
+  boundsOfBucket,
+  checkNewBucketName,
+  liveBucket,
+  type MapBucket,
+  mirrorsBucket,
+} from '../../protocol/wire/index.js';
+import type { Chain } from './chain.js';
+import { type BackupFile, interimName, isInterim } from './manifest.js';
+import { checkFiles, countLeased, keyLines, mergingLines } from './reading.js';
+import { putRecords } from './restored-records.js';
+import { RestoringKeys, type RestoringParts } from './restoring-keys.js';
+
+const managerMs = 10_000;
+
+export type RestoreOptions = {
+  /** Absent: all that the backup has. */
+  readonly bucket: string | undefined;
+  /** What the bucket is to be called; absent: as it was. */
+  readonly as: string | undefined;
+  /** Keys that begin so alone, as new writes to a bucket that is there. */
+  readonly prefix: Buffer | undefined;
+  /** Buckets of that name go, with all they hold. */
+  readonly replaces: boolean;
+};
+
+export type Restored = {
+  readonly bucket: string;
+  readonly keys: number;
+  /** Keys of the backup that were on a lease and were not restored. Absent: none. */
+  readonly leasedLeftOut?: number;
+  /** The cluster that it followed as a mirror. It follows none now. */
+  readonly followed?: string;
+  /** Indexes that refuse new duplicates, but have some, as they had in the bucket that was backed up. Absent: none. */
+  readonly indexesWithDuplicates?: readonly string[];
+  /** Indexes that refuse new duplicates, but cannot hold all elements of some keys. Absent: none. */
+  readonly indexesWithLongLists?: readonly string[];
+};
+
+type Wanted = {
+  readonly bucket: ShownBucket;
+  /** What it will be called, and what it is called until then. */
+  readonly name: string;
+  readonly interim: string;
+};
+
+/** How far mirrors are is true of the buckets that were, and of no others. */
+const isOfUsers = (name: string): boolean => !isInterim(name) && name !== mirrorsBucket;
+
+const isLeaderless = ({ bucket }: Wanted): boolean => bucket.mode === 'leaderless';
+
+const leftOutOf = (leasedLeftOut: number) => leasedLeftOut > 0 && { leasedLeftOut };
+
+type IndexFlaws = Pick<Restored, 'indexesWithDuplicates' | 'indexesWithLongLists'>;
+
+export type PlanParts = Pick<RestoringParts, 'client' | 'signal'> & {
+  /** Called for each file that was found as it was written. */
+  readonly onChecked?: (file: BackupFile) => void;
+};
+
+export type RestoreParts = RestoringParts &
+  PlanParts & {
+    readonly random: Random;
+    /** Called after the checks, before the first change. */
+    readonly onBegin?: () => void;
+  };
+
+export type PlannedBucket = {
+  /** The name that it gets. */
+  readonly bucket: string;
+  /** `write`: keys are written into the bucket that is there. */
+  readonly action: 'create' | 'replace' | 'write';
+};
+
+function chosenIn({ newest: { manifest } }: Chain, { bucket }: RestoreOptions): readonly ShownBucket[] {
+  const chosen = manifest.buckets.filter(({ name }) => (bucket === undefined ? isOfUsers(name) : name === bucket));
+  if (chosen.length === 0) throw new RingraftError('NOT_FOUND', `backup ${manifest.id} has no bucket ${bucket}`);
+  return chosen;
+}
+
+/** Makes the checks that precede a restore, and changes nothing. */
+export async function planRestore(
+  { client, signal, onChecked }: PlanParts,
+  chain: Chain,
+  options: RestoreOptions,
+): Promise<readonly PlannedBucket[]> {
+  const chosen = chosenIn(chain, options);
+  const targets = chosen.map(({ name }) => ({ name: options.as ?? name }));
+  const isPartial = options.prefix !== undefined;
+  if (isPartial) for (const { name } of targets) await client.bucketNamed(name);
+  else if (options.as !== undefined) checkNewBucketName(options.as);
+  const known = isPartial ? [] : await checkNames(client, targets, options.replaces);
+  await checkFiles(chain, new Set(chosen.map(({ id }) => id)), (file) => {
+    if (signal.aborted) throw new RingraftError('CLOSED', 'interrupted');
+    onChecked?.(file);
+  });
+  return targets.map(({ name }) => {
+    if (isPartial) return { bucket: name, action: 'write' };
+    return { bucket: name, action: liveBucket(known, name) === undefined ? 'create' : 'replace' };
+  });
+}
+
+export async function restoreBackup(
+  parts: RestoreParts,
+  chain: Chain,
+  options: RestoreOptions,
+): Promise<readonly Restored[]> {
+  const { as, prefix } = options;
+  await planRestore(parts, chain, options);
+  parts.onBegin?.();
+  const chosen = chosenIn(chain, options);
+  const run = randomId(parts.random).toString('hex');
+  const wanted = chosen.map(
+    (one): Wanted => ({ bucket: one, name: as ?? one.name, interim: interimName(one.id, run) }),
+  );
+  if (prefix !== undefined) return [await restoreKeys(parts, chain, wanted[0] as Wanted, prefix)];
+  const known = await checkNames(parts.client, wanted, options.replaces);
+  try {
+    for (const one of wanted) await createInterim(parts.client, one, known);
+    const { counts, leftOut } = await fill(parts, chain, wanted).catch(async (error: unknown) => {
+      if (isRingraftError(error, 'NOT_FOUND')) await checkInterims(parts.client, wanted);
+      throw error;
+    });
+    const flaws = new Map<number, IndexFlaws>();
+    for (const one of wanted) flaws.set(one.bucket.id, await addIndexes(parts, one));
+    if (parts.signal.aborted) throw new RingraftError('CLOSED', 'interrupted');
+    // Somebody may have begun to use an empty one.
+    await checkNames(parts.client, wanted, options.replaces);
+    await checkInterims(parts.client, wanted);
+    await giveNames(parts.client, wanted);
+    return wanted.map(({ name, bucket: { id, mirror } }) => ({
+      bucket: name,
+      keys: counts.get(id) ?? 0,
+      ...leftOutOf(leftOut.get(id) ?? 0),
+      ...(mirror && { followed: mirror.from }),
+      ...flaws.get(id),
+    }));
+  } catch (error) {
+    for (const { interim } of wanted) await removeIfThere(parts.client, interim).catch(() => {});
+    throw error;
+  }
+}
+
+async function checkInterims(client: RingraftClient, wanted: readonly Wanted[]): Promise<void> {
+  const { buckets } = await askBuckets(client, managerMs);
+  const gone = wanted.find(({ interim }) => liveBucket(buckets, interim) === undefined);
+  if (gone === undefined) return;
+  throw new RingraftError('CONFLICT', `nothing was restored: another restore, or somebody, removed ${gone.interim}`);
+}
+
+/** One bucket after the other: an error says how far it came. */
+async function giveNames(client: RingraftClient, wanted: readonly Wanted[]): Promise<void> {
+  const named: string[] = [];
+  for (const { name, interim } of wanted) {
+    try {
+      await orderBucket(client, { op: 'renameBucket', name: interim, to: name, replace: true }, managerMs);
+    } catch (cause) {
+      if (!isRingraftError(cause)) throw cause;
+      // An order whose answer was lost is given again, and finds no bucket then.
+      const message = `${messageOf(cause)}; restored: ${[...named, `perhaps ${name}`].join(', ')}`;
+      throw new RingraftError(cause.code, message, { happened: 'unknown', cause });
+    }
+    named.push(name);
+  }
+}
+
+async function restoreKeys(parts: RestoringParts, chain: Chain, wanted: Wanted, prefix: Buffer): Promise<Restored> {
+  const { bucket, name } = wanted;
+  const { merging } = await parts.client.bucketNamed(name);
+  const lines = isLeaderless(wanted)
+    ? mergingLines(chain, bucket.id, parts.onFile)
+    : keyLines(chain, bucket.id, parts.onFile);
+  const leftOut = await countLeased(chain, bucket.id, prefix);
+  const keys = await putRecords(parts, name, { lines, prefix, merge: merging?.kind });
+  return { bucket: name, keys, ...leftOutOf(leftOut) };
+}
+
+/** What is in use is not replaced unless somebody says so. */
+async function checkNames(
+  client: RingraftClient,
+  wanted: readonly Pick<Wanted, 'name'>[],
+  replaces: boolean,
+): Promise<readonly MapBucket[]> {
+  const { buckets } = await askBuckets(client, managerMs);
+  for (const { name } of wanted) {
+    if (replaces || liveBucket(buckets, name) === undefined) continue;
+    for await (const _ of client.scan(name, { keysOnly: true, limit: 1 })) {
+      const message = `there is a bucket ${name} already, and it has keys: replace it, or restore under another name`;
+      throw new RingraftError('CONFLICT', message);
+    }
+  }
+  return buckets;
+}
+
+async function removeIfThere(client: RingraftClient, name: string): Promise<void> {
+  try {
+    await orderBucket(client, { op: 'removeBucket', name }, managerMs);
+  } catch (error) {
+    if (!isRingraftError(error, 'NOT_FOUND')) throw error;
+  }
+}
+
+async function createInterim(
+  client: RingraftClient,
+  { bucket, interim }: Wanted,
+  known: readonly MapBucket[],
+): Promise<void> {
+  // Of a restore that was broken off.
+  const left = known.filter(({ name }) => isInterim(name) && name.startsWith(interimName(bucket.id, '')));
+  for (const { name } of left) await removeIfThere(client, name);
+  const { map } = await client.map();
+  await orderBucket(client, { op: 'createBucket', name: interim, ...wishOf(bucket, map.replication) }, managerMs);
+}
+
+/** As an order has it: a leaderless bucket has none of what only leaders can do. There may be fewer replicas here. */
+function wishOf(bucket: ShownBucket, replication: number): BucketWish {
+  const { mode, ttlMs, maxValueBytes, cacheShare, defaultLevel, history, announce } = bucket;
+  const common = { mode, ttlMs, maxValueBytes, cacheShare, ...boundsOfBucket(bucket) };
+  if (mode !== 'leaderless')
+    return { ...common, defaultLevel, ...(history === undefined ? {} : { history }), announce };
+  const { merge, strict } = bucket;
+  const writeQuorum = Math.min(bucket.writeQuorum ?? replication, replication);
+  const readQuorum = Math.min(bucket.readQuorum ?? replication, replication);
+  return {
+    ...{ ...common, writeQuorum, readQuorum },
+    ...(merge === undefined ? {} : { merge }),
+    ...(strict === undefined ? {} : { strict }),
+  };
+}
+
+/** Gives how many keys each bucket got. */
+async function fill(
+  parts: RestoringParts,
+  chain: Chain,
+  wanted: readonly Wanted[],
+): Promise<Pick<RestoringKeys, 'counts' | 'leftOut'>> {
+  const led = wanted.filter((one) => !isLeaderless(one));
+  const targets = new Map(led.map(({ bucket, interim }) => [bucket.id, interim]));
+  const restoring = new RestoringKeys(parts, chain, targets);
+  await restoring.raiseFloors();
+  await restoring.restore();
+  const counts = new Map(restoring.counts);
+  for (const { bucket, interim } of wanted.filter(isLeaderless)) {
+    const lines = mergingLines(chain, bucket.id, parts.onFile);
+    counts.set(bucket.id, await putRecords(parts, interim, { lines, prefix: Buffer.alloc(0), merge: bucket.merge }));
+  }
+  // Their time runs from here on.
+  await restoring.restoreLeases();
+  for (const [id, count] of restoring.counts) counts.set(id, count);
+  return { counts, leftOut: restoring.leftOut };
+}
+
+/** A mirror may have duplicates, and so may a bucket after a forced promotion. Any bucket of release 0.2 may have too long a list. */
+async function addIndexes(
+  { client, clock, signal }: RestoringParts,
+  { bucket, interim: name }: Wanted,
+): Promise<IndexFlaws> {
+  const duplicated: string[] = [];
+  const overfilled: string[] = [];
+  for (const { name: index, on, unique } of bucket.indexes ?? []) {
+    const order = { name, index, on };
+    try {
+      if (unique === undefined) await orderBucket(client, { op: 'createIndex', ...order }, managerMs);
+      else await createUniqueIndex(client, order, { clock, signal, timeoutMs: managerMs });
+    } catch (error) {
+      if (!isRingraftError(error, 'NOT_UNIQUE')) throw error;
+      const hasDuplicates = (error.fields.keys as readonly unknown[]).length > 0;
+      if (hasDuplicates && unique === true && bucket.mirror === undefined) throw error;
+      await orderBucket(client, { op: 'createIndex', ...order, unique: true }, managerMs);
+      await orderBucket(client, { op: 'setUnique', name, index, unique: 'checking' }, managerMs);
+      (hasDuplicates ? duplicated : overfilled).push(index);
+    }
+  }
+  return {
+    ...(duplicated.length > 0 && { indexesWithDuplicates: duplicated }),
+    ...(overfilled.length > 0 && { indexesWithLongLists: overfilled }),
+  };
+}

@@ -1,0 +1,200 @@
+/**
+ * Keys of buckets with leaders as a backup has them, with revisions and versions. Nobody watches meanwhile: the bucket gets its name once all
+ * is there.
+ *
+ * Invariant: before the first key every shard knows which revisions were given out, so whatever is written later has a greater one.
+ */
+import { type Clock, isRingraftError, RingraftError, supports } from '../../base/index.js';
+import type { RingraftClient, Settled } from '../../client/direct/index.js';
+import { ringHash } from '../../protocol/ring/index.js';
+import { levelOf, type RestoredKey, type Version } from '../../protocol/wire/index.js';
+import type { Chain } from './chain.js';
+import { LatestLines } from './latest-lines.js';
+import type { BackupFile, Manifest } from './manifest.js';
+import { filesWith, passLayer, readLines } from './reading.js';
+import { type Line, leaseIn, restoredKey } from './records.js';
+
+const keysPerBatch = 500;
+const bytesPerBatch = 1024 * 1024;
+const batchesInFlight = 6;
+const filesAtOnce = 2;
+const writeMs = 30_000;
+
+/** Those who saw revisions of the old cluster may have seen some that were given out after the backup: no shard gives more a millisecond. */
+const revisionsPerMs = 100;
+const spareRevisions = 1_000_000;
+const maxFloor = 2 ** 46;
+
+export const floorOf = ({ revision, takenAtMs }: Manifest, nowMs: number): number => {
+  const floor = revision + spareRevisions + revisionsPerMs * Math.max(0, nowMs - takenAtMs);
+  return floor < maxFloor ? floor : revision + spareRevisions;
+};
+
+export type RestoringParts = {
+  readonly client: RingraftClient;
+  readonly clock: Clock;
+  readonly signal: AbortSignal;
+  readonly onFile: (file: BackupFile) => void;
+};
+
+/** By the ids that buckets have in the backup: where their keys go. */
+export type Targets = ReadonlyMap<number, string>;
+
+export class RestoringKeys {
+  private readonly inFlight = new Set<Promise<void>>();
+  private failure: unknown;
+  readonly counts = new Map<number, number>();
+  /** By bucket: leased keys that were not restored. */
+  readonly leftOut = new Map<number, number>();
+  private keepsLeasedRevisions = false;
+  private writtenAnew: Promise<unknown> = Promise.resolve();
+  private readonly floor: number;
+
+  constructor(
+    private readonly parts: RestoringParts,
+    private readonly chain: Chain,
+    private readonly targets: Targets,
+  ) {
+    this.floor = floorOf(chain.newest.manifest, parts.clock.wallMs());
+  }
+
+  /** One key in each shard says it; nothing becomes of the keys. */
+  async raiseFloors(): Promise<void> {
+    const [target] = this.targets.values();
+    if (target === undefined) return;
+    const { map } = await this.parts.client.map();
+    const missing = new Set(map.shards);
+    const keys: RestoredKey[] = [];
+    for (let number = 0; missing.size > 0; number++) {
+      const key = Buffer.from(`floor-${number}`);
+      const ring = ringHash(key);
+      for (const shard of missing) {
+        if (ring < shard.arcStart || ring >= shard.arcEnd) continue;
+        missing.delete(shard);
+        keys.push({ key, versions: [], floor: this.floor, expiresAtMs: 0 });
+      }
+    }
+    await this.send(target, keys);
+  }
+
+  private get ids(): ReadonlySet<number> {
+    return new Set(this.targets.keys());
+  }
+
+  /** Each key as it was last, the newest backup first. */
+  async restore(): Promise<void> {
+    const latest = new LatestLines(this.chain.length - 1);
+    for await (const layer of this.chain.layers()) {
+      const left = [...filesWith(layer.manifest, 'keys', this.ids)];
+      const work = async (): Promise<void> => {
+        for (let file = left.shift(); file !== undefined; file = left.shift()) {
+          await this.restoreFile(await readLines(layer, file), (line) => latest.take(line));
+          this.parts.onFile(file);
+        }
+      };
+      await Promise.all(Array.from({ length: filesAtOnce }, work));
+      await passLayer(layer, latest, this.ids, this.parts.onFile);
+    }
+    await this.settled();
+  }
+
+  private async settled(): Promise<void> {
+    await Promise.all(this.inFlight);
+    if (this.failure !== undefined) throw this.failure;
+  }
+
+  private async restoreFile(lines: Iterable<Line>, holds: (line: Line) => boolean = () => true): Promise<void> {
+    const gathered = new Map<number, { keys: RestoredKey[]; bytes: number }>();
+    const nowMs = this.parts.clock.wallMs();
+    for (const line of lines) {
+      const { bucket } = line;
+      const key = this.targets.has(bucket) && holds(line) ? restoredKey(line, this.floor, nowMs) : undefined;
+      if (key === undefined) continue;
+      const batch = gathered.get(bucket) ?? { keys: [], bytes: 0 };
+      gathered.set(bucket, batch);
+      batch.keys.push(key);
+      for (const { value } of key.versions) batch.bytes += value.length;
+      if (batch.keys.length < keysPerBatch && batch.bytes < bytesPerBatch) continue;
+      gathered.delete(bucket);
+      await this.post(bucket, batch.keys);
+    }
+    for (const [bucket, { keys }] of gathered) await this.post(bucket, keys);
+  }
+
+  /** Waits for a place, not for the answer. */
+  private async post(bucket: number, keys: readonly RestoredKey[]): Promise<void> {
+    while (this.inFlight.size >= batchesInFlight) await Promise.race(this.inFlight);
+    if (this.parts.signal.aborted) throw new RingraftError('CLOSED', 'interrupted');
+    if (this.failure !== undefined) throw this.failure;
+    const sending = this.send(this.targets.get(bucket) as string, keys).then(
+      (leftOut) => {
+        this.inFlight.delete(sending);
+        this.counts.set(bucket, (this.counts.get(bucket) ?? 0) + keys.length - leftOut);
+        this.leftOut.set(bucket, (this.leftOut.get(bucket) ?? 0) + leftOut);
+      },
+      (error: unknown) => {
+        this.inFlight.delete(sending);
+        this.failure ??= error;
+      },
+    );
+    this.inFlight.add(sending);
+  }
+
+  /** Gives how many keys were left out, because their lease ended before they were written. */
+  private async send(target: string, keys: readonly RestoredKey[]): Promise<number> {
+    const outcomes = await this.write(target, keys);
+    for (const outcome of outcomes) {
+      if (!outcome.ok && !isRingraftError(outcome.error, 'LEASE_OVER')) throw outcome.error;
+    }
+    return outcomes.filter(({ ok }) => !ok).length;
+  }
+
+  private async write(target: string, keys: readonly RestoredKey[]): Promise<readonly Settled<unknown>[]> {
+    const { client } = this.parts;
+    if (keys[0]?.lease === undefined || this.keepsLeasedRevisions) return client.restoreMany(target, keys, writeMs);
+    // A legacy record is filed under the revision of its key, and would overwrite that of a live key. So the keys get new revisions, in
+    // the order of their old ones: that is their order in the line of a lock.
+    const written = this.writtenAnew.then(() => this.putInOrder(target, keys));
+    this.writtenAnew = written.catch(() => {});
+    return written;
+  }
+
+  private async putInOrder(target: string, keys: readonly RestoredKey[]): Promise<readonly Settled<unknown>[]> {
+    const { client, clock } = this.parts;
+    const outcomes: Settled<unknown>[] = [];
+    for (const { key, versions, lease, expiresAtMs } of keys) {
+      const life = expiresAtMs > 0 && { ttlMs: Math.max(1, expiresAtMs - clock.wallMs()) };
+      const options = { lease: lease as Buffer, ...life, timeoutMs: writeMs };
+      try {
+        outcomes.push({ ok: true, result: await client.put(target, key, (versions[0] as Version).value, options) });
+      } catch (error) {
+        if (!isRingraftError(error, 'LEASE_OVER')) throw error;
+        outcomes.push({ ok: false, error });
+      }
+    }
+    return outcomes;
+  }
+
+  /** They begin anew, with their whole time; then come the keys that hang on them. */
+  async restoreLeases(): Promise<void> {
+    const layer = this.chain.newest;
+    this.keepsLeasedRevisions = supports(levelOf((await this.parts.client.map()).map), 'leaseRecords');
+    const withTtl = new Set<number>(layer.manifest.buckets.filter(({ ttlMs }) => ttlMs > 0).map(({ id }) => id));
+    const withoutTtlOfBucket = (line: Line): Line => {
+      const { expiresAtMs: _, ...lasting } = line;
+      return withTtl.has(line.bucket) && line.isOwnExpiry !== true ? lasting : line;
+    };
+    for (const file of filesWith(layer.manifest, 'leases', this.ids)) {
+      const lines = Array.from(await readLines(layer, file), withoutTtlOfBucket);
+      for (const line of lines) {
+        const target = this.targets.get(line.bucket);
+        const name = leaseIn(line);
+        if (line.ttlMs === undefined || name === undefined || target === undefined) continue;
+        await this.parts.client.grant(target, name, line.ttlMs, { timeoutMs: writeMs });
+      }
+      await this.restoreFile(lines);
+      await this.settled();
+      this.parts.onFile(file);
+    }
+  }
+}

@@ -1,0 +1,43 @@
+/** Tells a backup under another key from a damaged one. Encrypted files do not name their key, so several files of the backup are tried. */
+import { isRingraftError } from '../../base/index.js';
+import { isSealed, NotSealed, type Storage, WrongKey } from '../backup-targets/index.js';
+
+/**
+ * `encrypted`: the command has no key. `other-key`: the command's key opens none of the files. `plaintext`: the command has a key, and the
+ * files are not encrypted.
+ */
+export type ForeignSeal = 'encrypted' | 'other-key' | 'plaintext';
+
+const gzipMagic = Buffer.of(0x1f, 0x8b);
+
+/** A JSON file, a data file, or a point in time, whose gzip data follow a length of 4 bytes. */
+const isPlaintext = (file: Buffer): boolean =>
+  /^\{\s*"/.test(file.toString('latin1', 0, 8)) || [0, 4].some((at) => file.subarray(at, at + 2).equals(gzipMagic));
+
+/** undefined: the file is missing, or too damaged to tell. */
+async function sealOf(store: Storage, name: string): Promise<ForeignSeal | 'ours' | undefined> {
+  try {
+    const file = await store.get(name);
+    if (file === undefined) return undefined;
+    if (isSealed(file)) return 'encrypted';
+    return isPlaintext(file) ? 'ours' : undefined;
+  } catch (error) {
+    if (error instanceof WrongKey) return 'other-key';
+    if (error instanceof NotSealed) return isPlaintext(error.file) ? 'plaintext' : undefined;
+    if (isRingraftError(error, 'CORRUPT')) return undefined;
+    throw error;
+  }
+}
+
+/** `names`: files of one backup, tried in order. undefined: nothing suggests that the backup has another key than `store`. */
+export async function foreignSealOf(store: Storage, names: readonly string[]): Promise<ForeignSeal | undefined> {
+  let found: ForeignSeal | undefined;
+  for (const name of names) {
+    const seal = await sealOf(store, name);
+    if (seal === 'ours') return undefined;
+    if (seal === 'encrypted' || seal === 'plaintext') return seal;
+    // A damaged file under the right key fails in the same way, so the next file is tried too.
+    found ??= seal;
+  }
+  return found;
+}

@@ -1,0 +1,51 @@
+/** What bench asks of a cluster: operations on random keys of its own, `bench/000000000` and on. */
+import { seededRandom } from '../../../base/index.js';
+import type { Consistency, RingraftClient } from '../../../client/direct/index.js';
+import { inPieces, KeyChooser, numberedKey, type Operate, randomValue } from '../../load-generator/index.js';
+
+export const benchOperations = ['put', 'get', 'mixed'] as const;
+export type BenchOperation = (typeof benchOperations)[number];
+
+export type Workload = {
+  readonly operation: BenchOperation;
+  readonly bucket: string;
+  readonly valueBytes: number;
+  readonly keys: number;
+  /** Of reads. */
+  readonly consistency: Consistency;
+  readonly timeoutMs: number;
+};
+
+const keyOf = (number: number): Buffer => Buffer.from(numberedKey('bench', number));
+
+/** Stores every key once, so that reads find something. */
+export async function loadKeys(
+  client: RingraftClient,
+  { bucket, valueBytes, keys, timeoutMs }: Workload,
+  { signal, onLoaded }: { readonly signal: AbortSignal; readonly onLoaded: (keys: number) => void },
+): Promise<void> {
+  const value = randomValue(valueBytes, seededRandom(1));
+  const perPiece = Math.max(1, Math.min(512, Math.floor((4 * 1024 * 1024) / (valueBytes + 64))));
+  await inPieces({ count: keys, perPiece, atOnce: 1 }, async (from, to) => {
+    if (signal.aborted) return;
+    const pairs = Array.from({ length: to - from }, (_, at) => [keyOf(from + at), value] as const);
+    const settled = await client.putMany(bucket, pairs, { timeoutMs: Math.max(timeoutMs, 30_000) });
+    for (const one of settled) if (!one.ok) throw one.error;
+    onLoaded(to - from);
+  });
+}
+
+/** The next operation of the workload, each time it is called. */
+export function operationsOn(client: RingraftClient, workload: Workload): Operate {
+  const { operation, bucket, valueBytes, keys, consistency, timeoutMs } = workload;
+  const random = seededRandom(2);
+  const value = randomValue(valueBytes, random);
+  const chooser = new KeyChooser(keys, 'uniform', random);
+  return async () => {
+    const key = keyOf(chooser.next());
+    const isPut = operation === 'put' || (operation === 'mixed' && (random.nextU32() & 1) === 0);
+    if (isPut) await client.put(bucket, key, value, { timeoutMs });
+    else await client.get(bucket, key, { timeoutMs, consistency });
+    return 1;
+  };
+}

@@ -1,0 +1,98 @@
+/**
+ * The commands by their first word, in the order of the help: `commands/up.ts` is `kvctl up`, and `commands/node.ts` lists those below
+ * `kvctl node`. Each is loaded when it is wanted: loading them all takes as long as everything else that most commands do.
+ */
+import { type OperationDescription, operationNames, operations } from '../../protocol/operations/index.js';
+import type { Command, Group } from './frame/command.js';
+
+type Load = () => Promise<Command | Group>;
+
+type Entry = readonly [name: string, load: Load];
+
+const ofKeys: readonly Entry[] = [
+  ['get', async () => (await import('./commands/get.js')).get],
+  ['put', async () => (await import('./commands/put.js')).put],
+  ['del', async () => (await import('./commands/del.js')).del],
+  ['cas', async () => (await import('./commands/cas.js')).cas],
+  ['incr', async () => (await import('./commands/incr.js')).incr],
+  ['append', async () => (await import('./commands/append.js')).append],
+  ['exists', async () => (await import('./commands/exists.js')).exists],
+  ['touch', async () => (await import('./commands/touch.js')).touch],
+  ['ttl', async () => (await import('./commands/ttl.js')).ttl],
+  ['history', async () => (await import('./commands/history.js')).history],
+  ['mget', async () => (await import('./commands/mget.js')).mget],
+  ['txn', async () => (await import('./commands/txn.js')).txn],
+];
+
+const ofLists: readonly Entry[] = [
+  ['keys', async () => (await import('./commands/keys.js')).keys],
+  ['scan', async () => (await import('./commands/scan.js')).scan],
+  ['count', async () => (await import('./commands/count.js')).count],
+  ['find', async () => (await import('./commands/find.js')).find],
+  ['watch', async () => (await import('./commands/watch.js')).watch],
+  ['import', async () => (await import('./commands/import.js')).importCommand],
+  ['export', async () => (await import('./commands/export.js')).exportCommand],
+];
+
+const ofLeases: readonly Entry[] = [
+  ['lock', async () => (await import('./commands/lock.js')).lock],
+  ['elect', async () => (await import('./commands/elect.js')).elect],
+  ['lease', async () => (await import('./commands/lease.js')).lease],
+];
+
+const ofClusters: readonly Entry[] = [
+  ['init', async () => (await import('./commands/init.js')).init],
+  ['up', async () => (await import('./commands/up.js')).up],
+  ['down', async () => (await import('./commands/down.js')).down],
+  ['demo', async () => (await import('./commands/demo.js')).demo],
+  ['status', async () => (await import('./commands/status.js')).status],
+  ['ui', async () => (await import('./commands/ui.js')).ui],
+  ['bench', async () => (await import('./commands/bench.js')).bench],
+  ['metrics', async () => (await import('./commands/metrics.js')).metrics],
+  ['hot', async () => (await import('./commands/hot.js')).hot],
+  ['slow', async () => (await import('./commands/slow.js')).slow],
+  ['exporter', async () => (await import('./commands/exporter.js')).exporter],
+  ['cluster', async () => (await import('./commands/cluster.js')).cluster],
+  ['node', async () => (await import('./commands/node.js')).node],
+  ['shard', async () => (await import('./commands/shard.js')).shard],
+  ['autoscale', async () => (await import('./commands/autoscale.js')).autoscale],
+  ['bucket', async () => (await import('./commands/bucket.js')).bucket],
+  ['mirror', async () => (await import('./commands/mirror.js')).mirror],
+  ['backup', async () => (await import('./commands/backup.js')).backup],
+  ['fault', async () => (await import('./commands/fault.js')).fault],
+  ['ring', async () => (await import('./commands/ring.js')).ring],
+];
+
+/** What commands are called as well. Each says so itself, for the help; here it is known before one is loaded. */
+export const otherNames: ReadonlyMap<string, string> = new Map([
+  ['set', 'put'],
+  ['rm', 'del'],
+  ['delete', 'del'],
+  ['ls', 'scan'],
+]);
+
+/** Operations on one key that no command has words for. Those with a condition of their own are options of others. */
+export const described = operationNames.filter((name) => {
+  const { condition, isOfLease }: OperationDescription = operations[name];
+  return condition === undefined && isOfLease !== true && !ofKeys.some(([word]) => word === name);
+});
+
+const catalogue: ReadonlyMap<string, Load> = new Map<string, Load>([
+  ...ofKeys,
+  ...described.map(
+    (name): Entry => [name, async () => (await import('./parts/described-command.js')).describedCommand(name)],
+  ),
+  ...ofLists,
+  ...ofLeases,
+  ...ofClusters,
+]);
+
+/**
+ * The commands that a line may mean whose first argument this is: one if it names one, else all, since help, completion and what
+ * is said of a word that is no command are about all of them.
+ */
+export async function loadCommands(first: string | undefined): Promise<readonly (Command | Group)[]> {
+  const named = catalogue.get(otherNames.get(first ?? '') ?? first ?? '');
+  const wanted = named === undefined ? [...catalogue.values()] : [named];
+  return Promise.all(wanted.map((load) => load()));
+}

@@ -1,0 +1,194 @@
+/** kvctl autoscale: nodes come and go as the load wants, by commands of the user. */
+import { isNodeId, isRingraftError, RingraftError } from '../../../base/index.js';
+import { formatTime, parseCount, parseDuration, parseZone } from '../../../base/text/index.js';
+import { askBucket, askMap, isPassing, order } from '../../../client/admin/index.js';
+import { type Held, lock } from '../../../client/locks/index.js';
+import {
+  Autoscaler,
+  type AutoscalerParts,
+  adviceFor,
+  nextStep,
+  type Policy,
+  type Seen,
+  type Step,
+  stepIn,
+  stepWords,
+} from '../../autoscale/index.js';
+import { exitCodes, json, jsonLine, write } from '../../terminal/index.js';
+import { type Arguments, type Command, flag, optionalText, text, texts } from '../frame/command.js';
+import type { Context } from '../frame/context.js';
+import { letGo, lockParts } from '../parts/held-locks.js';
+import { lookerAt, targetOptions, targetsOf } from '../parts/load-targets.js';
+import { runMachineCommand } from '../parts/machine-command.js';
+
+const lockName = '{ringraft-autoscale}';
+const stepKey = `${lockName}/step`;
+const lockTtlMs = 15_000;
+const retryMs = 1000;
+/** Leaves room in a node's name for its number. */
+const maxPrefixLength = 40;
+
+type Commands = Readonly<Record<'add' | 'remove', string>>;
+
+const bad = (message: string): RingraftError => new RingraftError('BAD_REQUEST', message);
+
+function policyOf(args: Arguments): Policy {
+  const minNodes = parseCount(text(args, 'min'), '--min', 1);
+  const prefix = text(args, 'prefix');
+  if (!isNodeId(prefix) || prefix.length > maxPrefixLength)
+    throw bad(`--prefix is lower-case letters, digits, - and _, at most ${maxPrefixLength} of them, not ${prefix}`);
+  return {
+    minNodes,
+    maxNodes: parseCount(text(args, 'max'), '--max', minNodes),
+    targets: targetsOf(args),
+    prefix,
+    zones: texts(args, 'zones').map((zone) => parseZone(zone, '--zones')),
+    growAfterMs: parseDuration(text(args, 'growAfter')),
+    shrinkAfterMs: parseDuration(text(args, 'shrinkAfter')),
+    stepTimeoutMs: parseDuration(text(args, 'stepTimeout')),
+  };
+}
+
+function commandsOf(args: Arguments): Commands {
+  const [add = '', remove = ''] = [optionalText(args, 'add'), optionalText(args, 'remove')];
+  if (add.trim() !== '' && remove.trim() !== '') return { add, remove };
+  throw bad('--add and --remove are the commands that start and end a node; only --dry-run needs neither');
+}
+
+/** Refuses what cannot work, before anything is done. */
+async function checkCluster(context: Context, seen: Seen, policy: Policy): Promise<void> {
+  const { replication } = seen;
+  if (policy.minNodes < replication) throw bad(`--min is at least ${replication}: each shard has so many replicas`);
+  const client = await context.connect();
+  const { nodes } = await askMap(client, context.timeoutMs);
+  if (nodes.some(({ region }) => region !== undefined))
+    throw bad('the cluster has regions, and autoscale chooses by zones alone');
+  const { bucket } = await askBucket(client, context.cluster, context.args.bucket, context.timeoutMs);
+  const { name, mode, ttlMs, maxBytes } = bucket;
+  if (mode === 'leaderless' || ttlMs > 0 || maxBytes !== undefined)
+    throw bad(
+      `bucket ${name} is leaderless, bounded or lets keys expire: name another with --bucket, for the step that is under way`,
+    );
+}
+
+async function keptStep(context: Context, policy: Policy): Promise<Step | undefined> {
+  const found = await (await context.connect()).get(context.args.bucket, stepKey, { consistency: 'linearizable' });
+  if (found === undefined) return undefined;
+  try {
+    const kept = JSON.parse(found.value.toString());
+    // A backup or an import may have brought it from another cluster.
+    return kept.cluster === context.cluster ? stepIn(kept, policy) : undefined;
+  } catch {
+    return undefined;
+  }
+}
+
+async function tellNextStep(context: Context, seen: Seen, policy: Policy): Promise<void> {
+  const advice = adviceFor(seen, policy.targets);
+  const begun = await keptStep(context, policy);
+  const { step, why } = begun === undefined ? nextStep(seen, policy, advice) : { step: begun, why: 'that was begun' };
+  const verdict = `would ${step === undefined ? 'do nothing' : stepWords(step)}: ${why}`;
+  const lines = [verdict, ...advice.reasons.map((reason) => `  ${reason}`), ...advice.hints];
+  const isJson = context.args.output === 'json';
+  await write(context.io.out, isJson ? json({ step: step ?? null, why, ...advice }) : `${lines.join('\n')}\n`);
+}
+
+const sayer =
+  ({ io, clock, args }: Context) =>
+  (message: string): void => {
+    const atMs = clock.wallMs();
+    io.out.write(args.output === 'json' ? jsonLine({ atMs, message }) : `${formatTime(atMs)}  ${message}\n`);
+  };
+
+async function partsFor(context: Context, policy: Policy, commands: Commands, held: Held): Promise<AutoscalerParts> {
+  const { clock, cluster, timeoutMs } = context;
+  const { bucket } = context.args;
+  const client = await context.connect();
+  const signal = AbortSignal.any([context.signal, held.signal]);
+  return {
+    clock,
+    signal,
+    say: sayer(context),
+    look: lookerAt(client, timeoutMs),
+    order: (request) => order(client, request, timeoutMs),
+    keptStep: () => keptStep(context, policy),
+    async keepStep(step) {
+      if (step === undefined) await client.delete(bucket, stepKey);
+      else await client.put(bucket, stepKey, JSON.stringify({ cluster, ...step }));
+    },
+    runCommand(command, { node, zone }) {
+      const variables = { KV_NODE: node, KV_ZONE: zone, KV_CLUSTER: cluster };
+      return runMachineCommand(context, {
+        text: commands[command],
+        variables,
+        timeoutMs: policy.stepTimeoutMs,
+        signal,
+      });
+    },
+  };
+}
+
+/** undefined after Ctrl-C. */
+async function untilOnlyOne(context: Context): Promise<Held | undefined> {
+  const { clock, signal } = context;
+  const telling = clock.after(2 * retryMs, () =>
+    sayer(context)(`waiting for the lock ${lockName}: one autoscaler acts at a time`),
+  );
+  try {
+    while (!signal.aborted) {
+      try {
+        return await lock(await lockParts(context), lockName, { ttlMs: lockTtlMs, signal });
+      } catch (error) {
+        if (!signal.aborted && !isPassing(error) && !isRingraftError(error, 'LEASE_OVER')) throw error;
+        await context.pause(retryMs);
+      }
+    }
+    return undefined;
+  } finally {
+    telling.cancel();
+  }
+}
+
+async function scaleUntilStopped(context: Context, policy: Policy, commands: Commands): Promise<void> {
+  for (let held = await untilOnlyOne(context); held !== undefined; held = await untilOnlyOne(context)) {
+    try {
+      await new Autoscaler(await partsFor(context, policy, commands, held), policy).run();
+    } finally {
+      await letGo(held);
+    }
+    if (!context.signal.aborted) sayer(context)(`the lock ${lockName} was lost`);
+  }
+}
+
+const valued = { type: 'string', requiresArg: true } as const;
+
+export const autoscale: Command = {
+  command: 'autoscale',
+  describe: 'Add and remove nodes as the load wants: one at a time, until Ctrl-C',
+  builder: (parser) =>
+    targetOptions(parser)
+      .option('min', { ...valued, demandOption: true, describe: 'Never fewer nodes' })
+      .option('max', { ...valued, demandOption: true, describe: 'No node is added to so many' })
+      .option('add', { ...valued, describe: 'Shell command that starts node $KV_NODE in zone $KV_ZONE' })
+      .option('remove', { ...valued, describe: 'Shell command that ends $KV_NODE, once it is out of the cluster' })
+      .option('prefix', { ...valued, default: 'auto', describe: 'Of the names of new nodes; no others are removed' })
+      .option('zones', { ...valued, describe: 'For new nodes: a,b,c [default: those that nodes are in]' })
+      .option('grow-after', { ...valued, default: '1m', describe: 'How long the load must want more nodes' })
+      .option('shrink-after', { ...valued, default: '10m', describe: 'How long it must want fewer' })
+      .option('step-timeout', { ...valued, default: '10m', describe: 'For a command to end, and for a node to join' })
+      .option('dry-run', { type: 'boolean', describe: 'Say which step is wanted now, and end' })
+      .example('$0 autoscale --min 3 --max 9 --dry-run', 'what it would do')
+      .example('$0 autoscale --min 3 --max 9 --add ./add.sh --remove ./remove.sh', 'and do it'),
+  async run(context, args) {
+    const policy = policyOf(args);
+    const commands = flag(args, 'dryRun') ? undefined : commandsOf(args);
+    const seen = await lookerAt(await context.connect(), context.timeoutMs)();
+    await checkCluster(context, seen, policy);
+    if (commands === undefined) {
+      await tellNextStep(context, seen, policy);
+      return exitCodes.ok;
+    }
+    await scaleUntilStopped(context, policy, commands);
+    return exitCodes.interrupted;
+  },
+};

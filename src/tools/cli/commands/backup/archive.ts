@@ -1,0 +1,86 @@
+/** kvctl backup archive: points in time, one after the other, until it is stopped. */
+
+import { RingraftError, systemRandom } from '../../../../base/index.js';
+import { counted, formatAge, formatBytes, formatTime, parseDuration } from '../../../../base/text/index.js';
+import { Archive, type ArchivedPoint } from '../../../backup/index.js';
+import { exitCodes, jsonLine, write } from '../../../terminal/index.js';
+import { type Command, text } from '../../frame/command.js';
+import { allowsPlaintext, plaintextOption, storageIn, withDirectory } from '../../parts/backup-options.js';
+import { backupReporter } from '../../parts/backup-reporter.js';
+
+const leastMs = 1000;
+/** For people: of more points one line. */
+const lineEveryMs = 60_000;
+
+/** What was archived since the last line. */
+class Sum {
+  private points = 0;
+  private records = 0;
+  private bytes = 0;
+  private lagMs = 0;
+  private shownMs = Number.NEGATIVE_INFINITY;
+
+  /** undefined: it is too early for another line. */
+  add({ takenAtMs, records, bytes, lagMs }: ArchivedPoint, nowMs: number): string | undefined {
+    this.points++;
+    this.records += records;
+    this.bytes += bytes;
+    this.lagMs = Math.max(this.lagMs, lagMs);
+    if (nowMs - this.shownMs < lineEveryMs) return undefined;
+    const what = `${counted(this.points, 'point')}, ${counted(this.records, 'change')}, ${formatBytes(this.bytes)}`;
+    const line = `${formatTime(takenAtMs)}: ${what}, stored ${formatAge(this.lagMs)} later at most\n`;
+    Object.assign(this, { points: 0, records: 0, bytes: 0, lagMs: 0, shownMs: nowMs });
+    return line;
+  }
+}
+
+export const archive: Command = {
+  command: 'archive <directory>',
+  describe: 'Keep what a restore needs to go back to any time: until Ctrl-C',
+  builder: (parser) =>
+    withDirectory(parser)
+      .option('every', {
+        type: 'string',
+        requiresArg: true,
+        default: '10s',
+        describe: 'How far apart the points in time are',
+      })
+      .option('plaintext', plaintextOption)
+      .example('$0 backup archive /backups', 'then: kvctl backup restore /backups --at 2026-12-18T10:15:00Z')
+      .example('$0 backup archive /backups -o json', 'a line for each point, with how late it was stored'),
+  typedOnly: ['plaintext'],
+  async run(context, args) {
+    const { io, clock, signal, cluster } = context;
+    const everyMs = parseDuration(text(args, 'every'));
+    if (everyMs < leastMs)
+      throw new RingraftError('BAD_REQUEST', '--every is a second at least: writes wait each time');
+    context.warnOfBucketOption();
+    const client = await context.connect();
+    const isJson = context.args.output === 'json';
+    const sum = new Sum();
+    const said = (words: string | undefined): void =>
+      void (words === undefined || write(io.out, words).catch(() => {}));
+    const store = storageIn({ io }, args);
+    const reporter = backupReporter(context, client, store.shown);
+    const archiving = new Archive({
+      ...{ client, clock, signal, cluster, everyMs, random: systemRandom, store },
+      allowsPlaintext: allowsPlaintext(args),
+      onPoint(point) {
+        reporter.onPoint(point.takenAtMs);
+        said(isJson ? jsonLine({ point }) : sum.add(point, clock.nowMs()));
+      },
+      onBackup({ id, takenAtMs, bases, fullBecause }) {
+        reporter.onBackup(takenAtMs);
+        const backup = { id, takenAtMs, isFull: bases === undefined, fullBecause };
+        said(isJson ? jsonLine({ backup }) : `${id}: a new backup to stand on\n`);
+        if (fullBecause !== undefined) io.err.write(`kvctl: ${id} is a full backup: ${fullBecause}\n`);
+      },
+      onTrouble(error, sinceMs) {
+        const lag = sinceMs === undefined ? '' : `, nothing for ${formatAge(clock.wallMs() - sinceMs)}`;
+        io.err.write(`kvctl: not archived${lag}: ${error.code}: ${error.message}\n`);
+      },
+    });
+    await archiving.run().finally(() => reporter.finish());
+    return exitCodes.interrupted;
+  },
+};

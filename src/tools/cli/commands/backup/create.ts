@@ -1,0 +1,86 @@
+/** kvctl backup create: all buckets as they are at one moment, as files; or what has changed in them since the last one. */
+
+import { RingraftError, systemRandom } from '../../../../base/index.js';
+import { counted, formatBytes, formatSize, parseByteRate } from '../../../../base/text/index.js';
+import { bytesIn, createBackup, keysIn } from '../../../backup/index.js';
+import { exitCodes, json, startGauge, write } from '../../../terminal/index.js';
+import { type Command, flag, optionalText, text } from '../../frame/command.js';
+import {
+  allowsPlaintext,
+  backupFields,
+  plaintextOption,
+  storageIn,
+  withDirectory,
+} from '../../parts/backup-options.js';
+import { backupReporter } from '../../parts/backup-reporter.js';
+import { createAtLevelOne, placeBeside } from '../../parts/level-one-backup.js';
+import { isSalvage, partialOption, typedSalvage } from '../../parts/salvage.js';
+import { backupAdvice, withAdvice } from '../../parts/without-majority.js';
+
+/** What is done by then needs no progress. */
+const shortMs = 2000;
+/** Nodes let go of copies that nobody asks for. */
+const minBytesPerSecond = 64 * 1024;
+
+function rateIn(given: string | undefined): number | undefined {
+  if (given === undefined) return undefined;
+  const rate = parseByteRate(given);
+  if (rate >= minBytesPerSecond) return rate;
+  throw new RingraftError('BAD_REQUEST', `--rate is at least ${formatSize(minBytesPerSecond)} a second, not ${given}`);
+}
+
+export const create: Command = {
+  command: 'create <directory>',
+  describe: 'Take a backup of all buckets; where there is one already, of what has changed',
+  builder: (parser) =>
+    withDirectory(parser)
+      .option('full', { type: 'boolean', describe: 'Copy everything, whatever is there already' })
+      .option('plaintext', plaintextOption)
+      .option('rate', { type: 'string', requiresArg: true, describe: 'Fetch at most so much a second, such as 5MB' })
+      .option('partial', partialOption)
+      .example('$0 backup create /backups', 'what has changed since the last one there, or everything')
+      .example('$0 backup create /backups -o json', 'for scripts: its id, and how much it is'),
+  typedOnly: [...typedSalvage, 'plaintext'],
+  async run(context, args) {
+    const { io, clock, signal, cluster } = context;
+    const maxBytesPerSecond = rateIn(optionalText(args, 'rate'));
+    context.warnOfBucketOption();
+    if (isSalvage(context, args)) return createAtLevelOne(context, args, maxBytesPerSecond);
+    const client = await context.connect();
+    const gauge = startGauge(io, 'backup', 'shards');
+    const shownFromMs = clock.nowMs() + shortMs;
+    try {
+      const store = storageIn({ io }, args);
+      const manifest = await createBackup({
+        ...{ client, clock, signal, cluster, random: systemRandom, store },
+        isFull: flag(args, 'full'),
+        allowsPlaintext: allowsPlaintext(args),
+        maxBytesPerSecond,
+        onProgress: ({ shards, shardsDone, records, isGoneOnWith }) => {
+          if (clock.nowMs() < shownFromMs) return;
+          const notes = [...(isGoneOnWith ? ['goes on'] : []), counted(records, 'key')];
+          gauge.show(shardsDone, shards, shards === shardsDone ? notes.join(', ') : (notes[0] as string));
+        },
+      });
+      gauge.stop();
+      const reporter = backupReporter(context, client, store.shown);
+      reporter.onBackup(manifest.takenAtMs);
+      await reporter.finish();
+      const { id, bases: [base] = [], fullBecause } = manifest;
+      const what = `${counted(keysIn(manifest), 'key')}${base === undefined ? '' : ` changed since ${base}`}`;
+      const line = `${id}: ${what}, ${formatBytes(bytesIn(manifest))} in ${text(args, 'directory')}\n`;
+      await write(io.out, context.args.output === 'json' ? json(backupFields(manifest)) : line);
+      if (fullBecause !== undefined) io.err.write(`kvctl: this is a full backup: ${fullBecause}\n`);
+      const { silentNodes = [] } = manifest;
+      if (silentNodes.length > 0) {
+        io.err.write(`kvctl: leaderless buckets lack what only ${silentNodes.join(', ')} had: no answer from there\n`);
+      }
+      return exitCodes.ok;
+    } catch (error) {
+      gauge.stop();
+      if (!signal.aborted) throw withAdvice(error, backupAdvice(placeBeside(text(args, 'directory'))));
+      io.err.write('not finished: the same command goes on with it within 5 minutes\n');
+      return exitCodes.interrupted;
+    }
+  },
+};

@@ -1,0 +1,34 @@
+/** kvctl bucket create: a new key space. */
+import { orderBucket, shownBucket } from '../../../../client/admin/index.js';
+import { exitCodes, json, write } from '../../../terminal/index.js';
+import { type Command, text } from '../../frame/command.js';
+import { nameArgument, settingOptions, settingsGiven, typedSettings } from '../../parts/bucket-settings.js';
+
+const singleServerWords =
+  'kvctl: there is one nats-server: whoever cannot reach it can neither read nor write. ' +
+  'With one beside each node, any that reaches a live node will do\n';
+
+export const create: Command = {
+  command: 'create <name>',
+  describe: 'Create a bucket; it can be used at once',
+  builder: (parser) =>
+    settingOptions(nameArgument(parser))
+      .example('$0 bucket create sessions --ttl 1h', 'what is written there is gone after an hour')
+      .example('$0 bucket create users --max-value 64KiB --cache-share 0.2', 'with a fifth of every cache')
+      .example('$0 bucket create pages --max-bytes 1GiB --evict', 'a cache: keys go when it is full')
+      .example('$0 bucket create likes --mode leaderless --merge counter', 'takes writes whatever is cut'),
+  typedOnly: typedSettings,
+  async run(context, args) {
+    const name = text(args, 'name');
+    const settings = settingsGiven(args);
+    const { io, timeoutMs } = context;
+    const client = await context.connect();
+    const { bucket, epoch } = await orderBucket(client, { op: 'createBucket', name, ...settings }, timeoutMs);
+    const data = { cluster: context.cluster, epoch, bucket: shownBucket(bucket) };
+    const line = `bucket ${name} has id ${bucket.id} (epoch ${epoch})\n`;
+    const isText = context.args.output !== 'json';
+    await write(io.out, isText ? line : json(data));
+    if (bucket.mode === 'leaderless' && client.hasSingleServer && isText) io.err.write(singleServerWords);
+    return exitCodes.ok;
+  },
+};

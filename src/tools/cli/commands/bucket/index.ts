@@ -1,0 +1,68 @@
+/** kvctl bucket index: what find can ask a bucket for. */
+import { RingraftError } from '../../../../base/index.js';
+import { createUniqueIndex, orderBucket, shownBucket, type UniqueIndexOrder } from '../../../../client/admin/index.js';
+import { exitCodes, json, startGauge, write } from '../../../terminal/index.js';
+import { type Command, flag, optionalText, text } from '../../frame/command.js';
+import type { Context } from '../../frame/context.js';
+import { nameArgument } from '../../parts/bucket-settings.js';
+
+export const index: Command = {
+  command: 'index <name> <as> [on]',
+  describe: 'Make an index, for kvctl find; it is built in the background',
+  builder: (parser) =>
+    nameArgument(parser)
+      .positional('as', { type: 'string', describe: 'Name of the index' })
+      .positional('on', {
+        type: 'string',
+        describe: "What it is over: '$.email' in values that are JSON, or key:2, the second part of keys",
+      })
+      .option('unique', {
+        type: 'boolean',
+        describe: 'A value is to be that of one key; stays until it is, or names keys that have the same',
+      })
+      .option('drop', { type: 'boolean', describe: 'The index goes; the data stay' })
+      .example("$0 bucket index users email '$.email'", 'then: kvctl find -b users email=anna@example.org')
+      .example("$0 bucket index users email '$.email' --unique", 'nobody else gets the email of anna')
+      .example("$0 bucket index orders sku '$.lines[*].sku'", 'of every element of a list')
+      .example('$0 bucket index cities country key:1', 'FR in FR/Paris, or in FR.Paris')
+      .example('$0 bucket index users email --drop', 'its space is given back in the background'),
+  typedOnly: ['drop', 'unique'],
+  async run(context, args) {
+    const [name, indexName, path] = [text(args, 'name'), text(args, 'as'), optionalText(args, 'on')];
+    const { io, timeoutMs } = context;
+    const isDropped = flag(args, 'drop');
+    if (isDropped === (path !== undefined)) {
+      const message = isDropped
+        ? 'with --drop there is no path'
+        : "say what the index is over, such as '$.email' or key:2; --drop takes it away";
+      throw new RingraftError('BAD_REQUEST', message);
+    }
+    const isUnique = flag(args, 'unique');
+    if (isUnique && path !== undefined) return makeUnique(context, { name, index: indexName, on: path });
+    if (isUnique) throw new RingraftError('BAD_REQUEST', '--drop takes the index away, unique or not');
+    const client = await context.connect();
+    const order = path === undefined ? { op: 'dropIndex' as const } : { op: 'createIndex' as const, on: path };
+    const request = { ...order, name, index: indexName };
+    const { bucket, epoch } = await orderBucket(client, request, timeoutMs);
+    const data = { cluster: context.cluster, epoch, bucket: shownBucket(bucket) };
+    const line = isDropped
+      ? `bucket ${name} has no index ${indexName} any more (epoch ${epoch})\n`
+      : `index ${indexName} of bucket ${name} is being built; kvctl bucket info ${name} says how far it is (epoch ${epoch})\n`;
+    await write(io.out, context.args.output === 'json' ? json(data) : line);
+    return exitCodes.ok;
+  },
+};
+
+async function makeUnique(context: Context, order: UniqueIndexOrder): Promise<number> {
+  const { io, timeoutMs, clock, signal } = context;
+  const client = await context.connect();
+  const gauge = startGauge(io, `index ${order.index}`, '%');
+  const onProgress = (part: number, doing: string): void => gauge.show(Math.floor(100 * part), 100, doing);
+  const made = await createUniqueIndex(client, order, { clock, signal, timeoutMs, onProgress }).finally(gauge.stop);
+  if (made === undefined) return exitCodes.interrupted;
+  const { bucket, epoch } = made;
+  const data = { cluster: context.cluster, epoch, bucket: shownBucket(bucket) };
+  const line = `index ${order.index} of bucket ${order.name} is unique (epoch ${epoch})\n`;
+  await write(io.out, context.args.output === 'json' ? json(data) : line);
+  return exitCodes.ok;
+}

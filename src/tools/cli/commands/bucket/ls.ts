@@ -1,0 +1,25 @@
+/** kvctl bucket ls: the buckets there are. */
+import { shownBucket } from '../../../../client/admin/index.js';
+import { colorsFor, exitCodes, json, table, write } from '../../../terminal/index.js';
+import type { Command } from '../../frame/command.js';
+import { bucketTable } from '../../parts/bucket-settings.js';
+import { readableMap } from '../../parts/without-majority.js';
+
+export const ls: Command = {
+  command: ['ls', 'list'],
+  describe: 'List the buckets and their settings',
+  builder: (parser) => parser.example('$0 bucket ls -o json', 'for programs'),
+  async run(context) {
+    const { io } = context;
+    const client = await context.connect();
+    const { epoch, buckets: all } = await readableMap(context, client);
+    const buckets = all.filter(({ isRemoved }) => !isRemoved);
+    if (context.args.output === 'json') {
+      await write(io.out, json({ cluster: context.cluster, epoch, buckets: buckets.map(shownBucket) }));
+    } else {
+      const { columns, rows } = bucketTable(buckets);
+      await write(io.out, table(columns, rows, colorsFor(io.out, io.env)));
+    }
+    return exitCodes.ok;
+  },
+};

@@ -1,0 +1,33 @@
+/** kvctl bucket rm: a bucket goes, with all it holds. */
+import { askBucket, orderBucket } from '../../../../client/admin/index.js';
+import { exitCodes, json, write } from '../../../terminal/index.js';
+import { type Command, flag, text } from '../../frame/command.js';
+import { confirmed } from '../../frame/confirm.js';
+import { nameArgument } from '../../parts/bucket-settings.js';
+
+export const rm: Command = {
+  command: ['rm <name>', 'remove <name>'],
+  describe: 'Remove a bucket with all it holds, for good',
+  builder: (parser) =>
+    nameArgument(parser)
+      .option('yes', { alias: 'y', type: 'boolean', describe: 'Do not ask' })
+      .example('$0 bucket rm sessions --yes', 'its name may be used again; what it held does not come back'),
+  async run(context, args) {
+    const name = text(args, 'name');
+    const { io, timeoutMs } = context;
+    const client = await context.connect();
+    if (!flag(args, 'yes')) {
+      const { bucket } = await askBucket(client, context.cluster, name, timeoutMs);
+      const question = `Remove bucket ${name} (id ${bucket.id}) with all it holds, for good?`;
+      if (!(await confirmed(io, question))) {
+        io.err.write('nothing was removed\n');
+        return io.signal.aborted ? exitCodes.interrupted : exitCodes.error;
+      }
+    }
+    const { bucket, epoch } = await orderBucket(client, { op: 'removeBucket', name }, timeoutMs);
+    const data = { cluster: context.cluster, epoch, name, id: bucket.id, removed: true };
+    const line = `bucket ${name} (id ${bucket.id}) is removed (epoch ${epoch})\n`;
+    await write(io.out, context.args.output === 'json' ? json(data) : line);
+    return exitCodes.ok;
+  },
+};

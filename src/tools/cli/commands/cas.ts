@@ -1,0 +1,48 @@
+/** kvctl cas: a value is replaced, if it is still what one thinks it is. */
+import { isRingraftError, RingraftError } from '../../../base/index.js';
+import { exitCodes } from '../../terminal/index.js';
+import { type Command, flag, optionalText, text } from '../frame/command.js';
+import { withRequestId, writeOptions } from '../parts/key-options.js';
+import { reportWritten } from '../parts/key-writes.js';
+
+export const cas: Command = {
+  command: 'cas <key> <value> [new]',
+  describe: 'Replace a value if nobody changed it meanwhile',
+  builder: (parser) =>
+    withRequestId(parser)
+      .positional('key', { type: 'string', describe: 'The key' })
+      .positional('value', { type: 'string', describe: 'The value expected (the new one with --revision or --absent)' })
+      .positional('new', { type: 'string', describe: 'The new value' })
+      .option('revision', { type: 'string', requiresArg: true, describe: 'Expect this revision instead of a value' })
+      .option('absent', { type: 'boolean', describe: 'Expect that there is no such key' })
+      .option('ttl', { type: 'string', requiresArg: true, describe: 'Forget the key after this long' })
+      .conflicts('revision', 'absent')
+      .example('$0 cas state idle busy', 'from idle to busy, or exit code 4')
+      .example('$0 cas state busy --revision 7', 'expects revision 7')
+      .example('$0 cas lock me --absent --ttl 30s', 'a lock'),
+  async run(context, args) {
+    const key = context.key(text(args, 'key'));
+    const byValue = optionalText(args, 'revision') === undefined && !flag(args, 'absent');
+    const replacement = optionalText(args, 'new');
+    if (byValue && replacement === undefined) {
+      throw new RingraftError('BAD_REQUEST', 'cas takes the expected value and the new one, or --revision or --absent');
+    }
+    if (!byValue && replacement !== undefined) {
+      throw new RingraftError('BAD_REQUEST', 'with --revision or --absent give only the new value');
+    }
+    const first = context.value(text(args, 'value'));
+    const value = replacement === undefined ? first : context.value(replacement);
+    const options = { ...writeOptions(context, args), ...(byValue ? { ifValue: first } : {}) };
+    const client = await context.connect();
+    try {
+      const written = await client.put(context.args.bucket, key, value, options);
+      await reportWritten(context, key, written);
+      return exitCodes.ok;
+    } catch (error) {
+      if (!isRingraftError(error, 'CONFLICT')) throw error;
+      const found = Number(error.fields.revision ?? 0);
+      const now = found === 0 ? 'there is no such key' : `it has revision ${found} now`;
+      throw new RingraftError('CONFLICT', `not replaced: ${now}`, { fields: error.fields, cause: error });
+    }
+  },
+};

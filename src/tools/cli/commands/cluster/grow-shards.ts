@@ -1,0 +1,71 @@
+/** kvctl cluster grow-shards: the widest shards are split until there are so many. */
+import { RingraftError } from '../../../../base/index.js';
+import { counted, parseCount, parseDuration } from '../../../../base/text/index.js';
+import { askMap, order, waitUntil } from '../../../../client/admin/index.js';
+import { type ClusterMap, checkSplitLevel, maxShardCount, mirrorWithLeaders } from '../../../../protocol/wire/index.js';
+import { exitCodes, json, startGauge, write } from '../../../terminal/index.js';
+import { type Command, optionalText, text } from '../../frame/command.js';
+
+const ledShards = ({ shards }: ClusterMap): number => shards.filter(({ isSplitting }) => !isSplitting).length;
+
+function checkCount(map: ClusterMap, count: number): void {
+  const { length } = map.shards;
+  if (count < length)
+    throw new RingraftError('BAD_REQUEST', `the cluster has ${length} shards, and none is ever joined with another`);
+  if (count > length) checkSplitLevel(map);
+}
+
+export const growShards: Command = {
+  command: 'grow-shards <count>',
+  describe: 'Split shards until there are so many',
+  builder: (parser) =>
+    parser
+      .positional('count', { type: 'string', describe: `Shards that there are to be, at most ${maxShardCount}` })
+      .option('wait-timeout', {
+        type: 'string',
+        requiresArg: true,
+        describe: 'Wait at most so long [default: as long as it takes]',
+      })
+      .example('$0 cluster grow-shards 64', 'from 16, each shard becomes four'),
+  async run(context, args) {
+    const count = parseCount(text(args, 'count'), 'the number of shards', 1);
+    if (count > maxShardCount) throw new RingraftError('BAD_REQUEST', `a cluster has at most ${maxShardCount} shards`);
+    const limit = optionalText(args, 'waitTimeout');
+    const limitMs = limit === undefined ? undefined : parseDuration(limit);
+    const { io, timeoutMs } = context;
+    const client = await context.connect();
+    let map = await askMap(client, timeoutMs);
+    const before = map.shards.length;
+    checkCount(map, count);
+    if (count > before) await order(client, { op: 'settings', set: { minShards: count } }, timeoutMs);
+    const gauge = startGauge(io, 'splitting', 'shards');
+    const look = async (): Promise<boolean> => {
+      map = await askMap(client, timeoutMs);
+      gauge.show(Math.min(count, ledShards(map)), count, '');
+      if (map.shards.length >= count) return ledShards(map) === map.shards.length;
+      const mirror = mirrorWithLeaders(map);
+      if (mirror !== undefined) {
+        const message = `bucket ${mirror.name} became a mirror meanwhile; the splits go on once it is promoted or removed`;
+        throw new RingraftError('CONFLICT', message, { happened: 'unknown' });
+      }
+      if ((map.settings.minShards ?? 0) >= count) return false;
+      throw new RingraftError('CONFLICT', `minShards was set to ${map.settings.minShards} meanwhile`, {
+        happened: 'unknown',
+      });
+    };
+    const unmet = () => `there are ${ledShards(map)} of ${count} shards; the splits go on`;
+    const onSilence = (reason: string): void => gauge.show(ledShards(map), count, reason);
+    const isDone = await waitUntil(context, { unmet, timeoutMs: limitMs, look, onSilence }).finally(() => gauge.stop());
+    if (!isDone) {
+      io.err.write('the order stays in force: the splits go on; `kvctl cluster set minShards=0` ends them\n');
+      return exitCodes.interrupted;
+    }
+    const shards = map.shards.length;
+    const line = `the cluster has ${counted(shards, 'shard')}${shards === before ? ' already' : `; it had ${before}`}\n`;
+    await write(
+      io.out,
+      context.args.output === 'json' ? json({ cluster: map.cluster, shards, before, epoch: map.epoch }) : line,
+    );
+    return exitCodes.ok;
+  },
+};

@@ -1,0 +1,115 @@
+/** kvctl cluster recover: go on with the surviving replicas after a majority is lost for good. */
+import { isNodeId, type NodeId, RingraftError, systemRandom } from '../../../../base/index.js';
+import { equalValuesWords, order } from '../../../../client/admin/index.js';
+import { type ClusterMap, generationOf } from '../../../../protocol/wire/index.js';
+import { judgeRecovery } from '../../../health/index.js';
+import { recordRemoved } from '../../../local-cluster/index.js';
+import { type Duplicates, findDuplicates, Recovery, type RecoveryPlan } from '../../../recovery/index.js';
+import { exitCodes, inOneLine } from '../../../terminal/index.js';
+import { type Arguments, type Command, flag, texts } from '../../frame/command.js';
+import type { Context } from '../../frame/context.js';
+import { findingText } from '../../parts/findings.js';
+import { report } from '../../parts/node-options.js';
+import { planAsJson, planAsText } from '../../parts/recovery-plan.js';
+
+/** The survivors restart, and apply their logs. */
+const servingTimeoutMs = 120_000;
+const minRequestMs = 10_000;
+
+function lostOf(args: Arguments): readonly NodeId[] {
+  const names = texts(args, 'lost').flatMap((list) => list.split(',').map((name) => name.trim()));
+  const wrong = names.find((name) => !isNodeId(name));
+  if (wrong !== undefined)
+    throw new RingraftError('BAD_REQUEST', `--lost takes node names, not ${JSON.stringify(wrong)}`);
+  return [...new Set(names as NodeId[])];
+}
+
+async function releaseLocks(context: Context, args: Arguments): Promise<number> {
+  if (args.lost !== undefined || flag(args, 'empty'))
+    throw new RingraftError('BAD_REQUEST', '--release-locks is a step of its own, after the recovery');
+  const epoch = await order(await context.connect(), { op: 'releaseLocks' }, context.timeoutMs);
+  await report(context, { epoch, locksHeld: false }, 'locks are granted');
+  return exitCodes.ok;
+}
+
+function checkNeeded({ isNeeded, lost, survey }: RecoveryPlan, named: readonly NodeId[]): void {
+  if (isNeeded) return;
+  const [node] = lost;
+  if (node !== undefined) {
+    const message = `every shard has a majority, so nothing has to be forced: add a node, and run \`kvctl node decommission ${node} --force --wait\``;
+    throw new RingraftError('CONFLICT', message);
+  }
+  if (named.length === 0 && survey.map.recovery === undefined)
+    throw new RingraftError('CONFLICT', 'every shard has a majority: there is nothing to recover');
+}
+
+function nextSteps(map: ClusterMap, duplicates: readonly Duplicates[], wallMs: number): readonly string[] {
+  const lines = [`the cluster serves again, in generation ${generationOf(map)}`];
+  for (const found of duplicates) {
+    const what = 'problem' in found ? `not checked: ${found.problem}` : equalValuesWords(found);
+    lines.push(`unique index ${found.index} of bucket ${found.bucket}: ${inOneLine(what)}`);
+  }
+  return [...lines, ...judgeRecovery(map, wallMs).map(findingText)];
+}
+
+async function run(context: Context, args: Arguments): Promise<number> {
+  if (flag(args, 'release-locks')) return releaseLocks(context, args);
+  const lost = lostOf(args);
+  const { io, clock, signal } = context;
+  const client = await context.connect();
+  const timeoutMs = Math.max(minRequestMs, context.timeoutMs);
+  const recovery = new Recovery({
+    client,
+    clock,
+    signal,
+    timeoutMs,
+    random: systemRandom,
+    lost,
+    mayEmpty: flag(args, 'empty'),
+  });
+  const keyText = (key: Buffer): string => context.keyText(key);
+  let plan = await recovery.plan();
+  checkNeeded(plan, lost);
+  if (plan.isNeeded && !flag(args, 'yes')) {
+    const text = `${planAsText(plan, clock.wallMs(), keyText)}nothing was changed: give --yes to carry this plan out`;
+    await report(context, { ...planAsJson(plan, keyText), recovered: false }, text);
+    return exitCodes.ok;
+  }
+  const generation = generationOf(plan.survey.map) + Number(plan.isNeeded);
+  // On stderr, so that the operator has it even if the command is interrupted.
+  if (plan.isNeeded)
+    plan = await recovery.carryOut(plan, (final) => io.err.write(planAsText(final, clock.wallMs(), keyText)));
+  // So that `kvctl up` does not start them.
+  if (context.local !== undefined) for (const node of plan.lost) recordRemoved(context.stateDirectory, node);
+  const map = await recovery.untilServing(generation, servingTimeoutMs);
+  if (map === undefined) {
+    io.err.write('the recovery is committed, and goes on by itself; the same command shows its result\n');
+    return exitCodes.interrupted;
+  }
+  // The client fetches the map again by itself if this fails.
+  await client.map().catch(() => {});
+  const duplicates = await findDuplicates(client, map);
+  const locksHeldUntilMs = map.recovery?.locksHeldUntilMs ?? 0;
+  const json = { ...planAsJson(plan, keyText), recovered: true, generation, duplicates, locksHeldUntilMs };
+  await report(context, json, nextSteps(map, duplicates, clock.wallMs()).join('\n'));
+  return exitCodes.ok;
+}
+
+export const recover: Command = {
+  command: 'recover',
+  describe: 'Go on with the survivors after a majority is lost',
+  typedOnly: ['lost', 'yes', 'empty', 'release-locks'],
+  builder: (parser) =>
+    parser
+      .option('lost', { type: 'string', requiresArg: true, describe: 'The nodes that will not come back, with commas' })
+      .option('yes', { type: 'boolean', describe: 'Carry the plan out; without it nothing changes' })
+      .option('empty', { type: 'boolean', describe: 'Ranges that no replica survives of begin again, empty' })
+      .option('release-locks', {
+        type: 'boolean',
+        describe: 'After a recovery: grant locks again, before 24 hours have passed',
+      })
+      .example('$0 cluster recover --lost n2,n3', 'shows the plan, and what would be lost')
+      .example('$0 cluster recover --lost n2,n3 --yes', 'carries it out')
+      .example('$0 cluster recover --release-locks', 'once no client holds a lock of before the recovery'),
+  run,
+};

@@ -1,0 +1,57 @@
+/** kvctl cluster set: the cluster manages itself otherwise. */
+import { isRingraftError } from '../../../../base/index.js';
+import { order, viewIfManaged } from '../../../../client/admin/index.js';
+import type { ClusterSettings } from '../../../../protocol/wire/index.js';
+import { colorsFor, exitCodes, json, write } from '../../../terminal/index.js';
+import { type Command, texts } from '../../frame/command.js';
+import type { Context } from '../../frame/context.js';
+import { parserRules } from '../../frame/yargs.js';
+import { parseSettings, settingsLine } from '../../parts/cluster-settings.js';
+import { noLevelsYet } from '../../parts/feature-level.js';
+import { warningLines } from '../../parts/findings.js';
+import { lostOverlaps } from '../../parts/lost-overlaps.js';
+
+async function setAll(context: Context, set: Partial<ClusterSettings>): Promise<number> {
+  const { timeoutMs } = context;
+  const client = await context.connect();
+  try {
+    return await order(client, { op: 'settings', set }, timeoutMs);
+  } catch (error) {
+    if (set.level === undefined || !isRingraftError(error, 'BAD_REQUEST')) throw error;
+    const view = await viewIfManaged(client, timeoutMs);
+    throw view === undefined || view.level !== undefined ? error : noLevelsYet(view);
+  }
+}
+
+export const set: Command = {
+  command: 'set <settings..>',
+  describe: 'Change how the cluster manages itself, while it runs',
+  builder: (parser) =>
+    parser
+      // Without it only the last of them would count.
+      .parserConfiguration({ ...parserRules, 'duplicate-arguments-array': true })
+      .positional('settings', { type: 'string', array: true, describe: 'name=value, several if you like' })
+      .example('$0 cluster set maxMoves=8 downAfter=30s', 'names as in `cluster settings`, or max-moves')
+      .example('$0 cluster set snapshotBytesPerSecond=64MiB rebalance=off', 'sizes with their unit; on, off')
+      .example('$0 cluster set leaderZones=z1,z2', 'where leaders should be; leaderZones= is anywhere')
+      .example('$0 cluster set leaderRegions=eu,us', 'the same of regions, which go before zones')
+      .example('$0 cluster set replication=5', 'every shard gets five replicas; `shard moves` shows how far that is')
+      .example(
+        '$0 cluster set level=14',
+        'before an upgrade from 0.2: keeps the way back open; level=newest ends that',
+      ),
+  async run(context, args) {
+    const set = parseSettings(texts(args, 'settings'));
+    const { io, timeoutMs } = context;
+    const client = await context.connect();
+    const { replication } = set;
+    const warnings = replication === undefined ? [] : lostOverlaps((await client.map(timeoutMs)).map, replication);
+    const epoch = await setAll(context, set);
+    if (warnings.length > 0) await write(io.err, warningLines(warnings, colorsFor(io.err, io.env)));
+    // It stands, whoever is the manager meanwhile.
+    const settings = (await viewIfManaged(client, timeoutMs))?.settings ?? null;
+    if (context.args.output === 'json') await write(io.out, json({ cluster: context.cluster, epoch, set, settings }));
+    else await write(io.out, `epoch ${epoch}${settings === null ? '' : `: ${settingsLine(settings)}`}\n`);
+    return exitCodes.ok;
+  },
+};

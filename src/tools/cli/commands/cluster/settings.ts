@@ -1,0 +1,28 @@
+/** kvctl cluster settings: how the cluster manages itself. */
+import { askView } from '../../../../client/admin/index.js';
+import { colorsFor, exitCodes, json, table, write } from '../../../terminal/index.js';
+import type { Command } from '../../frame/command.js';
+import { settingRows } from '../../parts/cluster-settings.js';
+import { levelText } from '../../parts/feature-level.js';
+
+export const settings: Command = {
+  command: 'settings',
+  describe: 'How the cluster manages itself at the moment',
+  builder: (parser) => parser.example('$0 cluster settings', 'every setting, as `cluster set` takes it'),
+  async run(context) {
+    const { io, timeoutMs } = context;
+    const client = await context.connect();
+    const { epoch, settings, replication, level, load } = await askView(client, timeoutMs);
+    if (context.args.output === 'json') {
+      await write(io.out, json({ cluster: context.cluster, epoch, settings, replication, level }));
+      return exitCodes.ok;
+    }
+    const usual = { ...(level && { level: 0 }), ...(load && { leadersByLoad: true, autoSplit: false }) };
+    const shown = { ...usual, ...(replication !== undefined && { replication }), ...settings };
+    const rows = settingRows(shown).map(({ name, value, meaning }) => [name, value, meaning]);
+    const columns = [{ name: 'SETTING' }, { name: 'VALUE' }, { name: '' }];
+    await write(io.out, table(columns, rows, colorsFor(io.out, io.env)));
+    if (level !== undefined) await write(io.out, `\nfeature level ${levelText(level)}\n`);
+    return exitCodes.ok;
+  },
+};

@@ -1,0 +1,88 @@
+/** kvctl del: keys are removed: those named, or all that begin with a prefix. */
+import { RingraftError } from '../../../base/index.js';
+import { exitCodes, json, write } from '../../terminal/index.js';
+import { type Arguments, type Command, flag, optionalText, texts } from '../frame/command.js';
+import type { Context } from '../frame/context.js';
+import { keyFields, reportMissing, withRequestId, writeOptions } from '../parts/key-options.js';
+import { typedMerging, warnIfMissed, withMergingWrites, writtenFields } from '../parts/merging-options.js';
+import { removeBelow } from '../parts/removal.js';
+import { refuseForSeveral, reportEach, severalArguments, takingSeveral } from '../parts/several-keys.js';
+
+async function removeOne(context: Context, args: Arguments, name: string): Promise<number> {
+  const key = context.key(name);
+  const client = await context.connect();
+  const removed = await client.delete(context.args.bucket, key, writeOptions(context, args));
+  const { found } = removed;
+  if (context.args.output === 'json') {
+    await write(context.io.out, json({ ...keyFields(key), found, ...writtenFields(removed) }));
+  }
+  warnIfMissed(context, removed, 'stored on');
+  return found ? exitCodes.ok : reportMissing(context, name);
+}
+
+async function removeSeveral(context: Context, args: Arguments, names: readonly string[]): Promise<number> {
+  refuseForSeveral(args, {
+    revision: '--revision is that of one key: remove it alone',
+    requestId: '--request-id names one write: remove one key with it',
+  });
+  const keys = names.map((name) => context.key(name));
+  const client = await context.connect();
+  const settled = await client.deleteMany(context.args.bucket, keys, writeOptions(context, args));
+  return reportEach(context, { names, keys, settled }, (removed) => ({
+    item: { found: removed.found, ...writtenFields(removed) },
+    isMissing: !removed.found,
+  }));
+}
+
+async function removePrefix(context: Context, args: Arguments, prefix: string): Promise<number> {
+  refuseForSeveral(args, {
+    revision: '--revision is that of one key, not of a prefix',
+    requestId: '--request-id names one write, not all below a prefix',
+    field: '--field goes with keys: --prefix removes whole keys',
+    context: '--context is that of one key, not of a prefix',
+  });
+  if (flag(args, 'purge')) {
+    throw new RingraftError('BAD_REQUEST', '--purge goes with keys: below a prefix nobody finds those removed before');
+  }
+  if (prefix === '') {
+    throw new RingraftError('BAD_REQUEST', '--prefix is empty, which is every key of the bucket: nothing is removed');
+  }
+  const options = writeOptions(context, args);
+  return removeBelow(context, prefix, { isAgreed: flag(args, 'yes'), isDryRun: flag(args, 'dryRun'), options });
+}
+
+export const del: Command = {
+  command: ['del [keys..]', 'rm', 'delete'],
+  describe: 'Remove keys: those named, or all that begin with a prefix',
+  builder: (parser) =>
+    withMergingWrites(withRequestId(takingSeveral(parser)))
+      .positional('keys', { ...severalArguments, describe: 'The keys' })
+      .option('revision', { type: 'string', requiresArg: true, describe: 'Only if it still has this revision' })
+      .option('prefix', {
+        alias: 'p',
+        type: 'string',
+        requiresArg: true,
+        describe: 'Remove every key that begins with this, instead of single ones',
+      })
+      .option('purge', { type: 'boolean', describe: 'With all older versions, also of a key that was removed before' })
+      .option('dry-run', { type: 'boolean', describe: 'With --prefix: say how many, and remove nothing' })
+      .option('yes', { alias: 'y', type: 'boolean', describe: 'With --prefix: do not ask' })
+      .example('$0 del greeting', 'exit code 3 when there was no such key')
+      .example('$0 del paris rome oslo', 'in one request; exit code 3 when one of them was not there')
+      .example('$0 del --prefix user/17/', 'asks first, and says how many')
+      .example('$0 del -b settings theme --purge', 'and nothing is left of its history'),
+  // Variables that are there for other commands must not make this one remove more, or nothing.
+  typedOnly: ['prefix', 'dry-run', 'purge', ...typedMerging],
+  async run(context, args) {
+    const names = texts(args, 'keys');
+    const prefix = optionalText(args, 'prefix');
+    const [first] = names;
+    if (prefix !== undefined && first !== undefined) {
+      throw new RingraftError('BAD_REQUEST', 'give keys, or --prefix, not both');
+    }
+    if (prefix !== undefined) return removePrefix(context, args, prefix);
+    if (first === undefined) throw new RingraftError('BAD_REQUEST', 'which keys? Name them, or give --prefix');
+    if (flag(args, 'dryRun')) throw new RingraftError('BAD_REQUEST', '--dry-run goes with --prefix');
+    return names.length === 1 ? removeOne(context, args, first) : removeSeveral(context, args, names);
+  },
+};

@@ -1,0 +1,71 @@
+/** kvctl demo: the main job, shown and checked on a cluster of its own, which is gone afterwards. Touches no other. */
+import { mkdtempSync, rmSync, writeFileSync } from 'node:fs';
+import { tmpdir } from 'node:os';
+import { join } from 'node:path';
+import { parseCount, shellWord } from '../../../base/text/index.js';
+import { exitCodes } from '../../terminal/index.js';
+import { type Command, flag, text } from '../frame/command.js';
+import { makeOrders } from '../quickstart/orders.js';
+import { runTour } from '../quickstart/tour.js';
+
+const usualRecords = 100_000;
+
+const config = {
+  cluster: 'demo',
+  nodes: ['a', 'b', 'c'].map((zone, at) => ({ id: `n${at + 1}`, zone })),
+  buckets: ['default', 'orders'].map((name, at) => ({ name, id: at + 1 })),
+};
+
+/** Ctrl-C, and what else would end this process and leave its cluster behind. */
+function untilToldToEnd(interrupted: AbortSignal): { readonly signal: AbortSignal; forget(): void } {
+  const told = new AbortController();
+  const end = (): void => told.abort();
+  const signals = ['SIGTERM', 'SIGHUP'] as const;
+  for (const name of signals) process.on(name, end);
+  return {
+    signal: AbortSignal.any([interrupted, told.signal]),
+    forget() {
+      for (const name of signals) process.off(name, end);
+    },
+  };
+}
+
+export const demo: Command = {
+  command: 'demo',
+  describe: 'See it store, survive a killed leader and lose nothing: on a cluster of its own, gone afterwards',
+  builder: (parser) =>
+    parser
+      .option('records', {
+        type: 'string',
+        requiresArg: true,
+        default: String(usualRecords),
+        describe: 'So many are stored',
+      })
+      .option('keep', { type: 'boolean', describe: 'Let the cluster run on, with its data' }),
+  async run(context, args) {
+    const count = parseCount(text(args, 'records'), '--records', 1);
+    const keep = flag(args, 'keep');
+    const directory = mkdtempSync(join(tmpdir(), 'ringraft-demo-'));
+    const configPath = join(directory, 'demo.config.json');
+    writeFileSync(configPath, JSON.stringify(config));
+    const kvctl = `kvctl --state-dir ${shellWord(directory)}`;
+    const { signal, forget } = untilToldToEnd(context.signal);
+    let code: number = exitCodes.error;
+    try {
+      code = await runTour({
+        io: { ...context.io, signal },
+        connect: (state, timeoutMs) => context.connectLocal(state, timeoutMs),
+        configPath,
+        stateDirectory: directory,
+        data: () => makeOrders(count),
+        afterwards: keep ? 'stay' : 'end',
+        next: [`${kvctl} scan -b orders --prefix oslo/ --limit 10`, `${kvctl} ui`, `${kvctl} status`, `${kvctl} down`],
+        isThrownAway: true,
+      });
+      return code;
+    } finally {
+      forget();
+      if (!keep || code !== exitCodes.ok) rmSync(directory, { recursive: true, force: true, maxRetries: 5 });
+    }
+  },
+};

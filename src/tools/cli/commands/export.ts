@@ -1,0 +1,170 @@
+/** kvctl export: all keys of a bucket, as a file that import reads back. */
+import { RingraftError } from '../../../base/index.js';
+import { counted } from '../../../base/text/index.js';
+import type { ScanItem, ScanOptions } from '../../../client/direct/index.js';
+import {
+  type ExportFormat,
+  type ExportOptions,
+  exportFormats,
+  hasForeignEnding,
+  headingOf,
+  namedFormat,
+  type Output,
+  openWholeFile,
+  recordText,
+} from '../../import-export/index.js';
+import { exitCodes, write } from '../../terminal/index.js';
+import { type Arguments, type Command, flag, optionalText } from '../frame/command.js';
+import type { Context } from '../frame/context.js';
+import { refuseUrls } from '../parts/local-file.js';
+import { mergeKindOf } from '../parts/merge-kind.js';
+import { prefixOf, withPrefix } from '../parts/prefix.js';
+import {
+  endSalvage,
+  findSurvivors,
+  isSalvage,
+  lackWords,
+  levelOneWords,
+  partialOption,
+  typedSalvage,
+} from '../parts/salvage.js';
+import { exportAdvice, withAdvice } from '../parts/without-majority.js';
+
+const piped = ({ io }: Context): Output => ({
+  write: (text) => write(io.out, text),
+  finish: async () => {},
+  abandon: async () => {},
+});
+
+/** Bytes gathered before they are written. */
+const writeBytes = 64 * 1024;
+
+/** Resolves with how many records were written. One is always held back, since the last one says that it is the last. */
+async function writeRecords(
+  items: AsyncIterable<ScanItem>,
+  output: Output,
+  options: ExportOptions,
+  signal: AbortSignal,
+): Promise<number> {
+  let text = headingOf(options);
+  let count = 0;
+  let held: ScanItem | undefined;
+  for await (const item of items) {
+    if (signal.aborted) throw new RingraftError('CLOSED', 'interrupted');
+    if (held !== undefined) text += recordText(held, { isFirst: count === 1, total: undefined }, options);
+    held = item;
+    count++;
+    if (text.length < writeBytes) continue;
+    await output.write(text);
+    text = '';
+  }
+  if (held !== undefined) text += recordText(held, { isFirst: count === 1, total: count }, options);
+  await output.write(text);
+  return count;
+}
+
+/** The keys to export, and what ends the export: it reports what they may lack, and returns the exit code. */
+type Source = { readonly items: AsyncIterable<ScanItem>; readonly end: () => number };
+
+const levelOneWarning = `read at level one: ${levelOneWords}\n`;
+
+async function survivingKeys(context: Context, args: Arguments, prefix: ScanOptions): Promise<Source> {
+  const survivors = await findSurvivors(context, args);
+  const bucket = await (await context.connect()).bucketNamed(context.args.bucket);
+  survivors.check([bucket], prefix);
+  const end = (): number => {
+    const { missing } = survivors;
+    context.io.err.write(levelOneWarning);
+    if (missing.length > 0) context.io.err.write(`kvctl: the export is incomplete: ${lackWords(missing)}\n`);
+    return endSalvage(context, survivors);
+  };
+  return { items: survivors.scan(bucket, prefix), end };
+}
+
+async function currentKeys(context: Context, prefix: ScanOptions): Promise<Source> {
+  const { timeoutMs, stallTimeoutMs } = context;
+  const client = await context.connect();
+  // In a bucket of mode `available` the level falls when a shard has no leader.
+  const levels = new Set<string>();
+  const scan = {
+    timeoutMs,
+    stallTimeoutMs,
+    withExpiry: true,
+    ...prefix,
+    onLevel: (level: string) => levels.add(level),
+  };
+  const end = (): number => {
+    if (levels.size > 1) context.io.err.write(levelOneWarning);
+    return exitCodes.ok;
+  };
+  return { items: client.scan(context.args.bucket, scan), end };
+}
+
+async function runExport(context: Context, args: Arguments): Promise<number> {
+  refuseUrls(args, ['file']);
+  const path = optionalText(args, 'file');
+  const prefix = prefixOf(context, args);
+  const isLevelOne = isSalvage(context, args);
+  const client = await context.connect();
+  const format = (optionalText(args, 'format') as ExportFormat | undefined) ?? namedFormat(path) ?? 'ndjson';
+  let formulas = 0;
+  const options = {
+    format,
+    // Lines of JSON have room for them anyway.
+    withSiblings: format !== 'ndjson' && (await mergeKindOf(context, client)) === 'siblings',
+    withRevisions: flag(args, 'revisions'),
+    keyEncoding: context.args.keyEncoding,
+    valueEncoding: context.args.valueEncoding,
+    isBare: flag(args, 'bare'),
+    onFormula: () => void formulas++,
+  };
+  const output = path === undefined || path === '-' ? piped(context) : await openWholeFile(path);
+  let leased = 0;
+  // No format has a place for a lease, and an import would make the key permanent.
+  async function* withoutLeased(items: AsyncIterable<ScanItem>): AsyncGenerator<ScanItem> {
+    for await (const item of items) {
+      if (item.lease === undefined) yield item;
+      else leased++;
+    }
+  }
+  let count: number;
+  let source: Source;
+  try {
+    source = await (isLevelOne ? survivingKeys(context, args, prefix) : currentKeys(context, prefix));
+    count = await writeRecords(withoutLeased(source.items), output, options, context.io.signal);
+    await output.finish();
+  } catch (error) {
+    await output.abandon();
+    if (path !== undefined && path !== '-') context.io.err.write(`nothing was exported: ${path} is as it was\n`);
+    throw isLevelOne ? error : withAdvice(error, exportAdvice);
+  }
+  context.io.err.write(`exported ${counted(count, 'key')}\n`);
+  if (leased > 0) context.io.err.write(`left out ${counted(leased, 'key')} on a lease; a backup keeps leases\n`);
+  if (args.format === undefined && path !== undefined && hasForeignEnding(path)) {
+    context.io.err.write(`${path} holds NDJSON, whatever its name says; --format takes ${exportFormats.join(', ')}\n`);
+  }
+  if (formulas > 0) {
+    const cells = `${counted(formulas, 'cell')} that a spreadsheet would run as a formula`;
+    context.io.err.write(`encoded ${cells}; an import decodes them, and --bare writes them as they are\n`);
+  }
+  return source.end();
+}
+
+export const exportCommand: Command = {
+  command: 'export [file] [PREFIX]',
+  describe: 'Write the keys of a bucket to a file: with their times to live; without a file to standard output',
+  builder: (parser) =>
+    withPrefix(
+      parser.positional('file', { type: 'string', describe: 'The file; its name tells the format, .gz packs it' }),
+    )
+      .option('format', { choices: exportFormats, describe: 'The format, where the name does not tell' })
+      .option('revisions', { type: 'boolean', describe: 'Write the revision of each key as well' })
+      .option('bare', { type: 'boolean', describe: 'In CSV and TSV, do not encode text that a spreadsheet would run' })
+      .option('partial', partialOption)
+      .example('$0 export -b cities cities.csv', 'import reads it back')
+      .example('$0 export -b cities iceland.csv IS/', 'the keys that begin with IS/')
+      .example('$0 export --consistency one saved.ndjson', 'without a majority: what the remaining replicas have')
+      .example('$0 export - | gzip > backup.ndjson.gz', 'or to a file of that name at once'),
+  typedOnly: typedSalvage,
+  run: runExport,
+};

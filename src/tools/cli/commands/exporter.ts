@@ -1,0 +1,82 @@
+/** kvctl exporter: the figures of all nodes and of the cluster, at one address, for Prometheus. */
+import type { ShardId } from '../../../base/index.js';
+import { viewIfManaged } from '../../../client/admin/index.js';
+import type { RingraftClient } from '../../../client/direct/index.js';
+import {
+  type ClusterFigures,
+  metricsContentType,
+  metricsText,
+  openWebDoor,
+  type Page,
+} from '../../../protocol/metrics/index.js';
+import type { ClusterMap, ClusterView } from '../../../protocol/wire/index.js';
+import { judgeCluster, leadersTold, shardsWithoutLeader, survey } from '../../health/index.js';
+import { exitCodes, write } from '../../terminal/index.js';
+import { type Command, text } from '../frame/command.js';
+
+const usualAddress = '127.0.0.1:9717';
+
+type Seen = { readonly map: ClusterMap; readonly view: ClusterView | undefined };
+
+function clusterGauges({ map, view }: Seen, unled: readonly ShardId[]): ClusterFigures['gauges'] {
+  const findings = view === undefined ? [] : judgeCluster(view, unled);
+  const problems = findings.filter(({ severity }) => severity === 'problem').length;
+  return [
+    { name: 'nodes', help: 'Nodes of the cluster', value: map.nodes.length },
+    { name: 'shards', help: 'Shards of the cluster', value: map.shards.length },
+    { name: 'shards_without_leader', help: 'Shards that no node that answers leads', value: unled.length },
+    { name: 'managed', help: '1 while a node manages the cluster', value: view === undefined ? 0 : 1 },
+    ...(view === undefined
+      ? []
+      : [
+          { name: 'moves', help: 'Replicas that are being moved', value: view.moves.length },
+          { name: 'problems', help: 'Problems that `kvctl cluster status` names', value: problems },
+        ]),
+  ];
+}
+
+async function scrape(client: RingraftClient, timeoutMs: number): Promise<Page> {
+  const { map } = await client.map(timeoutMs);
+  const ids = map.nodes.map(({ id }) => id);
+  const [nodes, view] = await Promise.all([
+    survey(client, ids, timeoutMs),
+    // Without a manager there are still the nodes to tell of.
+    viewIfManaged(client, Math.min(timeoutMs, managerTimeoutMs)),
+  ]);
+  const unled = shardsWithoutLeader(map, leadersTold(map, nodes));
+  const figures = {
+    cluster: map.cluster,
+    silentNodes: nodes.filter(({ status }) => status === undefined).map(({ id }) => id),
+    gauges: clusterGauges({ map, view }, unled),
+  };
+  const statuses = nodes.flatMap(({ status }) => status ?? []);
+  return { status: 200, text: await metricsText(statuses, figures), type: metricsContentType };
+}
+
+/** Prometheus waits ten seconds for an answer. */
+const managerTimeoutMs = 2000;
+
+export const exporter: Command = {
+  command: 'exporter',
+  describe: 'Serve the figures of the whole cluster to Prometheus: until Ctrl-C',
+  builder: (parser) =>
+    parser
+      .option('http', {
+        type: 'string',
+        requiresArg: true,
+        default: usualAddress,
+        describe: 'Where: a port, or an address and a port',
+      })
+      .example('$0 exporter', `at http://${usualAddress}/metrics`)
+      .example('$0 exporter --http 0.0.0.0:9717', 'for a Prometheus on another machine'),
+  async run(context, args) {
+    const client = await context.connect();
+    const door = await openWebDoor(text(args, 'http'), {
+      '/metrics': () => scrape(client, context.timeoutMs),
+    });
+    await write(context.io.out, `${door.url}/metrics\n`);
+    await context.untilStopped();
+    await door.close();
+    return exitCodes.interrupted;
+  },
+};

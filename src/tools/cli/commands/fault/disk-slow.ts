@@ -1,0 +1,17 @@
+/** kvctl fault disk-slow: a disk that is about to fail. */
+import { parseDuration } from '../../../../base/text/index.js';
+import { type Command, text } from '../../frame/command.js';
+import { inject, lastOptions, nodeMeant, nodeWords } from '../../parts/fault-injection.js';
+
+export const diskSlow: Command = {
+  command: 'disk-slow <node>',
+  describe: 'Let every write of a node to its disk take longer',
+  builder: (parser) =>
+    lastOptions(parser.positional('node', { type: 'string', describe: nodeWords }))
+      .option('delay', { type: 'string', default: '200ms', requiresArg: true, describe: 'By so much' })
+      .example('$0 fault disk-slow n1 --delay 500ms', 'a disk that is about to fail'),
+  async run(context, args) {
+    const delayMs = parseDuration(text(args, 'delay'));
+    return inject(context, args, { kind: 'disk-slow', node: await nodeMeant(context, text(args, 'node')), delayMs });
+  },
+};

@@ -1,0 +1,21 @@
+/** kvctl fault flaky: a link that loses and delays. */
+import { RingraftError } from '../../../../base/index.js';
+import { type Command, text } from '../../frame/command.js';
+import { inject, pairArguments, pairOf } from '../../parts/fault-injection.js';
+import { parseDelay, parseShare } from '../../parts/fault-words.js';
+
+export const flaky: Command = {
+  command: 'flaky <a> <b>',
+  describe: 'Lose and delay what two nodes say to each other',
+  builder: (parser) =>
+    pairArguments(parser)
+      .option('loss', { type: 'string', default: '0%', requiresArg: true, describe: 'Share of packets lost' })
+      .option('delay', { type: 'string', default: '0ms', requiresArg: true, describe: '50ms, or 50ms±20ms' })
+      .example('$0 fault flaky n1 n2 --loss 20% --delay 50ms±20ms', 'TCP repeats what is lost: it comes late'),
+  async run(context, args) {
+    const { delayMs, jitterMs } = parseDelay(text(args, 'delay'));
+    const lossShare = parseShare(text(args, 'loss'));
+    if (delayMs === 0 && lossShare === 0) throw new RingraftError('BAD_REQUEST', 'give --loss, --delay or both');
+    return inject(context, args, { kind: 'flaky', nodes: await pairOf(context, args), lossShare, delayMs, jitterMs });
+  },
+};

@@ -1,0 +1,28 @@
+/** kvctl fault heal: the end of one fault, or of all. */
+import { RingraftError } from '../../../../base/index.js';
+import { healAll, removeFault } from '../../../faults/index.js';
+import { exitCodes, json, write } from '../../../terminal/index.js';
+import { type Command, optionalText } from '../../frame/command.js';
+import { faultGroundOf } from '../../parts/fault-injection.js';
+
+export const heal: Command = {
+  command: 'heal [id]',
+  describe: 'End one fault, or all: processes run again, links are whole',
+  builder: (parser) => parser.positional('id', { type: 'string', describe: 'As `kvctl fault ls` shows it' }),
+  async run(context, args) {
+    const { io } = context;
+    const ground = faultGroundOf(context);
+    const id = optionalText(args, 'id');
+    const found = ground.ledger.list().filter((entry) => id === undefined || entry.id === id);
+    if (id === undefined) await healAll(ground);
+    else {
+      const [entry] = found;
+      if (entry === undefined) throw new RingraftError('NOT_FOUND', `no fault ${id} is in force`);
+      await removeFault(ground, entry);
+    }
+    const ids = found.map((entry) => entry.id);
+    if (context.args.output === 'json') await write(io.out, json({ healed: ids }));
+    else await write(io.out, `healed ${ids.length === 0 ? 'nothing: no fault was in force' : ids.join(', ')}\n`);
+    return exitCodes.ok;
+  },
+};

@@ -1,0 +1,138 @@
+/** kvctl find: keys and values by what their values say, through an index. */
+import { RingraftError } from '../../../base/index.js';
+import { parseCount, shellWord } from '../../../base/text/index.js';
+import type { FindOptions, FoundItem, RingraftClient } from '../../../client/direct/index.js';
+import { type Asked, parseCondition, type Where } from '../../../protocol/indexes/index.js';
+import { exitCodes, JoinedWrites, json, write } from '../../terminal/index.js';
+import { type Arguments, type Command, flag, optionalText, texts } from '../frame/command.js';
+import type { Context } from '../frame/context.js';
+import { parserRules } from '../frame/yargs.js';
+import { prefixOption } from '../parts/prefix.js';
+import { availableOption, scanLevel } from '../parts/scan-level.js';
+import { itemPrinter } from '../parts/scan-output.js';
+import { advisedRead } from '../parts/without-majority.js';
+
+/** Several conditions are of one index: it has one order. */
+function whereOf(args: Arguments): { readonly where: Where; readonly asked: Asked } {
+  const [first, ...others] = texts(args, 'conditions').map(parseCondition) as [Asked, ...Asked[]];
+  const other = others.find(({ index }) => index !== first.index);
+  if (other !== undefined) {
+    const message = `one index answers: ask for ${first.index} or for ${other.index}, and filter what comes`;
+    throw new RingraftError('BAD_REQUEST', message);
+  }
+  const given = [first, ...others].flatMap((each) => Object.entries(each.conditions));
+  const twice = given.find(([name], at) => given.findIndex(([before]) => before === name) < at);
+  if (twice !== undefined) throw new RingraftError('BAD_REQUEST', `${first.index} is asked for the same twice`);
+  const conditions = Object.fromEntries(given);
+  return { where: { [first.index]: conditions }, asked: { index: first.index, conditions } };
+}
+
+function optionsOf(context: Context, args: Arguments): FindOptions {
+  const [prefix, after] = [optionalText(args, 'prefix'), optionalText(args, 'after')];
+  // KVCTL_LIMIT is the size of lists: it does not cap a count or a rank.
+  const isList = !flag(args, 'count') && args.rank === undefined;
+  const limit = isList || context.isTyped('limit') ? optionalText(args, 'limit') : undefined;
+  return {
+    ...scanLevel(context, args),
+    reverse: flag(args, 'reverse'),
+    keysOnly: flag(args, 'keysOnly'),
+    ...(prefix === undefined ? {} : { prefix: context.key(prefix) }),
+    ...(after ? { after } : {}),
+    ...(limit === undefined ? {} : { limit: parseCount(limit, '--limit', 1) }),
+  };
+}
+
+export const find: Command = advisedRead({
+  command: 'find <conditions..>',
+  describe: 'List keys and values by what an index has of them',
+  builder: (parser) =>
+    parser
+      // Without it only the last of them would count.
+      .parserConfiguration({ ...parserRules, 'duplicate-arguments-array': true })
+      .positional('conditions', {
+        type: 'string',
+        array: true,
+        describe: 'email=anna@example.org, age>=18, age=18..30, name=an*; email alone: all, in its order',
+      })
+      .option('prefix', prefixOption)
+      .option('limit', { alias: 'n', type: 'string', requiresArg: true, describe: 'At most so many' })
+      .option('after', { type: 'string', requiresArg: true, describe: 'Go on where the last page said' })
+      .option('reverse', { alias: 'r', type: 'boolean', describe: 'From the greatest value to the least' })
+      .option('keys-only', { alias: 'k', type: 'boolean', describe: 'Only the keys' })
+      .option('count', { type: 'boolean', describe: 'How many there are' })
+      .option('rank', { type: 'string', requiresArg: true, describe: 'How many come before this key' })
+      .option('available', availableOption)
+      .example('$0 find -b users email=anna@example.org', 'kvctl bucket index makes the index')
+      .example("$0 find -b users 'age>=18' --limit 10", 'in quotes: to a shell > is a file')
+      .example('$0 find -b scores points --reverse --limit 10', 'a leaderboard')
+      .example('$0 find -b scores points --reverse --rank anna', 'how many are ahead of anna'),
+  typedOnly: ['after', 'count', 'prefix', 'rank'],
+  async run(context, args) {
+    const { where, asked } = whereOf(args);
+    const options = optionsOf(context, args);
+    const rankOf = optionalText(args, 'rank');
+    if (flag(args, 'count') && rankOf !== undefined) {
+      throw new RingraftError('BAD_REQUEST', '--count prints one number, and takes no --rank');
+    }
+    const client = await context.connect();
+    if (flag(args, 'count')) return printCount(context, await client.findCount(context.args.bucket, where, options));
+    if (rankOf !== undefined) return printRank(context, client, where, rankOf, options);
+    let more: string | undefined;
+    const onMore = (after: string): void => {
+      more = after;
+    };
+    const items = client.find(context.args.bucket, where, { ...options, onMore });
+    const count = await printItems(context, items, flag(args, 'keysOnly'));
+    const { err, signal } = context.io;
+    if (more !== undefined) err.write(`there are more: --after ${shellWord(more)}\n`);
+    if (count === 0 && context.args.output !== 'json') err.write(`nothing found${hintFor(asked)}\n`);
+    return signal.aborted ? exitCodes.interrupted : exitCodes.ok;
+  },
+});
+
+/** Values may have the text of a number, which is another value. */
+function hintFor({ index, conditions: { eq } }: Asked): string {
+  if (eq === undefined || typeof eq === 'string') return '';
+  return `; the text ${eq} is written as '${index}="${eq}"'`;
+}
+
+async function printItems(context: Context, items: AsyncIterable<FoundItem>, keysOnly: boolean): Promise<number> {
+  const { out, signal } = context.io;
+  const printer = itemPrinter(context, context.args.output ?? 'table', keysOnly);
+  const writes = new JoinedWrites(out);
+  let count = 0;
+  let isWhole = false;
+  try {
+    for await (const item of items) {
+      if (signal.aborted) return count;
+      const isFull = writes.add(printer.add(item));
+      if (isFull !== undefined) await isFull;
+      count++;
+    }
+    isWhole = true;
+    return count;
+  } finally {
+    await writes.add(isWhole ? printer.end() : printer.breakOff());
+    await writes.flush();
+  }
+}
+
+async function printCount({ io, args }: Context, count: number): Promise<number> {
+  await write(io.out, args.output === 'json' ? json({ count }) : `${count}\n`);
+  return exitCodes.ok;
+}
+
+async function printRank(
+  context: Context,
+  client: RingraftClient,
+  where: Where,
+  key: string,
+  options: FindOptions,
+): Promise<number> {
+  const rank = await client.findRank(context.args.bucket, where, context.key(key), options);
+  const { io, args } = context;
+  if (args.output === 'json') await write(io.out, json(rank === undefined ? { found: false } : { found: true, rank }));
+  else if (rank === undefined) io.err.write(`kvctl: ${key} is not among them\n`);
+  else await write(io.out, `${rank}\n`);
+  return rank === undefined ? exitCodes.notFound : exitCodes.ok;
+}

@@ -1,0 +1,64 @@
+/** kvctl history: what was written under a key. */
+
+import { formatTime } from '../../../base/text/index.js';
+import type { KeptVersion } from '../../../client/direct/index.js';
+import { colorsFor, exitCodes, json, table, write } from '../../terminal/index.js';
+import { type Command, text } from '../frame/command.js';
+import type { Context } from '../frame/context.js';
+import {
+  keyFields,
+  readOptions,
+  reportMissing,
+  revisionOption,
+  servedFields,
+  valueFields,
+  warnIfStale,
+  withReadOptions,
+} from '../parts/key-options.js';
+import { typedMerging } from '../parts/merging-options.js';
+import { shownValue } from '../parts/shown.js';
+import { advisedRead } from '../parts/without-majority.js';
+
+const columns = [{ name: 'REVISION', right: true }, { name: 'WRITTEN' }, { name: 'OP' }, { name: 'VALUE' }];
+
+const rowOf = ({ revision, op, value, writtenAtMs }: KeptVersion): readonly (string | number)[] => [
+  revision,
+  writtenAtMs === undefined ? '-' : formatTime(writtenAtMs),
+  op,
+  op === 'put' ? shownValue(value) : '',
+];
+
+const itemOf = ({ value, ...version }: KeptVersion): object => ({
+  ...version,
+  ...(version.op === 'put' ? valueFields(value) : {}),
+});
+
+const lineOf = (context: Context, { revision, op, value }: KeptVersion): string =>
+  `${revision}\t${op}${op === 'put' ? `\t${context.valueText(value)}` : ''}\n`;
+
+export const history: Command = advisedRead({
+  command: 'history <key>',
+  describe: 'List the versions of a value that are kept, the newest last',
+  builder: (parser) =>
+    withReadOptions(parser.positional('key', { type: 'string', describe: 'The key' }))
+      .option('revision', { ...revisionOption, describe: 'None that is newer than this one' })
+      .example('$0 history -b settings theme', 'with deletions; the bucket says how many are kept')
+      .example('$0 history -b settings theme -o json', 'with whole values')
+      .example('$0 get -b settings theme --revision 7', 'one of them'),
+  typedOnly: [...typedMerging, 'revision'],
+  async run(context, args) {
+    const key = context.key(text(args, 'key'));
+    const client = await context.connect();
+    const found = await client.history(context.args.bucket, key, readOptions(context, args));
+    if (found === undefined) return reportMissing(context, text(args, 'key'));
+    warnIfStale(context, found);
+    const { versions, revision } = found;
+    const { out, env } = context.io;
+    const { output = 'table' } = context.args;
+    if (output === 'json') {
+      await write(out, json({ ...keyFields(key), versions: versions.map(itemOf), revision, ...servedFields(found) }));
+    } else if (output === 'raw') await write(out, versions.map((version) => lineOf(context, version)).join(''));
+    else await write(out, table(columns, versions.map(rowOf), colorsFor(out, env)));
+    return exitCodes.ok;
+  },
+});

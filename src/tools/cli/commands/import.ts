@@ -1,0 +1,423 @@
+/** kvctl import: what other programs and people wrote, as keys of a bucket. */
+import { createReadStream } from 'node:fs';
+import { stat } from 'node:fs/promises';
+import { resolve } from 'node:path';
+import { Readable } from 'node:stream';
+import { afterEffect, mapKey, messageOf, RingraftError } from '../../../base/index.js';
+import { counted, formatBytes, formatCount, parseCount } from '../../../base/text/index.js';
+import type { JetStreamEntry } from '../../../client/connection/index.js';
+import { parseSource, uniqueValuesOf } from '../../../protocol/indexes/index.js';
+import { isKeptUnique, type MapBucket } from '../../../protocol/wire/index.js';
+import {
+  Account,
+  Aside,
+  type Balance,
+  balanceText,
+  chosen,
+  DistinctKeys,
+  type Groups,
+  type ImportedRecord,
+  type ImportFormat,
+  type ImportOptions,
+  importFormats,
+  inGroups,
+  isBad,
+  leftOutReasons,
+  mergedKinds,
+  type Opened,
+  openRecords,
+  type Parsed,
+  type Quoting,
+  quotings,
+  refuseTextOptions,
+  type Stored,
+  storeRecords,
+  whole,
+  withoutKey,
+} from '../../import-export/index.js';
+import { exitCodes, json, type Progress, startProgress, write } from '../../terminal/index.js';
+import { type Arguments, type Command, flag, optionalText, texts } from '../frame/command.js';
+import type { Context } from '../frame/context.js';
+import { keyFields, valueFields } from '../parts/key-options.js';
+import { refuseUrls } from '../parts/local-file.js';
+import { bucketOf } from '../parts/merge-kind.js';
+
+async function openInput(context: Context, path: string | undefined): Promise<{ input: Readable; total?: number }> {
+  if (path === undefined || path === '-') return { input: Readable.from(context.io.in) };
+  try {
+    const found = await stat(path);
+    const input = createReadStream(path);
+    await new Promise((opened, reject) => input.once('open', opened).once('error', reject));
+    // A pipe or a device has no size.
+    return found.isFile() && found.size > 0 ? { input, total: found.size } : { input };
+  } catch (cause) {
+    throw new RingraftError('BAD_REQUEST', `cannot read ${path}: ${messageOf(cause)}`, { cause });
+  }
+}
+
+/** Bytes on their way, told to a progress bar. */
+async function* watched(input: Readable, progress: Progress): AsyncGenerator<Uint8Array> {
+  for await (const chunk of input as AsyncIterable<Uint8Array>) {
+    progress.advance(chunk.length);
+    yield chunk;
+  }
+}
+
+const optionalCount = (args: Arguments, name: string, option: string, min: number): number | undefined => {
+  const text = optionalText(args, name);
+  return text === undefined ? undefined : parseCount(text, option, min);
+};
+
+const optionalKey = (context: Context, args: Arguments, name: string): Buffer | undefined => {
+  const text = optionalText(args, name);
+  return text === undefined ? undefined : context.key(text);
+};
+
+function delimiterIn(args: Arguments): string | undefined {
+  const text = optionalText(args, 'delimiter');
+  if (text === '\\t' || text?.toLowerCase() === 'tab') return '\t';
+  if (text === undefined || /^[^"\\\r\n]+$/.test(text)) return text;
+  const rule = 'one or more characters without quotation mark, backslash and line end, or `tab`';
+  throw new RingraftError('BAD_REQUEST', `--delimiter is ${rule}, not ${JSON.stringify(text)}`);
+}
+
+/** What the work leaves to say at its end. */
+type Told = {
+  readonly notes: string[];
+  readonly account: Account;
+  /** Is called once keys are or may be stored, so that no later error says `happened: no`. */
+  readonly onEffect: () => void;
+};
+
+type Work = Told & {
+  readonly opened: Opened;
+  readonly records: Groups;
+  readonly aside: Aside | undefined;
+  /** Is given the key of every write. */
+  readonly keys: DistinctKeys;
+};
+
+function importOptions(context: Context, args: Arguments, { notes, account }: Told): ImportOptions {
+  return {
+    format: optionalText(args, 'format') as ImportFormat | undefined,
+    path: optionalText(args, 'file'),
+    encoding: optionalText(args, 'encoding'),
+    key: optionalText(args, 'key'),
+    value: optionalText(args, 'value'),
+    delimiter: delimiterIn(args),
+    quoting: optionalText(args, 'quoting') as Quoting | undefined,
+    hasHeading: args.header === undefined ? undefined : flag(args, 'header'),
+    columns: args.columns === undefined ? undefined : texts(args, 'columns').map((name) => name.trim()),
+    skipLines: optionalCount(args, 'skipLines', '--skip-lines', 0),
+    rows: optionalText(args, 'rows'),
+    keyEncoding: context.args.keyEncoding,
+    valueEncoding: context.args.valueEncoding,
+    redisDatabase: optionalCount(args, 'redisDatabase', '--redis-database', 0),
+    redisLeftOut: optionalText(args, 'redisLeftOut'),
+    nowMs: context.clock.wallMs(),
+    note: (text) => notes.push(text),
+    onLeftOut: (reason, rows) => {
+      account.countRead(rows);
+      account.leaveOut(reason, rows);
+    },
+  };
+}
+
+/** Numbered instead of lines. */
+async function* numbered(entries: AsyncIterable<JetStreamEntry>): AsyncGenerator<Parsed> {
+  let line = 0;
+  for await (const entry of entries) yield { ...entry, line: ++line };
+}
+
+async function runImport(context: Context, args: Arguments): Promise<number> {
+  let hasEffect = false;
+  const onEffect = (): void => {
+    hasEffect = true;
+  };
+  try {
+    return await importSource(context, args, { notes: [], account: new Account(), onEffect });
+  } catch (error) {
+    throw hasEffect ? afterEffect(error) : error;
+  }
+}
+
+async function importSource(context: Context, args: Arguments, told: Told): Promise<number> {
+  refuseUrls(args, ['file', 'skipErrors', 'redisLeftOut']);
+  const options = importOptions(context, args, told);
+  const outputs = [options.redisLeftOut, optionalText(args, 'skipErrors')].map((path) => path && resolve(path));
+  if (outputs[0] !== undefined && outputs[0] === outputs[1] && !outputs[0].startsWith('/dev/')) {
+    throw new RingraftError('BAD_REQUEST', '--skip-errors and --redis-left-out need a file each');
+  }
+  const natsBucket = optionalText(args, 'fromNatsKv');
+  if (natsBucket !== undefined) {
+    if (args.file !== undefined) throw new RingraftError('BAD_REQUEST', 'a file and --from-nats-kv: one of them');
+    refuseTextOptions('a bucket of JetStream', options);
+    const entries = context.jetStream(natsBucket, optionalText(args, 'fromServer'));
+    const progress = startProgress(context.io, 'importing', undefined, 'keys');
+    return importAll(
+      context,
+      args,
+      { what: `bucket ${natsBucket} of JetStream`, records: inGroups(numbered(entries)) },
+      progress,
+      told,
+    );
+  }
+  const { input, total } = await openInput(context, optionalText(args, 'file'));
+  const progress = startProgress(context.io, 'importing', total, 'bytes');
+  try {
+    const opened = await openRecords(watched(input, progress), options);
+    return await importAll(context, args, opened, progress, told);
+  } finally {
+    progress.stop();
+    input.destroy();
+  }
+}
+
+async function importAll(
+  context: Context,
+  args: Arguments,
+  opened: Opened,
+  progress: Progress,
+  told: Told,
+): Promise<number> {
+  const { err } = context.io;
+  const choice = {
+    fromLine: optionalCount(args, 'fromLine', '--from-line', 1) ?? 1,
+    prefix: optionalKey(context, args, 'prefix'),
+    addPrefix: optionalKey(context, args, 'addPrefix'),
+  };
+  const asidePath = optionalText(args, 'skipErrors');
+  const aside = asidePath === undefined ? undefined : await Aside.open(asidePath, optionalText(args, 'file'), opened);
+  const keys = await DistinctKeys.create();
+  let code: number | undefined;
+  try {
+    const all = whole(aside?.paced(opened.records) ?? opened.records, (text) => told.notes.push(text));
+    const work = { ...told, opened, records: chosen(all, choice, told.account), aside, keys };
+    code = flag(args, 'dryRun') ? await describe(context, work) : await store(context, args, work, progress);
+    return code;
+  } finally {
+    progress.stop();
+    keys.close();
+    for (const text of told.notes) err.write(`${text}\n`);
+    const hasAllRows = !flag(args, 'dryRun') && choice.fromLine === 1 && choice.prefix === undefined;
+    const isOk = code === exitCodes.ok;
+    const isIdle = told.account.isEmpty && !(isOk && (args.file ?? args.fromNatsKv) !== undefined);
+    await aside?.close(err, { hasStoredAll: isOk && hasAllRows, isIdle });
+  }
+}
+
+type Counts = Pick<Stored, 'stored' | 'replaced' | 'present' | 'expired'>;
+
+/** Of several writes of one key, the last has replaced the others. */
+function balanceOf({ account, keys, aside, notes }: Work, counts: Counts, isFinished: boolean): Balance {
+  const stored = keys.count();
+  if (keys.failure !== undefined) {
+    notes.push(`rows that were replaced may be counted as stored, since TMPDIR cannot be written: ${keys.failure}`);
+  }
+  const replaced = counts.replaced + counts.stored - stored;
+  const balance = account.balance({ ...counts, stored, replaced, putAside: aside?.count ?? 0 }, isFinished);
+  const outside = balance.leftOut[leftOutReasons.prefix];
+  if (outside !== undefined) notes.push(`left out: ${counted(outside, 'key')} that begin otherwise`);
+  return balance;
+}
+
+/** For `-o json`. Since 0.2, `present` and `expired` are there only where they are not 0. */
+function balanceFields({ present, expired, unfinished, ...others }: Balance): object {
+  return {
+    ...others,
+    ...Object.fromEntries(Object.entries({ present, expired, unfinished }).filter(([, rows]) => rows > 0)),
+  };
+}
+
+function uniqueValuesIn(bucket: MapBucket | undefined): ((record: ImportedRecord) => readonly string[]) | undefined {
+  const sources = (bucket?.indexes ?? []).filter(isKeptUnique).map(({ on }) => parseSource(on));
+  if (sources.length === 0) return undefined;
+  return ({ key, value }) =>
+    uniqueValuesOf(sources, key, value).flatMap(({ entries }, at) => entries.map((entry) => `${at} ${mapKey(entry)}`));
+}
+
+async function store(context: Context, args: Arguments, work: Work, progress: Progress): Promise<number> {
+  const { io } = context;
+  const { aside, records, keys } = work;
+  const client = await context.connect();
+  const maxRate = optionalCount(args, 'maxRate', '--max-rate', 1);
+  const started = performance.now();
+  const bucket = await bucketOf(context, client);
+  const merge = bucket?.merging?.kind;
+  const done = await storeRecords(client, context.args.bucket, records, {
+    timeoutMs: Math.max(context.timeoutMs, 30_000),
+    signal: io.signal,
+    putAside: aside?.take,
+    onStored: (stored) => {
+      for (const { key } of stored) keys.add(key);
+    },
+    ifAbsent: flag(args, 'ifAbsent'),
+    merge: mergedKinds.find((kind) => kind === merge),
+    holdsSiblings: merge === 'siblings',
+    uniqueValuesOf: uniqueValuesIn(bucket),
+    pace: maxRate === undefined ? undefined : { maxRate, pause: (ms) => context.pause(ms) },
+    wallMs: () => context.clock.wallMs(),
+  });
+  progress.stop();
+  const balance = balanceOf(work, done, done.failure === undefined && !io.signal.aborted);
+  const { stored, present, expired } = balance;
+  const hasEffect = stored > 0 || done.hasUnknownWrites;
+  if (hasEffect) work.onEffect();
+  const goOn = hasEffect ? howToGoOn(stored, done, balance.putAside > 0) : 'nothing was stored';
+  if (done.failure !== undefined) {
+    io.err.write(balance.read === 0 ? `${goOn}\n` : `${balanceText(balance)}\n${goOn}\n`);
+    throw done.failure;
+  }
+  const seconds = (performance.now() - started) / 1000;
+  if (context.args.output === 'json')
+    await write(io.out, json({ imported: stored, seconds, ...balanceFields(balance) }));
+  const rate = formatCount(stored / Math.max(seconds, 0.001));
+  io.err.write(`imported ${counted(stored, 'key')} in ${seconds.toFixed(1)} s (${rate}/s)\n${balanceText(balance)}\n`);
+  if (present > 0) io.err.write(`left as they were: ${counted(present, 'key')} that were there\n`);
+  if (expired > 0) io.err.write(`left out: ${counted(expired, 'key')} whose time to live was over\n`);
+  if (!io.signal.aborted) return exitCodes.ok;
+  io.err.write(`${goOn}\n`);
+  return exitCodes.interrupted;
+}
+
+function howToGoOn(stored: number, { allBefore, lastStoredLine, hasUnknownWrites }: Stored, hasAside: boolean): string {
+  if (stored === 0) return 'stopped: no record is confirmed as stored. To import the file again is safe';
+  const aside = hasAside ? ', with another file for --skip-errors' : '';
+  const from = allBefore > 1 ? `; --from-line ${allBefore} goes on from there${aside}` : '';
+  const line = `line ${formatCount(allBefore)}`;
+  const hasLater = lastStoredLine >= allBefore;
+  const later = `. Every record before ${line} is done, and some from there on ${hasLater ? 'are' : 'may be'} stored too`;
+  const which = hasLater || hasUnknownWrites ? later : `, all before ${line}`;
+  return `stopped: ${counted(stored, 'record')} stored${which}. To import the file again is safe${from}`;
+}
+
+const maxShownRecords = 3;
+
+const maxShownText = 60;
+
+/** What would be stored; asks nobody. */
+async function describe(context: Context, work: Work): Promise<number> {
+  const { opened, records, aside, keys } = work;
+  const first: ImportedRecord[] = [];
+  let [count, bytes, expired] = [0, 0, 0];
+  for await (const group of records) {
+    if (context.io.signal.aborted) return exitCodes.interrupted;
+    for (const record of group) {
+      if (isBad(record) || record.key.length === 0) {
+        const bad = isBad(record) ? record : withoutKey(record);
+        if (aside === undefined) throw bad.error;
+        aside.take(bad);
+        continue;
+      }
+      count++;
+      if (record.expiresAtMs !== undefined && record.expiresAtMs <= context.clock.wallMs()) expired++;
+      else keys.add(record.key);
+      bytes += record.key.length + record.value.length;
+      if (first.length < maxShownRecords) first.push(record);
+    }
+  }
+  const balance = balanceOf(work, { stored: count - expired, replaced: 0, present: 0, expired }, true);
+  const { out } = context.io;
+  const shown = (text: string): string => {
+    const written = JSON.stringify(text);
+    return written.length > maxShownText ? `${written.slice(0, maxShownText)}...` : written;
+  };
+  if (context.args.output === 'json') {
+    const some = first.map((record) => ({ ...keyFields(record.key), ...valueFields(record.value) }));
+    await write(out, json({ is: opened.what, records: count, bytes, first: some, ...balanceFields(balance) }));
+    return exitCodes.ok;
+  }
+  const lines = first.map(({ key, value }) => `  ${shown(context.keyText(key))} = ${shown(context.valueText(value))}`);
+  await write(out, `${opened.what}: ${counted(count, 'record')}, ${formatBytes(bytes)}\n${lines.join('\n')}\n`);
+  context.io.err.write(`${balanceText(balance, 'to store')}\nnothing was stored: --dry-run\n`);
+  return exitCodes.ok;
+}
+
+export const importCommand: Command = {
+  command: 'import [file]',
+  describe: 'Store many keys from a file of nearly any kind (standard input without one)',
+  builder: (parser) =>
+    parser
+      .positional('file', { type: 'string', describe: 'The file, also packed with gzip; - is standard input' })
+      .option('format', { choices: importFormats, describe: 'What it is, where content and name do not tell' })
+      .option('key', {
+        type: 'string',
+        requiresArg: true,
+        describe: 'The column (by name or number) or field with the keys',
+      })
+      .option('value', {
+        type: 'string',
+        requiresArg: true,
+        describe: 'The column or field with the values [default with --key: the whole row as JSON]',
+      })
+      .option('delimiter', {
+        type: 'string',
+        requiresArg: true,
+        describe: 'What separates the cells of a table [default: comma, semicolon, tab or |]',
+      })
+      .option('quoting', {
+        choices: quotings,
+        describe:
+          'How a table quotes cells; backslash is PostgreSQL and MySQL [default: csv; with tabs, none unless evident]',
+      })
+      .option('header', {
+        alias: 'heading',
+        type: 'boolean',
+        describe: 'The table has a heading; with --no-header its columns are 1, 2, ...',
+      })
+      .option('columns', {
+        type: 'string',
+        requiresArg: true,
+        describe: 'Names for a table without a heading: id,name',
+      })
+      .option('skip-lines', {
+        type: 'string',
+        requiresArg: true,
+        describe: 'So many lines above the table are not part of it',
+      })
+      .option('rows', {
+        type: 'string',
+        requiresArg: true,
+        describe: 'The field of a JSON object with the list of rows',
+      })
+      .option('encoding', {
+        type: 'string',
+        requiresArg: true,
+        describe: 'Of the text, such as windows-1252 [default: UTF-8, or what a byte-order mark says]',
+      })
+      .option('prefix', { alias: 'p', type: 'string', requiresArg: true, describe: 'Only keys that begin with this' })
+      .option('add-prefix', { type: 'string', requiresArg: true, describe: 'Put this before each key' })
+      .option('if-absent', { type: 'boolean', describe: 'Leave keys that are there as they are' })
+      .option('dry-run', { type: 'boolean', describe: 'Say what would be stored, and store nothing' })
+      .option('skip-errors', {
+        type: 'string',
+        requiresArg: true,
+        describe: 'Write records that are wrong to this file, and go on; its earlier content goes to FILE.~1~',
+      })
+      .option('from-line', { type: 'string', requiresArg: true, describe: 'Begin there, as after an interruption' })
+      .option('max-rate', { type: 'string', requiresArg: true, describe: 'Most records in a second' })
+      .option('redis-database', {
+        type: 'string',
+        requiresArg: true,
+        describe: 'Of a Redis file [default: the first with keys]',
+      })
+      .option('redis-left-out', {
+        type: 'string',
+        requiresArg: true,
+        describe: 'List each key of a Redis file that is left out, with the reason, in this file',
+      })
+      .option('from-nats-kv', {
+        type: 'string',
+        requiresArg: true,
+        describe: 'Instead of a file: a key-value bucket of JetStream',
+      })
+      .option('from-server', {
+        type: 'string',
+        requiresArg: true,
+        describe: 'Where that is [default: the NATS of the cluster]',
+      })
+      .example('$0 import -b cities cities.ndjson', '{"key":"...","value":"..."} a line; keyB64 and valueB64 for bytes')
+      .example('$0 import airports.csv --key iata --value name', 'a table with any columns')
+      .example('$0 import cities.txt --no-header --key 1 --value 2', 'a table without a heading'),
+  run: runImport,
+};

@@ -1,0 +1,59 @@
+/** kvctl incr: adds to a number without reading it first. */
+import { isRingraftError, RingraftError } from '../../../base/index.js';
+import { exitCodes, json, write } from '../../terminal/index.js';
+import { type Command, optionalText, text } from '../frame/command.js';
+import type { Context } from '../frame/context.js';
+import { keyFields, withRequestId, writeOptions } from '../parts/key-options.js';
+import { typedMerging, warnIfMissed, withMergingWrites, writtenFields } from '../parts/merging-options.js';
+import { shownValue } from '../parts/shown.js';
+
+function amountFrom(text: string | undefined): number {
+  if (text === undefined) return 1;
+  const amount = /^[+-]?\d{1,16}$/.test(text) ? Number(text) : Number.NaN;
+  if (!Number.isSafeInteger(amount)) throw new RingraftError('BAD_REQUEST', `not a whole number within 2^53: ${text}`);
+  return amount;
+}
+
+const wholeNumber = /^-?\d{1,16}$/;
+
+/** What the value is that cannot be added to; the refusal itself does not say. */
+async function withValue(context: Context, key: Buffer, refusal: unknown): Promise<unknown> {
+  if (!isRingraftError(refusal, 'BAD_REQUEST')) return refusal;
+  const client = await context.connect();
+  const found = await client.get(context.args.bucket, key, { timeoutMs: context.timeoutMs }).catch(() => undefined);
+  // A leaderless bucket has said itself what it takes.
+  if (found === undefined || found.context !== undefined) return refusal;
+  const value = shownValue(found.value);
+  const reason = wholeNumber.test(value)
+    ? `the sum would be beyond 2^53: the value is ${value}`
+    : `the value is not a whole number: ${JSON.stringify(value)}`;
+  return new RingraftError('BAD_REQUEST', `nothing was added, ${reason}`, { cause: refusal });
+}
+
+export const incr: Command = {
+  command: 'incr <key> [by]',
+  describe: 'Add to a number and print what it comes to',
+  builder: (parser) =>
+    withMergingWrites(withRequestId(parser))
+      .positional('key', { type: 'string', describe: 'The key; one that is not there counts from 0' })
+      .positional('by', { type: 'string', describe: 'The amount [default: 1]' })
+      .option('ttl', { type: 'string', requiresArg: true, describe: 'Forget the key after this long (10s, 5m, 1h)' })
+      .example('$0 incr visits', 'one more')
+      .example('$0 incr stock -- -5', 'five less')
+      .example('$0 incr visits --request-id order-17', 'counted once, however often it is run'),
+  typedOnly: typedMerging,
+  async run(context, args) {
+    const key = context.key(text(args, 'key'));
+    const by = amountFrom(optionalText(args, 'by'));
+    const client = await context.connect();
+    const added = client.incr(context.args.bucket, key, by, writeOptions(context, args));
+    const counted = await added.catch(async (error: unknown) => {
+      throw await withValue(context, key, error);
+    });
+    const { value } = counted;
+    const isJson = context.args.output === 'json';
+    await write(context.io.out, isJson ? json({ ...keyFields(key), value, ...writtenFields(counted) }) : `${value}\n`);
+    warnIfMissed(context, counted, 'stored on');
+    return exitCodes.ok;
+  },
+};

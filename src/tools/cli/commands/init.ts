@@ -1,0 +1,236 @@
+/** kvctl init: a configuration to begin with, and, with --secure, everything that NATS needs to let in only whom it knows. */
+import { existsSync, writeFileSync } from 'node:fs';
+import { dirname, join, resolve } from 'node:path';
+import { messageOf, pingSettings, RingraftError } from '../../../base/index.js';
+import { counted, shellWord } from '../../../base/text/index.js';
+import { loadConfig } from '../../../protocol/config/index.js';
+import {
+  applicationUser,
+  changeSecureDirectory,
+  createSecureDirectory,
+  fileNames,
+  grantText,
+  parseApplications,
+  refreshSecureDirectory,
+  type SecureChange,
+  type Secured,
+  type UserName,
+} from '../../security/index.js';
+import { exitCodes, json, write } from '../../terminal/index.js';
+import { type Arguments, type Command, flag, optionalText, texts } from '../frame/command.js';
+import type { Context } from '../frame/context.js';
+import { inKebabCase } from '../frame/yargs.js';
+import { defaultPort, firstConfig, knownConfig, parseHost, portOf } from '../parts/first-config.js';
+import { reportRefreshed } from '../parts/refreshed-rights.js';
+import { ordersAfter, type ServerOrders } from '../parts/server-orders.js';
+
+const changes = ['addApp', 'removeApp', 'rotateKey', 'renewCertificate'] as const;
+
+/** Returns the path if it wrote the file. The cluster does not need the file, so a failure is only a warning. */
+function writeServerConfig({ configPath, io }: Context, port: number): string | undefined {
+  const path = join(dirname(configPath), fileNames.server);
+  if (existsSync(path)) {
+    io.err.write(`kept ${path} as it is\n`);
+    return undefined;
+  }
+  const text = `# Written by kvctl init, for servers that you start yourself.\nport: ${port}\n\n${pingSettings}`;
+  try {
+    writeFileSync(path, text, { flag: 'wx' });
+  } catch (error) {
+    io.err.write(`warning: could not write ${path}: ${messageOf(error)}\n`);
+    return undefined;
+  }
+  io.err.write(`wrote ${path}, for servers that you start yourself\n`);
+  return path;
+}
+
+/** Without --secure: the configuration, and settings for nats-server unless it has a file there. */
+async function writePlain(context: Context, args: Arguments): Promise<void> {
+  const { configPath, io } = context;
+  if (existsSync(configPath) && !flag(args, 'force')) {
+    throw new RingraftError('CONFLICT', `${configPath} is there already; --force writes it anew`);
+  }
+  const hosts = texts(args, 'host').map(parseHost);
+  const servers = (hosts.length === 0 ? ['127.0.0.1'] : hosts).map((host) => `nats://${host}:${portOf(args)}`);
+  const config = { ...firstConfig(context, args, undefined), nats: { servers } };
+  writeFileSync(configPath, `${JSON.stringify(config, null, 2)}\n`);
+  const next = ['kvctl up'];
+  const serverConfig = writeServerConfig(context, portOf(args));
+  if (context.args.output === 'json') await write(io.out, json({ config: configPath, serverConfig, next }));
+  else await write(io.out, `wrote ${configPath}; ${next[0]} starts the cluster on this machine\n`);
+}
+
+/** rotate-key takes an application's name; node and admin are the other two users. */
+const userOf = (name: string): UserName => (name === 'node' || name === 'admin' ? name : applicationUser(name));
+
+function changeOf(args: Arguments): SecureChange | undefined {
+  const hosts = texts(args, 'host').map(parseHost);
+  if (changes.every((name) => args[name] === undefined)) return undefined;
+  return {
+    add: parseApplications(texts(args, 'addApp')),
+    remove: texts(args, 'removeApp'),
+    rotate: texts(args, 'rotateKey').map(userOf),
+    renewCertificate: flag(args, 'renewCertificate'),
+    hosts: hosts.length === 0 ? undefined : hosts,
+  };
+}
+
+function checkChange(args: Arguments): void {
+  const made = ['app', 'port', 'nodes', 'jetstreamDomain', 'force'].find((name) => args[name] !== undefined);
+  if (made === undefined) return;
+  const hows: Readonly<Record<string, string>> = {
+    app: '--app makes a directory, a change keeps it: use --add-app',
+    jetstreamDomain: `the directory has a ${fileNames.nodes}: set jetstreamDomain there, and --refresh adds the rights`,
+  };
+  const how = hows[made] ?? `--${made} makes a directory, a change keeps it: use --force without it`;
+  throw new RingraftError('BAD_REQUEST', how);
+}
+
+async function create(context: Context, args: Arguments, directory: string): Promise<Secured> {
+  const applications = parseApplications(texts(args, 'app'));
+  const known = knownConfig(context);
+  const config = firstConfig(context, args, known, applications);
+  if (known !== undefined) context.io.err.write(`securing the cluster of ${context.configPath}\n`);
+  const state = {
+    cluster: config.cluster,
+    subjectPrefix: config.subjectPrefix ?? 'kv',
+    hosts: texts(args, 'host').map(parseHost),
+    port: portOf(args),
+    applications,
+  };
+  const how = { nowMs: context.clock.wallMs(), force: flag(args, 'force') };
+  const secured = await createSecureDirectory(directory, state, config, how);
+  loadConfig(join(directory, fileNames.nodes));
+  return secured;
+}
+
+function nextAfterCreation({ directory }: Secured, nodes: readonly string[]): readonly string[] {
+  const file = (name: string): string => shellWord(join(directory, name));
+  return [
+    `nats-server -c ${file(fileNames.server)}`,
+    ...nodes.map((id) => `kvd --config ${file(fileNames.nodes)} --node ${id}`),
+    `kvctl -c ${file('admin.config.json')} cluster status`,
+  ];
+}
+
+/** An application has a subject for each operation and bucket, which is too much to read. */
+function rightsOf({ name, publish }: Secured['users'][number], { state }: Secured): string {
+  const application = state.applications.find((each) => applicationUser(each.name) === name);
+  if (application === undefined) return publish.join(' ');
+  return `the operations on ${application.grants.map(grantText).join(' ')} (${fileNames.server} lists the subjects)`;
+}
+
+async function report(context: Context, secured: Secured, { hint, next, notes }: ServerOrders): Promise<void> {
+  const { directory, files, users, needsRestart } = secured;
+  if (context.args.output === 'json') {
+    await write(context.io.out, json({ directory, files, users, next, needsRestart }));
+    return;
+  }
+  const lines = [
+    `wrote ${counted(files.length, 'file')} in ${directory}:`,
+    ...files.map((name) => `  ${name}`),
+    'users, and where they may publish:',
+    ...users.map((user) => `  ${user.name}: ${rightsOf(user, secured)}`),
+    hint,
+    ...next.map((command) => `  ${command}`),
+    ...notes,
+  ];
+  await write(context.io.out, `${lines.join('\n')}\n`);
+}
+
+/** The other changes write every right anew. */
+async function refresh(context: Context, args: Arguments, directory: string): Promise<void> {
+  const other = ['app', 'host', 'port', 'nodes', 'jetstreamDomain', 'force', ...changes].find(
+    (name) => args[name] !== undefined,
+  );
+  if (other !== undefined) {
+    throw new RingraftError(
+      'BAD_REQUEST',
+      `--refresh updates rights and changes nothing else: leave out --${inKebabCase(other)}`,
+    );
+  }
+  await reportRefreshed(context, refreshSecureDirectory(directory));
+}
+
+async function secure(context: Context, args: Arguments, directory: string): Promise<void> {
+  if (flag(args, 'refresh')) return refresh(context, args, directory);
+  const change = changeOf(args);
+  if (change === undefined) {
+    const secured = await create(context, args, directory);
+    const nodes = loadConfig(join(directory, fileNames.nodes)).nodes.map(({ id }) => id);
+    const hint = `next, or all of it on this machine with \`kvctl up --secure ${shellWord(directory)}\`:`;
+    const notes = secured.needsRestart
+      ? ['stop a server and nodes that run with the files there were: it goes on letting their users in']
+      : [];
+    await report(context, secured, { hint, next: nextAfterCreation(secured, nodes), notes });
+    return;
+  }
+  checkChange(args);
+  const secured = await changeSecureDirectory(directory, change, context.clock.wallMs());
+  const buckets = loadConfig(join(directory, fileNames.nodes)).buckets.map(({ name }) => name);
+  for (const { bucket } of change.add.flatMap(({ grants }) => grants)) {
+    if (!buckets.includes(bucket)) context.io.err.write(`note: the configuration has no bucket ${bucket}\n`);
+  }
+  await report(context, secured, ordersAfter(secured));
+}
+
+export const init: Command = {
+  command: 'init',
+  describe: 'Write a configuration to begin with; with --secure also keys, certificates and permissions',
+  builder: (parser) =>
+    parser
+      .option('secure', {
+        type: 'string',
+        requiresArg: true,
+        describe: 'Write everything a secured cluster needs here',
+      })
+      .option('app', {
+        type: 'string',
+        requiresArg: true,
+        describe: 'An application and what it may use: NAME:bucket[,bucket.prefix.>...] (repeatable)',
+      })
+      .option('host', {
+        type: 'string',
+        requiresArg: true,
+        describe: 'Name or address of nats-server (repeatable) [default: this machine]',
+      })
+      .option('port', { type: 'string', requiresArg: true, describe: `Port of nats-server [default: ${defaultPort}]` })
+      .option('nodes', { type: 'string', requiresArg: true, describe: 'Names of the nodes, or how many' })
+      .option('jetstream-domain', {
+        type: 'string',
+        requiresArg: true,
+        describe: "JetStream domain under which clients of JetStream's key-value buckets are served",
+      })
+      .option('force', { type: 'boolean', describe: 'Write it anew: keys there were open nothing any more' })
+      .option('add-app', {
+        type: 'string',
+        requiresArg: true,
+        describe: 'As --app, for a directory there is: a new application, or other buckets for it (repeatable)',
+      })
+      .option('remove-app', { type: 'string', requiresArg: true, describe: 'Take an application out (repeatable)' })
+      .option('rotate-key', {
+        type: 'string',
+        requiresArg: true,
+        describe: 'A new key for node, admin or an application (repeatable)',
+      })
+      .option('renew-certificate', { type: 'boolean', describe: 'A new certificate for the server, by the same CA' })
+      .option('refresh', {
+        type: 'boolean',
+        describe: 'Replace the rights that an older version wrote with current ones',
+      })
+      .example('$0 init', 'cluster.config.json for three nodes')
+      .example('$0 init --secure secure --app shop:orders,carts', 'and one application with two buckets')
+      .example('$0 init --secure secure --add-app "web:carts.web.>"', 'one more, for keys that begin with "web."'),
+  async run(context, args) {
+    const directory = optionalText(args, 'secure');
+    if (directory === undefined) {
+      const idle = ['app', 'refresh', ...changes].find((name) => args[name] !== undefined);
+      if (idle !== undefined)
+        throw new RingraftError('BAD_REQUEST', `--${inKebabCase(idle)} goes with --secure DIRECTORY`);
+      await writePlain(context, args);
+    } else {
+      await secure(context, args, resolve(directory));
+    }
+    return exitCodes.ok;
+  },
+};

@@ -1,0 +1,30 @@
+/** kvctl lease grant: a lease begins. */
+
+import { parseDuration } from '../../../../base/text/index.js';
+import { exitCodes, json, write } from '../../../terminal/index.js';
+import { type Command, text } from '../../frame/command.js';
+import { keyFields } from '../../parts/key-options.js';
+
+export const grant: Command = {
+  command: 'grant <name> <ttl>',
+  describe: 'Begin a lease, which ends when nobody renews it in time',
+  builder: (parser) =>
+    parser
+      .positional('name', { type: 'string', describe: 'Its name, with a {tag} that its keys share' })
+      .positional('ttl', { type: 'string', describe: 'How long it lasts without renewal (10s, 5m)' })
+      .example(
+        "$0 lease grant '{mail}/worker' 30s",
+        "then: kvctl put '{mail}/address' 10.0.0.7 --lease '{mail}/worker'",
+      ),
+  async run(context, args) {
+    const name = context.key(text(args, 'name'));
+    const client = await context.connect();
+    const { bucket } = context.args;
+    const { revision } = await client.grant(bucket, name, parseDuration(text(args, 'ttl')), {
+      timeoutMs: context.timeoutMs,
+    });
+    const isJson = context.args.output === 'json';
+    await write(context.io.out, isJson ? json({ ...keyFields(name), revision }) : `revision ${revision}\n`);
+    return exitCodes.ok;
+  },
+};

@@ -1,0 +1,49 @@
+/** kvctl lease ls: the leases of a bucket. */
+
+import { formatAge } from '../../../../base/text/index.js';
+import { colorsFor, exitCodes, json, table, write } from '../../../terminal/index.js';
+import type { Command } from '../../frame/command.js';
+import { keyFields } from '../../parts/key-options.js';
+
+const columns = [
+  { name: 'NAME' },
+  { name: 'REVISION', right: true },
+  { name: 'LEFT', right: true },
+  { name: 'OF', right: true },
+  { name: 'KEYS', right: true },
+];
+
+export const ls: Command = {
+  command: ['ls', 'list'],
+  describe: 'List the leases of a bucket',
+  builder: (parser) => parser.example('$0 lease ls -b jobs', 'how long each has left, and how many keys hang on it'),
+  async run(context) {
+    const { io, timeoutMs, args } = context;
+    const client = await context.connect();
+    const { id } = await client.bucketNamed(args.bucket);
+    const { map } = await client.map(timeoutMs);
+    const nodes = [
+      ...new Set(map.shards.flatMap(({ replicas, leaving }) => [...replicas.map(({ nodeId }) => nodeId), ...leaving])),
+    ];
+    const answers = await Promise.allSettled(nodes.map((node) => client.leases(node, id, timeoutMs)));
+    const heard = answers.flatMap((answer) => (answer.status === 'fulfilled' ? [answer.value] : []));
+    const leases = heard
+      .flatMap((answer) => answer.leases)
+      .map(({ name, ...facts }) => ({ name: Buffer.from(name, 'base64'), ...facts }))
+      .sort((one, other) => Buffer.compare(one.name, other.name));
+    const silent = nodes.filter((_, at) => answers[at]?.status === 'rejected');
+    if (args.output === 'json') {
+      const shown = leases.map(({ name, ...facts }) => ({ ...keyFields(name), ...facts }));
+      await write(io.out, json({ bucket: args.bucket, leases: shown, silent }));
+    } else {
+      const rows = leases.map(({ name, revision, leftMs, grantedMs, keyCount }) => [
+        ...[context.keyText(name), String(revision)],
+        ...[formatAge(leftMs), formatAge(grantedMs), String(keyCount)],
+      ]);
+      await write(io.out, table(columns, rows, colorsFor(io.out, io.env)));
+    }
+    if (silent.length > 0) io.err.write(`kvctl: no answer from ${silent.join(', ')}: leases may be missing\n`);
+    if (heard.some(({ more }) => more)) io.err.write('kvctl: there are more leases than can be listed\n');
+    return exitCodes.ok;
+  },
+};

@@ -1,0 +1,43 @@
+/** kvctl mirror create: a new bucket that follows one of another cluster. */
+import { shownBucket } from '../../../../client/admin/index.js';
+import { createMirror } from '../../../../client/mirror/index.js';
+import { type MergeKind, mergeKinds } from '../../../../protocol/wire/index.js';
+import { exitCodes, json, write } from '../../../terminal/index.js';
+import { type Command, optionalText, text } from '../../frame/command.js';
+import { nameArgument } from '../../parts/bucket-settings.js';
+import { orderPartsOf } from '../../parts/mirrors.js';
+
+export const create: Command = {
+  command: 'create <name>',
+  describe: 'Let a bucket follow one of another cluster; a leaderless one may be written on both sites',
+  builder: (parser) =>
+    nameArgument(parser)
+      .option('from', {
+        type: 'string',
+        demandOption: true,
+        describe: 'The other cluster: a name among "remotes" in the configuration of the nodes, or its NATS servers',
+      })
+      .option('source', { type: 'string', describe: 'The bucket there, where it has another name' })
+      .option('merge', {
+        choices: mergeKinds,
+        requiresArg: true,
+        describe: 'Of a leaderless bucket that is new here: how it merges there',
+      })
+      .example('$0 mirror create orders --from paris', 'each change of orders in paris is here a moment later'),
+  async run(context, args) {
+    const name = text(args, 'name');
+    const from = text(args, 'from');
+    const bucket = optionalText(args, 'source') ?? name;
+    const { io } = context;
+    const merge = optionalText(args, 'merge') as MergeKind | undefined;
+    const made = await createMirror(await orderPartsOf(context), { name, mirror: { from, bucket }, merge });
+    const isShared = made.bucket.merging !== undefined;
+    const next = isShared
+      ? `both sites may write it once that one follows this one, too: run there\n  kvctl mirror create ${bucket} --from <this cluster>${name === bucket ? '' : ` --source ${name}`}`
+      : 'kvctl mirror status says how far it is';
+    const line = `bucket ${name} follows bucket ${bucket} of ${from}; ${next}\n`;
+    const data = { cluster: context.cluster, epoch: made.epoch, bucket: shownBucket(made.bucket) };
+    await write(io.out, context.args.output === 'json' ? json(data) : line);
+    return exitCodes.ok;
+  },
+};

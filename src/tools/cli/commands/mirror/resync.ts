@@ -1,0 +1,33 @@
+/** kvctl mirror resync: a mirror copies its source again, whatever history that has now. */
+import { checkResync, resyncMirror } from '../../../../client/mirror/index.js';
+import { exitCodes, json, write } from '../../../terminal/index.js';
+import { type Command, flag, text } from '../../frame/command.js';
+import { confirmed } from '../../frame/confirm.js';
+import { nameArgument } from '../../parts/bucket-settings.js';
+import { askMirror, orderPartsOf } from '../../parts/mirrors.js';
+
+export const resync: Command = {
+  command: 'resync <name>',
+  describe: 'Replace the data of a mirror with what its source has now, also after the source has diverged',
+  builder: (parser) =>
+    nameArgument(parser)
+      .option('yes', { alias: 'y', type: 'boolean', describe: 'Do not ask' })
+      .example('$0 mirror resync orders --yes', 'keys that only the mirror has are deleted'),
+  async run(context, args) {
+    const name = text(args, 'name');
+    const { io } = context;
+    const bucket = await askMirror(context, name);
+    checkResync(bucket);
+    const { from, bucket: source } = bucket.mirror;
+    const question = `Replace the data of ${name} with what ${source} of ${from} has now? Keys that only the mirror has are deleted for good.`;
+    if (!flag(args, 'yes') && !(await confirmed(io, question))) {
+      io.err.write('nothing was changed\n');
+      return io.signal.aborted ? exitCodes.interrupted : exitCodes.error;
+    }
+    await resyncMirror(await orderPartsOf(context), bucket);
+    const line = `bucket ${name} copies bucket ${source} of ${from} again; kvctl mirror status says how far it is\n`;
+    const data = { cluster: context.cluster, bucket: name, from, source };
+    await write(io.out, context.args.output === 'json' ? json(data) : line);
+    return exitCodes.ok;
+  },
+};

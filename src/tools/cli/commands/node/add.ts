@@ -1,0 +1,124 @@
+/** kvctl node add: a further node on this machine joins the cluster. */
+import { RingraftError } from '../../../../base/index.js';
+import { counted, parseWeight, parseZone } from '../../../../base/text/index.js';
+import { askView, movesLeft, nodeIn, waitUntil } from '../../../../client/admin/index.js';
+import type { RingraftClient } from '../../../../client/direct/index.js';
+import type { NodeView } from '../../../../protocol/wire/index.js';
+import type { LocalNode } from '../../../local-cluster/index.js';
+import {
+  forgetNode,
+  recordAdded,
+  recordRemoved,
+  startLocalNode,
+  stoppedByItself,
+} from '../../../local-cluster/index.js';
+import { exitCodes, startGauge } from '../../../terminal/index.js';
+import { type Command, text } from '../../frame/command.js';
+import type { Context } from '../../frame/context.js';
+import { controlOf, requireLocal } from '../../parts/local-cluster.js';
+import { nodeArgument, nodeOf, report } from '../../parts/node-options.js';
+import { startElsewhere } from '../../parts/node-process.js';
+import { waitAsked, waitOptions } from '../../parts/waiting.js';
+
+/** A node that joins is taken in within seconds, or something is wrong. */
+const joinTimeoutMs = 60_000;
+
+/** A manager that has just taken a node in needs a moment to plan: so often nothing must be left to move. */
+const settledLooks = 8;
+
+/** Its process; starts it unless it runs already, from an earlier attempt. */
+function startJoining(context: Context, id: string, zone: string, weight: number): LocalNode {
+  const { local, processes, stateDirectory } = context;
+  const running = local?.nodes.find((node) => node.id === id);
+  if (running !== undefined && processes.isRunning(running)) return running;
+  recordAdded(stateDirectory, { id, zone, weight });
+  return startLocalNode(controlOf(context), id);
+}
+
+/** undefined after Ctrl-C. A node that dies instead is forgotten. */
+async function untilMember(
+  context: Context,
+  client: RingraftClient,
+  started: LocalNode,
+): Promise<NodeView | undefined> {
+  const { id } = started;
+  const gauge = startGauge(context.io, `node ${id}`, '');
+  let hasDied = false;
+  let member: NodeView | undefined;
+  const look = async (): Promise<boolean> => {
+    hasDied = !context.processes.isRunning(started);
+    if (hasDied) return true;
+    member = nodeIn(await askView(client, context.timeoutMs), id);
+    gauge.show(0, undefined, member === undefined ? 'asks to be taken in' : `is ${member.liveness}`);
+    return member?.liveness === 'alive';
+  };
+  const unmet = () => `node ${id} runs, but the cluster has not taken it in; it goes on asking`;
+  const onSilence = (reason: string): void => gauge.show(0, undefined, reason);
+  const isDone = await waitUntil(context, { unmet, timeoutMs: joinTimeoutMs, look, onSilence }).finally(gauge.stop);
+  if (!hasDied) return isDone ? member : undefined;
+  recordRemoved(context.stateDirectory, id);
+  forgetNode(context.stateDirectory, id);
+  throw stoppedByItself(context.stateDirectory, id);
+}
+
+/** Until nothing is left to move. False after Ctrl-C. */
+async function untilSettled(context: Context, client: RingraftClient, id: string, timeoutMs: number | undefined) {
+  const gauge = startGauge(context.io, `moving replicas to ${id}`, 'replicas');
+  let total = 0;
+  let settled = 0;
+  const look = async (): Promise<boolean> => {
+    const left = movesLeft(await askView(client, context.timeoutMs));
+    total = Math.max(total, left);
+    settled = left === 0 ? settled + 1 : 0;
+    if (total > 0) gauge.show(total - left, total, '');
+    return settled >= settledLooks;
+  };
+  const unmet = () => 'replicas are still being moved; they go on';
+  const onSilence = (reason: string): void => gauge.show(0, undefined, reason);
+  return waitUntil(context, { unmet, timeoutMs, look, onSilence }).finally(gauge.stop);
+}
+
+export const add: Command = {
+  command: 'add <node>',
+  describe: 'Start a further node on this machine; it joins the cluster',
+  builder: (parser) =>
+    waitOptions(nodeArgument(parser), 'Stay until replicas have been moved to it')
+      .option('zone', { type: 'string', default: 'default', requiresArg: true, describe: 'Its zone' })
+      .option('weight', { type: 'string', default: '1', requiresArg: true, describe: 'Its share of replicas' })
+      .example('$0 node add n4 --zone z4', 'a fourth node; replicas move to it by themselves')
+      .example('$0 node add n4 --zone z4 --weight 2 --wait', 'and stay until they have'),
+  async run(context, args) {
+    const node = nodeOf(args);
+    const zone = parseZone(text(args, 'zone'), '--zone');
+    const weight = parseWeight(text(args, 'weight'), '--weight');
+    const wait = waitAsked(args);
+    const { io, timeoutMs } = context;
+    requireLocal(context, `${startElsewhere} with --join --cluster NAME --nats URL --node ${node} --zone ${zone}`);
+    const client = await context.connect();
+    // Before anything is started: there must be somebody to take it in.
+    if (nodeIn(await askView(client, timeoutMs), node) !== undefined) {
+      throw new RingraftError('CONFLICT', `${node} is in the cluster already; \`kvctl node start ${node}\` starts it`);
+    }
+    const member = await untilMember(context, client, startJoining(context, node, zone, weight));
+    if (member === undefined) {
+      io.err.write(`the order stays in force: ${node} runs and goes on asking to be taken in\n`);
+      return exitCodes.interrupted;
+    }
+    if (wait !== undefined && !(await untilSettled(context, client, node, wait.timeoutMs))) {
+      io.err.write(`the order stays in force: ${node} is in the cluster, replicas go on being moved\n`);
+      return exitCodes.interrupted;
+    }
+    const { epoch, nodes } = await askView(client, timeoutMs);
+    const replicas = nodes.find(({ id }) => id === node)?.replicas ?? 0;
+    const line = `${node} is in the cluster (zone ${member.zone}, weight ${member.weight}, epoch ${epoch})`;
+    const holds =
+      wait === undefined ? '; replicas move to it by themselves' : `, ${counted(replicas, 'replica')} on it`;
+    const { zone: itsZone, weight: itsWeight } = member;
+    await report(
+      context,
+      { node, zone: itsZone, weight: itsWeight, epoch, replicas, settled: wait !== undefined },
+      `${line}${holds}`,
+    );
+    return exitCodes.ok;
+  },
+};

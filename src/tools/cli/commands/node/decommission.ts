@@ -1,0 +1,97 @@
+/** kvctl node decommission: a node leaves the cluster for good. */
+import { isRingraftError, RingraftError } from '../../../../base/index.js';
+import { askView, nodeIn, order, waitUntil } from '../../../../client/admin/index.js';
+import type { RingraftClient } from '../../../../client/direct/index.js';
+import type { ManagerRequest } from '../../../../protocol/wire/index.js';
+import { recordRemoved } from '../../../local-cluster/index.js';
+import { exitCodes } from '../../../terminal/index.js';
+import { type Command, flag } from '../../frame/command.js';
+import type { Context } from '../../frame/context.js';
+import { leavingGauge, problemTeller, toGo } from '../../parts/leaving.js';
+import { nodeArgument, nodeOf, report } from '../../parts/node-options.js';
+import { waitAsked, waitOptions } from '../../parts/waiting.js';
+
+type Decommission = Extract<ManagerRequest, { readonly op: 'decommission' }>;
+
+/** The epoch without the node; undefined while it still holds something. */
+async function tryDecommission(client: RingraftClient, request: Decommission, timeoutMs: number) {
+  try {
+    return await order(client, request, timeoutMs);
+  } catch (error) {
+    if (isRingraftError(error, 'BUSY')) return undefined;
+    throw error;
+  }
+}
+
+/** The epoch without the node; undefined after Ctrl-C. */
+async function untilRemoved(
+  context: Context,
+  client: RingraftClient,
+  request: Decommission,
+  timeoutMs: number | undefined,
+): Promise<number | undefined> {
+  const { node: id } = request;
+  const gauge = leavingGauge(context, `draining ${id}`);
+  const tell = problemTeller(context);
+  let epoch: number | undefined;
+  const look = async (): Promise<boolean> => {
+    const view = await askView(client, context.timeoutMs);
+    const node = nodeIn(view, id);
+    if (node === undefined) {
+      epoch ??= view.epoch;
+      return true;
+    }
+    if (node.condition === 'up') throw new RingraftError('CONFLICT', `${id} is up again: somebody recommissioned it`);
+    tell(view.problems);
+    gauge.look(node);
+    if (toGo(node) === 0) epoch = await tryDecommission(client, request, context.timeoutMs);
+    return epoch !== undefined;
+  };
+  const unmet = () => `node ${id} holds replicas still; they go on being moved away, but it is not removed then`;
+  try {
+    const isDone = await waitUntil(context, { unmet, timeoutMs, look, onSilence: gauge.silent });
+    return isDone ? epoch : undefined;
+  } finally {
+    gauge.stop();
+  }
+}
+
+export const decommission: Command = {
+  command: 'decommission <node>',
+  describe: 'Take a node out of the cluster for good; one that holds something is drained first',
+  builder: (parser) =>
+    waitOptions(nodeArgument(parser), 'Stay until it is out')
+      .option('force', { type: 'boolean', describe: 'It will not come back: replace it at once, do not wait for it' })
+      .example('$0 node decommission n4 --wait', 'drains it, then removes it')
+      .example('$0 node decommission n2 --force --wait', 'its machine is gone'),
+  async run(context, args) {
+    const node = nodeOf(args);
+    const wait = waitAsked(args);
+    const { io, timeoutMs } = context;
+    const client = await context.connect();
+    const request: Decommission = { op: 'decommission', node, ...(flag(args, 'force') ? { force: true } : {}) };
+    let epoch = await tryDecommission(client, request, timeoutMs);
+    if (epoch === undefined && wait === undefined) {
+      const next = `\`kvctl node decommission ${node} --wait\` stays and removes it then`;
+      throw new RingraftError('BUSY', `${node} still holds replicas and is being drained: ${next}`);
+    }
+    epoch ??= await untilRemoved(context, client, request, wait?.timeoutMs);
+    if (epoch === undefined) {
+      const how = `\`kvctl node decommission ${node}\` removes it once it is drained, \`recommission\` ends it`;
+      io.err.write(`the order stays in force: ${node} goes on draining; ${how}\n`);
+      return exitCodes.interrupted;
+    }
+    const runs = forgetLocally(context, node);
+    const next = runs ? `; \`kvctl node stop ${node}\` ends its process` : '';
+    await report(context, { node, epoch, removed: true }, `${node} is out of the cluster (epoch ${epoch})${next}`);
+    return exitCodes.ok;
+  },
+};
+
+/** So that `kvctl up` does not bring it back. True: its process still runs. */
+function forgetLocally({ local, stateDirectory, processes }: Context, id: string): boolean {
+  const found = local?.nodes.find((each) => each.id === id);
+  if (local === undefined) return false;
+  recordRemoved(stateDirectory, id);
+  return found !== undefined && processes.isRunning(found);
+}

@@ -1,0 +1,60 @@
+/** kvctl node drain: a node hands over all it holds, so that it can be stopped. */
+import { RingraftError } from '../../../../base/index.js';
+import { askView, nodeIn, order, waitUntil } from '../../../../client/admin/index.js';
+import type { RingraftClient } from '../../../../client/direct/index.js';
+import { exitCodes } from '../../../terminal/index.js';
+import type { Command } from '../../frame/command.js';
+import type { Context } from '../../frame/context.js';
+import { leavingGauge, problemTeller } from '../../parts/leaving.js';
+import { nodeArgument, nodeOf, report } from '../../parts/node-options.js';
+import { waitAsked, waitOptions } from '../../parts/waiting.js';
+
+/** False after Ctrl-C. */
+async function untilDrained(context: Context, client: RingraftClient, id: string, timeoutMs: number | undefined) {
+  const gauge = leavingGauge(context, `draining ${id}`);
+  const tell = problemTeller(context);
+  const look = async (): Promise<boolean> => {
+    const view = await askView(client, context.timeoutMs);
+    const node = nodeIn(view, id);
+    // Removed: it holds nothing any more.
+    if (node === undefined) return true;
+    if (node.condition === 'up') throw new RingraftError('CONFLICT', `${id} is up again: somebody recommissioned it`);
+    tell(view.problems);
+    gauge.look(node);
+    return node.condition === 'drained';
+  };
+  const unmet = () => `node ${id} holds replicas still; they go on being moved away`;
+  try {
+    return await waitUntil(context, { unmet, timeoutMs, look, onSilence: gauge.silent });
+  } finally {
+    gauge.stop();
+  }
+}
+
+export const drain: Command = {
+  command: 'drain <node>',
+  describe: 'Move every replica and leadership away from a node; then it can be stopped',
+  builder: (parser) =>
+    waitOptions(nodeArgument(parser), 'Stay until it holds nothing')
+      .example('$0 node drain n2 --wait', 'then n2 may be stopped for as long as you like')
+      .example('$0 node recommission n2', 'when it is back'),
+  async run(context, args) {
+    const node = nodeOf(args);
+    const wait = waitAsked(args);
+    const { io, timeoutMs } = context;
+    const client = await context.connect();
+    const epoch = await order(client, { op: 'drain', node }, timeoutMs);
+    if (wait === undefined) {
+      await report(context, { node, epoch }, `${node} is being drained (epoch ${epoch}); --wait stays until it is`);
+      return exitCodes.ok;
+    }
+    if (!(await untilDrained(context, client, node, wait.timeoutMs))) {
+      io.err.write(
+        `the order stays in force: ${node} goes on draining; \`kvctl node recommission ${node}\` ends that\n`,
+      );
+      return exitCodes.interrupted;
+    }
+    await report(context, { node, epoch, condition: 'drained' }, `${node} is drained: it may be stopped now`);
+    return exitCodes.ok;
+  },
+};

@@ -1,0 +1,87 @@
+/** kvctl node ready: whether nodes take part in all their shards. What a rolling update waits for between two nodes. */
+
+import { parseNodeId } from '../../../../base/text/index.js';
+import { waitUntil } from '../../../../client/admin/index.js';
+import { missingOf } from '../../../health/index.js';
+import { situationOf } from '../../../local-cluster/index.js';
+import { exitCodes, json, startGauge, write } from '../../../terminal/index.js';
+import { type Command, texts } from '../../frame/command.js';
+import type { Context } from '../../frame/context.js';
+import { parserRules } from '../../frame/yargs.js';
+import { notBackText } from '../../parts/restart-steps.js';
+import { waitAsked, waitOptions } from '../../parts/waiting.js';
+
+/** `reason` null: it is ready. */
+type Readiness = { readonly node: string; readonly reason: string | null };
+
+/** Of the nodes named; of every node of the map where none is. */
+async function look(context: Context, asked: readonly string[]): Promise<readonly Readiness[]> {
+  const situation = await situationOf(await context.connect(), context.timeoutMs);
+  const members = situation.map.nodes.map(({ id }): string => id);
+  return (asked.length > 0 ? asked : members).map((node) => {
+    const lack = members.includes(node) ? missingOf(node, situation) : ({ type: 'notInMap' } as const);
+    return { node, reason: lack === undefined ? null : notBackText(lack) };
+  });
+}
+
+const lineOf = ({ node, reason }: Readiness): string =>
+  reason === null ? `${node} is ready` : `${node} is not ready: ${reason}`;
+
+const isReady = ({ reason }: Readiness): boolean => reason === null;
+
+async function report({ io, args }: Context, nodes: readonly Readiness[]): Promise<void> {
+  const data = { ready: nodes.every(isReady), nodes };
+  await write(io.out, args.output === 'json' ? json(data) : nodes.map((node) => `${lineOf(node)}\n`).join(''));
+}
+
+/** Also while there is no cluster yet. undefined after Ctrl-C. */
+async function untilReady(
+  context: Context,
+  asked: readonly string[],
+  timeoutMs: number | undefined,
+): Promise<readonly Readiness[] | undefined> {
+  const gauge = startGauge(context.io, 'waiting', '');
+  let nodes: readonly Readiness[] = [];
+  let obstacle = 'nobody has answered yet';
+  const meet = (met: string): void => {
+    obstacle = met;
+    gauge.show(0, undefined, met);
+  };
+  const isDone = await waitUntil(context, {
+    timeoutMs,
+    happened: 'no',
+    unmet: () => obstacle,
+    look: async () => {
+      nodes = await look(context, asked);
+      const missing = nodes.find((node) => !isReady(node));
+      if (missing !== undefined) meet(lineOf(missing));
+      return missing === undefined;
+    },
+    onSilence: meet,
+  }).finally(gauge.stop);
+  return isDone ? nodes : undefined;
+}
+
+export const ready: Command = {
+  command: 'ready [nodes..]',
+  describe: 'Whether nodes answer, vote and have caught up in all their shards (exit code 1 when one has not)',
+  builder: (parser) =>
+    waitOptions(
+      parser
+        // Without it only the last of them would count.
+        .parserConfiguration({ ...parserRules, 'duplicate-arguments-array': true })
+        .positional('nodes', { type: 'string', array: true, describe: 'Which; all unless some are named' }),
+      'Stay until they are',
+    )
+      .example('$0 node ready', 'before a node is stopped')
+      .example('$0 node ready n2 --wait', 'after n2 was started again, and before the next one is stopped'),
+  async run(context, args) {
+    const ids = texts(args, 'nodes').flatMap((list) => list.split(','));
+    const asked = ids.map((id) => parseNodeId(id, 'the node'));
+    const wait = waitAsked(args);
+    const nodes = wait === undefined ? await look(context, asked) : await untilReady(context, asked, wait.timeoutMs);
+    if (nodes === undefined) return exitCodes.interrupted;
+    await report(context, nodes);
+    return nodes.every(isReady) ? exitCodes.ok : exitCodes.error;
+  },
+};

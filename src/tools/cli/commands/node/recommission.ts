@@ -1,0 +1,18 @@
+/** kvctl node recommission: a drained node is used again. */
+import { order } from '../../../../client/admin/index.js';
+import { exitCodes } from '../../../terminal/index.js';
+import type { Command } from '../../frame/command.js';
+import { nodeArgument, nodeOf, report } from '../../parts/node-options.js';
+
+export const recommission: Command = {
+  command: 'recommission <node>',
+  describe: 'Take a drained or draining node into use again',
+  builder: (parser) => nodeArgument(parser).example('$0 node recommission n2', 'it gets replicas again'),
+  async run(context, args) {
+    const node = nodeOf(args);
+    const client = await context.connect();
+    const epoch = await order(client, { op: 'recommission', node }, context.timeoutMs);
+    await report(context, { node, epoch, condition: 'up' }, `${node} is up (epoch ${epoch})`);
+    return exitCodes.ok;
+  },
+};

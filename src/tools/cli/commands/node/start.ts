@@ -1,0 +1,42 @@
+/** kvctl node start: one node of the cluster on this machine runs again. */
+
+import { waitUntil } from '../../../../client/admin/index.js';
+import { requireLocalNode, startLocalNode, stoppedByItself } from '../../../local-cluster/index.js';
+import { exitCodes } from '../../../terminal/index.js';
+import type { Command } from '../../frame/command.js';
+import { controlOf, requireLocal } from '../../parts/local-cluster.js';
+import { nodeArgument, nodeOf, report } from '../../parts/node-options.js';
+import { startElsewhere, timeoutOf, timeoutOption } from '../../parts/node-process.js';
+
+export const start: Command = {
+  command: 'start <node>',
+  describe: 'Start one node of the cluster on this machine again',
+  builder: (parser) =>
+    timeoutOption(nodeArgument(parser), '60s').example('$0 node start n2', 'as it was started before'),
+  async run(context, args) {
+    const id = nodeOf(args);
+    const limitMs = timeoutOf(args);
+    const { io, processes, stateDirectory } = context;
+    const before = requireLocalNode(stateDirectory, requireLocal(context, startElsewhere), id);
+    const wasRunning = before !== undefined && processes.isRunning(before);
+    const node = wasRunning ? before : startLocalNode(controlOf(context), id);
+    let hasDied = false;
+    const look = async (): Promise<boolean> => {
+      hasDied = !processes.isRunning(node);
+      if (hasDied) return true;
+      // Only now: where it was the last one, nobody answers before it does.
+      const client = await context.connect();
+      return (await client.nodeStatus(id, context.timeoutMs)).pid === node.pid;
+    };
+    const unmet = () => `${id} runs (process ${node.pid}) and does not answer`;
+    const isDone = await waitUntil(context, { unmet, timeoutMs: limitMs, look, onSilence: () => {} });
+    if (hasDied) throw stoppedByItself(stateDirectory, id);
+    if (!isDone) {
+      io.err.write(`the order stays in force: ${id} goes on starting\n`);
+      return exitCodes.interrupted;
+    }
+    const line = `${id} ${wasRunning ? 'runs already' : 'runs'} (process ${node.pid})`;
+    await report(context, { node: id, pid: node.pid, wasRunning }, line);
+    return exitCodes.ok;
+  },
+};

@@ -1,0 +1,31 @@
+/** kvctl node stop: one node of the cluster on this machine ends. */
+import { forgetNode, readMembership, requireLocalNode, untilEnded } from '../../../local-cluster/index.js';
+import { exitCodes } from '../../../terminal/index.js';
+import { type Command, flag } from '../../frame/command.js';
+import { requireLocal } from '../../parts/local-cluster.js';
+import { nodeArgument, nodeOf, report } from '../../parts/node-options.js';
+import { timeoutOf, timeoutOption, withSigterm } from '../../parts/node-process.js';
+
+export const stop: Command = {
+  command: 'stop <node>',
+  describe: 'Stop one node of the cluster on this machine (its data stay)',
+  builder: (parser) =>
+    timeoutOption(nodeArgument(parser), '30s')
+      .option('kill', { type: 'boolean', describe: 'With SIGKILL: as when the machine fails' })
+      .example('$0 node stop n2', 'it hands its leaderships over and ends')
+      .example('$0 node stop n2 --kill', 'see what the others do'),
+  async run(context, args) {
+    const id = nodeOf(args);
+    const limitMs = timeoutOf(args);
+    const { io, processes, stateDirectory } = context;
+    const node = requireLocalNode(stateDirectory, requireLocal(context, withSigterm), id);
+    const wasRunning = node !== undefined && processes.signal(node, flag(args, 'kill') ? 'SIGKILL' : 'SIGTERM');
+    if (wasRunning && !(await untilEnded(context, node, limitMs))) {
+      io.err.write(`the order stays in force: ${id} goes on stopping\n`);
+      return exitCodes.interrupted;
+    }
+    if (readMembership(stateDirectory).removed.includes(id)) forgetNode(stateDirectory, id);
+    await report(context, { node: id, wasRunning }, wasRunning ? `${id} has stopped` : `${id} did not run`);
+    return exitCodes.ok;
+  },
+};

@@ -1,0 +1,72 @@
+/** kvctl put: values are stored. */
+import { RingraftError } from '../../../base/index.js';
+import { exitCodes } from '../../terminal/index.js';
+import { type Arguments, type Command, text, texts } from '../frame/command.js';
+import type { Context } from '../frame/context.js';
+import { withRequestId, writeOptions } from '../parts/key-options.js';
+import { reportWritten, valueFor } from '../parts/key-writes.js';
+import { typedMerging, withMergingWrites, writtenFields } from '../parts/merging-options.js';
+import { redisSetOptions } from '../parts/redis-set.js';
+import { refuseForSeveral, reportEach, severalArguments, takingSeveral } from '../parts/several-keys.js';
+
+type Pair = readonly [name: string, value: string];
+
+function pairsOf(words: readonly string[]): readonly Pair[] {
+  if (words.length % 2 === 1) {
+    const last = JSON.stringify(words.at(-1));
+    throw new RingraftError('BAD_REQUEST', `${last} has no value: several keys are given each with its value`);
+  }
+  const pairs = words.flatMap((word, at): Pair[] => (at % 2 === 0 ? [[word, words[at + 1] as string]] : []));
+  const names = pairs.map(([name]) => name);
+  const twice = names.find((name, at) => names.indexOf(name) < at);
+  if (twice !== undefined) throw new RingraftError('BAD_REQUEST', `${JSON.stringify(twice)} is given two values`);
+  return pairs;
+}
+
+async function putSeveral(context: Context, args: Arguments, words: readonly string[]): Promise<number> {
+  const pairs = pairsOf(words);
+  refuseForSeveral(args, {
+    fromFile: '--from-file is the value of one key: store it alone',
+    requestId: '--request-id names one write: store one key with it',
+  });
+  const names = pairs.map(([name]) => name);
+  const keys = names.map((name) => context.key(name));
+  const values = pairs.map(([, value]) => context.value(value));
+  const client = await context.connect();
+  const entries = keys.map((key, at) => [key, values[at] as Buffer] as const);
+  const settled = await client.putMany(context.args.bucket, entries, writeOptions(context, args));
+  return reportEach(context, { names, keys, settled }, (written) => ({ item: writtenFields(written) }));
+}
+
+export const put: Command = {
+  command: ['put <key> [value] [more..]', 'set'],
+  describe: 'Store a value, or several: one that is left out comes from standard input',
+  builder: (parser) =>
+    withMergingWrites(withRequestId(takingSeveral(parser)))
+      .positional('key', { type: 'string', describe: 'The key' })
+      .positional('value', { type: 'string', describe: 'The value' })
+      .positional('more', { ...severalArguments, describe: 'Further keys, each with its value' })
+      .option('from-file', { type: 'string', requiresArg: true, describe: 'Take the value from this file' })
+      .option('ttl', { type: 'string', requiresArg: true, describe: 'Forget the key after this long (10s, 5m, 1h)' })
+      .option('lease', { type: 'string', requiresArg: true, describe: 'The key goes when this lease ends' })
+      .example('$0 put greeting hello', 'a value from the command line')
+      .example('$0 put a 1 b 2 c 3', 'several in one request; each is stored or not by itself')
+      .example('$0 set session abc EX 60 NX', 'as in Redis; only `set` takes EX, PX, EXAT, PXAT and NX')
+      .example('$0 put n -- -5', 'a value that begins with a dash')
+      .example('tar c . | $0 put backup', 'a value from standard input')
+      .example('$0 put cart pears --context="$seen"', 'leaderless: in place of what was seen, and of nothing else'),
+  typedOnly: typedMerging,
+  async run(context, args) {
+    const more = texts(args, 'more');
+    const ofRedis = args._ === 'set' ? redisSetOptions(context, more) : undefined;
+    if (ofRedis === undefined && more.length > 0) {
+      return putSeveral(context, args, [text(args, 'key'), text(args, 'value'), ...more]);
+    }
+    const key = context.key(text(args, 'key'));
+    const value = await valueFor(context, args);
+    const client = await context.connect();
+    const written = await client.put(context.args.bucket, key, value, { ...writeOptions(context, args), ...ofRedis });
+    await reportWritten(context, key, written);
+    return exitCodes.ok;
+  },
+};

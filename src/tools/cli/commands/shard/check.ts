@@ -1,0 +1,114 @@
+/** kvctl shard check: the replicas of shards are compared now, whatever that finds. */
+import { RingraftError, type ShardId } from '../../../../base/index.js';
+import { listed, parseDuration, parseId } from '../../../../base/text/index.js';
+import type { ClusterMap, MapShard, ShardComparison } from '../../../../protocol/wire/index.js';
+import { askComparisons, type ComparisonKind } from '../../../health/index.js';
+import { exitCodes, json, write } from '../../../terminal/index.js';
+import { type Command, optionalText, texts } from '../../frame/command.js';
+import { parserRules } from '../../frame/yargs.js';
+import { compareShards } from '../../parts/compared-shards.js';
+import { differenceText } from '../../parts/replica-differences.js';
+
+/** All shards, unless some are named. */
+function shardsAsked(map: ClusterMap, asked: readonly number[]): readonly MapShard[] {
+  const shards = [map.system, ...map.shards];
+  const unknown = asked.find((id) => !shards.some((shard) => shard.id === id));
+  if (unknown !== undefined) throw new RingraftError('WRONG_SHARD', `cluster ${map.cluster} has no shard ${unknown}`);
+  return asked.length === 0 ? shards : shards.filter(({ id }) => asked.includes(id));
+}
+
+/** Leaderless buckets have no part in the system shard, nor in those that came of splits. */
+const leaderlessAmong = ({ buckets, system }: ClusterMap, shards: readonly MapShard[]): readonly MapShard[] =>
+  buckets.some(({ merging, isRemoved }) => merging !== undefined && !isRemoved)
+    ? shards.filter(({ id, split }) => id !== system.id && split === undefined)
+    : [];
+
+const isEqual = ({ difference, missing }: ShardComparison): boolean =>
+  difference === undefined && missing === undefined;
+
+function summary(shards: readonly MapShard[], equal: number, isEach: boolean): string {
+  if (equal < shards.length) return `the replicas of ${equal} of ${shards.length} shards hold the same`;
+  if (shards.every(({ replicas }) => replicas.length === 1)) return 'there is one replica of each, and it reads well';
+  if (isEach) return 'the replicas of every shard hold the same';
+  const names = shards.map(({ id }) => String(id));
+  return `the replicas of ${names.length === 1 ? 'shard' : 'shards'} ${listed(names)} hold the same`;
+}
+
+const problemsOf =
+  (kind: ComparisonKind) =>
+  ({ shardId, difference, missing }: ShardComparison): readonly string[] => {
+    const what = kind === 'led' ? `shard ${shardId}` : `leaderless copies of shard ${shardId}`;
+    return [
+      ...(difference === undefined ? [] : [`${what}: ${differenceText(difference, kind)}`]),
+      ...(missing === undefined ? [] : [`${what}: ${listed(missing)} could not be compared`]),
+    ];
+  };
+
+const copiesOf = ({ shardId: shard, agoMs, missing = [], difference }: ShardComparison) => ({
+  shard,
+  equal: difference === undefined,
+  agoMs,
+  missing,
+  difference: difference ?? null,
+});
+
+const dataOf = (comparison: ShardComparison): object => {
+  const { shard, equal, ...others } = copiesOf(comparison);
+  return { shard, equal, index: comparison.index, ...others };
+};
+
+export const check: Command = {
+  command: 'check [ids..]',
+  describe: 'Compare the replicas of shards now, and wait for it (exit code 1 when not all hold the same)',
+  builder: (parser) =>
+    parser
+      // Without it only the last of them would count.
+      .parserConfiguration({ ...parserRules, 'duplicate-arguments-array': true })
+      .positional('ids', { type: 'string', array: true, describe: 'Numbers of shards; all unless some are named' })
+      .option('wait-timeout', {
+        type: 'string',
+        requiresArg: true,
+        describe: 'Wait at most so long [default: as long as it takes]',
+      })
+      .example('$0 shard check', 'all shards: their data are read on every node, a little at a time')
+      .example('$0 shard check 3 7 -o json', 'two of them, for a program'),
+  async run(context, args) {
+    const asked = texts(args, 'ids').map((id) => parseId(id, 'the shard'));
+    const limit = optionalText(args, 'waitTimeout');
+    const client = await context.connect();
+    const { map } = await client.map(context.timeoutMs);
+    const shards = shardsAsked(map, asked);
+    const before = await askComparisons(client, map, context.timeoutMs);
+    const copied = leaderlessAmong(map, shards);
+    const isEachAware = before.unaware.length === 0;
+    if (copied.length > 0 && !isEachAware) {
+      const nodes = listed(before.unaware);
+      context.io.err.write(`leaderless copies are not compared: ${nodes} cannot do that until updated\n`);
+    }
+    const idsOf = (some: readonly MapShard[]): readonly ShardId[] => some.map(({ id }) => id);
+    const wanted = { led: idsOf(shards), leaderless: isEachAware ? idsOf(copied) : [] };
+    const limitMs = limit === undefined ? undefined : parseDuration(limit);
+    const found = await compareShards(context, client, map, wanted, before, limitMs);
+    if (found === undefined) {
+      context.io.err.write('the nodes go on comparing; `kvctl bucket info` and `kvctl status` tell what they find\n');
+      return exitCodes.interrupted;
+    }
+    const unequal = new Set(
+      [...found.led, ...found.leaderless].filter((one) => !isEqual(one)).map((one) => one.shardId),
+    );
+    const equal = shards.length - unequal.size;
+    const lines = [
+      summary(shards, equal, asked.length === 0),
+      ...found.led.flatMap(problemsOf('led')),
+      ...found.leaderless.flatMap(problemsOf('leaderless')),
+    ];
+    const isJson = context.args.output === 'json';
+    const data = {
+      equal: equal === shards.length,
+      shards: found.led.map(dataOf),
+      leaderless: found.leaderless.map(copiesOf),
+    };
+    await write(context.io.out, isJson ? json(data) : lines.map((line) => `${line}\n`).join(''));
+    return equal === shards.length ? exitCodes.ok : exitCodes.error;
+  },
+};

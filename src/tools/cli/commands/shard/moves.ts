@@ -1,0 +1,36 @@
+/** kvctl shard moves: replicas on their way from node to node. */
+import { askView } from '../../../../client/admin/index.js';
+import type { ClusterView } from '../../../../protocol/wire/index.js';
+import { colorsFor, exitCodes } from '../../../terminal/index.js';
+import { type Command, flag } from '../../frame/command.js';
+import { drawMoves, movesSummary } from '../../parts/moves.js';
+import { show, watch, watchOption } from '../../parts/watch.js';
+
+export const moves: Command = {
+  command: 'moves',
+  describe: 'Replicas that are being moved, and how far they are',
+  builder: (parser) =>
+    watchOption(parser)
+      .example('$0 shard moves', 'those under way, and how many wait')
+      .example('$0 shard moves --watch', 'again every second'),
+  async run(context, args) {
+    const client = await context.connect();
+    const colors = colorsFor(context.io.out, context.io.env);
+    const watched = {
+      look: (timeoutMs: number): Promise<ClusterView> => askView(client, timeoutMs),
+      draw: (view: ClusterView): string => {
+        const table = view.moves.length === 0 ? '' : drawMoves(view.moves, colors);
+        return `${movesSummary(view)}\n${table}`;
+      },
+      data: ({ epoch, moves, waitingMoves, problems }: ClusterView): object => ({
+        epoch,
+        moves,
+        waitingMoves,
+        problems,
+      }),
+    };
+    if (flag(args, 'watch')) await watch(context, watched);
+    else await show(context, watched);
+    return exitCodes.ok;
+  },
+};

@@ -1,0 +1,50 @@
+/** kvctl shard split: the upper part of a shard's arc becomes a shard of its own. */
+import { RingraftError } from '../../../../base/index.js';
+import { parseId } from '../../../../base/text/index.js';
+import { askMap, order, waitUntil } from '../../../../client/admin/index.js';
+import { type MapShard, middleOf } from '../../../../protocol/wire/index.js';
+import { exitCodes, json, write } from '../../../terminal/index.js';
+import { type Command, optionalText, text } from '../../frame/command.js';
+import { arcRange, parsePosition } from '../../parts/arcs.js';
+
+export const split: Command = {
+  command: 'split <shard>',
+  describe: 'Cut a shard in two, while it serves; no data move',
+  builder: (parser) =>
+    parser
+      .positional('shard', { type: 'string', describe: 'Number of the shard' })
+      .option('at', {
+        type: 'string',
+        requiresArg: true,
+        describe: 'First position of the new shard, in hex as `shard ls` shows them [default: the middle]',
+      })
+      .example('$0 shard split 7', 'the upper half gets the next free number')
+      .example('$0 shard split 7 --at 6c000000', 'shard 7 keeps what lies below that position'),
+  async run(context, args) {
+    const shard = parseId(text(args, 'shard'), 'the shard');
+    const position = optionalText(args, 'at');
+    const given = position === undefined ? undefined : parsePosition(position, '--at');
+    const { io, timeoutMs } = context;
+    const client = await context.connect();
+    const map = await askMap(client, timeoutMs);
+    const whole = [map.system, ...map.shards].find(({ id }) => id === shard);
+    if (whole === undefined) throw new RingraftError('WRONG_SHARD', `cluster ${map.cluster} has no shard ${shard}`);
+    const at = given ?? middleOf(whole);
+    const epoch = await order(client, { op: 'split', shard, at }, timeoutMs);
+    let half: MapShard | undefined;
+    const look = async (): Promise<boolean> => {
+      half = (await askMap(client, timeoutMs)).shards.find(({ arcStart }) => arcStart === at);
+      return half !== undefined && half.isSplitting !== true;
+    };
+    const unmet = () =>
+      `the new half of shard ${shard} has no leader yet; the split goes on once a majority of the shard is there`;
+    const isDone = await waitUntil(context, { unmet, timeoutMs, look, onSilence: () => {}, everyMs: 50 });
+    if (!isDone || half === undefined) {
+      io.err.write('the order stays in force: the split goes on\n');
+      return exitCodes.interrupted;
+    }
+    const line = `shard ${shard} is split: it keeps ${arcRange(whole.arcStart, at)}, shard ${half.id} has ${arcRange(at, half.arcEnd)}\n`;
+    await write(io.out, context.args.output === 'json' ? json({ shard, into: half.id, at, epoch }) : line);
+    return exitCodes.ok;
+  },
+};

@@ -1,0 +1,69 @@
+/** kvctl shard transfer-leader: another replica of a shard leads it from now on. */
+import { RingraftError, systemShardId } from '../../../../base/index.js';
+import { parseId } from '../../../../base/text/index.js';
+import type { RingraftClient } from '../../../../client/direct/index.js';
+import type { MapShard } from '../../../../protocol/wire/index.js';
+import { replicaOf, survey } from '../../../health/index.js';
+import { exitCodes, json, write } from '../../../terminal/index.js';
+import { type Arguments, type Command, optionalText, text } from '../../frame/command.js';
+
+function targetOf(args: Arguments): string {
+  const [to, node] = [optionalText(args, 'to'), optionalText(args, 'node')];
+  if ((to === undefined) === (node === undefined)) {
+    throw new RingraftError('BAD_REQUEST', 'say once which node should lead: --to n2');
+  }
+  return (to ?? node) as string;
+}
+
+/** Who leads the system shard: the answer with the map does not tell. */
+async function managerOf(
+  client: RingraftClient,
+  { id, replicas }: MapShard,
+  timeoutMs: number,
+): Promise<string | null> {
+  const nodes = replicas.map(({ nodeId }) => nodeId);
+  const found = await survey(client, nodes, timeoutMs, id);
+  return found.find((node) => replicaOf(node, id)?.role === 'leader')?.id ?? null;
+}
+
+export const transferLeader: Command = {
+  command: 'transfer-leader <shard> [node]',
+  describe: 'Let another replica of a shard lead it; waits until it does',
+  builder: (parser) =>
+    parser
+      .positional('shard', { type: 'string', describe: 'Number of the shard; 0: the one that keeps the cluster map' })
+      .positional('node', { type: 'string', describe: 'The same as --to' })
+      .option('to', { type: 'string', requiresArg: true, describe: 'The node that should lead' })
+      .example('$0 shard transfer-leader 7 --to n2', 'the preferred node takes over again when it is well')
+      .example('$0 shard transfer-leader 0 --to n2', 'another node manages the cluster'),
+  async run(context, args) {
+    const shard = parseId(text(args, 'shard'), 'the shard');
+    const to = targetOf(args);
+    const { io, timeoutMs } = context;
+    const client = await context.connect();
+    const { map, leaders } = await client.map(timeoutMs);
+    const at = map.shards.findIndex(({ id }) => id === shard);
+    const found = shard === systemShardId ? map.system : map.shards[at];
+    if (found === undefined) throw new RingraftError('WRONG_SHARD', `cluster ${map.cluster} has no shard ${shard}`);
+    if (!map.nodes.some(({ id }) => id === to)) {
+      const ids = map.nodes.map(({ id }) => id).join(', ');
+      throw new RingraftError('BAD_REQUEST', `cluster ${map.cluster} has no node ${to}; it has ${ids}`);
+    }
+    const from = leaders[at] ?? (shard === systemShardId ? await managerOf(client, found, timeoutMs) : null);
+    const startedMs = performance.now();
+    await client.transferLeader(shard, to, timeoutMs);
+    const tookMs = Math.round(performance.now() - startedMs);
+    if (context.args.output === 'json') {
+      await write(io.out, json({ shard, leader: to, from, tookMs }));
+    } else if (from === to) {
+      await write(io.out, `shard ${shard}: ${to} leads it already\n`);
+    } else {
+      await write(io.out, `shard ${shard}: ${to} leads, after ${tookMs} ms${from === null ? '' : ` (was ${from})`}\n`);
+    }
+    const preferred = found.replicas[0]?.nodeId;
+    if (preferred !== undefined && preferred !== to) {
+      io.err.write(`${preferred} is preferred for shard ${shard} and takes over again when it is well\n`);
+    }
+    return exitCodes.ok;
+  },
+};

@@ -1,0 +1,96 @@
+/** kvctl slow: the slowest operations of the last hour, and where their time went. */
+
+import { formatTime, parseCount } from '../../../base/text/index.js';
+import { nameOfKind } from '../../../protocol/operations/index.js';
+import {
+  isReadKind,
+  type OperationKind,
+  type OperationStep,
+  operationSteps,
+  type SlowOperation,
+} from '../../../protocol/wire/index.js';
+import { colorsFor, exitCodes, inOneLine, json, table, write } from '../../terminal/index.js';
+import { type Command, text } from '../frame/command.js';
+import type { Context } from '../frame/context.js';
+import { askTraffic, bucketNameIn } from '../parts/node-traffic.js';
+
+type Told = SlowOperation & { readonly node: string };
+
+const milliseconds = (ms: number): string => `${ms < 10 ? ms.toFixed(1) : Math.round(ms)} ms`;
+
+const stepWords: Readonly<Record<OperationStep, string>> = {
+  lockedMs: 'behind a transaction',
+  queuedMs: 'before the log',
+  loggedMs: 'to write the log',
+  majorityMs: 'for the majority',
+  appliedMs: 'to apply it',
+  leaderMs: 'to ask who leads',
+  stateMs: 'for the state',
+  valueMs: 'to read the value',
+  answerMs: 'to answer',
+};
+
+/** Of the whole. Shorter steps are not named. */
+const minShare = 0.05;
+
+/** Where the time went, in the order of the steps. */
+function stepsOf({ kind, tookMs, waitedMs, steps }: SlowOperation): string {
+  if (steps !== undefined) {
+    return operationSteps
+      .filter((step) => (steps[step] ?? 0) > tookMs * minShare)
+      .map((step) => `${milliseconds(steps[step] ?? 0)} ${stepWords[step]}`)
+      .join(', ');
+  }
+  // An older node knows of two.
+  if (waitedMs === undefined) return '';
+  const [before, behind] = isReadKind(kind as OperationKind)
+    ? ['until it was sure to show the newest', 'to find the value']
+    : ['until it was in the log', 'until a majority had it and it was done'];
+  return `${milliseconds(waitedMs)} ${before}, ${milliseconds(tookMs - waitedMs)} ${behind}`;
+}
+
+async function run(context: Context): Promise<number> {
+  const { io, args, timeoutMs } = context;
+  const limit = parseCount(text(args, 'limit'), '--limit');
+  context.warnOfBucketOption();
+  const { map, nodes, silent } = await askTraffic(await context.connect(), timeoutMs);
+  const told = nodes
+    .flatMap(({ node, slow }): readonly Told[] => slow.map((one) => ({ ...one, node })))
+    .sort((a, b) => b.tookMs - a.tookMs)
+    .slice(0, limit)
+    .map(({ key, ...one }) => ({
+      ...one,
+      key: context.keyText(Buffer.from(key, 'base64')),
+      operation: nameOfKind(one.kind),
+      bucket: bucketNameIn(map, one.bucketId),
+    }));
+  if (args.output === 'json') {
+    await write(io.out, json({ slow: told.map(({ kind: _kind, bucketId: _id, ...shown }) => shown), silent }));
+    return exitCodes.ok;
+  }
+  const names = ['TOOK', 'WHEN', 'WHAT', 'KEY', 'BUCKET', 'SHARD', 'NODE', 'WHERE THE TIME WENT'];
+  const cells = told.map((one) => [
+    milliseconds(one.tookMs),
+    formatTime(one.atMs),
+    one.operation,
+    inOneLine(one.key),
+    one.bucket,
+    String(one.shardId),
+    one.node,
+    stepsOf(one),
+  ]);
+  const columns = names.map((name) => ({ name, right: name === 'TOOK' }));
+  await write(
+    io.out,
+    cells.length === 0 ? 'nothing was asked for lately\n' : table(columns, cells, colorsFor(io.out, io.env)),
+  );
+  if (silent.length > 0) io.err.write(`kvctl: ${silent.join(', ')} did not say\n`);
+  return exitCodes.ok;
+}
+
+export const slow: Command = {
+  command: 'slow',
+  describe: 'The slowest operations of the last hour: which, and where their time went',
+  builder: (parser) => parser.option('limit', { type: 'string', default: '20', describe: 'At most so many' }),
+  run,
+};

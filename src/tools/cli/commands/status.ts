@@ -1,0 +1,289 @@
+/** kvctl status: what runs, who leads, who lags. */
+import { highest, isRingraftError, type NodeId } from '../../../base/index.js';
+import { formatBytes, shortList } from '../../../base/text/index.js';
+import { checkCredentials } from '../../../client/connection/index.js';
+import type { ComparedDiskSpeed, LastBackup, NodeStatus, ReplicaDifference } from '../../../protocol/wire/index.js';
+import {
+  type CredentialFinding,
+  judgeBackup,
+  judgeClock,
+  judgeCopies,
+  judgeCredentials,
+  judgeMajorities,
+  judgeRecovery,
+  judgeRollback,
+  judgeRoom,
+  judgeSpeed,
+  lastBackupOf,
+  mapWithLeaders,
+  type RecoveryFinding,
+  rebuildingOf,
+  type WaitingCopies,
+  waitingCopiesOf,
+} from '../../health/index.js';
+import { readState, serverText } from '../../local-cluster/index.js';
+import { type Colors, colorsFor, exitCodes, json, table, write } from '../../terminal/index.js';
+import { type Command, flag } from '../frame/command.js';
+import type { Context } from '../frame/context.js';
+import { engineLine } from '../parts/engine-line.js';
+import { findingText, warningLines } from '../parts/findings.js';
+import { differenceText } from '../parts/replica-differences.js';
+
+type NodeRow = {
+  readonly id: NodeId;
+  readonly running: boolean;
+  readonly pid: number | null;
+  readonly memoryBytes: number | null;
+  readonly replicas: number;
+  readonly leaders: number;
+  readonly maxLagEntries: number;
+  readonly walBytes: number | null;
+  /** null: it does not run, or is an older one. */
+  readonly diskSpeed: ComparedDiskSpeed | null;
+  readonly disk: NodeStatus['disk'] | null;
+  /** What keeps its state. null: it does not run, or is an older one. */
+  readonly engine: string | null;
+  /** Replicas that wait to be replaced. */
+  readonly damaged: readonly { readonly shardId: number; readonly reason: string | null }[];
+  /** The same and the new ones that do not vote yet. */
+  readonly rebuilding: number;
+  /** Every replica is damaged, or has no log entry and no vote. Absent: not so. */
+  readonly isEmpty?: true;
+  /** Its leaderless copies that wait. null: it does not run. */
+  readonly waitingCopies: WaitingCopies | null;
+  readonly clockErrorMs?: number;
+  /** How often it has found, since its start, that its disk is an older copy. Absent: never. */
+  readonly rollbacksFound?: number;
+  /** Of the shards it leads, those whose replicas do not hold the same. */
+  readonly differing: readonly Differing[];
+  /** The mirrors whose sources it follows. Absent: there are none. */
+  readonly mirrors?: NodeStatus['mirrors'];
+  /** Every certificate and login that it depends on, however far from its end. */
+  readonly credentials?: NodeStatus['credentials'];
+  /** As its replica of the system shard has it. */
+  readonly lastBackup?: NodeStatus['lastBackup'];
+};
+
+type Differing = Pick<ReplicaDifference, 'sides' | 'isDecided'> & { readonly shardId: number };
+
+async function nodeRow(context: Context, id: NodeId, pid: number | null): Promise<NodeRow> {
+  const client = await context.connect();
+  try {
+    const status = await client.nodeStatus(id, Math.min(2000, context.timeoutMs));
+    const leading = status.shards.filter(({ role }) => role === 'leader');
+    const unusable = status.shards.filter(
+      ({ role, lastIndex }) => role === 'damaged' || (role === 'learner' && lastIndex === 0),
+    );
+    return {
+      id,
+      running: true,
+      pid: status.pid,
+      memoryBytes: status.memory.residentBytes,
+      replicas: status.shards.length,
+      leaders: leading.length,
+      maxLagEntries: highest(
+        leading.map(({ lagEntries }) => lagEntries ?? 0),
+        0,
+      ),
+      walBytes: status.wal.bytesOnDisk,
+      diskSpeed: status.diskSpeed ?? null,
+      disk: status.disk ?? null,
+      engine: status.engine ?? null,
+      damaged: status.shards
+        .filter(({ role }) => role === 'damaged')
+        .map(({ shardId, damage }) => ({ shardId, reason: damage })),
+      rebuilding: rebuildingOf(status),
+      ...(unusable.length > 0 && unusable.length === status.shards.length && { isEmpty: true }),
+      waitingCopies: waitingCopiesOf(status),
+      ...(status.counters.clockErrorMs ? { clockErrorMs: status.counters.clockErrorMs } : {}),
+      ...(status.counters.rollbacksFound ? { rollbacksFound: status.counters.rollbacksFound } : {}),
+      differing: leading.flatMap(({ shardId, difference }) => (difference ? [{ shardId, ...difference }] : [])),
+      ...(status.mirrors && { mirrors: status.mirrors }),
+      ...(status.credentials && { credentials: status.credentials }),
+      ...(status.lastBackup === undefined ? {} : { lastBackup: status.lastBackup }),
+    };
+  } catch (error) {
+    if (!isRingraftError(error, 'UNREACHABLE') && !isRingraftError(error, 'TIMEOUT')) throw error;
+    const nothing = { memoryBytes: null, replicas: 0, leaders: 0, maxLagEntries: 0, walBytes: null };
+    return {
+      id,
+      running: false,
+      pid,
+      ...nothing,
+      diskSpeed: null,
+      disk: null,
+      engine: null,
+      damaged: [],
+      rebuilding: 0,
+      waitingCopies: null,
+      differing: [],
+    };
+  }
+}
+
+type Found = {
+  readonly cluster: string;
+  readonly natsUrl: string | null;
+  readonly healthy: boolean;
+  /** How many shards nobody leads. */
+  readonly leaderless: number;
+  /** A lost majority, and what a forced recovery has left to do. Absent: nothing. */
+  readonly recovery?: readonly (RecoveryFinding & { readonly message: string })[];
+  /** null: none is recorded. Absent: no node that responds knows. */
+  readonly lastBackup?: LastBackup | null;
+  /** Of the nodes and of kvctl. They do not count for `healthy`. */
+  readonly expiryWarnings: readonly (CredentialFinding & { readonly message: string })[];
+  readonly nodes: readonly NodeRow[];
+  readonly shards: readonly {
+    readonly id: number;
+    readonly leader: string | null;
+    readonly replicas: readonly string[];
+  }[];
+};
+
+const isWell = ({ running, rebuilding, differing, waitingCopies, mirrors = [] }: NodeRow): boolean =>
+  running &&
+  rebuilding + differing.length + (waitingCopies?.differing ?? 0) === 0 &&
+  !mirrors.some(({ isDiverged }) => isDiverged);
+
+/** A supervisor may have restarted a node that lost its disk. */
+const isWithoutData = ({ running, isEmpty }: NodeRow): boolean => !running || isEmpty === true;
+
+async function look(context: Context): Promise<Found> {
+  const local = readState(context.stateDirectory);
+  const client = await context.connect();
+  const { map, leaders } = await mapWithLeaders(client, context.timeoutMs);
+  const pids = new Map(local?.nodes.map(({ id, pid }) => [id, pid]));
+  const [credentials, nodes] = await Promise.all([
+    checkCredentials(context.login, context.clock),
+    Promise.all(map.nodes.map(({ id }) => nodeRow(context, id, pids.get(id) ?? null))),
+  ]);
+  const expiring = judgeCredentials([...nodes, { id: 'kvctl', credentials }]);
+  const lastBackup = lastBackupOf(nodes);
+  const leaderless = leaders.filter((leader) => leader === null).length;
+  const silent = nodes.filter(isWithoutData).map(({ id }) => id);
+  const recovery = [...judgeMajorities(map, leaders, silent), ...judgeRecovery(map, context.clock.wallMs())];
+  return {
+    cluster: map.cluster,
+    natsUrl: local === undefined ? null : serverText(local),
+    healthy: leaderless === 0 && nodes.every(isWell) && recovery.every(({ severity }) => severity !== 'problem'),
+    leaderless,
+    ...(recovery.length > 0 && {
+      recovery: recovery.map((finding) => ({ ...finding, message: findingText(finding) })),
+    }),
+    ...(lastBackup === undefined ? {} : { lastBackup }),
+    expiryWarnings: expiring.map((finding) => ({ ...finding, message: findingText(finding) })),
+    nodes,
+    shards: map.shards.map(({ id, replicas }, at) => ({
+      id,
+      leader: leaders[at] ?? null,
+      replicas: replicas.map(({ nodeId }) => nodeId),
+    })),
+  };
+}
+
+const dash = (value: number | null, format: (value: number) => string = String): string =>
+  value === null ? '-' : format(value);
+
+function drawNodes(nodes: readonly NodeRow[], colors: Colors): string {
+  const isRebuilding = nodes.some(({ rebuilding }) => rebuilding > 0);
+  const columns = ['NODE', 'STATE', 'PID', 'MEMORY', 'REPLICAS', 'LEADERS', 'LAG', 'LOG'];
+  if (isRebuilding) columns.push('REBUILDING');
+  const rows = nodes.map((node) => [
+    node.id,
+    node.running ? colors.green('up') : colors.red('down'),
+    dash(node.pid),
+    dash(node.memoryBytes, formatBytes),
+    node.replicas,
+    node.leaders,
+    node.maxLagEntries,
+    dash(node.walBytes, formatBytes),
+    ...(isRebuilding ? [node.rebuilding > 0 ? colors.red(String(node.rebuilding)) : '0'] : []),
+  ]);
+  return table(
+    columns.map((name, at) => ({ name, right: at > 1 })),
+    rows,
+    colors,
+  );
+}
+
+function drawShards(shards: Found['shards'], colors: Colors): string {
+  const rows = shards.map(({ id, leader, replicas }) => [id, leader ?? colors.red('none'), replicas.join(' ')]);
+  return table([{ name: 'SHARD', right: true }, { name: 'LEADER' }, { name: 'REPLICAS' }], rows, colors);
+}
+
+const differingLines = (nodes: readonly NodeRow[], colors: Colors): string =>
+  nodes
+    .flatMap(({ differing }) => differing)
+    .map(({ shardId, ...sides }) => `shard ${shardId}: ${differenceText(sides)}`)
+    .map((line) => `${colors.red('problem:')} the replicas do not hold the same. ${line}\n`)
+    .join('');
+
+const damageLines = (nodes: readonly NodeRow[]): readonly string[] =>
+  nodes.flatMap(({ id, damaged }) =>
+    [...new Set(damaged.map(({ reason }) => reason))].map((why) => {
+      const ids = damaged.filter(({ reason }) => reason === why).map(({ shardId }) => shardId);
+      return `${id} does not serve ${ids.length === 1 ? 'shard' : 'shards'} ${shortList(ids)}: ${why ?? 'damaged'}`;
+    }),
+  );
+
+/** A divergence waits for the operator. Other failures may pass by themselves. */
+const mirrorLines = (nodes: readonly NodeRow[], colors: Colors): string =>
+  nodes
+    .flatMap(({ mirrors = [] }) => mirrors)
+    .filter(({ problem }) => problem !== undefined)
+    .map(({ bucket, problem, isDiverged }) => {
+      const text = `mirror ${bucket}: ${problem}`;
+      return isDiverged ? `${colors.red('problem:')} ${text}\n` : warningLines([text], colors);
+    })
+    .join('');
+
+const recoveryLines = ({ recovery = [] }: Found, colors: Colors): string =>
+  recovery
+    .map(({ severity, message }) =>
+      severity === 'problem' ? `${colors.red('problem:')} ${message}\n` : warningLines([message], colors),
+    )
+    .join('');
+
+function backupLine(lastBackup: Found['lastBackup'], colors: Colors): string {
+  const [finding] = judgeBackup(lastBackup);
+  if (finding === undefined) return '';
+  return finding.severity === 'warning' ? warningLines([findingText(finding)], colors) : `${findingText(finding)}\n`;
+}
+
+function drawn(found: Found, withShards: boolean, colors: Colors): string {
+  const { cluster, leaderless, nodes, shards, lastBackup, expiryWarnings } = found;
+  const led = `${shards.length - leaderless} of ${shards.length} shards have a leader`;
+  const findings = nodes.flatMap(({ id, diskSpeed, disk, waitingCopies, clockErrorMs, rebuilding, rollbacksFound }) => [
+    ...judgeRoom(id, disk ?? undefined, false),
+    ...judgeSpeed(id, diskSpeed ?? undefined),
+    ...judgeCopies(id, waitingCopies ?? undefined),
+    ...judgeClock(id, clockErrorMs),
+    ...judgeRollback(id, rebuilding, rollbacksFound),
+  ]);
+  return [
+    `cluster ${cluster}, ${led}\n`,
+    drawNodes(nodes, colors),
+    engineLine(nodes),
+    withShards ? drawShards(shards, colors) : '',
+    backupLine(lastBackup, colors),
+    recoveryLines(found, colors),
+    differingLines(nodes, colors),
+    mirrorLines(nodes, colors),
+    warningLines([...findings, ...expiryWarnings].map(findingText), colors),
+    warningLines(damageLines(nodes), colors),
+  ].join('');
+}
+
+export const status: Command = {
+  command: 'status',
+  describe: 'What runs, who leads, who lags (exit code 1 when something does not run, is being rebuilt or differs)',
+  builder: (parser) => parser.option('shards', { type: 'boolean', describe: 'Every shard, with its replicas' }),
+  async run(context, args) {
+    const { out, env } = context.io;
+    const found = await look(context);
+    const isJson = context.args.output === 'json';
+    await write(out, isJson ? json(found) : drawn(found, flag(args, 'shards'), colorsFor(out, env)));
+    return found.healthy ? exitCodes.ok : exitCodes.error;
+  },
+};

@@ -1,0 +1,41 @@
+/** kvctl touch: another time to live for a key. */
+import { RingraftError } from '../../../base/index.js';
+import { exitCodes, json, write } from '../../terminal/index.js';
+import { type Command, flag, optionalText, text } from '../frame/command.js';
+import { keyFields, reportMissing, withRequestId, writeOptions } from '../parts/key-options.js';
+import {
+  typedMerging,
+  warnIfMissed,
+  withMergingWrites,
+  writtenFields,
+  writtenWords,
+} from '../parts/merging-options.js';
+
+export const touch: Command = {
+  command: 'touch <key>',
+  describe: 'Give a key another time to live',
+  builder: (parser) =>
+    withMergingWrites(withRequestId(parser))
+      .positional('key', { type: 'string', describe: 'The key' })
+      .option('ttl', { type: 'string', requiresArg: true, describe: 'How long from now (10s, 5m, 1h)' })
+      .option('forever', { type: 'boolean', describe: 'Without an end' })
+      .conflicts('ttl', 'forever')
+      .example('$0 touch lock --ttl 30s', 'exit code 3 when there is no such key')
+      .example('$0 touch session --forever', 'it lives until it is deleted'),
+  typedOnly: typedMerging,
+  async run(context, args) {
+    if (optionalText(args, 'ttl') === undefined && !flag(args, 'forever')) {
+      throw new RingraftError('BAD_REQUEST', 'touch takes --ttl or --forever');
+    }
+    const key = context.key(text(args, 'key'));
+    const { ttlMs, ...options } = writeOptions(context, args);
+    const client = await context.connect();
+    const touched = await client.touch(context.args.bucket, key, ttlMs, options);
+    const { found } = touched;
+    const { output } = context.args;
+    if (output === 'json') await write(context.io.out, json({ ...keyFields(key), found, ...writtenFields(touched) }));
+    else if (output === 'table' && found) await write(context.io.out, `${writtenWords(touched)}\n`);
+    warnIfMissed(context, touched, 'stored on');
+    return found ? exitCodes.ok : reportMissing(context, text(args, 'key'));
+  },
+};

@@ -1,0 +1,39 @@
+/** kvctl ttl: how long a key has to live. */
+
+import { formatAge } from '../../../base/text/index.js';
+import { exitCodes, json, write } from '../../terminal/index.js';
+import { type Command, text } from '../frame/command.js';
+import {
+  factFields,
+  keyFields,
+  readOptions,
+  reportMissing,
+  warnIfStale,
+  withReadOptions,
+} from '../parts/key-options.js';
+import { typedMerging } from '../parts/merging-options.js';
+import { advisedRead } from '../parts/without-majority.js';
+
+export const ttl: Command = advisedRead({
+  command: 'ttl <key>',
+  describe: 'Print how long a key has to live',
+  builder: (parser) =>
+    withReadOptions(parser.positional('key', { type: 'string', describe: 'The key' }))
+      .example('$0 ttl lock', 'a duration, or "for ever"')
+      .example('$0 ttl lock -o raw', 'milliseconds, -1: for ever'),
+  typedOnly: typedMerging,
+  async run(context, args) {
+    const key = context.key(text(args, 'key'));
+    const client = await context.connect();
+    const found = await client.exists(context.args.bucket, key, readOptions(context, args));
+    if (found === undefined) return reportMissing(context, text(args, 'key'));
+    warnIfStale(context, found);
+    const { expiresAtMs } = found;
+    const ttlMs = expiresAtMs === undefined ? -1 : Math.max(0, expiresAtMs - context.clock.wallMs());
+    const { out } = context.io;
+    if (context.args.output === 'json') await write(out, json({ ...keyFields(key), ttlMs, ...factFields(found) }));
+    else if (context.args.output === 'raw') await write(out, `${ttlMs}\n`);
+    else await write(out, ttlMs < 0 ? 'for ever\n' : `${formatAge(ttlMs)}\n`);
+    return exitCodes.ok;
+  },
+});

@@ -1,0 +1,88 @@
+/** kvctl txn: compare, then do, as one step. */
+import { readFile } from 'node:fs/promises';
+import { messageOf, RingraftError } from '../../../base/index.js';
+import { type TransactionOutcome, type TransactionResult, transactionWords } from '../../../client/direct/index.js';
+import { colorsFor, exitCodes, json, readAll, table, write } from '../../terminal/index.js';
+import { type Command, optionalText } from '../frame/command.js';
+import type { Context } from '../frame/context.js';
+import { keyFields, valueFields, withRequestId } from '../parts/key-options.js';
+import { shownKey, shownValue } from '../parts/shown.js';
+import { transactionInJson } from '../parts/transaction-json.js';
+import { decodedText, transactionIn } from '../parts/transaction-text.js';
+
+const nameOf = (op: TransactionOutcome['op']): string =>
+  [...transactionWords].find(([, method]) => method === op)?.[0] ?? op;
+
+const itemOf = ({ key, value, op, bucket: _bucket, ...facts }: TransactionOutcome): object => ({
+  op: nameOf(op),
+  ...keyFields(key),
+  ...(value === undefined ? {} : valueFields(value)),
+  ...facts,
+});
+
+function resultWords({ op, found, value, number, bytes }: TransactionOutcome): string {
+  if (value !== undefined) return shownValue(value);
+  if (number !== undefined) return String(number);
+  if (bytes !== undefined) return `${bytes} bytes`;
+  if (op === 'put') return 'stored';
+  if (!found) return 'no such key';
+  return op === 'delete' ? 'removed' : 'found';
+}
+
+async function report(context: Context, { succeeded, results }: TransactionResult): Promise<void> {
+  const { out, env } = context.io;
+  if (context.args.output === 'json') {
+    await write(out, json({ succeeded, results: results.map(itemOf) }));
+    return;
+  }
+  await write(out, succeeded ? 'succeeded\n' : 'not succeeded: a comparison does not hold\n');
+  const columns = [{ name: 'OPERATION' }, { name: 'KEY' }, { name: 'REVISION', right: true }, { name: 'RESULT' }];
+  const rows = results.map((result) => [
+    nameOf(result.op),
+    shownKey(context, result.key),
+    result.revision ?? '-',
+    resultWords(result),
+  ]);
+  if (rows.length > 0) await write(out, table(columns, rows, colorsFor(out, env)));
+}
+
+async function bytesOf(context: Context, file: string | undefined): Promise<Buffer> {
+  if (file === undefined || file === '-') return readAll(context.io.in);
+  return readFile(file).catch((cause: unknown) => {
+    throw new RingraftError('BAD_REQUEST', `cannot read ${file}: ${messageOf(cause)}`, { cause });
+  });
+}
+
+export const txn: Command = {
+  command: 'txn [file]',
+  describe: 'Compare, then change several keys as one step: all or nothing',
+  builder: (parser) =>
+    withRequestId(parser)
+      .positional('file', { type: 'string', describe: 'The transaction, as text or JSON [default: standard input]' })
+      .example("printf 'number(stock) > 0\\n\\nincr stock -1\\nincr sold\\n' | $0 txn", 'sell one, if there is one')
+      .example("printf 'put a 1\\nput b 2\\n' | $0 txn", 'both or neither')
+      .epilogue(
+        'Three parts with an empty line between them: comparisons, what is done if all hold, what is done else.\n' +
+          'Comparisons: revision(KEY), value(KEY) or number(KEY), then = != < <= > >=; revision 0: no such key.\n' +
+          'Operations: get KEY, put KEY VALUE, del KEY, incr KEY [BY], append KEY VALUE, touch KEY; put, incr,\n' +
+          'append and touch take --ttl, and every write takes --absent or --revision N. Quote text that has blanks.\n' +
+          'A line `else` may begin the third part. Exit code 4 where a comparison does not hold and there is nothing\n' +
+          'to do else, or where the condition of a write does not hold.',
+      ),
+  async run(context, args) {
+    const text = decodedText(await bytesOf(context, optionalText(args, 'file')));
+    const read = { key: (given: string) => context.key(given), value: (given: string) => context.value(given) };
+    const isJson = /^\s*\{/.test(text);
+    const asked = isJson ? transactionInJson(text) : { request: transactionIn(text, read), requestId: undefined };
+    const requestId = optionalText(args, 'requestId') ?? asked.requestId;
+    if (asked.requestId !== undefined && asked.requestId !== requestId) {
+      throw new RingraftError('BAD_REQUEST', '--request-id and the requestId of the JSON differ: give one of them');
+    }
+    const client = await context.connect();
+    const { request } = asked;
+    const options = { timeoutMs: context.timeoutMs, ...(requestId === undefined ? {} : { requestId }) };
+    const result = await client.transact(context.args.bucket, request, options);
+    await report(context, result);
+    return result.succeeded || request.else?.length ? exitCodes.ok : exitCodes.conflict;
+  },
+};

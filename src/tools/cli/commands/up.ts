@@ -1,0 +1,265 @@
+/**
+ * up: a cluster on this machine, begun or brought back. What was founded stays as it was; what is asked for and cannot be is refused
+ * before anything is touched.
+ */
+import { existsSync } from 'node:fs';
+import { join, resolve } from 'node:path';
+import { isRingraftError, pause, RingraftError } from '../../../base/index.js';
+import { parseCount } from '../../../base/text/index.js';
+import {
+  type Backend,
+  backends,
+  type Connect,
+  checkCounts,
+  checkFile,
+  type Founded,
+  findNatsServer,
+  installNatsServer,
+  isClusterRunning,
+  type LocalState,
+  readFounded,
+  readState,
+  type StartOptions,
+  serverText,
+  startLocalCluster,
+  startMissingNodes,
+  stopLocalCluster,
+  untilReady,
+} from '../../local-cluster/index.js';
+import { fileNames } from '../../security/index.js';
+import { exitCodes, type Gauge, startGauge, write } from '../../terminal/index.js';
+import { type Arguments, type Command, flag, optionalText } from '../frame/command.js';
+import type { Context } from '../frame/context.js';
+import { engineLine } from '../parts/engine-line.js';
+import { writeFirstConfig } from '../parts/first-config.js';
+
+const longMs = 3_600_000;
+/** A cluster that starts as usual is ready before anybody asks what it does. */
+const silentMs = 3000;
+/** Nodes that stop for the same reason do so one soon after the other. */
+const aftermathMs = 1000;
+
+const count = (args: Arguments, name: string, min: number): number | undefined => {
+  const given = optionalText(args, name);
+  return given === undefined ? undefined : parseCount(given, `--${name}`, min);
+};
+
+const topologies = ['single', 'clustered'] as const;
+
+/** What was asked for; undefined: nothing was said of it. */
+type Wanted = {
+  readonly port: number | undefined;
+  readonly nodes: number | undefined;
+  readonly shards: number | undefined;
+  readonly fresh: boolean;
+  readonly config: string | undefined;
+  readonly secureDirectory: string | undefined;
+  readonly topology: (typeof topologies)[number] | undefined;
+  readonly backend: Backend | undefined;
+};
+
+function wantedBy(context: Context, args: Arguments): Wanted {
+  const secure = optionalText(args, 'secure');
+  if (secure !== undefined && context.args.config !== undefined) {
+    throw new RingraftError('BAD_REQUEST', 'give --secure, whose directory has a configuration, or --config, not both');
+  }
+  const topology = args.topology as Wanted['topology'];
+  const backend = args.backend as Backend | undefined;
+  if (topology !== 'clustered' && backend === 'netns') {
+    throw new RingraftError('BAD_REQUEST', '--backend goes with --topology clustered');
+  }
+  if (topology === 'clustered' && secure !== undefined) throw clusteredIsOpen();
+  return {
+    port: count(args, 'port', 0),
+    nodes: count(args, 'nodes', 1),
+    shards: count(args, 'shards', 1),
+    fresh: flag(args, 'fresh'),
+    config: context.args.config === undefined ? undefined : context.configPath,
+    secureDirectory: secure === undefined ? undefined : resolve(secure),
+    topology,
+    backend,
+  };
+}
+
+const clusteredIsOpen = (): RingraftError =>
+  new RingraftError('BAD_REQUEST', '--topology clustered is for tests: it goes without --secure');
+
+/** Throws CONFLICT when something else was asked for than what runs. */
+function checkRunning(state: LocalState, founded: Founded | undefined, wanted: Wanted): void {
+  const refuse = (what: string): never => {
+    throw new RingraftError('CONFLICT', `a local cluster runs already, ${what}; \`kvctl down\` stops it`);
+  };
+  const { port, secureDirectory, topology, backend = 'proxy', fresh, config } = wanted;
+  if (secureDirectory !== undefined && state.secureDirectory !== secureDirectory) {
+    refuse(state.secureDirectory === undefined ? 'unsecured' : `with ${state.secureDirectory}`);
+  }
+  if (fresh) refuse('and --fresh would delete its data');
+  if (port !== undefined && port !== 0 && state.brokers.every(({ url }) => Number(new URL(url).port) !== port)) {
+    refuse(`at ${serverText(state)}`);
+  }
+  const running = state.topology?.backend;
+  if (topology !== undefined && running !== (topology === 'clustered' ? backend : undefined)) {
+    refuse(running === undefined ? 'with one nats-server' : `with a nats-server for each node (${running})`);
+  }
+  if (founded === undefined) return;
+  checkCounts(founded, wanted);
+  if (config !== undefined) checkFile(founded, config, config === state.source);
+}
+
+/** Says what is waited for, once that takes longer than usual, and at the end which nodes do not run on RocksDB. */
+async function untilReadyAloud(context: Context, state: LocalState): Promise<void> {
+  const { clock, io } = context;
+  const startedMs = clock.nowMs();
+  let gauge: Gauge | undefined;
+  const say = (missing: string): void => {
+    if (clock.nowMs() - startedMs < silentMs) return;
+    gauge ??= startGauge(io, 'waiting', '');
+    gauge.show(0, undefined, missing);
+  };
+  const connect: Connect = (local, timeoutMs) => context.connectLocal(local, timeoutMs);
+  const statuses = await untilReady(context.stateDirectory, state, connect, context, say).finally(() => gauge?.stop());
+  io.err.write(engineLine(statuses.map(({ nodeId, engine }) => ({ id: nodeId, engine }))));
+}
+
+/** A cluster that runs is what was asked for; those of its nodes that do not run are started. undefined: none runs. */
+async function startAgain(
+  context: Context,
+  founded: Founded | undefined,
+  wanted: Wanted,
+): Promise<LocalState | undefined> {
+  const { io, stateDirectory, processes } = context;
+  const running = readState(stateDirectory);
+  if (running !== undefined && isClusterRunning(running, processes)) checkRunning(running, founded, wanted);
+  const found = startMissingNodes(stateDirectory, processes);
+  if (found === undefined) return undefined;
+  const { state, started } = found;
+  io.err.write(`a local cluster runs already, at ${serverText(state)}\n`);
+  if (started.length === 0) return state;
+  io.err.write(`starting ${started.join(', ')} again ...\n`);
+  await untilReadyAloud(context, state);
+  return state;
+}
+
+/** Where a cluster is begun and nobody has written a configuration for it, it gets the usual one. */
+function usualConfig(context: Context, args: Arguments): string {
+  const { configPath, stateDirectory, io } = context;
+  if (existsSync(configPath)) return configPath;
+  io.err.write(`a new cluster, its data in ${stateDirectory}\n`);
+  return writeFirstConfig(context, args);
+}
+
+/** From what there is, as it was founded; without data: as it is asked for. */
+function startOptions(context: Context, args: Arguments, founded: Founded | undefined, wanted: Wanted): StartOptions {
+  const { topology, backend = 'proxy', port = 0, nodes, shards, config } = wanted;
+  const secureDirectory = wanted.secureDirectory ?? (config === undefined ? founded?.secureDirectory : undefined);
+  if (topology === 'clustered' && secureDirectory !== undefined) throw clusteredIsOpen();
+  const isSecured = secureDirectory !== undefined;
+  const source = config ?? founded?.source ?? (isSecured ? context.configPath : usualConfig(context, args));
+  const configPath = isSecured ? join(secureDirectory, fileNames.nodes) : source;
+  if (founded !== undefined) {
+    checkCounts(founded, wanted);
+    checkFile(founded, configPath, isSecured || source === founded.source);
+  }
+  return {
+    configPath,
+    source,
+    secureDirectory,
+    stateDirectory: context.stateDirectory,
+    port,
+    nodes,
+    shards,
+    fresh: wanted.fresh,
+    isFounded: founded !== undefined,
+    backend: topology === 'clustered' ? backend : undefined,
+  };
+}
+
+/** After a start that failed: a majority that runs goes on, as it would without whoever waits for all. */
+async function leaveOrStop(context: Context, isFounded: boolean): Promise<void> {
+  const { stateDirectory, processes, clock, io } = context;
+  await pause(clock, aftermathMs);
+  const nodes = readState(stateDirectory)?.nodes ?? [];
+  const running = nodes.filter((node) => processes.isRunning(node)).map(({ id }) => id);
+  if (!isFounded || 2 * running.length <= nodes.length) {
+    await stopLocalCluster(stateDirectory, context);
+    return;
+  }
+  io.err.write(`${running.join(', ')} go on: \`kvctl status\` shows how far they are, \`kvctl down\` stops them\n`);
+}
+
+async function startFresh(
+  context: Context,
+  args: Arguments,
+  founded: Founded | undefined,
+  wanted: Wanted,
+): Promise<LocalState> {
+  if (flag(args, 'installNats')) installNatsServer(process.env, (text) => context.io.err.write(`${text}\n`));
+  // Without it nothing is begun.
+  findNatsServer(process.env);
+  const options = startOptions(context, args, founded, wanted);
+  try {
+    const state = await startLocalCluster(options, process.env, context);
+    const { brokers, nodes } = state;
+    const servers = brokers.length === 1 ? 'nats-server' : `${brokers.length} nats-servers`;
+    context.io.err.write(`starting ${servers} and ${nodes.length} nodes ...\n`);
+    await untilReadyAloud(context, state);
+    return state;
+  } catch (error) {
+    // CONFLICT: somebody else's processes.
+    if (!isRingraftError(error, 'CONFLICT')) await leaveOrStop(context, options.isFounded === true);
+    throw error;
+  }
+}
+
+export const up: Command = {
+  command: 'up',
+  describe: 'Start a cluster on this machine: a nats-server and three nodes, or those of the configuration',
+  builder: (parser) =>
+    parser
+      .option('port', { type: 'string', requiresArg: true, describe: 'Port of nats-server [default: any free one]' })
+      .option('nodes', { type: 'string', requiresArg: true, describe: 'So many nodes instead of the configured ones' })
+      .option('shards', {
+        type: 'string',
+        requiresArg: true,
+        describe: 'So many shards instead of the configured number',
+      })
+      .option('secure', {
+        type: 'string',
+        requiresArg: true,
+        describe: 'With the keys and permissions that `kvctl init --secure` wrote here',
+      })
+      .option('topology', {
+        choices: topologies,
+        defaultDescription: '"single"',
+        describe: 'One nats-server, or one for each node: then `kvctl fault` can cut them off',
+      })
+      .option('backend', {
+        choices: backends,
+        defaultDescription: '"proxy"',
+        describe: 'What cuts them off: proxies, or network namespaces (root)',
+      })
+      .option('install-nats', {
+        type: 'boolean',
+        describe: 'Install nats-server first where it is missing (apt, brew)',
+      })
+      .option('fresh', { type: 'boolean', describe: 'Delete the data of an earlier cluster first' })
+      .option('foreground', { type: 'boolean', describe: 'Stay until Ctrl-C, then stop it all' })
+      .example('$0 up', 'three nodes, in the background; beside a cluster that runs: those that do not')
+      .example('$0 up --nodes 5 --shards 64 --fresh', 'larger, and empty')
+      .example('$0 up --topology clustered --nodes 5', 'to see what partitions do to it'),
+  async run(context, args) {
+    const { io, stateDirectory } = context;
+    const wanted = wantedBy(context, args);
+    const founded = wanted.fresh ? undefined : readFounded(stateDirectory, context.configPath);
+    const state = (await startAgain(context, founded, wanted)) ?? (await startFresh(context, args, founded, wanted));
+    await write(io.out, `${serverText(state)}\n`);
+    // Scripts take the address alone.
+    if (io.out.isTTY === true) io.err.write('`kvctl ui` shows it in a browser\n');
+    if (!flag(args, 'foreground')) return exitCodes.ok;
+    io.err.write('running; Ctrl-C stops it all\n');
+    // A timer: nothing else keeps this process there.
+    while (!io.signal.aborted) await context.pause(longMs);
+    await stopLocalCluster(stateDirectory, context);
+    return exitCodes.ok;
+  },
+};

@@ -1,0 +1,100 @@
+/** kvctl watch: what there is, then each change as it happens. */
+import { isUtf8 } from 'node:buffer';
+import { RingraftError } from '../../../base/index.js';
+import type { ChangePage } from '../../../client/connection/index.js';
+import { exitCodes, inOneLine, write } from '../../terminal/index.js';
+import { type Arguments, type Command, optionalText } from '../frame/command.js';
+import type { Context } from '../frame/context.js';
+import { runFor } from '../parts/change-command.js';
+import { changeLine, tellSign } from '../parts/change-output.js';
+import { prefixOf, withPrefix } from '../parts/prefix.js';
+import { warnOfPattern } from '../parts/prefix-habits.js';
+import { shownKey } from '../parts/shown.js';
+import { SinceFile } from '../parts/since-file.js';
+
+function watchedKeys(context: Context, args: Arguments): { readonly prefix: Buffer; readonly isExact: boolean } {
+  const { prefix } = prefixOf(context, args);
+  const key = optionalText(args, 'key');
+  if (key === undefined) return { prefix: prefix ?? Buffer.alloc(0), isExact: false };
+  if (prefix === undefined) return { prefix: context.key(key), isExact: true };
+  throw new RingraftError('BAD_REQUEST', 'give a prefix, or --key, not both');
+}
+
+/** Runs the command for each change in turn; the exit code of the one that failed, else 0. */
+async function carryOut(
+  context: Context,
+  command: string,
+  { changes, isReset, resetReason }: ChangePage,
+): Promise<number> {
+  for (const change of isReset ? [undefined, ...changes] : changes) {
+    const code = await runFor(context, command, change, resetReason);
+    if (code === exitCodes.ok) continue;
+    const what = change === undefined ? 'reset' : `${change.op} ${inOneLine(context.keyText(change.key))}`;
+    if (!context.signal.aborted) {
+      context.io.err.write(`kvctl: stopped: the command ended with exit code ${code} for ${what}\n`);
+    }
+    return code;
+  }
+  return exitCodes.ok;
+}
+
+/** Raw lines are text, with U+FFFD for bytes that are not UTF-8. The other forms and `--exec` keep such bytes. */
+function warnOfLostBytes(context: Context, { changes }: ChangePage): void {
+  const { output, keyEncoding, valueEncoding } = context.args;
+  if (output !== 'raw') return;
+  for (const { key, value } of changes) {
+    const isKeyLost = keyEncoding === 'utf8' && !isUtf8(key);
+    if (!isKeyLost && (valueEncoding !== 'utf8' || value === undefined || isUtf8(value))) continue;
+    const what = `${isKeyLost ? 'key' : 'the value of'} ${inOneLine(shownKey(context, key))}`;
+    context.io.err.write(`kvctl: ${what} is not UTF-8, and is printed with replacements; -o json keeps its bytes\n`);
+  }
+}
+
+async function run(context: Context, args: Arguments): Promise<number> {
+  const command = optionalText(args, 'exec');
+  const path = optionalText(args, 'sinceFile');
+  const file = path === undefined ? undefined : new SinceFile(path);
+  const keys = watchedKeys(context, args);
+  warnOfPattern(context, args);
+  let isCaughtUp = false;
+  for await (const page of context.changes(keys, await file?.read())) {
+    const { changes, since, isReset } = page;
+    if (isReset) isCaughtUp = false;
+    const isNews = page.isCaughtUp && !isCaughtUp;
+    isCaughtUp ||= page.isCaughtUp;
+    const before = isReset ? tellSign(context, 'reset', page.resetReason) : '';
+    if (command === undefined) {
+      warnOfLostBytes(context, page);
+      await write(context.io.out, before + changes.map((change) => changeLine(context, change)).join(''));
+    } else {
+      const code = await carryOut(context, command, page);
+      if (code !== exitCodes.ok) return code;
+    }
+    const behind = isNews ? tellSign(context, 'caughtUp') : '';
+    if (command === undefined) await write(context.io.out, behind);
+    await file?.write(since);
+  }
+  return exitCodes.interrupted;
+}
+
+export const watch: Command = {
+  command: 'watch [PREFIX]',
+  describe: 'Print what there is, then each change as it happens: until Ctrl-C',
+  builder: (parser) =>
+    withPrefix(parser)
+      .option('key', { type: 'string', requiresArg: true, describe: 'This key alone' })
+      .option('since-file', {
+        type: 'string',
+        requiresArg: true,
+        describe: 'Keep in this file what is dealt with, and go on there the next time',
+      })
+      .option('exec', {
+        type: 'string',
+        requiresArg: true,
+        describe: 'Run this for each change, with KV_OP, KV_KEY, KV_REVISION and KV_BUCKET, and the value as its input',
+      })
+      .example('$0 watch -b cities FR/', 'the cities of France, then what changes there')
+      .example('$0 watch --key leader -o json', 'one key, an object on each line')
+      .example('$0 watch jobs/ --since-file seen --exec ./work', 'each job at least once, also after a stop'),
+  run,
+};

@@ -1,0 +1,54 @@
+/** What is said when a command fails, and its exit code. */
+import { isRingraftError, messageOf } from '../../../base/index.js';
+import { exitCodeOf, exitCodes, type Io, inLines, json } from '../../terminal/index.js';
+
+export class UsageError extends Error {}
+
+/** Where something is missing, and the message does not say what there is: the command that does. */
+function adviceFor(message: string): string {
+  const [, kind] = /has no (bucket|node|shard) \S+$/.exec(message) ?? [];
+  return kind === undefined ? '' : `; \`kvctl ${kind} ls\` lists those there are`;
+}
+
+const refusals: Readonly<Record<string, string>> = {
+  EACCES: 'this user may not',
+  EPERM: 'this user may not',
+  EROFS: 'the file system is read-only',
+  ENOSPC: 'the disk is full',
+  EDQUOT: 'the quota of this user is used up',
+  ENOENT: 'there is no such file or directory',
+  ENOTDIR: 'a part of the path is no directory',
+  EISDIR: 'it is a directory',
+  EMFILE: 'too many files are open (ulimit -n)',
+};
+
+/** What the operating system did not let us do with a file, in words; undefined: it is another error. */
+function systemRefusal(error: unknown): string | undefined {
+  const { code = '', syscall, path } = error as Partial<NodeJS.ErrnoException>;
+  const reason = refusals[code];
+  // Node names the program in the `syscall` of a failed spawn too.
+  const what = path === undefined || syscall === `spawn ${path}` ? syscall : `${syscall} ${path}`;
+  return reason === undefined || syscall === undefined ? undefined : `cannot ${what}: ${reason} (${code})`;
+}
+
+export function reportFailure(error: unknown, io: Io, wantsJson: boolean): number {
+  if (io.signal.aborted) return exitCodes.interrupted;
+  if (isRingraftError(error)) {
+    const { code, happened, message } = error;
+    const outcome = happened === 'unknown' ? ' (it may have happened, or may yet)' : '';
+    if (wantsJson) io.err.write(json({ error: { code, message, happened } }));
+    else io.err.write(`kvctl: ${code}: ${inLines(message)}${outcome}${adviceFor(message)}\n`);
+    return exitCodeOf(error);
+  }
+  if (error instanceof UsageError || (error as Error).name === 'YError') {
+    io.err.write(`kvctl: ${inLines(messageOf(error))}\n`);
+    return exitCodes.usage;
+  }
+  const refusal = systemRefusal(error);
+  if (refusal !== undefined) {
+    io.err.write(`kvctl: ${inLines(refusal)}\n`);
+    return exitCodes.error;
+  }
+  io.err.write(`kvctl: unexpected: ${inLines(String(error instanceof Error ? error.stack : error))}\n`);
+  return exitCodes.error;
+}

@@ -1,0 +1,101 @@
+/** Words that are no command here: what was meant, or what other tools call what there is here. */
+import { closest } from '../../../base/index.js';
+import type { Command, Group } from './command.js';
+import { type CommandWord, follow } from './command-words.js';
+import { UsageError } from './failure.js';
+
+/** What etcdctl, redis-cli, `nats kv` and others have words for, and what does it here. */
+export const otherTools: Readonly<Record<string, string>> = {
+  auth: 'init --secure DIRECTORY',
+  benchmark: 'bench',
+  buckets: 'bucket ls',
+  check: 'bench',
+  config: 'cluster settings',
+  'config set': 'cluster set',
+  dbsize: 'count',
+  decr: 'incr KEY -- -1',
+  decrby: 'incr KEY -- -1',
+  dump: 'export',
+  endpoint: 'status',
+  expire: 'touch KEY --ttl 30s',
+  flushdb: 'bucket rm',
+  health: 'status',
+  incrby: 'incr',
+  info: 'status',
+  list: 'keys',
+  member: 'node ls',
+  'member add': 'node add',
+  'member remove': 'node decommission',
+  'move-leader': 'shard transfer-leader',
+  mset: 'put',
+  nodes: 'node ls',
+  persist: 'touch KEY --forever',
+  ping: 'status',
+  pttl: 'ttl KEY -o raw',
+  purge: 'del',
+  restore: 'backup restore',
+  setex: 'put KEY VALUE --ttl 30s',
+  setnx: 'cas KEY VALUE --absent',
+  shards: 'shard ls',
+  snapshot: 'backup create',
+  'snapshot restore': 'backup restore',
+  start: 'up',
+  stop: 'down',
+  unlink: 'del',
+  update: 'cas KEY VALUE --revision N',
+  user: 'init --secure DIRECTORY',
+  'bucket add': 'bucket create',
+  'bucket status': 'bucket info',
+  'cluster info': 'cluster status',
+  'cluster nodes': 'node ls',
+  'cluster shards': 'shard ls',
+  'node remove': 'node decommission',
+  'node rm': 'node decommission',
+  'node status': 'node ls',
+  'shard status': 'shard ls',
+};
+
+/** Shorter ones begin too many others. */
+const minBeginning = 2;
+
+/** The command whose name is near, or begins so. */
+function near(word: string, known: readonly CommandWord[]): string | undefined {
+  const found = closest(
+    word,
+    known.flatMap(({ names }) => names),
+  );
+  const isMeant = ({ names }: CommandWord): boolean =>
+    found === undefined
+      ? word.length >= minBeginning && names.some((name) => name.startsWith(word))
+      : names.includes(found);
+  return known.find(isMeant)?.names[0];
+}
+
+/** Commands of that name below other words: `node drain` for `drain`. */
+const elsewhere = (word: string, known: readonly CommandWord[]): readonly string[] =>
+  known.flatMap(({ names, below }) =>
+    below.filter((each) => each.names.includes(word)).map((each) => `${names[0]} ${each.names[0]}`),
+  );
+
+function refusal(words: readonly string[], at: number, known: readonly CommandWord[]): string {
+  const before = words.slice(0, at);
+  const word = words[at] as string;
+  const path = (name: string): string => [...before, name].join(' ');
+  const ofOthers = [words.slice(0, at + 2), words.slice(0, at + 1)]
+    .map((some) => some.join(' '))
+    .find((some) => Object.hasOwn(otherTools, some));
+  const guess = ofOthers === undefined ? near(word, known) : undefined;
+  const places = elsewhere(word, known);
+  const unknown = `unknown command "${path(word)}"`;
+  if (ofOthers !== undefined) return `${unknown}; did you mean ${otherTools[ofOthers]}?`;
+  if (guess !== undefined) return `${unknown}; did you mean ${path(guess)}?`;
+  if (places.length > 0) return `${unknown}; did you mean ${places.join(' or ')}?`;
+  if (at === 0) return `${unknown}; kvctl --help lists those there are`;
+  return `${unknown}; ${before.join(' ')} has ${known.map(({ names }) => names[0]).join(', ')}`;
+}
+
+/** Throws for the first word that should be a command and is none. `words`: what was typed beside options. */
+export function refuseUnknown(words: readonly string[], commands: readonly (Command | Group)[]): void {
+  const { path, rest, next } = follow(words, commands);
+  if (rest.length > 0 && next.length > 0) throw new UsageError(refusal(words, path.length, next));
+}

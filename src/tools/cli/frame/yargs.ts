@@ -1,0 +1,105 @@
+/** The only file that imports yargs. */
+import yargs, { type Argv } from 'yargs';
+import { switchIn } from '../../../base/text/index.js';
+
+export type { Argv, CommandModule } from 'yargs';
+
+export const shells = ['bash', 'zsh', 'fish'] as const;
+
+export type Shell = (typeof shells)[number];
+
+type Internals = { getInternalMethods(): { getUsageInstance(): { cacheHelpMessage(): void } } };
+
+/**
+ * yargs lays out a command's help whenever it runs the command, in case the command fails later. kvctl shows no help on a failure, and
+ * the layout takes longer than most commands.
+ */
+function withoutHelpCache(parser: Argv): Argv {
+  (parser as unknown as Internals).getInternalMethods().getUsageInstance().cacheHelpMessage = () => {};
+  return parser;
+}
+
+/** yargs takes the shell from the environment while it is made: for the script it prints, and for the form in which it completes. */
+export function yargsFor(argv: readonly string[], shell: Shell | undefined): Argv {
+  const { SHELL } = process.env;
+  if (shell !== undefined) process.env.SHELL = shell;
+  try {
+    return withoutHelpCache(yargs(argv));
+  } finally {
+    if (SHELL === undefined) delete process.env.SHELL;
+    else process.env.SHELL = SHELL;
+  }
+}
+
+/** Keys and values are text; of an option that is given several times the last counts. */
+export const parserRules = {
+  'parse-numbers': false,
+  'parse-positional-numbers': false,
+  'duplicate-arguments-array': false,
+  'dot-notation': false,
+};
+
+/** yargs' own word on what was declared, which its types leave out. */
+type Declared = {
+  getOptions(): {
+    readonly key: Readonly<Record<string, unknown>>;
+    readonly boolean: readonly string[];
+    readonly alias: Readonly<Record<string, readonly string[]>>;
+    readonly choices: Readonly<Record<string, unknown>>;
+  };
+  getGroups(): Readonly<Record<string, readonly string[]>>;
+};
+
+const ownOptions = ['help', 'version'];
+
+export const inKebabCase = (name: string): string => name.replace(/[A-Z]/g, (letter) => `-${letter.toLowerCase()}`);
+
+export const variableOf = (option: string): string => `KVCTL_${option.replaceAll('-', '_').toUpperCase()}`;
+
+/** The options of the command that runs that are on or off, by each of their names. */
+export function switchesOf(parser: Argv): readonly string[] {
+  const { boolean, alias } = (parser as unknown as Declared).getOptions();
+  return boolean.flatMap((name) => [name, ...(alias[name] ?? [])]);
+}
+
+export const positionalsOf = (parser: Argv): readonly string[] =>
+  (parser as unknown as Declared).getGroups()['Positionals:'] ?? [];
+
+/** The first long option among the words that the running command does not have. */
+export function undeclaredOption(parser: Argv, words: readonly string[]): string | undefined {
+  const { key, alias } = (parser as unknown as Declared).getOptions();
+  const plain = (name: string): string => name.replaceAll('-', '').toLowerCase();
+  const declared = [...Object.keys(key), ...Object.values(alias).flat()]
+    .flatMap((name) => [name, `no${name}`])
+    .map(plain);
+  const names = words.flatMap((word) => /^--([^=]+)/.exec(word)?.[1] ?? []);
+  return names.find((name) => !declared.includes(plain(name)));
+}
+
+/**
+ * Options that are not given are taken from variables: `key-encoding` from KVCTL_KEY_ENCODING. Those of the command that runs alone:
+ * yargs' `env` takes every variable that begins so for an option, and refuses a command for what others mean by theirs.
+ */
+export function takeFromEnvironment(
+  parser: Argv,
+  env: Readonly<Record<string, string | undefined>>,
+  typedOnly: readonly string[] = [],
+): Argv {
+  const { key, boolean } = (parser as unknown as Declared).getOptions();
+  const left = [...ownOptions, ...typedOnly, ...positionalsOf(parser)];
+  for (const name of Object.keys(key)) {
+    const value = env[variableOf(name)];
+    if (value === undefined || value === '' || left.includes(name)) continue;
+    parser.default(name, boolean.includes(name) ? (switchIn(value) ?? value) : value);
+  }
+  return parser;
+}
+
+/** The option that is typed so, if it takes a value and yargs has no list of what that may be. */
+export function optionWithText(parser: Argv, word: string): string | undefined {
+  const { key, boolean, alias, choices } = (parser as unknown as Declared).getOptions();
+  const typed = /^--?([^=]+)$/.exec(word)?.[1];
+  if (typed === undefined) return undefined;
+  const name = Object.keys(key).find((each) => each === typed || alias[each]?.includes(typed));
+  return name === undefined || boolean.includes(name) || Object.hasOwn(choices, name) ? undefined : name;
+}

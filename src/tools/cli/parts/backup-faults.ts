@@ -1,0 +1,35 @@
+/** What commands say of backups that cannot be restored. */
+
+import { isRingraftError, RingraftError } from '../../../base/index.js';
+import { Catalog, type Fault, type FoundChain, pointsIn } from '../../backup/index.js';
+import type { Storage } from '../../backup-targets/index.js';
+import type { Io } from '../../terminal/index.js';
+
+export const faultLabels: Readonly<Record<Fault['kind'], string>> = {
+  unfinished: 'not finished',
+  'half-removed': 'not finished',
+  'no-manifest': 'not finished',
+  damaged: 'damaged',
+  unreadable: 'unreadable',
+  encrypted: 'encrypted',
+  'other-key': 'another key',
+  plaintext: 'not encrypted',
+};
+
+export function warnOfPassedOver(io: Io, { passedOver, backup }: FoundChain): void {
+  for (const id of passedOver) {
+    io.err.write(`kvctl: backup ${id} is newer than ${backup}, but not finished: it has no manifest\n`);
+  }
+}
+
+/** The same error with the name of a backup taken by `atMs` that could be restored instead, if the error is about the files. */
+export async function withOlderBackup(error: unknown, store: Storage, atMs: number): Promise<unknown> {
+  if (!isRingraftError(error, 'CORRUPT') && !isRingraftError(error, 'CONFIG')) return error;
+  // The first error is the one to report.
+  const catalog = await Catalog.open(store).catch(() => undefined);
+  const older = await catalog?.newestSound(atMs);
+  if (older === undefined) return error;
+  const orPoint = pointsIn(catalog?.names ?? []).length > 0 ? ', or an earlier time with --at' : '';
+  const message = `${error.message}. Nothing was restored. For an older backup give --id ${older.id}${orPoint}`;
+  return new RingraftError(error.code, message, { cause: error });
+}

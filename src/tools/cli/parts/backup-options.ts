@@ -1,0 +1,77 @@
+/** What commands on backups take: a directory, and which of the backups there is meant. */
+import { readFileSync } from 'node:fs';
+import { isRingraftError, messageOf, RingraftError } from '../../../base/index.js';
+import { bytesIn, type Chain, keysIn, type Manifest } from '../../backup/index.js';
+import { openStorage, type Storage, sealKeyIn } from '../../backup-targets/index.js';
+import { type Progress, startProgress } from '../../terminal/index.js';
+import { type Arguments, flag, optionalText, text } from '../frame/command.js';
+import type { Context } from '../frame/context.js';
+import type { Argv } from '../frame/yargs.js';
+
+export const withDirectory = (parser: Argv): Argv =>
+  parser
+    .positional('directory', {
+      type: 'string',
+      demandOption: true,
+      describe: 'Where the backups lie; or s3://BUCKET/FOLDER',
+    })
+    .option('key-file', {
+      type: 'string',
+      requiresArg: true,
+      describe: 'Backups are encrypted with the key in this file; lose it, and they are lost',
+    });
+
+export const withId = (parser: Argv): Argv =>
+  withDirectory(parser).option('id', {
+    type: 'string',
+    requiresArg: true,
+    describe: 'Which backup, as ls shows it [default: the newest]',
+  });
+
+export const plaintextOption = {
+  type: 'boolean',
+  describe: 'Write without a key, although the directory holds encrypted backups',
+} as const;
+
+export function allowsPlaintext(args: Arguments): boolean {
+  if (!flag(args, 'plaintext')) return false;
+  if (optionalText(args, 'keyFile') === undefined) return true;
+  throw new RingraftError('BAD_REQUEST', 'give --plaintext or --key-file');
+}
+
+function keyIn(path: string | undefined): Buffer | undefined {
+  if (path === undefined) return undefined;
+  try {
+    return sealKeyIn(readFileSync(path), path);
+  } catch (error) {
+    if (isRingraftError(error)) throw error;
+    throw new RingraftError('CONFIG', `the key file does not read: ${messageOf(error)}`, { cause: error });
+  }
+}
+
+export const storageIn = ({ io }: Pick<Context, 'io'>, args: Arguments): Storage =>
+  openStorage(text(args, 'directory'), { env: io.env, sealKey: keyIn(optionalText(args, 'keyFile')) });
+
+/** What is done in a moment needs no progress. */
+const shortBytes = 16 * 1024 * 1024;
+
+export function fileProgress({ io }: Pick<Context, 'io'>, what: string, chain: Chain): Progress {
+  const { bytes } = chain;
+  return bytes < shortBytes ? { advance: () => {}, stop: () => {} } : startProgress(io, what, bytes, 'bytes');
+}
+
+/** In JSON. */
+export const backupFields = (manifest: Manifest): object => ({
+  id: manifest.id,
+  cluster: manifest.cluster,
+  takenAtMs: manifest.takenAtMs,
+  buckets: manifest.buckets.map(({ name }) => name),
+  records: keysIn(manifest),
+  files: manifest.files.length,
+  bytes: bytesIn(manifest),
+  isFull: manifest.bases === undefined,
+  ...(manifest.consistency === undefined ? {} : { consistency: manifest.consistency }),
+  ...(manifest.missing === undefined ? {} : { missing: manifest.missing }),
+  ...(manifest.bases === undefined ? {} : { base: manifest.bases[0] }),
+  ...(manifest.fullBecause === undefined ? {} : { fullBecause: manifest.fullBecause }),
+});

@@ -1,0 +1,15 @@
+/** How `kvctl backup` has the cluster record its last good backup. */
+import { resolve, sep } from 'node:path';
+import { BackupReporter } from '../../../client/admin/index.js';
+import type { RingraftClient } from '../../../client/direct/index.js';
+import type { Context } from '../frame/context.js';
+
+export const backupReporter = ({ clock, io }: Context, client: RingraftClient, shown: string): BackupReporter =>
+  new BackupReporter({
+    client,
+    clock,
+    // The record is read from other working directories.
+    location: shown.includes('://') ? shown : resolve(shown) + sep,
+    onFailure: (reason) =>
+      void io.err.write(`kvctl: the backup is stored, but \`kvctl status\` may show an older one: ${reason}\n`),
+  });

@@ -1,0 +1,226 @@
+/** The settings of buckets as people write and read them. */
+import { formatDuration, RingraftError } from '../../../base/index.js';
+import { formatSize, parseCount, parseDuration, parseSize, parseSwitch } from '../../../base/text/index.js';
+import {
+  type BucketLevel,
+  type BucketMode,
+  type BucketWish,
+  bucketLevels,
+  bucketModes,
+  type MapBucket,
+  type MergeKind,
+  type Merging,
+  mergeKinds,
+  type PolicyWord,
+  policyWords,
+  usualPolicy,
+} from '../../../protocol/wire/index.js';
+import { type Arguments, optionalFlag, optionalText } from '../frame/command.js';
+import type { Argv } from '../frame/yargs.js';
+
+export const nameArgument = (parser: Argv): Argv =>
+  parser.positional('name', { type: 'string', describe: 'Name of the bucket' });
+
+export const settingOptions = (parser: Argv): Argv =>
+  parser
+    .option('mode', { choices: bucketModes, requiresArg: true, describe: 'What counts when nodes are cut off' })
+    .option('level', { choices: bucketLevels, requiresArg: true, describe: 'Consistency of reads that ask for none' })
+    .option('ttl', { type: 'string', requiresArg: true, describe: 'Of values written without one: 1h; 0: they stay' })
+    .option('max-value', {
+      type: 'string',
+      requiresArg: true,
+      describe: "Most bytes of a value: 64KiB; 0: the node's limit",
+    })
+    .option('cache-share', {
+      type: 'string',
+      requiresArg: true,
+      describe: "Its own fraction of a node's cache, 0 to 1; 0: the common cache",
+    })
+    .option('cache-evict', { type: 'string', describe: 'By which values leave that fraction; the words of --evict' })
+    .option('max-bytes', {
+      type: 'string',
+      requiresArg: true,
+      describe: 'What its keys and values may take together: 1GiB; 0: no bound',
+    })
+    .option('evict', {
+      type: 'string',
+      describe: `What goes when it is full: ${policyWords.join(', ')}. By itself: auto, which is ${usualPolicy}. none: writes are refused`,
+    })
+    .option('history', {
+      type: 'string',
+      requiresArg: true,
+      describe: 'Versions of a value that are kept, the newest included: 1 to 64 [default: 1]',
+    })
+    .option('announce', { type: 'string', describe: 'Publish each change, for whoever listens on NATS; off: no more' })
+    .option('merge', {
+      choices: mergeKinds,
+      requiresArg: true,
+      describe: 'Leaderless: what becomes of values written at the same time [default: siblings]',
+    })
+    .option('write-quorum', {
+      alias: 'W',
+      type: 'string',
+      requiresArg: true,
+      describe: 'Leaderless: nodes that have a write before it is answered [default: a majority]',
+    })
+    .option('read-quorum', {
+      alias: 'R',
+      type: 'string',
+      requiresArg: true,
+      describe: 'Leaderless: nodes that answer a read [default: a majority]',
+    })
+    .option('strict', { type: 'boolean', describe: 'Leaderless: with fewer of the replicas there is an error' });
+
+/** They mean something else, or nothing, to other commands and buckets. */
+export const typedSettings = [
+  ...['announce', 'history', 'merge', 'write-quorum', 'read-quorum', 'strict'],
+  ...['max-bytes', 'evict', 'cache-evict'],
+];
+
+function parseShare(text: string): number {
+  const share = Number(text);
+  if (/^\d*\.?\d+$/.test(text) && share <= 1) return share;
+  throw new RingraftError('BAD_REQUEST', `--cache-share is a number from 0 to 1, not ${text}`);
+}
+
+/** By itself it means on. */
+function announceGiven(args: Arguments): boolean | undefined {
+  const word = optionalText(args, 'announce');
+  return word === undefined ? undefined : parseSwitch(word || 'on', '--announce');
+}
+
+/** By itself it means auto. */
+function policyGiven(args: Arguments, name: string, option: string): PolicyWord | undefined {
+  const word = optionalText(args, name);
+  if (word === undefined) return undefined;
+  const policy = policyWords.find((each) => each === (word || 'auto'));
+  if (policy !== undefined) return policy;
+  throw new RingraftError('BAD_REQUEST', `${option} is one of ${policyWords.join(', ')}, not ${word}`);
+}
+
+function boundsGiven(args: Arguments): BucketWish {
+  const maxBytes = optionalText(args, 'maxBytes');
+  const evict = policyGiven(args, 'evict', '--evict');
+  const cacheEvict = policyGiven(args, 'cacheEvict', '--cache-evict');
+  return {
+    ...(cacheEvict === undefined ? {} : { cacheEvict }),
+    ...(maxBytes === undefined ? {} : { maxBytes: parseSize(maxBytes) }),
+    ...(evict === undefined ? {} : { evict }),
+  };
+}
+
+/** What was said of it; what was not stays as it is. */
+export function settingsGiven(args: Arguments): BucketWish {
+  const [ttl, maxValue, share] = ['ttl', 'maxValue', 'cacheShare'].map((name) => optionalText(args, name));
+  const [writeQuorum, readQuorum] = ['writeQuorum', 'readQuorum'].map((name) => optionalText(args, name));
+  const history = optionalText(args, 'history');
+  const strict = optionalFlag(args, 'strict');
+  const announce = announceGiven(args);
+  return {
+    ...(args.mode === undefined ? {} : { mode: args.mode as BucketMode }),
+    ...(args.level === undefined ? {} : { defaultLevel: args.level as BucketLevel }),
+    ...(ttl === undefined ? {} : { ttlMs: parseDuration(ttl, 0) }),
+    ...(maxValue === undefined ? {} : { maxValueBytes: parseSize(maxValue) }),
+    ...(share === undefined ? {} : { cacheShare: parseShare(share) }),
+    ...boundsGiven(args),
+    ...(history === undefined ? {} : { history: parseCount(history, '--history', 1) }),
+    ...(announce === undefined ? {} : { announce }),
+    ...(args.merge === undefined ? {} : { merge: args.merge as MergeKind }),
+    ...(writeQuorum === undefined ? {} : { writeQuorum: parseCount(writeQuorum, '--write-quorum', 1) }),
+    ...(readQuorum === undefined ? {} : { readQuorum: parseCount(readQuorum, '--read-quorum', 1) }),
+    ...(strict === undefined ? {} : { strict }),
+  };
+}
+
+const ttlText = ({ ttlMs }: MapBucket): string => (ttlMs === 0 ? 'none' : formatDuration(ttlMs));
+
+const maxValueText = ({ maxValueBytes }: MapBucket): string =>
+  maxValueBytes === 0 ? "the node's limit" : formatSize(maxValueBytes);
+
+const historyText = ({ merging, history = 1 }: MapBucket): string => (merging === undefined ? String(history) : '-');
+
+const shareText = ({ cacheShare }: MapBucket): string => (cacheShare === 0 ? 'common' : String(cacheShare));
+
+const boundText = ({ maxBytes }: MapBucket): string => (maxBytes === undefined ? 'none' : formatSize(maxBytes));
+
+const usualColumns = [
+  { name: 'ID', right: true },
+  { name: 'NAME' },
+  { name: 'MODE' },
+  { name: 'LEVEL' },
+  { name: 'TTL' },
+  { name: 'MAX VALUE' },
+  { name: 'CACHE' },
+];
+const mergingColumns = [{ name: 'MERGE' }, { name: 'W', right: true }, { name: 'R', right: true }, { name: 'STRICT' }];
+
+const yesOrNo = (isSo: boolean): string => (isSo ? 'yes' : 'no');
+
+const usualCells = (bucket: MapBucket): readonly (string | number)[] => [
+  bucket.id,
+  bucket.name,
+  bucket.mode,
+  bucket.defaultLevel,
+  ttlText(bucket),
+  maxValueText(bucket),
+  shareText(bucket),
+];
+
+const mergingCells = ({ merging }: MapBucket): readonly (string | number)[] =>
+  merging === undefined
+    ? mergingColumns.map(() => '-')
+    : [merging.kind, merging.writeQuorum, merging.readQuorum, yesOrNo(merging.isStrict)];
+
+/** Columns and rows. What few buckets have stands there where one has it. */
+export function bucketTable(buckets: readonly MapBucket[]) {
+  const hasHistory = buckets.some(({ history }) => history !== undefined);
+  const hasMerging = buckets.some(({ merging }) => merging !== undefined);
+  const hasAnnounce = buckets.some(({ announce }) => announce === true);
+  const hasBound = buckets.some(({ maxBytes }) => maxBytes !== undefined);
+  return {
+    columns: [
+      ...usualColumns,
+      ...(hasBound ? [{ name: 'MAX BYTES' }, { name: 'EVICT' }] : []),
+      ...(hasHistory ? [{ name: 'HISTORY', right: true }] : []),
+      ...(hasAnnounce ? [{ name: 'ANNOUNCE' }] : []),
+      ...(hasMerging ? mergingColumns : []),
+    ],
+    rows: buckets.map((bucket) => [
+      ...usualCells(bucket),
+      ...(hasBound ? [boundText(bucket), bucket.evict ?? 'none'] : []),
+      ...(hasHistory ? [historyText(bucket)] : []),
+      ...(hasAnnounce ? [yesOrNo(bucket.announce === true)] : []),
+      ...(hasMerging ? mergingCells(bucket) : []),
+    ]),
+  };
+}
+
+export const bucketLines = (bucket: MapBucket): readonly (readonly [string, string])[] => [
+  ['name', bucket.name],
+  ['id', String(bucket.id)],
+  ['mode', bucket.mode],
+  ['level', bucket.defaultLevel],
+  ['ttl', ttlText(bucket)],
+  ['max-value', maxValueText(bucket)],
+  ['cache-share', shareText(bucket)],
+  ...(bucket.cacheEvict === undefined ? [] : [['cache-evict', bucket.cacheEvict] as const]),
+  ...(bucket.maxBytes === undefined ? [] : boundLines(bucket)),
+  ...(bucket.merging === undefined ? ledLines(bucket) : mergingLines(bucket.merging)),
+];
+
+const boundLines = (bucket: MapBucket): readonly (readonly [string, string])[] => [
+  ['max-bytes', boundText(bucket)],
+  ['evict', bucket.evict ?? 'none'],
+];
+
+const ledLines = (bucket: MapBucket): readonly (readonly [string, string])[] => [
+  ['history', historyText(bucket)],
+  ['announce', yesOrNo(bucket.announce === true)],
+];
+
+const mergingLines = ({ kind, writeQuorum, readQuorum, isStrict }: Merging): readonly (readonly [string, string])[] => [
+  ['merge', kind],
+  ['write-quorum', String(writeQuorum)],
+  ['read-quorum', String(readQuorum)],
+  ['strict', yesOrNo(isStrict)],
+];

@@ -1,0 +1,65 @@
+/** One bucket as it is shown. */
+
+import { formatBytes, formatCount } from '../../../base/text/index.js';
+import { askBucket, shownBucket } from '../../../client/admin/index.js';
+import type { MapBucket } from '../../../protocol/wire/index.js';
+import type { BucketReplicas, IndexProgress, UsedOfBucket } from '../../health/index.js';
+import { exitCodes, json, write } from '../../terminal/index.js';
+import type { Context } from '../frame/context.js';
+import { bucketLines } from './bucket-settings.js';
+import { bucketReplicasLines } from './replica-differences.js';
+
+/** `replicas`: whether they hold the same, where that was asked; so is `indexes`, how far they are built, and `used`. */
+export async function show(
+  context: Context,
+  bucket: MapBucket,
+  epoch: number,
+  replicas?: BucketReplicas,
+  indexes?: readonly IndexProgress[],
+  used?: UsedOfBucket,
+): Promise<void> {
+  const { io, args, cluster } = context;
+  const kind = bucket.merging === undefined ? 'led' : 'leaderless';
+  const more = replicas === undefined ? [] : bucketReplicasLines(replicas, kind);
+  const indexLines = indexes?.map(indexLine) ?? (bucket.indexes ?? []).map(({ name, on }) => `${name} over ${on}`);
+  const rows = [
+    ...bucketLines(bucket),
+    ...(used === undefined ? [] : [['used', usedLine(used)] as const]),
+    ...indexLines.map((line, at) => [at === 0 ? 'indexes' : '', line] as const),
+    ...more.map((line, at) => [at === 0 ? 'replicas' : '', line] as const),
+  ];
+  const lines = rows.map(([name, value]) => `${name.padEnd(13)}${value}\n`);
+  const shown = shownBucket(bucket);
+  const data = {
+    cluster,
+    epoch,
+    bucket: indexes === undefined || indexes.length === 0 ? shown : { ...shown, indexes },
+    ...(used === undefined ? {} : { used }),
+    ...(replicas === undefined ? {} : { replicas }),
+  };
+  await write(io.out, args.output === 'json' ? json(data) : lines.join(''));
+}
+
+function usedLine({ bytes, keys, part, fullest }: UsedOfBucket): string {
+  const held = `${formatBytes(bytes)} in ${formatCount(keys)} ${keys === 1 ? 'key' : 'keys'}`;
+  const whose = part === 1 ? '' : ` on the ${Math.floor(100 * part)} % of the ring that leaders have told of`;
+  return `${held}${whose}; the fullest shard has ${Math.floor(100 * fullest)} % of its share`;
+}
+
+function uniqueness(unique: boolean | undefined): string {
+  if (unique === undefined) return '';
+  return unique ? ', unique' : ', not unique yet: kvctl bucket index again with --unique goes on';
+}
+
+function indexLine({ name, on, built, unique }: IndexProgress): string {
+  const state =
+    built === null ? 'no node says how far it is' : built === 1 ? 'built' : `${Math.floor(100 * built)} % built`;
+  return `${name} over ${on}, ${state}${uniqueness(unique)}`;
+}
+
+export async function showBucket(context: Context, name: string): Promise<number> {
+  const client = await context.connect();
+  const { bucket, epoch } = await askBucket(client, context.cluster, name, context.timeoutMs);
+  await show(context, bucket, epoch);
+  return exitCodes.ok;
+}

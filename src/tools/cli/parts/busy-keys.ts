@@ -1,0 +1,120 @@
+/** What single keys, tags and shards take of all traffic, and what helps where that is much. Pure. */
+import { supports } from '../../../base/index.js';
+import { placementBytes } from '../../../protocol/ring/index.js';
+import { type ClusterMap, type KeyTraffic, levelOf, type NodeTraffic } from '../../../protocol/wire/index.js';
+
+export type Rates = { readonly readsPerSecond: number; readonly writesPerSecond: number };
+export type BusyKey = Rates & { readonly bucketId: number; readonly key: Buffer; readonly shardId?: number };
+export type BusyShard = Rates & { readonly shardId: number };
+export type Traffic = Rates & {
+  readonly keys: readonly BusyKey[];
+  /** `key` is the tag. */
+  readonly tags: readonly BusyKey[];
+  readonly shards: readonly BusyShard[];
+};
+
+/** A key, or keys of one tag, with less of all traffic are as others. */
+const muchPart = 0.2;
+/** Below so many operations a second nothing is busy. */
+const minPerSecond = 100;
+/** A shard with fewer operations a second is not worth a split. */
+const minSplitPerSecond = 500;
+/** Of a node's part of all operations. No choice of leaders evens out a shard with more. */
+const maxNodePart = 1.2;
+
+const sumOf = ({ readsPerSecond, writesPerSecond }: Rates): number => readsPerSecond + writesPerSecond;
+
+/** One for each name, with the rates of all that have it; the busiest first. */
+function together<Item extends Rates>(items: readonly Item[], nameOf: (item: Item) => string): readonly Item[] {
+  const byName = new Map<string, Item>();
+  for (const item of items) {
+    const known = byName.get(nameOf(item));
+    byName.set(nameOf(item), {
+      ...item,
+      readsPerSecond: item.readsPerSecond + (known?.readsPerSecond ?? 0),
+      writesPerSecond: item.writesPerSecond + (known?.writesPerSecond ?? 0),
+    });
+  }
+  return [...byName.values()].sort((a, b) => sumOf(b) - sumOf(a));
+}
+
+const decoded = (one: KeyTraffic): BusyKey => ({ ...one, key: Buffer.from(one.key, 'base64') });
+
+/** Of an older node they are what its busiest keys show. */
+const tagsOf = ({ keys, tags }: NodeTraffic): readonly BusyKey[] =>
+  tags?.map(decoded) ??
+  keys
+    .map(decoded)
+    .flatMap((one) => (placementBytes(one.key) === one.key ? [] : [{ ...one, key: placementBytes(one.key) }]));
+
+/** Of all nodes: several may answer reads of the same key. */
+export function trafficOf(nodes: readonly NodeTraffic[]): Traffic {
+  const keys = nodes.flatMap((node) => node.keys.map(decoded));
+  const shards = together(
+    nodes.flatMap((node) => node.shards),
+    ({ shardId }) => String(shardId),
+  );
+  return {
+    keys: together(keys, ({ bucketId, key }) => `${bucketId} ${key.toString('latin1')}`),
+    tags: together(nodes.flatMap(tagsOf), ({ key }) => key.toString('latin1')),
+    shards,
+    readsPerSecond: shards.reduce((sum, shard) => sum + shard.readsPerSecond, 0),
+    writesPerSecond: shards.reduce((sum, shard) => sum + shard.writesPerSecond, 0),
+  };
+}
+
+const share = (part: number): string => `${Math.round(100 * part)} %`;
+
+const isMuch = (part: number, all: number): boolean => part >= minPerSecond && part >= muchPart * all;
+
+type Shown = (key: Buffer) => string;
+
+function keyAdvice(traffic: Traffic, shown: Shown): readonly string[] {
+  return traffic.keys.flatMap(({ key, readsPerSecond: reads, writesPerSecond: writes }) => {
+    const ofWrites = `${shown(key)} has ${share(writes / traffic.writesPerSecond)} of all writes, and one shard takes them all`;
+    const ofReads = `${shown(key)} has ${share(reads / traffic.readsPerSecond)} of all reads`;
+    return [
+      ...(isMuch(writes, traffic.writesPerSecond) ? [`${ofWrites}: spread it over several keys; no split helps`] : []),
+      ...(isMuch(reads, traffic.readsPerSecond)
+        ? [`${ofReads}: with --consistency one every replica answers them; no split helps`]
+        : []),
+    ];
+  });
+}
+
+function tagAdvice(traffic: Traffic, shown: Shown): readonly string[] {
+  return traffic.tags.flatMap((tag) => {
+    const busiest = traffic.keys.find(({ key }) => placementBytes(key) !== key && placementBytes(key).equals(tag.key));
+    const isOneKey = busiest !== undefined && sumOf(busiest) >= (1 - muchPart) * sumOf(tag);
+    if (isOneKey || !isMuch(sumOf(tag), sumOf(traffic))) return [];
+    const what = `keys with {${shown(tag.key)}} have ${share(sumOf(tag) / sumOf(traffic))} of all operations`;
+    return [`${what}, and one shard takes them all: use smaller tags; no split helps`];
+  });
+}
+
+/** Of shards that stand out, and do not owe that to one key or tag. */
+function shardAdvice(traffic: Traffic, map: ClusterMap): readonly string[] {
+  if (!supports(levelOf(map), 'loadReports')) return [];
+  const all = sumOf(traffic);
+  const nodes = map.nodes.filter(({ condition }) => condition === 'up').length;
+  const splittable = traffic.shards.filter((shard) => {
+    const rate = sumOf(shard);
+    const standsOut = rate > (maxNodePart * all) / nodes || (isMuch(rate, all) && rate > (2 * all) / map.shards.length);
+    const isOfOne = [...traffic.keys, ...traffic.tags].some(
+      (one) => one.shardId === shard.shardId && sumOf(one) > rate / 2,
+    );
+    return rate >= minSplitPerSecond && standsOut && !isOfOne;
+  });
+  return splittable.map(
+    (shard) =>
+      `shard ${shard.shardId} has ${share(sumOf(shard) / all)} of all operations, and no key or tag has most of them: ` +
+      `\`kvctl shard split ${shard.shardId}\` spreads them, and \`kvctl cluster set autoSplit=on\` splits shards that stay hot`,
+  );
+}
+
+/** Sentences; none where nothing stands out. `shown`: a key as people read it. */
+export const adviceOn = (traffic: Traffic, map: ClusterMap, shown: Shown): readonly string[] => [
+  ...keyAdvice(traffic, shown),
+  ...tagAdvice(traffic, shown),
+  ...shardAdvice(traffic, map),
+];

@@ -1,0 +1,55 @@
+/** Changes of a watch in each form, a line each. Siblings have a line each, except in JSON. */
+import type { ResetReason, WatchedChange } from '../../../client/connection/index.js';
+import { inOneLine, jsonLine } from '../../terminal/index.js';
+import type { Context } from '../frame/context.js';
+import { keyFields, valueFields } from './key-options.js';
+import { siblingFields } from './merging-options.js';
+import { shownKey, shownRevision, shownValue } from './shown.js';
+
+/** Everything there was is told; or everything is told anew. */
+export type Sign = 'caughtUp' | 'reset';
+
+const caughtUpWords = 'that is all there is; changes follow, until Ctrl-C';
+const resetCauses: Readonly<Record<ResetReason, string>> = {
+  expired: 'nobody remembers what was removed since',
+  replaced: 'the bucket was removed, and another one has its name',
+  diverged:
+    'the cluster does not have the history that was watched: it is another cluster, or was restored or rolled back',
+};
+
+const opWidth = 'expire'.length;
+const noBytes = Buffer.alloc(0);
+
+export function changeLine(context: Context, change: WatchedChange): string {
+  const { op, key, value = noBytes, revision, expiresAtMs, siblings } = change;
+  if (context.args.output === 'json') {
+    return jsonLine({
+      ...{ op, ...keyFields(key) },
+      ...(op === 'put' ? valueFields(value) : {}),
+      ...siblingFields(siblings),
+      ...(revision === 0 ? {} : { revision }),
+      ...(expiresAtMs === 0 ? {} : { expiresAtMs }),
+    });
+  }
+  return (siblings ?? [value]).map((each) => textLine(context, change, each)).join('');
+}
+
+function textLine(context: Context, change: WatchedChange, value: Buffer): string {
+  const { op, key } = change;
+  const isPut = op === 'put';
+  if (context.args.output === 'raw') {
+    const parts = [op, context.keyText(key), ...(isPut ? [context.valueText(value)] : [])];
+    return `${parts.join('\t')}\n`;
+  }
+  const time = new Date(context.clock.wallMs()).toTimeString().slice(0, 8);
+  const shown = [time, op.padEnd(opWidth), shownKey(context, key), shownRevision(change)];
+  return `${inOneLine([...shown, ...(isPut ? [shownValue(value)] : [])].join('  '))}\n`;
+}
+
+/** For a program a line as well, for people words on standard error. */
+export function tellSign({ io, args }: Context, sign: Sign, reason?: ResetReason): string {
+  if (args.output === 'json') return jsonLine({ op: sign, ...(reason && { reason }) });
+  const resetWords = `${resetCauses[reason ?? 'expired']}: forget what was told before, everything comes anew`;
+  io.err.write(`kvctl: ${sign === 'reset' ? resetWords : caughtUpWords}\n`);
+  return '';
+}

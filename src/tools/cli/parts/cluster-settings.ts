@@ -1,0 +1,157 @@
+/** What can be changed while the cluster runs, as people write it. Pure. */
+import { closest, formatDuration, RingraftError } from '../../../base/index.js';
+import { formatSize, parseCount, parseDuration, parseSize, parseSwitch, parseZone } from '../../../base/text/index.js';
+import { configJsonSchema } from '../../../protocol/config/index.js';
+import type { ClusterSettings } from '../../../protocol/wire/index.js';
+
+type Setting<Value> = {
+  /** As people write it; as in the map is accepted as well. */
+  readonly name: string;
+  readonly meaning: string;
+  readonly parse: (text: string) => Value;
+  readonly format: (value: Value) => string;
+};
+
+type Settings = { readonly [Key in keyof ClusterSettings]-?: Setting<Required<ClusterSettings>[Key]> };
+
+const settings: Settings = {
+  downAfterMs: {
+    name: 'downAfter',
+    meaning: 'a node that is gone for so long is replaced',
+    parse: (text) => parseDuration(text),
+    format: formatDuration,
+  },
+  maxMoves: {
+    name: 'maxMoves',
+    meaning: 'replicas that are moved at the same time',
+    parse: (text) => parseCount(text, 'maxMoves', 1),
+    format: String,
+  },
+  snapshotBytesPerSecond: {
+    name: 'snapshotBytesPerSecond',
+    meaning: 'what one node sends of snapshots, at most',
+    parse: parseSize,
+    format: formatSize,
+  },
+  leaderZones: {
+    name: 'leaderZones',
+    meaning: 'zones that leaders should be in, the most wanted first; empty: anywhere',
+    parse: (text) => (text === '' ? [] : text.split(',').map((zone) => parseZone(zone, 'leaderZones'))),
+    format: (zones) => zones.join(','),
+  },
+  leaderRegions: {
+    name: 'leaderRegions',
+    meaning: 'regions that leaders should be in, the most wanted first; they go before zones',
+    parse: (text) => (text === '' ? [] : text.split(',').map((region) => parseZone(region, 'leaderRegions', 'region'))),
+    format: (regions) => regions.join(','),
+  },
+  rebalance: {
+    name: 'rebalance',
+    meaning: 'off: replicas leave nodes that go, but are not moved for the sake of balance',
+    parse: (text) => parseSwitch(text, 'rebalance'),
+    format: (value) => (value ? 'on' : 'off'),
+  },
+  minShards: {
+    name: 'minShards',
+    meaning: 'the widest shard is split until there are so many',
+    parse: (text) => parseCount(text, 'minShards', 0),
+    format: String,
+  },
+  autoSplit: {
+    name: 'autoSplit',
+    meaning: 'on: shards that stay hot or large are split',
+    parse: (text) => parseSwitch(text, 'autoSplit'),
+    format: (value) => (value ? 'on' : 'off'),
+  },
+  replication: {
+    name: 'replication',
+    meaning: 'replicas of every shard: 1, 3 or 5',
+    parse(text) {
+      if (['1', '3', '5'].includes(text)) return Number(text);
+      throw new RingraftError('BAD_REQUEST', `replication is 1, 3 or 5, not ${JSON.stringify(text)}`);
+    },
+    format: String,
+  },
+  leadersByLoad: {
+    name: 'leadersByLoad',
+    meaning: 'off: leaders are spread by their number alone, however busy their shards are',
+    parse: (text) => parseSwitch(text, 'leadersByLoad'),
+    format: (value) => (value ? 'on' : 'off'),
+  },
+  level: {
+    name: 'level',
+    meaning: 'the feature level stays at this one; newest: it rises once every node speaks the next',
+    parse: (text) => (text === 'newest' ? 0 : parseCount(text, 'level', 1)),
+    format: (value) => (value === 0 ? 'newest' : String(value)),
+  },
+};
+
+const keys = Object.keys(settings) as (keyof ClusterSettings)[];
+
+const names = keys.map((key) => settings[key].name);
+
+export type SettingRow = { readonly name: string; readonly value: string; readonly meaning: string };
+
+/** A setting the answering node does not know is left out. */
+export const settingRows = (values: Partial<ClusterSettings>): readonly SettingRow[] =>
+  keys.flatMap((key) => {
+    const value = values[key];
+    return value === undefined ? [] : [rowOf(settings[key] as Setting<ClusterSettings[typeof key]>, value)];
+  });
+
+const rowOf = <Value>({ name, meaning, format }: Setting<Value>, value: Value): SettingRow => ({
+  name,
+  value: format(value),
+  meaning,
+});
+
+/** Can be given to `cluster set` again. */
+export const settingsLine = (values: Partial<ClusterSettings>): string =>
+  settingRows(values)
+    .map(({ name, value }) => `${name}=${value}`)
+    .join(' ');
+
+const camelCase = (name: string): string => name.replace(/-([a-z])/g, (_, letter: string) => letter.toUpperCase());
+
+function keyNamed(given: string): keyof ClusterSettings {
+  const name = camelCase(given);
+  const key = keys.find((each) => each === name || settings[each].name === name);
+  if (key !== undefined) return key;
+  const guess = closest(name, names);
+  const hint = guess === undefined ? '' : `; did you mean ${guess}?`;
+  throw new RingraftError('BAD_REQUEST', `there is no setting ${given}${hint} (there are ${names.join(', ')})`);
+}
+
+type SchemaNode = {
+  readonly properties?: Readonly<Record<string, SchemaNode>>;
+  readonly minimum?: number;
+  readonly maximum?: number;
+};
+
+/** The bounds a configuration has for it. */
+function checkBounds(key: keyof ClusterSettings, value: unknown, text: string): void {
+  if (typeof value !== 'number') return;
+  const bounds = (configJsonSchema() as SchemaNode).properties?.management?.properties?.[key];
+  const { minimum = 0, maximum = Number.POSITIVE_INFINITY } = bounds ?? {};
+  if (value >= minimum && value <= maximum) return;
+  const { name, format } = settings[key] as Setting<number>;
+  const [side, bound] = value < minimum ? (['least', minimum] as const) : (['most', maximum] as const);
+  throw new RingraftError('BAD_REQUEST', `${name} is at ${side} ${format(bound)}, not ${text}`);
+}
+
+/** `maxMoves=8`, `down-after=30s`. */
+export function parseSettings(given: readonly string[]): Partial<ClusterSettings> {
+  const parsed: Partial<Record<keyof ClusterSettings, unknown>> = {};
+  for (const assignment of given) {
+    const at = assignment.indexOf('=');
+    if (at < 1) throw new RingraftError('BAD_REQUEST', `a setting is given as name=value, not ${assignment}`);
+    const [name, text] = [assignment.slice(0, at), assignment.slice(at + 1)];
+    const key = keyNamed(name);
+    if (key in parsed) throw new RingraftError('BAD_REQUEST', `${settings[key].name} is given more than once`);
+    // Where the name has the unit the value needs none.
+    const value = settings[key].parse(/Ms$/.test(camelCase(name)) && /^\d+$/.test(text) ? `${text}ms` : text);
+    checkBounds(key, value, text);
+    parsed[key] = value;
+  }
+  return parsed as Partial<ClusterSettings>;
+}

@@ -1,0 +1,79 @@
+/** Has shards compared, replicas as well as leaderless copies, and waits for it. */
+import type { ShardId } from '../../../base/index.js';
+import { waitUntil } from '../../../client/admin/index.js';
+import type { RingraftClient } from '../../../client/direct/index.js';
+import type { ClusterMap, ShardComparison } from '../../../protocol/wire/index.js';
+import { type AllComparisons, askComparisons, type ComparisonKind, type ToldComparisons } from '../../health/index.js';
+import { startGauge } from '../../terminal/index.js';
+import type { Context } from '../frame/context.js';
+
+/** What was asked for, by kind; then what came of it, in the order of the shards. */
+export type AskedShards = Readonly<Record<ComparisonKind, readonly ShardId[]>>;
+export type ComparedShards = Readonly<Record<ComparisonKind, readonly ShardComparison[]>>;
+
+/** Comparisons of one kind that are waited for. */
+class Awaited {
+  private readonly done = new Map<ShardId, ShardComparison>();
+  /** Nobody sees to them yet: at first, and where a node has gone with the order. */
+  order: readonly ShardId[];
+
+  constructor(
+    private readonly shards: readonly ShardId[],
+    private readonly before: ToldComparisons,
+  ) {
+    this.order = shards;
+  }
+
+  note({ found, underWay }: ToldComparisons): void {
+    for (const id of this.shards) {
+      const comparison = found.get(id);
+      const isNew = comparison !== undefined && comparison.index > (this.before.found.get(id)?.index ?? 0);
+      if (isNew && !underWay.has(id)) this.done.set(id, comparison);
+    }
+    this.order = this.shards.filter((id) => !this.done.has(id) && !underWay.has(id));
+  }
+
+  isWaitingFor(id: ShardId): boolean {
+    return this.shards.includes(id) && !this.done.has(id);
+  }
+
+  get results(): readonly ShardComparison[] {
+    return [...this.done.values()].sort((one, other) => one.shardId - other.shardId);
+  }
+}
+
+/** undefined after Ctrl-C. `before`: what was known of them until now. */
+export async function compareShards(
+  context: Context,
+  client: RingraftClient,
+  map: ClusterMap,
+  shards: AskedShards,
+  before: AllComparisons,
+  limitMs: number | undefined,
+): Promise<ComparedShards | undefined> {
+  const all = [...new Set([...shards.led, ...shards.leaderless])];
+  const led = new Awaited(shards.led, before.led);
+  const leaderless = new Awaited(shards.leaderless, before.leaderless);
+  const countDone = (): number => all.filter((id) => !led.isWaitingFor(id) && !leaderless.isWaitingFor(id)).length;
+  const gauge = startGauge(context.io, 'comparing replicas', 'shards');
+  const obstacle = (): string => {
+    if (led.order[0] !== undefined) return `shard ${led.order[0]} waits for its leader`;
+    return leaderless.order[0] === undefined ? '' : `leaderless copies of shard ${leaderless.order[0]} wait for a node`;
+  };
+  const look = async (): Promise<boolean> => {
+    const order = { led: led.order, leaderless: leaderless.order };
+    const told = await askComparisons(client, map, context.timeoutMs, order);
+    led.note(told.led);
+    leaderless.note(told.leaderless);
+    gauge.show(countDone(), all.length, obstacle());
+    return countDone() === all.length;
+  };
+  const unmet = (): string => `${countDone()} of ${all.length} shards are compared`;
+  const onSilence = (reason: string): void => gauge.show(countDone(), all.length, reason);
+  try {
+    const isDone = await waitUntil(context, { unmet, timeoutMs: limitMs, look, onSilence });
+    return isDone ? { led: led.results, leaderless: leaderless.results } : undefined;
+  } finally {
+    gauge.stop();
+  }
+}

@@ -1,0 +1,170 @@
+/** A command for an operation on one key that needs no words of its own: all it takes and tells stands in the description. */
+import type {
+  BatchOperation,
+  BatchResult,
+  ContainsResult,
+  DoneResult,
+  MembersResult,
+} from '../../../client/direct/index.js';
+import { type OperationDescription, type OperationName, operations } from '../../../protocol/operations/index.js';
+import { exitCodes, json, readAll, write } from '../../terminal/index.js';
+import { type Arguments, type Command, optionalText, text, texts } from '../frame/command.js';
+import type { Context } from '../frame/context.js';
+import type { Argv } from '../frame/yargs.js';
+import { changesIn } from './edit-changes.js';
+import {
+  keyFields,
+  readOptions,
+  reportMissing,
+  servedFields,
+  warnIfStale,
+  withReadOptions,
+  withRequestId,
+  writeOptions,
+} from './key-options.js';
+import { valueFor } from './key-writes.js';
+import { listed, typedMerging, warnIfMissed, withMergingWrites, writtenFields } from './merging-options.js';
+import { severalArguments, takingSeveral } from './several-keys.js';
+import { writeValue } from './value-output.js';
+
+/** How they are called, for the help; the bucket is any that holds such values. */
+const examples: Partial<Record<OperationName, readonly (readonly [command: string, what: string])[]>> = {
+  getdel: [['getdel job/1', 'of several who ask one gets it']],
+  add: [
+    ['add -b tags post/17 travel', 'a bucket whose values merge as sets'],
+    ['add -b tags post/17 travel food wine', 'several members in one write'],
+    ['add -b users anna red --field colours', 'a set in a field of a map'],
+  ],
+  remove: [['remove -b tags post/17 travel', 'as far as the node that is asked knows of it']],
+  contains: [['contains -b tags post/17 travel', 'true, or false and exit code 3']],
+  members: [
+    ['members -b tags post/17', 'one a line'],
+    ['members -b tags post/17 -o json', 'with the context of the answer'],
+  ],
+  edit: [
+    [`edit -b tags post/17 '[{"op":"add","members":["a","b"]},{"op":"remove","members":["c"]}]'`, 'a set'],
+    [`edit -b users anna '[{"op":"put","field":"city","value":"Oslo"},{"op":"del","field":"age"}]'`, 'a map'],
+    ['edit -b users anna < changes.json', 'from standard input'],
+  ],
+  enable: [['enable -b features dark-mode', 'where others turn it off at the same time it is on']],
+  disable: [['disable -b features dark-mode', 'for all who see it']],
+};
+
+function withWriteOptions(parser: Argv, { hasNoTimeToLive, condition, isOfLeaderless }: OperationDescription): Argv {
+  const named = isOfLeaderless === true ? withMergingWrites(parser) : withRequestId(parser);
+  const lasting =
+    hasNoTimeToLive === true
+      ? named
+      : named.option('ttl', { type: 'string', requiresArg: true, describe: 'Forget the key after this long' });
+  if (condition === 'absent' || isOfLeaderless === true) return lasting;
+  return lasting.option('revision', {
+    type: 'string',
+    requiresArg: true,
+    describe: 'Only if it still has this revision',
+  });
+}
+
+async function taken(context: Context, args: Arguments, { takes }: OperationDescription): Promise<object> {
+  if (takes === 'value') return { value: await valueFor(context, args) };
+  if (takes === 'member') return { member: context.value(text(args, 'member')) };
+  if (takes === 'changes') {
+    const typed = optionalText(args, 'changes');
+    return { changes: changesIn(typed === undefined ? await readAll(context.io.in) : Buffer.from(typed)) };
+  }
+  const amount = optionalText(args, 'value');
+  return takes === 'amount' && amount !== undefined ? { by: Number(amount) } : {};
+}
+
+type Told = NonNullable<BatchResult['result']>;
+
+async function tellMembers(context: Context, key: Buffer, found: MembersResult): Promise<number> {
+  const { out } = context.io;
+  const { members } = found;
+  const lines = members.map((member) => `${context.valueText(member)}\n`);
+  const facts = { ...keyFields(key), members: listed(members), ...servedFields(found) };
+  await write(out, context.args.output === 'json' ? json(facts) : lines.join(''));
+  warnIfStale(context, found);
+  return exitCodes.ok;
+}
+
+async function tellWhether(context: Context, key: Buffer, answer: ContainsResult): Promise<number> {
+  const { found } = answer;
+  const isJson = context.args.output === 'json';
+  await write(context.io.out, isJson ? json({ ...keyFields(key), found, ...servedFields(answer) }) : `${found}\n`);
+  warnIfStale(context, answer);
+  return found ? exitCodes.ok : exitCodes.notFound;
+}
+
+/** Its exit code. */
+async function tell(
+  context: Context,
+  key: Buffer,
+  result: Told,
+  tells: OperationDescription['tells'],
+): Promise<number> {
+  const { out } = context.io;
+  const isJson = context.args.output === 'json';
+  if (tells === 'members') return tellMembers(context, key, result as MembersResult);
+  if (tells === 'membership') return tellWhether(context, key, result as ContainsResult);
+  if (tells === 'done') {
+    if (isJson) await write(out, json({ ...keyFields(key), ...writtenFields(result as DoneResult) }));
+    warnIfMissed(context, result as DoneResult, 'stored on');
+  } else if ('value' in result && Buffer.isBuffer(result.value)) {
+    const { value, ...facts } = result;
+    await writeValue(context, key, value, facts);
+  } else {
+    const facts = Object.entries(result).map(([name, value]) => `${name} ${value}`);
+    await write(out, isJson ? json({ ...keyFields(key), ...result }) : `${facts.join(', ')}\n`);
+  }
+  return exitCodes.ok;
+}
+
+const takenArgument = { value: ' [value]', amount: ' [value]', member: ' <member>', changes: ' [changes]' } as const;
+
+function withTaken(parser: Argv, { takes, access }: OperationDescription): Argv {
+  if (takes === 'changes') {
+    return parser.positional('changes', { type: 'string', describe: 'A JSON list; default: standard input' });
+  }
+  if (takes !== 'member') return parser;
+  if (access === 'read') return parser.positional('member', { type: 'string', describe: 'The member' });
+  return takingSeveral(parser).positional('members', { ...severalArguments, describe: 'One member, or several' });
+}
+
+/** An `add` or `remove` of several members is an edit. */
+async function operationOf(
+  context: Context,
+  args: Arguments,
+  description: OperationDescription,
+): Promise<{ readonly op: string; readonly [taken: string]: unknown }> {
+  const members = texts(args, 'members').map((member) => context.value(member));
+  if (members.length === 0) return { op: description.method, ...(await taken(context, args, description)) };
+  if (members.length === 1) return { op: description.method, member: members[0] };
+  return { op: 'edit', changes: [{ op: description.method, members }] };
+}
+
+export function describedCommand(name: OperationName): Command {
+  const description: OperationDescription = operations[name];
+  const { about, access, takes } = description;
+  const isRead = access === 'read';
+  const operands = takes === 'member' && !isRead ? ' <members..>' : ((takes && takenArgument[takes]) ?? '');
+  return {
+    command: `${name} <key>${operands}`,
+    describe: about,
+    builder(parser) {
+      const withKey = parser.positional('key', { type: 'string', describe: 'The key' });
+      const withOperands = withTaken(withKey, description);
+      const whole = isRead ? withReadOptions(withOperands) : withWriteOptions(withOperands, description);
+      return (examples[name] ?? []).reduce((help, [command, what]) => help.example(`$0 ${command}`, what), whole);
+    },
+    typedOnly: typedMerging,
+    async run(context, args) {
+      const key = context.key(text(args, 'key'));
+      const options = isRead ? readOptions(context, args) : writeOptions(context, args);
+      const operation = { ...(await operationOf(context, args, description)), key, options } as BatchOperation;
+      const client = await context.connect();
+      const { result } = await client.run(context.args.bucket, operation);
+      if (result === undefined) return reportMissing(context, text(args, 'key'));
+      return tell(context, key, result, description.tells);
+    },
+  };
+}

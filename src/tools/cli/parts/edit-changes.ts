@@ -1,0 +1,48 @@
+/** The changes of `kvctl edit`: the JSON list that the NATS API takes. The client checks each of them. */
+import { isUtf8 } from 'node:buffer';
+import { isRecord, messageOf, RingraftError } from '../../../base/index.js';
+import type { Change } from '../../../client/direct/index.js';
+
+const badRequest = (message: string): RingraftError => new RingraftError('BAD_REQUEST', message);
+
+function fromBase64(text: unknown, what: string): Buffer {
+  const bytes = Buffer.from(String(text), 'base64');
+  const unpadded = (base64: string): string => base64.replace(/={1,2}$/, '');
+  if (typeof text === 'string' && unpadded(bytes.toString('base64')) === unpadded(text)) return bytes;
+  throw badRequest(`${what} is not base64`);
+}
+
+function checkedText(text: unknown): unknown {
+  // Half a surrogate pair would be stored as another character.
+  if (typeof text === 'string' && /\p{Surrogate}/u.test(text)) throw badRequest('a change is not Unicode text');
+  return text;
+}
+
+const memberOf = (member: unknown): unknown =>
+  isRecord(member) && Object.keys(member).join() === 'base64'
+    ? fromBase64(member.base64, 'a member')
+    : checkedText(member);
+
+function changeOf(given: unknown): unknown {
+  if (!isRecord(given)) return given;
+  const fields = Object.entries(given).map(([name, value]) => {
+    if (name === 'members' && Array.isArray(value)) return [name, value.map(memberOf)];
+    if (name !== 'fieldB64' && name !== 'valueB64') return [name, checkedText(value)];
+    const plain = name.slice(0, -'B64'.length);
+    if (plain in given) throw badRequest(`"${plain}" and "${name}" exclude each other`);
+    return [plain, fromBase64(value, `"${name}"`)];
+  });
+  return Object.fromEntries(fields);
+}
+
+export function changesIn(text: Buffer): readonly Change[] {
+  if (!isUtf8(text)) throw badRequest('the changes are not JSON: they are not UTF-8');
+  let list: unknown;
+  try {
+    list = JSON.parse(text.toString());
+  } catch (error) {
+    throw badRequest(`the changes are not JSON: ${messageOf(error)}`);
+  }
+  if (!Array.isArray(list)) throw badRequest('the changes are a JSON list, such as [{"op":"add","members":["a","b"]}]');
+  return list.map(changeOf) as Change[];
+}

@@ -1,0 +1,107 @@
+/** A fault as the commands of `kvctl fault` make it: what was done, how to undo it, and its end. */
+import { formatDuration, RingraftError } from '../../../base/index.js';
+import { parseDuration } from '../../../base/text/index.js';
+import { type FaultGround, type FaultSpec, type Injection, injectFault, removeFault } from '../../faults/index.js';
+import { mapWithLeaders } from '../../health/index.js';
+import { localFaultGround } from '../../local-cluster/index.js';
+import { exitCodes, json, write } from '../../terminal/index.js';
+import { type Arguments, type Command, flag, optionalText, text } from '../frame/command.js';
+import type { Context } from '../frame/context.js';
+import type { Argv } from '../frame/yargs.js';
+import { leaderOf, undoText } from './fault-words.js';
+import { requireLocal } from './local-cluster.js';
+
+/** Long enough for what shows at once. */
+const seenTimeoutMs = 5000;
+
+const longMs = 3_600_000;
+
+export const faultGroundOf = (context: Context): FaultGround =>
+  localFaultGround(context.stateDirectory, requireLocal(context, 'faults are for clusters of `kvctl up`'), context);
+
+/** `leader-of:7` stands for a node. */
+export async function nodeMeant(context: Context, word: string): Promise<string> {
+  const shard = leaderOf(word);
+  if (shard === undefined) return word;
+  const { map, leaders } = await mapWithLeaders(await context.connect(), context.timeoutMs);
+  const at = map.shards.findIndex(({ id }) => id === shard);
+  if (at < 0) throw new RingraftError('WRONG_SHARD', `cluster ${map.cluster} has no shard ${shard}`);
+  const leader = leaders[at] ?? null;
+  if (leader === null) throw new RingraftError('NO_LEADER', `shard ${shard} has no leader at the moment`);
+  return leader;
+}
+
+export const lastOptions = (parser: Argv): Argv =>
+  parser
+    .option('for', { type: 'string', requiresArg: true, describe: 'Heal after so long [default: at Ctrl-C]' })
+    .option('detach', { type: 'boolean', describe: 'Leave it in force and end' })
+    .conflicts('for', 'detach');
+
+/** Says what was done and how to undo it, and stays until it is undone. */
+export async function inject(context: Context, args: Arguments, spec: FaultSpec): Promise<number> {
+  const { io } = context;
+  const ground = faultGroundOf(context);
+  const lasting = optionalText(args, 'for');
+  const forMs = lasting === undefined ? undefined : parseDuration(lasting);
+  const injection = await injectFault(ground, spec, { seenTimeoutMs, mustShow: false, signal: io.signal });
+  await report(context, injection);
+  const isOver = spec.kind === 'reset';
+  if (isOver || flag(args, 'detach')) {
+    if (isOver) await removeFault(ground, injection);
+    return exitCodes.ok;
+  }
+  io.err.write(
+    forMs === undefined
+      ? 'Ctrl-C heals it\n'
+      : `heals by itself after ${formatDuration(forMs)}; Ctrl-C heals it at once\n`,
+  );
+  if (forMs !== undefined) await context.pause(forMs);
+  // A timer: nothing else keeps this process there.
+  else while (!io.signal.aborted) await context.pause(longMs);
+  await removeFault(ground, injection);
+  if (context.args.output !== 'json') await write(io.out, `healed ${injection.id}\n`);
+  return exitCodes.ok;
+}
+
+async function report(context: Context, { id, spec, description, evidence }: Injection): Promise<void> {
+  const undo = undoText(spec, id);
+  if (context.args.output === 'json') {
+    await write(context.io.out, json({ id, fault: spec, description, seen: evidence ?? null, undo }));
+    return;
+  }
+  const seen = evidence ?? 'nothing shows it yet; some faults show only under load';
+  await write(context.io.out, `${id}: ${description}\nseen:  ${seen}\nundo:  ${undo}\n`);
+}
+
+export const nodeWords = 'A node, or leader-of:SHARD';
+
+/** A fault of one node. */
+export const ofNode = (
+  kind: 'isolate' | 'bridge' | 'slow-consumer' | 'kill' | 'pause' | 'broker-restart' | 'disk-full',
+  describe: string,
+  example: readonly [string, string],
+): Command => ({
+  command: `${kind} <node>`,
+  describe,
+  builder: (parser) =>
+    lastOptions(parser.positional('node', { type: 'string', describe: nodeWords })).example(
+      `$0 fault ${kind} ${example[0]}`,
+      example[1],
+    ),
+  async run(context, args) {
+    return inject(context, args, { kind, node: await nodeMeant(context, text(args, 'node')) });
+  },
+});
+
+/** Of the links between two nodes, in both directions. */
+export const pairArguments = (parser: Argv): Argv =>
+  lastOptions(
+    parser
+      .positional('a', { type: 'string', describe: nodeWords })
+      .positional('b', { type: 'string', describe: nodeWords }),
+  );
+
+export const pairOf = async (context: Context, args: Arguments): Promise<readonly [string, string]> => [
+  await nodeMeant(context, text(args, 'a')),
+  await nodeMeant(context, text(args, 'b')),
+];

@@ -1,0 +1,24 @@
+/** The feature level in words. Pure. */
+import { firstFeatureLevel, maxLevelVariable, RingraftError } from '../../../base/index.js';
+import { shortList } from '../../../base/text/index.js';
+import type { ClusterView, LevelView } from '../../../protocol/wire/index.js';
+
+/** What it is, and why it does not rise where it could: `1; 2 waits for n3 (speaks 1)`. */
+export function levelText({ current, highest, heldAt, behind }: LevelView): string {
+  if (current >= highest) return `${current}`;
+  if (heldAt !== null && heldAt <= current) return `${current}, held there`;
+  const next = Math.min(heldAt ?? highest, highest);
+  const waited = behind.filter(({ level }) => level === null || level < next);
+  if (waited.length === 0) return `${current}, about to be ${next}`;
+  const named = waited.map(({ node, level }) => `${node} (${level === null ? 'does not answer' : `speaks ${level}`})`);
+  return `${current}; ${next} waits for ${shortList(named)}`;
+}
+
+/** A manager of the first release refuses the setting as one there is none of. */
+export const noLevelsYet = ({ manager }: ClusterView): RingraftError =>
+  new RingraftError(
+    'BAD_REQUEST',
+    `${manager} manages the cluster and is of a version that knows no levels: update ${manager} and set it then. ` +
+      'The level does not rise before every node is updated. ' +
+      `To hold it without this setting, start the updated nodes with ${maxLevelVariable}=${firstFeatureLevel}`,
+  );

@@ -1,0 +1,91 @@
+/** The configuration that a cluster begins with, as `kvctl init` is asked for it. */
+import { existsSync, mkdirSync, writeFileSync } from 'node:fs';
+import { highest, RingraftError, readTextFile } from '../../../base/index.js';
+import { parseCount, parseId, parseNodeId } from '../../../base/text/index.js';
+import { loadConfig } from '../../../protocol/config/index.js';
+import { effectiveConfigOf } from '../../local-cluster/index.js';
+import { type Application, parseName } from '../../security/index.js';
+import { type Arguments, optionalText, texts } from '../frame/command.js';
+import type { Context } from '../frame/context.js';
+
+export const defaultPort = 4222;
+
+const defaultNodes = ['n1', 'n2', 'n3'];
+
+const hostRule = /^[A-Za-z0-9]([A-Za-z0-9.-]*[A-Za-z0-9])?$|^[0-9a-fA-F:]*:[0-9a-fA-F:.]*$/;
+
+type FirstConfig = {
+  readonly cluster: string;
+  readonly subjectPrefix?: string;
+  readonly nodes: readonly { readonly id: string }[];
+  readonly replication?: number;
+  readonly buckets?: readonly { readonly name: string; readonly id: number }[];
+  readonly [setting: string]: unknown;
+};
+
+export function parseHost(text: string): string {
+  if (hostRule.test(text)) return text;
+  throw new RingraftError('BAD_REQUEST', `--host: ${JSON.stringify(text)} is no name of a host and no address`);
+}
+
+/** Names, or how many: n1, n2, ... */
+function parseNodes(given: readonly string[]): readonly string[] {
+  const [first = ''] = given;
+  const isCount = given.length === 1 && /^\d+$/.test(first);
+  const names = isCount ? Array.from({ length: parseCount(first, '--nodes', 1) }, (_, at) => `n${at + 1}`) : given;
+  return [...new Set(names.map((name) => parseNodeId(name, '--nodes')))];
+}
+
+const membersOf = (ids: readonly string[]): Pick<FirstConfig, 'nodes' | 'replication'> => ({
+  nodes: ids.map((id, at) => ({ id, zone: `z${at + 1}` })),
+  replication: ids.length < 3 ? 1 : 3,
+});
+
+/** The cluster to secure: the one whose configuration is at hand, else a new one. */
+export function knownConfig({ configPath, args: { config } }: Context): FirstConfig | undefined {
+  if (config === undefined && !existsSync(configPath)) return undefined;
+  const { dataDirectory } = loadConfig(configPath);
+  const { $schema, nats, ...known } = JSON.parse(readTextFile(configPath)) as FirstConfig;
+  return { ...known, dataDirectory };
+}
+
+export function firstConfig(
+  context: Context,
+  args: Arguments,
+  known: FirstConfig | undefined,
+  applications: readonly Application[] = [],
+): FirstConfig {
+  const base = known ?? { cluster: 'main', ...membersOf(defaultNodes) };
+  const buckets = [...(base.buckets ?? [{ name: 'default', id: 1 }])];
+  for (const { bucket } of applications.flatMap(({ grants }) => grants)) {
+    if (buckets.some(({ name }) => name === bucket)) continue;
+    buckets.push({ name: bucket, id: highest(buckets.map(({ id }) => id)) + 1 });
+  }
+  const { cluster } = context.args;
+  const nodes = texts(args, 'nodes');
+  const domain = optionalText(args, 'jetstreamDomain');
+  return {
+    ...base,
+    ...(cluster === undefined ? {} : { cluster: parseName(cluster, '--cluster') }),
+    ...(nodes.length === 0 ? {} : membersOf(parseNodes(nodes))),
+    ...(domain === undefined ? {} : { jetstreamDomain: parseName(domain, '--jetstream-domain') }),
+    buckets,
+  };
+}
+
+/**
+ * For a cluster on this machine that nobody has written one for: beside its data, where its nodes look for theirs. The path of it.
+ */
+export function writeFirstConfig(context: Context, args: Arguments): string {
+  const { stateDirectory } = context;
+  const path = effectiveConfigOf(stateDirectory);
+  mkdirSync(stateDirectory, { recursive: true });
+  writeFileSync(path, `${JSON.stringify(firstConfig(context, args, undefined), null, 2)}\n`);
+  return path;
+}
+
+export const portOf = (args: Arguments): number => {
+  const port = parseId(optionalText(args, 'port') ?? String(defaultPort), '--port', 1);
+  if (port <= 65_535) return port;
+  throw new RingraftError('BAD_REQUEST', `--port is at most 65535, not ${port}`);
+};

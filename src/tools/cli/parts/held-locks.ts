@@ -1,0 +1,105 @@
+/** Locks and elections of kvctl: what they need, how they are waited for, and how a command runs for as long as one is held. */
+import { systemRandom } from '../../../base/index.js';
+import { parseDuration } from '../../../base/text/index.js';
+import type { Held, HoldOptions, LockParts } from '../../../client/locks/index.js';
+import { areLocksHeld, locksHeldWords } from '../../../protocol/wire/index.js';
+import { exitCodes } from '../../terminal/index.js';
+import { type Arguments, optionalText } from '../frame/command.js';
+import type { Context } from '../frame/context.js';
+import type { Argv } from '../frame/yargs.js';
+import { Job } from './job.js';
+
+const usualTtl = '10s';
+
+export const withHolding = (parser: Argv): Argv =>
+  parser
+    .option('ttl', {
+      type: 'string',
+      requiresArg: true,
+      describe: `How long others wait when this machine is gone [default: ${usualTtl}]`,
+    })
+    .option('wait', {
+      type: 'string',
+      requiresArg: true,
+      describe: 'Give up after this long (exit code 6); 0: try once [default: as long as it takes]',
+    });
+
+export function holdOptions(context: Context, args: Arguments): HoldOptions {
+  const wait = optionalText(args, 'wait');
+  return {
+    ttlMs: parseDuration(optionalText(args, 'ttl') ?? usualTtl),
+    waitMs: wait === undefined ? undefined : parseDuration(wait, 0),
+    signal: context.signal,
+  };
+}
+
+export async function lockParts(context: Context): Promise<LockParts> {
+  const client = await context.connect();
+  // Otherwise the command would wait for up to a day without a word.
+  const known = await client.map(context.timeoutMs).catch(() => undefined);
+  if (known !== undefined && areLocksHeld(known.map, context.clock.wallMs()))
+    context.io.err.write(`kvctl: ${locksHeldWords}\n`);
+  return {
+    clock: context.clock,
+    random: systemRandom,
+    keys: client,
+    bucket: context.args.bucket,
+    changes: (watched, signal) => context.changes(watched, undefined, signal),
+  };
+}
+
+const passedOn = ['SIGTERM', 'SIGHUP', 'SIGINT', 'SIGQUIT', 'SIGUSR1', 'SIGUSR2'] as const;
+
+/** Until the result is called, signals go to the command. If one ended kvctl, the command would go on without the lock. */
+function passSignals(pass: (signal: NodeJS.Signals) => void): () => void {
+  const before = process.rawListeners('SIGINT') as NodeJS.SignalsListener[];
+  process.removeAllListeners('SIGINT');
+  for (const signal of passedOn) process.on(signal, pass);
+  return () => {
+    for (const signal of passedOn) process.off(signal, pass);
+    for (const listener of before) process.on('SIGINT', listener);
+  };
+}
+
+/** Resolves with the command's exit code as a shell reports it, or with that of a conflict if the lock was lost. */
+export async function runWhileHeld(context: Context, held: Held, words: readonly string[]): Promise<number> {
+  const { io, args } = context;
+  const variables = { KV_LOCK: held.name, KV_FENCING: String(held.fencing), KV_BUCKET: args.bucket };
+  const job = new Job(words, io.env, variables);
+  const restore = passSignals((signal) => {
+    // A terminal sends these to the command itself. A shell's background processes ignore them.
+    const isFromTerminal = io.in.isTTY === true && job.sharesTerminal && (signal === 'SIGINT' || signal === 'SIGQUIT');
+    if (isFromTerminal) job.noteAskedToEnd();
+    else job.pass(signal);
+  });
+  const end = (): void => {
+    io.err.write(`kvctl: ${held.name} was lost: the command is ended\n`);
+    job.terminate();
+  };
+  try {
+    const exited = job.run();
+    held.signal.addEventListener('abort', end);
+    if (held.signal.aborted) end();
+    const code = await exited;
+    return held.signal.aborted ? exitCodes.conflict : code;
+  } finally {
+    held.signal.removeEventListener('abort', end);
+    restore();
+  }
+}
+
+/** Until Ctrl-C, or until it is lost. */
+export async function holdOn(context: Context, held: Held): Promise<number> {
+  await new Promise<void>((resolve) => {
+    for (const signal of [context.signal, held.signal]) {
+      if (signal.aborted) resolve();
+      signal.addEventListener('abort', () => resolve());
+    }
+  });
+  if (!held.signal.aborted) return exitCodes.interrupted;
+  context.io.err.write(`kvctl: ${held.name} was lost\n`);
+  return exitCodes.conflict;
+}
+
+/** If the release fails, the lease expires. */
+export const letGo = (held: Held): Promise<void> => held.release().catch(() => {});

@@ -1,0 +1,111 @@
+/** Options of commands that read and write single keys, and how what was read is told. */
+import { isUtf8 } from 'node:buffer';
+import { parseCount, parseDuration } from '../../../base/text/index.js';
+import type { KeyFacts, ReadOptions, Served, WriteOptions } from '../../../client/direct/index.js';
+import { exitCodes, inOneLine } from '../../terminal/index.js';
+import { type Arguments, availableOf, flag, optionalText } from '../frame/command.js';
+import type { Context } from '../frame/context.js';
+import type { Argv } from '../frame/yargs.js';
+import { mergingReads, mergingWrites, warnIfMissed, withMergingReads } from './merging-options.js';
+
+/** A value in JSON: as text where it is text, else base64, as the service API has it. */
+export const valueFields = (value: Buffer): { value: string } | { valueB64: string } =>
+  isUtf8(value) ? { value: value.toString() } : { valueB64: value.toString('base64') };
+
+export const keyFields = (key: Buffer): { key: string } | { keyB64: string } =>
+  isUtf8(key) ? { key: key.toString() } : { keyB64: key.toString('base64') };
+
+export const withReadOptions = (parser: Argv): Argv =>
+  withMergingReads(parser)
+    .option('read-quorum', {
+      alias: 'R',
+      type: 'string',
+      requiresArg: true,
+      describe: 'With --consistency quorum, and leaderless: replicas that must answer [default: a majority]',
+    })
+    .option('max-staleness', {
+      type: 'string',
+      requiresArg: true,
+      describe: 'With --consistency one: how old it may be (500ms, 5s)',
+    })
+    .option('available', {
+      type: 'boolean',
+      describe: 'Without a leader: the best that can be read [default: as the bucket]',
+    });
+
+export const revisionOption = { type: 'string', requiresArg: true } as const;
+
+export const withRequestId = (parser: Argv): Argv =>
+  parser.option('request-id', {
+    type: 'string',
+    requiresArg: true,
+    describe: 'Name of this write: it happens once, however often it is repeated',
+  });
+
+export function readOptions(context: Context, args: Arguments): ReadOptions {
+  const { consistency } = context.args;
+  const readQuorum = optionalText(args, 'readQuorum');
+  const maxStaleness = optionalText(args, 'maxStaleness');
+  const revision = optionalText(args, 'revision');
+  return {
+    timeoutMs: context.timeoutMs,
+    ...(consistency === undefined ? {} : { consistency }),
+    ...(readQuorum === undefined ? {} : { readQuorum: parseCount(readQuorum, '--read-quorum', 1) }),
+    ...(maxStaleness === undefined ? {} : { maxStalenessMs: parseDuration(maxStaleness) }),
+    ...(revision === undefined ? {} : { revision: parseCount(revision, '--revision', 1) }),
+    ...availableOf(args),
+    ...mergingReads(context, args),
+  };
+}
+
+export function writeOptions(context: Context, args: Arguments): WriteOptions {
+  const ttl = optionalText(args, 'ttl');
+  const revision = optionalText(args, 'revision');
+  const requestId = optionalText(args, 'requestId');
+  const lease = optionalText(args, 'lease');
+  return {
+    timeoutMs: context.timeoutMs,
+    ...(ttl === undefined ? {} : { ttlMs: parseDuration(ttl) }),
+    ...(revision === undefined ? {} : { ifRevision: parseCount(revision, '--revision') }),
+    ...(flag(args, 'absent') ? { ifAbsent: true } : {}),
+    ...(requestId === undefined ? {} : { requestId }),
+    ...(lease === undefined ? {} : { lease: context.key(lease) }),
+    ...(flag(args, 'purge') ? { purge: true } : {}),
+    ...mergingWrites(context, args),
+  };
+}
+
+/** What a read says beside the value, in JSON. */
+export const factFields = (found: KeyFacts): object => ({
+  ...(found.context === undefined ? { revision: found.revision } : {}),
+  ...servedFields(found),
+  ...(found.expiresAtMs === undefined ? {} : { expiresAtMs: found.expiresAtMs }),
+});
+
+export function servedFields(served: Served): object {
+  const { consistency, maybeStale, stalenessMs, context, copies, quorum, overlap } = served;
+  return {
+    consistency,
+    maybeStale,
+    ...(stalenessMs === undefined ? {} : { stalenessMs }),
+    ...(context === undefined ? {} : { context, copies, quorum, overlap }),
+  };
+}
+
+/** One who sees only the value must be told that it may be old. */
+export function warnIfStale(context: Context, served: Served): void {
+  const { maybeStale, consistency, stalenessMs } = served;
+  // In a leaderless bucket nearly every read may be.
+  if (served.context !== undefined) {
+    warnIfMissed(context, served, 'answered by');
+    return;
+  }
+  if (!maybeStale || context.args.output === 'json') return;
+  const age = stalenessMs === undefined ? '' : `, at most ${stalenessMs} ms old`;
+  context.io.err.write(`kvctl: possibly stale: read at level ${consistency}${age}\n`);
+}
+
+export function reportMissing(context: Context, key: string): number {
+  context.io.err.write(`kvctl: NOT_FOUND: no such key: ${inOneLine(key)}\n`);
+  return exitCodes.notFound;
+}

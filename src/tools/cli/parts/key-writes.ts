@@ -1,0 +1,30 @@
+/** The value that a write is given, and what is said of the write. */
+import { readFile } from 'node:fs/promises';
+import { messageOf, RingraftError } from '../../../base/index.js';
+import type { PutResult } from '../../../client/direct/index.js';
+import { json, readAll, write } from '../../terminal/index.js';
+import { type Arguments, optionalText } from '../frame/command.js';
+import type { Context } from '../frame/context.js';
+import { keyFields } from './key-options.js';
+import { warnIfMissed, writtenFields, writtenWords } from './merging-options.js';
+
+export async function valueFor(context: Context, args: Arguments): Promise<Buffer> {
+  const file = optionalText(args, 'fromFile');
+  const value = optionalText(args, 'value');
+  if (file !== undefined && value !== undefined) {
+    throw new RingraftError('BAD_REQUEST', 'give the value, or --from-file, not both');
+  }
+  if (file !== undefined) {
+    return readFile(file).catch((cause: unknown) => {
+      throw new RingraftError('BAD_REQUEST', `cannot read ${file}: ${messageOf(cause)}`, { cause });
+    });
+  }
+  return value === undefined ? readAll(context.io.in) : context.value(value);
+}
+
+export async function reportWritten(context: Context, key: Buffer, written: PutResult): Promise<void> {
+  const { output } = context.args;
+  if (output === 'json') await write(context.io.out, json({ ...keyFields(key), ...writtenFields(written) }));
+  else if (output === 'table') await write(context.io.out, `${writtenWords(written)}\n`);
+  warnIfMissed(context, written, 'stored on');
+}

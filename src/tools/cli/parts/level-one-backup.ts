@@ -1,0 +1,61 @@
+/** `kvctl backup create --consistency one`, and what the other commands say of such a backup. */
+import { resolve } from 'node:path';
+import { RingraftError, TokenBucket } from '../../../base/index.js';
+import { counted, formatBytes } from '../../../base/text/index.js';
+import {
+  bytesIn,
+  createLevelOneBackup,
+  hasOrdinaryBackups,
+  keysIn,
+  type Manifest,
+  refusePlaintext,
+} from '../../backup/index.js';
+import { type Io, json, write } from '../../terminal/index.js';
+import { type Arguments, text } from '../frame/command.js';
+import type { Context } from '../frame/context.js';
+import { allowsPlaintext, backupFields, storageIn } from './backup-options.js';
+import { endSalvage, findSurvivors, lackWords, levelOneWords } from './salvage.js';
+
+export function warnOfLevelOne(io: Io, manifest: Manifest | undefined): void {
+  if (manifest?.consistency !== 'one') return;
+  const { id, leasedLeftOut = 0, missing } = manifest;
+  const leased = leasedLeftOut > 0 ? `, and left out ${counted(leasedLeftOut, 'key')} on a lease` : '';
+  io.err.write(
+    `kvctl: backup ${id} is not of one moment: ${levelOneWords}. It has no history and no leases${leased}\n`,
+  );
+  if (missing !== undefined) io.err.write(`kvctl: backup ${id} is incomplete: ${lackWords(missing)}\n`);
+}
+
+/** A place beside the directory, quoted for a shell. A listing of the directory would include a place inside it. */
+export function placeBeside(directory: string): string {
+  const isUrl = directory.includes('://');
+  const place = isUrl ? directory.replace(/\/+$/, '') : resolve(directory);
+  if (/^\w+:\/\/[^/]+$/.test(place)) return 'NEW-DIRECTORY';
+  return /^[\w@%+=:,./-]+$/.test(place) ? `${place}-salvage` : `'${place.replaceAll("'", "'\\''")}-salvage'`;
+}
+
+export async function createAtLevelOne(context: Context, args: Arguments, rate: number | undefined): Promise<number> {
+  const { io, clock, signal, cluster } = context;
+  const directory = text(args, 'directory');
+  const store = storageIn({ io }, args);
+  await refusePlaintext({ store, allowsPlaintext: allowsPlaintext(args) });
+  if (await hasOrdinaryBackups(store)) {
+    const why = `${directory} holds ordinary backups, and a restore would prefer this one, which is not of one moment`;
+    const command = `kvctl backup create --consistency one ${placeBeside(directory)}`;
+    throw new RingraftError('CONFLICT', `${why}. Give it a directory of its own, with your other options: ${command}`);
+  }
+  const survivors = await findSurvivors(context, args);
+  const client = await context.connect();
+  const tokens = rate === undefined ? undefined : new TokenBucket(clock, rate);
+  signal.addEventListener('abort', () => tokens?.close(), { once: true });
+  const pace = async (bytes: number) => tokens?.take(bytes);
+  const manifest = await createLevelOneBackup({ client, clock, signal, cluster, store, pace, survivors });
+  const what = `${counted(keysIn(manifest), 'key')}, ${formatBytes(bytesIn(manifest))}`;
+  const line = `${manifest.id}: ${what} in ${directory}\n`;
+  await write(io.out, context.args.output === 'json' ? json(backupFields(manifest)) : line);
+  warnOfLevelOne(io, manifest);
+  if (manifest.silentNodes !== undefined) {
+    io.err.write(`kvctl: leaderless buckets lack what only ${manifest.silentNodes.join(', ')} had\n`);
+  }
+  return endSalvage(context, survivors);
+}

@@ -1,0 +1,97 @@
+/** Keys in their order, with their values or alone: what scan and keys do. */
+
+import { counted, parseCount } from '../../../base/text/index.js';
+import type { ScanItem, ScanOptions } from '../../../client/direct/index.js';
+import { exitCodes, JoinedWrites } from '../../terminal/index.js';
+import { type Arguments, flag, optionalText } from '../frame/command.js';
+import type { Context } from '../frame/context.js';
+import type { Output } from '../frame/outputs.js';
+import type { Argv } from '../frame/yargs.js';
+import { prefixOf, withPrefix } from './prefix.js';
+import { explainEmptyList } from './prefix-habits.js';
+import { availableOption, scanLevel } from './scan-level.js';
+import { type ItemPrinter, itemPrinter } from './scan-output.js';
+import { boundsOf, optionsAfter, withBounds, withPages } from './scan-range.js';
+
+type Printed = {
+  readonly count: number;
+  /** Keys of them that hold several values side by side. */
+  readonly unsettled: number;
+  /** The last one printed, if there are more behind it. */
+  readonly last: Buffer | undefined;
+  readonly failure?: unknown;
+};
+
+/** Prints items until there are no more, or `limit` of them, or Ctrl-C. */
+async function printItems(
+  { io: { out, signal } }: Context,
+  items: AsyncIterable<ScanItem>,
+  printer: ItemPrinter,
+  limit: number,
+): Promise<Printed> {
+  const writes = new JoinedWrites(out);
+  let [count, unsettled] = [0, 0];
+  let last: Buffer | undefined;
+  const end = async (rest: string, more: Omit<Printed, 'count' | 'unsettled'>): Promise<Printed> => {
+    await writes.add(rest);
+    await writes.flush();
+    return { count, unsettled, ...more };
+  };
+  try {
+    for await (const item of items) {
+      if (count === limit) return await end(printer.end(), { last });
+      if (signal.aborted) return await end(printer.breakOff(), { last });
+      const isFull = writes.add(printer.add(item));
+      if (isFull !== undefined) await isFull;
+      last = item.key;
+      count++;
+      if (item.siblings !== undefined) unsettled++;
+    }
+  } catch (failure) {
+    return end(printer.breakOff(), { last, failure });
+  }
+  return end(printer.end(), { last: undefined });
+}
+
+/** For commands that take `[PREFIX]`. */
+export const withListing = (parser: Argv): Argv =>
+  withPages(withBounds(withPrefix(parser)))
+    .option('limit', { alias: 'n', type: 'string', requiresArg: true, describe: 'At most so many' })
+    .option('available', availableOption)
+    .option('reverse', { alias: 'r', type: 'boolean', describe: 'From the last key to the first' });
+
+type Listing = { readonly keysOnly: boolean; readonly output: Output };
+
+export async function list(context: Context, args: Arguments, { keysOnly, output }: Listing): Promise<number> {
+  const limitText = optionalText(args, 'limit');
+  const limit = limitText === undefined ? Number.POSITIVE_INFINITY : parseCount(limitText, '--limit', 1);
+  const options: ScanOptions = {
+    keysOnly,
+    reverse: flag(args, 'reverse'),
+    ...scanLevel(context, args),
+    ...prefixOf(context, args),
+    ...boundsOf(context, args),
+    // One more says whether there are more.
+    ...(limitText === undefined ? {} : { limit: limit + 1 }),
+  };
+  const client = await context.connect();
+  const items = client.scan(context.args.bucket, options);
+  const { count, unsettled, last, failure } = await printItems(
+    context,
+    items,
+    itemPrinter(context, output, keysOnly),
+    limit,
+  );
+  const { io } = context;
+  if (unsettled > 0 && output !== 'json') {
+    const verb = unsettled === 1 ? 'has' : 'have';
+    io.err.write(
+      `${counted(unsettled, 'key')} ${verb} several values side by side: \`kvctl get\` says how one takes their place\n`,
+    );
+  }
+  if (last !== undefined) io.err.write(`there are more keys: ${optionsAfter(context, last)}\n`);
+  if (failure !== undefined) throw failure;
+  if (count === 0 && output === 'table') io.err.write('no keys\n');
+  if (count === 0) await explainEmptyList(context, args);
+  return io.signal.aborted ? exitCodes.interrupted : exitCodes.ok;
+}

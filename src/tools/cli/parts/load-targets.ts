@@ -1,0 +1,51 @@
+/** What `cluster advice` and `autoscale` share: how much a node should have to do, and a look at how much it has. */
+import { RingraftError } from '../../../base/index.js';
+import { parseCount } from '../../../base/text/index.js';
+import { askMap, askView } from '../../../client/admin/index.js';
+import type { RingraftClient } from '../../../client/direct/index.js';
+import { type ClusterMap, minReportedPerSecond } from '../../../protocol/wire/index.js';
+import type { Seen, Targets } from '../../autoscale/index.js';
+import { type Arguments, optionalText } from '../frame/command.js';
+import type { Argv } from '../frame/yargs.js';
+
+const usualPercent = 60;
+const minPercent = 20;
+
+export const targetOptions = (parser: Argv): Argv =>
+  parser
+    .option('target-cpu', {
+      type: 'string',
+      requiresArg: true,
+      describe: `Percent of a core that a node should use at most [default: ${usualPercent}, unless --target-ops is given]`,
+    })
+    .option('target-ops', {
+      type: 'string',
+      requiresArg: true,
+      describe: 'Operations a second that a node should answer at most',
+    });
+
+function processorShareIn(text: string): number {
+  const percent = parseCount(text.replace(/ ?%$/, ''), '--target-cpu', minPercent);
+  if (percent > 100)
+    throw new RingraftError('BAD_REQUEST', `--target-cpu is at most 100, not ${text}: a node works on one core`);
+  return percent / 100;
+}
+
+export function targetsOf(args: Arguments): Targets {
+  const [cpu, ops] = [optionalText(args, 'targetCpu'), optionalText(args, 'targetOps')];
+  if (cpu === undefined && ops === undefined) return { processorShare: usualPercent / 100 };
+  return {
+    ...(cpu === undefined ? {} : { processorShare: processorShareIn(cpu) }),
+    ...(ops === undefined ? {} : { operationsPerSecond: parseCount(ops, '--target-ops', minReportedPerSecond) }),
+  };
+}
+
+/** The map is asked for only when it has changed. */
+export function lookerAt(client: RingraftClient, timeoutMs: number): () => Promise<Seen> {
+  let map: ClusterMap | undefined;
+  return async () => {
+    const view = await askView(client, timeoutMs);
+    if (map === undefined || map.epoch < view.epoch) map = await askMap(client, timeoutMs);
+    return { view, shards: map.shards.length, replication: map.replication };
+  };
+}

@@ -1,0 +1,23 @@
+/** The cluster on this machine, for commands that are about no other. */
+import { RingraftError } from '../../../base/index.js';
+import type { LocalControl, LocalState } from '../../local-cluster/index.js';
+import type { Context } from '../frame/context.js';
+
+/** The cluster on this machine, running. `instead`: what to do where there is none. */
+export function requireLocal({ local, processes, stateDirectory }: Context, instead: string): LocalState {
+  if (local === undefined) {
+    const message = `this is not a cluster that \`kvctl up\` started here (see --state-dir, ${stateDirectory})`;
+    throw new RingraftError('BAD_REQUEST', `${message}: ${instead}`);
+  }
+  if (!local.brokers.some((broker) => processes.isRunning(broker))) {
+    throw new RingraftError('UNREACHABLE', 'the local cluster does not run any more: `kvctl up` starts it again');
+  }
+  return local;
+}
+
+/** For what stops and starts single nodes of it. */
+export const controlOf = (context: Context): LocalControl => {
+  const { processes, clock, stateDirectory, signal, timeoutMs } = context;
+  const current = (): LocalState => requireLocal(context, 'it went away meanwhile');
+  return { processes, clock, stateDirectory, signal, timeoutMs, current };
+};

@@ -1,0 +1,13 @@
+/** File arguments of import and export. */
+import { RingraftError } from '../../../base/index.js';
+import { isUrlLike } from '../../backup-targets/index.js';
+import { type Arguments, optionalText } from '../frame/command.js';
+
+/** Refuses a URL in any of the arguments `names`. */
+export function refuseUrls(args: Arguments, names: readonly string[]): void {
+  for (const path of names.map((name) => optionalText(args, name))) {
+    if (path === undefined || !isUrlLike(path)) continue;
+    const advice = 'give a local file, or pipe the data to or from another program';
+    throw new RingraftError('BAD_REQUEST', `${path} is not supported: ${advice}`);
+  }
+}

@@ -1,0 +1,57 @@
+/** Mirrors as kvctl shows them. */
+import { RingraftError } from '../../../base/index.js';
+import { askBucket, askBuckets } from '../../../client/admin/index.js';
+import type { RingraftClient } from '../../../client/direct/index.js';
+import {
+  askStatus,
+  decodeOtherSite,
+  isMirror,
+  type MirroredBucket,
+  type MirrorOrderParts,
+  type MirrorStatus,
+  type OtherSite,
+  otherKeyOf,
+} from '../../../client/mirror/index.js';
+import { type MapBucket, mirrorsBucket } from '../../../protocol/wire/index.js';
+import type { Context } from '../frame/context.js';
+
+export type ShownMirror = {
+  readonly bucket: MirroredBucket;
+  readonly status: MirrorStatus | undefined;
+  /** Of a leaderless bucket: what the other site has. undefined: it has not asked. */
+  readonly other: OtherSite | undefined;
+};
+
+export async function orderPartsOf(context: Context): Promise<MirrorOrderParts> {
+  const { clock, signal, timeoutMs } = context;
+  return { client: await context.connect(), clock, signal, timeoutMs };
+}
+
+export async function askMirror(context: Context, name: string): Promise<MirroredBucket> {
+  const { bucket } = await askBucket(await context.connect(), context.cluster, name, context.timeoutMs);
+  if (isMirror(bucket)) return bucket;
+  throw new RingraftError('BAD_REQUEST', `bucket ${name} follows no other one`);
+}
+
+export async function askMirrors(client: RingraftClient, timeoutMs: number): Promise<readonly ShownMirror[]> {
+  const { buckets } = await askBuckets(client, timeoutMs);
+  const mirrors = buckets.filter(isMirror);
+  return Promise.all(
+    mirrors.map(async (bucket) => {
+      const other = bucket.merging === undefined ? undefined : askOther(client, bucket, timeoutMs);
+      return { bucket, status: await askStatus(client, bucket, timeoutMs), other: await other };
+    }),
+  );
+}
+
+async function askOther(client: RingraftClient, bucket: MapBucket, timeoutMs: number): Promise<OtherSite | undefined> {
+  const found = await client.get(mirrorsBucket, otherKeyOf(bucket), { timeoutMs });
+  return found && decodeOtherSite(found.value);
+}
+
+/** In a word. */
+export function stateOf(status: MirrorStatus | undefined): 'begins' | 'copies' | 'follows' | 'fails' {
+  if (status === undefined) return 'begins';
+  if (status.problem !== undefined) return 'fails';
+  return status.isCopying || status.wholeMs === 0 ? 'copies' : 'follows';
+}

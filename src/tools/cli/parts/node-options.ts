@@ -1,0 +1,15 @@
+/** The node that a command is about, as it is typed, and what is said once the command is done. */
+
+import { parseNodeId } from '../../../base/text/index.js';
+import { json, write } from '../../terminal/index.js';
+import { type Arguments, text } from '../frame/command.js';
+import type { Context } from '../frame/context.js';
+import type { Argv } from '../frame/yargs.js';
+
+export const nodeArgument = (parser: Argv): Argv => parser.positional('node', { type: 'string', describe: 'The node' });
+
+export const nodeOf = (args: Arguments): string => parseNodeId(text(args, 'node'), 'the node');
+
+export async function report({ io, args }: Context, data: object, line: string): Promise<void> {
+  await write(io.out, args.output === 'json' ? json(data) : `${line}\n`);
+}

@@ -1,0 +1,18 @@
+/** What the commands on single processes of the cluster on this machine share. */
+import { parseDuration } from '../../../base/text/index.js';
+import { type Arguments, text } from '../frame/command.js';
+import type { Argv } from '../frame/yargs.js';
+
+export const withSigterm = 'stop its process with SIGTERM';
+
+export const startElsewhere = 'start kvd on its machine';
+
+export const timeoutOption = (parser: Argv, usual: string): Argv =>
+  parser.option('wait-timeout', {
+    type: 'string',
+    default: usual,
+    requiresArg: true,
+    describe: 'Wait at most so long',
+  });
+
+export const timeoutOf = (args: Arguments): number => parseDuration(text(args, 'waitTimeout'));

@@ -1,0 +1,29 @@
+/** What all nodes tell of keys and operations. */
+import { isRingraftError } from '../../../base/index.js';
+import type { RingraftClient } from '../../../client/direct/index.js';
+import type { ClusterMap, NodeTraffic } from '../../../protocol/wire/index.js';
+
+export type AskedTraffic = {
+  readonly map: ClusterMap;
+  readonly nodes: readonly (NodeTraffic & { readonly node: string })[];
+  /** Those that do not answer, and older ones, which do not know. */
+  readonly silent: readonly string[];
+};
+
+export async function askTraffic(client: RingraftClient, timeoutMs: number): Promise<AskedTraffic> {
+  const { map } = await client.map(timeoutMs);
+  const silent: string[] = [];
+  const asked = map.nodes.map(async ({ id: node }) => {
+    try {
+      return [{ ...(await client.traffic(node, timeoutMs)), node }];
+    } catch (error) {
+      if (!isRingraftError(error)) throw error;
+      silent.push(node);
+      return [];
+    }
+  });
+  return { map, nodes: (await Promise.all(asked)).flat(), silent };
+}
+
+export const bucketNameIn = ({ buckets }: ClusterMap, id: number): string =>
+  buckets.find((bucket) => Number(bucket.id) === id)?.name ?? `bucket ${id}`;

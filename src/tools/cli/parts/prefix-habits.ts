@@ -1,0 +1,51 @@
+/** Arguments of other tools that kvctl would read as a prefix, and find nothing: patterns, a SCAN cursor, a bucket's name. */
+import { isRingraftError } from '../../../base/index.js';
+import { shellWord } from '../../../base/text/index.js';
+import { liveBucket } from '../../../protocol/wire/index.js';
+import type { Arguments } from '../frame/command.js';
+import type { Context } from '../frame/context.js';
+import { prefixArgument } from './prefix.js';
+
+/** The text before the first wildcard of Redis or NATS; undefined: the argument has none. */
+function stemOf(context: Context, args: Arguments): string | undefined {
+  const argument = prefixArgument(args) ?? '';
+  const at = argument.search(/\*|(?<=^|\.)>$/);
+  return at < 0 || context.args.keyEncoding !== 'utf8' ? undefined : argument.slice(0, at);
+}
+
+const patternWords = (args: Arguments, stem: string): string =>
+  `${shellWord(prefixArgument(args) ?? '')} is read as a prefix, not as a pattern: ` +
+  `${stem === '' ? 'leave it out for all keys' : `give ${shellWord(stem)}`}, or --prefix for keys that begin with these very characters`;
+
+/** Only a warning: keys may begin with these very characters, and a script may pass any text as a prefix. */
+export function warnOfPattern(context: Context, args: Arguments): void {
+  const stem = stemOf(context, args);
+  if (stem !== undefined) context.io.err.write(`kvctl: ${patternWords(args, stem)}\n`);
+}
+
+/** False also where the map cannot be had: the list itself has succeeded. */
+async function isBucket(context: Context, name: string): Promise<boolean> {
+  try {
+    const { map } = await (await context.connect()).map();
+    return liveBucket(map.buckets, name) !== undefined;
+  } catch (error) {
+    if (!isRingraftError(error)) throw error;
+    return false;
+  }
+}
+
+/** Says on standard error what the argument of a list that was empty may have meant. */
+export async function explainEmptyList(context: Context, args: Arguments): Promise<void> {
+  const argument = prefixArgument(args);
+  warnOfPattern(context, args);
+  if (argument === '0') {
+    context.io.err.write('kvctl: 0 is read as a prefix, not as a cursor: leave it out for all keys\n');
+  } else if (
+    argument !== undefined &&
+    /^[\w-]+$/.test(argument) &&
+    !context.isTyped('bucket') &&
+    (await isBucket(context, argument))
+  ) {
+    context.io.err.write(`kvctl: ${argument} is read as a prefix: -b ${argument} lists that bucket\n`);
+  }
+}

@@ -1,0 +1,35 @@
+/** The prefix of the keys that a command is about: behind the command, or as an option. */
+import { RingraftError } from '../../../base/index.js';
+import { type Arguments, optionalText } from '../frame/command.js';
+import type { Context } from '../frame/context.js';
+import type { Argv } from '../frame/yargs.js';
+
+/** In capitals: yargs takes a positional argument and an option of the same name for one. */
+const positionalName = 'PREFIX';
+
+export const prefixOption = {
+  alias: 'p',
+  type: 'string',
+  requiresArg: true,
+  describe: 'Only keys that begin with this',
+} as const;
+
+/** For commands that take `[PREFIX]`. */
+export const withPrefix = (parser: Argv): Argv =>
+  parser
+    .positional(positionalName, { type: 'string', describe: 'What the keys begin with [default: all keys]' })
+    .option('prefix', { ...prefixOption, describe: 'The same as an option' });
+
+export const prefixArgument = (args: Arguments): string | undefined => optionalText(args, positionalName);
+
+export function prefixOf(context: Context, args: Arguments): { readonly prefix?: Buffer } {
+  const [behind, option] = [prefixArgument(args), optionalText(args, 'prefix')];
+  // What is typed goes before a variable, as everywhere.
+  const isTyped = option !== undefined && option !== context.io.env.KVCTL_PREFIX;
+  if (behind !== undefined && isTyped && behind !== option) {
+    const both = `${JSON.stringify(behind)} and --prefix ${JSON.stringify(option)}`;
+    throw new RingraftError('BAD_REQUEST', `two prefixes are given, ${both}: one of them`);
+  }
+  const prefix = behind ?? option;
+  return prefix === undefined ? {} : { prefix: context.key(prefix) };
+}

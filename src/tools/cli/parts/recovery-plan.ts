@@ -1,0 +1,73 @@
+/** The plan of a forced recovery, for people and as JSON. */
+import { formatDuration, systemShardId } from '../../../base/index.js';
+import { counted } from '../../../base/text/index.js';
+import { positionText } from '../../../protocol/wire/index.js';
+import { hasLog, type RecoveryPlan, type ShardPlan } from '../../recovery/index.js';
+import { inOneLine } from '../../terminal/index.js';
+
+export function planAsJson(
+  { survey, lost, shards, prepared, preparedCount, unknownBucketId }: RecoveryPlan,
+  keyText: (key: Buffer) => string,
+) {
+  const nameOf = (bucketId: number): string =>
+    survey.map.buckets.find(({ id }) => id === bucketId)?.name ?? `#${bucketId}`;
+  return {
+    lost,
+    survivors: survey.survivors.map(({ nodeId }) => nodeId),
+    endedDrains: survey.map.nodes
+      .filter(({ id, condition }) => !lost.includes(id) && (condition === 'draining' || condition === 'drained'))
+      .map(({ id }) => id),
+    shards: shards.map((plan) => ({
+      ...{ id: plan.shard.id, arcStart: plan.shard.arcStart, arcEnd: plan.shard.arcEnd, outcome: plan.outcome },
+      ...('source' in plan && {
+        nodes: plan.voters,
+        lastWriteMs: plan.source.lastWriteMs,
+        isDamaged: plan.source.isDamaged,
+        isFromState: !hasLog(plan.source),
+      }),
+    })),
+    undecided: prepared.map(({ attempt, bucketId, key }) => ({
+      transaction: attempt,
+      bucket: nameOf(bucketId),
+      key: keyText(Buffer.from(key, 'base64')),
+    })),
+    undecidedCount: preparedCount,
+    dropsUnknownBuckets: unknownBucketId > 0,
+  };
+}
+
+function outcomeWords(plan: ShardPlan, wallMs: number): string {
+  if (!('source' in plan)) {
+    if (plan.shard.id === systemShardId) return 'no survivor: it is written anew from the newest copy of the map';
+    return plan.outcome === 'lost'
+      ? 'NO SURVIVOR: its keys stay unavailable until you give --empty'
+      : 'NO SURVIVOR: it begins empty, and all its keys are lost';
+  }
+  if (plan.outcome === 'majority') return `has a majority on ${plan.voters.join(', ')}: nothing is lost`;
+  const { nodeId, lastWriteMs, isDamaged } = plan.source;
+  const age = formatDuration(1000 * Math.round(Math.max(0, wallMs - lastWriteMs) / 1000));
+  const state =
+    lastWriteMs === 0
+      ? 'which has no write; any that it missed is lost'
+      : `last write ${new Date(lastWriteMs).toISOString()} (${age} ago); any later write is lost`;
+  const origin = hasLog(plan.source) ? '' : ' from the state of a replica that was waiting for a rebuild';
+  return `forced on ${nodeId}${origin}, ${state}${isDamaged ? '. This replica is DAMAGED: to go on with another one, stop its node and add it to --lost' : ''}`;
+}
+
+export function planAsText(plan: RecoveryPlan, wallMs: number, keyText: (key: Buffer) => string): string {
+  const { lost, survivors, endedDrains, undecided, undecidedCount } = planAsJson(plan, keyText);
+  const lines = [`lost: ${lost.join(', ') || 'none'}; surviving: ${survivors.join(', ')}`];
+  for (const one of plan.shards) {
+    const { id, arcStart, arcEnd } = one.shard;
+    const range = id === systemShardId ? 'system' : `${positionText(arcStart)}-${positionText(arcEnd - 1)}`;
+    lines.push(`shard ${id} (${range}): ${outcomeWords(one, wallMs)}`);
+  }
+  for (const node of endedDrains) lines.push(`the drain of ${node} ends: it gets replicas again`);
+  if (plan.unknownBucketId > 0)
+    lines.push('survivors have keys of buckets whose creation is in no surviving map: these keys are dropped');
+  if (undecidedCount > 0)
+    lines.push(`${counted(undecidedCount, 'key')} of undecided transactions, which may end up applied in part:`);
+  for (const { transaction, bucket, key } of undecided) lines.push(`  ${transaction} ${bucket} ${inOneLine(key)}`);
+  if (undecidedCount > undecided.length) lines.push(`  and ${undecidedCount - undecided.length} more`);
+  return `${lines.join('\n')}\n`;
+}

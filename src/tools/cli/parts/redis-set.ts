@@ -1,0 +1,79 @@
+/** The options of Redis' SET behind `kvctl set KEY VALUE`: each is honoured, or refused with what to type instead. */
+import { RingraftError } from '../../../base/index.js';
+import type { WriteOptions } from '../../../client/direct/index.js';
+import type { Context } from '../frame/context.js';
+
+type Expiry = { readonly unitMs: number; readonly isAbsolute: boolean; readonly what: string };
+
+const expiries: ReadonlyMap<string, Expiry> = new Map([
+  ['EX', { unitMs: 1000, isAbsolute: false, what: 'seconds' }],
+  ['PX', { unitMs: 1, isAbsolute: false, what: 'milliseconds' }],
+  ['EXAT', { unitMs: 1000, isAbsolute: true, what: 'seconds since 1970' }],
+  ['PXAT', { unitMs: 1, isAbsolute: true, what: 'milliseconds since 1970' }],
+]);
+
+const readThenSwap = '`kvctl get KEY -o json`, then `kvctl cas KEY VALUE --revision N`';
+
+const alternatives: ReadonlyMap<string, string> = new Map([
+  ['XX', readThenSwap],
+  ['GET', `${readThenSwap}, or a get and a put in one \`kvctl txn\``],
+  ['KEEPTTL', '`kvctl ttl KEY`, then `kvctl put KEY VALUE --ttl DURATION`'],
+  ['IFEQ', '`kvctl cas KEY OLD NEW`'],
+  ...['IFNE', 'IFDEQ', 'IFDNE'].map((name) => [name, readThenSwap] as const),
+]);
+
+/** Plausible keys as well: `set ny 1 nx 2` is no line of Redis, and stores two keys. */
+const alsoKeys = ['nx', 'xx', 'get'];
+
+const refusal = (reason: string): RingraftError =>
+  new RingraftError('BAD_REQUEST', `${reason}. Nothing was stored; \`kvctl put\` takes all words as keys and values`);
+
+function isOption(word: string | undefined): boolean {
+  const name = word?.toUpperCase() ?? '';
+  return name === 'NX' || expiries.has(name) || alternatives.has(name);
+}
+
+/** Of the words behind the first value: the index of the first option that stands where a key would, or -1. */
+const firstOptionIn = (words: readonly string[]): number =>
+  words.findIndex((word, at) => {
+    const isKeyWithValue = alsoKeys.includes(word) && at + 1 < words.length && !isOption(words[at + 1]);
+    return at % 2 === 0 && isOption(word) && !isKeyWithValue;
+  });
+
+function ttlMsOf(name: string, { unitMs, isAbsolute, what }: Expiry, given: string | undefined, nowMs: number): number {
+  const ms = /^\d+$/.test(given ?? '') ? Number(given) * unitMs : 0;
+  if (ms === 0 || !Number.isSafeInteger(ms)) {
+    throw refusal(`${name} takes a positive whole number of ${what}; --ttl takes a duration such as 90s or 1h`);
+  }
+  if (isAbsolute && ms <= nowMs) throw refusal(`${name} ${given} is in the past; --ttl takes a duration from now`);
+  return isAbsolute ? ms - nowMs : ms;
+}
+
+/** `words`: those behind the first value. undefined: they are further keys and values. Throws BAD_REQUEST. */
+export function redisSetOptions(context: Context, words: readonly string[]): WriteOptions | undefined {
+  const first = firstOptionIn(words);
+  if (first < 0) return undefined;
+  if (first > 0)
+    throw refusal(`${words[first]} is an option of Redis' SET, which has one key; --ttl applies to several`);
+  let options: WriteOptions = {};
+  const rest = [...words];
+  for (let word = rest.shift(); word !== undefined; word = rest.shift()) {
+    const name = word.toUpperCase();
+    const expiry = expiries.get(name);
+    if (name === 'NX') {
+      options = { ...options, ifAbsent: true };
+    } else if (expiry === undefined) {
+      const instead = alternatives.get(name);
+      throw refusal(
+        instead === undefined
+          ? `${JSON.stringify(word)} is no option of Redis' SET; --ttl applies to several keys`
+          : `${name} of Redis' SET is not supported: use ${instead}`,
+      );
+    } else if (options.ttlMs !== undefined || context.isTyped('ttl')) {
+      throw refusal(`${name} is a second time to live: give one of EX, PX, EXAT, PXAT and --ttl`);
+    } else {
+      options = { ...options, ttlMs: ttlMsOf(name, expiry, rest.shift(), context.clock.wallMs()) };
+    }
+  }
+  return options;
+}

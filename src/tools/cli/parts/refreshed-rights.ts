@@ -1,0 +1,36 @@
+/** What kvctl init --refresh tells: the rights that each user of a secured directory got and lost. */
+import { join } from 'node:path';
+import { shellWord } from '../../../base/text/index.js';
+import { fileNames, type Refreshed, type RefreshedUser } from '../../security/index.js';
+import { json, write } from '../../terminal/index.js';
+import type { Context } from '../frame/context.js';
+import { ordersAfter } from './server-orders.js';
+
+const linesOf = ({ name, added: { publish, subscribe }, removed }: RefreshedUser): readonly string[] => [
+  ...(removed.publish.length === 0 ? [] : [`  ${name} no longer has the wildcards: ${removed.publish.join(' ')}`]),
+  ...(publish.length === 0 ? [] : [`  ${name} may also publish: ${publish.join(' ')}`]),
+  ...(subscribe.length === 0 ? [] : [`  ${name} may also subscribe to: ${subscribe.join(' ')}`]),
+];
+
+export async function reportRefreshed({ io, args }: Context, refreshed: Refreshed): Promise<void> {
+  const { directory, files, users, state, unsafeSubjects } = refreshed;
+  const { hint, next, notes } = ordersAfter({ directory, state, needsRestart: false });
+  const hasChanged = files.length > 0;
+  for (const { name, problem } of users) {
+    if (problem !== undefined) io.err.write(`note: ${name} may lack rights: ${problem}\n`);
+  }
+  for (const subject of unsafeSubjects) {
+    io.err.write(
+      `warning: ${fileNames.server} still has ${subject}, which allows writes to every bucket: replace it by hand\n`,
+    );
+  }
+  if (args.output === 'json') {
+    await write(io.out, json({ directory, files, users, unsafeSubjects, next: hasChanged ? next : [] }));
+    return;
+  }
+  const path = shellWord(join(directory, fileNames.server));
+  const lines = hasChanged
+    ? [`wrote ${path}:`, ...users.flatMap(linesOf), hint, ...next.map((command) => `  ${command}`), ...notes]
+    : [`nothing to change in ${path}: it has all the rights that this version gives`];
+  await write(io.out, `${lines.join('\n')}\n`);
+}

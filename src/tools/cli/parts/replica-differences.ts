@@ -1,0 +1,34 @@
+/** Whether replicas hold the same, in words. */
+import type { NodeId } from '../../../base/index.js';
+import { counted, formatAge, listed } from '../../../base/text/index.js';
+import type { ReplicaDifference } from '../../../protocol/wire/index.js';
+import type { BucketReplicas, ComparisonKind } from '../../health/index.js';
+
+type Sides = Pick<ReplicaDifference, 'sides' | 'isDecided'>;
+
+/** Of one shard: a replica is replaced, a leaderless copy keeps what it has, and is given what the others hold. */
+export function differenceText({ sides, isDecided }: Sides, kind: ComparisonKind = 'led'): string {
+  const [first = [], ...others] = sides;
+  if (isDecided) {
+    const odd = others.flat();
+    const [verb, are] = odd.length === 1 ? ['differs', 'is'] : ['differ', 'are'];
+    return `${listed(odd)} ${verb} from ${listed(first)}, and ${are} to be ${kind === 'led' ? 'replaced' : 'filled anew'}`;
+  }
+  const together = (side: readonly NodeId[]): string => side.join(' with ');
+  return `${listed(sides.map(together))} differ, and no majority holds the same: nothing is ${kind === 'led' ? 'replaced' : 'changed'}`;
+}
+
+/** A line each: what is so as a rule first. */
+export function bucketReplicasLines(
+  { shards, compared, checkedAgoMs, differing, missing }: BucketReplicas,
+  kind: ComparisonKind,
+): readonly string[] {
+  if (checkedAgoMs === null) return ['not compared yet'];
+  const checked = `checked ${formatAge(checkedAgoMs)} ago`;
+  const others = compared === shards ? '' : `, ${compared} of ${counted(shards, 'shard')}`;
+  return [
+    ...(differing.length === 0 ? [`equal, ${checked}${others}`] : [`not equal, ${checked}${others}`]),
+    ...differing.map(({ shard, difference }) => `shard ${shard}: ${differenceText(difference, kind)}`),
+    ...missing.map(({ shard, nodes }) => `shard ${shard}: ${listed(nodes)} could not be compared`),
+  ];
+}

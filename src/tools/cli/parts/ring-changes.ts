@@ -1,0 +1,78 @@
+/** What --add and --remove ask for. */
+import { closest, isNodeId, type NodeId, RingraftError } from '../../../base/index.js';
+import { parseNodeId, parseWeight, parseZone } from '../../../base/text/index.js';
+import { type PlacementNode, regionsOf } from '../../../protocol/ring/index.js';
+
+const wrong = (message: string): RingraftError => new RingraftError('BAD_REQUEST', message);
+
+/** Several are separated by commas; `run` makes one such list of an option that is given several times. */
+const listOf = (given: string | undefined): readonly string[] => given?.split(',') ?? [];
+
+const numberPattern = /^\d+(\.\d+)?$/;
+
+/** `host=m1` and `region=eu` among the parts of a node. */
+function parseWhereabouts(parts: readonly string[], given: string): Pick<PlacementNode, 'host' | 'region'> {
+  const named: { host?: string; region?: string } = {};
+  for (const part of parts) {
+    const kind = part.slice(0, part.indexOf('='));
+    if ((kind !== 'host' && kind !== 'region') || kind in named) {
+      throw wrong(`--add takes host=NAME and region=NAME, each once, not ${part} in ${given}`);
+    }
+    named[kind] = parseZone(part.slice(kind.length + 1), `--add ${given}`, kind);
+  }
+  return named;
+}
+
+/** `n4:z4`, `n4:z4:2` or `n4:2:z4`. With three parts a number in the middle is the weight, unless the last is one too. */
+function parseNode(given: string): PlacementNode {
+  const parts = given.split(':');
+  const [id = '', second = '', third, ...rest] = parts.filter((part) => !part.includes('='));
+  const isWeightFirst = third !== undefined && numberPattern.test(second) && !numberPattern.test(third);
+  const [zone, weightText] = isWeightFirst ? [third, second] : [second, third ?? '1'];
+  if (zone === '' || rest.length > 0) {
+    throw wrong(`--add takes node:zone, node:zone:weight or node:weight:zone, not ${given}`);
+  }
+  return {
+    id: parseNodeId(id, '--add'),
+    zone: parseZone(zone, `--add ${given}`),
+    weight: parseWeight(weightText, `--add ${given}`),
+    ...parseWhereabouts(
+      parts.filter((part) => part.includes('=')),
+      given,
+    ),
+  };
+}
+
+export type Changes = { readonly added: readonly PlacementNode[]; readonly removed: readonly NodeId[] };
+
+export function parseChanges(add: string | undefined, remove: string | undefined): Changes {
+  const added = listOf(add).map(parseNode);
+  const removed = listOf(remove).map((id) => {
+    if (!isNodeId(id)) throw wrong(`--remove: ${JSON.stringify(id)} is no node id`);
+    return id;
+  });
+  const seen = new Set<string>();
+  for (const id of [...added.map((node) => node.id), ...removed]) {
+    if (seen.has(id)) throw wrong(`${id} is given more than once`);
+    seen.add(id);
+  }
+  return { added, removed };
+}
+
+/** The nodes after the changes. */
+export function changedNodes(nodes: readonly PlacementNode[], { added, removed }: Changes): readonly PlacementNode[] {
+  const known = nodes.map(({ id }): string => id);
+  for (const { id } of added) if (known.includes(id)) throw wrong(`--add: ${id} is in the cluster already`);
+  const unnamed = added.find(({ region }) => region === undefined);
+  if (unnamed !== undefined && regionsOf(nodes).length > 0) {
+    throw wrong(
+      `--add: the cluster has regions, so ${unnamed.id} needs one: ${unnamed.id}:${unnamed.zone}:region=${nodes[0]?.region}`,
+    );
+  }
+  for (const id of removed) {
+    if (known.includes(id)) continue;
+    const guess = closest(id, known);
+    throw wrong(`--remove: there is no node ${id}${guess === undefined ? '' : `; did you mean ${guess}?`}`);
+  }
+  return [...nodes.filter(({ id }) => !removed.includes(id)), ...added];
+}

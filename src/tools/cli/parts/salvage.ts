@@ -1,0 +1,54 @@
+/** What `export` and `backup create` share at level one: the option `--partial`, and the report of what was not saved. */
+
+import { RingraftError } from '../../../base/index.js';
+import { formatCount } from '../../../base/text/index.js';
+import { ringSize } from '../../../protocol/ring/index.js';
+import type { MissingRange } from '../../backup/index.js';
+import { exitCodes } from '../../terminal/index.js';
+import { type Arguments, flag } from '../frame/command.js';
+import type { Context } from '../frame/context.js';
+import { missingWords, Survivors } from './survivors.js';
+import { nodesMap } from './without-majority.js';
+
+export const partialOption = {
+  type: 'boolean',
+  describe: 'With --consistency one: if some shards have no replica left, save the others and exit with 8',
+} as const;
+
+/** A variable that is set for reads must not weaken an export or a backup. */
+export const typedSalvage = ['consistency', 'partial'];
+
+export const levelOneWords = 'the newest acknowledged writes may be missing, and a transaction may be there in part';
+
+export function isSalvage(context: Context, args: Arguments): boolean {
+  if (context.args.consistency === 'one') return true;
+  if (flag(args, 'partial')) throw new RingraftError('BAD_REQUEST', '--partial goes with --consistency one');
+  return false;
+}
+
+export async function findSurvivors(context: Context, args: Arguments): Promise<Survivors> {
+  const { io, clock, signal, timeoutMs, stallTimeoutMs } = context;
+  const client = await context.connect();
+  const warn = (line: string): void => void io.err.write(`kvctl: ${line}\n`);
+  const parts = { client, clock, signal, timeoutMs, stallTimeoutMs, warn, isPartial: flag(args, 'partial') };
+  return Survivors.find(parts, await nodesMap(context, client));
+}
+
+/** Keys are spread evenly over the ring, so its share is about that of the keys. */
+export function lackWords(missing: readonly MissingRange[]): string {
+  let [positions, end] = [0, 0];
+  for (const { arcStart, arcEnd } of missing) {
+    positions += Math.max(0, arcEnd - Math.max(arcStart, end));
+    end = Math.max(end, arcEnd);
+  }
+  return `it lacks ${Math.ceil((100 * positions) / ringSize)}% of the ring: ${missingWords(missing)}`;
+}
+
+/** Returns the exit code. */
+export function endSalvage({ io }: Context, { unappliedEntries, missing }: Survivors): number {
+  if (unappliedEntries > 0) {
+    const entries = `${formatCount(unappliedEntries)} log ${unappliedEntries === 1 ? 'entry' : 'entries'}`;
+    io.err.write(`kvctl: not saved: ${entries} not known to be committed, which \`kvctl cluster recover\` keeps\n`);
+  }
+  return missing.length > 0 ? exitCodes.incomplete : exitCodes.ok;
+}

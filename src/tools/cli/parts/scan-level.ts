@@ -1,0 +1,27 @@
+/** How fresh the keys of a scan must be. */
+import { RingraftError } from '../../../base/index.js';
+import type { ScanOptions } from '../../../client/direct/index.js';
+import { type Arguments, availableOf } from '../frame/command.js';
+import type { Context } from '../frame/context.js';
+
+export const availableOption = {
+  type: 'boolean',
+  describe: 'Without a leader: from any replicas, possibly stale',
+} as const;
+
+/** What is asked of reads in the order of keys; who sees only the keys is told when they may be old. */
+export function scanLevel(context: Context, args: Arguments): ScanOptions {
+  const { consistency } = context.args;
+  if (consistency !== undefined && consistency !== 'linearizable' && consistency !== 'one') {
+    throw new RingraftError('BAD_REQUEST', `a scan is linearizable or of level one, not ${consistency}`);
+  }
+  return {
+    timeoutMs: context.timeoutMs,
+    stallTimeoutMs: context.stallTimeoutMs,
+    ...(consistency === undefined ? {} : { consistency }),
+    ...availableOf(args),
+    onLevel: (level) => {
+      if (level === 'one') context.io.err.write('kvctl: possibly stale: read at level one\n');
+    },
+  };
+}

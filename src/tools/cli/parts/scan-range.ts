@@ -1,0 +1,57 @@
+/** Which keys are read, as people type it, and how they go on behind the last one. */
+
+import { isUtf8 } from 'node:buffer';
+import { keyBehind } from '../../../base/index.js';
+import { decodeText, type Encoding, encodings, shellWord } from '../../../base/text/index.js';
+import type { ScanOptions } from '../../../client/direct/index.js';
+import { type Arguments, flag, optionalText } from '../frame/command.js';
+import type { Context } from '../frame/context.js';
+import type { Argv } from '../frame/yargs.js';
+
+type Bounds = Pick<ScanOptions, 'gte' | 'lt'>;
+
+export const withBounds = (parser: Argv): Argv =>
+  parser
+    .option('start', { type: 'string', requiresArg: true, describe: 'Only keys from this one on' })
+    .option('end', { type: 'string', requiresArg: true, describe: 'Only keys before this one' });
+
+export const withPages = (parser: Argv): Argv =>
+  parser
+    .option('after', {
+      type: 'string',
+      requiresArg: true,
+      describe: 'Go on behind this key, the last of a page (with --reverse: before it)',
+    })
+    .option('after-encoding', {
+      choices: encodings,
+      requiresArg: true,
+      describe: 'How --after is written [default: as other keys]',
+    });
+
+/** `[start, end)`. An empty one is none: so it is with a variable that holds the last key, before the first page. */
+export function boundsOf(context: Context, args: Arguments): Bounds {
+  const [start, end, after] = ['start', 'end', 'after'].map((name) => optionalText(args, name) || undefined);
+  const gte = start === undefined ? undefined : context.key(start);
+  const lt = end === undefined ? undefined : context.key(end);
+  if (after === undefined) return bounds(gte, lt);
+  const last = decodeText(after, (args.afterEncoding as Encoding | undefined) ?? context.args.keyEncoding, 'key');
+  if (flag(args, 'reverse')) return bounds(gte, lt === undefined || Buffer.compare(last, lt) < 0 ? last : lt);
+  const next = keyBehind(last);
+  return bounds(gte === undefined || Buffer.compare(next, gte) > 0 ? next : gte, lt);
+}
+
+const bounds = (gte: Buffer | undefined, lt: Buffer | undefined): Bounds => ({
+  ...(gte === undefined ? {} : { gte }),
+  ...(lt === undefined ? {} : { lt }),
+});
+
+/** Letters, digits, signs and single blanks: what a person can copy from a terminal without a loss. */
+const isPlain = (text: string): boolean => /^[^\p{C}\p{Z}]+( [^\p{C}\p{Z}]+)*$/u.test(text);
+
+/** The options that go on behind `key`, to be added to the same command in a shell: exact, whatever its bytes are. */
+export function optionsAfter({ args: { keyEncoding } }: Context, key: Buffer): string {
+  const option = (text: string): string => `--after${text.startsWith('-') ? '=' : ' '}${shellWord(text)}`;
+  const text = key.toString(keyEncoding);
+  if (keyEncoding !== 'utf8' || (isUtf8(key) && isPlain(text))) return option(text);
+  return `${option(key.toString('hex'))} --after-encoding hex`;
+}

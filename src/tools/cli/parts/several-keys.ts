@@ -1,0 +1,65 @@
+/** One request about several keys: what came of each, as rows or errors, and the exit code of the worst. */
+import { isRingraftError, RingraftError } from '../../../base/index.js';
+import { shellWord } from '../../../base/text/index.js';
+import type { Settled } from '../../../client/direct/index.js';
+import { exitCodeOf, exitCodes, inOneLine, json, write } from '../../terminal/index.js';
+import { type Arguments, optionalText } from '../frame/command.js';
+import type { Context } from '../frame/context.js';
+import { type Argv, parserRules } from '../frame/yargs.js';
+import { keyFields } from './key-options.js';
+
+/** Without it only the last of several arguments would count. */
+export const takingSeveral = (parser: Argv): Argv =>
+  parser.parserConfiguration({ ...parserRules, 'duplicate-arguments-array': true });
+
+/** `[keys..]`. Without the default that yargs has for them: the help would show an empty list. */
+export const severalArguments = { type: 'string', array: true, default: undefined } as const;
+
+/** Throws BAD_REQUEST for options that are about one key. */
+export function refuseForSeveral(args: Arguments, reasons: Readonly<Record<string, string>>): void {
+  for (const [name, reason] of Object.entries(reasons)) {
+    if (optionalText(args, name) !== undefined) throw new RingraftError('BAD_REQUEST', reason);
+  }
+}
+
+export type Outcomes<T> = {
+  readonly names: readonly string[];
+  readonly keys: readonly Buffer[];
+  readonly settled: readonly Settled<T>[];
+};
+
+/**
+ * Tells of each key: `itemOf` what JSON has of one that was done, `missing` whether that was in vain. Errors go to standard error, or
+ * into the JSON. The exit code of the worst.
+ */
+export async function reportEach<T>(
+  context: Context,
+  { names, keys, settled }: Outcomes<T>,
+  itemOf: (result: T) => { readonly item: object; readonly isMissing?: boolean },
+): Promise<number> {
+  const isJson = context.args.output === 'json';
+  const items: object[] = [];
+  let exitCode: number = exitCodes.ok;
+  const tell = (error: unknown, text: string): void => {
+    exitCode = Math.max(exitCode, exitCodeOf(error));
+    if (!isJson) context.io.err.write(`kvctl: ${inOneLine(text)}\n`);
+  };
+  for (const [at, key] of keys.entries()) {
+    const outcome = settled[at] as Settled<T>;
+    const name = names[at] as string;
+    if (!outcome.ok) {
+      const { error } = outcome;
+      if (!isRingraftError(error)) throw error;
+      const { code, message, happened } = error;
+      const unknown = happened === 'unknown' ? ' (it may have happened, or may yet)' : '';
+      items.push({ ...keyFields(key), error: { code, message, happened } });
+      tell(error, `${code}: ${shellWord(name)}: ${message}${unknown}`);
+      continue;
+    }
+    const { item, isMissing } = itemOf(outcome.result);
+    items.push({ ...keyFields(key), ...item });
+    if (isMissing === true) tell(new RingraftError('NOT_FOUND', name), `NOT_FOUND: no such key: ${name}`);
+  }
+  if (isJson) await write(context.io.out, json(items));
+  return exitCode;
+}

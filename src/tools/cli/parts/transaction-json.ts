@@ -1,0 +1,120 @@
+/** A transaction for `kvctl txn` as JSON, with the field names of the body of `kv.txn`. Throws BAD_REQUEST with the field that is wrong. */
+import {
+  checkedOptions,
+  described,
+  isRecord,
+  type KnownOptions,
+  knownOptions,
+  messageOf,
+  type OptionDescription,
+  optionKind,
+  optionKinds,
+  orNull,
+  RingraftError,
+  repeatedField,
+  unknownName,
+} from '../../../base/index.js';
+import { decodeText } from '../../../base/text/index.js';
+import {
+  checkTransaction,
+  comparisonFields,
+  operationFields,
+  requestFields,
+  type TransactionRequest,
+  transactionWords,
+} from '../../../client/direct/index.js';
+
+type Fields = Readonly<Record<string, unknown>>;
+
+const badRequest = (message: string, field: string): RingraftError =>
+  new RingraftError('BAD_REQUEST', message, { fields: { field } });
+
+/** Half a surrogate pair has no bytes of its own: it would be stored as another character. */
+export const isUnicode = (text: string): boolean => !/\p{Surrogate}/u.test(text);
+
+const unicode = optionKind<string>('Unicode text', (value) => typeof value === 'string' && isUnicode(value));
+
+const jsonNames: Readonly<Record<string, string>> = { ifRevision: 'expectedRevision', ifValue: 'expectedValue' };
+
+/** The fields of a part in the client's request, and the same under their names in JSON, where bytes are text or base64. */
+type PartFields = { readonly description: OptionDescription; readonly known: KnownOptions };
+
+function partFields(description: OptionDescription): PartFields {
+  const fields = Object.entries(description).flatMap(([field, kind]) => {
+    const name = jsonNames[field] ?? field;
+    return kind === optionKinds.textOrBytes ? [name, `${name}B64`].map((each) => [each, unicode]) : [[name, kind]];
+  });
+  return { description, known: knownOptions(Object.fromEntries(fields), 'field') };
+}
+
+const ofComparison = partFields(comparisonFields);
+const ofOperations = new Map(Object.entries(operationFields).map(([op, fields]) => [op, partFields(fields)]));
+const ofTransaction = knownOptions(
+  {
+    ...Object.fromEntries(['if', 'then', 'else'].map((name) => [name, orNull(requestFields.if)])),
+    requestId: orNull(optionKinds.text),
+  },
+  'field',
+);
+
+function bytesIn(fields: Fields, name: string): Buffer | undefined {
+  const { [name]: text, [`${name}B64`]: base64 } = fields as Readonly<Record<string, string | undefined>>;
+  if (base64 === undefined) return text === undefined ? undefined : Buffer.from(text);
+  if (text !== undefined) throw badRequest(`${name} and ${name}B64 exclude each other`, name);
+  // Long base64 comes in lines, and some programs write its URL-safe alphabet.
+  const standard = base64.replaceAll(/\s/g, '').replaceAll('-', '+').replaceAll('_', '/');
+  return decodeText(standard, 'base64', `field ${name}B64`);
+}
+
+function partIn(fields: Fields, { description, known }: PartFields): Fields {
+  checkedOptions(fields, known);
+  const given = Object.entries(description).map(([field, kind]) => {
+    const name = jsonNames[field] ?? field;
+    return [field, kind === optionKinds.textOrBytes ? bytesIn(fields, name) : fields[name]] as const;
+  });
+  return Object.fromEntries(given.filter(([, value]) => value !== undefined));
+}
+
+function operationIn({ op: name, ...fields }: Fields): Fields {
+  if (typeof name !== 'string') throw badRequest(`op is text, not ${described(name)}`, 'op');
+  const op = transactionWords.get(name) ?? name;
+  const known = ofOperations.get(op);
+  if (known === undefined) throw badRequest(unknownName('op', name, [...transactionWords.keys()]), 'op');
+  return { op, ...partIn(fields, known) };
+}
+
+function listIn(body: Fields, name: string, read: (fields: Fields) => Fields): readonly Fields[] {
+  return ((body[name] ?? []) as readonly unknown[]).map((item, at) => {
+    try {
+      if (isRecord(item)) return read(item);
+      throw badRequest(`an object is expected, not ${described(item)}`, name);
+    } catch (error) {
+      if (!(error instanceof RingraftError)) throw error;
+      throw new RingraftError(error.code, `item ${at + 1} of "${name}": ${error.message}`, { fields: error.fields });
+    }
+  });
+}
+
+function bodyIn(text: string): Fields {
+  try {
+    return JSON.parse(text) as Fields;
+  } catch (cause) {
+    throw new RingraftError('BAD_REQUEST', `the transaction is not JSON: ${messageOf(cause)}`, { cause });
+  }
+}
+
+export function transactionInJson(text: string): {
+  readonly request: TransactionRequest;
+  readonly requestId: string | undefined;
+} {
+  const body = checkedOptions(bodyIn(text), ofTransaction);
+  const repeated = repeatedField(text);
+  if (repeated !== undefined) throw badRequest(`the field ${JSON.stringify(repeated)} is given twice`, repeated);
+  const request = {
+    if: listIn(body, 'if', (fields) => partIn(fields, ofComparison)),
+    do: listIn(body, 'then', operationIn),
+    else: listIn(body, 'else', operationIn),
+  };
+  checkTransaction(request, undefined);
+  return { request: request as TransactionRequest, requestId: (body.requestId ?? undefined) as string | undefined };
+}

@@ -1,0 +1,122 @@
+/**
+ * A transaction as text, in the way of `etcdctl txn`: the comparisons, the operations if all hold, and the operations otherwise, with an empty
+ * line between these parts. Throws BAD_REQUEST with the number of the line that is wrong.
+ *
+ * Invariant: an empty line too many never moves a write into the else part.
+ */
+import { isUtf8 } from 'node:buffer';
+import { isRingraftError, mapKey, markedEncoding, RingraftError } from '../../../base/index.js';
+import { checkTransaction, type TransactionRequest, type TransactionWork } from '../../../client/direct/index.js';
+import { comparisonIn, isComparison, operationIn, type TextReader } from './transaction-lines.js';
+
+type Line = { readonly number: number; readonly text: string };
+
+/** Lines that follow one another, without the comments. */
+type Paragraph = { readonly emptyLinesBefore: number; readonly lines: [Line, ...Line[]] };
+
+const lineEnd = /\r\n|\n|\r/;
+const maxShownLength = 200;
+
+const wrongLine = ({ number, text }: Line, why: string): RingraftError =>
+  new RingraftError('BAD_REQUEST', `line ${number}: ${why}: ${text.slice(0, maxShownLength)}`, {
+    fields: { line: number },
+  });
+
+function onLine<T>(line: Line, read: (text: string) => T): T {
+  try {
+    return read(line.text);
+  } catch (error) {
+    throw isRingraftError(error) ? wrongLine(line, error.message) : error;
+  }
+}
+
+/** The text of a file in UTF-8, or in the UTF-16 that a byte-order mark names. Other bytes would be stored as U+FFFD. */
+export function decodedText(bytes: Buffer): string {
+  try {
+    return new TextDecoder(markedEncoding(bytes), { fatal: true }).decode(bytes);
+  } catch {
+    const lines = bytes.toString('latin1').split(lineEnd);
+    const line = 1 + lines.findIndex((text) => !isUtf8(Buffer.from(text, 'latin1')));
+    throw new RingraftError('BAD_REQUEST', `line ${line} is not UTF-8; other bytes need --value-encoding`, {
+      fields: { line },
+    });
+  }
+}
+
+function paragraphsOf(lines: readonly Line[]): Paragraph[] {
+  const paragraphs: Paragraph[] = [];
+  let emptyLines = 0;
+  for (const line of lines.filter(({ text }) => !text.startsWith('#'))) {
+    const last = paragraphs.at(-1);
+    if (line.text === '') emptyLines++;
+    else {
+      if (last !== undefined && emptyLines === 0) last.lines.push(line);
+      else paragraphs.push({ emptyLinesBefore: emptyLines, lines: [line] });
+      emptyLines = 0;
+    }
+  }
+  return paragraphs;
+}
+
+/** Files for etcdctl often name the third part in a comment, after the prompt of its interactive mode. */
+const elseComment = /^#\s*(else|otherwise|(on )?failure)\b/i;
+
+/** The operations of both parts, where only empty lines tell them apart. */
+function branchesOf([first, second, third]: readonly Paragraph[], all: readonly Line[]): readonly Line[][] {
+  if (first === undefined) return [];
+  const [line] = first.lines;
+  if (first.emptyLinesBefore > 1) {
+    const isNamed = elseComment.test(all[line.number - 2]?.text ?? '');
+    // etcdctl writes an empty then part so. If it is an empty line too many instead, no write is lost where all are reads.
+    const isReadOnly = first.emptyLinesBefore === 2 && first.lines.every(({ text }) => /^get\s/.test(text));
+    if ((isNamed || isReadOnly) && second === undefined) return [[], first.lines];
+    throw wrongLine(line, 'leave one empty line after the comparisons, or write a line `else` before the else part');
+  }
+  const surplus = second !== undefined && second.emptyLinesBefore > 1 ? second : third;
+  if (surplus === undefined) return [first.lines, second?.lines ?? []];
+  throw wrongLine(surplus.lines[0], 'a transaction has three parts with one empty line between them: if, then, else');
+}
+
+const linesOf = (paragraphs: readonly Paragraph[]): Line[] => paragraphs.flatMap(({ lines }) => lines);
+
+/** The lines of the comparisons, of the then part and of the else part. */
+function partsOf(lines: readonly Line[], read: TextReader): readonly (readonly Line[])[] {
+  const elseLine = lines.find(({ text }) => text === 'else');
+  const paragraphs = paragraphsOf(elseLine === undefined ? lines : lines.slice(0, elseLine.number - 1));
+  const [head, ...others] = paragraphs;
+  if (head === undefined || !isComparison(head.lines[0].text)) {
+    const unreached = others[0]?.lines[0] ?? elseLine;
+    if (unreached === undefined) return [[], linesOf(paragraphs)];
+    // A first line that is misspelt is the mistake to report.
+    if (head !== undefined && /^\w+\s*\(/.test(head.lines[0].text)) return [head.lines];
+    operationsIn(head?.lines ?? [], read);
+    throw wrongLine(unreached, 'this begins the else part, which is never done without a comparison');
+  }
+  if (elseLine === undefined) return [head.lines, ...branchesOf(others, lines)];
+  return [head.lines, linesOf(others), linesOf(paragraphsOf(lines.slice(elseLine.number)))];
+}
+
+function operationsIn(lines: readonly Line[], read: TextReader): readonly TransactionWork[] {
+  const writtenOn = new Map<string, number>();
+  return lines.map((line) => {
+    const work = onLine(line, (text) => operationIn(text, read));
+    if (work.op === 'get') return work;
+    const key = mapKey(work.key as Buffer);
+    const before = writtenOn.get(key);
+    if (before !== undefined) throw wrongLine(line, `a transaction writes a key once, and line ${before} writes it`);
+    writtenOn.set(key, line.number);
+    return work;
+  });
+}
+
+export function transactionIn(text: string, read: TextReader): TransactionRequest {
+  const lines = text.split(lineEnd).map((line, at) => ({ number: at + 1, text: line.trim() }));
+  const [comparisons = [], first = [], second = []] = partsOf(lines, read);
+  const request = {
+    if: comparisons.map((line) => onLine(line, (text) => comparisonIn(text, read))),
+    do: operationsIn(first, read),
+    else: operationsIn(second, read),
+  };
+  checkTransaction(request, undefined);
+  return request;
+}

@@ -1,0 +1,18 @@
+/** Whether to wait for what was ordered, and how long. */
+import { parseDuration } from '../../../base/text/index.js';
+import type { Arguments } from '../frame/command.js';
+import type { Argv } from '../frame/yargs.js';
+
+export const waitOptions = (parser: Argv, describe: string): Argv =>
+  parser.option('wait', { type: 'boolean', describe }).option('wait-timeout', {
+    type: 'string',
+    requiresArg: true,
+    describe: 'Wait, but at most so long [default: as long as it takes]',
+  });
+
+/** undefined: not asked to wait. */
+export function waitAsked(args: Arguments): { readonly timeoutMs: number | undefined } | undefined {
+  const given = args.waitTimeout;
+  if (given !== undefined) return { timeoutMs: parseDuration(String(given)) };
+  return args.wait === true ? { timeoutMs: undefined } : undefined;
+}

@@ -1,0 +1,28 @@
+/** The web console, with kvctl's words for problems and busy keys. */
+import type { RingraftClient } from '../../../client/direct/index.js';
+import { type BusyKeys, type ConsoleParts, startConsole } from '../../console/index.js';
+import { adviceOn, trafficOf } from './busy-keys.js';
+import { findingText } from './findings.js';
+import { askTraffic, bucketNameIn } from './node-traffic.js';
+
+/** The console goes on looking meanwhile: a node that does not answer should not keep it. */
+const maxTrafficMs = 1000;
+const maxBusyKeys = 8;
+
+async function askBusyKeys(client: RingraftClient, timeoutMs: number): Promise<BusyKeys> {
+  const { map, nodes } = await askTraffic(client, timeoutMs);
+  const traffic = trafficOf(nodes);
+  const keys = traffic.keys.slice(0, maxBusyKeys);
+  return {
+    keys: keys.map(({ bucketId, ...one }) => ({ ...one, bucket: bucketNameIn(map, bucketId) })),
+    advice: adviceOn(traffic, map, (key) => key.toString()),
+  };
+}
+
+/** Port 0: any free one. */
+export function openConsole(
+  parts: Omit<ConsoleParts, 'words' | 'busyKeys'>,
+  port: number,
+): ReturnType<typeof startConsole> {
+  return startConsole({ ...parts, words: findingText, busyKeys: () => askBusyKeys(parts.client, maxTrafficMs) }, port);
+}

@@ -1,0 +1,64 @@
+/** What read-only commands do and say when shards have no majority. */
+import { isRingraftError, RingraftError } from '../../../base/index.js';
+import { askMap } from '../../../client/admin/index.js';
+import type { RingraftClient } from '../../../client/direct/index.js';
+import { type ClusterMap, withWholeBuckets } from '../../../protocol/wire/index.js';
+import type { Command } from '../frame/command.js';
+import type { Context } from '../frame/context.js';
+
+/** The errors with which a read ends when no leader, or no replica, responds. */
+export const isUnanswered = (error: unknown): error is RingraftError =>
+  isRingraftError(error, 'NO_LEADER') || isRingraftError(error, 'NO_QUORUM') || isRingraftError(error, 'TIMEOUT');
+
+/** The same error with advice after its message, if it may come from a lost majority. */
+export function withAdvice(error: unknown, advice: string): unknown {
+  if (!isUnanswered(error)) return error;
+  const { code, message, happened, fields } = error;
+  return new RingraftError(code, `${message}; ${advice}`, { happened, fields, cause: error });
+}
+
+const ifLost = (advice: string): string =>
+  `if a majority is lost, ${advice}; if it is lost for good, \`kvctl cluster recover\` goes on with the remaining nodes`;
+
+export const backupAdvice = (directory: string): string =>
+  ifLost(`\`kvctl backup create --consistency one ${directory}\` saves what the remaining replicas have`);
+
+export const exportAdvice = ifLost('`kvctl export --consistency one` saves what the remaining replicas have');
+
+const readAdvice = ifLost('`--consistency one` reads from the remaining replicas');
+
+const replicaAdvice =
+  'if a shard has no replica left, `kvctl export --consistency one --partial` saves the others, and `kvctl cluster recover` goes on with them';
+
+/** A command that reads keys, and says what can be done when it finds no leader. */
+export const advisedRead = (command: Command): Command => ({
+  ...command,
+  run: (context, args) =>
+    command.run(context, args).catch((error: unknown) => {
+      throw withAdvice(error, context.args.consistency === 'one' ? replicaAdvice : readAdvice);
+    }),
+});
+
+/** A node's copy of the map, which needs no manager. */
+export async function nodesMap({ timeoutMs, cluster }: Context, client: RingraftClient): Promise<ClusterMap> {
+  const { map } = await client.map(timeoutMs);
+  // A map of epoch 0 comes from the node's configuration and lacks the buckets that were created since.
+  if (map.epoch > 0) return withWholeBuckets(map);
+  throw new RingraftError('NO_LEADER', `the node that responded has no map from a manager of cluster ${cluster} yet`);
+}
+
+/** The manager's map. Without a manager, or at level one, a node's copy, with a warning on standard error. */
+export async function readableMap(context: Context, client: RingraftClient): Promise<ClusterMap> {
+  const { args, io, timeoutMs } = context;
+  if (args.consistency !== 'one') {
+    try {
+      return withWholeBuckets(await askMap(client, timeoutMs));
+    } catch (error) {
+      if (!isUnanswered(error)) throw error;
+    }
+  }
+  const map = await nodesMap(context, client);
+  const reason = args.consistency === 'one' ? '' : 'no manager responds, so this is ';
+  io.err.write(`kvctl: possibly stale: ${reason}a node's copy of the cluster map\n`);
+  return map;
+}

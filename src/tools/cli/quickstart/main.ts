@@ -1,0 +1,83 @@
+/**
+ * `npm start`: the tour with the cities of the world, in this checkout. Leaves the cluster running until Ctrl-C, or stops it with `--exit`.
+ * Exit codes: 0 all checks held, 1 one did not, 130 interrupted.
+ */
+import { existsSync, readFileSync, writeFileSync } from 'node:fs';
+import { join } from 'node:path';
+import { packageRoot, systemClock } from '../../../base/index.js';
+import { type ConnectRequest, connect, readChanges } from '../../../client/connection/index.js';
+import { isRunning, type LocalState, readState, serversOf, stopLocalCluster } from '../../local-cluster/index.js';
+import { openConsole } from '../parts/web-console.js';
+import { loadCities } from './cities.js';
+import { endCutCluster } from './cut.js';
+import { runTour, type Tour } from './tour.js';
+
+const root = packageRoot();
+const stateDirectory = join(root, '.ringraft');
+
+const next = [
+  "npx kvctl get -b cities 'FR/11/Paris'",
+  'npx kvctl scan -b cities --prefix IS/ --limit 10',
+  'npx kvctl put greeting hello && npx kvctl get greeting',
+  'npx kvctl status --shards',
+  'npx kvctl bench -b bench --op get',
+];
+
+const consoleTimeoutMs = 5000;
+
+const requestFor = (state: LocalState, timeoutMs: number): ConnectRequest => ({
+  config: undefined,
+  servers: serversOf(state),
+  cluster: state.cluster,
+  timeoutMs,
+});
+
+const consoleOf: NonNullable<Tour['openConsole']> = (client, state) =>
+  openConsole(
+    {
+      client,
+      clock: systemClock,
+      timeoutMs: consoleTimeoutMs,
+      changes: (watched, signal) =>
+        readChanges(requestFor(state, consoleTimeoutMs), watched, undefined, { signal, onFailing: () => {} }),
+    },
+    0,
+  );
+
+async function stopEarlier(): Promise<void> {
+  await endCutCluster(stateDirectory);
+  const running = readState(stateDirectory);
+  if (running === undefined || ![...running.brokers, ...running.nodes].some(isRunning)) return;
+  process.stdout.write('A cluster of an earlier run is still there: stopping it.\n');
+  await stopLocalCluster(stateDirectory);
+}
+
+async function main(): Promise<number> {
+  const interrupt = new AbortController();
+  process.on('SIGINT', () => interrupt.abort());
+  process.on('SIGTERM', () => interrupt.abort());
+  const { stdout: out, stderr: err, stdin, env } = process;
+  await stopEarlier();
+  return runTour({
+    io: { out, err, in: stdin, env, signal: interrupt.signal },
+    connect: (state, timeoutMs) => connect(requestFor(state, timeoutMs)),
+    openConsole: consoleOf,
+    configPath: join(root, 'cluster.config.json'),
+    stateDirectory,
+    data: loadCities,
+    afterwards: process.argv.includes('--exit') ? 'end' : 'wait',
+    next,
+    hasCut: true,
+  });
+}
+
+// `npx kvctl` of this checkout: npm links the binaries of dependencies, not the package's own.
+function linkBinary(): void {
+  const path = join(root, 'node_modules', '.bin', 'kvctl');
+  const script = `#!/bin/sh\nexec "${process.execPath}" "${join(root, 'dist', 'bin', 'kvctl.js')}" "$@"\n`;
+  if (existsSync(path) && readFileSync(path, 'utf8') === script) return;
+  writeFileSync(path, script, { mode: 0o755 });
+}
+
+linkBinary();
+process.exitCode = await main();

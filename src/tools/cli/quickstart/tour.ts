@@ -1,0 +1,179 @@
+/**
+ * The main job, shown and checked from beginning to end on a cluster of its own: records are stored and read, one is compared and swapped, a
+ * leader is killed, and every record is read back. `npm start` and `kvctl demo` are this.
+ */
+import { isRingraftError, messageOf } from '../../../base/index.js';
+import { formatCount } from '../../../base/text/index.js';
+import type { RingraftClient } from '../../../client/direct/index.js';
+import {
+  type Connect,
+  killLocalCluster,
+  type LocalState,
+  serverText,
+  startLocalCluster,
+  stopLocalCluster,
+  untilReady,
+} from '../../local-cluster/index.js';
+import { type Colors, colorsFor, exitCodes, type Io, table } from '../../terminal/index.js';
+import { showCut } from './cut.js';
+import type { DataSet } from './data-set.js';
+import { CheckFailed, compareAndSwap, killLeader, load, type Stage, untilCaughtUp, verify } from './steps.js';
+
+type WebConsole = { readonly url: string; close(): Promise<void> };
+
+export type Tour = {
+  /** Its signal ends the tour. */
+  readonly io: Io;
+  readonly connect: Connect;
+  /** Of the cluster. It has the bucket of the data set. */
+  readonly configPath: string;
+  /** The cluster is begun there. What an earlier one has left is deleted. */
+  readonly stateDirectory: string;
+  readonly data: () => DataSet;
+  /** Whether the cluster ends with the tour, goes on until the signal, or goes on without us. */
+  readonly afterwards: 'end' | 'wait' | 'stay';
+  /** Commands to go on with. */
+  readonly next: readonly string[];
+  /** It is open while the tour waits. */
+  readonly openConsole?: (client: RingraftClient, state: LocalState) => Promise<WebConsole>;
+  /** Whether a second cluster is shown that is cut in two. */
+  readonly hasCut?: boolean;
+  /** Its data are wanted no more: it need not stop in good order. */
+  readonly isThrownAway?: boolean;
+};
+
+type Voice = { readonly colors: Colors; say(text: string): void; heading(text: string): void };
+
+function voiceOf({ out, env }: Io): Voice {
+  const colors = colorsFor(out, env);
+  const say = (text: string): void => {
+    out.write(`${text}\n`);
+  };
+  return { colors, say, heading: (text) => say(`\n${colors.bold(text)}`) };
+}
+
+async function begin({ io, configPath, stateDirectory, connect }: Tour, { say }: Voice): Promise<LocalState> {
+  const started = performance.now();
+  const state = await startLocalCluster({ configPath, stateDirectory, port: 0, fresh: true }, process.env);
+  if (io.signal.aborted) return state;
+  await untilReady(stateDirectory, state, connect);
+  const seconds = ((performance.now() - started) / 1000).toFixed(1);
+  const ids = state.nodes.map(({ id }) => id).join(', ');
+  say(`  nats-server at ${serverText(state)}, nodes ${ids}, every shard has a leader (${seconds} s)`);
+  return state;
+}
+
+async function showSome({ client }: Stage, { bucket, records, samples }: DataSet, { say }: Voice): Promise<void> {
+  const known = new Set(records.map(({ key }) => key));
+  const shown = samples.filter((key) => known.has(key));
+  for (const key of shown.length > 0 ? shown : records.slice(0, 3).map((record) => record.key)) {
+    const found = await client.get(bucket, key);
+    if (found === undefined) throw new CheckFailed(`${key} is missing`);
+    say(`  ${key} = ${found.value.toString()}  (revision ${found.revision}, ${found.consistency})`);
+  }
+}
+
+async function showFailover(stage: Stage, { say }: Voice): Promise<string> {
+  const { shard, killed, successor, awayMs, writes } = await killLeader(stage, 0);
+  const away = `${Math.round(awayMs)} ms`;
+  say(`  shard ${shard}: ${killed} killed, ${successor} leads now`);
+  say(`  writes were away for ${away}; none failed, none was lost (${formatCount(writes)} written)`);
+  const caughtUp = await untilCaughtUp(stage, killed);
+  say(`  ${killed} is back and has caught up (${caughtUp.toFixed(1)} s)`);
+  return away;
+}
+
+/** Shows and checks everything; what it returns stands in the summary. */
+async function show(stage: Stage, data: DataSet, voice: Voice): Promise<string[][]> {
+  const { say, heading } = voice;
+  const { bucket, what, title, records } = data;
+  const { map } = await stage.client.map();
+  heading(`2. Load ${title}`);
+  const loaded = await load(stage, data);
+  const loadRate = `${formatCount(loaded.count / loaded.seconds)}/s`;
+  const loadedIn = `${formatCount(loaded.count)} ${what} in ${loaded.seconds.toFixed(1)} s`;
+  say(`  ${loadedIn} (${loadRate}), each on disk on a majority`);
+
+  heading('3. Read some back');
+  await showSome(stage, data, voice);
+
+  heading('4. Compare and swap');
+  const record = records[0];
+  if (record === undefined) throw new CheckFailed('the data set is empty');
+  const cas = await compareAndSwap(stage, bucket, record);
+  say(`  ${record.key}: swapped, now revision ${cas.revision}`);
+  say(`  the same again on the old revision: CONFLICT, it has revision ${cas.refusedAt} (nothing changed)`);
+
+  heading('5. Kill a leader with SIGKILL while writing');
+  const away = await showFailover(stage, voice);
+
+  heading('6. Read every record back');
+  const verified = await verify(stage, data);
+  const readRate = `${formatCount(verified.count / verified.seconds)}/s`;
+  say(`  ${formatCount(verified.count)} of ${formatCount(records.length)} records correct (${readRate}, linearizable)`);
+  return [
+    ['nodes, shards, replicas', `${map.nodes.length}, ${map.shards.length}, ${map.shards[0]?.replicas.length ?? 0}`],
+    ['records stored', `${formatCount(loaded.count)} (${loadRate})`],
+    ['records read back correct', `${formatCount(verified.count)} (${readRate})`],
+    ['compare-and-swap', '1 done, 1 refused'],
+    ['writes away after SIGKILL of a leader', away],
+    ['acknowledged writes lost', '0'],
+  ];
+}
+
+function reportFailure(error: unknown, { err }: Io): void {
+  const what = error instanceof CheckFailed ? 'check failed' : isRingraftError(error) ? error.code : 'unexpected';
+  err.write(`\n${what}: ${messageOf(error)}\n`);
+  if (what === 'unexpected' && error instanceof Error) err.write(`${error.stack}\n`);
+}
+
+/** Resolves with the exit code: 0 all checks held, 1 one did not, 130 interrupted. */
+export async function runTour(tour: Tour): Promise<number> {
+  const { io, connect, stateDirectory, afterwards, next, hasCut = false, isThrownAway = false } = tour;
+  const voice = voiceOf(io);
+  const { say, heading, colors } = voice;
+  const aborted = new Promise<never>((_, reject) => {
+    const end = (): void => reject(new Error('interrupted'));
+    if (io.signal.aborted) end();
+    io.signal.addEventListener('abort', end, { once: true });
+  });
+  aborted.catch(() => {});
+  let client: RingraftClient | undefined;
+  let webConsole: WebConsole | undefined;
+  let isLeft = false;
+  try {
+    say(colors.bold('Ringraft: a strongly consistent, sharded key-value store over NATS'));
+    heading('1. Start a cluster on this machine');
+    const state = await Promise.race([begin(tour, voice), aborted]);
+    client = await connect(state, 10_000);
+    const shown = await Promise.race([show({ client, io, stateDirectory }, tour.data(), voice), aborted]);
+    if (hasCut) heading('7. Cut a cluster in two, and write on both sides');
+    // It ends its own cluster before it gives up.
+    const cut = hasCut ? await showCut({ ...tour, say, interrupted: aborted }) : [];
+    heading('Summary');
+    io.out.write(table([{ name: 'WHAT' }, { name: 'FIGURE', right: true }], [...shown, ...cut], colors));
+    if (afterwards === 'end') return exitCodes.ok;
+    heading(
+      `The cluster runs on. ${afterwards === 'wait' ? 'In another terminal, in this directory:' : 'Go on with:'}`,
+    );
+    say(next.map((line) => `  ${line}`).join('\n'));
+    isLeft = afterwards === 'stay';
+    if (isLeft) return exitCodes.ok;
+    webConsole = await tour.openConsole?.(client, state);
+    if (webConsole !== undefined) say(`\nThe web console: ${webConsole.url}`);
+    say('\nCtrl-C stops it all.');
+    await aborted;
+    return exitCodes.ok;
+  } catch (error) {
+    if (io.signal.aborted) {
+      io.err.write('\nstopping ...\n');
+      return afterwards === 'wait' ? exitCodes.ok : exitCodes.interrupted;
+    }
+    reportFailure(error, io);
+    return exitCodes.error;
+  } finally {
+    await webConsole?.close().catch(() => {});
+    await client?.close().catch(() => {});
+    if (!isLeft) await (isThrownAway ? killLocalCluster : stopLocalCluster)(stateDirectory);
+  }
+}

@@ -1,0 +1,61 @@
+/** The JSON that a page sends, and what it gets back. */
+import { isUtf8 } from 'node:buffer';
+import type { IncomingMessage, ServerResponse } from 'node:http';
+import { isRingraftError, messageOf, RingraftError, repeatedField } from '../../base/index.js';
+import { givenTwice } from './fields.js';
+
+/** A value of the greatest size, all of it characters that JSON writes with six. */
+const maxBodyBytes = 6 * 1024 * 1024;
+
+type Fields = Readonly<Record<string, unknown>>;
+
+export async function readFields(request: IncomingMessage): Promise<Fields> {
+  // A form of another page cannot send this type.
+  if (!/^application\/json\b/.test(request.headers['content-type'] ?? '')) {
+    throw new RingraftError('BAD_REQUEST', 'an order comes as application/json');
+  }
+  const parts: Buffer[] = [];
+  let bytes = 0;
+  for await (const part of request as AsyncIterable<Buffer>) {
+    bytes += part.length;
+    if (bytes > maxBodyBytes) throw new RingraftError('TOO_LARGE', `an order has at most ${maxBodyBytes} bytes`);
+    parts.push(part);
+  }
+  const body = Buffer.concat(parts);
+  if (!isUtf8(body)) throw new RingraftError('BAD_REQUEST', 'an order is JSON in UTF-8');
+  const text = body.toString();
+  const fields = objectIn(text);
+  const repeated = repeatedField(text);
+  if (repeated !== undefined) throw givenTwice(repeated);
+  return fields;
+}
+
+function objectIn(text: string): Fields {
+  try {
+    const read: unknown = JSON.parse(text);
+    if (typeof read === 'object' && read !== null && !Array.isArray(read)) return read as Fields;
+  } catch {
+    // Said below.
+  }
+  throw new RingraftError('BAD_REQUEST', 'an order is a JSON object');
+}
+
+export function sendJson(response: ServerResponse, status: number, answer: object): void {
+  response.writeHead(status, { 'content-type': 'application/json' });
+  response.end(JSON.stringify(answer));
+}
+
+const statuses: Readonly<Record<string, number>> = { NOT_FOUND: 404, CONFLICT: 409, BAD_REQUEST: 400, TOO_LARGE: 413 };
+
+export function sendError(response: ServerResponse, error: unknown): void {
+  if (response.headersSent) {
+    response.destroy();
+    return;
+  }
+  const known = isRingraftError(error) ? error : undefined;
+  const { code = 'UNEXPECTED', happened = 'unknown', fields = {} } = known ?? {};
+  const message = messageOf(error);
+  sendJson(response, statuses[code] ?? (known === undefined ? 500 : 503), {
+    error: { code, message, happened, fields },
+  });
+}

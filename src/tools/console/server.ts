@@ -1,0 +1,105 @@
+/** The web console: a server on this machine alone, which speaks to a cluster with the rights of whoever started it. */
+import { randomBytes } from 'node:crypto';
+import { once } from 'node:events';
+import { createServer, type IncomingMessage, type ServerResponse } from 'node:http';
+import type { AddressInfo } from 'node:net';
+import { RingraftError } from '../../base/index.js';
+import { type Admitted, admit } from './admission.js';
+import { sendError, sendJson } from './bodies.js';
+import { Lookout } from './lookout.js';
+import { readPageFiles } from './page-files.js';
+import type { ConsoleParts } from './parts.js';
+import { answerOrder, answerQuery, isOrder, isQuery } from './requests.js';
+
+const address = '127.0.0.1';
+/** Each page that is open takes two. */
+const maxConnections = 200;
+
+/** Nothing but what this server has, and no markup that was not in its pages: a value that looks like some stays text. */
+const policy = [
+  ...["default-src 'none'", "script-src 'self'", "style-src 'self'", "img-src 'self'", "connect-src 'self'"],
+  ...["base-uri 'none'", "form-action 'none'", "frame-ancestors 'none'", "require-trusted-types-for 'script'"],
+].join('; ');
+
+const everyAnswer = {
+  'content-security-policy': policy,
+  'cache-control': 'no-store',
+  'cross-origin-opener-policy': 'same-origin',
+  'cross-origin-resource-policy': 'same-origin',
+  // The address has the token.
+  'referrer-policy': 'no-referrer',
+  'x-content-type-options': 'nosniff',
+  'x-frame-options': 'DENY',
+};
+
+export type RunningConsole = {
+  /** With the token. */
+  readonly url: string;
+  close(): Promise<void>;
+};
+
+async function listen(server: ReturnType<typeof createServer>, port: number): Promise<void> {
+  server.listen(port, address);
+  try {
+    await once(server, 'listening');
+  } catch (cause) {
+    const { code = '' } = cause as NodeJS.ErrnoException;
+    const why = code === 'EADDRINUSE' ? 'another program has it' : code;
+    throw new RingraftError('CONFIG', `cannot listen on port ${port}: ${why}`, { cause });
+  }
+}
+
+/** `port` 0: any free one. */
+export async function startConsole(parts: ConsoleParts, port: number): Promise<RunningConsole> {
+  const pages = readPageFiles();
+  const token = randomBytes(24).toString('base64url');
+  const lookout = new Lookout(parts);
+  const over = new AbortController();
+
+  async function answer({ path, query }: Admitted, request: IncomingMessage, response: ServerResponse): Promise<void> {
+    const { method } = request;
+    const page = pages.get(path);
+    if (method === 'POST' && isOrder(path)) {
+      await answerOrder({ ...parts, lookout }, path, { query, request, response });
+    } else if (method !== 'GET') {
+      sendJson(response, 405, { error: { code: 'BAD_REQUEST', message: `no ${method} here`, happened: 'no' } });
+    } else if (page !== undefined) {
+      response.writeHead(200, { 'content-type': page.type });
+      response.end(page.bytes);
+    } else if (isQuery(path)) {
+      await answerQuery({ ...parts, lookout }, path, { query, request, response });
+    } else {
+      throw new RingraftError('NOT_FOUND', `the console has no ${path}`);
+    }
+  }
+
+  const server = createServer((request, response) => {
+    for (const [name, value] of Object.entries(everyAnswer)) response.setHeader(name, value);
+    const { host, origin } = request.headers;
+    const admitted = admit({ url: request.url, host, origin }, token);
+    if (!('status' in admitted) && request.url === `/${token}`) {
+      // From there on the pages name their files.
+      response.writeHead(308, { location: `/${token}/` });
+      response.end();
+      return;
+    }
+    if ('status' in admitted) {
+      response.writeHead(admitted.status, { 'content-type': 'text/plain; charset=utf-8' });
+      response.end(`${admitted.text}\n`);
+      return;
+    }
+    answer(admitted, request, response).catch((error: unknown) => sendError(response, error));
+  });
+  server.maxConnections = maxConnections;
+  await listen(server, port);
+  const looking = lookout.run(over.signal);
+  return {
+    url: `http://${address}:${(server.address() as AddressInfo).port}/${token}/`,
+    async close() {
+      over.abort();
+      server.close();
+      server.closeAllConnections();
+      await looking;
+    },
+  };
+}

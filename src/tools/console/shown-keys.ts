@@ -1,0 +1,72 @@
+/** Keys and values as pages show them: as what they are, and no more than fits. Pure. */
+import { isUtf8 } from 'node:buffer';
+import type { KeptVersion, ScanItem } from '../../client/direct/index.js';
+import type { KeyRow, KeyVersion, ShownValue } from './messages/keys.js';
+
+const maxShownBytes = 64 * 1024;
+const previewLength = 160;
+const previewBytes = 32;
+
+// biome-ignore lint/suspicious/noControlCharactersInRegex: they are what tells bytes from text.
+const unprintable = /[\u0000-\u0008\u000b\u000c\u000e-\u001f\u007f]/;
+
+/** Undefined where the bytes are no text that people could read. */
+function textOf(bytes: Buffer): string | undefined {
+  if (!isUtf8(bytes)) return undefined;
+  const text = bytes.toString();
+  return unprintable.test(text) ? undefined : text;
+}
+
+/** Only what has a structure: a number alone is text. */
+function isJson(text: string): boolean {
+  if (!/^\s*[[{]/.test(text)) return false;
+  try {
+    JSON.parse(text);
+    return true;
+  } catch {
+    return false;
+  }
+}
+
+/** Never a part of a character. */
+const beginningOf = (value: Buffer, bytes: number): string =>
+  new TextDecoder().decode(value.subarray(0, bytes), { stream: true });
+
+export function shownValue(value: Buffer): ShownValue {
+  const facts = { bytes: value.length, isCut: value.length > maxShownBytes };
+  const text = textOf(value);
+  if (text === undefined) {
+    return { type: 'bytes', data: value.subarray(0, maxShownBytes).toString('base64'), ...facts };
+  }
+  const data = facts.isCut ? beginningOf(value, maxShownBytes) : text;
+  return { type: isJson(text) ? 'json' : 'text', data, ...facts };
+}
+
+/** What a person types for it as well. */
+export function keyName(key: Buffer): string {
+  const text = textOf(key);
+  return text === undefined || /[\n\r]/.test(text) ? `0x${key.toString('hex')}` : text;
+}
+
+function previewOf(value: Buffer): string {
+  // Each character has four bytes at most.
+  const start = value.subarray(0, 4 * previewLength);
+  const text = textOf(value.length === start.length ? value : Buffer.from(beginningOf(start, start.length)));
+  if (text === undefined) return `0x${value.subarray(0, previewBytes).toString('hex')}`;
+  return Array.from(text.replace(/\s+/g, ' ')).slice(0, previewLength).join('');
+}
+
+export const keyVersion = ({ revision, op, value, writtenAtMs }: KeptVersion): KeyVersion => ({
+  ...{ revision, op, bytes: value.length, preview: previewOf(value) },
+  writtenAtMs: writtenAtMs ?? null,
+});
+
+export const keyRow = ({ key, value, revision, expiresAtMs, siblings }: ScanItem): KeyRow => ({
+  id: key.toString('base64url'),
+  name: keyName(key),
+  revision,
+  expiresAtMs: expiresAtMs ?? null,
+  bytes: value.length,
+  preview: (siblings ?? [value]).map(previewOf).join(' | '),
+  values: siblings?.length ?? 1,
+});

@@ -1,0 +1,21 @@
+export { type BrokerOptions, brokerConfig } from './broker-config.js';
+export { type CommandResult, type CommandRunner, runCommand } from './command-runner.js';
+export { connectFaultControl } from './control-client.js';
+export type { FaultGround, FaultProcesses, ProcessCondition } from './ground.js';
+export { healAll, type Injection, type InjectOptions, injectFault, nodesOf, removeFault } from './injection.js';
+export { Ledger, type LedgerEntry } from './ledger.js';
+export { linkEffectsOf } from './link-plans.js';
+export { addressOf, commandPrefix, prepareNetns, setUpNetns, tearDownNetns } from './netns.js';
+export type { NetnsHost, NetnsPlan } from './netns-plan.js';
+export * from './plan.js';
+export type { ProxiedPair } from './proxy-back-end.js';
+export type {
+  FaultHost,
+  FaultServerConfig,
+  NetnsServerConfig,
+  ProxiedNode,
+  ProxyServerConfig,
+} from './server-config.js';
+export { SmallDisk } from './small-disk.js';
+export { describeFault, type FaultKind, type FaultSpec, faultKinds } from './specs.js';
+export * from './types.js';

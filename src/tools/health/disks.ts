@@ -1,0 +1,25 @@
+/** Which disks have no room, or soon none, and which are slow. Pure. */
+import type { NodeId } from '../../base/index.js';
+import type { NodeStatus, NodeView } from '../../protocol/wire/index.js';
+import type { DiskFinding } from './finding.js';
+
+/** By what the node itself says now. */
+export function judgeRoom(node: NodeId, disk: NodeStatus['disk'], isLogFull: boolean): readonly DiskFinding[] {
+  if (disk?.state === 'full') return [{ type: 'diskFull', severity: 'problem', node, freeBytes: disk.freeBytes }];
+  if (isLogFull) return [{ type: 'logFull', severity: 'problem', node }];
+  if (disk?.state !== 'nearlyFull') return [];
+  return [{ type: 'diskNearlyFull', severity: 'warning', node, freeBytes: disk.freeBytes }];
+}
+
+export const judgeSpeed = (node: NodeId, speed: NodeStatus['diskSpeed']): readonly DiskFinding[] =>
+  speed?.isSlow === true ? [{ type: 'diskSlow', severity: 'warning', node, speed }] : [];
+
+/** By what the nodes have told the manager: those that are full, then those that soon are. */
+export function judgeToldRoom(nodes: readonly NodeView[]): readonly DiskFinding[] {
+  const told = (state: 'full' | 'nearlyFull') => nodes.filter(({ facts }) => facts?.diskRoom === state);
+  const facts = ({ id, facts }: NodeView) => ({ node: id, freeBytes: facts?.diskFreeBytes ?? null });
+  return [
+    ...told('full').map((node) => ({ type: 'diskFull', severity: 'problem', ...facts(node) }) as const),
+    ...told('nearlyFull').map((node) => ({ type: 'diskNearlyFull', severity: 'warning', ...facts(node) }) as const),
+  ];
+}

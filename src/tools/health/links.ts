@@ -1,0 +1,30 @@
+/** What nodes tell of each other and what does not fit together. Pure. */
+import { lowest, type NodeId } from '../../base/index.js';
+import type { Heard, LinkFinding } from './finding.js';
+import type { SurveyedNode } from './survey.js';
+
+/** A node that dies is noticed by one a little before the other: that is no disagreement. */
+const clearlyMs = 500;
+
+/** What the nodes that answer tell of one of them. */
+export const heardOf = (id: NodeId, nodes: readonly SurveyedNode[]): readonly Heard[] =>
+  nodes.flatMap((node) =>
+    (node.status?.peers ?? [])
+      .filter((peer) => peer.nodeId === id && node.id !== id)
+      .map(({ heardAgoMs, isSilent }) => ({ by: node.id, heardAgoMs, isSilent })),
+  );
+
+const age = ({ heardAgoMs }: Heard): number => heardAgoMs ?? Number.POSITIVE_INFINITY;
+
+export const judgeLinks = (nodes: readonly SurveyedNode[]): readonly LinkFinding[] =>
+  nodes.flatMap(({ id, state }): readonly LinkFinding[] => {
+    const all = heardOf(id, nodes);
+    const hears = all.filter(({ isSilent }) => !isSilent);
+    const freshestMs = lowest(hears.map(age));
+    const deaf = all.filter((heard) => heard.isSilent && age(heard) - freshestMs > clearlyMs);
+    if (hears.length > 0 && deaf.length > 0) {
+      return [{ type: 'heardBySome', severity: 'warning', node: id, hearing: hears.map(({ by }) => by), deaf }];
+    }
+    const isUnheard = all.length > 0 && hears.length === 0;
+    return state === 'up' && isUnheard ? [{ type: 'heardByNobody', severity: 'warning', node: id }] : [];
+  });

@@ -1,0 +1,41 @@
+/** What is off with the nodes, by what they tell themselves and of each other, and what the manager says of them. Pure. */
+import type { NodeId } from '../../base/index.js';
+import type { ClusterView, NodeStatus } from '../../protocol/wire/index.js';
+import { judgeCopies, waitingCopiesOf } from './copies.js';
+import { judgeCredentials } from './credentials.js';
+import { judgeRoom, judgeSpeed } from './disks.js';
+import type { NodeFinding } from './finding.js';
+import { judgeLinks } from './links.js';
+import type { SurveyedNode } from './survey.js';
+
+/** What the manager and we see differently. */
+function disagreements({ id, state }: SurveyedNode, view: ClusterView | undefined): readonly NodeFinding[] {
+  const liveness = view?.nodes.find((node) => node.id === id)?.liveness;
+  if (liveness === 'alive' && state !== 'up') return [{ type: 'aliveButSilent', severity: 'warning', node: id }];
+  if (liveness === 'dead' && state === 'up') return [{ type: 'deadButAnswering', severity: 'warning', node: id }];
+  return [];
+}
+
+export const judgeClock = (node: NodeId, errorMs = 0): readonly NodeFinding[] =>
+  errorMs === 0 ? [] : [{ type: 'clockWrong', severity: 'warning', node, errorMs }];
+
+export const judgeRollback = (node: NodeId, rebuilding: number, rollbacksFound = 0): readonly NodeFinding[] =>
+  rollbacksFound === 0 ? [] : [{ type: 'olderDisk', severity: 'warning', node, rebuilding }];
+
+/** The replicas that wait to be replaced, and the new ones that do not vote yet. */
+export const rebuildingOf = ({ shards }: NodeStatus): number =>
+  shards.filter(({ role }) => role === 'damaged' || role === 'learner').length;
+
+/** `view` undefined: no manager answers. */
+export const judgeNodes = (nodes: readonly SurveyedNode[], view: ClusterView | undefined): readonly NodeFinding[] => [
+  ...judgeLinks(nodes),
+  ...nodes.flatMap(({ id, status }) => judgeRoom(id, status?.disk, status?.wal.isFull === true)),
+  ...nodes.flatMap(({ id, status }) => judgeSpeed(id, status?.diskSpeed)),
+  ...nodes.flatMap(({ id, status }) => judgeCopies(id, status && waitingCopiesOf(status))),
+  ...nodes.flatMap(({ id, status }) => judgeClock(id, status?.counters.clockErrorMs)),
+  ...judgeCredentials(nodes.map(({ id, status }) => ({ id, credentials: status?.credentials }))),
+  ...nodes.flatMap(({ id, status }) =>
+    status ? judgeRollback(id, rebuildingOf(status), status.counters.rollbacksFound) : [],
+  ),
+  ...nodes.flatMap((node) => disagreements(node, view)),
+];

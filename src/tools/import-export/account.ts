@@ -1,0 +1,83 @@
+/**
+ * What became of the rows of an import.
+ *
+ * Invariant: of an import that ran to its end, read = stored + replaced + put aside + present + expired + left out.
+ */
+import { assert } from '../../base/index.js';
+import { counted, formatCount } from '../../base/text/index.js';
+
+export type Outcomes = {
+  /** Rows whose value a key has at the end: one for each key. */
+  readonly stored: number;
+  /** A later row of the file has the same key. */
+  readonly replaced: number;
+  readonly putAside: number;
+  /** With `--if-absent`: the key was there. */
+  readonly present: number;
+  /** The time to live was over. */
+  readonly expired: number;
+};
+
+export type Balance = Outcomes & {
+  readonly read: number;
+  /** Rows that were not to be imported, by the reason. */
+  readonly leftOut: Readonly<Record<string, number>>;
+  /** Rows that were read and not confirmed as stored when the import stopped. */
+  readonly unfinished: number;
+};
+
+/** Counts at the source, apart from the code that stores, so that a row which gets lost in between breaks the invariant. */
+export class Account {
+  private read = 0;
+  private readonly leftOut = new Map<string, number>();
+
+  get isEmpty(): boolean {
+    return this.read === 0;
+  }
+
+  countRead(rows: number): void {
+    this.read += rows;
+  }
+
+  /** Of rows that have been counted as read. */
+  leaveOut(reason: string, rows: number): void {
+    this.leftOut.set(reason, (this.leftOut.get(reason) ?? 0) + rows);
+  }
+
+  balance(outcomes: Outcomes, isFinished: boolean): Balance {
+    const { read } = this;
+    const { stored, replaced, putAside, present, expired } = outcomes;
+    const known = [stored, replaced, putAside, present, expired, ...this.leftOut.values()];
+    const unfinished = known.reduce((rest, rows) => rest - rows, read);
+    assert(isFinished ? unfinished === 0 : unfinished >= 0, () => `${read} rows were read, with the outcomes ${known}`);
+    return {
+      read,
+      stored,
+      replaced,
+      putAside,
+      present,
+      expired,
+      leftOut: Object.fromEntries(this.leftOut),
+      unfinished,
+    };
+  }
+}
+
+/** `storedWord`: a dry run has rows "to store". */
+export function balanceText(balance: Balance, storedWord = 'stored'): string {
+  const always = [
+    [balance.stored, storedWord],
+    [balance.replaced, 'replaced by a later row'],
+    [balance.putAside, 'put aside'],
+  ] as const;
+  const others = [
+    [balance.present, 'already present'],
+    [balance.expired, 'expired'],
+    ...Object.entries(balance.leftOut).map(([reason, rows]) => [rows, `left out (${reason})`] as const),
+    [balance.unfinished, 'unfinished'],
+  ] as const;
+  const parts = [...always, ...others.filter(([rows]) => rows > 0)].map(
+    ([rows, what]) => `${formatCount(rows)} ${what}`,
+  );
+  return `read ${counted(balance.read, 'row')}: ${parts.join(', ')}`;
+}

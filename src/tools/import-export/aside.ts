@@ -1,0 +1,97 @@
+/** Records that could not be stored, whole and in the format of their file, so that they can be repaired and imported. */
+import { createWriteStream, type WriteStream } from 'node:fs';
+import { rm } from 'node:fs/promises';
+import { messageOf, RingraftError } from '../../base/index.js';
+import { counted, formatCount } from '../../base/text/index.js';
+import { guardOfPath, type Io } from '../terminal/index.js';
+import { ExistingFile, isDescriptor } from './existing-file.js';
+import type { BadRecord, Groups, Opened, Parsed } from './record.js';
+
+const maxShownReasons = 10;
+
+/** How the import ended. */
+export type Ending = {
+  /** Every row of the input that was not put aside is stored, so that this file may replace the input. */
+  readonly hasStoredAll: boolean;
+  /** No row was read, because standard input was empty or the import failed first. */
+  readonly isIdle: boolean;
+};
+
+export class Aside {
+  count = 0;
+  private readonly reasons: string[] = [];
+  private readonly file: WriteStream;
+  private readonly closed: Promise<void>;
+  private readonly guard: (text: string) => string;
+  private failure: unknown;
+
+  private constructor(
+    private readonly path: string,
+    private readonly existing: ExistingFile | undefined,
+    private readonly isInput: boolean,
+    private readonly source: Pick<Opened, 'frame' | 'optionsToRepeat'>,
+  ) {
+    this.guard = guardOfPath(path);
+    const options = { flags: isDescriptor(path) ? 'a' : 'w', mode: existing?.stats.mode ?? 0o666 };
+    this.file = createWriteStream(existing?.partialPath ?? path, options).on('error', (error) => {
+      this.failure = error;
+    });
+    this.closed = new Promise((resolve) => this.file.once('close', resolve));
+  }
+
+  static async open(path: string, inputPath: string | undefined, source: Opened): Promise<Aside> {
+    const existing = await ExistingFile.at(path);
+    return new Aside(path, existing, (await existing?.isSameAs(inputPath)) === true, source);
+  }
+
+  readonly take = ({ source, error }: BadRecord): void => {
+    const { opening = '', separator = '' } = this.source.frame ?? {};
+    this.file.write(this.guard(`${this.count++ === 0 ? opening : separator}${source}\n`));
+    if (this.reasons.length < maxShownReasons) this.reasons.push(error.message);
+  };
+
+  /** Reads no faster than this file is written, and no further once that fails. */
+  async *paced(groups: Groups): AsyncGenerator<readonly Parsed[]> {
+    for await (const group of groups) {
+      if (this.file.writableNeedDrain) await new Promise((resolve) => this.file.write('', resolve));
+      this.check();
+      yield group;
+    }
+  }
+
+  async close(err: Io['err'], ending: Ending): Promise<void> {
+    this.file.end(this.count === 0 ? '' : (this.source.frame?.closing ?? ''));
+    await this.closed;
+    this.check();
+    const writtenPath = await this.moveIntoPlace(err, ending).catch((error: unknown) => {
+      this.failure = error;
+    });
+    this.check();
+    if (this.count === 0) return;
+    const more = this.count - this.reasons.length;
+    const reasons = [...this.reasons, ...(more === 0 ? [] : [`and ${formatCount(more)} more`])];
+    const options = this.source.optionsToRepeat?.();
+    const how = options === undefined ? '' : ` (import it with ${options})`;
+    err.write(`${counted(this.count, 'record')} put aside in ${writtenPath}${how}:\n  ${reasons.join('\n  ')}\n`);
+  }
+
+  /** Returns the path that holds the records. */
+  private async moveIntoPlace(err: Io['err'], { hasStoredAll, isIdle }: Ending): Promise<string> {
+    const existing = this.existing;
+    if (existing === undefined) return this.path;
+    const purpose = '--skip-errors names the file that wrong records are written to';
+    if (isIdle || (this.isInput && !hasStoredAll)) {
+      if (this.count === 0) await rm(existing.partialPath);
+      err.write(`${this.path} is as it was: ${purpose}\n`);
+      return existing.partialPath;
+    }
+    const backup = await existing.replace();
+    if (backup !== undefined) err.write(`the earlier content of ${this.path} is now in ${backup}: ${purpose}\n`);
+    return this.path;
+  }
+
+  private check(): void {
+    if (this.failure === undefined) return;
+    throw new RingraftError('BAD_REQUEST', `cannot write ${this.path}: ${messageOf(this.failure)}`);
+  }
+}

@@ -1,0 +1,117 @@
+/**
+ * Counts how many different keys an import stored, in bounded memory. Keys are compared by 64-bit hashes: among 100 million keys, the
+ * chance that two are counted as one is 1 in 3,700. Only the count depends on that, never what is stored.
+ *
+ * Hashes that do not fit in memory go to a temporary file as sorted runs without duplicates, which `count` merges.
+ */
+import { closeSync, mkdtempSync, openSync, readSync, rmSync, writeFileSync } from 'node:fs';
+import { tmpdir } from 'node:os';
+import { join } from 'node:path';
+import { assert, messageOf } from '../../base/index.js';
+import { hash64, initHash } from '../../protocol/ring/index.js';
+
+const hashBytes = BigUint64Array.BYTES_PER_ELEMENT;
+const defaultMaxHashes = 1024 * 1024;
+
+/** The hashes of a run that have not been merged yet, as indexes into the file. */
+type Run = { from: number; readonly to: number };
+
+/** Sorts in place, and returns the part that then holds each hash once. */
+function distinct(hashes: BigUint64Array): BigUint64Array {
+  hashes.sort();
+  let count = 0;
+  for (const hash of hashes) {
+    if (count === 0 || hashes[count - 1] !== hash) hashes[count++] = hash;
+  }
+  return hashes.subarray(0, count);
+}
+
+const bytesOf = (hashes: BigUint64Array): Uint8Array =>
+  new Uint8Array(hashes.buffer, hashes.byteOffset, hashes.byteLength);
+
+export class DistinctKeys {
+  /** Why the temporary file could not be written. The import goes on, and `count` can then be too high. */
+  failure: string | undefined;
+  private length = 0;
+  private file: number | undefined;
+  private readonly runs: Run[] = [];
+  private unwritten = 0;
+
+  private constructor(
+    private readonly hashes: BigUint64Array,
+    private readonly directory: string,
+  ) {}
+
+  static async create(maxHashes = defaultMaxHashes, directory = tmpdir()): Promise<DistinctKeys> {
+    await initHash();
+    return new DistinctKeys(new BigUint64Array(maxHashes), directory);
+  }
+
+  add(key: Buffer): void {
+    if (this.length === this.hashes.length) this.spill();
+    this.hashes[this.length++] = hash64(key);
+  }
+
+  /** Call it once, after the last key. */
+  count(): number {
+    if (this.file === undefined) return this.unwritten + distinct(this.hashes.subarray(0, this.length)).length;
+    this.spill();
+    let count = this.unwritten;
+    while (this.runs.some(({ from, to }) => from < to)) count += this.mergeSome(this.file);
+    return count;
+  }
+
+  close(): void {
+    if (this.file !== undefined) closeSync(this.file);
+    this.file = undefined;
+  }
+
+  private spill(): void {
+    const run = distinct(this.hashes.subarray(0, this.length));
+    this.length = 0;
+    if (this.failure === undefined) {
+      try {
+        this.file ??= this.openNameless();
+        writeFileSync(this.file, bytesOf(run));
+        const from = this.runs.at(-1)?.to ?? 0;
+        this.runs.push({ from, to: from + run.length });
+        return;
+      } catch (error) {
+        this.failure = messageOf(error);
+      }
+    }
+    this.unwritten += run.length;
+  }
+
+  /** A file without a name is freed even if the process is killed. */
+  private openNameless(): number {
+    const directory = mkdtempSync(join(this.directory, 'kvctl-import-'));
+    try {
+      return openSync(join(directory, 'hashes'), 'w+', 0o600);
+    } finally {
+      rmSync(directory, { recursive: true, force: true });
+    }
+  }
+
+  /** Reads the front of each run, and counts the hashes up to the lowest end of these fronts: no run has more of them. */
+  private mergeSome(file: number): number {
+    const runs = this.runs.filter(({ from, to }) => from < to);
+    const share = Math.floor(this.hashes.length / runs.length);
+    assert(share > 0, 'more runs than hashes in memory');
+    const fronts = runs.map((run, at) => {
+      const front = this.hashes.subarray(at * share, at * share + Math.min(share, run.to - run.from));
+      const read = readSync(file, bytesOf(front), 0, front.byteLength, run.from * hashBytes);
+      assert(read === front.byteLength, 'the file of hashes is shorter than what was written');
+      return { run, front };
+    });
+    const bound = fronts.map(({ front }) => front.at(-1) as bigint).reduce((a, b) => (a < b ? a : b));
+    let length = 0;
+    for (const { run, front } of fronts) {
+      const taken = front.findLastIndex((hash) => hash <= bound) + 1;
+      this.hashes.set(front.subarray(0, taken), length);
+      length += taken;
+      run.from += taken;
+    }
+    return distinct(this.hashes.subarray(0, length)).length;
+  }
+}

@@ -1,0 +1,97 @@
+/** Which format a file has, and its records. */
+import { RingraftError } from '../../base/index.js';
+import { namedFormat } from './file-name.js';
+import { encodingOf, isWebPage, textOf, unpacked } from './input.js';
+import { type JsonOptions, openJson, refuseColumns } from './json-formats.js';
+import type { Opened } from './record.js';
+import { refuseAppendOnlyPath } from './redis-append-only.js';
+import { isRedisFile, readRedis } from './redis-file.js';
+import { refuseToOverwrite } from './redis-left-out.js';
+import type { TableOptions } from './table-layout.js';
+import { openTable } from './table-records.js';
+
+export const importFormats = ['ndjson', 'csv', 'tsv', 'json', 'map', 'etcd', 'consul', 'redis'] as const;
+export type ImportFormat = (typeof importFormats)[number];
+
+export type ImportOptions = JsonOptions &
+  TableOptions & {
+    /** undefined: what the file's content and name show. */
+    readonly format: ImportFormat | undefined;
+    readonly path: string | undefined;
+    /** Of the text; undefined: what a byte-order mark says, else UTF-8. */
+    readonly encoding: string | undefined;
+    readonly redisDatabase: number | undefined;
+    readonly redisLeftOut?: string | undefined;
+  };
+
+const tableFlags = {
+  delimiter: '--delimiter',
+  quoting: '--quoting',
+  hasHeading: '--header or --no-header',
+  columns: '--columns',
+  skipLines: '--skip-lines',
+} as const satisfies Record<keyof TableOptions, string>;
+
+/** The first option for tables that was given. */
+const tableFlagIn = (options: TableOptions): string | undefined =>
+  Object.entries(tableFlags).find(([name]) => options[name as keyof TableOptions] !== undefined)?.[1];
+
+function refuseFlag(flag: string | undefined, meantFor: string, what: string): void {
+  if (flag !== undefined) throw new RingraftError('BAD_REQUEST', `${flag} is for ${meantFor}, not for ${what}`);
+}
+
+const rowsFlagIn = ({ rows }: JsonOptions): string | undefined => (rows === undefined ? undefined : '--rows');
+
+/** For a source that has keys and values of its own. */
+export function refuseTextOptions(what: string, options: ImportOptions): void {
+  refuseFlag(tableFlagIn(options), 'tables', what);
+  refuseFlag(rowsFlagIn(options), 'JSON', what);
+  refuseColumns(what, options);
+}
+
+/** Reads as much as shows what it is. */
+export async function openRecords(input: AsyncIterable<Uint8Array>, options: ImportOptions): Promise<Opened> {
+  await refuseAppendOnlyPath(options.path);
+  const { head, all } = await unpacked(input);
+  if (isRedisFile(head)) {
+    refuseTextOptions('a Redis file', options);
+    if (options.redisLeftOut !== undefined) await refuseToOverwrite(options.redisLeftOut);
+    return { what: 'a Redis file', records: readRedis(all, options) };
+  }
+  const { format } = options;
+  if (format === 'redis' || options.redisLeftOut !== undefined) {
+    throw new RingraftError('BAD_REQUEST', 'the file does not begin as Redis files do');
+  }
+  if (options.redisDatabase !== undefined) options.note('--redis-database has no effect: this is no Redis file');
+  const encoding = encodingOf(head, options.encoding);
+  const start = new TextDecoder(encoding).decode(head, { stream: true });
+  if (options.skipLines === undefined && isWebPage(start)) {
+    const hint = 'if it was downloaded, that is an error page or the page about the file, and not the raw file';
+    throw new RingraftError('BAD_REQUEST', `the file is an HTML page or XML: ${hint}`);
+  }
+  const opened = await openText(textOf(all, encoding), start, format, options);
+  if (encoding === 'utf-8') return opened;
+  // Records are put aside in UTF-8. The byte-order mark says so even to an import with the same --encoding.
+  const mark = options.encoding === undefined ? '' : '\ufeff';
+  const frame = { ...opened.frame, opening: `${mark}${opened.frame?.opening ?? ''}` };
+  return { ...opened, what: `${opened.what} in ${encoding}`, frame };
+}
+
+async function openText(
+  text: AsyncIterable<string>,
+  start: string,
+  asked: Exclude<ImportFormat, 'redis'> | undefined,
+  options: ImportOptions,
+): Promise<Opened> {
+  const format = asked ?? namedFormat(options.path);
+  const tableFlag = tableFlagIn(options);
+  const looksLikeJson = /^\s*([{[]|$)/.test(start) && tableFlag === undefined;
+  if (format !== 'csv' && format !== 'tsv' && (format !== undefined || looksLikeJson)) {
+    refuseFlag(tableFlag, 'tables', `the format ${format}`);
+    if (asked !== undefined && asked !== 'json') refuseFlag(rowsFlagIn(options), 'JSON', `the format ${asked}`);
+    return openJson(text, start, format, options);
+  }
+  refuseFlag(rowsFlagIn(options), 'JSON', 'a table');
+  const delimiter = options.delimiter ?? (format === 'tsv' ? '\t' : undefined);
+  return openTable(text, { ...options, delimiter, quoting: options.quoting ?? (asked === 'csv' ? 'csv' : undefined) });
+}

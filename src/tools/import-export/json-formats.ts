@@ -1,0 +1,124 @@
+/** Chooses the reader for a file of JSON. */
+import { RingraftError } from '../../base/index.js';
+import { etcdFrame, readConsul, readEtcd } from './etcd-consul.js';
+import { type ColumnOptions, namesOwnColumns, rowReader } from './fields.js';
+import {
+  hasKeysOnly,
+  isMongoExport,
+  isOwnExport,
+  type JsonKind,
+  jsonKindOf,
+  type Path,
+  pathsOfRows,
+} from './json-kind.js';
+import { readLines, readList, readMap, readSequence, readWrapped, twoLists } from './json-records.js';
+import { endOfObject, hasSecondValue, JsonReader, membersIn } from './json-text.js';
+import { type Frame, inGroups, type Opened, type Parsed, type Reports } from './record.js';
+
+export type JsonFormat = 'ndjson' | 'json' | 'map' | 'etcd' | 'consul';
+
+/** `rows`: the field that holds the list of rows; `a.b` is `b` inside `a`. */
+export type JsonOptions = ColumnOptions & Reports & { readonly rows?: string | undefined };
+
+const listFrame: Frame = { opening: '[\n', separator: ',', closing: ']\n' };
+const mapFrame: Frame = { opening: '{\n', separator: ',', closing: '}\n' };
+
+const wrappedFrame = (path: Path): Frame => ({
+  opening: `${path.map((name) => `{${JSON.stringify(name)}:`).join('')}[\n`,
+  separator: ',',
+  closing: `]${'}'.repeat(path.length)}\n`,
+});
+
+/** For formats whose keys and values have fixed places. */
+export function refuseColumns(
+  what: string,
+  { key = 'key', value = 'value' }: Pick<ColumnOptions, 'key' | 'value'>,
+): void {
+  if (key.toLowerCase() === 'key' && value.toLowerCase() === 'value') return;
+  throw new RingraftError('BAD_REQUEST', `--key and --value name columns, and ${what} has none`);
+}
+
+/** The first line is longer than `head`, so that its key may still follow. Only rows under `data` show that it has none. */
+const mayHaveKeyLater = (head: string, key: string | undefined): boolean =>
+  !/[\r\n]/.test(head.trimStart()) &&
+  endOfObject(head) >= head.length &&
+  !pathsOfRows(membersIn(head), key).some(([name]) => name === 'data');
+
+function kindOf(head: string, format: JsonFormat | undefined, { rows, key }: JsonOptions): JsonKind {
+  if (rows !== undefined) return { type: 'wrapped', paths: [rows.split('.')] };
+  if (format === 'map') return { type: 'map', listName: undefined };
+  // The export of an empty bucket.
+  if (format === undefined && head === '') return { type: 'lines' };
+  const found = format === 'etcd' || format === 'consul' ? { type: format } : jsonKindOf(head, key);
+  if (found.type === 'consul' && key !== undefined) return { type: 'list' };
+  // Its first line may look like a map; what begins as a list is none of lines, whatever its name.
+  if (format === 'ndjson' && found.type === 'map') return { type: 'lines' };
+  if (format === 'ndjson' && found.type === 'wrapped' && mayHaveKeyLater(head, key)) return { type: 'lines' };
+  if (format !== 'json' || (found.type !== 'lines' && found.type !== 'sequence')) return found;
+  return hasSecondValue(head) || isMongoExport(head) ? found : { type: 'map', listName: undefined };
+}
+
+function withMongoKey(head: string, format: JsonFormat | undefined, options: JsonOptions): JsonOptions {
+  if ((options.key ?? options.rows) !== undefined || format === 'map' || !isMongoExport(head)) return options;
+  options.note('the keys are the field _id; --key names another');
+  return { ...options, key: '_id' };
+}
+
+/** An object around a list can have a field of the key's name itself, such as the id of a request. */
+function noteInnerRows(head: string, { key, note }: JsonOptions): void {
+  const [path] = hasSecondValue(head) ? [] : pathsOfRows(membersIn(head), key);
+  if (path !== undefined) note(`the outer object is the row; --rows ${path.join('.')} imports the list inside it`);
+}
+
+/** `head`: the beginning of `text`. */
+export function openJson(
+  text: AsyncIterable<string>,
+  head: string,
+  format: JsonFormat | undefined,
+  given: JsonOptions,
+): Opened {
+  const isWholeExport = namesOwnColumns(given) && isOwnExport(head);
+  const options = isWholeExport ? { ...given, key: undefined, value: undefined } : withMongoKey(head, format, given);
+  const kind = kindOf(head, format, options);
+  if (kind.type === 'lines' || kind.type === 'sequence') noteInnerRows(head, options);
+  // Records are put aside as NDJSON, unless the same options would read that as something else.
+  const rowsFrame = format === 'json' ? listFrame : undefined;
+  if (kind.type === 'lines') return { what: 'NDJSON', records: readLines(text, rowReader(options)), frame: rowsFrame };
+  const json = new JsonReader(text);
+  const opened = (what: string, records: AsyncIterable<Parsed>, frame: Frame | undefined): Opened => ({
+    what,
+    records: inGroups(records),
+    frame,
+  });
+  switch (kind.type) {
+    case 'sequence':
+      return opened('objects in JSON', readSequence(json, rowReader(options)), rowsFrame);
+    case 'list':
+      return opened('a list in JSON', readList(json, rowReader(options)), rowsFrame);
+    case 'consul':
+      refuseColumns('an export of Consul', options);
+      return opened('an export of Consul', readConsul(json, options), listFrame);
+    case 'etcd':
+      refuseColumns('an answer of etcd', options);
+      if (format === 'etcd' || !hasKeysOnly(head))
+        return opened('an answer of etcd', readEtcd(json, options), etcdFrame);
+      throw new RingraftError(
+        'BAD_REQUEST',
+        'the keys have no values, as after --keys-only; --format etcd stores them empty',
+      );
+    case 'wrapped': {
+      const [path = [], rival] = kind.paths;
+      if (rival !== undefined) throw twoLists(1, [path, rival]);
+      const isGuessed = options.rows === undefined;
+      const records = readWrapped(json, rowReader(options), { ...options, path, isGuessed });
+      return opened(`a list in ${path.join('.')} of JSON`, records, isGuessed ? rowsFrame : wrappedFrame(path));
+    }
+    case 'map': {
+      if (kind.listName !== undefined) {
+        options.note(`the list ${JSON.stringify(kind.listName)} is one value; with --key each of its objects is a row`);
+      }
+      const asMembers = format !== undefined || options.key !== undefined || options.value !== undefined;
+      return opened('an object in JSON', readMap(json, options, asMembers), asMembers ? mapFrame : undefined);
+    }
+  }
+}

@@ -1,0 +1,54 @@
+/** The expiry times of the members of a set and the fields of a map: how a file has them, and what a record makes of them. */
+import { isRecord, type MemberExpiries, RingraftError } from '../../base/index.js';
+import { atLine, type ImportedRecord } from './record.js';
+
+export function parsedJson(text: Buffer | string | undefined): unknown {
+  try {
+    return text === undefined ? undefined : JSON.parse(text.toString());
+  } catch {
+    return undefined;
+  }
+}
+
+/** For a cell of a table. The signs that start a formula can only be in the names of fields, where JSON can escape them. */
+export const expiriesText = (expiries: MemberExpiries): string =>
+  JSON.stringify(expiries).replace(
+    /[=+\-@\uff1d\uff0b\uff0d\uff20]/g,
+    (sign) => `\\u${sign.charCodeAt(0).toString(16).padStart(4, '0')}`,
+  );
+
+const never = Number.POSITIVE_INFINITY;
+
+/** The latest time. NaN: `given` does not match the value. */
+function lastOf(given: unknown, value: unknown): number {
+  if (given === null || given === undefined) return never;
+  if (typeof given === 'number') return Number.isSafeInteger(given) && given >= 0 ? given : Number.NaN;
+  if (!Array.isArray(given) || !Array.isArray(value) || given.length !== value.length) return Number.NaN;
+  return given.reduce<number>((last, each) => Math.max(last, lastOf(each, undefined)), 0);
+}
+
+function lastOfMap(given: Readonly<Record<string, unknown>>, value: unknown): number {
+  if (!isRecord(value) || Object.keys(given).some((field) => !Object.hasOwn(value, field))) return Number.NaN;
+  const times = new Map(Object.entries(given));
+  return Object.entries(value).reduce((last, [field, each]) => Math.max(last, lastOf(times.get(field), each)), 0);
+}
+
+/** The key expires with the last of its members or fields. Throws BAD_REQUEST with the line. */
+export function expiriesIn(
+  given: unknown,
+  value: Buffer,
+  line: number,
+): Pick<ImportedRecord, 'expiresAtMs' | 'memberExpiries'> {
+  const last = isRecord(given) ? lastOfMap(given, parsedJson(value)) : lastOf(given ?? Number.NaN, parsedJson(value));
+  if (Number.isNaN(last)) {
+    const wanted = 'a list with a time or null for each member of the value, or an object with times of its fields';
+    throw atLine(line, `expiresAtMs is a whole number of milliseconds, ${wanted}`);
+  }
+  return { expiresAtMs: last === never ? undefined : last, memberExpiries: given as MemberExpiries };
+}
+
+export const noMemberExpiries = (bucket: string): RingraftError =>
+  new RingraftError(
+    'BAD_REQUEST',
+    `the members or fields of the key expire at different times, and bucket ${bucket} is no leaderless bucket of sets or maps`,
+  );

@@ -1,0 +1,184 @@
+/**
+ * Records for leaderless buckets whose keys hold more than bytes. What a read shows of a counter, a set, a flag or a map, and so an export
+ * writes, is JSON; here it becomes the operations that bring a key there. To store a record again changes nothing: counters get the difference
+ * to what they are.
+ */
+import {
+  bytesOfShown,
+  isRingraftError,
+  type MemberExpiries,
+  RingraftError,
+  type SetExpiries,
+} from '../../base/index.js';
+import {
+  type BatchOperation,
+  type Change,
+  maxEditItems,
+  type RingraftClient,
+  type Settled,
+  type WriteOptions,
+} from '../../client/direct/index.js';
+import { parsedJson } from './member-expiries.js';
+
+/** Of the others the value is the bytes that were put. */
+export const mergedKinds = ['counter', 'set', 'flag', 'map'] as const;
+export type MergedKind = (typeof mergedKinds)[number];
+
+export type MergedRecord = {
+  readonly key: Buffer;
+  readonly value: Buffer;
+  readonly options: WriteOptions;
+  /** `times` match the value. Their TTLs count from `nowMs`. */
+  readonly expiries?: { readonly times: MemberExpiries; readonly nowMs: number };
+};
+
+const isObject = (value: unknown): value is Readonly<Record<string, unknown>> =>
+  typeof value === 'object' && value !== null && !Array.isArray(value);
+
+const isNumber = (value: unknown): value is number => Number.isSafeInteger(value);
+
+type Shape = {
+  readonly what: string;
+  readonly is: (value: unknown) => boolean;
+  readonly hasNumbers?: true;
+};
+
+const shapes: Readonly<Record<MergedKind, Shape>> = {
+  counter: { what: 'a whole number', is: isNumber, hasNumbers: true },
+  set: { what: 'a JSON list of texts', is: Array.isArray },
+  flag: { what: 'true or false', is: (value) => typeof value === 'boolean' },
+  map: { what: 'a JSON object', is: isObject, hasNumbers: true },
+};
+
+function unfit(what: string, wanted: string): never {
+  throw new RingraftError('BAD_REQUEST', `${what} is ${wanted}`);
+}
+
+/** A change without `ttlMs` has the TTL of the record. undefined: the time is over. */
+function lifeOf(time: number | null | undefined, nowMs: number): { readonly ttlMs?: number } | undefined {
+  if (time === null || time === undefined) return {};
+  return time > nowMs ? { ttlMs: Math.ceil(time - nowMs) } : undefined;
+}
+
+/** Members that expire together become one change, or several if they are more than an edit takes. */
+function additions(value: readonly unknown[], times: SetExpiries | undefined, nowMs: number): Change[] {
+  const groups = new Map<number | null | undefined, Set<unknown>>();
+  for (const [at, member] of value.entries()) {
+    const time = typeof times === 'object' ? times?.[at] : times;
+    groups.set(time, (groups.get(time) ?? new Set()).add(member));
+  }
+  return [...groups].flatMap(([time, group]) => {
+    const members = [...group].map((each) => bytesOfShown(each) ?? unfit('a member', 'text'));
+    const life = lifeOf(time, nowMs);
+    return Array.from(
+      { length: life === undefined ? 0 : Math.ceil(members.length / maxEditItems) },
+      (_, at): Change => ({
+        op: 'add',
+        members: members.slice(at * maxEditItems, (at + 1) * maxEditItems),
+        ...life,
+      }),
+    );
+  });
+}
+
+/** `now`: what is there. */
+function changesFor(value: unknown, now: unknown, times: SetExpiries | undefined, nowMs: number): Change[] {
+  if (Array.isArray(value)) return additions(value, times, nowMs);
+  const life = lifeOf(times as number | undefined, nowMs);
+  if (life === undefined) return [];
+  if (isNumber(value)) return [{ op: 'incr', by: value - (isNumber(now) ? now : 0), ...life }];
+  if (typeof value === 'boolean') return [value ? { op: 'enable', ...life } : { op: 'disable' }];
+  return [{ op: 'put', value: bytesOfShown(value) ?? unfit('a field', 'text, a number, a list or true'), ...life }];
+}
+
+function changesOf(value: unknown, now: unknown, { expiries }: MergedRecord): readonly Change[] {
+  const { times, nowMs = 0 } = expiries ?? {};
+  if (!isObject(value)) return changesFor(value, now, times as SetExpiries | undefined, nowMs);
+  const timesOfFields = new Map<string, SetExpiries>(Object.entries(times ?? {}));
+  return Object.entries(value).flatMap(([field, each]) => {
+    const changes = changesFor(each, isObject(now) ? now[field] : undefined, timesOfFields.get(field), nowMs);
+    return changes.map((change) => ({ ...change, field }));
+  });
+}
+
+const itemsOf = (change: Change): number => ('members' in change ? change.members.length : 1);
+
+/** As few edits as hold the changes. */
+function asEdits(all: readonly Change[], { key, options }: MergedRecord): readonly BatchOperation[] {
+  const edits: Change[][] = [];
+  let items = Number.POSITIVE_INFINITY;
+  for (const change of all) {
+    if (items + itemsOf(change) > maxEditItems) {
+      edits.push([]);
+      items = 0;
+    }
+    edits.at(-1)?.push(change);
+    items += itemsOf(change);
+  }
+  return edits.map((changes) => ({ op: 'edit', key, changes, options }));
+}
+
+/** One operation for each member and field. Each of them costs a node as much as the whole key. */
+const oneByOne = (changes: readonly Change[], { key, options: shared }: MergedRecord): readonly BatchOperation[] =>
+  changes.flatMap((whole): readonly BatchOperation[] => {
+    const { field, ttlMs, ...change } = { ttlMs: undefined, ...whole };
+    const options = { ...shared, ...(field !== undefined && { field }), ...(ttlMs !== undefined && { ttlMs }) };
+    if ('members' in change) return change.members.map((member) => ({ op: 'add', key, member, options }));
+    return [{ ...change, key, options } as BatchOperation];
+  });
+
+export class MergedStoring {
+  /** False once the cluster has refused an edit for its feature level. */
+  private takesEdits = true;
+
+  constructor(
+    private readonly client: Pick<RingraftClient, 'get' | 'batch'>,
+    private readonly bucket: string,
+    private readonly kind: MergedKind,
+    private readonly timeoutMs: number,
+  ) {}
+
+  /** The outcome of the first operation that failed, if one did. */
+  async store(record: MergedRecord): Promise<Settled<unknown>> {
+    try {
+      const value = parsedJson(record.value);
+      const { what, is, hasNumbers = false } = shapes[this.kind];
+      if (!is(value)) unfit(`a ${this.kind}`, `${what}, not ${record.value.toString().slice(0, 40)}`);
+      const now = hasNumbers
+        ? await this.client.get(this.bucket, record.key, { timeoutMs: this.timeoutMs })
+        : undefined;
+      return await this.write(changesOf(value, parsedJson(now?.value), record), record);
+    } catch (error) {
+      if (error instanceof RingraftError) return { ok: false, error };
+      throw error;
+    }
+  }
+
+  private async write(changes: readonly Change[], record: MergedRecord): Promise<Settled<unknown>> {
+    const isSeveral = changes.length > 1 || changes.some((change) => itemsOf(change) > 1);
+    if (isSeveral && this.takesEdits) {
+      const outcome = await this.edit(changes, record);
+      if (outcome.ok || !isRingraftError(outcome.error, 'CONFIG')) return outcome;
+      this.takesEdits = false;
+    }
+    return this.run(oneByOne(changes, record));
+  }
+
+  /**
+   * The client does not repeat a large edit, so the loss of one node would end the import. Without increments a second attempt leaves the
+   * same value. If that fails too, the first outcome stands, since it may have happened.
+   */
+  private async edit(changes: readonly Change[], record: MergedRecord): Promise<Settled<unknown>> {
+    const edits = asEdits(changes, record);
+    const first = await this.run(edits);
+    const isUnknown = !first.ok && isRingraftError(first.error) && first.error.happened === 'unknown';
+    if (!isUnknown || changes.some(({ op }) => op === 'incr')) return first;
+    const second = await this.run(edits);
+    return second.ok ? second : first;
+  }
+
+  private async run(operations: readonly BatchOperation[]): Promise<Settled<unknown>> {
+    const outcomes = await this.client.batch(this.bucket, operations);
+    return outcomes.find(({ ok }) => !ok) ?? { ok: true, result: undefined };
+  }
+}

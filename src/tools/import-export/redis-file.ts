@@ -1,0 +1,96 @@
+/**
+ * Imports the strings of one database of a Redis or Valkey dump, with their times to live.
+ *
+ * Invariants:
+ * 1. No record is passed on before the whole input was verified. An unknown type, a wrong checksum and the commands of an
+ *    append-only file all show only after keys that look right.
+ * 2. Every key of the dump is passed on, or is reported as left out.
+ */
+import { isUtf8 } from 'node:buffer';
+import { emptyBytes, RingraftError } from '../../base/index.js';
+import type { Chunks } from './input.js';
+import { readTwice } from './read-twice.js';
+import { atLine, type BadRecord, type Groups, inGroups, maxSourceWords, type Parsed, type Reports } from './record.js';
+import { refuseAppendOnlyContent } from './redis-append-only.js';
+import { Dump, type DumpKey, isDump } from './redis-dump.js';
+import { LeftOut } from './redis-left-out.js';
+import { openWholeFile } from './whole-file.js';
+
+export type RedisOptions = Reports & {
+  /** undefined or `-`: standard input. */
+  readonly path: string | undefined;
+  /** undefined: the first one that has keys. */
+  readonly redisDatabase: number | undefined;
+  /** The file that lists every key that is left out. */
+  readonly redisLeftOut?: string | undefined;
+  readonly nowMs: number;
+};
+
+/** Valkey begins a dump that it compresses as a whole with `VCS` and the version of that envelope. */
+const compressedDump = Buffer.of(...Buffer.from('VCS'), 1);
+
+/** Whether the input is a dump. Throws if it is another file of Redis or Valkey. */
+export function isRedisFile(head: Buffer): boolean {
+  refuseAppendOnlyContent(head);
+  if (!head.subarray(0, compressedDump.length).equals(compressedDump)) return isDump(head);
+  const advice = 'save it again after `CONFIG SET rdbcompression no`';
+  throw new RingraftError('BAD_REQUEST', `the file is a dump that Valkey compressed as a whole: ${advice}`);
+}
+
+const keysBetweenPauses = 10_000;
+
+export async function* readRedis(chunks: Chunks, options: RedisOptions): Groups {
+  const passes = await readTwice(chunks, options.path === '-' ? undefined : options.path);
+  try {
+    let verified = 0;
+    for await (const _ of new Dump(passes.first).keys()) {
+      // An empty group lets the caller see an interruption.
+      if (++verified % keysBetweenPauses === 0) yield [];
+    }
+    yield* inGroups(strings(new Dump(passes.second), options));
+  } finally {
+    await passes.close();
+  }
+}
+
+/** The record was not read whole, so what is put aside has only its key, or the start of that, and the lengths. */
+function oversized({ key, keyBytes, value }: DumpKey, line: number): BadRecord {
+  const valueBytes = typeof value === 'number' ? value : value?.length;
+  const what = keyBytes === undefined ? `a value of ${valueBytes}` : `a key of ${keyBytes}`;
+  const name = isUtf8(key) ? { key: key.toString() } : { keyB64: key.toString('base64') };
+  const error = atLine(line, `${what} bytes is longer than any record can be (${maxSourceWords})`);
+  return { key, line, error, source: JSON.stringify({ ...name, keyBytes, valueBytes }) };
+}
+
+async function* strings(dump: Dump, options: RedisOptions): AsyncGenerator<Parsed> {
+  const { redisDatabase, redisLeftOut, nowMs, note } = options;
+  const file = redisLeftOut === undefined ? undefined : await openWholeFile(redisLeftOut);
+  const leftOut = new LeftOut(file, options.onLeftOut);
+  let database = redisDatabase;
+  let number = 0;
+  try {
+    for await (const found of dump.keys()) {
+      const { key, value, expiresAtMs } = found;
+      number++;
+      database ??= found.database;
+      if (found.database !== database) await leftOut.add(found, 'database');
+      else if (value === undefined) await leftOut.add(found, 'type');
+      else {
+        // The code that stores records drops and counts the expired ones, as for every format.
+        const isExpired = expiresAtMs !== undefined && expiresAtMs <= nowMs;
+        if (isExpired) await leftOut.list(found, 'expired');
+        if (typeof value !== 'number' && found.keyBytes === undefined) yield { key, value, expiresAtMs, line: number };
+        else yield isExpired ? { key, value: emptyBytes, expiresAtMs, line: number } : oversized(found, number);
+      }
+    }
+    await file?.finish();
+  } finally {
+    // This removes the partial file of an import that ended early, and leaves a finished one.
+    await file?.abandon();
+  }
+  for (const text of leftOut.notes()) note(text);
+  if (dump.functionLibraries > 0) note(`left out: the function libraries (${dump.functionLibraries})`);
+  if (dump.isAppendOnlyBase) {
+    note('this is the base of an append-only file: it has no write that came after the last rewrite of that file');
+  }
+}

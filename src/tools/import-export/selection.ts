@@ -1,0 +1,73 @@
+/** Which records of a file are stored, and whether the file is whole. */
+import { emptyBytes, RingraftError } from '../../base/index.js';
+import { counted, formatCount } from '../../base/text/index.js';
+import type { Account } from './account.js';
+import { type Groups, type ImportedRecord, isBad, type Parsed } from './record.js';
+
+export type Choice = {
+  readonly fromLine: number;
+  /** Only keys that begin with it. */
+  readonly prefix: Buffer | undefined;
+  /** Stands before each key. */
+  readonly addPrefix: Buffer | undefined;
+};
+
+export const leftOutReasons = { fromLine: 'before --from-line', prefix: 'outside --prefix' } as const;
+
+const hasKey = (record: Parsed): record is ImportedRecord => !isBad(record) && record.key.length > 0;
+
+/** Counts every record as read, and leaves out what was not asked for. A record without a key passes unchanged, to be refused. */
+export async function* chosen(
+  groups: Groups,
+  { fromLine, prefix, addPrefix }: Choice,
+  account: Account,
+): AsyncGenerator<readonly Parsed[]> {
+  const isAsked = (record: Parsed): boolean => {
+    const { key = emptyBytes } = record;
+    const isOutside = key.length > 0 && prefix !== undefined && !key.subarray(0, prefix.length).equals(prefix);
+    if (record.line < fromLine) account.leaveOut(leftOutReasons.fromLine, 1);
+    else if (isOutside) account.leaveOut(leftOutReasons.prefix, 1);
+    else return true;
+    return false;
+  };
+  const named = (record: Parsed): Parsed =>
+    !hasKey(record) || addPrefix === undefined
+      ? record
+      : { ...record, key: Buffer.concat([addPrefix, record.key]), keyInFile: record.key };
+  for await (const group of groups) {
+    account.countRead(group.length);
+    yield group.filter(isAsked).map(named);
+  }
+}
+
+/** An export says where it begins and ends: one that was cut off must not pass for the whole, also where another one follows it. */
+export async function* whole(groups: Groups, note: (text: string) => void): AsyncGenerator<readonly Parsed[]> {
+  /** The records since the last export ended, or since this one began. */
+  let count = 0;
+  let isOpen = false;
+  let cutAfter: number | undefined;
+  const see = (mark: string): void => {
+    if (mark.startsWith('begin')) {
+      if (isOpen) cutAfter ??= count;
+      [isOpen, count] = [true, 0];
+    }
+    count++;
+    const total = /end (\d+)/.exec(mark)?.[1];
+    if (total === undefined) return;
+    if (Number(total) !== count) {
+      note(`the export had ${counted(Number(total), 'record')}, and the file holds ${formatCount(count)}`);
+    }
+    [isOpen, count] = [false, 0];
+  };
+  for await (const group of groups) {
+    for (const record of group) {
+      if (isBad(record) || record.mark === undefined) count++;
+      else see(record.mark);
+    }
+    yield group;
+  }
+  if (isOpen) cutAfter ??= count;
+  if (cutAfter === undefined) return;
+  const message = `the file is the beginning of an export: after ${counted(cutAfter, 'record')} the rest is missing`;
+  throw new RingraftError('BAD_REQUEST', message);
+}

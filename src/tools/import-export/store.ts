@@ -1,0 +1,342 @@
+/**
+ * Stores the records of a stream, several batches at a time.
+ *
+ * Invariants:
+ * 1. Of records with the same key the last one of the file is what is stored, whatever the order in which batches arrive; with `ifAbsent`
+ *    the first one.
+ * 2. Every record before `allBefore` is stored, was left out on purpose, or was put aside.
+ * 3. Unless the work ends early, every record is counted once in `Stored`, or is handed to `putAside`.
+ * 4. Records that share a value of a unique index are written in the order of the file, so that the later one is refused.
+ */
+import { isRingraftError, mapKey, RingraftError } from '../../base/index.js';
+import type { BatchOperation, RingraftClient, Settled, WriteOptions } from '../../client/direct/index.js';
+import { sourceOf } from './export-text.js';
+import { noMemberExpiries } from './member-expiries.js';
+import { type MergedKind, MergedStoring } from './merged-values.js';
+import {
+  atLine,
+  type BadRecord,
+  badRecord,
+  bytesOf,
+  detached,
+  type Groups,
+  type ImportedRecord,
+  isBad,
+} from './record.js';
+import { noRoom, storeSiblings } from './siblings.js';
+
+const recordsPerBatch = 512;
+/** With those that wait behind another record of their key. */
+const maxRowsPerBatch = 8 * recordsPerBatch;
+const bytesPerBatch = 4 * 1024 * 1024;
+/** Some are stored while the next are read. */
+const batchesInFlight = 4;
+
+const faultsOfRecords = ['TOO_LARGE', 'BAD_REQUEST', 'NOT_UNIQUE'] as const;
+
+export type StoreOptions = {
+  readonly timeoutMs: number;
+  readonly signal: AbortSignal;
+  readonly onStored?: (records: readonly ImportedRecord[]) => void;
+  /** Takes what cannot be stored; undefined: the first such record ends the work. */
+  readonly putAside?: ((bad: BadRecord) => void) | undefined;
+  readonly ifAbsent?: boolean;
+  /** How values of the bucket merge, where they are not the bytes that were put. */
+  readonly merge?: MergedKind | undefined;
+  /** Whether a key of the bucket can hold several values side by side. */
+  readonly holdsSiblings?: boolean;
+  /** Names the values that a record has in the unique indexes of the bucket. */
+  readonly uniqueValuesOf?: ((record: ImportedRecord) => readonly string[]) | undefined;
+  readonly pace?: Pace | undefined;
+  readonly wallMs?: () => number;
+};
+
+export type Pace = {
+  /** Records in a second. */
+  readonly maxRate: number;
+  readonly pause: (ms: number) => Promise<void>;
+};
+
+export type Stored = {
+  /** Writes. A key that comes again in a later batch is written again. */
+  stored: number;
+  /** Records that were not written because a later one in their batch has the same key. */
+  replaced: number;
+  /** With `ifAbsent`: keys that were there. */
+  present: number;
+  /** Their time was over. */
+  expired: number;
+  /** The line up to which everything is done. */
+  allBefore: number;
+  /** The highest line that was stored. A batch goes on behind a record that the cluster refuses, and so do the batches in flight. */
+  lastStoredLine: number;
+  /** What ended the work early. */
+  failure: unknown;
+  /** A write failed in a way that leaves open whether it happened. */
+  hasUnknownWrites: boolean;
+};
+
+type Batch = {
+  /** The records of each key, in the order of the file. One is written; the next takes its place if it is refused. */
+  readonly records: Map<string, ImportedRecord[]>;
+  /** Put aside when the batch is sent. They do not replace one another. */
+  readonly keyless: ImportedRecord[];
+  readonly uniqueValues: Set<string>;
+  readonly firstLine: number;
+  rows: number;
+  bytes: number;
+};
+
+type Sent = { readonly batch: Batch; readonly done: Promise<void> };
+
+const none: readonly string[] = [];
+
+const sharesAny = (batch: Batch | undefined, uniqueValues: readonly string[]): boolean =>
+  uniqueValues.length > 0 && uniqueValues.some((value) => batch?.uniqueValues.has(value));
+
+/** Resolves also where it failed. */
+export async function storeRecords(
+  client: RingraftClient,
+  bucket: string,
+  groups: Groups,
+  options: StoreOptions,
+): Promise<Stored> {
+  return new Storing(client, bucket, options).run(groups);
+}
+
+class Storing {
+  private readonly done: Stored = {
+    stored: 0,
+    replaced: 0,
+    present: 0,
+    expired: 0,
+    allBefore: 1,
+    lastStoredLine: 0,
+    failure: undefined,
+    hasUnknownWrites: false,
+  };
+  private inFlight: readonly Sent[] = [];
+  private batch: Batch | undefined;
+  private readonly startedMs = performance.now();
+  private readonly merged: MergedStoring | undefined;
+  private sent = 0;
+  private firstFailedLine = Number.POSITIVE_INFINITY;
+
+  constructor(
+    private readonly client: RingraftClient,
+    private readonly bucket: string,
+    private readonly options: StoreOptions,
+  ) {
+    this.merged = options.merge && new MergedStoring(client, bucket, options.merge, options.timeoutMs);
+  }
+
+  async run(groups: Groups): Promise<Stored> {
+    // A line of JSON can hold many records, so the line of the last one is done only when a later line is known to follow.
+    let line = 1;
+    let unread: { readonly error: unknown } | undefined;
+    try {
+      for await (const records of groups) {
+        for (const record of records) {
+          line = record.line;
+          if (this.isOver) break;
+          if (isBad(record)) this.refuse(record);
+          else {
+            const name = mapKey(record.key);
+            const uniqueValues = this.options.uniqueValuesOf?.(record) ?? none;
+            if (sharesAny(this.batch, uniqueValues)) await this.flush();
+            if (this.isUnderWay(name, uniqueValues)) await Promise.all(this.inFlight.map(({ done }) => done));
+            this.add(name, record, uniqueValues);
+            if (this.isBatchFull) await this.flush();
+          }
+        }
+        if (this.isOver) break;
+      }
+    } catch (error) {
+      unread = { error };
+      if (error instanceof RingraftError && Number(error.fields.line) > line) line++;
+    }
+    // What was read before a mistake is stored, so that a repaired file can go on from there.
+    if (!this.isOver) await this.flush();
+    await Promise.all(this.inFlight.map(({ done }) => done));
+    this.done.allBefore = Math.min(line, this.firstFailedLine, this.batch?.firstLine ?? line);
+    this.done.failure ??= unread?.error;
+    return this.done;
+  }
+
+  private get isOver(): boolean {
+    return this.done.failure !== undefined || this.options.signal.aborted;
+  }
+
+  private refuse(bad: BadRecord): void {
+    if (this.options.putAside === undefined) throw bad.error;
+    this.options.putAside(bad);
+  }
+
+  /** A record's text is a slice that would keep a whole chunk of the file in memory. Only a record that may be put aside needs it. */
+  private held(read: ImportedRecord): ImportedRecord {
+    if (read.source === undefined) return read;
+    return { ...read, source: this.options.putAside === undefined ? '' : detached(read.source) };
+  }
+
+  private add(name: string, read: ImportedRecord, uniqueValues: readonly string[]): void {
+    const record = this.held(read);
+    const { wallMs = Date.now } = this.options;
+    if (name === '' && this.options.putAside === undefined) throw withoutKey(record).error;
+    if (name !== '' && record.expiresAtMs !== undefined && record.expiresAtMs <= wallMs()) {
+      this.done.expired++;
+      return;
+    }
+    this.batch ??= {
+      records: new Map(),
+      keyless: [],
+      uniqueValues: new Set(),
+      firstLine: record.line,
+      rows: 0,
+      bytes: 0,
+    };
+    const { batch } = this;
+    const earlier = batch.records.get(name);
+    if (name === '') batch.keyless.push(record);
+    else if (earlier === undefined) batch.records.set(name, [record]);
+    else earlier.push(record);
+    for (const value of uniqueValues) batch.uniqueValues.add(value);
+    batch.rows++;
+    batch.bytes += bytesOf(record);
+  }
+
+  private get isBatchFull(): boolean {
+    const { batch } = this;
+    if (batch === undefined) return false;
+    return batch.records.size >= recordsPerBatch || batch.rows >= maxRowsPerBatch || batch.bytes >= bytesPerBatch;
+  }
+
+  private isUnderWay(name: string, uniqueValues: readonly string[]): boolean {
+    return this.inFlight.some(({ batch }) => batch.records.has(name) || sharesAny(batch, uniqueValues));
+  }
+
+  private async flush(): Promise<void> {
+    const { batch } = this;
+    if (batch === undefined) return;
+    this.batch = undefined;
+    if (this.inFlight.length >= batchesInFlight) await Promise.race(this.inFlight.map(({ done }) => done));
+    await this.keepToRate(batch.records.size);
+    const done = this.send(batch)
+      .catch((error: unknown) => {
+        this.stop(batch.firstLine, withLine(batch.firstLine, error));
+      })
+      .then(() => {
+        this.inFlight = this.inFlight.filter((sent) => sent.batch !== batch);
+      });
+    this.inFlight = [...this.inFlight, { batch, done }];
+  }
+
+  private async keepToRate(records: number): Promise<void> {
+    const { pace } = this.options;
+    if (pace === undefined) return;
+    const waitMs = this.startedMs + (1000 * this.sent) / pace.maxRate - performance.now();
+    this.sent += records;
+    if (waitMs > 0) await pace.pause(waitMs);
+  }
+
+  private async send({ records, keyless }: Batch): Promise<void> {
+    const { ifAbsent = false, onStored } = this.options;
+    for (const record of keyless) this.refuse(withoutKey(record));
+    for (let waiting = [...records.values()]; waiting.length > 0; ) {
+      const tried = waiting.map((others) => (ifAbsent ? others.shift() : others.pop()) as ImportedRecord);
+      const settled = await this.put(tried);
+      const stored = tried.filter((_, at) => settled[at]?.ok);
+      this.done.stored += stored.length;
+      for (const { line } of stored) this.done.lastStoredLine = Math.max(this.done.lastStoredLine, line);
+      onStored?.(stored);
+      waiting = waiting.filter((others, at) => {
+        const outcome = settled[at] as Settled<unknown>;
+        if (outcome.ok) this.done[ifAbsent ? 'present' : 'replaced'] += others.length;
+        else if (ifAbsent && isRingraftError(outcome.error, 'CONFLICT')) this.done.present += 1 + others.length;
+        else return this.putAsideOrStop(tried[at] as ImportedRecord, outcome.error, others) && others.length > 0;
+        return false;
+      });
+    }
+  }
+
+  private async put(records: readonly ImportedRecord[]): Promise<readonly Settled<unknown>[]> {
+    if (records.every((record) => this.isPlain(record))) return this.putValues(records);
+    const plain = records.filter((record) => this.isPlain(record));
+    const [settled, several] = await Promise.all([
+      plain.length === 0 ? [] : this.putValues(plain),
+      Promise.all(records.map((record) => (this.isPlain(record) ? undefined : this.putSeveral(record)))),
+    ]);
+    let next = 0;
+    return several.map((outcome) => outcome ?? (settled[next++] as Settled<unknown>));
+  }
+
+  /** Whether the record has one value, and no times of members that the bucket cannot hold. */
+  private isPlain({ siblings, memberExpiries }: ImportedRecord): boolean {
+    return siblings === undefined && (memberExpiries === undefined || this.merged !== undefined);
+  }
+
+  private async putSeveral(record: ImportedRecord): Promise<Settled<unknown>> {
+    const { client, bucket } = this;
+    const { timeoutMs, holdsSiblings = false } = this.options;
+    const { key, siblings } = record;
+    if (siblings === undefined || record.memberExpiries !== undefined)
+      return { ok: false, error: noMemberExpiries(bucket) };
+    if (!holdsSiblings) return { ok: false, error: noRoom(bucket, siblings) };
+    return storeSiblings(client, bucket, { key, siblings, options: this.writeOptions(record) }, timeoutMs);
+  }
+
+  private writeOptions({ expiresAtMs }: ImportedRecord, nowMs = (this.options.wallMs ?? Date.now)()): WriteOptions {
+    const { timeoutMs, ifAbsent = false } = this.options;
+    const ttl = expiresAtMs === undefined ? {} : { ttlMs: Math.max(1, Math.ceil(expiresAtMs - nowMs)) };
+    return { timeoutMs, ...(ifAbsent ? { ifAbsent } : {}), ...ttl };
+  }
+
+  private putValues(records: readonly ImportedRecord[]): Promise<readonly Settled<unknown>[]> {
+    const { timeoutMs, ifAbsent = false, wallMs = Date.now } = this.options;
+    const options = { timeoutMs, ...(ifAbsent ? { ifAbsent } : {}) };
+    const nowMs = wallMs();
+    const withOptions = (record: ImportedRecord) => {
+      const { key, value } = record;
+      return { key, value, options: this.writeOptions(record, nowMs) };
+    };
+    const merged = this.merged;
+    if (merged !== undefined) {
+      const timed = ({ memberExpiries: times }: ImportedRecord) =>
+        times === undefined ? {} : { expiries: { times, nowMs } };
+      return Promise.all(records.map((record) => merged.store({ ...withOptions(record), ...timed(record) })));
+    }
+    if (!records.some(({ expiresAtMs }) => expiresAtMs !== undefined)) {
+      const pairs = records.map(({ key, value }) => [key, value] as const);
+      return this.client.putMany(this.bucket, pairs, options);
+    }
+    const operations = records.map((record): BatchOperation => ({ op: 'put', ...withOptions(record) }));
+    return this.client.batch(this.bucket, operations);
+  }
+
+  /** What is wrong with the record itself can be put aside; a cluster that does not answer cannot. True: it was put aside. */
+  private putAsideOrStop(record: ImportedRecord, error: Error, sameKey: readonly ImportedRecord[]): boolean {
+    const { putAside } = this.options;
+    const named = withLine(record.line, error);
+    if (putAside === undefined || !faultsOfRecords.some((code) => isRingraftError(error, code))) {
+      this.stop(Math.min(record.line, sameKey[0]?.line ?? record.line), named);
+      return false;
+    }
+    putAside(badRecord(record.line, sourceOf(record), named));
+    return true;
+  }
+
+  /** `line`: the first one that the failure leaves undone. The failure with the lowest is reported. */
+  private stop(line: number, failure: unknown): void {
+    if (line < this.firstFailedLine) [this.firstFailedLine, this.done.failure] = [line, failure];
+    if (isRingraftError(failure) && failure.happened === 'unknown') this.done.hasUnknownWrites = true;
+  }
+}
+
+export const withoutKey = (record: ImportedRecord): BadRecord =>
+  badRecord(record.line, sourceOf(record), atLine(record.line, 'the key is empty'));
+
+function withLine(line: number, error: unknown): unknown {
+  if (!(error instanceof RingraftError)) return error;
+  const { code, happened, fields } = error;
+  const message = `line ${line}: ${error.message}`;
+  return new RingraftError(code, message, { happened, fields: { ...fields, line }, cause: error });
+}

@@ -1,0 +1,269 @@
+/**
+ * The records of CSV, TSV and other delimited text.
+ *
+ * Invariant: every line below the heading that is not blank belongs to one record, good or bad, or is counted as a comment, a repeated
+ * heading or a line of empty cells.
+ */
+import type { RingraftError } from '../../base/index.js';
+import { counted } from '../../base/text/index.js';
+import type { ColumnOptions } from './fields.js';
+import { isWebPage, isWholeWebPage } from './input.js';
+import { atLine, badRecord, maxSourceLength, type Opened, type Parsed, type Reports, tooLong } from './record.js';
+import { possibleStyles, quotingEvidence, type Style, stylesAfter } from './tab-quoting.js';
+import { TableColumns } from './table-columns.js';
+import { type Layout, readLayout, type TableOptions } from './table-layout.js';
+import {
+  balancedLines,
+  type Dialect,
+  type Extent,
+  lineAt,
+  nullMark,
+  quotesIn,
+  rowAt,
+  type SplitRow,
+} from './table-rows.js';
+import { TextWindow } from './text-window.js';
+
+type Options = TableOptions & ColumnOptions & Reports;
+
+/** So much text is searched for signs of quoting at a time. A cell that begins in it may be as long as a value. */
+const evidenceLength = 256 * 1024;
+const evidenceLookAheadLength = evidenceLength + 1024 * 1024;
+/** After a quotation that is not closed, so many rows are examined to tell whether it is a stray mark. */
+const maxRowsAfterStrayQuote = 32;
+const maxGroupRows = 1024;
+/** That of the longest heading. */
+const maxRuleLength = 1024 * 1024;
+/** The longest row, and a carriage return that may be half of its line end. */
+const maxWindowLength = maxSourceLength + 1;
+
+export async function openTable(text: AsyncIterable<string>, options: Options): Promise<Opened> {
+  const window = new TextWindow(text);
+  const layout = await readLayout(window, options);
+  if (layout === undefined) return { what: 'an empty table', records: nothing() };
+  const { delimiter, heading, delimiterLine } = layout;
+  const table = new TableReader(window, layout, options);
+  const name = { ',': 'commas', ';': 'semicolons', '\t': 'tabs' }[delimiter] ?? JSON.stringify(delimiter);
+  return {
+    what: `a table with ${name}`,
+    records: table.records(),
+    frame: { opening: heading === undefined ? delimiterLine : `${delimiterLine}${heading.source}\n` },
+    optionsToRepeat: () => table.optionsToRepeat,
+  };
+}
+
+async function* nothing(): AsyncGenerator<readonly Parsed[]> {}
+
+const webPageAt = (line: number): RingraftError =>
+  atLine(line, 'an HTML page begins here: was the download cut short by an error?');
+
+class TableReader {
+  private readonly columns: TableColumns;
+  private dialect: Dialect;
+  /** A tab-separated file about which neither the user nor the heading says how it is quoted. */
+  private readonly isGuessed: boolean;
+  private isDecided: boolean;
+  /** Up to this line the rows have been searched for signs of quoting. */
+  private examinedLine = 0;
+  /** From this line on, rows were read literally that can also be read as quoted. */
+  private doubtfulLine: number | undefined;
+  /** The styles of quoting that the rows so far fit. */
+  private styles: readonly Style[];
+  private escapedRows = 0;
+  private shortRows = 0;
+  private emptyRows = 0;
+
+  constructor(
+    private readonly window: TextWindow,
+    private readonly layout: Layout,
+    private readonly options: Options,
+  ) {
+    const { delimiter, heading } = layout;
+    this.columns = new TableColumns(layout, options);
+    const isQuoted = delimiter !== '\t' || this.columns.isExport || (heading?.quotedCells ?? 0) > 0;
+    const hasLineFeeds =
+      heading === undefined ? window.text.includes('\n', window.at) : window.text[heading.next - 1] === '\n';
+    this.dialect = { delimiter, quoting: options.quoting ?? (isQuoted ? 'csv' : 'none'), hasLineFeeds };
+    this.isGuessed = options.quoting === undefined && !isQuoted;
+    this.isDecided = !this.isGuessed;
+    this.styles = this.isGuessed ? possibleStyles(window.text) : [];
+    if (heading === undefined) return;
+    if (heading.fault !== undefined && this.dialect.quoting !== 'none') {
+      throw this.malformed(heading.line, heading.fault);
+    }
+    const isPadded = heading.cells.length > 1 && heading.cells.slice(1).every((cell) => cell?.[0] === ' ');
+    if (isPadded && delimiter.length === 1 && delimiter !== '\t') {
+      options.note(`blanks after the delimiter are part of the cells; --delimiter '${delimiter} ' leaves them out`);
+    }
+  }
+
+  /** The few rows that are put aside may not show the quoting that the whole file showed. */
+  get optionsToRepeat(): string | undefined {
+    return this.isGuessed && this.isDecided ? `--quoting ${this.dialect.quoting}` : undefined;
+  }
+
+  async *records(): AsyncGenerator<readonly Parsed[]> {
+    const { window } = this;
+    const group: Parsed[] = [];
+    try {
+      while (window.length > 0 || !window.isLast) {
+        const row = window.length === 0 ? undefined : rowAt(window, window.at, this.dialect);
+        // The rows of a group are slices of one window, so the group is passed on before more is read.
+        const readsOn = row === undefined || row.fault !== undefined || this.needsEvidence(row);
+        if (readsOn || group.length >= maxGroupRows) yield group.splice(0);
+        if (row === undefined && window.length <= maxWindowLength) await window.extend();
+        else if (row === undefined || row.fault !== undefined) group.push(await this.badRow(row));
+        else if (readsOn) await this.examineQuoting();
+        else this.take(row, group);
+      }
+    } catch (error) {
+      yield group;
+      throw error;
+    } finally {
+      await window.close();
+    }
+    yield group;
+    this.report();
+  }
+
+  private take(row: SplitRow, group: Parsed[]): void {
+    const { window, columns } = this;
+    const { line } = window;
+    const source = window.text.slice(window.at, row.end);
+    if (source.length > maxSourceLength) throw tooLong(line);
+    window.consume(row);
+    if (row.cells.every((cell) => (row.quotedCells ? cell : cell?.trim()) === '')) {
+      if (source.trim() !== '' || row.cells.length > 1) this.emptyRows++;
+      return;
+    }
+    const isComment =
+      this.layout.hasComments && source.startsWith('#') && (source[1] === ' ' || row.cells.length === 1);
+    if (isComment || columns.isHeading(row.cells, line)) {
+      this.options.onLeftOut?.(isComment ? 'comment' : 'repeated heading', 1);
+      return;
+    }
+    // An export may have any key, and its end mark shows whether it is whole.
+    if (columns.keyAt === 0 && !columns.isExport && isWholeWebPage(source)) throw webPageAt(line);
+    this.styles = stylesAfter(this.styles, row);
+    try {
+      this.refuseRule(source, line);
+      group.push(columns.record(this.cellsOf(row, source), line, source));
+      if (row.cells.length < columns.namedWidth) this.shortRows++;
+    } catch (error) {
+      if (isWebPage(source)) throw webPageAt(line);
+      group.push(badRecord(line, source, error));
+    }
+  }
+
+  /** Markdown, psql and sqlcmd draw a line of dashes below the heading. */
+  private refuseRule(source: string, line: number): void {
+    const { heading, delimiter } = this.layout;
+    if (heading === undefined || line !== heading.line + heading.lines || this.columns.width === 1) return;
+    if (source.length > maxRuleLength) return;
+    const dashes = source.replaceAll(delimiter, ' ');
+    if (/[^ :+-]/.test(dashes) || !/--[ :+]+--/.test(dashes)) return;
+    const fix = `--from-line ${line + 1} begins below it; blanks that align the cells are then stored too`;
+    throw atLine(line, `a line of dashes underlines the heading: ${fix}`);
+  }
+
+  /** Databases write `\N` for NULL. As a key it would make all rows without a key replace one another. */
+  private cellsOf({ cells }: SplitRow, source: string): SplitRow['cells'] {
+    if (!this.isGuessed || this.dialect.quoting !== 'none' || !/\\[\\tnrN]/.test(source)) return cells;
+    const { keyAt } = this.columns;
+    if (cells[keyAt] === nullMark) return cells.with(keyAt, null);
+    this.escapedRows++;
+    return cells;
+  }
+
+  private needsEvidence(row: SplitRow): boolean {
+    const window = this.window;
+    return !this.isDecided && window.line > this.examinedLine && window.text.slice(window.at, row.end).includes('"');
+  }
+
+  private async examineQuoting(): Promise<void> {
+    const { window } = this;
+    await window.lookAhead(evidenceLookAheadLength);
+    const { csv, none, lines } = quotingEvidence(
+      window.text,
+      window.at,
+      window.at + evidenceLength,
+      this.columns.width,
+      this.styles,
+    );
+    this.examinedLine = window.line + lines - 1;
+    this.isDecided = csv + none > 0;
+    if (csv <= none) {
+      if (csv > 0 || none === 0) this.doubtfulLine ??= window.line;
+      return;
+    }
+    if (this.doubtfulLine !== undefined) {
+      const earlier = `those from line ${this.doubtfulLine} on were stored as text`;
+      const fix = 'import the whole file again with --quoting csv, or go on with --quoting none';
+      throw atLine(window.line, `from here on quotation marks enclose cells, but ${earlier}: ${fix}`);
+    }
+    this.dialect = { ...this.dialect, quoting: 'csv' };
+  }
+
+  /** `row` is undefined where it has not ended within the longest record. */
+  private async badRow(row: SplitRow | undefined): Promise<Parsed> {
+    const { window } = this;
+    const { line } = window;
+    const extent = this.dialect.quoting === 'csv' ? await this.extentOfMisquoted() : row;
+    if (extent === undefined || extent.end - window.at > maxSourceLength) throw tooLong(line);
+    const source = window.text.slice(window.at, extent.end);
+    window.consume(extent);
+    const lines = extent.lines > 1 ? ` (the row has ${counted(extent.lines, 'line')})` : '';
+    return { line, source, error: this.malformed(line, `${row?.fault ?? 'a quotation is never closed'}${lines}`) };
+  }
+
+  private malformed(line: number, fault: string): RingraftError {
+    if (this.dialect.quoting !== 'csv') return atLine(line, fault);
+    return atLine(line, `not CSV: ${fault}. If quotation marks in this file are text, use --quoting none`);
+  }
+
+  /** A stray quotation mark must not take the following rows with it, and the later lines of a cell must not become rows. */
+  private async extentOfMisquoted(): Promise<Extent | undefined> {
+    const { window } = this;
+    await window.lookAhead(evidenceLength);
+    const firstLine = lineAt(window, window.at);
+    if (firstLine !== undefined && this.wouldEncloseRows(firstLine)) return firstLine;
+    for (;;) {
+      const lines = balancedLines(window, window.at);
+      if (lines !== undefined || window.length > maxWindowLength) return lines;
+      await window.extend();
+    }
+  }
+
+  /** Whether most of the lines that the open quotation of the current row would enclose are rows of the table. */
+  private wouldEncloseRows(firstLine: Extent): boolean {
+    const { window, dialect, columns } = this;
+    let quotes = quotesIn(window.text.slice(window.at, firstLine.end));
+    let [at, rows, fitting] = [firstLine.next, 0, 0];
+    while (quotes % 2 === 1 && rows < maxRowsAfterStrayQuote && at < window.text.length) {
+      const quoted = rowAt(window, at, dialect);
+      const isWellFormed = quoted !== undefined && quoted.fault === undefined;
+      const row = isWellFormed ? quoted : rowAt(window, at, { ...dialect, quoting: 'none' });
+      if (row === undefined) break;
+      if (row.end > at) rows++;
+      if (row.end > at && row.cells.length === columns.width) fitting++;
+      quotes += quotesIn(window.text.slice(at, row.end));
+      at = row.next;
+    }
+    return 2 * fitting > rows;
+  }
+
+  private report(): void {
+    const { note } = this.options;
+    if (this.doubtfulLine !== undefined) {
+      note(
+        `quotation marks from line ${this.doubtfulLine} on are read as text; if they enclose cells, use --quoting csv`,
+      );
+    }
+    if (this.escapedRows > 0) {
+      const fix = 'if PostgreSQL or MySQL wrote them, --quoting backslash decodes them';
+      note(`\\t, \\n, \\\\ or \\N in ${counted(this.escapedRows, 'row')} is read as text; ${fix}`);
+    }
+    if (this.emptyRows > 0) note(`not rows: ${counted(this.emptyRows, 'line')} of empty cells`);
+    if (this.shortRows > 0) note(`fewer cells than columns: ${counted(this.shortRows, 'row')}`);
+  }
+}

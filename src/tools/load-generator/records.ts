@@ -1,0 +1,13 @@
+/** The records of a load: keys `prefix/000000000` and on, and values that do not compress to nothing. */
+import type { Random } from '../../base/index.js';
+
+const digits = 9;
+
+export const numberedKey = (prefix: string, number: number): string =>
+  `${prefix}/${String(number).padStart(digits, '0')}`;
+
+export function randomValue(length: number, random: Random): Buffer {
+  const bytes = Buffer.alloc(length);
+  for (let at = 0; at < length; at++) bytes[at] = random.nextU32() & 0xff;
+  return bytes;
+}

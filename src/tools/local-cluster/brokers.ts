@@ -1,0 +1,42 @@
+/** The nats-servers of a local cluster: how one is started, when it serves. */
+import { pause, RingraftError } from '../../base/index.js';
+import { logPathOf, logTail } from './places.js';
+import { accepts } from './ports.js';
+import { type LocalPorts, type LocalProcesses, startCommand } from './processes.js';
+import { changeState, type LocalBroker, type LocalState } from './state.js';
+
+const acceptTimeoutMs = 10_000;
+
+const acceptPollMs = 20;
+
+/** Starts one (again) and records it, unless another command has started it meanwhile. */
+export function startBroker(
+  stateDirectory: string,
+  broker: Omit<LocalBroker, 'pid' | 'startTime'>,
+  processes: LocalProcesses,
+): LocalState {
+  return changeState(stateDirectory, (state) => {
+    if (state.brokers.some((other) => other.name === broker.name && processes.isRunning(other))) return state;
+    const started = startCommand(processes, broker.command, logPathOf(stateDirectory, broker.name));
+    const at = state.brokers.findIndex(({ name }) => name === broker.name);
+    const next = { ...broker, ...started };
+    return { ...state, brokers: at < 0 ? [...state.brokers, next] : state.brokers.with(at, next) };
+  });
+}
+
+/** UNREACHABLE, with the end of its log, when it does not listen in time. */
+export async function untilAccepts(
+  stateDirectory: string,
+  broker: LocalBroker,
+  { processes, clock }: LocalPorts,
+): Promise<void> {
+  const { hostname, port } = new URL(broker.url);
+  const deadlineMs = clock.nowMs() + acceptTimeoutMs;
+  while (!(await accepts(hostname, Number(port)))) {
+    if (!processes.isRunning(broker) || clock.nowMs() > deadlineMs) {
+      const tail = logTail(logPathOf(stateDirectory, broker.name));
+      throw new RingraftError('UNREACHABLE', `${broker.name} did not start:\n${tail}`);
+    }
+    await pause(clock, acceptPollMs);
+  }
+}

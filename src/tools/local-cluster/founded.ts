@@ -1,0 +1,146 @@
+/**
+ * What a local cluster was founded with, and keeps: `kvctl up` brings it back with its data, whatever options it was founded by.
+ *
+ * The configuration that the nodes ran with says what is so; beside it stands which file it came from, and what that file said: options
+ * went before it. A file that says something else by now, or another one that does, is a mistake and no wish.
+ */
+import { existsSync, readdirSync, readFileSync, rmSync, writeFileSync } from 'node:fs';
+import { dirname, join } from 'node:path';
+import { engineOfFiles, RingraftError } from '../../base/index.js';
+import { counted } from '../../base/text/index.js';
+import { type ClusterConfig, loadConfig } from '../../protocol/config/index.js';
+import { memberIds } from './nodes.js';
+import { dataPathOf, effectiveConfigOf } from './places.js';
+
+/** In a configuration file, as it stands there. */
+type Settings = Readonly<Record<string, unknown>>;
+
+type Origin = { readonly source: string; readonly said: Readonly<Record<string, string>> };
+
+export type Founded = {
+  readonly config: ClusterConfig;
+  /** The configuration file it came from, where it is still there; else the one the nodes ran with. */
+  readonly source: string;
+  /** Its keys and certificates; undefined: everybody on this machine may connect. */
+  readonly secureDirectory: string | undefined;
+  readonly said: Origin['said'] | undefined;
+  readonly members: readonly string[];
+  /** What its nodes keep their state in. */
+  readonly engine: string;
+};
+
+const originOf = (directory: string): string => join(directory, 'founded.json');
+
+function hasData(directory: string): boolean {
+  const data = join(directory, 'data');
+  return existsSync(data) && readdirSync(data).length > 0;
+}
+
+function readOrigin(directory: string): Origin | undefined {
+  try {
+    return JSON.parse(readFileSync(originOf(directory), 'utf8')) as Origin;
+  } catch {
+    // Founded by a version that did not write it.
+    return undefined;
+  }
+}
+
+/** Asked of the files where the configuration leaves it to the nodes. */
+function engineOf(directory: string, members: readonly string[]): string {
+  const found = members.map((id) => {
+    const path = join(dataPathOf(directory, id), 'state');
+    return existsSync(path) ? engineOfFiles(readdirSync(path)) : undefined;
+  });
+  return found.find((engine) => engine !== undefined) ?? 'rocksdb';
+}
+
+/** undefined: there are no data of a cluster. `usual`: where its configuration lies when nothing is known of it. */
+export function readFounded(directory: string, usual: string): Founded | undefined {
+  const path = effectiveConfigOf(directory);
+  if (!hasData(directory) || !existsSync(path)) return undefined;
+  const config = loadConfig(path);
+  const origin = readOrigin(directory);
+  const { nkeySeedFile } = config.nats;
+  const members = memberIds(directory, path);
+  return {
+    config,
+    source: [origin?.source ?? usual].find(existsSync) ?? path,
+    secureDirectory: nkeySeedFile === undefined ? undefined : dirname(nkeySeedFile),
+    said: origin?.said,
+    members,
+    engine: config.engine.type ?? engineOf(directory, members),
+  };
+}
+
+/** For the next `kvctl up`: called when a cluster begins, with the configuration as it was before options changed it. */
+export function recordOrigin(directory: string, source: string, said: ClusterConfig): void {
+  const origin: Origin = { source, said: textsOf(said) };
+  writeFileSync(originOf(directory), `${JSON.stringify(origin, null, 2)}\n`);
+}
+
+export const forgetOrigin = (directory: string): void => rmSync(originOf(directory), { force: true });
+
+const nodeText = ({ id, zone, weight }: ClusterConfig['nodes'][number]): string =>
+  `${id} (zone ${zone}${weight === 1 ? '' : `, weight ${weight}`})`;
+
+/** What stays as it was founded, for people. */
+const textsOf = ({ cluster, shards, replication, engine, nodes }: ClusterConfig): Readonly<Record<string, string>> => ({
+  cluster,
+  shards: String(shards),
+  replication: String(replication),
+  ...(engine.type === undefined ? {} : { 'engine.type': engine.type }),
+  nodes: nodes.map(nodeText).sort().join(', '),
+});
+
+const idsOf = (nodes: ClusterConfig['nodes']): string =>
+  nodes
+    .map(({ id }) => id)
+    .sort()
+    .join();
+
+/** Whether a file has been brought up to date with nodes that came and went since. */
+const hasMembers = ({ config, members }: Founded, { nodes }: ClusterConfig): boolean =>
+  idsOf(nodes) === [...members].sort().join() && idsOf(nodes) !== idsOf(config.nodes);
+
+const anew = '`kvctl up --fresh` deletes its data and begins anew';
+
+/** Throws CONFLICT when a configuration says otherwise than the cluster is. `isItsOwn`: options may have gone before it. */
+export function checkFile(founded: Founded, path: string, isItsOwn: boolean): void {
+  const given = loadConfig(path);
+  const texts = textsOf(given);
+  const before: typeof texts = { ...textsOf(founded.config), 'engine.type': founded.engine };
+  const known = isItsOwn ? (founded.said ?? texts) : before;
+  const wrong = Object.keys(texts).filter((name) => {
+    if (texts[name] === before[name] || texts[name] === known[name]) return false;
+    return name !== 'nodes' || !hasMembers(founded, given);
+  });
+  if (wrong.length === 0) return;
+  const told = wrong.map((name) => `${name}: founded with ${before[name]}, ${path} says ${texts[name]}`);
+  const nodes = wrong.includes('nodes') ? '; `kvctl node` adds and removes nodes' : '';
+  throw new RingraftError('CONFLICT', `the cluster here cannot be changed so: ${told.join('; ')}${nodes}; ${anew}`);
+}
+
+export type Counts = { readonly shards?: number | undefined; readonly nodes?: number | undefined };
+
+/** Throws CONFLICT when options ask for another cluster than there is. */
+export function checkCounts({ config, members }: Founded, { shards, nodes }: Counts): void {
+  if (shards !== undefined && shards !== config.shards) {
+    const what = `the cluster here was founded with ${counted(config.shards, 'shard')}; \`kvctl cluster grow-shards\` makes more while it runs`;
+    throw new RingraftError('CONFLICT', `--shards ${shards}: ${what}; ${anew}`);
+  }
+  if (nodes === undefined || nodes === config.nodes.length || nodes === members.length) return;
+  const what = `the cluster here has ${counted(members.length, 'node')}: ${members.join(', ')}`;
+  throw new RingraftError('CONFLICT', `--nodes ${nodes}: ${what}; \`kvctl node add\` adds one while it runs; ${anew}`);
+}
+
+/** What a configuration has to say of the cluster that was founded; `given`: that configuration. */
+export function foundedSettings(directory: string, given: Settings): Settings {
+  const { cluster, shards, replication, nodes, engine } = loadConfig(effectiveConfigOf(directory));
+  return {
+    cluster,
+    shards,
+    replication,
+    nodes,
+    engine: { ...(given.engine as object | undefined), type: engine.type },
+  };
+}

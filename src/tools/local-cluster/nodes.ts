@@ -1,0 +1,93 @@
+/** Single nodes of a local cluster: with which flags they start, which of them should run. */
+import { existsSync, mkdirSync } from 'node:fs';
+import { dirname, join } from 'node:path';
+import { loadConfig } from '../../protocol/config/index.js';
+import { readMembership } from './membership.js';
+import { dataPathOf, faultFileOf, logPathOf } from './places.js';
+import { type LocalProcesses, startCommand, systemProcesses } from './processes.js';
+import { kvdPath } from './programs.js';
+import { changeState, type LocalNode, type LocalState, readState, serverText } from './state.js';
+
+/** With a broker of its own: where it is, and that the node takes faults. */
+function topologyFlags(stateDirectory: string, { topology }: LocalState, id: string): readonly string[] {
+  if (topology === undefined) return [];
+  const url = topology.nodeUrls[id];
+  return [...(url === undefined ? [] : ['--nats', url]), '--faults', faultFileOf(stateDirectory, id)];
+}
+
+/** The subjects that a node answers to are its own setting: one that joins has to serve whom the others serve. */
+function subjectFlags({ configPath }: LocalState): readonly string[] {
+  const { subjectPrefix, jetstreamDomain } = loadConfig(configPath);
+  const domain = jetstreamDomain === undefined ? [] : [`jetstreamDomain=${jetstreamDomain}`];
+  const prefix = subjectPrefix === 'kv' ? [] : [`subjectPrefix=${subjectPrefix}`];
+  return [...prefix, ...domain].flatMap((setting) => ['--set', setting]);
+}
+
+/** A node of the configuration starts with it; one that was added asks the cluster to take it in. */
+function flagsOf(stateDirectory: string, state: LocalState, id: string): readonly string[] {
+  const faults = topologyFlags(stateDirectory, state, id);
+  const ending = ['--data', dataPathOf(stateDirectory, id), '--log-format', 'json', '--processes', '1', ...faults];
+  const added = readMembership(stateDirectory).added.find((node) => node.id === id);
+  if (added === undefined) return ['--config', state.configPath, '--node', id, ...ending];
+  // Who the node is to NATS stands in the file; what else it says of the cluster is not read by one that joins.
+  const access = state.secureDirectory === undefined ? subjectFlags(state) : ['--config', state.configPath];
+  const cluster = ['--join', '--cluster', state.cluster, '--nats', serverText(state), ...access];
+  return [...cluster, '--node', id, '--zone', added.zone, '--weight', String(added.weight), ...ending];
+}
+
+/** The young generation of Node 20, in MB: that of newer versions takes 25 MB more, and operations are no faster for it. */
+const memoryFlag = '--max-semi-space-size=16';
+
+/** Starts one node (again) and records it, unless another command has started it meanwhile. */
+export function startNode(stateDirectory: string, id: string, processes: LocalProcesses = systemProcesses): LocalState {
+  return changeState(stateDirectory, (state) => {
+    if (state.nodes.some((node) => node.id === id && processes.isRunning(node))) return state;
+    mkdirSync(join(stateDirectory, 'logs'), { recursive: true });
+    mkdirSync(dirname(faultFileOf(stateDirectory, id)), { recursive: true });
+    const args = [memoryFlag, kvdPath(), ...flagsOf(stateDirectory, state, id)];
+    const prefix = state.topology?.prefixes[id] ?? [];
+    const started = startCommand(processes, [...prefix, process.execPath, ...args], logPathOf(stateDirectory, id));
+    const node: LocalNode = { id, ...started };
+    return { ...state, nodes: [...state.nodes.filter((other) => other.id !== id), node].sort(byName) };
+  });
+}
+
+const byName = (a: LocalNode, b: LocalNode): number => a.id.localeCompare(b.id, 'en', { numeric: true });
+
+export function forgetNode(stateDirectory: string, id: string): void {
+  if (readState(stateDirectory) === undefined) return;
+  changeState(stateDirectory, (state) => ({ ...state, nodes: state.nodes.filter((node) => node.id !== id) }));
+}
+
+/** Nodes that belong to the cluster: those of the configuration that are still in it, and those that came with data. */
+export function memberIds(stateDirectory: string, configPath: string): readonly string[] {
+  const { added, removed } = readMembership(stateDirectory);
+  const gone = new Set([...removed, ...added.map(({ id }) => id)]);
+  const founding = loadConfig(configPath).nodes.filter(({ id }) => !gone.has(id));
+  const joined = added.filter(({ id }) => existsSync(dataPathOf(stateDirectory, id)));
+  return [...founding, ...joined].map(({ id }) => id);
+}
+
+export function isClusterRunning(state: LocalState, processes: LocalProcesses = systemProcesses): boolean {
+  return (
+    state.brokers.some((broker) => processes.isRunning(broker)) && state.nodes.some((node) => processes.isRunning(node))
+  );
+}
+
+/** Starts what should run and does not, of a cluster that runs. undefined: none runs. */
+export function startMissingNodes(
+  stateDirectory: string,
+  processes: LocalProcesses,
+): { readonly state: LocalState; readonly started: readonly string[] } | undefined {
+  let state = readState(stateDirectory);
+  if (state === undefined || !isClusterRunning(state, processes)) return undefined;
+  // Without those that ended and left for good.
+  state = changeState(stateDirectory, (now) => ({
+    ...now,
+    nodes: now.nodes.filter((node) => processes.isRunning(node)),
+  }));
+  const running = new Set(state.nodes.map(({ id }) => id));
+  const started = memberIds(stateDirectory, state.configPath).filter((id) => !running.has(id));
+  for (const id of started) state = startNode(stateDirectory, id, processes);
+  return { state, started };
+}

@@ -1,0 +1,131 @@
+/**
+ * Waits until a local cluster serves: for as long as it comes nearer to that, however long it takes. Nodes may have snapshots to
+ * install, shard by shard, before they answer.
+ */
+import { isRingraftError, pause, RingraftError } from '../../base/index.js';
+import { counted } from '../../base/text/index.js';
+import type { RingraftClient } from '../../client/direct/index.js';
+import type { NodeStatus } from '../../protocol/wire/index.js';
+import { mapWithLeaders } from '../health/index.js';
+import { logPathOf, logTail } from './places.js';
+import { statOf } from './process-facts.js';
+import { type LocalPorts, systemPorts } from './processes.js';
+import type { LocalNode, LocalState } from './state.js';
+
+export type Connect = (state: LocalState, timeoutMs: number) => Promise<RingraftClient>;
+
+/** Without any progress. */
+const patienceMs = 60_000;
+const pollMs = 50;
+const answerMs = 2000;
+/** Of processor time, in ticks of 10 ms: a node that has no work takes longer for so much than the patience lasts. */
+const workTicks = 200;
+
+type Found = {
+  /** What is not as it should be, for people; empty: the cluster is ready. */
+  readonly missing: readonly string[];
+  /** Each only grows while there is progress. */
+  readonly marks: Readonly<Record<string, number>>;
+  /** Of every node, once the cluster is ready. */
+  readonly statuses?: readonly NodeStatus[];
+};
+
+/** The processor time of a silent node tells whether it is at work; 0 where the system does not tell. */
+function workOf({ pid }: LocalNode): number {
+  const fields = statOf(pid);
+  const ticks = Number(fields[11]) + Number(fields[12]);
+  return Number.isFinite(ticks) ? Math.floor(ticks / workTicks) : 0;
+}
+
+async function statusOf(client: RingraftClient, id: string): Promise<NodeStatus | undefined> {
+  try {
+    return await client.nodeStatus(id, answerMs);
+  } catch (error) {
+    if (isRingraftError(error)) return undefined;
+    throw error;
+  }
+}
+
+async function lookAt(client: RingraftClient, { nodes }: LocalState): Promise<Found> {
+  const missing: string[] = [];
+  const marks: Record<string, number> = {};
+  const statuses = await Promise.all(nodes.map(({ id }) => statusOf(client, id)));
+  for (const [at, node] of nodes.entries()) {
+    const status = statuses[at];
+    marks[`${node.id} answers`] = status === undefined ? 0 : 1;
+    if (status === undefined) {
+      marks[`${node.id} works`] = workOf(node);
+      missing.push(`${node.id} does not answer yet`);
+      continue;
+    }
+    const { snapshotsInstalled: installed = 0, snapshotBytesReceived: received = 0 } = status.counters;
+    marks[`${node.id} receives`] = received;
+    marks[`${node.id} installs`] = installed;
+    if (received > 0) missing.push(`${node.id} gets snapshots (${installed} installed)`);
+  }
+  const { map, leaders } = await mapWithLeaders(client, answerMs);
+  const led = leaders.filter((leader) => leader !== null).length;
+  marks.led = led;
+  marks.epoch = map.epoch;
+  // A range that a forced recovery found no replica of has no leader until the operator empties it.
+  const lost = map.shards.filter(({ isLost }, at) => isLost === true && leaders[at] === null).length;
+  const isServing = led + lost === leaders.length && map.epoch > 0 && !statuses.includes(undefined);
+  // Snapshots alone keep nobody from using the cluster.
+  if (isServing) return { missing: [], marks, statuses: statuses.filter((status) => status !== undefined) };
+  if (map.epoch === 0) missing.unshift('not every node has begun');
+  else if (led < leaders.length) missing.unshift(`${led} of ${counted(leaders.length, 'shard')} led`);
+  return { missing, marks };
+}
+
+async function look(state: LocalState, connect: Connect): Promise<Found> {
+  const marks = Object.fromEntries(state.nodes.map((node) => [`${node.id} works`, workOf(node)]));
+  try {
+    const client = await connect(state, answerMs);
+    try {
+      return await lookAt(client, state);
+    } finally {
+      await client.close();
+    }
+  } catch (error) {
+    if (!isRingraftError(error)) throw error;
+    return { missing: [error.message], marks };
+  }
+}
+
+const stopped = (stateDirectory: string, what: string, log: string): RingraftError =>
+  new RingraftError('UNREACHABLE', `${what} stopped. The end of its log:\n${logTail(logPathOf(stateDirectory, log))}`);
+
+/**
+ * Resolves with the nodes' statuses once every node answers, the cluster is founded, and every shard has a leader. UNREACHABLE when a node
+ * or nats-server stopped, with the end of its log, or when nothing has changed for a minute. `say` is told what is waited for.
+ */
+export async function untilReady(
+  stateDirectory: string,
+  state: LocalState,
+  connect: Connect,
+  { processes, clock }: LocalPorts = systemPorts,
+  say: (missing: string) => void = () => {},
+): Promise<readonly NodeStatus[]> {
+  const best: Record<string, number> = {};
+  for (let progressMs = clock.nowMs(); ; await pause(clock, pollMs)) {
+    const dead = state.nodes.find((node) => !processes.isRunning(node));
+    if (dead !== undefined) throw stopped(stateDirectory, `node ${dead.id}`, dead.id);
+    // Its port may have been taken between the search and the start: what answers there is somebody else's.
+    const [broker] = state.brokers;
+    if (broker !== undefined && !state.brokers.some((each) => processes.isRunning(each))) {
+      throw stopped(stateDirectory, broker.name, broker.name);
+    }
+    const { missing, marks, statuses } = await look(state, connect);
+    if (statuses !== undefined) return statuses;
+    const text = missing.join('; ');
+    say(text);
+    for (const [name, value] of Object.entries(marks)) {
+      if (value <= (best[name] ?? 0)) continue;
+      best[name] = value;
+      progressMs = clock.nowMs();
+    }
+    if (clock.nowMs() - progressMs < patienceMs) continue;
+    const message = `the cluster is not ready, and nothing has changed for ${patienceMs / 1000} s: ${text}`;
+    throw new RingraftError('UNREACHABLE', message);
+  }
+}

@@ -1,0 +1,164 @@
+/** Stopping, starting and restarting single nodes of a local cluster, so that no shard is taken away. */
+import { pause, RingraftError } from '../../base/index.js';
+import { askView, type Waiter, waitUntil } from '../../client/admin/index.js';
+import type { RingraftClient } from '../../client/direct/index.js';
+import { missingOf, type Needed, type NotBack, reasonToKeep, type Situation, survey } from '../health/index.js';
+import { readMembership } from './membership.js';
+import { memberIds, startNode } from './nodes.js';
+import { logPathOf, logTail } from './places.js';
+import type { LocalPorts } from './processes.js';
+import type { LocalNode, LocalState } from './state.js';
+
+const stopPollMs = 50;
+/** How long kvctl stays after Ctrl-C to start again what it has stopped. */
+const lastChanceMs = 1500;
+
+/** A cluster on this machine, for who stops and starts single nodes of it. */
+export type LocalControl = LocalPorts &
+  Waiter & {
+    readonly stateDirectory: string;
+    /** Of each question to the cluster. */
+    readonly timeoutMs: number;
+    /** The cluster as it runs now; throws when it does not any more. */
+    readonly current: () => LocalState;
+  };
+
+/** The node's process, if it was ever started; BAD_REQUEST when kvctl has no such node here. */
+export function requireLocalNode(stateDirectory: string, state: LocalState, id: string): LocalNode | undefined {
+  const members = memberIds(stateDirectory, state.configPath);
+  const ids = [...new Set([...members, ...state.nodes.map((node) => node.id)])];
+  if (!ids.includes(id)) {
+    const wasRemoved = readMembership(stateDirectory).removed.includes(id);
+    const advice = wasRemoved ? `. It was removed: \`kvctl node add ${id}\` adds it as a new node` : '';
+    throw new RingraftError('BAD_REQUEST', `there is no node ${id} here; there are ${ids.join(', ')}${advice}`);
+  }
+  return state.nodes.find((node) => node.id === id);
+}
+
+/** False after Ctrl-C: the process may go on ending. TIMEOUT when it does not end in time. */
+export function untilEnded(control: LocalPorts & Waiter, node: LocalNode, timeoutMs: number): Promise<boolean> {
+  return waitUntil(control, {
+    unmet: () =>
+      `${node.id} (process ${node.pid}) has not ended; \`kvctl node stop ${node.id} --kill\` ends it at once`,
+    timeoutMs,
+    look: async () => !control.processes.isRunning(node),
+    onSilence: () => {},
+    everyMs: stopPollMs,
+  });
+}
+
+/** The end of its log, where a node stopped that should run. */
+export const stoppedByItself = (stateDirectory: string, id: string): RingraftError => {
+  const tail = logTail(logPathOf(stateDirectory, id));
+  return new RingraftError('UNREACHABLE', `node ${id} stopped. The end of its log:\n${tail}`);
+};
+
+/** Starts the node; it need not answer yet. */
+export function startLocalNode(control: LocalControl, id: string): LocalNode {
+  // Throws when the cluster no longer runs.
+  control.current();
+  const { nodes } = startNode(control.stateDirectory, id, control.processes);
+  return nodes.find((node) => node.id === id) as LocalNode;
+}
+
+/** Why a restart does not go on at the moment. */
+export type Obstacle =
+  | { readonly type: 'needed'; readonly reason: Needed }
+  | { readonly type: 'notBack'; readonly reason: NotBack }
+  /** The cluster tells nothing. */
+  | { readonly type: 'unanswered'; readonly why: string };
+
+export type RestartStep =
+  | Obstacle
+  | { readonly type: 'stopping' | 'starting' }
+  /** Nobody waits any more for the node to end, and to start it again. */
+  | { readonly type: 'leftStopping'; readonly node: string };
+
+export type Restart = {
+  readonly id: string;
+  /** For each of its waits. */
+  readonly timeoutMs: number;
+  readonly note: (step: RestartStep) => void;
+  /** For the error when the time is up. */
+  readonly inWords: (obstacle: Obstacle) => string;
+};
+
+/**
+ * Stops a node when no shard needs it, starts it again, waits until it is back. False after Ctrl-C; then the node was not
+ * stopped, or was started again, or `note` said that it was not.
+ */
+export async function restartLocalNode(
+  control: LocalControl,
+  client: RingraftClient,
+  restart: Restart,
+): Promise<boolean> {
+  const { id, timeoutMs, note } = restart;
+  const state = control.current();
+  const running = requireLocalNode(control.stateDirectory, state, id);
+  if (running !== undefined && control.processes.isRunning(running)) {
+    if (!(await untilDispensable(control, client, restart))) return false;
+    note({ type: 'stopping' });
+    control.processes.signal(running, 'SIGTERM');
+    if (!(await untilEnded(control, running, timeoutMs))) await lastChance(control, running, note);
+    if (control.processes.isRunning(running)) return false;
+  }
+  note({ type: 'starting' });
+  return untilBack(control, client, restart);
+}
+
+async function lastChance({ processes, clock }: LocalControl, node: LocalNode, note: Restart['note']): Promise<void> {
+  const deadlineMs = clock.nowMs() + lastChanceMs;
+  while (processes.isRunning(node) && clock.nowMs() < deadlineMs) await pause(clock, stopPollMs);
+  if (processes.isRunning(node)) note({ type: 'leftStopping', node: node.id });
+}
+
+/** All that says whether nodes take part and may be stopped, of any cluster. */
+export async function situationOf(client: RingraftClient, timeoutMs: number): Promise<Situation> {
+  const view = await askView(client, timeoutMs);
+  const { map } = await client.map(timeoutMs);
+  const ids = map.nodes.map(({ id }) => id);
+  return { view, map, nodes: await survey(client, ids, timeoutMs) };
+}
+
+function untilDispensable(control: LocalControl, client: RingraftClient, restart: Restart): Promise<boolean> {
+  const { id, timeoutMs, note, inWords } = restart;
+  let obstacle: Obstacle = { type: 'unanswered', why: 'the manager has not answered' };
+  const meet = (met: Obstacle): void => {
+    obstacle = met;
+    note(met);
+  };
+  const look = async (): Promise<boolean> => {
+    const reason = reasonToKeep(id, await situationOf(client, control.timeoutMs));
+    if (reason !== undefined) meet({ type: 'needed', reason });
+    return reason === undefined;
+  };
+  const onSilence = (why: string): void => meet({ type: 'unanswered', why });
+  const unmet = () => `${id} was not stopped: ${inWords(obstacle)}`;
+  return waitUntil(control, { unmet, timeoutMs, look, onSilence, happened: 'no' });
+}
+
+/** Starts it first. */
+async function untilBack(control: LocalControl, client: RingraftClient, restart: Restart): Promise<boolean> {
+  const { id, timeoutMs, note, inWords } = restart;
+  const started = startLocalNode(control, id);
+  let obstacle: Obstacle = { type: 'notBack', reason: { type: 'silent' } };
+  let hasDied = false;
+  const meet = (met: Obstacle): void => {
+    obstacle = met;
+    note(met);
+  };
+  const look = async (): Promise<boolean> => {
+    hasDied = !control.processes.isRunning(started);
+    if (hasDied) return true;
+    const situation = await situationOf(client, control.timeoutMs);
+    const isItself = situation.nodes.find((node) => node.id === id)?.status?.pid === started.pid;
+    const reason = isItself ? missingOf(id, situation) : ({ type: 'silent' } as const);
+    if (reason !== undefined) meet({ type: 'notBack', reason });
+    return reason === undefined;
+  };
+  const onSilence = (why: string): void => meet({ type: 'unanswered', why });
+  const unmet = () => `${id} is not back: ${inWords(obstacle)}`;
+  const isDone = await waitUntil(control, { unmet, timeoutMs, look, onSilence });
+  if (hasDied) throw stoppedByItself(control.stateDirectory, id);
+  return isDone;
+}

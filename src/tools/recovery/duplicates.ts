@@ -1,0 +1,31 @@
+/** A lost write may have given a unique value up, and a surviving one in another shard may have taken it. Then two keys have it. */
+import { isRingraftError } from '../../base/index.js';
+import { type EqualValues, findEqual } from '../../client/admin/index.js';
+import type { RingraftClient } from '../../client/direct/index.js';
+import type { ClusterMap } from '../../protocol/wire/index.js';
+
+/** `problem`: why the index could not be searched. */
+export type Duplicates = { readonly bucket: string; readonly index: string } & (
+  | EqualValues
+  | { readonly problem: string }
+);
+
+/** Only the unique indexes that have duplicates, or could not be searched. */
+export async function findDuplicates(client: RingraftClient, map: ClusterMap): Promise<readonly Duplicates[]> {
+  const found: Duplicates[] = [];
+  const isWhole = map.shards.every(({ isLost }) => isLost !== true);
+  for (const { name: bucket, indexes = [] } of map.buckets) {
+    for (const { name: index } of indexes.filter(({ unique }) => unique === 'kept')) {
+      try {
+        const equal = isWhole
+          ? await findEqual(client, { name: bucket, index }, { maxNamed: 100 })
+          : { problem: 'some ranges are unavailable' };
+        if ('problem' in equal || equal.count > 0) found.push({ bucket, index, ...equal });
+      } catch (error) {
+        if (!isRingraftError(error)) throw error;
+        found.push({ bucket, index, problem: error.message });
+      }
+    }
+  }
+  return found;
+}

@@ -1,0 +1,163 @@
+/**
+ * Decides what becomes of each shard, from a survey of the survivors. Pure.
+ *
+ * Invariants:
+ * 1. A forced shard goes on with the newest surviving log, by Raft's own comparison (§5.4.1). That log has every committed entry that any survivor has.
+ *    Only the last copy of a half goes before it (`sourceOf`).
+ * 2. Every position of the ring has one source. A chosen replica that has not applied a split still has the keys of the upper half. It splits
+ *    again; its half is kept only if no replica of that half survives, and the half is forced otherwise.
+ */
+import { type BucketId, type NodeId, noReplica, type ShardId, systemShardId } from '../../base/index.js';
+import {
+  type ClusterMap,
+  type MapShard,
+  type PreparedKey,
+  removedBucketsOf,
+  type SurveyedReplica,
+} from '../../protocol/wire/index.js';
+import type { Survey } from './survey.js';
+
+export type Source = SurveyedReplica & { readonly nodeId: NodeId };
+
+export const hasLog = ({ replicaId }: SurveyedReplica): boolean => replicaId !== noReplica;
+
+/**
+ * `majority`: Raft goes on by itself. `forced`: `source` becomes the sole voter. `lost`: no replica survives, and the range stays unavailable.
+ * `emptied`: the same, but it begins again without data.
+ */
+export type ShardPlan = { readonly shard: MapShard } & (
+  | {
+      readonly outcome: 'majority' | 'forced';
+      /** The newest replica. It is of another shard where the split that creates this one is still to be applied. */
+      readonly source: Source;
+      /** The survivors whose replicas vote. */
+      readonly voters: readonly NodeId[];
+    }
+  | { readonly outcome: 'lost' | 'emptied' }
+);
+
+export type RecoveryPlan = {
+  readonly survey: Survey;
+  /** The named nodes that the map still has. */
+  readonly lost: readonly NodeId[];
+  /** In the order of their ids, the system shard first. */
+  readonly shards: readonly ShardPlan[];
+  /** Keys of transactions that may end up applied in part. Up to 100 of each shard. */
+  readonly prepared: readonly PreparedKey[];
+  readonly preparedCount: number;
+  /** The greatest id of a bucket that survivors have keys of, and that no surviving map knows; 0: none. Such keys are dropped. */
+  readonly unknownBucketId: number;
+  /** False: there is nothing that a recovery would change in a shard. */
+  readonly isNeeded: boolean;
+};
+
+export class Planner {
+  private readonly replicas = new Map<ShardId, Source[]>();
+  private readonly plans = new Map<ShardId, ShardPlan>();
+
+  constructor(
+    private readonly survey: Survey,
+    private readonly mayEmpty: boolean,
+  ) {
+    for (const { nodeId, replicas } of survey.survivors) {
+      for (const replica of replicas)
+        this.replicas.set(replica.shardId, [...(this.replicas.get(replica.shardId) ?? []), { ...replica, nodeId }]);
+    }
+  }
+
+  plan(named: readonly NodeId[]): RecoveryPlan {
+    const { survey } = this;
+    const { map } = survey;
+    // A half has a greater id than the shard that it was cut off.
+    for (const shard of [map.system, ...map.shards].sort((a, b) => a.id - b.id))
+      this.plans.set(shard.id, this.planOf(shard));
+    const shards = [...this.plans.values()];
+    const sources = new Set(shards.flatMap((plan) => ('source' in plan ? [plan.source] : [])));
+    const lost = named.filter((node) => map.nodes.some(({ id }) => id === node));
+    const isChanged = ({ outcome, shard }: ShardPlan): boolean =>
+      outcome === 'lost' ? shard.isLost !== true || lost.length > 0 : outcome !== 'majority';
+    return {
+      ...{ survey, lost, shards },
+      prepared: [...sources].flatMap(({ prepared }) => prepared),
+      preparedCount: [...sources].reduce((sum, { preparedCount }) => sum + preparedCount, 0),
+      unknownBucketId: this.unknownBucketId(),
+      isNeeded: shards.some(isChanged),
+    };
+  }
+
+  private unknownBucketId(): number {
+    const { map } = this.survey;
+    const last = [...this.replicas.values()].flat().reduce((max, { lastBucketId }) => Math.max(max, lastBucketId), 0);
+    const isKnown = map.buckets.some(({ id }) => id === last) || removedBucketsOf(map).has(last as BucketId);
+    return isKnown ? 0 : last;
+  }
+
+  /** The newest first. */
+  inOrderOfLogs(replicas: readonly Source[]): readonly Source[] {
+    return replicas.toSorted(
+      (a, b) =>
+        b.lastTerm - a.lastTerm ||
+        b.lastIndex - a.lastIndex ||
+        Number(hasLog(b)) - Number(hasLog(a)) ||
+        Number(a.isDamaged) - Number(b.isDamaged),
+    );
+  }
+
+  private candidatesOf(shardId: ShardId): readonly Source[] {
+    return this.inOrderOfLogs((this.replicas.get(shardId) ?? []).filter(({ lastIndex }) => lastIndex > 0));
+  }
+
+  /** A learner keeps no half of a split that it applies, so an older replica may have the last copy of that half's keys. */
+  private sourceOf({ id }: MapShard, newestFirst: readonly Source[]): Source | undefined {
+    const starts = this.survey.map.shards
+      .filter((half) => half.split?.from === id && this.candidatesOf(half.id).length === 0)
+      .map(({ arcStart }) => arcStart)
+      .filter((start) => newestFirst.some(({ arcEnd }) => arcEnd > start));
+    return newestFirst.find(({ arcEnd }) => starts.every((start) => arcEnd > start));
+  }
+
+  private planOf(shard: MapShard): ShardPlan {
+    const all = this.replicas.get(shard.id) ?? [];
+    const candidates = this.candidatesOf(shard.id);
+    const source = this.sourceOf(shard, candidates);
+    const whole = shard.split && this.plans.get(shard.split.from);
+    const cover = whole !== undefined && 'source' in whole && whole.source.arcEnd > shard.arcStart ? whole : undefined;
+    if (source === undefined) {
+      if (cover !== undefined) return { ...cover, shard };
+      // The system shard is written anew from the map.
+      return { shard, outcome: this.mayEmpty || shard.id === systemShardId ? 'emptied' : 'lost' };
+    }
+    const { voters, nodes = {} } = source.configuration;
+    const voting = all.filter(({ replicaId, nodeId }) => voters.includes(replicaId) && nodes[replicaId] === nodeId);
+    // A state that is newer than every log has committed entries that an elected leader would lack.
+    const isElectable = hasLog(source) && canElect(candidates, all);
+    const isSound = isElectable && cover?.outcome !== 'forced' && !hasLostSplit(all, this.survey.map);
+    return isSound
+      ? { shard, outcome: 'majority', source, voters: voting.map(({ nodeId }) => nodeId) }
+      : { shard, outcome: 'forced', source, voters: [source.nodeId] };
+  }
+}
+
+/** In both halves of a joint configuration. */
+function hasMajority({ configuration: { voters, outgoing } }: Source, all: readonly Source[]): boolean {
+  const isMajority = (side: readonly number[]): boolean =>
+    2 * side.filter((id) => all.some(({ replicaId }) => replicaId === id)).length > side.length;
+  return isMajority(voters) && (outgoing.length === 0 || isMajority(outgoing));
+}
+
+/** The newest log may be a learner's, and a candidate counts votes by its own configuration. */
+function canElect(newestFirst: readonly Source[], all: readonly Source[]): boolean {
+  const candidate = newestFirst.find(({ replicaId, configuration: { voters, outgoing } }) =>
+    [...voters, ...outgoing].includes(replicaId),
+  );
+  if (candidate === undefined) return false;
+  // A replica with a newer log refuses its vote.
+  const willing = all.filter(
+    ({ lastTerm, lastIndex }) => (lastTerm - candidate.lastTerm || lastIndex - candidate.lastIndex) <= 0,
+  );
+  return hasMajority(candidate, willing) && hasMajority(newestFirst[0] as Source, all);
+}
+
+/** A replica would wait for ever for the map that has the half. Forcing takes the entry out of the log. */
+const hasLostSplit = (all: readonly Source[], { shards }: ClusterMap): boolean =>
+  all.some(({ splitsInto }) => splitsInto > shards.length);

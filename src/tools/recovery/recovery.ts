@@ -1,0 +1,118 @@
+/**
+ * Forced recovery after the loss of a majority, after TiKV's online unsafe recovery and etcd's `--force-new-cluster`. The steps are in
+ * docs/architecture.md, "Forced recovery". A run that was interrupted at any point can be repeated.
+ */
+import {
+  afterEffect,
+  isRingraftError,
+  type NodeId,
+  pause,
+  type Random,
+  RingraftError,
+  randomId,
+} from '../../base/index.js';
+import { askMap, waitUntil } from '../../client/admin/index.js';
+import type { RingraftClient } from '../../client/direct/index.js';
+import { type ClusterMap, generationOf, maxFrozenMs } from '../../protocol/wire/index.js';
+import { NextMap } from './next-map.js';
+import { Planner, type RecoveryPlan } from './plan.js';
+import { askSurvivor, checkSilent, findSurvivors, type SurveyParts, surveyNode } from './survey.js';
+
+const retryMs = 200;
+
+export type RecoveryOptions = SurveyParts & {
+  readonly client: RingraftClient;
+  readonly random: Random;
+  readonly lost: readonly NodeId[];
+  /** Ranges without a survivor begin again, empty. */
+  readonly mayEmpty: boolean;
+};
+
+export class Recovery {
+  constructor(private readonly options: RecoveryOptions) {}
+
+  /** Changes nothing. */
+  async plan(): Promise<RecoveryPlan> {
+    const { options } = this;
+    const { lost, mayEmpty } = options;
+    await checkSilent(options, lost);
+    const { map, nodeIds } = await this.settledSurvivors();
+    const known = [...map.nodes.map(({ id }) => id), ...(map.recovery?.lost ?? [])];
+    const unknown = lost.filter((node) => !known.includes(node));
+    if (unknown.length > 0) {
+      const nodes = map.nodes.map(({ id }) => id).join(', ');
+      throw new RingraftError('NOT_FOUND', `cluster ${map.cluster} has no node ${unknown.join(', ')}; it has ${nodes}`);
+    }
+    const survivors = await Promise.all(nodeIds.map((node) => surveyNode(options, node)));
+    return new Planner({ map, survivors }, mayEmpty).plan(lost);
+  }
+
+  /** An interrupted recovery spreads from survivor to survivor by itself. */
+  private async settledSurvivors(): ReturnType<typeof findSurvivors> {
+    const { clock, timeoutMs, lost } = this.options;
+    for (const deadlineMs = clock.nowMs() + timeoutMs; ; await pause(clock, retryMs)) {
+      try {
+        return await findSurvivors(this.options, lost);
+      } catch (error) {
+        if (!isRingraftError(error, 'BUSY') || clock.nowMs() >= deadlineMs) throw error;
+      }
+    }
+  }
+
+  /**
+   * Freezes the survivors of `shown`, plans again from what they have then, and commits that plan. `onFinal` is called before anything is
+   * committed. An error says by `happened` whether the recovery may have taken place.
+   */
+  async carryOut(shown: RecoveryPlan, onFinal: (plan: RecoveryPlan) => void): Promise<RecoveryPlan> {
+    const { options } = this;
+    const { clock, random } = options;
+    const attempt = randomId(random).toString('hex');
+    const plan = await this.frozenPlan(shown, attempt).catch((cause: unknown) => {
+      if (!isRingraftError(cause)) throw cause;
+      const message = `${cause.message}. Nothing was recovered; nodes that were frozen restart within ${maxFrozenMs / 1000} s`;
+      throw new RingraftError(cause.code, message, { cause });
+    });
+    const next = new NextMap(plan, random).build(clock.wallMs());
+    onFinal(plan);
+    const commits = plan.survey.survivors.map(({ nodeId, incarnation }) =>
+      askSurvivor(options, nodeId, { op: 'recovery', step: 'commit', attempt, incarnation, map: next }),
+    );
+    // One is enough. A repeated request is refused by a node that has restarted with the first one.
+    await Promise.any(commits).catch((error: AggregateError) => {
+      throw afterEffect(error.errors[0], 'the recovery may have begun; run the command again');
+    });
+    await Promise.allSettled(commits);
+    return plan;
+  }
+
+  private async frozenPlan({ survey }: RecoveryPlan, attempt: string): Promise<RecoveryPlan> {
+    const { options } = this;
+    const { lost, mayEmpty } = options;
+    const freeze = { op: 'recovery', step: 'freeze', attempt, generation: generationOf(survey.map) } as const;
+    await Promise.all(survey.survivors.map(({ nodeId }) => askSurvivor(options, nodeId, freeze)));
+    const [{ map, nodeIds }] = await Promise.all([findSurvivors(options, lost), checkSilent(options, lost)]);
+    const survivors = await Promise.all(nodeIds.map((node) => surveyNode(options, node, attempt)));
+    return new Planner({ map, survivors }, mayEmpty).plan(lost);
+  }
+
+  /** Resolves with the map once the generation has a manager and each of its shards a leader; undefined: the signal was aborted. */
+  async untilServing(generation: number, timeoutMs: number | undefined): Promise<ClusterMap | undefined> {
+    const { client } = this.options;
+    let map: ClusterMap | undefined;
+    let unmet = 'the cluster has no manager';
+    const look = async (): Promise<boolean> => {
+      map = await askMap(client, this.options.timeoutMs);
+      if (generationOf(map) < generation) return false;
+      const { survivors = [] } = map.recovery ?? {};
+      const nodes = map.nodes.filter(({ id, condition }) => survivors.includes(id) || condition === 'up');
+      const statuses = await Promise.allSettled(nodes.map(({ id }) => client.nodeStatus(id, this.options.timeoutMs)));
+      const replicas = statuses.flatMap((status) => (status.status === 'fulfilled' ? status.value.shards : []));
+      const led = new Set(replicas.filter(({ role }) => role === 'leader').map(({ shardId }) => shardId));
+      const waiting = map.shards.filter(({ id, isLost }) => isLost !== true && !led.has(id));
+      unmet = `shards without a leader: ${waiting.map(({ id }) => id).join(', ')}`;
+      return waiting.length === 0;
+    };
+    const waiting = { unmet: () => `${unmet}; run the command again`, timeoutMs, look, onSilence: () => {} };
+    return (await waitUntil(this.options, waiting)) ? map : undefined;
+  }
+}

@@ -1,0 +1,154 @@
+/** Collects the maps and replicas of the surviving nodes. It needs no manager and no leader. */
+import {
+  type Clock,
+  isRingraftError,
+  levelFor,
+  type NodeId,
+  pause,
+  RingraftError,
+  supports,
+} from '../../base/index.js';
+import type { RingraftClient } from '../../client/direct/index.js';
+import {
+  type ClusterMap,
+  generationOf,
+  levelOf,
+  type RecoveryAnswer,
+  type RecoveryRequest,
+  type SurveyedReplica,
+} from '../../protocol/wire/index.js';
+
+const attemptMs = 1000;
+const pauseMs = 100;
+
+export type SurveyParts = {
+  readonly client: Pick<RingraftClient, 'map' | 'askForRecovery'>;
+  readonly clock: Clock;
+  readonly signal: AbortSignal;
+  /** For one request to a survivor, with its repetitions. */
+  readonly timeoutMs: number;
+};
+
+export type Survivor = {
+  readonly nodeId: NodeId;
+  readonly incarnation: number;
+  readonly replicas: readonly SurveyedReplica[];
+};
+
+export type Survey = {
+  /** The newest that any survivor has. */
+  readonly map: ClusterMap;
+  readonly survivors: readonly Survivor[];
+};
+
+const isSilence = (error: unknown): boolean =>
+  isRingraftError(error, 'TIMEOUT') || isRingraftError(error, 'UNREACHABLE');
+
+/** Repeats the request while the node is silent or busy. Every step of a recovery is idempotent. */
+export async function askSurvivor(
+  { client, clock, signal, timeoutMs }: SurveyParts,
+  nodeId: NodeId,
+  request: RecoveryRequest,
+): Promise<RecoveryAnswer> {
+  const deadlineMs = clock.nowMs() + timeoutMs;
+  for (let waitMs = attemptMs; ; waitMs *= 2) {
+    if (signal.aborted) throw new RingraftError('CLOSED', 'interrupted');
+    try {
+      return await client.askForRecovery(nodeId, request, Math.min(waitMs, timeoutMs));
+    } catch (error) {
+      const isPassing = isSilence(error) || isRingraftError(error, 'BUSY') || isRingraftError(error, 'NO_LEADER');
+      if (!isPassing) throw error;
+      if (clock.nowMs() < deadlineMs) await pause(clock, pauseMs);
+      else if (!isSilence(error)) throw error;
+      else
+        throw new RingraftError('UNREACHABLE', `${nodeId} does not answer: start it, or add it to --lost`, {
+          cause: error,
+        });
+    }
+  }
+}
+
+/** Throws CONFLICT if one of the nodes answers, even with an error. */
+export async function checkSilent({ client }: SurveyParts, lost: readonly NodeId[]): Promise<void> {
+  const answers = async (nodeId: NodeId): Promise<boolean> => {
+    for (let tries = 0; tries < 2; tries++) {
+      try {
+        await client.askForRecovery(nodeId, { op: 'recovery', step: 'map' }, attemptMs);
+        return true;
+      } catch (error) {
+        if (isRingraftError(error, 'CLOSED')) throw error;
+        if (!isSilence(error)) return true;
+      }
+    }
+    return false;
+  };
+  const answered = await Promise.all(lost.map(answers));
+  const running = lost.filter((_, at) => answered[at]);
+  if (running.length > 0)
+    throw new RingraftError(
+      'CONFLICT',
+      `${running.join(', ')} answered: a node that runs is not lost. Stop it, or take it out of --lost`,
+    );
+}
+
+function checkLevel(map: ClusterMap): void {
+  if (supports(levelOf(map), 'forcedRecovery')) return;
+  const message =
+    `a forced recovery needs feature level ${levelFor('forcedRecovery')}, and the cluster has ${levelOf(map)}: ` +
+    'save what is left with `kvctl backup create DIR --consistency one`, and restore it into a new cluster';
+  throw new RingraftError('CONFIG', message);
+}
+
+async function mapOf(parts: SurveyParts, nodeId: NodeId, known: ClusterMap): Promise<ClusterMap> {
+  const answer = await askSurvivor(parts, nodeId, { op: 'recovery', step: 'map' }).catch((error: unknown) => {
+    // A released node does not know the request.
+    if (isRingraftError(error, 'BAD_REQUEST')) checkLevel(known);
+    throw error;
+  });
+  if ('newestMap' in answer) return answer.newestMap;
+  throw new RingraftError('BAD_REQUEST', `${nodeId} did not answer with a map`);
+}
+
+/** A newer map may have more nodes, and those a still newer one. Throws BUSY while a recovery has reached only some survivors. */
+export async function findSurvivors(
+  parts: SurveyParts,
+  lost: readonly NodeId[],
+): Promise<{ readonly map: ClusterMap; readonly nodeIds: readonly NodeId[] }> {
+  const maps = new Map<NodeId, ClusterMap>();
+  const silent = new Map<NodeId, unknown>();
+  let { map: newest } = await parts.client.map(parts.timeoutMs);
+  for (;;) {
+    const nodeIds = newest.nodes.map(({ id }) => id).filter((id) => !lost.includes(id));
+    const unasked = nodeIds.filter((id) => !maps.has(id) && !silent.has(id));
+    const ask = (id: NodeId): Promise<unknown> =>
+      mapOf(parts, id, newest).then(
+        (map) => maps.set(id, map),
+        (error: unknown) => silent.set(id, error),
+      );
+    await Promise.all(unasked.map(ask));
+    newest = [...maps.values()].sort((a, b) => b.epoch - a.epoch)[0] ?? newest;
+    if (unasked.length > 0) continue;
+    // A node that the newest map has removed need not answer.
+    for (const id of nodeIds) if (silent.has(id)) throw silent.get(id);
+    if (nodeIds.length === 0)
+      throw new RingraftError('BAD_REQUEST', '--lost names every node: restore a backup into a new cluster');
+    checkLevel(newest);
+    const behind = nodeIds.filter((id) => generationOf(maps.get(id) as ClusterMap) !== generationOf(newest));
+    if (behind.length > 0)
+      throw new RingraftError('BUSY', `${behind.join(', ')} has not heard of the last recovery yet`);
+    return { map: newest, nodeIds };
+  }
+}
+
+/** With `attempt`, the node must have stayed frozen for it. */
+export async function surveyNode(parts: SurveyParts, nodeId: NodeId, attempt?: string): Promise<Survivor> {
+  const replicas: SurveyedReplica[] = [];
+  for (;;) {
+    const from = (replicas.at(-1)?.shardId ?? -1) + 1;
+    const request = { op: 'recovery', step: 'replicas', from, ...(attempt === undefined ? {} : { attempt }) } as const;
+    const answer = await askSurvivor(parts, nodeId, request);
+    if (!('replicas' in answer)) throw new RingraftError('BAD_REQUEST', `${nodeId} did not answer with its replicas`);
+    for (const replica of answer.replicas) replicas.push(replica);
+    if (!answer.more) return { nodeId, incarnation: answer.incarnation, replicas };
+  }
+}

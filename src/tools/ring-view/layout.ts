@@ -1,0 +1,52 @@
+/** Which node holds which part of the ring: in a cluster that runs, or as a configuration has it. */
+import { highest, type NodeId } from '../../base/index.js';
+import type { ClusterConfig } from '../../protocol/config/index.js';
+import { equalArcs, type PlacedShard, type PlacementNode, place } from '../../protocol/ring/index.js';
+import type { ClusterMap } from '../../protocol/wire/index.js';
+
+export type Layout = {
+  readonly cluster: string;
+  readonly source: 'cluster' | 'configuration';
+  readonly replication: number;
+  readonly nodes: readonly PlacementNode[];
+  readonly shards: readonly PlacedShard[];
+  /** Nodes that still may hold a replica of a shard others are to have; shards without such are left out. */
+  readonly leaving: ReadonlyMap<number, readonly NodeId[]>;
+  /** Where the shard that keeps the map is; undefined: not known. */
+  readonly system: readonly NodeId[] | undefined;
+};
+
+export function layoutOfMap({ cluster, nodes, shards, system }: ClusterMap): Layout {
+  return {
+    leaving: new Map(shards.filter(({ leaving }) => leaving.length > 0).map(({ id, leaving }) => [id, leaving])),
+    system: system.replicas.map(({ nodeId }) => nodeId),
+    cluster,
+    source: 'cluster',
+    replication: highest(
+      shards.map(({ replicas }) => replicas.length),
+      0,
+    ),
+    nodes,
+    shards: shards.map(({ id, arcStart, arcEnd, replicas }) => ({
+      shardId: id,
+      start: arcStart,
+      end: arcEnd,
+      replicas: replicas.map(({ nodeId }) => nodeId),
+    })),
+  };
+}
+
+/** What a fresh cluster begins with. Wants `initHash` first. */
+export function layoutOfConfig({ cluster, nodes, shards, replication }: ClusterConfig): Layout {
+  const arcs = equalArcs(shards);
+  const { replicas } = place(arcs, nodes, replication);
+  return {
+    leaving: new Map(),
+    system: undefined,
+    cluster,
+    source: 'configuration',
+    replication,
+    nodes,
+    shards: arcs.map((arc, at) => ({ ...arc, replicas: replicas[at] as readonly NodeId[] })),
+  };
+}

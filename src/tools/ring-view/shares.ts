@@ -1,0 +1,35 @@
+/** Each node's part of the ring and of the replicas: what it should have by its weight, and what it has. */
+import type { NodeId } from '../../base/index.js';
+import { fairShares, pointCount, ringSize } from '../../protocol/ring/index.js';
+import type { Layout } from './layout.js';
+
+export type NodeShare = {
+  readonly id: NodeId;
+  readonly zone: string;
+  readonly weight: number;
+  readonly virtualNodes: number;
+  /** 0 to 1, as `heldShare`. */
+  readonly wantedShare: number;
+  readonly heldShare: number;
+  readonly replicas: number;
+  readonly preferredLeaders: number;
+};
+
+export function sharesOf({ nodes, shards, replication }: Layout): readonly NodeShare[] {
+  const fair = fairShares(nodes, shards.length, replication);
+  const replicas = shards.reduce((sum, shard) => sum + shard.replicas.length, 0);
+  const copies = ringSize * (replicas / Math.max(1, shards.length));
+  return nodes.map(({ id, zone, weight }, at) => {
+    const held = shards.filter((shard) => shard.replicas.includes(id));
+    return {
+      id,
+      zone,
+      weight,
+      virtualNodes: pointCount(weight),
+      wantedShare: shards.length === 0 ? 0 : (fair[at] as number) / (shards.length * replication),
+      heldShare: replicas === 0 ? 0 : held.reduce((sum, { start, end }) => sum + end - start, 0) / copies,
+      replicas: held.length,
+      preferredLeaders: shards.filter((shard) => shard.replicas[0] === id).length,
+    };
+  });
+}

@@ -1,0 +1,85 @@
+/** Where the loss of one host or region would cost more than it should, in words. Pure. */
+import type { NodeId } from '../../base/index.js';
+import { counted } from '../../base/text/index.js';
+import { groupsOf, hostOf, regionsOf } from '../../protocol/ring/index.js';
+import type { ClusterMap, MapNode } from '../../protocol/wire/index.js';
+
+const shownNames = 5;
+/** Fewer cannot keep a majority outside each of them. */
+const minRegions = 3;
+
+function listed(names: readonly string[]): string {
+  const distinct = [...new Set(names)].sort();
+  const more = distinct.length - shownNames;
+  return `${distinct.slice(0, shownNames).join(', ')}${more > 0 ? ` and ${more} more` : ''}`;
+}
+
+/** The nodes of each shard, the system shard's among them. */
+function homesOf({ nodes, system, shards }: ClusterMap): readonly (readonly MapNode[])[] {
+  const byId = new Map<NodeId, MapNode>(nodes.map((node) => [node.id, node]));
+  return [system, ...shards].map(({ replicas }) => replicas.flatMap(({ nodeId }) => byId.get(nodeId) ?? []));
+}
+
+const isHalfOf = (some: readonly MapNode[], all: readonly MapNode[]): boolean => 2 * some.length >= all.length;
+
+function ofHosts(map: ClusterMap, up: readonly MapNode[]): readonly string[] {
+  const all = homesOf(map);
+  const crowded = all
+    .map((homes) => ({ homes, shared: groupsOf(homes, hostOf).filter(({ length }) => length > 1) }))
+    .filter(({ shared }) => shared.length > 0);
+  if (crowded.length === 0) return [];
+  const names = listed(crowded.flatMap(({ shared }) => shared.map(([node]) => node?.host as string)));
+  const isFatal = crowded.some(({ homes, shared }) => shared.some((nodes) => isHalfOf(nodes, homes)));
+  const hosts = new Set(up.map(hostOf)).size;
+  const why =
+    hosts < map.replication
+      ? `: ${map.replication} replicas need as many hosts, there ${hosts === 1 ? 'is' : 'are'} ${hosts}`
+      : '';
+  const cost = isFatal ? ', and stop when it is lost' : '';
+  return [`${crowded.length} of ${all.length} shards have several replicas on one host (${names})${cost}${why}`];
+}
+
+function ofRegions(map: ClusterMap, up: readonly MapNode[]): readonly string[] {
+  const unnamed = up.filter(({ region }) => region === undefined).map(({ id }) => id);
+  if (unnamed.length > 0 && unnamed.length < up.length) {
+    return [`replicas are not spread over regions while some nodes name none: ${listed(unnamed)}`];
+  }
+  if (
+    regionsOf(map.nodes.filter(({ condition, region }) => condition !== 'drained' && region !== undefined)).length === 0
+  )
+    return [];
+  const all = homesOf(map);
+  const holding = all.flatMap((homes) => {
+    const most = groupsOf(homes, ({ region }) => region).find((nodes) => isHalfOf(nodes, homes));
+    return most?.[0]?.region ?? [];
+  });
+  if (holding.length === 0) return [];
+  const regions = new Set(up.map(({ region }) => region)).size;
+  const why =
+    regions < minRegions || map.replication < minRegions
+      ? `: it takes ${minRegions} regions and as many replicas to bear that, and the cluster has ${counted(regions, 'region')} and ${counted(map.replication, 'replica')}`
+      : '';
+  return [
+    `${holding.length} of ${all.length} shards have their majority in one region (${listed(holding)}), and stop when it is lost${why}`,
+  ];
+}
+
+/** Hosts whose nodes do not agree on where they are. */
+function ofPlaces(up: readonly MapNode[]): readonly string[] {
+  const hosts = groupsOf(up, hostOf);
+  const torn = hosts.filter((nodes) => groupsOf(nodes, ({ region, zone }) => `${region} ${zone}`).length > 1);
+  if (torn.length === 0 || hosts.length === 1) return [];
+  const names = listed(torn.map(([node]) => node?.host as string));
+  return [`nodes of one host name different zones or regions (${names}): it counts as where its first node is`];
+}
+
+export function spreadWarnings(map: ClusterMap): readonly string[] {
+  const up = map.nodes.filter(({ condition }) => condition === 'up');
+  const absent = (map.settings.leaderRegions ?? []).filter((name) => map.nodes.every(({ region }) => region !== name));
+  return [
+    ...ofHosts(map, up),
+    ...ofRegions(map, up),
+    ...ofPlaces(up),
+    ...(absent.length === 0 ? [] : [`leaderRegions names ${listed(absent)}, where the cluster has no node`]),
+  ];
+}

@@ -1,0 +1,101 @@
+/** Files of a secured directory: secrets are never readable by others, not even while they are written. */
+import {
+  chmodSync,
+  chownSync,
+  existsSync,
+  mkdirSync,
+  readdirSync,
+  readFileSync,
+  realpathSync,
+  renameSync,
+  rmSync,
+  statSync,
+  writeFileSync,
+} from 'node:fs';
+import { join } from 'node:path';
+import { messageOf, RingraftError } from '../../base/index.js';
+
+const openMode = 0o644;
+const secretMode = 0o600;
+const directoryMode = 0o700;
+
+export class SecureFiles {
+  private readonly names: string[] = [];
+
+  constructor(readonly directory: string) {}
+
+  /** Those that were written, in order. */
+  get written(): readonly string[] {
+    return this.names;
+  }
+
+  pathOf(name: string): string {
+    return join(this.directory, name);
+  }
+
+  makeDirectory(): void {
+    mkdirSync(this.directory, { recursive: true, mode: directoryMode });
+    chmodSync(this.directory, directoryMode);
+  }
+
+  has(name: string): boolean {
+    return existsSync(this.pathOf(name));
+  }
+
+  isEmpty(): boolean {
+    try {
+      return readdirSync(this.directory).length === 0;
+    } catch (error) {
+      if ((error as NodeJS.ErrnoException).code === 'ENOENT') return true;
+      throw new RingraftError('CONFIG', `cannot use ${this.directory}: ${messageOf(error)}`, { cause: error });
+    }
+  }
+
+  read(name: string): string {
+    try {
+      return readFileSync(this.pathOf(name), 'utf8');
+    } catch (cause) {
+      throw new RingraftError('CONFIG', `cannot read ${this.pathOf(name)}: ${messageOf(cause)}`, { cause });
+    }
+  }
+
+  write(name: string, text: string): void {
+    this.replace(name, text, openMode);
+  }
+
+  writeSecret(name: string, text: string): void {
+    this.replace(name, text, secretMode);
+  }
+
+  remove(name: string): void {
+    rmSync(this.pathOf(name), { force: true });
+  }
+
+  /** Another text for a file that somebody may have linked to or given away: its place, mode and owner stay. */
+  rewrite(name: string, text: string): void {
+    const path = realpathSync(this.pathOf(name));
+    const temporary = `${path}.new`;
+    const { mode, uid, gid } = statSync(path);
+    rmSync(temporary, { force: true });
+    try {
+      writeFileSync(temporary, text, { mode: secretMode, flag: 'wx' });
+      const own = statSync(temporary);
+      if (own.uid !== uid || own.gid !== gid) chownSync(temporary, uid, gid);
+      chmodSync(temporary, mode & 0o7777);
+      renameSync(temporary, path);
+    } catch (error) {
+      rmSync(temporary, { force: true });
+      throw error;
+    }
+    this.names.push(name);
+  }
+
+  private replace(name: string, text: string, mode: number): void {
+    const path = this.pathOf(name);
+    const temporary = `${path}.new`;
+    rmSync(temporary, { force: true });
+    writeFileSync(temporary, text, { mode, flag: 'wx' });
+    renameSync(temporary, path);
+    this.names.push(name);
+  }
+}

@@ -1,0 +1,216 @@
+/**
+ * Replaces the permissions that an earlier version wrote into `nats-server.conf` with those of this version.
+ *
+ * Invariants:
+ * 1. Only the lists of the cluster's own users change: missing subjects are added, and the wildcards of earlier versions are removed.
+ *    Subjects that the operator added stay, and so does every other character of the file.
+ * 2. The file is there as a whole at every moment, with the mode and owner that it had.
+ */
+import { append, assert, messageOf, RingraftError } from '../../base/index.js';
+import { isCovered } from './covering.js';
+import { fileNames, jetstreamDomainIn, permissionsOf, seedFileOf } from './directory.js';
+import { SecureFiles } from './files.js';
+import {
+  applicationUser,
+  bucketOfDomainWildcard,
+  inboxPrefixOf,
+  isRetired,
+  type Permissions,
+  type UserName,
+} from './permissions.js';
+import { type ConfigMap, type ConfigValue, entryOf, mapsIn, readServerConfig } from './server-config-reader.js';
+import { readSecurityState, type SecurityState } from './state.js';
+import { publicKeyOf } from './user-keys.js';
+
+export type RefreshedUser = {
+  readonly name: UserName;
+  readonly added: Permissions;
+  readonly removed: Permissions;
+  /** Why it may still lack something; undefined: it has all that this version gives. */
+  readonly problem: string | undefined;
+};
+
+export type Refreshed = {
+  readonly directory: string;
+  readonly state: SecurityState;
+  /** Those that were written: none, or nats-server.conf. */
+  readonly files: readonly string[];
+  readonly users: readonly RefreshedUser[];
+  /** Wildcards that allow writes to every bucket and are still in the file: in a variable, or where the operator put them. */
+  readonly unsafeSubjects: readonly string[];
+};
+
+/** `text` replaces the characters from `at` to before `to`; without `to` it is inserted. */
+type Edit = { readonly at: number; readonly to?: number; readonly text: string };
+type Direction = keyof Permissions;
+
+/** As nats-server calls them (its server/opts.go). */
+const names = {
+  permissions: ['permissions', 'permission', 'authorization'],
+  publish: ['publish', 'pub', 'import'],
+  subscribe: ['subscribe', 'sub', 'export'],
+} as const;
+
+const quoted = (subject: string): string => JSON.stringify(subject);
+
+/** The lists of one user; undefined: nats-server limits it in nothing. */
+function allowedTo(user: ConfigMap, direction: Direction): ConfigValue | undefined {
+  const permissions = entryOf(user, ...names.permissions);
+  if (permissions?.type !== 'map') return permissions;
+  const given = entryOf(permissions, ...names[direction]);
+  return given?.type === 'map' ? entryOf(given, 'allow') : given;
+}
+
+const textsIn = (value: ConfigValue | undefined): readonly string[] => {
+  if (value === undefined || value.type === 'map') return [];
+  if (value.type === 'list') return value.items.flatMap(textsIn);
+  return value.isVariable ? [] : [value.text];
+};
+
+/** By its key. Where the seed was handed out and is here no more: the one user that listens to its inbox. */
+function userIn(config: ConfigMap, name: UserName, files: SecureFiles): ConfigMap | undefined {
+  const maps = mapsIn(config);
+  if (files.has(seedFileOf(name))) {
+    const publicKey = publicKeyOf(files.read(seedFileOf(name)), files.pathOf(seedFileOf(name)));
+    return maps.find((map) => textsIn(entryOf(map, 'nkey')).includes(publicKey));
+  }
+  const inbox = `${inboxPrefixOf(name)}.>`;
+  const listeners = maps.filter((map) => textsIn(allowedTo(map, 'subscribe')).includes(inbox));
+  return listeners.length === 1 ? listeners[0] : undefined;
+}
+
+/** In the manner of the list: each in a line of its own where that is how it ends. */
+function insertionInto(source: string, list: ConfigValue, subjects: readonly string[]): readonly Edit[] {
+  if (list.type === 'text') {
+    const more = subjects.map((subject) => `, ${quoted(subject)}`).join('');
+    return [
+      { at: list.from, text: '[' },
+      { at: list.to, text: `${more}]` },
+    ];
+  }
+  const end = list.to - 1;
+  const lineStart = source.lastIndexOf('\n', end - 1) + 1;
+  const before = source.slice(lineStart, end);
+  if (lineStart > list.from && before.trim() === '') {
+    const indent = `${before}  `;
+    return [{ at: lineStart, text: subjects.map((subject) => `${indent}${quoted(subject)}\n`).join('') }];
+  }
+  const isFollowing = !/[[,]\s*$/.test(before);
+  return [{ at: end, text: `${isFollowing ? ', ' : ''}${subjects.map(quoted).join(', ')}` }];
+}
+
+/** Removes an item of a list with its separator, or its whole line if nothing else is on it. */
+function removalOf(source: string, { from, to }: ConfigValue): Edit {
+  const lineStart = source.lastIndexOf('\n', from) + 1;
+  const [after = '', lineEnd] = /^[ \t]*,?[ \t]*(\r?\n)?/.exec(source.slice(to)) ?? [];
+  const isAlone = lineEnd !== undefined && source.slice(lineStart, from).trim() === '';
+  if (isAlone) return { at: lineStart, to: to + after.length, text: '' };
+  return { at: from, to: to + after.length, text: lineEnd ?? '' };
+}
+
+function edited(source: string, edits: readonly Edit[]): string {
+  let text = source;
+  for (const { at, to = at, text: replacement } of edits.toSorted((a, b) => b.at - a.at)) {
+    text = text.slice(0, at) + replacement + text.slice(to);
+  }
+  return text;
+}
+
+type Retirement = { readonly name: UserName; readonly subjects: readonly string[]; readonly edits: readonly Edit[] };
+
+function retirementsIn(source: string, state: SecurityState, files: SecureFiles): readonly Retirement[] {
+  const config = readServerConfig(source, files.pathOf(fileNames.server));
+  return state.applications.flatMap((application) => {
+    const name = applicationUser(application.name);
+    const user = userIn(config, name, files);
+    const list = user === undefined ? undefined : allowedTo(user, 'publish');
+    if (list === undefined) return [];
+    const items = list.type === 'list' ? list.items : [list];
+    const retired = items.filter((item) => textsIn(item).some((subject) => isRetired(subject, application, state)));
+    const edits = retired.map((item) =>
+      item === list ? { at: item.from, to: item.to, text: '[]' } : removalOf(source, item),
+    );
+    return [{ name, subjects: retired.flatMap(textsIn), edits }];
+  });
+}
+
+/** Anywhere in the file, but for lists of denied subjects. */
+function unsafeSubjectsIn(config: ConfigMap): readonly string[] {
+  const entries = mapsIn(config).flatMap((map) => map.entries);
+  const subjects = entries.flatMap(([name, value]) => (name.toLowerCase() === 'deny' ? [] : textsIn(value)));
+  return [...new Set(subjects.filter((subject) => bucketOfDomainWildcard(subject) !== undefined))];
+}
+
+const missingIn = (list: ConfigValue, wanted: readonly string[]): readonly string[] => {
+  const there = textsIn(list);
+  return wanted.filter((subject) => !there.some((pattern) => isCovered(subject, pattern)));
+};
+
+type Found = { readonly user: Omit<RefreshedUser, 'removed'>; readonly insertions: readonly Edit[] };
+
+function refreshUser(source: string, entry: ConfigMap | undefined, name: UserName, wanted: Permissions): Found {
+  const added: Record<Direction, readonly string[]> = { publish: [], subscribe: [] };
+  const insertions: Edit[] = [];
+  let problem = entry === undefined ? `${fileNames.server} has no user with the key of ${seedFileOf(name)}` : undefined;
+  for (const direction of ['publish', 'subscribe'] as const) {
+    const list = entry === undefined ? undefined : allowedTo(entry, direction);
+    if (list === undefined) continue;
+    const missing = missingIn(list, wanted[direction]);
+    if (missing.length === 0) continue;
+    if (list.type === 'map' || (list.type === 'text' && list.isVariable)) {
+      problem = `what it may ${direction} is no list there; it lacks ${missing.join(' ')}`;
+      continue;
+    }
+    added[direction] = missing;
+    append(insertions, insertionInto(source, list, missing));
+  }
+  return { user: { name, added, problem }, insertions };
+}
+
+const hasChanged = ({ added, removed }: RefreshedUser): boolean =>
+  added.publish.length + added.subscribe.length + removed.publish.length > 0;
+
+/** CONFIG when the directory is none that was secured, or its files cannot be read or written: then nothing has changed. */
+export function refreshSecureDirectory(directory: string): Refreshed {
+  const files = new SecureFiles(directory);
+  const state = readSecurityState(directory);
+  const domain = jetstreamDomainIn(files);
+  const path = files.pathOf(fileNames.server);
+  const source = files.read(fileNames.server);
+  const refresh = (text: string): readonly Found[] => {
+    const config = readServerConfig(text, path);
+    return permissionsOf(state, domain).map(({ name, permissions }) =>
+      refreshUser(text, userIn(config, name, files), name, permissions),
+    );
+  };
+  // The wildcards go first: they cover the subjects that replace them.
+  const retirements = retirementsIn(source, state, files);
+  const narrowed = edited(
+    source,
+    retirements.flatMap(({ edits }) => edits),
+  );
+  const found = refresh(narrowed);
+  const text = edited(
+    narrowed,
+    found.flatMap(({ insertions }) => insertions),
+  );
+  const users = found.map(({ user }) => {
+    const publish = retirements.find(({ name }) => name === user.name)?.subjects ?? [];
+    return { ...user, removed: { publish, subscribe: [] } };
+  });
+  if (text !== source) {
+    assert(
+      refresh(text).every((each) => each.insertions.length === 0),
+      'the rights that were added are there',
+    );
+    try {
+      files.rewrite(fileNames.server, text);
+    } catch (cause) {
+      const outdated = users.filter(hasChanged).map(({ name }) => name);
+      const what = `cannot write ${path}, nothing was changed, and rights are outdated or missing for ${outdated.join(', ')}`;
+      throw new RingraftError('CONFIG', `${what}: ${messageOf(cause)}`, { cause });
+    }
+  }
+  const unsafeSubjects = unsafeSubjectsIn(readServerConfig(text, path));
+  return { directory, state, files: files.written, users, unsafeSubjects };
+}

@@ -1,0 +1,116 @@
+/**
+ * Where things stand in a configuration of nats-server, so that one of them can be changed and all else stays, comments and
+ * layout too. Pure. Takes whatever nats-server takes (its conf/lex.go), and some that it does not.
+ */
+import { RingraftError } from '../../base/index.js';
+
+/** Offsets are those of its first character and of the one behind its last. */
+type Place = { readonly from: number; readonly to: number };
+/** `isVariable`: `$NAME`, whose value stands elsewhere. */
+export type ConfigText = Place & { readonly type: 'text'; readonly text: string; readonly isVariable: boolean };
+export type ConfigList = Place & { readonly type: 'list'; readonly items: readonly ConfigValue[] };
+export type ConfigMap = Place & { readonly type: 'map'; readonly entries: readonly (readonly [string, ConfigValue])[] };
+export type ConfigValue = ConfigText | ConfigList | ConfigMap;
+
+/** nats-server takes names in any case, and of a name that is there twice the last. */
+export const entryOf = ({ entries }: ConfigMap, ...names: readonly string[]): ConfigValue | undefined =>
+  entries.findLast(([name]) => names.includes(name.toLowerCase()))?.[1];
+
+const escapes: Readonly<Record<string, string>> = { t: '\t', n: '\n', r: '\r' };
+
+const unescaped = (text: string): string =>
+  text.replaceAll(/\\(?:x([0-9a-fA-F]{2})|(.))/g, (_, hex: string | undefined, single: string) =>
+    hex === undefined ? (escapes[single] ?? single) : String.fromCharCode(Number.parseInt(hex, 16)),
+  );
+
+class Reader {
+  private at = 0;
+
+  constructor(
+    private readonly source: string,
+    private readonly path: string,
+  ) {}
+
+  /** The whole file is a map without braces. */
+  whole(): ConfigMap {
+    return { type: 'map', from: 0, to: this.source.length, entries: this.entries(undefined) };
+  }
+
+  private unfinished(from: number): RingraftError {
+    const line = this.source.slice(0, from).split('\n').length;
+    const what = 'half written, or no configuration of nats-server';
+    return new RingraftError('CONFIG', `${this.path} is ${what}: what begins in line ${line} has no end`);
+  }
+
+  /** What the expression finds here, and goes behind it. */
+  private take(expression: RegExp): RegExpExecArray | undefined {
+    expression.lastIndex = this.at;
+    const found = expression.exec(this.source);
+    if (found !== null) this.at = expression.lastIndex;
+    return found ?? undefined;
+  }
+
+  private skip(): void {
+    this.take(/(?:[\s,;]+|#.*|\/\/.*)*/y);
+  }
+
+  private entries(from: number | undefined): ConfigMap['entries'] {
+    const found: (readonly [string, ConfigValue])[] = [];
+    for (;;) {
+      this.skip();
+      if (this.at >= this.source.length) {
+        if (from !== undefined) throw this.unfinished(from);
+        return found;
+      }
+      // A file may have braces around it all.
+      const brace = this.take(/[{}]/y)?.[0];
+      if (brace === '}' && from !== undefined) return found;
+      if (brace !== undefined) continue;
+      const [, double, single, bare] = this.take(/"([^"]*)"|'([^']*)'|([^\s:=]+)/y) ?? [];
+      const name = double ?? single ?? bare;
+      if (name === undefined) throw this.unfinished(this.at);
+      this.take(/\s*[:=]?\s*/y);
+      found.push([name, this.value()]);
+    }
+  }
+
+  private items(from: number): readonly ConfigValue[] {
+    const found: ConfigValue[] = [];
+    for (;;) {
+      this.skip();
+      if (this.at >= this.source.length) throw this.unfinished(from);
+      if (this.take(/\]/y) !== undefined) return found;
+      found.push(this.value());
+    }
+  }
+
+  private value(): ConfigValue {
+    const from = this.at;
+    const start = this.take(/[[{]/y)?.[0];
+    if (start === '[') return { type: 'list', items: this.items(from), from, to: this.at };
+    if (start === '{') return { type: 'map', entries: this.entries(from), from, to: this.at };
+    return { type: 'text', ...this.text(from), from, to: this.at };
+  }
+
+  private text(from: number): Pick<ConfigText, 'text' | 'isVariable'> {
+    const quoted = this.take(/"((?:[^"\\]|\\.)*)"|'([^']*)'|\((.*?)\n\)(?=\n|$)/sy);
+    if (quoted !== undefined) {
+      const [, double, single, block] = quoted;
+      return { text: double === undefined ? ((single ?? block) as string) : unescaped(double), isVariable: false };
+    }
+    if (/["'(]/.test(this.source.charAt(from))) throw this.unfinished(from);
+    const bare = this.take(/[^\s,;\]}]+/y)?.[0] ?? '';
+    if (bare === '') throw this.unfinished(from);
+    return { text: unescaped(bare), isVariable: bare.startsWith('$') };
+  }
+}
+
+/** CONFIG, with the line, where the file ends too early. */
+export const readServerConfig = (source: string, path: string): ConfigMap => new Reader(source, path).whole();
+
+/** All maps in a value, itself too. */
+export function mapsIn(value: ConfigValue): readonly ConfigMap[] {
+  if (value.type === 'text') return [];
+  if (value.type === 'list') return value.items.flatMap(mapsIn);
+  return [value, ...value.entries.flatMap(([, each]) => mapsIn(each))];
+}

@@ -1,0 +1,27 @@
+/** The same again every second, until Ctrl-C: on a terminal in place of what was shown before, elsewhere below it. */
+import { type Clock, pauseUnlessAborted } from '../../base/index.js';
+import { trusted } from './guard.js';
+import { type Io, write } from './io.js';
+
+export const refreshMs = 1000;
+
+/** `next` gives what is printed; with `isDated` the time stands before it. */
+export async function repeat(
+  { io, clock }: { readonly io: Io; readonly clock: Clock },
+  next: () => Promise<string>,
+  { isDated }: { readonly isDated: boolean },
+): Promise<void> {
+  for (let isFirst = true; !io.signal.aborted; isFirst = false) {
+    const text = await next();
+    await write(io.out, isDated ? inPlace(text, isFirst, io.out, clock) : text);
+    await pauseUnlessAborted(clock, refreshMs, io.signal);
+  }
+}
+
+/** Without a flicker: each line is written over the one that stood there. */
+function inPlace(text: string, isFirst: boolean, out: Io['out'], clock: Clock): string {
+  const dated = `${new Date(clock.wallMs()).toTimeString().slice(0, 8)}  ${text}`;
+  if (out.isTTY !== true) return isFirst ? dated : `\n${dated}`;
+  const control = (code: string): string => trusted(out, `\x1b[${code}`);
+  return `${isFirst ? control('2J') : ''}${control('H')}${dated.replaceAll('\n', `${control('K')}\n`)}${control('J')}`;
+}

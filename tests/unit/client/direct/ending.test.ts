@@ -1,0 +1,52 @@
+/** Goal: a client that is closed tells other shards first what its transactions came to, and does not wait for those that nobody reaches. */
+import test from '#ava';
+import { isRingraftError } from '../../../../src/base/index.js';
+import { Ending } from '../../../../src/client/direct/ending.js';
+import { VirtualClock } from '../../../support/virtual-clock.js';
+
+function start(...endings: readonly Promise<void>[]) {
+  const clock = new VirtualClock();
+  const seen: string[] = [];
+  const isOpen = (): boolean => {
+    try {
+      ending.checkOpen();
+      return true;
+    } catch (error) {
+      return !isRingraftError(error, 'CLOSED');
+    }
+  };
+  const ending = new Ending({
+    clock,
+    endings: () => new Set(endings),
+    stop: () => void seen.push(`stopped at ${clock.nowMs()}`),
+    bus: undefined,
+  });
+  return { clock, seen, ending, isOpen };
+}
+
+test('without transactions it ends at once', async (t) => {
+  const { seen, ending, isOpen } = start();
+  const closed = ending.close();
+  t.false(isOpen());
+  t.is(seen.length, 1);
+  await closed;
+});
+
+test('what transactions have to tell goes first, and is let through', async (t) => {
+  let tell: () => void = () => {};
+  const { clock, seen, ending, isOpen } = start(new Promise((resolve) => (tell = resolve)));
+  const closed = ending.close();
+  t.true(isOpen());
+  t.deepEqual(seen, []);
+  clock.after(5, tell);
+  await clock.until(closed);
+  t.deepEqual(seen, ['stopped at 5']);
+  t.false(isOpen());
+  t.is(ending.close(), closed);
+});
+
+test('shards that cannot be reached are not waited for', async (t) => {
+  const { clock, seen, ending } = start(new Promise(() => {}));
+  await clock.until(ending.close());
+  t.deepEqual(seen, ['stopped at 300']);
+});

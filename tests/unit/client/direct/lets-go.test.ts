@@ -1,0 +1,40 @@
+/** Goal: what an operation was given, and what came back, is free once the caller lets go of it, however little follows. */
+import test from '#ava';
+import { type Fixture, startFixture } from '../../../support/client-fixture.js';
+import { countHeld } from '../../../support/reachable.js';
+
+async function writeBatch({ client, clock }: Fixture, fill: number): Promise<WeakRef<object>[]> {
+  const pairs = Array.from({ length: 5 }, (_, at) => [`k${at}`, Buffer.alloc(100, fill)] as const);
+  const settled = await clock.until(client.putMany('default', pairs));
+  if (settled.some(({ ok }) => !ok)) throw new Error('a write failed');
+  return [new WeakRef(pairs), ...pairs.map(([, value]) => new WeakRef(value))];
+}
+
+test('a client keeps none of the batches it has written', async (t) => {
+  const fixture = await startFixture();
+  const written: WeakRef<object>[] = [];
+  for (let batch = 0; batch < 20; batch++) written.push(...(await writeBatch(fixture, batch)));
+  t.is(await countHeld(written), 0);
+  await fixture.client.close();
+});
+
+/** The answers to reads of level `one`, of which the first replica asked lets every other one go unanswered. */
+async function readWithSilences({ client, clock, cluster }: Fixture, count: number): Promise<WeakRef<object>[]> {
+  await clock.until(client.put('default', 'k', 'v'));
+  let asked = 0;
+  cluster.script = () => (asked++ % 2 === 0 ? 'lost' : undefined);
+  const answers: WeakRef<object>[] = [];
+  for (let at = 0; at < count; at++) {
+    const found = await clock.until(client.get('default', 'k', { consistency: 'one' }));
+    if (found === undefined) throw new Error('the key is there');
+    answers.push(new WeakRef(found.value));
+  }
+  return answers;
+}
+
+test('a client keeps no answer because another replica owes one', async (t) => {
+  const fixture = await startFixture();
+  const answers = await readWithSilences(fixture, 20);
+  t.is(await countHeld(answers), 0);
+  await fixture.client.close();
+});

@@ -1,0 +1,239 @@
+/**
+ * Goal: what callers get of leaderless buckets, whichever client they have; who is asked, and who next when a node does not answer.
+ * Method: fake nodes that share one memory, on a virtual clock.
+ */
+import test from '#ava';
+import { type Clock, type NodeId, type RingraftError, seededRandom } from '../../../../src/base/index.js';
+import { connectRequests } from '../../../../src/client/api/index.js';
+import type { KeyClient } from '../../../../src/client/direct/index.js';
+import { decodeMergeRequest, encodeMergeFacts } from '../../../../src/protocol/wire/index.js';
+import { type Fixture, rejection, startFixture } from '../../../support/client-fixture.js';
+import { refusal, result } from '../../../support/fake-cluster.js';
+import { FakeMerging } from '../../../support/fake-merging.js';
+import type { LocalBus } from '../../../support/local-bus.js';
+import { mergingChecks } from '../../../support/merging-checks.js';
+import { startServiceFixture } from '../../../support/service-fixture.js';
+
+/** NATS lets the application name keys in subjects alone. */
+function holdToKeys(bus: LocalBus, clock: Clock): void {
+  bus.filter = ({ subject }) => {
+    const [prefix, , , key] = subject.split('.');
+    if (prefix !== 'kv' || key !== undefined) return true;
+    clock.after(1, () => bus.refuseUser(subject));
+    return false;
+  };
+}
+
+for (const [title, check] of Object.entries(mergingChecks)) {
+  for (const door of ['of administrators', 'of applications', 'of applications held to keys']) {
+    test(`client ${door}: ${title}`, async (t) => {
+      const fixture = await startServiceFixture();
+      const { bus, clock, cluster } = fixture;
+      new FakeMerging(cluster);
+      const client: KeyClient =
+        door === 'of administrators'
+          ? fixture.client
+          : connectRequests(bus, { prefix: 'kv', clock, random: seededRandom(7) });
+      if (door.endsWith('keys')) holdToKeys(bus, clock);
+      await t.notThrowsAsync(clock.until(check(client, 'own.'), 600_000));
+    });
+  }
+}
+
+/** One shard of `n1`, `n2` and `n3`, led by `n1`, in a cluster of five nodes. */
+async function oneShard(timeoutMs = 5000): Promise<Fixture> {
+  const fixture = await startFixture({ shards: 1, nodes: 5, timeoutMs });
+  const { cluster, client, clock } = fixture;
+  new FakeMerging(cluster);
+  cluster.map = {
+    ...cluster.map,
+    shards: cluster.map.shards.map((shard) => ({ ...shard, replicas: shard.replicas.slice(0, 3) })),
+  };
+  await clock.until(client.map());
+  return fixture;
+}
+
+const nodesAsked = ({ cluster }: Fixture): readonly NodeId[] =>
+  cluster.batches.filter(({ batch }) => batch.operations.length > 0).map(({ node }) => node);
+
+const stop = ({ cluster }: Fixture, ...nodes: readonly string[]): void => {
+  for (const node of cluster.nodes) if (nodes.includes(node)) cluster.stop(node);
+};
+
+test('the node that leads the shard is asked first, then its other replicas, then any node', async (t) => {
+  const fixture = await oneShard();
+  const { clock, client } = fixture;
+  await clock.until(Promise.all(['k', 'l', 'm'].map((key) => client.put('siblings', key, 'v'))));
+  t.deepEqual(nodesAsked(fixture), ['n1']);
+  stop(fixture, 'n1');
+  await clock.until(client.put('siblings', 'k', 'v'));
+  t.true(['n2', 'n3'].includes(nodesAsked(fixture).at(-1) ?? ''));
+  stop(fixture, 'n2', 'n3');
+  const beganMs = clock.nowMs();
+  await clock.until(client.put('siblings', 'k', 'v'));
+  t.true(['n4', 'n5'].includes(nodesAsked(fixture).at(-1) ?? ''));
+  t.true(clock.nowMs() - beganMs < 100, 'nobody waits where nobody listens');
+  t.is((await clock.until(client.get('siblings', 'k')))?.value.toString(), 'v');
+});
+
+test('a write says when it is given up, by the clock of the node that is asked', async (t) => {
+  const fixture = await oneShard();
+  const { clock, client, cluster } = fixture;
+  const { script } = cluster;
+  cluster.script = (operation, node) => (node === 'n1' ? 'lost' : script(operation, node));
+  const sentMs = clock.wallMs();
+  await clock.until(client.put('siblings', 'k', 'v'));
+  const [first, second] = cluster.batches.filter(({ batch }) => batch.operations.length > 0);
+  const [firstMs = 0, secondMs = 0] = [first?.batch.notAfterMs, second?.batch.notAfterMs];
+  t.true(firstMs > sentMs);
+  t.true(secondMs - firstMs >= firstMs - sentMs, 'the second is sent when the first is given up, not before');
+  cluster.script = script;
+  await clock.until(client.put('default', 'k', 'v'));
+  t.is(cluster.batches.at(-1)?.batch.notAfterMs, 0, 'where a leader knows it again it may come late');
+});
+
+test('that no copy is in reach is the answer of a read only where no other node knows better', async (t) => {
+  const fixture = await oneShard();
+  const { clock, client, cluster } = fixture;
+  const { script } = cluster;
+  await clock.until(client.put('siblings', 'k', 'v'));
+  const facts = { values: [], copies: 0, isQuorumMissed: true, isOverlapping: false };
+  const merged = encodeMergeFacts({ ...facts, context: Buffer.alloc(1) });
+  const isApart = (node: NodeId): boolean => node === 'n1' || node === 'n4';
+  cluster.script = (operation, node) =>
+    isApart(node) ? refusal(operation.requestId, 'NO_QUORUM', { merged }) : script(operation, node);
+  t.is((await clock.until(client.get('siblings', 'k')))?.value.toString(), 'v');
+  stop(fixture, 'n2', 'n3', 'n5');
+  const { item, copies, quorum } = await clock.until(client.lookUp('siblings', 'k'));
+  t.deepEqual([item, copies, quorum], [undefined, 0, 'missed']);
+});
+
+test('nodes that say nothing are passed over, and not asked first for a while', async (t) => {
+  const fixture = await oneShard();
+  const { clock, cluster, client } = fixture;
+  const { script } = cluster;
+  const silent = ['n1', 'n2', 'n3'];
+  cluster.script = (operation, node) => (silent.includes(node) ? 'lost' : script(operation, node));
+  await clock.until(client.put('siblings', 'k', 'v'));
+  t.deepEqual([...nodesAsked(fixture).slice(0, 3)].sort(), silent);
+  const asked = cluster.batches.length;
+  await clock.until(client.put('siblings', 'k', 'v'));
+  t.false(
+    nodesAsked(fixture)
+      .slice(asked)
+      .some((node) => silent.includes(node)),
+  );
+});
+
+test('one operation finds out whether a silent node is back, and the others do not wait for it', async (t) => {
+  const fixture = await oneShard();
+  const { clock, cluster, client } = fixture;
+  const { script } = cluster;
+  cluster.script = (operation, node) => (node === 'n1' ? 'lost' : script(operation, node));
+  await clock.until(client.put('siblings', 'k', 'v'));
+  const askedOfFirst = (): number =>
+    cluster.batches.filter(({ node }) => node === 'n1').reduce((sum, { batch }) => sum + batch.operations.length, 0);
+  t.is(askedOfFirst(), 1);
+  await clock.advance(2100);
+  await clock.until(Promise.all(Array.from({ length: 50 }, (_, at) => client.put('siblings', `k${at}`, 'v'))));
+  t.is(askedOfFirst(), 2);
+  cluster.script = script;
+  await clock.advance(2100);
+  await clock.until(client.put('siblings', 'k', 'v'));
+  await clock.until(Promise.all(Array.from({ length: 50 }, (_, at) => client.put('siblings', `k${at}`, 'v'))));
+  t.is(askedOfFirst(), 53, 'it is back, and leads');
+});
+
+test('an increment that was sent and not answered is sent to nobody else', async (t) => {
+  const fixture = await oneShard(2000);
+  const { clock, cluster, client } = fixture;
+  cluster.script = () => 'lost';
+  const error = (await rejection(clock, client.incr('counter', 'n'))) as RingraftError;
+  t.like(error, { code: 'TIMEOUT', happened: 'unknown' });
+  t.deepEqual(nodesAsked(fixture), ['n1']);
+});
+
+test('an increment is sent on where it is certain that nobody has it', async (t) => {
+  const fixture = await oneShard();
+  const { clock, cluster, client } = fixture;
+  const { script } = cluster;
+  cluster.script = (operation, node) =>
+    node === 'n1' ? refusal(operation.requestId, 'CLOSED') : script(operation, node);
+  t.is((await clock.until(client.incr('counter', 'n', 3))).value, 3);
+  stop(fixture, 'n1', 'n2', 'n3');
+  t.is((await clock.until(client.incr('counter', 'n', 3))).value, 6);
+});
+
+test('an increment that a node may have counted ends with what that node says', async (t) => {
+  const fixture = await oneShard();
+  const { clock, cluster, client } = fixture;
+  cluster.script = ({ requestId }) => refusal(requestId, 'NO_QUORUM', { maybeHappened: true, message: 'one of two' });
+  const error = (await rejection(clock, client.incr('counter', 'n', 1, { strict: true }))) as RingraftError;
+  t.like(error, { code: 'NO_QUORUM', happened: 'unknown', message: 'one of two' });
+  t.is(nodesAsked(fixture).length, 1);
+});
+
+test('an increment outlives a new connection, and still goes nowhere else', async (t) => {
+  const fixture = await oneShard(1000);
+  const { bus, clock, cluster, client } = fixture;
+  cluster.script = () => 'lost';
+  const outcome = rejection(clock, client.incr('counter', 'n'));
+  await clock.advance(100);
+  bus.setConnected(false);
+  bus.setConnected(true);
+  t.like((await outcome) as RingraftError, { code: 'TIMEOUT', happened: 'unknown' });
+  t.is(nodesAsked(fixture).length, 1);
+});
+
+test('an answer says how many nodes have a write, and whether they are those that were asked for', async (t) => {
+  const { clock, cluster, client } = await oneShard();
+  t.like(await clock.until(client.put('siblings', 'k', 'v')), { revision: 0, copies: 2, quorum: 'met' });
+  const facts = { context: Buffer.of(1), values: [], copies: 1, isQuorumMissed: true, isOverlapping: false };
+  cluster.script = ({ requestId }) => result(requestId, { merged: encodeMergeFacts(facts) });
+  t.deepEqual(await clock.until(client.put('siblings', 'k', 'v')), {
+    ...{ revision: 0, context: 'AQ', copies: 1, quorum: 'missed' },
+  });
+});
+
+test('a value is no condition', async (t) => {
+  const { clock, client } = await oneShard();
+  const error = (await rejection(
+    clock,
+    client.put('siblings', 'k', 'v', { ifValue: Buffer.from('v') }),
+  )) as RingraftError;
+  t.is(error.message, 'ifValue is no condition of a leaderless bucket: give the context of a read');
+});
+
+test('where several nodes say that too few have a strict write, that is the outcome', async (t) => {
+  const fixture = await oneShard();
+  const { clock, cluster, client } = fixture;
+  const message = '1 of 2 replicas';
+  cluster.script = ({ requestId }) => refusal(requestId, 'NO_QUORUM', { maybeHappened: true, message });
+  const beganMs = clock.nowMs();
+  const error = (await rejection(clock, client.put('siblings', 'k', 'v', { strict: true }))) as RingraftError;
+  t.like(error, { code: 'NO_QUORUM', happened: 'unknown', message });
+  t.true(new Set(nodesAsked(fixture)).size >= 3);
+  t.true(clock.nowMs() - beganMs < 100);
+});
+
+test('options travel beside the operation, and a plain one has nothing beside it', async (t) => {
+  const { clock, cluster, client } = await oneShard();
+  const sent = (): Buffer => cluster.batches.at(-1)?.batch.operations[0]?.merging ?? Buffer.of(0);
+  await clock.until(client.put('siblings', 'k', 'v'));
+  t.is(sent().length, 0);
+  await clock.until(client.put('siblings', 'k', 'v', { writeQuorum: 3, strict: true, context: 'MQ' }));
+  const field = Buffer.alloc(0);
+  t.deepEqual(decodeMergeRequest(sent()), { field, context: Buffer.from('1'), quorum: 3, isStrict: true });
+  await clock.until(client.get('siblings', 'k', { consistency: 'one' }));
+  t.deepEqual(decodeMergeRequest(sent()), { field, context: undefined, quorum: 1, isStrict: undefined });
+  await clock.until(client.put('default', 'k', 'v'));
+  t.is(sent().length, 0);
+});
+
+test('writes of leaderless buckets take no number of this client', async (t) => {
+  const { clock, cluster, client } = await oneShard();
+  await clock.until(client.put('siblings', 'k', 'v'));
+  t.is(cluster.batches.at(-1)?.batch.operations[0]?.sequence, 0);
+  await clock.until(client.put('default', 'k', 'v'));
+  t.is(cluster.batches.at(-1)?.batch.operations[0]?.sequence, 1);
+});

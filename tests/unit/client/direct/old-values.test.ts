@@ -1,0 +1,61 @@
+/** Goal: a write that tells the old value leaves only for nodes that know it, and a retry gets the value again. */
+import test from '#ava';
+import { isRingraftError, levelFor } from '../../../../src/base/index.js';
+import { rejection, startFixture } from '../../../support/client-fixture.js';
+import type { FakeCluster } from '../../../support/fake-cluster.js';
+
+const raise = (cluster: FakeCluster, level: number): void => {
+  cluster.map = { ...cluster.map, epoch: cluster.map.epoch + 1, level };
+};
+
+test('a value that was removed comes again when the first answer was lost', async (t) => {
+  const { cluster, client, clock } = await startFixture();
+  raise(cluster, levelFor('oldValues'));
+  const { revision } = await clock.until(client.put('default', 'k', 'value'));
+  let asked = 0;
+  cluster.script = (operation) => {
+    if (operation.maxOldValueBytes === 0) return undefined;
+    t.is(operation.clientId.length, 8, 'an identity of its own');
+    return ++asked === 1 ? 'unanswered' : undefined;
+  };
+  t.deepEqual(await clock.until(client.getdel('default', 'k')), {
+    value: Buffer.from('value'),
+    revision: revision + 1,
+  });
+  t.true(asked > 1);
+  t.is(cluster.applied.length, 2, 'one put, one removal');
+  t.is(await clock.until(client.getdel('default', 'k')), undefined, 'and to nobody else');
+});
+
+test('while an old node may be there it does not happen, and the error says why', async (t) => {
+  const { cluster, client, clock } = await startFixture();
+  await clock.until(client.put('default', 'k', 'value'));
+  raise(cluster, levelFor('oldValues') - 1);
+  const error = await rejection(clock, client.getdel('default', 'k'));
+  t.true(isRingraftError(error, 'CONFIG') && error.happened === 'no');
+  t.regex(String(error), /feature level 4 is needed/);
+  const [settled] = await clock.until(client.batch('default', [{ op: 'getdel', key: 'k' }]));
+  t.true(settled?.ok === false && isRingraftError(settled.error, 'CONFIG'));
+  t.is((await clock.until(client.get('default', 'k')))?.value.toString(), 'value');
+});
+
+test('a value that no answer could carry stays where it is', async (t) => {
+  const { cluster, client, clock } = await startFixture({ maxPayloadBytes: 10_000 });
+  raise(cluster, levelFor('oldValues'));
+  await clock.until(client.put('default', 'k', 'x'.repeat(9000)));
+  cluster.script = (operation) => {
+    if (operation.maxOldValueBytes > 0) t.true(operation.maxOldValueBytes < 9000);
+    return undefined;
+  };
+  t.true(isRingraftError(await rejection(clock, client.getdel('default', 'k')), 'TOO_LARGE'));
+  const bounded = client.getdel('default', 'k', { maxOldValueBytes: 5 });
+  t.true(isRingraftError(await rejection(clock, bounded), 'TOO_LARGE'));
+  t.is((await clock.until(client.get('default', 'k')))?.value.length, 9000);
+});
+
+test('in a new cluster it waits for the level', async (t) => {
+  const { cluster, client, clock } = await startFixture();
+  await clock.until(client.put('default', 'k', 'value'));
+  clock.after(1500, () => raise(cluster, levelFor('oldValues')));
+  t.is((await clock.until(client.getdel('default', 'k')))?.value.toString(), 'value');
+});

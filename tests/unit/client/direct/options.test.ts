@@ -1,0 +1,290 @@
+/**
+ * Goal: an option that is misspelt, means nothing where it stands or is of another type is refused with the name that was
+ * meant, before anything is sent; what promises nothing less when it is left out is let through.
+ */
+import { createServer } from 'node:net';
+import test, { type ExecutionContext } from '#ava';
+import type { RingraftError } from '../../../../src/base/index.js';
+import { type BatchOperation, connectClient, type RingraftClient } from '../../../../src/client/direct/index.js';
+import { connectNats } from '../../../../src/protocol/transport/index.js';
+import { wrongNatsOption } from '../../../../src/protocol/transport/nats-options.js';
+import { rejection, startFixture } from '../../../support/client-fixture.js';
+import { LocalBus } from '../../../support/local-bus.js';
+import { VirtualClock } from '../../../support/virtual-clock.js';
+
+type Calls = Readonly<Record<string, (client: RingraftClient, options: never) => Promise<unknown>>>;
+
+const writes: Calls = {
+  put: (client, options) => client.put('default', 'k', 'v', options),
+  delete: (client, options) => client.delete('default', 'k', options),
+  incr: (client, options) => client.incr('default', 'n', 1, options),
+  append: (client, options) => client.append('default', 'k', 'v', options),
+  touch: (client, options) => client.touch('default', 'k', 1000, options),
+  putMany: (client, options) => client.putMany('default', [['k', 'v']], options),
+  deleteMany: (client, options) => client.deleteMany('default', ['k'], options),
+};
+const reads: Calls = {
+  get: (client, options) => client.get('default', 'k', options),
+  lookUp: (client, options) => client.lookUp('default', 'k', options),
+  exists: (client, options) => client.exists('default', 'k', options),
+  getMany: (client, options) => client.getMany('default', ['k'], options),
+};
+const scans: Calls = {
+  scan: (client, options) => client.scan('default', options)[Symbol.asyncIterator]().next(),
+  count: (client, options) => client.count('default', options),
+};
+
+/** Each call with each of the options is refused with that message, and no node hears of any. */
+async function refuses(t: ExecutionContext, calls: Calls, cases: readonly (readonly [unknown, string])[]) {
+  const { clock, cluster, client } = await startFixture();
+  for (const [name, call] of Object.entries(calls)) {
+    for (const [options, message] of cases) {
+      const error = (await rejection(clock, call(client, options as never))) as RingraftError;
+      t.like(error, { code: 'BAD_REQUEST', happened: 'no' }, name);
+      t.is(error.message, message, name);
+    }
+  }
+  t.is(cluster.batches.length, 0);
+}
+
+test('a misspelt option of a write is refused with the name that was meant', (t) =>
+  refuses(t, writes, [
+    [{ ifRevison: 1 }, 'unknown option ifRevison; did you mean ifRevision?'],
+    [{ revision: 1 }, 'unknown option revision; did you mean ifRevision?'],
+    [{ IFABSENT: true }, 'unknown option IFABSENT; did you mean ifAbsent?'],
+    [{ timeout: 5 }, 'unknown option timeout; did you mean timeoutMs (milliseconds)?'],
+  ]));
+
+test('a time to live without its unit is refused with the unit', (t) => {
+  const { append = () => Promise.resolve(), incr = append } = writes;
+  return refuses(t, { append, incr }, [
+    [{ ttl: '1h' }, 'unknown option ttl; did you mean ttlMs (milliseconds)?'],
+    [{ ttlMs: '1h' }, 'ttlMs is a number of milliseconds, not the text "1h"'],
+    [{ expires: 5 }, 'unknown option expires; known here: ifAbsent, ifRevision, ifValue, ttlMs, requestId, timeoutMs'],
+  ]);
+});
+
+test('only a put takes a lease', async (t) => {
+  const { put = () => Promise.resolve(), append = put } = writes;
+  await refuses(t, { put }, [
+    [{ lease: 5 }, 'lease is text or bytes, not 5'],
+    [{ leaseRevision: '1' }, 'leaseRevision is a number, not the text "1"'],
+  ]);
+  const known = 'ifAbsent, ifRevision, ifValue, ttlMs, requestId, timeoutMs, field, strict, context, writeQuorum';
+  await refuses(t, { append }, [[{ lease: '{a}/b' }, `unknown option lease; known here: ${known}`]]);
+});
+
+test('an option of a write with a value of another type is refused', (t) =>
+  refuses(t, writes, [
+    [{ ifRevision: '1' }, 'ifRevision is a number, not the text "1"'],
+    [{ ifRevision: null }, 'ifRevision is a number, not null'],
+    [{ ifAbsent: 'yes' }, 'ifAbsent is true or false, not the text "yes"'],
+    [{ ifAbsent: 1 }, 'ifAbsent is true or false, not 1'],
+    [{ ifValue: 'text' }, 'ifValue is bytes, such as Buffer.from("text"), not the text "text"'],
+    [{ requestId: 17 }, 'requestId is text, not 17'],
+    [{ timeoutMs: '5000' }, 'timeoutMs is a number of milliseconds, not the text "5000"'],
+    [3600, 'options are an object, not 3600'],
+    [null, 'options are an object, not null'],
+  ]));
+
+test('a deletion has no time to live', (t) => {
+  const { delete: one = () => Promise.resolve(), deleteMany = one } = writes;
+  return refuses(t, { one, deleteMany }, [[{ ttlMs: 5 }, 'ttlMs means nothing to a deletion']]);
+});
+
+test('a read takes no conditions, and levels that there are', (t) =>
+  refuses(t, reads, [
+    [{ ifRevision: 1 }, 'ifRevision means nothing to a read'],
+    [{ ttlMs: 1000 }, 'ttlMs means nothing to a read'],
+    [{ consistancy: 'one' }, 'unknown option consistancy; did you mean consistency?'],
+    [{ consistency: 'linearisable' }, 'unknown consistency linearisable; did you mean linearizable?'],
+    [{ maxStaleness: 5 }, 'unknown option maxStaleness; did you mean maxStalenessMs (milliseconds)?'],
+    [{ available: 'yes' }, 'available is true or false, not the text "yes"'],
+  ]));
+
+test('a misspelt bound does not become a scan of the whole bucket', (t) =>
+  refuses(t, scans, [
+    [{ prefx: Buffer.from('a') }, 'unknown option prefx; did you mean prefix?'],
+    [{ prefix: 'a' }, 'prefix is bytes, such as Buffer.from("text"), not the text "a"'],
+    [{ limit: '5' }, 'limit is a number, not the text "5"'],
+    [{ consistency: 'linearisable' }, 'unknown consistency linearisable; did you mean linearizable?'],
+    [{ consistency: 'one', maxStalenessMs: 5 }, 'maxStalenessMs means nothing to a scan'],
+    [{ stallTimeout: 5 }, 'unknown option stallTimeout; did you mean stallTimeoutMs (milliseconds)?'],
+  ]));
+
+test('conditions hold for every kind of write', async (t) => {
+  const { clock, cluster, client } = await startFixture();
+  for (const call of Object.values(writes)) {
+    await clock.until(call(client, { ifRevision: 7 } as never).catch(() => {}));
+    t.is(cluster.batches.at(-1)?.batch.operations[0]?.expectedRevision, 7);
+  }
+});
+
+test('options that are undefined, or that ask for less than there is, change nothing', async (t) => {
+  const { clock, client } = await startFixture();
+  const shared = { timeoutMs: 1000, consistency: 'lease', requestId: 'a', ifRevision: undefined, ttl: undefined };
+  for (const [name, call] of Object.entries({ ...writes, ...reads, ...scans })) {
+    await t.notThrowsAsync(clock.until(call(client, { ...shared, requestId: name } as never)), name);
+  }
+  await t.notThrowsAsync(clock.until(client.get('default', 'k', Object.create({ timeoutMs: 5 }))));
+});
+
+test('a misspelt option is found where it is inherited', async (t) => {
+  const { clock, client } = await startFixture();
+  const options = Object.create({ ifRevison: 1 }) as object;
+  t.like(await rejection(clock, client.put('default', 'k', 'v', options)), { code: 'BAD_REQUEST' });
+});
+
+test('touch takes the time to live before its options, and no other one in them', async (t) => {
+  const { clock, cluster, client } = await startFixture();
+  const error = await rejection(clock, client.touch('default', 'k', undefined, { ttlMs: 1000 }));
+  t.like(error, { code: 'BAD_REQUEST', message: 'touch takes ttlMs before its options, not in them' });
+  t.is(cluster.batches.length, 0);
+  await clock.until(client.touch('default', 'k', 1000, { ttlMs: 1000 }));
+  t.is(cluster.batches[0]?.batch.operations[0]?.ttlMs, 1000);
+});
+
+test('a grant takes its TTL before its options, and a batch has no options beside its operations', async (t) => {
+  const { clock, cluster, client } = await startFixture();
+  const calls: readonly (readonly [Promise<unknown>, RegExp])[] = [
+    [client.grant('default', '{a}', 1000, { ttlMs: 5 }), /^grant takes ttlMs before its options/],
+    [
+      client.batch('default', [{ op: 'delete', key: 'k' }], ...([{ ifRevision: 1 }] as never as [])),
+      /no option ifRevision$/,
+    ],
+    [client.batch('default', { op: 'delete', key: 'k' } as never), /^operations are a list, not an object$/],
+    [client.getTogether('default', ['k'], { field: 'f' } as never), /^unknown option field/],
+  ];
+  const errors = await Promise.all(calls.map(([call]) => rejection(clock, call)));
+  for (const [at, [, message]] of calls.entries()) t.regex((errors[at] as Error).message, message);
+  t.is(cluster.batches.length, 0);
+});
+
+test('keys and values are text or bytes', async (t) => {
+  const { clock, cluster, client } = await startFixture();
+  for (const wrong of [5, undefined, null, {}, [1, 2], new ArrayBuffer(2)]) {
+    const calls = [
+      client.get('default', wrong as never),
+      client.put('default', wrong as never, 'v'),
+      client.put('default', 'k', wrong as never),
+      client.append('default', 'k', wrong as never),
+      client.delete('default', wrong as never),
+    ];
+    for (const call of calls) {
+      t.like(await rejection(clock, call), { code: 'BAD_REQUEST', happened: 'no' }, String(wrong));
+    }
+    const [settled] = await clock.until(client.getMany('default', [wrong as never]));
+    t.like(settled, { ok: false, error: { code: 'BAD_REQUEST' } });
+  }
+  t.is(cluster.batches.length, 0);
+});
+
+test('the letters of a text are no list of keys, and neither is a pair of them a pair', async (t) => {
+  const { clock, cluster, client } = await startFixture();
+  const calls = [
+    () => client.deleteMany('default', 'ab' as never),
+    () => client.getMany('default', new Set() as never),
+  ];
+  for (const call of calls) {
+    t.like(await rejection(clock, call()), { code: 'BAD_REQUEST' });
+  }
+  const pairs = ['kv', ['k', 'v', { ifRevision: 1 }]] as never;
+  for (const settled of await clock.until(client.putMany('default', pairs))) {
+    t.like(settled, { ok: false, error: { code: 'BAD_REQUEST' } });
+  }
+  t.is(cluster.batches.length, 0);
+});
+
+test('an operation of a batch with a mistake fails alone', async (t) => {
+  const { clock, cluster, client } = await startFixture();
+  const wrong: readonly (readonly [unknown, RegExp])[] = [
+    [
+      { op: 'put', key: 'k', value: 'v', options: { ifRevison: 1 } },
+      /^unknown option ifRevison; did you mean ifRevision\?$/,
+    ],
+    [{ op: 'put', key: 'k', value: 'v', ifRevision: 1 }, /^ifRevision belongs into the options of the operation$/],
+    [{ op: 'put', key: 'k', value: 'v', option: {} }, /^unknown field option; did you mean options\?$/],
+    [{ op: 'put', key: 'k' }, /^a value is text or bytes, not undefined$/],
+    [{ op: 'touch', key: 'k', ttl: 5 }, /^unknown field ttl; /],
+    [{ op: 'incr', key: 'k', by: '5' }, /^by is a number, not the text "5"$/],
+    [{ op: 'delete', key: 'k', value: 'v' }, /^unknown field value; /],
+    [{ op: 'delete', key: 'k', options: { ttlMs: 5 } }, /^ttlMs means nothing to a deletion$/],
+    [{ op: 'get', key: 'k', options: { ifValue: Buffer.from('v') } }, /^ifValue means nothing to a read$/],
+    [{ op: 'putt', key: 'k', value: 'v' }, /^unknown operation putt; did you mean put\?$/],
+    [{ op: 'get', key: 'k', options: null }, /^options are an object, not null$/],
+    [null, /^an operation of a batch is an object$/],
+  ];
+  const right: BatchOperation = { op: 'put', key: 'right', value: 'v', options: { ifRevision: 0 } };
+  const outcomes = await clock.until(client.batch('default', [...wrong.map(([each]) => each as never), right]));
+  for (const [at, [, message]] of wrong.entries()) {
+    const outcome = outcomes[at];
+    t.like(outcome, { ok: false, error: { code: 'BAD_REQUEST', happened: 'no' } });
+    if (outcome?.ok === false) t.regex(outcome.error.message, message);
+  }
+  t.true(outcomes.at(-1)?.ok);
+  const sent = cluster.batches.flatMap(({ batch }) => batch.operations.map(({ key }) => key.toString()));
+  t.deepEqual(sent, ['right']);
+});
+
+test('what was written in a batch is read back with the same objects', async (t) => {
+  const { clock, client } = await startFixture();
+  const written = { key: 'k', value: 'v' } as const;
+  await clock.until(client.batch('default', [{ op: 'put', ...written }]));
+  const [found] = await clock.until(client.batch('default', [{ ...written, op: 'get' } as BatchOperation]));
+  t.like(found, { ok: true, result: { result: { value: Buffer.from('v') } } });
+});
+
+test('a client is not connected with options that it does not know, and closes a bus of its own', async (t) => {
+  const clock = new VirtualClock();
+  for (const [options, message] of [
+    [{ cluster: 'test', timeout: 5 }, /^unknown option timeout; did you mean timeoutMs \(milliseconds\)\?$/],
+    [{ cluster: 'test', timeoutMs: '5s' }, /^timeoutMs is a number of milliseconds, not the text "5s"$/],
+    [{ cluster: 'test', maxInflight: 5 }, /^unknown option maxInflight; did you mean maxInFlight\?$/],
+    [{ clutser: 'test' }, /^unknown option clutser; did you mean cluster\?$/],
+    [{}, /^the option cluster is missing$/],
+  ] as const) {
+    const bus = new LocalBus(clock);
+    const error = await rejection(clock, connectClient(bus, { ownsBus: true, ...options } as never));
+    t.like(error, { code: 'BAD_REQUEST' });
+    t.regex((error as Error).message, message);
+    t.true(bus.closed);
+  }
+});
+
+test('one object may hold the options of the connection and of the client', async (t) => {
+  const shared = { servers: ['nats://127.0.0.1'], name: 'test', cluster: 'test', timeoutMs: 500 };
+  t.is(wrongNatsOption(shared), undefined);
+  const clock = new VirtualClock();
+  const error = await rejection(clock, connectClient(new LocalBus(clock), { ...shared, clock }));
+  t.like(error, { code: 'UNREACHABLE' });
+});
+
+test('options of the connection to NATS are known, and no password stands in a message', (t) => {
+  const given = { servers: ['nats://127.0.0.1'], name: 'test' };
+  for (const [options, message] of [
+    [{ servers: undefined }, 'the option servers is missing'],
+    [{ pass: 'secret' }, 'unknown option pass; did you mean password?'],
+    [{ password: ['secret'] }, 'password is text, not object'],
+    [{ servers: 'nats://me:secret@127.0.0.1' }, 'servers is a list of addresses, not string'],
+    [{ timeoutMs: 5 }, 'unknown option timeoutMs; did you mean connectTimeoutMs (milliseconds)?'],
+    [{ tls: { cafile: 'ca.pem' } }, 'unknown option cafile; did you mean caFile?'],
+    [{ tls: 'ca.pem' }, 'tls is an object, not the text "ca.pem"'],
+  ] as const) {
+    t.is(wrongNatsOption({ ...given, ...options } as never)?.message, message);
+  }
+  t.is(wrongNatsOption({ ...given, user: undefined, tls: { caFile: undefined }, connectTimeoutMs: 5 }), undefined);
+});
+
+test('nobody is connected to with a misspelt option', async (t) => {
+  let connections = 0;
+  const server = createServer((socket) => {
+    connections++;
+    socket.destroy();
+  });
+  await new Promise<void>((resolve) => server.listen(0, '127.0.0.1', resolve));
+  t.teardown(() => server.close());
+  const { port } = server.address() as { readonly port: number };
+  const options = { servers: [`nats://127.0.0.1:${port}`], name: 'test', connectTimeoutMs: 100, pasword: 'x' };
+  await t.throwsAsync(connectNats(options, ['client']), { code: 'BAD_REQUEST', message: /did you mean password/ });
+  t.is(connections, 0);
+});

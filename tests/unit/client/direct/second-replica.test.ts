@@ -1,0 +1,36 @@
+/** Goal: one slow answer does not make a read slow that any replica can serve, and few are asked for nothing. */
+import test from '#ava';
+import { UsualTime } from '../../../../src/client/direct/usual-time.js';
+import { startFixture } from '../../../support/client-fixture.js';
+import { result } from '../../../support/fake-cluster.js';
+
+test('the usual time is one that nearly all keep to, and follows them', (t) => {
+  const usual = new UsualTime();
+  const took = (at: number) => (at % 100 < 97 ? 1 + (at % 7) / 10 : 30);
+  for (let at = 0; at < 5000; at++) usual.note(took(at));
+  t.true(usual.ms > 1 && usual.ms < 10, `${usual.ms} ms`);
+  for (let at = 0; at < 5000; at++) usual.note(50 + took(at));
+  t.true(usual.ms > 50 && usual.ms < 90, `${usual.ms} ms`);
+});
+
+test('a replica that hangs costs a read of level one little, and quick ones are asked once', async (t) => {
+  const { clock, client, cluster } = await startFixture({ shards: 1 });
+  let questions = 0;
+  let hanging: string | undefined;
+  cluster.script = ({ requestId, level }, node) => {
+    questions++;
+    return node === hanging ? 'lost' : result(requestId, { found: true, value: Buffer.from('v'), servedLevel: level });
+  };
+  const readMs = async (): Promise<number> => {
+    const beganMs = clock.nowMs();
+    t.is((await clock.until(client.get('default', 'k', { consistency: 'one' })))?.value.toString(), 'v');
+    return clock.nowMs() - beganMs;
+  };
+  for (let read = 0; read < 200; read++) await readMs();
+  t.true(questions < 220, `${questions} questions for 200 reads`);
+  hanging = 'n2';
+  const times: number[] = [];
+  for (let read = 0; read < 3; read++) times.push(await readMs());
+  t.true(Math.max(...times) > 1, 'one of them asked the replica that hangs');
+  t.true(Math.max(...times) < 30, `${times.join(', ')} ms`);
+});

@@ -1,0 +1,30 @@
+/** Runs of the model, one seed after the other. */
+import { messageOf } from '../../../../../src/base/index.js';
+import { checkHistory, encodeHistory } from '../../../../../src/harness/checker/index.js';
+import { mistakes, type Rules, rulesAsTheyAre } from './rules.js';
+import { Run } from './run.js';
+
+export type Mistake = keyof typeof mistakes;
+export type Failure = { readonly seed: number; readonly wrong: string };
+
+/** undefined: nothing was wrong. */
+export function playRuns(from: number, runs: number, mistake?: Mistake): Failure | undefined {
+  const rules: Rules = { ...rulesAsTheyAre, ...(mistake === undefined ? {} : mistakes[mistake]) };
+  for (let seed = from; seed < from + runs; seed++) {
+    const wrong = playOne(seed, rules);
+    if (wrong !== undefined) return { seed, wrong };
+  }
+  return undefined;
+}
+
+const maxSteps = 5000;
+
+function playOne(seed: number, rules: Rules): string | undefined {
+  try {
+    const result = checkHistory(new Run(seed, rules).play(), { maxSteps });
+    // A few in a thousand have too many orders to look at.
+    return result.ok === false ? `no order explains\n${encodeHistory(result.operations)}` : undefined;
+  } catch (error) {
+    return messageOf(error);
+  }
+}

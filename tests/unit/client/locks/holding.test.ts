@@ -1,0 +1,267 @@
+/** Goal: locks exclude, survive outages, and tell a holder that lost its key. Method: the product's locks on an in-memory shard with a virtual clock. */
+import test from '#ava';
+import { pause, RingraftError } from '../../../../src/base/index.js';
+import { elect, type Held, lock, semaphore } from '../../../../src/client/locks/index.js';
+import { LockStore } from '../../../support/lock-store.js';
+
+const ttlMs = 3000;
+const tryOnce = { ttlMs, waitMs: 0 };
+const keyOf = (store: LockStore, prefix: string): string =>
+  [...store.keys.keys()].find((key) => key.startsWith(prefix)) ?? '';
+
+const removals: Readonly<Record<string, (store: LockStore) => unknown>> = {
+  'its place is deleted': (store) => store.write(keyOf(store, '{job}/election/')),
+  'its place is overwritten': (store) => store.write(keyOf(store, '{job}/election/'), '{}'),
+  'its index entry is deleted': (store) => store.write(keyOf(store, '{job}/tickets/')),
+  'its value is deleted': (store) => store.write('{job}/leader'),
+  'its bucket is removed': (store) => {
+    store.failure = new RingraftError('NOT_FOUND', 'there is no such bucket');
+  },
+};
+
+for (const [what, remove] of Object.entries(removals)) {
+  test(`a leader is told at the next renewal that ${what}, even without a watch`, async (t) => {
+    const store = new LockStore();
+    store.areWatchesSilent = true;
+    const held = await elect<string>(store.client(), 'job', 'me', String, { ttlMs });
+    await store.clock.advance(2 * ttlMs);
+    t.true(held.isHeld);
+    remove(store);
+    await store.clock.advance(ttlMs / 3);
+    t.like(held.signal.reason, { code: 'LEASE_OVER' });
+    t.false(held.isHeld);
+    await t.throwsAsync(held.proclaim('still me'), { code: 'LEASE_OVER' });
+  });
+}
+
+test('a holder whose key cannot be read loses the lock after its TTL, although its renewals succeed', async (t) => {
+  const store = new LockStore();
+  let isFailing = false;
+  const beforeCall = async (operation: string): Promise<void> => {
+    if (isFailing && operation === 'exists') throw new RingraftError('BUSY', 'not now');
+  };
+  const held = await lock(store.client({ beforeCall }), 'job', { ttlMs });
+  isFailing = true;
+  await store.clock.advance(ttlMs);
+  t.true(held.signal.aborted);
+});
+
+test('a holder with a long TTL learns of a removal through its watch, and the waiter follows', async (t) => {
+  const store = new LockStore();
+  const held = await lock(store.client(), 'job', { ttlMs: 3_600_000 });
+  const place = keyOf(store, '{job}/lock/');
+  const next = lock(store.client(), 'job', { ttlMs });
+  await store.clock.advance(1000);
+  store.write(place);
+  t.true((await store.clock.until(next, 0)).fencing > held.fencing);
+  t.false(held.isHeld);
+});
+
+test('a try-lock gets a free lock from a slow store, and leaves nothing behind when it is refused', async (t) => {
+  const store = new LockStore();
+  const held = await store.clock.until(lock(store.slowClient(100), 'job', tryOnce));
+  await t.throwsAsync(lock(store.client(), 'job', tryOnce), { code: 'TIMEOUT', message: /^others hold job/ });
+  await store.clock.until(held.release());
+  t.deepEqual([store.keys.size, store.leases.size], [0, 0]);
+});
+
+test('of simultaneous try-locks exactly one succeeds', async (t) => {
+  for (let round = 0; round < 20; round++) {
+    const store = new LockStore();
+    const tries = Array.from({ length: 8 }, () => lock(store.slowClient(5), 'job', tryOnce));
+    const outcomes = await store.clock.until(Promise.allSettled(tries));
+    t.is(outcomes.filter(({ status }) => status === 'fulfilled').length, 1);
+  }
+});
+
+test('a wait that ends during an outage names the outage', async (t) => {
+  const store = new LockStore();
+  store.failure = new RingraftError('NO_LEADER', 'the shard has no leader');
+  for (const waitMs of [0, 5000]) {
+    const taking = store.clock.until(lock(store.client(), 'job', { ttlMs, waitMs }), waitMs);
+    await t.throwsAsync(taking, {
+      code: 'TIMEOUT',
+      message: `job was not acquired within ${waitMs} ms: the shard has no leader`,
+    });
+  }
+});
+
+test('candidates outlast an outage of many TTLs, and take new places', async (t) => {
+  const store = new LockStore();
+  const first = await elect(store.client(), 'job', 'first', String, { ttlMs });
+  const standby = elect(store.client(), 'job', 'standby', String, { ttlMs });
+  await store.clock.advance(100);
+  const outage = store.outage(20 * ttlMs);
+  const late = elect(store.client(), 'other', 'late', String, { ttlMs });
+  await outage;
+  const leaders = await store.clock.until(Promise.all([standby, late]), ttlMs);
+  t.deepEqual(
+    [first, ...leaders].map(({ isHeld }) => isHeld),
+    [false, true, true],
+  );
+  t.is(String(store.keys.get('{job}/leader')?.value), 'standby');
+  t.is(store.leases.size, 2);
+});
+
+for (const limit of [1, 2]) {
+  test(`a waiter whose place was deleted goes to the back of the line (limit ${limit})`, async (t) => {
+    const store = new LockStore();
+    const take = (): Promise<Held> => semaphore(store.client(), 'job', limit, { ttlMs });
+    const [first] = await Promise.all(Array.from({ length: limit }, take));
+    const order: string[] = [];
+    const waiters = ['deleted', 'next'].map(async (name) => {
+      const held = await take();
+      order.push(name);
+      await held.release();
+    });
+    await store.clock.advance(0);
+    store.write([...store.leases.keys()][limit] ?? '');
+    await first?.release();
+    await store.clock.until(Promise.all(waiters));
+    t.deepEqual(order, ['next', 'deleted']);
+  });
+}
+
+test('a waiter ends with CLOSED when its client is closed', async (t) => {
+  const store = new LockStore();
+  await lock(store.client(), 'job', { ttlMs });
+  const waiting = lock(store.client(), 'job', { ttlMs });
+  await store.clock.advance(0);
+  store.failure = new RingraftError('CLOSED', 'the client is closed');
+  await t.throwsAsync(store.clock.until(waiting), { code: 'CLOSED' });
+});
+
+test('a waiter does not overtake a client whose index entry moves during the scan', async (t) => {
+  const store = new LockStore();
+  const first = await lock(store.client(), 'job', { ttlMs });
+  let entries = 0;
+  const isMove = (operation: string, key: string): boolean =>
+    operation === 'put' && key.includes('/tickets/') && ++entries === 2;
+  const moving = store.client({ beforeCall: (...call) => (isMove(...call) ? pause(store.clock, 10) : undefined) });
+  const scanning = store.client({ beforeValues: ({ reverse }) => (reverse ? pause(store.clock, 20) : undefined) });
+  const holders: string[] = [];
+  void lock(moving, 'job', { ttlMs }).then(() => holders.push('moving'));
+  void lock(scanning, 'job', { ttlMs }).then(() => holders.push('scanning'));
+  await store.clock.advance(5);
+  await first.release();
+  await store.clock.advance(100);
+  t.deepEqual(holders, ['moving']);
+});
+
+test('places of release 0.2 keep their turn in the line', async (t) => {
+  const store = new LockStore();
+  const order: string[] = [];
+  const take = (name: string): Promise<Held> => lock(store.client(), 'job', { ttlMs }).finally(() => order.push(name));
+  store.write('{job}/lock/ffffffffffffffff', '{}');
+  const second = take('second');
+  await store.clock.advance(100);
+  store.write('{job}/lock/0000000000000000', '{}');
+  void take('fourth');
+  for (const [name, release] of [
+    ['first', () => store.write('{job}/lock/ffffffffffffffff')],
+    ['second', async () => (await second).release()],
+    ['third', () => store.write('{job}/lock/0000000000000000')],
+  ] as const) {
+    await store.clock.advance(100);
+    order.push(`${name} releases`);
+    await release();
+  }
+  await store.clock.advance(100);
+  t.deepEqual(order, ['first releases', 'second', 'second releases', 'third releases', 'fourth']);
+});
+
+for (const limit of [1, 3]) {
+  test(`clients that overtake one another fill ${limit} permits and no more`, async (t) => {
+    const store = new LockStore();
+    const { clock, random } = store;
+    let [holders, highest] = [0, 0];
+    const work = async (): Promise<void> => {
+      for (let round = 0; round < 12; round++) {
+        const waitMs = [undefined, undefined, 0, 40][random.nextU32() % 4];
+        const held = await semaphore(store.slowClient(8), 'job', limit, { ttlMs, waitMs }).catch(
+          (error) => void t.like(error, { code: 'TIMEOUT' }),
+        );
+        if (held === undefined) continue;
+        highest = Math.max(highest, ++holders);
+        await pause(clock, random.nextU32() % 150);
+        holders--;
+        await held.release();
+      }
+    };
+    await clock.until(Promise.all(Array.from({ length: 8 }, work)));
+    t.deepEqual([highest, store.keys.size], [limit, 0]);
+  });
+}
+
+test('the next waiter of a semaphore follows whichever holder leaves', async (t) => {
+  for (const leaving of [0, 1, 2]) {
+    const store = new LockStore();
+    const take = (): Promise<Held> => semaphore(store.client(), 'job', 3, { ttlMs });
+    const holders = await Promise.all([take(), take(), take()]);
+    const next = take();
+    await store.clock.advance(100);
+    await holders[leaving]?.release();
+    t.true((await store.clock.until(next, 0)).isHeld);
+  }
+});
+
+test('a name may be longer than a request id', async (t) => {
+  t.true((await semaphore(new LockStore().client(), 'n'.repeat(3000), 2, { ttlMs })).isHeld);
+});
+
+test('a holder that a simulation kills during a renewal does not renew again', async (t) => {
+  const store = new LockStore();
+  const beforeCall = (operation: string) => (operation === 'renew' ? pause(store.clock, 100) : undefined);
+  const held = await lock(store.client({ beforeCall }), 'job', { ttlMs });
+  await store.clock.advance(ttlMs / 3 + 50);
+  (Reflect.get(held, 'lease') as { stop(): void }).stop();
+  await store.clock.advance(ttlMs + 100);
+  t.is(store.leases.size, 0);
+});
+
+test('a leader that lost only its value keeps the next candidate waiting until it has released', async (t) => {
+  const store = new LockStore();
+  const held = await elect(store.client(), 'job', 'first', String, { ttlMs });
+  const next = elect(store.client(), 'job', 'next', String, { ttlMs });
+  store.write('{job}/leader');
+  await store.clock.advance(ttlMs / 2);
+  t.deepEqual([held.isHeld, store.keys.has('{job}/leader')], [false, false]);
+  await held.release();
+  t.true((await store.clock.until(next, 0)).isHeld);
+});
+
+test('the index of one lock is not the line of another', async (t) => {
+  const store = new LockStore();
+  await lock(store.client(), 'shop', tryOnce);
+  t.true((await lock(store.client(), '{shop}/tickets', tryOnce)).isHeld);
+});
+
+test('a waiter outlasts an outage that keeps its watch from starting', async (t) => {
+  const store = new LockStore();
+  const first = await lock(store.client(), 'job', { ttlMs });
+  const client = store.client();
+  // kvctl opens a connection for each watch.
+  const changes: typeof client.changes = (...watch) => {
+    if (store.clock.nowMs() < endMs) throw new RingraftError('UNREACHABLE', 'no node answers');
+    return client.changes(...watch);
+  };
+  const endMs = store.clock.nowMs() + 2000;
+  const waiting = lock({ ...client, changes }, 'job', { ttlMs });
+  store.clock.after(2500, () => void first.release());
+  t.true((await store.clock.until(waiting)).isHeld);
+});
+
+test('a waiter does not take the lock by a restored copy of its place', async (t) => {
+  const store = new LockStore();
+  const first = await lock(store.client(), 'job', { ttlMs });
+  const waiting = lock(store.client(), 'job', { ttlMs: 60_000 });
+  await store.clock.advance(0);
+  // A restore brings keys back with their revisions, but on another lease.
+  const place = [...store.leases.keys()][1] ?? '';
+  const copies = [...store.keys].filter(([, { owner }]) => owner === place).map(([key]) => key);
+  const ticket = store.keys.get(place)?.revision ?? 0;
+  store.leases.delete(place);
+  store.clock.after(60_000, () => copies.map((key) => store.write(key)));
+  await first.release();
+  t.true((await store.clock.until(waiting, 120_000)).fencing > ticket);
+});

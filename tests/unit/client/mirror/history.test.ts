@@ -1,0 +1,171 @@
+/**
+ * Goal: a follower keeps the mirror's data when the source diverges, also in the midst of a copy, and gets rid of leased keys that release 0.2 left.
+ * Method: a source of one page whose tokens name its history, and a target in memory. Each follower runs until it has caught up or stops.
+ */
+import test from '#ava';
+import { seededRandom } from '../../../../src/base/index.js';
+import { Diverged, Follower, type MirroredChange, type MirroredPage } from '../../../../src/client/mirror/follower.js';
+import { findLockKeys } from '../../../../src/client/mirror/lock-keys.js';
+import { decodeProgress, encodeProgress, noProgress, type Progress } from '../../../../src/client/mirror/progress.js';
+import { askForResync } from '../../../../src/client/mirror/resync.js';
+import { encodePlace, greatestRevision, withoutLineage } from '../../../../src/node/watch/token.js';
+
+class Target {
+  readonly shards = 1;
+  readonly data = new Map<string, number>();
+  private held: { progress: Progress | undefined; revision: number };
+  private revision = 1;
+
+  constructor(keys: readonly string[], progress: Partial<Progress> = {}) {
+    for (const key of keys) this.data.set(key, 1);
+    this.held = { progress: { ...noProgress, ...progress }, revision: 1 };
+  }
+
+  shardOf = () => 0;
+  progressOf = async () => this.held;
+
+  async write(_shard: number, revision: number, progress: Progress, changes: readonly MirroredChange[]) {
+    if (revision !== this.held.revision) return undefined;
+    this.held = { progress: decodeProgress(encodeProgress(progress)), revision: ++this.revision };
+    for (const { key, value } of changes) {
+      if (value === undefined) this.data.delete(key.toString());
+      else this.data.set(key.toString(), ++this.revision);
+    }
+    return this.held.revision;
+  }
+
+  async *keys() {
+    yield Array.from(this.data, ([key, revision]) => ({ key: Buffer.from(key), revision }));
+  }
+
+  get listed(): string {
+    return [...this.data.keys()].sort().join();
+  }
+}
+
+/** A key with a tag is leased. The token is the name of the history. */
+function pageOf(history: string, keys: readonly string[], since: string | undefined): MirroredPage {
+  const isReset = since !== undefined && since !== history;
+  const changes = (since === history ? [] : keys).map((key) => ({
+    ...{ key: Buffer.from(key), value: Buffer.from('v'), expiresAtMs: 0 },
+    ...(key.includes('{') && { isLeased: true as const }),
+  }));
+  const resetReason = since === 'expired' || since === 'replaced' ? since : 'diverged';
+  return {
+    changes,
+    since: history,
+    isCaughtUp: true,
+    isReset,
+    ...(isReset && { resetReason }),
+    flagsLeases: true,
+    asOfMs: 1,
+  };
+}
+
+/** `undecided`: how often the source first responds without having judged the token for every shard, as a node does that lacks a leader. */
+async function follow(
+  target: Target,
+  history: string,
+  keys: readonly string[],
+  undecided = 0,
+): Promise<'follows' | 'diverged'> {
+  const control = new AbortController();
+  let pages = 0;
+  let unjudged = 0;
+  const follower = new Follower({
+    random: seededRandom(1),
+    target,
+    open(begin) {
+      let since = begin;
+      const next = async () => {
+        if (since !== undefined && unjudged++ < undecided) {
+          const changes = unjudged === 1 ? [] : pageOf(history, keys, undefined).changes;
+          return { changes, since, isCaughtUp: false, isReset: false, asOfMs: undefined };
+        }
+        const page = pageOf(history, keys, since);
+        since = page.since;
+        return page;
+      };
+      return { next, close() {} };
+    },
+    joined: (since) => since,
+    readable: (token) => `old form of ${token}`,
+    rest: async () => {},
+    onPage: () => void (++pages === 3 && control.abort()),
+  });
+  try {
+    await follower.run(control.signal);
+    return 'follows';
+  } catch (error) {
+    if (error instanceof Diverged) return 'diverged';
+    throw error;
+  }
+}
+
+for (const reason of ['expired', 'replaced']) {
+  test(`a reset for the reason ${reason} is followed`, async (t) => {
+    const target = new Target(['old'], { since: reason, omitsLeased: true });
+    t.deepEqual([await follow(target, 'first', ['new']), target.listed], ['follows', 'new']);
+  });
+}
+
+for (const [when, progress] of [
+  ['after a copy', { since: 'first' }],
+  ['before the first page of a copy is written', { anchor: 'first', isCopying: true }],
+  ['when the first page of a copy is written in part', { told: 'first', isCopying: true }],
+] as const) {
+  test(`a divergence ${when} stops every follower until a resync`, async (t) => {
+    const target = new Target(['old'], progress);
+    t.deepEqual([await follow(target, 'second', ['new']), target.listed], ['diverged', 'old']);
+    t.is(await follow(target, 'first', ['old']), 'diverged');
+    await askForResync(target);
+    t.deepEqual([await follow(target, 'second', ['new']), target.listed], ['follows', 'new']);
+    t.deepEqual([await follow(target, 'third', []), target.listed], ['diverged', 'new']);
+  });
+}
+
+test('a copy does not begin again before the source has judged the token of the data that are here', async (t) => {
+  const target = new Target(['old'], { anchor: 'first', isCopying: true });
+  t.deepEqual([await follow(target, 'second', ['new'], 2), target.listed], ['diverged', 'old']);
+});
+
+test('a mirror that release 0.2 filled is copied once more, without its leased keys', async (t) => {
+  const keys = ['plain', '{job}/address'];
+  const target = new Target(keys, { since: 'first' });
+  t.deepEqual([await follow(target, 'first', keys), target.listed], ['follows', 'plain']);
+  const revision = target.data.get('plain');
+  await follow(target, 'first', keys);
+  t.is(target.data.get('plain'), revision);
+});
+
+test('a node of release 0.2 finds tokens of its own form, leaves a diverged mirror alone, and copies after a resync', async (t) => {
+  const target = new Target([]);
+  const stored = async () => JSON.parse(encodeProgress((await target.progressOf()).progress ?? noProgress).toString());
+  await follow(target, 'first', ['old']);
+  t.like(await stored(), { since: 'old form of first', isEnded: undefined });
+  t.is(await follow(target, 'first', ['old']), 'follows');
+  t.is(await follow(target, 'second', []), 'diverged');
+  t.like(await stored(), { isEnded: true });
+  await askForResync(target);
+  t.like(await stored(), { since: undefined, isEnded: undefined });
+});
+
+test('a token without its lineage is the token of release 0.2', (t) => {
+  const place = { bucketId: 3, selection: 7, since: [5, 2 ** 33], ahead: undefined, isTold: true, reading: undefined };
+  const identity = { cluster: '1'.repeat(16), bucket: '2'.repeat(16) };
+  const token = encodePlace({ ...place, identity, numbers: [8, 9] });
+  t.deepEqual([withoutLineage(token), greatestRevision(token)], [encodePlace(place), 2 ** 33]);
+});
+
+test('the keys of locks are found by their names, and no others', async (t) => {
+  const id = '0123456789abcdef';
+  const ofLocks = [
+    `{a}/lock/${id}`,
+    `x{b}y/semaphore/q${id}`,
+    `{c}/election/${id}`,
+    `{a}/tickets/lock-order/${'0'.repeat(16)}-q${id}`,
+  ];
+  const others = [`a/lock/${id}`, '{a}/lock/mine', '{a}/leader', `{a}/lock/${id}/note`];
+  const found = await findLockKeys(new Target([...ofLocks, '{c}/leader', ...others]));
+  t.deepEqual(found.map(String), ['{c}/leader', ...ofLocks]);
+});

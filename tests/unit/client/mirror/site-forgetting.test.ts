@@ -1,0 +1,57 @@
+/**
+ * Goal: a site forgets what it deleted only once the other one has said that every node there has had it, and a while later.
+ * Method: the keeper of one bucket on a clock that is moved by hand; what the other site says comes step by step.
+ */
+import test from '#ava';
+import type { OtherSite } from '../../../../src/client/mirror/other-sites.js';
+import { SiteForgetting } from '../../../../src/client/mirror/site-forgetting.js';
+import { VirtualClock } from '../../../support/virtual-clock.js';
+
+type Events = { readonly upTo: number };
+
+function keeper(hasOther = true) {
+  const clock = new VirtualClock();
+  const forgotten: number[] = [];
+  const state = { events: 1, other: undefined as OtherSite | undefined, place: 'a' };
+  const forgetting = new SiteForgetting<Events>({
+    clock,
+    place: async () => state.place,
+    other: hasOther ? async () => state.other : undefined,
+    settled: async () => ({ upTo: state.events }),
+    hasSeen: (token, { upTo }) => Number(token) >= upTo,
+    forget: (beforeMs) => forgotten.push(beforeMs),
+  });
+  const control = new AbortController();
+  const end = forgetting.run(control.signal);
+  const pass = async (ms: number) => {
+    for (let left = ms; left > 0; left -= 10_000) {
+      await clock.advance(10_000);
+      for (let turns = 0; turns < 20; turns++) await Promise.resolve();
+    }
+  };
+  return { clock, forgotten, state, forgetting, control, end, pass };
+}
+
+test('the other site is waited for, however long it is away', async (t) => {
+  const { forgotten, state, forgetting, control, pass, clock } = keeper();
+  const beganMs = clock.nowMs();
+  await pass(3_600_000);
+  t.deepEqual(forgotten, []);
+  t.is(forgetting.settled, 'a', 'it is told what every node here has had all the same');
+  state.other = { wholeMs: 1, settled: '0' };
+  await pass(600_000);
+  t.deepEqual(forgotten, [], 'it has not had all');
+  state.other = { wholeMs: 1, settled: '1' };
+  await pass(60_000);
+  t.deepEqual(forgotten, [], 'something from before may be on its way');
+  await pass(120_000);
+  t.true((forgotten[0] ?? Number.POSITIVE_INFINITY) <= beganMs + 30_000, 'what was said since stays');
+  control.abort();
+});
+
+test('where there is no other site any more nobody is waited for', async (t) => {
+  const { forgotten, control, pass } = keeper(false);
+  await pass(60_000);
+  t.true(forgotten.length > 0);
+  control.abort();
+});

@@ -1,0 +1,43 @@
+/** Goal: a filter finds the keys that NATS would, and what a node is asked for leaves none of them out. Method: random keys and filters. */
+import test from '#ava';
+import { Base64KeyCodec, keyFilter } from '../../../../src/client/nats-kv/keys.js';
+import { fc } from '../../../support/fast-check.js';
+import { matches } from '../../../support/subjects.js';
+
+const token = fc.constantFrom('a', 'b', 'ab');
+const key = fc.array(token, { minLength: 1, maxLength: 4 }).map((tokens) => tokens.join('.'));
+const filter = fc
+  .tuple(fc.array(fc.oneof(token, fc.constant('*')), { minLength: 1, maxLength: 3 }), fc.boolean())
+  .map(([tokens, isOpen]) => [...tokens, ...(isOpen ? ['>'] : [])].join('.'));
+const filters = fc.array(filter, { minLength: 1, maxLength: 3 });
+
+const same = (text: string): string => text;
+
+test('keys match as subjects do, and begin as the node is told', (t) => {
+  fc.assert(
+    fc.property(key, filters, (key, filters) => {
+      const found = keyFilter(filters, same);
+      const isMeant = filters.some((each) => matches(each.split('.'), key.split('.')));
+      t.is(found.matches(key), isMeant, `${key} by ${filters}`);
+      if (isMeant) t.true(found.isOneKey ? key === found.prefix : key.startsWith(found.prefix), `${key} by ${filters}`);
+      t.true(
+        found.isOneKey || found.prefix === '' || found.prefix.endsWith('.'),
+        'whole tokens, as permissions have them',
+      );
+    }),
+    { numRuns: 2000 },
+  );
+});
+
+test('a codec leaves wildcards and dots as they are', (t) => {
+  const { encode, decode } = Base64KeyCodec();
+  t.is(encode('two words.*.>'), 'dHdvIHdvcmRz.*.>');
+  fc.assert(
+    fc.property(
+      fc.array(fc.string({ minLength: 1 }).filter((text) => /^[^.*>\u0100-\uffff]+$/.test(text))),
+      (tokens) => {
+        t.is(decode(encode(tokens.join('.'))), tokens.join('.'));
+      },
+    ),
+  );
+});

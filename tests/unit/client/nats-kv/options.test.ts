@@ -1,0 +1,157 @@
+/**
+ * Goal: every call of `ringraft/kv` honours or refuses all that it is given, and a watch outlives an entry that its codec cannot decode.
+ * Method: a connection that records requests and answers from a script. The compiler holds the option names against both NATS packages.
+ */
+import type * as current from '@nats-io/kv';
+import type * as older from 'nats';
+import test from '#ava';
+import { Base64KeyCodec, Kvm, type NatsConnection, NoopKvCodecs } from '../../../../src/client/nats-kv/index.js';
+import type { OptionsOfCall } from '../../../../src/client/nats-kv/options.js';
+
+type Undescribed<Theirs, Call extends keyof OptionsOfCall> = Exclude<keyof Theirs, keyof OptionsOfCall[Call]>;
+
+/** Fails to compile when a NATS package has an option that the descriptions lack. */
+type Missing =
+  | Undescribed<current.KvOptions, 'bucket'>
+  | Undescribed<older.KvOptions, 'bucket'>
+  | Undescribed<current.KvPutOptions & older.KvPutOptions, 'put'>
+  | Undescribed<Parameters<current.KV['get']>[1] & {}, 'get'>
+  | Undescribed<Parameters<current.KV['delete']>[1] & {}, 'delete'>
+  | Undescribed<Parameters<current.KV['purge']>[1] & {}, 'purge'>
+  | Undescribed<Parameters<current.KV['history']>[0] & {}, 'history'>
+  | Undescribed<current.KvWatchOptions & older.KvWatchOptions, 'watch'>;
+const isComplete: [Missing] extends [never] ? true : Missing = true;
+void isComplete;
+
+type Sent = { readonly subject: string; readonly headers: Record<string, string>; readonly timeout: unknown };
+
+/** `bodies`: the response to each operation, by the second token of its subject. */
+function scripted(bodies: Readonly<Record<string, object>> = {}) {
+  const sent: Sent[] = [];
+  const connection: NatsConnection = {
+    async request(subject, _payload, options) {
+      const given = options?.headers;
+      const headers = Object.fromEntries(given?.keys().map((name) => [name, given.get(name)]) ?? []);
+      sent.push({ subject, headers, timeout: options?.timeout });
+      const body = bodies[subject.split('.')[1] ?? ''] ?? {};
+      const map = new Map('error' in body ? [['Nats-Service-Error-Code', '404']] : []);
+      return {
+        data: Buffer.from(JSON.stringify(body)),
+        headers: {
+          get: (name) => map.get(name) ?? '',
+          set: (name, value) => map.set(name, value),
+          delete: (name) => map.delete(name),
+          keys: () => [...map.keys()],
+        },
+      };
+    },
+  };
+  return { sent, connection, kvm: new Kvm(connection, { cluster: 'c' }) };
+}
+
+/** Calls a method as a program without types does. */
+const call = (target: object, method: string, ...args: unknown[]): Promise<unknown> =>
+  Reflect.apply(Reflect.get(target, method), target, args);
+
+test('a wrong argument or option is refused by name, and nothing is sent', async (t) => {
+  const { kvm, connection, sent } = scripted();
+  const kv = await kvm.open('b');
+  for (const [target, method, args, message] of [
+    [kvm, 'create', ['b', { histroy: 5 }], /unknown option histroy; did you mean history/],
+    [kvm, 'create', ['b', { ttl: Number.NaN }], /ttl is a whole number/],
+    [kvm, 'create', ['b', { storage: 'tape' }], /unknown storage tape/],
+    [kvm, 'create', ['b', { bindOnly: 'true' }], /bindOnly is true or false/],
+    [kvm, 'open', ['b', { streamName: 'KV_other' }], /has no streamName/],
+    [kvm, 'open', ['b', { codec: Base64KeyCodec() }], /codec is \{ key, value \}/],
+    [kvm, 'open', [undefined], /a bucket name is text, not undefined/],
+    [kv, 'put', ['k', 'v', { previousSequence: 1 }], /unknown option previousSequence/],
+    [kv, 'put', ['k', 'v', { ttl: '1s' }], /unknown option ttl/],
+    [kv, 'put', ['k', 'v', { previousSeq: null }], /previousSeq is a revision/],
+    [kv, 'put', ['k', 'v', 7], /options are an object, not 7/],
+    [kv, 'put', ['k', undefined], /a value is text or a Uint8Array, not undefined/],
+    [kv, 'put', ['k', { a: 1 }], /a value is text or a Uint8Array, not an object/],
+    [kv, 'put', [undefined, 'v'], /a key is text, not undefined/],
+    [kv, 'create', ['k', 'v', { ttl: '1s' }], /an object is no time to live/],
+    [kv, 'update', ['k', 'v', true], /revision is a revision/],
+    [kv, 'update', ['k', 'v', 1, { timeout: 5 }], /timeout is a whole number/],
+    [kv, 'get', ['k', { rev: 1 }], /unknown option rev; did you mean revision/],
+    [kv, 'get', ['k', { revision: Number.NaN }], /revision is a revision/],
+    [kv, 'delete', ['k', { previousSeq: Number.NaN }], /previousSeq is a revision/],
+    [kv, 'delete', ['k.*', { previousSeq: 3 }], /previousSeq .* cannot go with wildcards/],
+    [kv, 'delete', [['a', 'b']], /a key is text, not a list/],
+    [kv, 'purge', ['k', { ttl: 'soon' }], /ttl is a duration/],
+    [kv, 'keys', [{ filter: 'a' }], /filter is text or a list of texts/],
+    [kv, 'keys', ['a', 'b'], /give several filters as a list/],
+    [kv, 'history', ['k'], /options are an object/],
+    [kv, 'history', [{ keys: 'k' }], /unknown option keys; did you mean key/],
+    [kv, 'watch', [{ key: ['a', undefined] }], /key is text or a list of texts/],
+    [kv, 'watch', [{ include: 'update' }], /did you mean updates/],
+    [kv, 'watch', [{ ignoreDeletes: 1 }], /ignoreDeletes is true or false/],
+  ] as const) {
+    await t.throwsAsync(call(target, method, ...args), { name: 'JetStreamApiError', code: 10003, message });
+  }
+  t.throws(() => Reflect.construct(Kvm, [connection, { prefx: 'a' }]), { message: /did you mean prefix/ });
+  t.throws(() => Reflect.construct(Kvm, [Promise.resolve(connection)]), { message: /connection, not a Promise/ });
+  t.deepEqual(sent, []);
+});
+
+test('settings that a new bucket would lack are refused before it is made', async (t) => {
+  const { kvm, sent } = scripted({ exists: { error: { code: 'NOT_FOUND', message: 'no bucket' } } });
+  for (const options of [{ maxBucketSize: 1000 }, { max_bytes: 1000 }, { placementCluster: 'east' }]) {
+    const error = await t.throwsAsync(kvm.create('b', options), { code: 10003 });
+    t.like(error.cause, { fields: { option: Object.keys(options)[0] } });
+  }
+  t.deepEqual(new Set(sent.map(({ subject }) => subject)), new Set(['kv.exists.b.a']));
+});
+
+test('undefined is absent, and loosely typed arguments with one meaning are honoured', async (t) => {
+  const { kvm, sent } = scripted();
+  const labels = { description: 'd', metadata: { a: 'b' }, storage: 'memory', streamName: 'KV_b', ttl: undefined };
+  const kv = await kvm.create('b', labels);
+  for (const [method, args, subject, headers] of [
+    ['put', ['k', 'v', { previousSeq: undefined, other: undefined }], 'kv.put.b.k', {}],
+    ['put', [17, '', { previousSeq: 0 }], 'kv.put.b.17', { 'Kv-Expected-Revision': '0' }],
+    ['update', ['k', 'v', '12'], 'kv.put.b.k', { 'Kv-Expected-Revision': '12' }],
+    ['delete', ['k', { previousSeq: 0 }], 'kv.del.b.k', {}],
+    ['purge', ['k', { ttl: '1h' }], 'kv.del.b.k', { 'Kv-Purge': 'true' }],
+    ['get', ['k', { revision: null }], 'kv.get.b.k', {}],
+  ] as const) {
+    await call(kv, method, ...args);
+    t.deepEqual([sent.at(-1)?.subject, sent.at(-1)?.headers], [subject, headers]);
+  }
+});
+
+test("a bucket's timeout limits every request", async (t) => {
+  const { kvm, sent } = scripted();
+  const kv = await kvm.create('b', { timeout: 100 });
+  await kv.put('k', 'v');
+  await kv.destroy();
+  t.deepEqual(
+    sent.map(({ timeout }) => Math.round(Number(timeout))),
+    [115, 115, 115, 100],
+  );
+});
+
+test('a watch goes on behind an entry that its codec cannot decode, and the error names the key', async (t) => {
+  const events = [
+    { op: 'put', key: btoa('a'), value: 'bad', revision: 1 },
+    { op: 'put', key: 'not-base64', value: 'good', revision: 2 },
+    { op: 'put', key: btoa('c'), value: 'good', revision: 3 },
+  ];
+  const { kvm } = scripted({ watch: { events, since: '1', caughtUp: true }, scan: { items: events, more: false } });
+  const decode = (bytes: Uint8Array): Uint8Array => {
+    if (Buffer.from(bytes).toString() === 'bad') throw new RangeError('not for this program');
+    return bytes;
+  };
+  const kv = await kvm.open('b', { codec: { key: Base64KeyCodec(), value: { ...NoopKvCodecs().value, decode } } });
+  const entries = [];
+  for await (const entry of await kv.watch()) if (entries.push(entry) === events.length) break;
+  const [first, second, third] = entries;
+  t.is(first?.key, 'a');
+  t.throws(() => first?.string(), { message: /key "YQ==" of bucket b: not for this program/ });
+  t.throws(() => second?.key, { message: /key "not-base64" of bucket b/ });
+  t.deepEqual([second?.string(), third?.key, third?.string()], ['good', 'c', 'good']);
+  const keys = (await kv.keys())[Symbol.asyncIterator]();
+  t.is((await keys.next()).value, 'a');
+  await t.throwsAsync(keys.next(), { message: /key "not-base64" of bucket b/ });
+});

@@ -1,0 +1,52 @@
+/** Goal: `ringraft/kv` repeats lost reads, and repeats a write only under one request id. Method: a connection that loses requests. */
+import test from '#ava';
+import { type RingraftError, seededRandom } from '../../../../src/base/index.js';
+import { Asker } from '../../../../src/client/nats-kv/asking.js';
+import { Resender } from '../../../../src/client/nats-kv/resending.js';
+import type { NatsConnection, NatsHeaders } from '../../../../src/client/nats-kv/types.js';
+import { errorHeaders, requestHeaders } from '../../../../src/protocol/wire/index.js';
+import { VirtualClock } from '../../../support/virtual-clock.js';
+
+function headersOf(values: Map<string, string>): NatsHeaders {
+  return {
+    get: (name) => values.get(name) ?? '',
+    set: (name, value) => values.set(name, value),
+    delete: (name) => values.delete(name),
+    keys: () => [...values.keys()],
+  };
+}
+
+/** Only every third request arrives. Requests for the key `busy` are refused. */
+function lossy() {
+  const clock = new VirtualClock();
+  const ids: (string | undefined)[] = [];
+  const connection: NatsConnection = {
+    request: (subject, _payload, options) =>
+      new Promise((resolve, reject) => {
+        if (ids.push(options?.headers?.get(requestHeaders.requestId)) % 3 !== 0) {
+          clock.after(options?.timeout ?? 0, () => reject(new Error('timeout')));
+          return;
+        }
+        const headers = new Map<string, string>(subject.endsWith('.busy') ? [[errorHeaders.errorCode, '503']] : []);
+        resolve({ data: Buffer.from('{"error":{"code":"BUSY","happened":"no"}}'), headers: headersOf(headers) });
+      }),
+  };
+  const asker = new Asker(connection, 'kv', new Resender(clock, seededRandom(1)));
+  return { ids, ask: (operation: string, key = 'k') => clock.until(asker.ask({ operation, bucket: 'b', key })) };
+}
+
+test('a write without a request id is sent once', async (t) => {
+  const { ids, ask } = lossy();
+  await t.throwsAsync(ask('put'), { message: 'timeout' });
+  t.deepEqual(ids, [undefined]);
+});
+
+test('a lost read is repeated, and later writes are repeated under one request id each', async (t) => {
+  const { ids, ask } = lossy();
+  for (const operation of ['get', 'put', 'del']) await ask(operation);
+  const [put, del] = [ids[3], ids[6]];
+  t.deepEqual(ids, [undefined, undefined, undefined, put, put, put, del, del, del]);
+  t.true(Boolean(put) && put !== del);
+  const error = await t.throwsAsync(ask('put', 'busy'));
+  t.is((error.cause as RingraftError).happened, 'unknown');
+});

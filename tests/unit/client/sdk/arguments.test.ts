@@ -1,0 +1,183 @@
+/**
+ * Goal: a store honours everything that a call is given, or refuses it by name before anything is sent.
+ * Method: a store over the direct client and fake nodes. Arguments are passed as a program without types would.
+ */
+import test from '#ava';
+import type { RingraftError } from '../../../../src/base/index.js';
+import type { Watcher } from '../../../../src/client/api/index.js';
+import type { RingraftClient } from '../../../../src/client/direct/index.js';
+import { leaderKey } from '../../../../src/client/locks/index.js';
+import { json, text } from '../../../../src/client/sdk/index.js';
+import { Store } from '../../../../src/client/sdk/store.js';
+import { rejection, startFixture } from '../../../support/client-fixture.js';
+
+async function startStore() {
+  const { clock, cluster, client } = await startFixture();
+  const orders: unknown[] = [];
+  const manage = async (order: unknown) => {
+    orders.push(order);
+    return { done: true, epoch: 1, bucket: await client.bucketNamed('default') };
+  };
+  const administrator: RingraftClient = Object.create(client, { manage: { value: manage } });
+  const parts = { cluster: 'test', keys: client, watcher: {} as Watcher, timeoutMs: 5000, close: async () => {} };
+  const store = new Store({ ...parts, client: administrator });
+  return { clock, cluster, orders, store, bucket: store.bucket('default', { codec: text }) };
+}
+
+type Started = Awaited<ReturnType<typeof startStore>>;
+const wrong = (value: unknown) => value as never;
+const surplus = (values: unknown[]) => values as [];
+
+const refusals: readonly (readonly [call: (started: Started) => unknown, message: RegExp])[] = [
+  [({ bucket }) => bucket.deleteMany(wrong('abc')), /^keys are a list or another iterable, not the text "abc"$/],
+  [({ bucket }) => bucket.putMany(wrong({ a: '1' })), /^pairs are a list or another iterable, not an object$/],
+  [({ bucket }) => bucket.putMany(wrong(['kv'])), /^a pair is a list of a key and its value/],
+  [({ bucket }) => bucket.putMany(wrong([['k', 'v', { ifAbsent: true }]])), /^a pair is a list of a key and its value/],
+  [
+    ({ bucket }) =>
+      bucket.putMany(
+        [
+          ['k', '1'],
+          ['k', '2'],
+        ],
+        { requestId: 'a' },
+      ),
+    /^the key "k" has two values/,
+  ],
+  [
+    ({ bucket }) => bucket.incr('k', wrong({ requestId: 'a' })),
+    /^an amount is a whole number within 2\^53, not an object$/,
+  ],
+  [({ store }) => store.bucket('default', { codec: json() }).put('k', Number.NaN), /^JSON has no NaN$/],
+  [({ bucket }) => bucket.getMany(wrong('abc')), /^keys are a list, not the text "abc"$/],
+  [({ bucket }) => bucket.getTogether(wrong(new Set(['a']))), /^keys are a list, not a Set$/],
+  [({ bucket }) => bucket.put('k', 'v', wrong({ lease: {} })), /^lease is a lease, as bucket.lease gives it/],
+  [({ bucket }) => bucket.put('k', 'v', wrong({ lease: Promise.resolve() })), /^lease is a lease, .* not a Promise$/],
+  [({ bucket }) => bucket.put('k', 'v', wrong(new Map([['ifAbsent', true]]))), /^options are an object, not a Map$/],
+  [({ bucket }) => bucket.put('k', 'v', wrong(new Date())), /^options are an object, not a Date$/],
+  [({ bucket }) => bucket.touch('k', wrong({ ttl: '1h' })), /^not a duration: an object/],
+  [({ bucket }) => bucket.touch('k', wrong(undefined)), /^not a duration: undefined/],
+  [({ bucket }) => bucket.update('k', wrong('v')), /^the change of update is a function, not the text "v"$/],
+  [({ bucket }) => bucket.count({ timeout: Number.NaN }), /^timeout is a duration, .* not NaN$/],
+  [({ bucket }) => bucket.lock(wrong(undefined)), /^the name is text, not undefined$/],
+  [({ bucket }) => bucket.lock('a', { wait: Number.NaN }), /^wait is a duration/],
+  [({ bucket }) => bucket.transaction(...surplus([{ requestId: 'a' }])), /takes no option requestId$/],
+  [
+    ({ store }) => store.bucket('default').put('k', 'v', wrong({ ifValue: [1] })),
+    /ifValue is text or bytes, not a list$/,
+  ],
+  [({ store }) => store.bucket('default', wrong({ codek: text })), /^unknown option codek; did you mean codec\?$/],
+  [({ store }) => store.bucket('default', wrong({ codec: json })), /^codec is a codec .* not a function$/],
+  [({ store }) => store.bucket('default', wrong(json())), /^unknown option encode/],
+  [({ store }) => store.bucket(wrong(undefined)), /^the name of a bucket is text, not undefined$/],
+  [({ store }) => store.admin.createBucket('a', wrong({ op: 'removeBucket' })), /^unknown setting op/],
+  [
+    ({ store }) => store.admin.createBucket('a', wrong({ name: 'b' })),
+    /^the setting name is "b", and the bucket is "a"/,
+  ],
+  [
+    ({ store }) => store.admin.createBucket('a', wrong({ histroy: 5 })),
+    /^unknown setting histroy; did you mean history/,
+  ],
+  [({ store }) => store.admin.createBucket('a', wrong({ ttl: null })), /^ttl is a duration/],
+  [
+    ({ store }) => store.admin.createIndex('a', 'i', '$', wrong({ uniqe: true })),
+    /^unknown option uniqe; did you mean unique/,
+  ],
+  [({ store }) => store.admin.createIndex('a', 'i', '$', wrong({ unique: 'true' })), /^unique is true or false/],
+  [
+    ({ store }) => store.admin.removeBucket('a', ...surplus([{ ifEmpty: true }])),
+    /^removeBucket takes no option ifEmpty$/,
+  ],
+  [
+    ({ store }) => store.admin.nodeStatus('n1', wrong({ timeout: 5 })),
+    /^timeoutMs is a number of milliseconds, not an object$/,
+  ],
+  [({ store }) => store.admin.map(wrong('5s')), /^timeoutMs is a number of milliseconds, not the text "5s"$/],
+  [({ store }) => store.admin.transferLeader(wrong('1'), 'n1'), /^shardId is a number, not the text "1"$/],
+];
+
+for (const [call, message] of refusals) {
+  test(`refused before anything is sent: ${String(call).replace(/^.*?=>\s*/s, '')}`, async (t) => {
+    const started = await startStore();
+    const error = (await rejection(started.clock, (async () => call(started))())) as RingraftError;
+    t.like(error, { code: 'BAD_REQUEST', happened: 'no' });
+    t.regex(error.message, message);
+    t.deepEqual([started.cluster.batches.length, started.orders.length], [0, 0]);
+  });
+}
+
+test('a condition holds where it is inherited, or is a getter', async (t) => {
+  const { clock, cluster, bucket } = await startStore();
+  class Guarded {
+    get ifRevision() {
+      return 7;
+    }
+  }
+  for (const options of [Object.create({ ifRevision: 7 }), new Guarded()]) {
+    for (const write of [() => bucket.put('k', 'v', options), () => bucket.touch('k', '1h', options)]) {
+      await clock.until(write().catch(() => {}));
+      t.is(cluster.batches.pop()?.batch.operations[0]?.expectedRevision, 7);
+    }
+  }
+});
+
+test('a codec for keys is used without one for values', async (t) => {
+  const { clock, store, bucket } = await startStore();
+  const keys = { encode: (id: number) => `user/${id}`, decode: (bytes: Buffer) => Number(bytes.subarray(5)) };
+  await clock.until(store.bucket('default', { keys }).put(7, 'anna'));
+  t.is((await clock.until(bucket.get('user/7')))?.value, 'anna');
+});
+
+test('an index is not created when the signal is aborted already', async (t) => {
+  const { store, orders } = await startStore();
+  for (const unique of [false, true]) {
+    await t.throwsAsync(
+      store.admin.createIndex('a', 'i', '$', { unique, signal: AbortSignal.abort(new Error('stop')) }),
+      {
+        message: 'stop',
+      },
+    );
+  }
+  t.deepEqual(orders, []);
+});
+
+test('undefined counts as absent, and what a bucket says of itself can be given back', async (t) => {
+  const { clock, store, bucket, orders } = await startStore();
+  await t.notThrowsAsync(clock.until(bucket.put('k', 'v', { ttl: undefined, lease: undefined })));
+  const info = await clock.until(store.admin.createBucket('default', wrong({ ttl: undefined })));
+  await clock.until(store.admin.changeBucket('default', { ...info, ttl: '1s' }));
+  t.like(orders[1], { op: 'configureBucket', name: 'default', ttlMs: 1000 });
+  await t.notThrowsAsync(Promise.all(['a'].map(wrong(store.admin.removeBucket.bind(store.admin)))));
+});
+
+test('a numeric id names a lock or an election, as its digits do', (t) => {
+  t.is(leaderKey(wrong(42)), leaderKey('42'));
+  t.is(leaderKey(wrong(42n)), leaderKey('42'));
+  t.throws(() => leaderKey(wrong(Number.NaN)), { message: /the name is text, not NaN/ });
+});
+
+test('a codec that uses `this` encodes the changes of an edit, the bounds of a scan and a condition', async (t) => {
+  class Tagged {
+    private readonly tag = '#';
+    encode(value: string): string {
+      return this.tag + value;
+    }
+    decode(bytes: Buffer): string {
+      return bytes.toString().slice(this.tag.length);
+    }
+  }
+  const sent: unknown[] = [];
+  const keys = {
+    edit: async (_bucket: string, _key: string, changes: unknown) => sent.push(changes),
+    count: async (_bucket: string, { prefix }: { prefix: Buffer }) => sent.push(String(prefix)),
+    put: async (_bucket: string, _key: string, _value: string, { ifValue }: { ifValue: string }) =>
+      sent.push(String(ifValue)),
+  };
+  const store = new Store(wrong({ cluster: 'test', keys, timeoutMs: 5000 }));
+  const bucket = store.bucket('tags', { codec: new Tagged(), keys: new Tagged() });
+  await bucket.edit('k', [{ op: 'add', members: ['a'] }]);
+  await bucket.count({ prefix: 'p' });
+  await bucket.put('k', 'new', { ifValue: 'old' });
+  t.deepEqual(sent, [[{ op: 'add', members: ['#a'] }], '#p', '#old']);
+});

@@ -1,0 +1,143 @@
+/**
+ * Goal: a copy has what the bucket has, is never empty for a while, and reads behind `fresh()` miss nothing that was written before.
+ * Method: nodes that answer `kv.watch` from a list of changes; they forget, die and fall silent as the test wants it.
+ */
+import test from '#ava';
+import type { RingraftError } from '../../../../src/base/index.js';
+import type { Replica } from '../../../../src/client/sdk/index.js';
+import { watchedBucket } from '../../../support/watch-node.js';
+
+const contents = (replica: Replica<string>): Record<string, string> =>
+  Object.fromEntries(Array.from(replica, ({ key, value }) => [key, value]));
+
+test('a copy is whole, then follows each change', async (t) => {
+  const { clock, keys, bucket, start } = watchedBucket();
+  start('n1').maxEvents = 2;
+  for (const key of ['a', 'b', 'c', 'd', 'e']) keys.put(key, '1');
+  const replica = bucket.replica();
+  t.throws(() => replica.get('a'), { message: /await its `ready`/ }, 'no key is missing from what is not there yet');
+  t.false(replica.isCurrent);
+  await clock.until(replica.ready);
+  t.is(replica.size, 5);
+  t.true(replica.isCurrent);
+  keys.put('a', '2');
+  keys.remove('b');
+  await clock.advance(100);
+  t.deepEqual(contents(replica), { a: '2', c: '1', d: '1', e: '1' });
+  t.deepEqual(replica.get('a'), { key: 'a', value: '2', revision: 6 });
+  t.false(replica.has('b'));
+});
+
+test('where all is told anew the old copy serves until the new one is whole, and only differences are told', async (t) => {
+  const { clock, bus, keys, bucket, start } = watchedBucket();
+  start('n1').maxEvents = 2;
+  for (const key of ['a', 'b', 'c', 'd', 'e']) keys.put(key, '1');
+  const changes: string[] = [];
+  const replica = bucket.replica({ onChange: ({ type, key }) => changes.push(`${type} ${key}`) });
+  await clock.until(replica.ready);
+  t.deepEqual(changes.splice(0).toSorted(), ['put a', 'put b', 'put c', 'put d', 'put e']);
+  keys.forget();
+  keys.remove('b');
+  keys.put('c', '2');
+  bus.delayMs = () => 100;
+  const sizes = new Set<number>();
+  for (let step = 0; step < 100; step++) {
+    sizes.add(replica.size);
+    if (step === 20) t.false(replica.isCurrent);
+    await clock.advance(10);
+  }
+  t.deepEqual([...sizes], [5, 4]);
+  t.deepEqual(contents(replica), { a: '1', c: '2', d: '1', e: '1' });
+  t.deepEqual(changes, ['delete b', 'put c']);
+  t.true(replica.isCurrent);
+});
+
+test('fresh() has everything that was written before, and leaves no request behind', async (t) => {
+  const { clock, bus, keys, bucket, start } = watchedBucket();
+  const node = start('n1');
+  const replica = bucket.replica();
+  await clock.until(replica.ready);
+  // What the node that waits has to tell is late.
+  bus.delayMs = ({ options }) => (options.headers !== undefined && node.lastWaited ? 300 : 1);
+  for (let round = 0; round < 20; round++) {
+    keys.put('a', String(round));
+    await clock.until(Promise.all([replica.fresh(), replica.fresh()]));
+    t.is(replica.get('a')?.value, String(round));
+    if (round % 3 === 0) await clock.advance(400);
+    t.is(replica.get('a')?.value, String(round), 'an answer that was late is older');
+  }
+  await clock.advance(1000);
+  for (let round = 0; round < 20; round++) await clock.until(replica.fresh());
+  t.is(node.held, 1);
+  keys.put('a', 'last');
+  await clock.advance(1000);
+  t.is(replica.get('a')?.value, 'last');
+});
+
+test('a value that cannot be read spoils no other', async (t) => {
+  const { clock, keys, bucket, start } = watchedBucket();
+  start('n1');
+  keys.put('a', '1');
+  keys.putBytes('b', Buffer.from([0xff]));
+  const changes: string[] = [];
+  const replica = bucket.replica({ onChange: ({ key }) => changes.push(key) });
+  await clock.until(replica.ready);
+  t.is(replica.get('a')?.value, '1');
+  t.true(replica.has('b'));
+  t.throws(() => replica.get('b'), { message: /key "b" of bucket default/ });
+  keys.put('b', '2');
+  await clock.advance(100);
+  t.is(replica.get('b')?.value, '2');
+  t.deepEqual(changes, ['a', 'b']);
+});
+
+test('a copy that ended says why: at once, and to whoever waits', async (t) => {
+  const { clock, keys, bucket, start } = watchedBucket();
+  const node = start('n1');
+  node.error = 'NOT_FOUND';
+  const none = bucket.replica();
+  t.is(((await clock.until(t.throwsAsync(none.ready))) as RingraftError).code, 'NOT_FOUND');
+  t.throws(() => none.size, { message: /NOT_FOUND|no/ });
+  node.error = undefined;
+  keys.put('a', '1');
+  const replica = bucket.replica();
+  await clock.until(replica.ready);
+  node.error = 'BUSY';
+  const waiting = t.throwsAsync(replica.fresh());
+  await clock.advance(500);
+  t.false(replica.isCurrent, 'nobody answers');
+  t.is(replica.get('a')?.value, '1');
+  await replica.close();
+  t.is(((await clock.until(waiting)) as RingraftError).code, 'CLOSED');
+  t.throws(() => replica.get('a'), { message: /closed/ });
+  await t.throwsAsync(replica.fresh(), { message: /closed/ });
+  node.error = undefined;
+  const asked = node.asked.length;
+  await clock.advance(200_000);
+  t.is(node.asked.length, asked);
+});
+
+test('a key whose time is over is gone, also before the cluster says so', async (t) => {
+  const { clock, keys, bucket, start } = watchedBucket();
+  start('n1');
+  keys.put('a', '1', Date.now() - 1);
+  keys.put('b', '1', Date.now() + 100_000);
+  const replica = bucket.replica();
+  await clock.until(replica.ready);
+  t.is(replica.get('a'), undefined);
+  t.deepEqual([replica.has('a'), replica.has('b'), replica.size], [false, true, 1]);
+  t.deepEqual(contents(replica), { b: '1' });
+});
+
+test('after a rollback onChange hears of a key that has another value under the same revision', async (t) => {
+  const { clock, keys, bucket, start } = watchedBucket();
+  start('n1');
+  keys.put('a', 'undone');
+  const changes: unknown[] = [];
+  const replica = bucket.replica({ onChange: (event) => changes.push(event) });
+  await clock.until(replica.ready);
+  keys.rollBack();
+  keys.put('a', 'new');
+  await clock.advance(100);
+  t.deepEqual(changes.slice(1), [{ type: 'put', key: 'a', value: 'new', revision: 1 }]);
+});

@@ -1,0 +1,382 @@
+/**
+ * Goal: a watch tells the last state of every key once, in order, whatever becomes of nodes and connections, and holds nothing more than it must.
+ * Method: nodes that answer `kv.watch` from a list of changes, on a bus and a clock that the test has in hand.
+ */
+import test from '#ava';
+import { isRingraftError, type RingraftError } from '../../../../src/base/index.js';
+import type { Watch, WatchEvent } from '../../../../src/client/sdk/index.js';
+import { watchedBucket } from '../../../support/watch-node.js';
+
+type Event = WatchEvent<string>;
+
+const shown = (event: Event): string => {
+  if (event.type === 'put') return `${event.key}=${event.value}`;
+  return 'key' in event ? `${event.type} ${event.key}` : event.type;
+};
+
+/** Goes through a watch on its own, and notes what it gives. */
+function listen(watch: Watch<string>) {
+  const events: string[] = [];
+  const over = (async () => {
+    for await (const event of watch) events.push(shown(event));
+  })();
+  over.catch(() => {});
+  return { events, over };
+}
+
+test('what there is, a sign, then each change; nothing is asked twice', async (t) => {
+  const { clock, keys, bucket, start } = watchedBucket();
+  const node = start('n1');
+  keys.put('a', '1');
+  keys.put('b', '2');
+  keys.remove('b');
+  const { events } = listen(bucket.watch());
+  await clock.advance(100);
+  t.deepEqual(events, ['a=1', 'caughtUp']);
+  keys.put('b', '3');
+  keys.remove('a');
+  await clock.advance(100);
+  t.deepEqual(events.splice(0), ['a=1', 'caughtUp', 'b=3', 'delete a']);
+  await clock.advance(50_000);
+  t.is(node.asked.length, 3 + 1, 'the change of a came while the answer with b was on its way');
+  await clock.advance(600_000);
+  t.deepEqual(events, [], 'to hear nothing is no event');
+  t.true(node.asked.length < 20, 'a request waits for a minute at least');
+});
+
+test('a watch goes on behind the token of an earlier one', async (t) => {
+  const { clock, keys, bucket, start } = watchedBucket();
+  start('n1');
+  keys.put('a', '1');
+  const first = bucket.watch({ prefix: 'a' });
+  t.is(first.since, undefined);
+  t.is(shown((await clock.until(first.next())).value as Event), 'a=1');
+  await first.return();
+  keys.put('a', '2');
+  keys.put('b', '2');
+  const { events } = listen(bucket.watch({ prefix: 'a', since: first.since }));
+  await clock.advance(100);
+  t.deepEqual(events, ['a=2', 'caughtUp']);
+});
+
+test('events of one answer have its token once all are given', async (t) => {
+  const { clock, keys, bucket, start } = watchedBucket();
+  start('n1');
+  keys.put('a', '1');
+  keys.put('b', '2');
+  const watch = bucket.watch();
+  const tokens: (string | undefined)[] = [];
+  for (let left = 3; left > 0; left--) {
+    await clock.until(watch.next());
+    tokens.push(watch.since);
+  }
+  t.deepEqual(tokens, [undefined, undefined, '1-2']);
+});
+
+test('a slow reader keeps nothing waiting, and gets the newest state', async (t) => {
+  const { clock, keys, bucket, start } = watchedBucket();
+  const node = start('n1');
+  keys.put('a', '0');
+  const watch = bucket.watch();
+  await clock.until(watch.next());
+  for (let value = 1; value <= 1000; value++) keys.put('a', String(value));
+  await clock.advance(60_000);
+  t.is(node.asked.length, 1, 'nobody asked for more');
+  t.is(node.held, 0);
+  t.is(shown((await clock.until(watch.next())).value as Event), 'caughtUp');
+  t.is(shown((await clock.until(watch.next())).value as Event), 'a=1000');
+});
+
+test('the node that has the request dies: the next change is heard within 2 s, again and again, once', async (t) => {
+  const { clock, keys, bucket, start } = watchedBucket();
+  let node = start('n1');
+  const { events } = listen(bucket.watch());
+  await clock.advance(100);
+  t.deepEqual(events.splice(0), ['caughtUp']);
+  for (let round = 1; round <= 20; round++) {
+    await clock.advance(700 * round);
+    t.is(node.held, 1);
+    node.kill();
+    node = start(`n${round + 1}`);
+    keys.put('a', String(round));
+    await clock.advance(1900);
+    t.deepEqual(events.splice(0), [`a=${round}`]);
+  }
+});
+
+test('many watches of one process: a busy one does not hide that another is lost', async (t) => {
+  const { clock, keys, bucket, start } = watchedBucket();
+  const first = start('n1');
+  const idle = Array.from({ length: 5 }, () => listen(bucket.watch({ prefix: 'idle' })));
+  await clock.advance(5000);
+  t.is(first.held, 5);
+  // From here on the busy ones are with the second node.
+  first.leave();
+  const second = start('n2');
+  const busy = Array.from({ length: 5 }, () => listen(bucket.watch({ prefix: 'busy' })));
+  for (let at = 0; at < 50; at++) {
+    keys.put('busy', String(at));
+    await clock.advance(100);
+  }
+  first.kill();
+  for (let at = 0; at < 19; at++) {
+    keys.put('busy', `after ${at}`);
+    if (at === 1) keys.put('idle', 'news');
+    await clock.advance(100);
+  }
+  for (const { events } of idle) t.deepEqual(events, ['caughtUp', 'idle=news']);
+  for (const { events } of busy) t.is(events.at(-1), 'busy=after 18');
+  t.is(second.asked.filter(({ prefix }) => prefix === 'idle').length, 10, 'each asked again, once, and then for more');
+});
+
+test('nodes that are heard are not asked again', async (t) => {
+  const { clock, bus, keys, bucket, start } = watchedBucket();
+  const node = start('n1');
+  listen(bucket.watch());
+  await clock.advance(1000);
+  // One message in three is lost, and never two in a row.
+  let beats = 0;
+  bus.filter = ({ subject }) => !/\.b\d+$/.test(subject) || ++beats % 3 !== 0;
+  await clock.advance(50_000);
+  t.is(node.asked.length, 2);
+  keys.put('a', '1');
+  await clock.advance(100);
+  t.is(node.asked.length, 3);
+});
+
+test('a node that hangs is given up as well, however often it is asked', async (t) => {
+  const { clock, keys, bucket, start } = watchedBucket();
+  const node = start('n1');
+  const { events } = listen(bucket.watch());
+  await clock.advance(1000);
+  node.hang();
+  await clock.advance(5000);
+  t.true(node.asked.length >= 4, 'NATS goes on to give it requests');
+  node.leave();
+  start('n2');
+  keys.put('a', '1');
+  await clock.advance(1900);
+  t.deepEqual(events, ['caughtUp', 'a=1']);
+});
+
+test('a node that hangs goes on getting requests from NATS: each change is heard within 2 s all the same', async (t) => {
+  const { clock, keys, bucket, start } = watchedBucket();
+  // The bus gives it whatever any node may answer.
+  const first = start('n1');
+  const { events } = listen(bucket.watch());
+  await clock.advance(1000);
+  const second = start('n2');
+  start('n3', true);
+  first.hang();
+  for (let value = 1; value <= 20; value++) {
+    keys.put('a', String(value));
+    await clock.advance(1900);
+    t.is(events.at(-1), `a=${value}`);
+  }
+  second.kill();
+  const third = start('n4');
+  keys.put('a', 'last');
+  await clock.advance(1900);
+  t.is(events.at(-1), 'a=last');
+  t.is(third.held, 1);
+});
+
+test('where no node can be named, requests go to any', async (t) => {
+  const { clock, keys, bucket, start } = watchedBucket();
+  const first = start('n1', true);
+  const { events } = listen(bucket.watch());
+  await clock.advance(1000);
+  first.kill();
+  start('n2', true);
+  for (let value = 1; value <= 3; value++) {
+    keys.put('a', String(value));
+    await clock.advance(1900);
+    t.is(events.at(-1), `a=${value}`);
+  }
+});
+
+test('whoever may not name a node asks any', async (t) => {
+  const { clock, bus, keys, bucket, start } = watchedBucket();
+  const first = start('n1');
+  const { events } = listen(bucket.watch());
+  await clock.advance(1000);
+  bus.filter = ({ subject }) => {
+    if (!subject.startsWith('kv.watch-at.')) return true;
+    bus.refuseUser(subject);
+    return false;
+  };
+  first.kill();
+  const second = start('n2');
+  for (let value = 1; value <= 3; value++) {
+    keys.put('a', String(value));
+    await clock.advance(1900);
+    t.is(events.at(-1), `a=${value}`);
+  }
+  t.is(second.held, 1);
+});
+
+test('whoever has asked none but nodes that hang does not take that for silence everywhere', async (t) => {
+  const { clock, keys, bucket, start } = watchedBucket();
+  const first = start('n1');
+  first.hang();
+  const { events } = listen(bucket.watch());
+  for (let round = 0; round < 20; round++) {
+    await clock.advance(1000 + 70 * round);
+    t.true(first.asked.length > round / 2, `asked ${first.asked.length} times`);
+  }
+  first.leave();
+  start('n2');
+  keys.put('a', '1');
+  await clock.advance(1900);
+  t.deepEqual(events, ['a=1', 'caughtUp']);
+});
+
+test('where no node is ever heard requests wait for a short time only, and none is left behind', async (t) => {
+  const { clock, keys, bucket, start } = watchedBucket();
+  const node = start('n1');
+  node.beats = false;
+  const { events } = listen(bucket.watch());
+  await clock.advance(200_000);
+  t.true(node.held <= 2, `${node.held} requests wait for one watch`);
+  t.true(node.asked.length < 60);
+  keys.put('a', '1');
+  await clock.advance(100);
+  t.deepEqual(events, ['caughtUp', 'a=1']);
+});
+
+test('what passes is asked again with the same token', async (t) => {
+  const { clock, bus, keys, bucket, troubles, start } = watchedBucket();
+  const { events } = listen(bucket.watch());
+  await clock.advance(2000);
+  const node = start('n1');
+  await clock.advance(1100);
+  t.deepEqual(events.splice(0), ['caughtUp'], 'nobody was there at first');
+  node.error = 'BUSY';
+  keys.put('a', '1');
+  await clock.advance(3000);
+  const refused = node.asked.slice(2);
+  t.true(refused.length >= 4 && refused.length < 20, `${refused.length} attempts`);
+  t.is(new Set(refused.map(({ since }) => since)).size, 1);
+  t.deepEqual(troubles, ['UNREACHABLE', 'BUSY'], 'said once for each interruption');
+  node.error = undefined;
+  await clock.advance(1100);
+  t.deepEqual(events.splice(0), ['a=1']);
+  bus.setConnected(false);
+  keys.put('a', '2');
+  await clock.advance(10_000);
+  t.deepEqual(events, []);
+  bus.setConnected(true);
+  await clock.advance(100);
+  t.deepEqual(events.splice(0), ['a=2']);
+});
+
+test('what does not pass ends the watch with that error', async (t) => {
+  const { clock, watcher, bucket, start } = watchedBucket();
+  const node = start('n1');
+  for (const code of ['NOT_FOUND', 'BAD_REQUEST']) {
+    node.error = code;
+    const error = await clock.until(t.throwsAsync(listen(bucket.watch()).over));
+    t.true(isRingraftError(error) && error.code === code);
+  }
+  node.error = undefined;
+  const { over } = listen(bucket.watch());
+  await clock.advance(100);
+  watcher.close();
+  t.is(((await clock.until(t.throwsAsync(over))) as RingraftError).code, 'CLOSED');
+  t.throws(() => bucket.watch({ prefix: 'a', key: 'b' }), { message: /exclude each other/ });
+});
+
+test('a signal and a break end it without an error, and nothing is asked any more', async (t) => {
+  const { clock, keys, bucket, start } = watchedBucket();
+  const node = start('n1');
+  const control = new AbortController();
+  const { events, over } = listen(bucket.watch({ signal: control.signal }));
+  await clock.advance(100);
+  control.abort();
+  await clock.until(over);
+  keys.put('a', '1');
+  for await (const _ of bucket.watch({ signal: control.signal })) t.fail();
+  const left = (async () => {
+    for await (const _ of bucket.watch()) break;
+  })();
+  await clock.until(left);
+  await clock.advance(300_000);
+  t.deepEqual(events, ['caughtUp']);
+  t.is(node.asked.length, 3);
+  t.is(clock.armed, 1, 'the beat of the node alone');
+});
+
+test('an answer that comes late is given once', async (t) => {
+  const { clock, bus, keys, bucket, start } = watchedBucket();
+  const node = start('n1');
+  const { events } = listen(bucket.watch());
+  await clock.advance(1000);
+  node.beats = false;
+  bus.delayMs = ({ options }) => (options.headers === undefined ? 1 : 1000);
+  await clock.advance(1300);
+  for (let value = 1; value <= 30; value++) {
+    keys.put('a', String(value));
+    await clock.advance(170);
+  }
+  await clock.advance(5000);
+  const values = events.slice(1).map((event) => Number(event.slice(2)));
+  t.deepEqual(
+    values,
+    [...new Set(values)].toSorted((a, b) => a - b),
+  );
+  t.is(values.at(-1), 30);
+});
+
+test('a value that is too long for an answer is read by itself, and nothing older follows', async (t) => {
+  const { clock, keys, long, bucket, start } = watchedBucket();
+  const node = start('n1');
+  const { events } = listen(bucket.watch());
+  await clock.advance(100);
+  const at = (revision: number) =>
+    ({ value: Buffer.from(`long ${revision}`), revision, consistency: 'linearizable', maybeStale: false }) as const;
+  long.set('a', at(3));
+  keys.putLong('a');
+  await clock.advance(100);
+  keys.put('a', 'older');
+  keys.putLong('a');
+  await clock.advance(100);
+  keys.put('a', 'newer');
+  await clock.advance(100);
+  t.deepEqual(events, ['caughtUp', 'a=long 3', 'a=newer']);
+  t.is(node.held, 1);
+});
+
+test('a value that cannot be read ends the loop, and the next loop goes on behind it', async (t) => {
+  const { clock, keys, bucket, start } = watchedBucket();
+  start('n1');
+  keys.put('a', '1');
+  keys.putBytes('b', Buffer.from([0xff]));
+  keys.put('c', '3');
+  const watch = bucket.watch();
+  const first = listen(watch);
+  t.regex((await clock.until(t.throwsAsync(first.over))).message, /key "b" of bucket default/);
+  const second = listen(watch);
+  await clock.advance(100);
+  t.deepEqual([...first.events, ...second.events], ['a=1', 'c=3', 'caughtUp']);
+});
+
+test('a reset has its reason, and a long value of the old history hides no change of the new one', async (t) => {
+  const { clock, keys, bucket, start, long } = watchedBucket();
+  long.set('a', { value: Buffer.from('undone'), revision: 3, consistency: 'linearizable', maybeStale: false });
+  start('n1');
+  keys.putLong('a');
+  const events: Event[] = [];
+  const watch = bucket.watch();
+  const take = async (count: number): Promise<void> => {
+    for (let left = count; left > 0; left--) events.push((await clock.until(watch.next())).value as Event);
+  };
+  await take(2);
+  keys.rollBack();
+  keys.put('a', 'new');
+  await take(2);
+  t.deepEqual(events.slice(2), [
+    { type: 'reset', reason: 'diverged' },
+    { type: 'put', key: 'a', value: 'new', revision: 1 },
+  ]);
+  await watch.return?.();
+});

@@ -1,0 +1,18 @@
+/** Goal: medians and ratios are what their names say. */
+import test from '#ava';
+import { ratioOf, spreadOf } from '../../../../src/harness/benchmarks/index.js';
+
+test('the median is in the middle', (t) => {
+  t.deepEqual(spreadOf([3, 1, 2]), { median: 2, min: 1, max: 3 });
+  t.deepEqual(spreadOf([4, 1, 2, 3]), { median: 2.5, min: 1, max: 4 });
+  t.deepEqual(spreadOf([10, 9]), { median: 9.5, min: 9, max: 10 });
+  t.deepEqual(spreadOf([5]), { median: 5, min: 5, max: 5 });
+  t.true(Number.isNaN(spreadOf([]).median));
+});
+
+test('there is no ratio to nothing', (t) => {
+  t.is(ratioOf(10, 4), 2.5);
+  t.is(ratioOf(0, 4), 0);
+  t.is(ratioOf(10, 0), undefined);
+  t.is(ratioOf(Number.NaN, 4), undefined);
+});

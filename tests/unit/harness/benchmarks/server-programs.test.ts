@@ -1,0 +1,79 @@
+/** Goal: current programs come from where this machine takes its packages. Method: sources of every form, for another release. */
+import test from '#ava';
+import { isSince, sourcesOfRelease } from '../../../../src/harness/benchmarks/index.js';
+
+const stanzas = `# a comment
+Types: deb
+# another
+URIs: http://mirror.example/debian
+Suites: bookworm bookworm-updates bookworm-backports
+Components: main
+Trusted: yes
+Signed-By: /usr/share/keyrings/debian-archive-keyring.gpg
+
+Types: deb
+URIs: http://mirror.example/security
+Suites: bookworm-security
+Components: main
+Signed-By:
+ -----BEGIN PGP PUBLIC KEY BLOCK-----
+ .
+ abc
+
+Types: deb
+URIs: http://other.example/node
+Suites: nodistro
+Components: main
+
+Enabled: no
+Types: deb
+URIs: http://mirror.example/off
+Suites: bookworm
+Components: main
+`;
+const lines = `# deb http://mirror.example/commented bookworm main
+deb-src http://mirror.example/debian bookworm main
+deb [arch=amd64 signed-by=/etc/keys/a.gpg trusted=yes] http://mirror.example/debian bookworm main contrib # why
+deb https://other.example/cloud cloud-bookworm main
+`;
+
+test('sources of the own release are written for another one, with their keys; others are left out', (t) => {
+  const found = sourcesOfRelease([{ name: 'debian.sources', text: stanzas }], 'bookworm', 'trixie');
+  t.is(
+    found,
+    `types: deb
+uris: http://mirror.example/debian
+suites: trixie trixie-updates
+components: main
+signed-by: /usr/share/keyrings/debian-archive-keyring.gpg
+
+types: deb
+uris: http://mirror.example/security
+suites: trixie-security
+components: main
+signed-by: 
+ -----BEGIN PGP PUBLIC KEY BLOCK-----
+ .
+ abc
+`,
+  );
+});
+
+test('so are those with a source a line; what would turn the check of signatures off is not taken over', (t) => {
+  const found = sourcesOfRelease([{ name: 'sources.list', text: lines }], 'bookworm', 'trixie');
+  t.is(
+    found,
+    `types: deb
+uris: http://mirror.example/debian
+suites: trixie
+components: main contrib
+signed-by: /etc/keys/a.gpg
+`,
+  );
+  t.is(sourcesOfRelease([{ name: 'sources.list', text: lines }], 'noble', 'trixie'), '');
+});
+
+test('versions are compared by number', (t) => {
+  t.true(isSince('2.10.27', '2.10.23') && isSince('2.10.23', '2.10.23') && isSince('3.0.0-rc.1', '2.10.23'));
+  t.false(isSince('2.9.30', '2.10.23') || isSince('2.10.3', '2.10.23') || isSince('3.4.23+dfsg', '3.5.0'));
+});

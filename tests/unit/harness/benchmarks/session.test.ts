@@ -1,0 +1,105 @@
+/** Goal: who is measured when, and how it is driven. Method: the decisions alone, without a process. */
+
+import { readdirSync, writeFileSync } from 'node:fs';
+import { join } from 'node:path';
+import test from '#ava';
+import { bestSetting, catalogue, rotated, stagesOf } from '../../../../src/harness/benchmarks/index.js';
+import type { Peer } from '../../../../src/harness/benchmarks/peer.js';
+import { ResultBook } from '../../../../src/harness/benchmarks/results.js';
+import { Session } from '../../../../src/harness/benchmarks/session.js';
+import { inDirectory } from '../../../support/temporary-directory.js';
+
+type Trial = Parameters<typeof bestSetting>[3];
+type Measured = Awaited<ReturnType<Trial>>;
+
+/** A system whose throughput and whose clients' load depend on route and processes. */
+function system(perSecond: Readonly<Record<string, number>>, busy: number): { trial: Trial; tried: string[] } {
+  const tried: string[] = [];
+  const trial: Trial = async (setting) => {
+    const name = `${setting.route} ${setting.processes}`;
+    tried.push(name);
+    const figures = { p50Ms: 1, p99Ms: 2, p999Ms: 3, errors: {}, missed: 0, clientCores: 1, serverCores: 1 };
+    const measured: Measured = { ...figures, perSecond: perSecond[name] ?? 0, clientBusy: busy, setting };
+    return measured;
+  };
+  return { trial, tried };
+}
+
+test('the better route is taken', async (t) => {
+  const { trial, tried } = system({ 'spread 1': 10, 'leader 1': 12 }, 0.5);
+  t.deepEqual(await bestSetting(['spread', 'leader'], 256, 2, trial), { route: 'leader', processes: 1 });
+  t.deepEqual(tried, ['spread 1', 'leader 1']);
+});
+
+test('a busy client is given help, if that is worth it', async (t) => {
+  const worth = system({ 'spread 1': 10, 'spread 2': 14, 'spread 3': 14.1 }, 0.95);
+  t.deepEqual(await bestSetting(['spread'], 256, 4, worth.trial), { route: 'spread', processes: 2 });
+  t.deepEqual(worth.tried, ['spread 1', 'spread 2', 'spread 3']);
+  const useless = system({ 'spread 1': 10, 'spread 2': 9 }, 0.95);
+  t.deepEqual(await bestSetting(['spread'], 256, 2, useless.trial), { route: 'spread', processes: 1 });
+});
+
+test('there are no more clients than operations in flight, or than allowed', async (t) => {
+  const alone = system({ 'spread 1': 10, 'spread 2': 20 }, 0.95);
+  t.deepEqual(await bestSetting(['spread'], 1, 2, alone.trial), { route: 'spread', processes: 1 });
+  t.deepEqual(await bestSetting(['spread'], 256, 1, alone.trial), { route: 'spread', processes: 1 });
+});
+
+test('workloads of the same number of shards share a cluster', (t) => {
+  const stages = stagesOf(catalogue(), 16);
+  t.deepEqual(
+    stages.map(({ shards }) => shards),
+    [16, 1, 64, 256, 512],
+  );
+  t.is(
+    stages.reduce((sum, { workloads }) => sum + workloads.length, 0),
+    catalogue().length,
+  );
+  for (const { shards, workloads } of stages.slice(1)) t.true(workloads.every((one) => one.shards === shards));
+});
+
+test('each system is the first one once', (t) => {
+  const orders = [0, 1, 2, 3].map((repeat) => rotated(['a', 'b', 'c'], repeat).join(''));
+  t.deepEqual(orders, ['abc', 'bca', 'cab', 'abc']);
+  t.deepEqual(rotated([], 1), []);
+});
+
+test('a system that does not come up is started once more, in an empty directory', (t) =>
+  inDirectory('session', async (directory) => {
+    const doings: string[] = [];
+    const peer: Peer = {
+      name: 'jetstream',
+      title: 'Other',
+      deployment: '',
+      client: '',
+      missing: () => undefined,
+      version: () => '1',
+      lacks: () => undefined,
+      remark: () => undefined,
+      servers: () => [],
+      async start({ directory: own }) {
+        doings.push(`start with ${readdirSync(own).length} files`);
+        writeFileSync(join(own, 'left behind'), '');
+        throw new Error(`failure ${doings.length}`);
+      },
+      async stop() {
+        doings.push('stop');
+      },
+    };
+    const times = { seconds: 1, warmupSeconds: 0, settleSeconds: 0, trialSeconds: 0 };
+    const workloads = catalogue().filter(({ name }) => name === 'put@1');
+    const said: string[] = [];
+    const options = {
+      ...times,
+      peers: [peer],
+      workloads,
+      repeats: 1,
+      maxProcesses: 1,
+      shards: 1,
+      directory,
+      keep: false,
+    };
+    await new Session({ ...options, say: (text) => said.push(text) }, new ResultBook()).run();
+    t.deepEqual(doings, ['start with 0 files', 'stop', 'start with 0 files', 'stop']);
+    t.deepEqual(said, ['Other: starting (1 of 1)', 'Other: failure 1; starting once more', 'Other: failure 3']);
+  }));

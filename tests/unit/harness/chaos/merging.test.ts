@@ -1,0 +1,136 @@
+/**
+ * Goal: nodes that keep what leaderless buckets promise pass a run, and those that break one promise now and then are found out. Method: whole
+ * runs on fake nodes that share one memory, on a virtual clock.
+ */
+import test from '#ava';
+import { seededRandom } from '../../../../src/base/index.js';
+import { hangGuardMs, hangGuards } from '../../../../src/harness/chaos/index.js';
+import {
+  type MergingName,
+  MergingRun,
+  mergeKindOf,
+  mergingNames,
+} from '../../../../src/harness/chaos/merging/index.js';
+import { Shards } from '../../../../src/harness/chaos/shards.js';
+import { isReadKind, type Operation, OperationKind } from '../../../../src/protocol/wire/index.js';
+import { startFixture } from '../../../support/client-fixture.js';
+import { refusal, type Verdict } from '../../../support/fake-cluster.js';
+import { FakeMerging } from '../../../support/fake-merging.js';
+
+type Ways = {
+  /** As it should be. */
+  readonly carryOut: () => Verdict;
+  /** The answer of a node that did it elsewhere. */
+  readonly pretend: () => Verdict;
+};
+type Node = (operation: Operation, nth: number, ways: Ways) => Verdict;
+
+const honest: Node = (_, __, { carryOut }) => carryOut();
+
+/** A context of the fake nodes says more than was seen, which tells apart nothing but values side by side. */
+const names = mergingNames.filter((name) => name !== 'carts');
+
+async function startOn(node: Node) {
+  const { client, cluster, clock } = await startFixture({ nodes: 3, timeoutMs: 1000 });
+  new FakeMerging(cluster);
+  const shadow = new FakeMerging((await startFixture()).cluster);
+  const { map, script } = cluster;
+  const nameOf = new Map<string | undefined, MergingName>(mergingNames.map((name) => [mergeKindOf[name], name]));
+  const buckets = map.buckets.map((bucket) => ({ ...bucket, name: nameOf.get(bucket.merging?.kind) ?? bucket.name }));
+  cluster.map = { ...map, epoch: map.epoch + 1, buckets };
+  let writes = 0;
+  let isBegun = false;
+  cluster.script = (operation, id) => {
+    const carryOut = (): Verdict => script(operation, id);
+    if (!isBegun || isReadKind(operation.kind)) return carryOut();
+    return node(operation, ++writes, { carryOut, pretend: () => shadow.answer(operation) });
+  };
+  await clock.until(client.map());
+  const random = seededRandom(1);
+  const run = new MergingRun({
+    clock,
+    limits: hangGuards,
+    newRandom: () => seededRandom(random.nextU32()),
+    names,
+    hosts: cluster.nodes,
+    shards: new Shards(cluster.map, 'test'),
+    perSecond: 8,
+    connect: async () => client,
+    record: () => {},
+    onViolation: () => {},
+  });
+  await clock.until(run.start());
+  isBegun = true;
+  return { run, clock, cluster };
+}
+
+async function runOn(node: Node) {
+  const { run, clock } = await startOn(node);
+  await clock.advance(25_000);
+  await clock.until(run.stop());
+  return clock.until(run.finish(), 600_000);
+}
+
+test('honest nodes pass', async (t) => {
+  const { found, workloads, answered, incrementsAnswered, isAnsweredEnough } = await runOn(honest);
+  t.deepEqual(found, []);
+  t.true(workloads.every(({ ok, keysJudged }) => ok > 100 && keysJudged >= 6));
+  t.true(answered.asked > 500 && incrementsAnswered.asked > 100);
+  t.is(answered.answered, answered.asked);
+  t.true(isAnsweredEnough);
+});
+
+// Of a key with a newest value only the last write can be found missing: there are too few here to count on it.
+const workloadsIn = (found: readonly { readonly workload: string }[]): readonly string[] =>
+  [...new Set(found.map(({ workload }) => workload))].filter((name) => name !== 'profiles').sort();
+
+test('writes that are acknowledged and not done are found', async (t) => {
+  const { found } = await runOn((_, nth, { carryOut, pretend }) => (nth % 20 === 0 ? pretend() : carryOut()));
+  t.deepEqual(workloadsIn(found), ['likes', 'tags']);
+});
+
+test('an increment that counts twice is found', async (t) => {
+  const { found } = await runOn(({ kind }, nth, { carryOut }) => {
+    if (nth % 20 === 0 && kind === OperationKind.Increment) carryOut();
+    return carryOut();
+  });
+  t.true(found.length > 0 && found.every(({ workload }) => workload === 'likes'));
+});
+
+test('a write that happens though it is said not to have is found', async (t) => {
+  const { found } = await runOn(({ requestId }, nth, { carryOut }) => {
+    const verdict = carryOut();
+    return nth % 20 === 0 ? refusal(requestId, 'TOO_LARGE') : verdict;
+  });
+  t.deepEqual(workloadsIn(found), ['likes', 'tags']);
+});
+
+for (const [what, isRefused] of [
+  ['writes', (kind: Operation['kind']) => !isReadKind(kind)],
+  ['reads', isReadKind],
+] as const) {
+  test(`a fault waits for ${what} that are answered a minute late, and names those that never are`, async (t) => {
+    const { run, clock, cluster } = await startOn(honest);
+    await clock.until(run.stop());
+    const { script } = cluster;
+    let servedFromMs = clock.nowMs() + 60_000;
+    cluster.script = (operation, id) =>
+      isRefused(operation.kind) && clock.nowMs() < servedFromMs ? 'lost' : script(operation, id);
+    t.is(await clock.until(run.untilServed(), 2 * hangGuardMs), undefined);
+    t.true(clock.nowMs() >= servedFromMs);
+    servedFromMs = Number.POSITIVE_INFINITY;
+    const unserved = await clock.until(run.untilServed(), 2 * hangGuardMs);
+    t.regex(unserved ?? '', /^n1 gets no answer from shard \d+ of the leaderless bucket profiles \(\w+: /);
+    // A host without its nats-server reaches no node, so nothing is expected of it.
+    for (const host of cluster.nodes) run.hostCutOff(host);
+    t.is(await clock.until(run.untilServed()), undefined);
+  });
+}
+
+test('one write in a hundred that is not answered is too much', async (t) => {
+  const { found, isAnsweredEnough } = await runOn(({ requestId }, nth, { carryOut }) =>
+    nth % 100 === 0 ? refusal(requestId, 'TOO_LARGE') : carryOut(),
+  );
+  t.deepEqual(found, []);
+  t.false(isAnsweredEnough);
+});

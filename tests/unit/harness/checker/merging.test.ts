@@ -1,0 +1,67 @@
+/** Goal: what must be there of a leaderless key, and what must not, follows from what its clients did; what may be either way is no fault. */
+import test from '#ava';
+import {
+  boundsOfCount,
+  faultsInNewest,
+  faultsInValues,
+  type MergeWrite,
+} from '../../../../src/harness/checker/index.js';
+
+const write = (value: string | null, invoked: number, more: Partial<MergeWrite> = {}): MergeWrite => ({
+  invoked,
+  completed: invoked + 5,
+  mayRepeat: false,
+  value,
+  seen: [],
+  mayReplace: [],
+  ...more,
+});
+const unknown = { completed: Number.POSITIVE_INFINITY };
+
+const inValues = (writes: readonly MergeWrite[], found: readonly string[]): readonly string[] =>
+  faultsInValues(writes, found).map(({ kind, value }) => `${kind} ${value}`);
+const inNewest = (writes: readonly MergeWrite[], found: string | null): readonly string[] =>
+  faultsInNewest(writes, found, 50).map(({ kind, value }) => `${kind} ${value}`);
+
+test('what was acknowledged stays, until a write replaces it that may have known of it', (t) => {
+  const a = write('a', 0);
+  const b = write('b', 100);
+  t.deepEqual(inValues([a, b], ['a', 'b']), []);
+  t.deepEqual(inValues([a, b], ['b']), ['lost a']);
+  t.deepEqual(inValues([a, write('b', 100, { seen: ['a'] })], ['b']), []);
+  t.deepEqual(inValues([a, write('b', 100, { mayReplace: 'everything' })], ['b']), []);
+  t.deepEqual(inValues([write('a', 200), write('b', 100, { mayReplace: 'everything' })], ['b']), ['lost a']);
+  t.deepEqual(inValues([a, write(null, 100, { ...unknown, mayReplace: ['a'] })], []), []);
+  t.deepEqual(inValues([write('a', 0, unknown)], []), [], 'what is unknown need not be there');
+  t.deepEqual(inValues([write('a', 0, unknown)], ['a']), []);
+});
+
+test('what was replaced stays away, but where it was sent twice', (t) => {
+  const b = write('b', 100, { seen: ['a'] });
+  t.deepEqual(inValues([write('a', 0), b], ['a', 'b']), ['back a']);
+  t.deepEqual(inValues([write('a', 0, { mayRepeat: true }), b], ['a', 'b']), []);
+  t.deepEqual(inValues([write('a', 0), { ...b, ...unknown }], ['a']), [], 'it may not have happened');
+  t.deepEqual(inValues([write('a', 0), write('a', 50), b], ['a', 'b']), [], 'which of the two was seen nobody knows');
+  t.deepEqual(inValues([b], ['b', 'c']), ['never written c']);
+});
+
+test('the newest value is not older than an acknowledged one, by clocks or by knowledge', (t) => {
+  const a = write('a', 0);
+  t.deepEqual(inNewest([a, write('b', 100)], 'b'), []);
+  t.deepEqual(inNewest([a, write('b', 100)], 'a'), ['older a']);
+  t.deepEqual(inNewest([a, write('b', 30)], 'a'), [], 'clocks may differ by so much');
+  t.deepEqual(inNewest([a, write('b', 30, { seen: ['a'] })], 'a'), ['older a']);
+  t.deepEqual(inNewest([{ ...a, mayRepeat: true }, write('b', 100)], 'a'), []);
+  t.deepEqual(inNewest([a, write(null, 100)], null), []);
+  t.deepEqual(inNewest([a, write(null, 100), write('b', 200)], null), ['older null']);
+  t.deepEqual(inNewest([a], null), ['lost null']);
+  t.deepEqual(inNewest([a], 'b'), ['never written b']);
+  t.deepEqual(inNewest([], null), []);
+});
+
+test('a counter is what was acknowledged, and any part of what is unknown', (t) => {
+  const increments = [5, -1].map((by) => ({ by, isAcknowledged: true }));
+  t.deepEqual(boundsOfCount(increments), { least: 4, most: 4 });
+  const open = [2, 3, -4].map((by) => ({ by, isAcknowledged: false }));
+  t.deepEqual(boundsOfCount([...increments, ...open]), { least: 0, most: 9 });
+});

@@ -1,0 +1,158 @@
+/**
+ * Goal: operations on several keys are judged in one order for all. Method: small histories whose verdict anyone can see.
+ * tests/long/unit/checker compares with brute force, and has long histories.
+ */
+import test from '#ava';
+import {
+  checkHistory,
+  decodeHistory,
+  encodeHistory,
+  type HistoryRecord,
+} from '../../../../src/harness/checker/index.js';
+import { fc } from '../../../support/fast-check.js';
+import * as single from '../../../support/histories.js';
+import {
+  add,
+  anyTransactions,
+  at,
+  does,
+  get,
+  oneByOne,
+  otherwise,
+  put,
+  remove,
+  sees,
+  unanswered,
+  when,
+} from '../../../support/transaction-histories.js';
+
+const accounts = does([put('a', '10'), put('b', '10')]);
+const transfer = does([add('a', -1), add('b', 1)]);
+
+const good: Readonly<Record<string, readonly HistoryRecord[]>> = {
+  'a transfer, and all of it read': oneByOne(accounts, transfer, sees({ a: '9', b: '11' })),
+  'a read during a transfer sees all of it or nothing': [
+    at(0, 1, accounts),
+    at(2, 9, transfer),
+    at(3, 4, sees({ a: '10', b: '10' })),
+    at(5, 6, sees({ a: '9', b: '11' })),
+  ],
+  'a transfer without an answer that never happened': oneByOne(
+    accounts,
+    unanswered(transfer),
+    sees({ a: '10', b: '10' }),
+  ),
+  'a transfer without an answer that happened late': oneByOne(
+    accounts,
+    unanswered(transfer),
+    sees({ a: '10', b: '10' }),
+    sees({ a: '9', b: '11' }),
+  ),
+  'the second of two that may not both happen is told so': [
+    at(0, 1, accounts),
+    at(2, 9, when([{ key: 'b', is: '10' }], does([put('a', '0')]))),
+    at(2, 9, otherwise(when([{ key: 'a', is: '10' }], does([put('b', '0')])))),
+  ],
+  'what cannot be done changes nothing': [
+    ...oneByOne(does([put('a', 'text')])),
+    { ...at(2, 3, does([put('b', '1'), add('a', 1)])), output: { kind: 'refused' } },
+    at(4, 5, sees({ a: 'text', b: null })),
+  ],
+  'plain operations beside transactions': [
+    single.span(0, 1, single.put('10'), 'a'),
+    at(2, 3, does([add('a', -1), add('b', 1)], [{ value: '9' }, { value: '1' }])),
+    single.span(4, 5, single.cas('9', '20'), 'a'),
+    single.span(4, 5, single.refused('9', '20', '1'), 'b'),
+    single.span(6, 7, single.remove(true), 'a'),
+    at(8, 9, sees({ a: null, b: '1' })),
+  ],
+};
+
+const bad: Readonly<Record<string, readonly HistoryRecord[]>> = {
+  'half a transfer is read': [at(0, 1, accounts), at(2, 9, transfer), at(3, 4, sees({ a: '9', b: '10' }))],
+  'a transfer is lost': oneByOne(accounts, transfer, sees({ a: '10', b: '10' })),
+  'a transfer happens in part': oneByOne(accounts, transfer, sees({ a: '9', b: '10' })),
+  'a transfer happens twice': oneByOne(accounts, transfer, sees({ a: '8', b: '12' })),
+  'a transfer without an answer happens twice': oneByOne(
+    accounts,
+    unanswered(transfer),
+    sees({ a: '9', b: '11' }),
+    sees({ a: '8', b: '12' }),
+  ),
+  'each of two saw what was before the other (write skew)': [
+    at(0, 1, accounts),
+    at(2, 9, when([{ key: 'b', is: '10' }], does([put('a', '0')]))),
+    at(2, 9, when([{ key: 'a', is: '10' }], does([put('b', '0')]))),
+  ],
+  'a write to one key is there before an earlier one to another': [
+    at(0, 1, accounts),
+    single.span(2, 3, single.put('x'), 'a'),
+    single.span(4, 5, single.put('y'), 'b'),
+    at(2, 9, sees({ a: '10', b: 'y' })),
+  ],
+  'two readers see two writes in different orders': [
+    at(0, 1, accounts),
+    single.span(2, 9, single.put('x'), 'a'),
+    single.span(2, 9, single.put('y'), 'b'),
+    at(3, 4, sees({ a: 'x', b: '10' })),
+    at(3, 4, sees({ a: '10', b: 'y' })),
+  ],
+  'a comparison held that cannot have': oneByOne(accounts, when([{ key: 'a', isAtLeast: 11 }], transfer)),
+  'a comparison did not hold that must have': oneByOne(
+    accounts,
+    otherwise(
+      when(
+        [
+          { key: 'a', isAtMost: 10 },
+          { key: 'b', isNot: null },
+        ],
+        transfer,
+      ),
+    ),
+  ),
+  'what cannot be done changed something': [
+    ...oneByOne(does([put('a', 'text')])),
+    { ...at(2, 3, does([remove('b'), add('a', 1)])), output: { kind: 'refused' } },
+    at(4, 5, sees({ a: null })),
+  ],
+  'an operation was refused that can be done': [
+    ...oneByOne(accounts),
+    { ...at(2, 3, transfer), output: { kind: 'refused' } },
+  ],
+};
+
+for (const [name, history] of Object.entries(good)) test(`fine: ${name}`, (t) => t.true(checkHistory(history).ok));
+for (const [name, history] of Object.entries(bad)) test(`wrong: ${name}`, (t) => t.false(checkHistory(history).ok));
+
+test('only keys that transactions tie together are judged together', (t) => {
+  const fine = [
+    at(0, 1, sees({ a: null, b: null })),
+    at(2, 3, sees({ b: null, c: null })),
+    at(0, 1, sees({ d: null })),
+  ];
+  t.deepEqual(checkHistory(fine), { ok: true, operations: 3, keys: 4 });
+  const stale = single.span(2, 3, single.read('x'), 'd');
+  const alone = checkHistory<unknown, HistoryRecord>([...fine, stale]);
+  t.like(alone, { ok: false, key: 'd' });
+  t.is(alone.ok === false ? alone.operations.at(-1) : undefined, stale);
+  const result = checkHistory<unknown, HistoryRecord>([...fine, single.span(2, 3, single.read('x'), 'c')]);
+  t.is(result.ok === false ? result.key : undefined, 'a,b,c');
+});
+
+test('a history with transactions reads back as it was written', (t) => {
+  const isSame = (history: HistoryRecord[]) => {
+    t.deepEqual(decodeHistory(encodeHistory(history)), history);
+  };
+  t.notThrows(() => fc.assert(fc.property(anyTransactions(5), isSame), { numRuns: 200 }));
+});
+
+test('a transaction that cannot have been recorded so is refused', (t) => {
+  const record = at(0, 1, does([get('a')]));
+  t.throws(() => checkHistory([{ ...record, output: { kind: 'ok', branch: 'then', outcomes: [] } }]), {
+    message: /one outcome for each operation/,
+  });
+  t.throws(() => checkHistory([at(0, 1, does([put('a', '1'), remove('a')]))]), {
+    message: /thenDo writes a key twice/,
+  });
+  t.throws(() => checkHistory([at(0, 1, does([put('a', '01')]))]), { message: /not written as an increment/ });
+});

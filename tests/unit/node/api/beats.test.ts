@@ -1,0 +1,48 @@
+/** Goal: nobody is told that a node has his request unless it does, and hears of what happens. */
+import test from '#ava';
+import { nodeId } from '../../../../src/base/index.js';
+import { Beats } from '../../../../src/node/api/beats.js';
+import { LocalBus } from '../../../support/local-bus.js';
+import { VirtualClock } from '../../../support/virtual-clock.js';
+
+function start() {
+  const clock = new VirtualClock();
+  const bus = new LocalBus(clock);
+  const heard: string[] = [];
+  bus.subscribe('client', 'listener', ({ payload }) => void heard.push(payload.toString()));
+  return { clock, bus, heard, beats: new Beats(bus, clock, nodeId('n1'), (subject) => subject !== 'own') };
+}
+
+test('one message for all requests that name a subject, for as long as there are any', async (t) => {
+  const { clock, heard, beats } = start();
+  const held = [beats.hold('listener'), beats.hold('listener')];
+  await clock.advance(1100);
+  t.deepEqual(heard.splice(0), Array(2).fill('{"node":"n1","waiting":2}'));
+  held.pop()?.release();
+  await clock.advance(500);
+  t.deepEqual(heard.splice(0), ['{"node":"n1","waiting":1}']);
+  held.pop()?.release();
+  await clock.advance(10_000);
+  t.deepEqual(heard, []);
+  t.is(clock.armed, 0);
+  t.throws(() => beats.hold('own'));
+});
+
+test('a node that hears nothing says nothing, also where all that it says arrives', async (t) => {
+  const { clock, bus, heard, beats } = start();
+  beats.hold('listener');
+  await clock.advance(1100);
+  const isForListener = ({ subject }: { readonly subject: string }): boolean => subject === 'listener';
+  bus.filter = isForListener;
+  heard.length = 0;
+  await clock.advance(5000);
+  t.deepEqual(heard, []);
+  // What was held up comes all at once.
+  bus.filter = () => true;
+  bus.delayMs = (message) => (isForListener(message) ? 1 : 2000);
+  await clock.advance(5000);
+  t.deepEqual(heard, [], 'what is so late says nothing of now');
+  bus.delayMs = () => 1;
+  await clock.advance(600);
+  t.is(heard.length, 1);
+});

@@ -1,0 +1,120 @@
+/**
+ * Goal: docs/errors.md, docs/api.md and docs/protocol.md say what the code does.
+ * Method: tables and protobuf blocks are compared with the sources, both ways.
+ */
+import { readFileSync } from 'node:fs';
+import { join } from 'node:path';
+import test from '#ava';
+import { errorCodes, RingraftError } from '../../../../src/base/index.js';
+import { maxSpan } from '../../../../src/client/direct/sequence-window.js';
+import { usualLimits } from '../../../../src/node/api/admission.js';
+import { endpoints } from '../../../../src/node/api/endpoints.js';
+import { maxScanLimit } from '../../../../src/node/api/scan.js';
+import { statusOf } from '../../../../src/node/api/statuses.js';
+import { withOperationTables } from '../../../../src/protocol/operations/index.js';
+import { initHash, ringHash } from '../../../../src/protocol/ring/index.js';
+import { maxHeaderBytes } from '../../../../src/protocol/transport/index.js';
+import {
+  answerHeaders,
+  codeNumber,
+  errorHeaders,
+  maxPublicBatch,
+  requestHeaders,
+} from '../../../../src/protocol/wire/index.js';
+import { exitCodeOf } from '../../../../src/tools/terminal/exit-codes.js';
+
+const read = (...path: string[]): string => readFileSync(join(process.cwd(), ...path), 'utf8');
+const errors = read('docs', 'errors.md');
+const api = read('docs', 'api.md');
+const protocol = read('docs', 'protocol.md');
+
+/** Code, meaning, happened, whether to try again, what to do, exit code, status. */
+const errorRows = [...errors.matchAll(/^\| <a id="(\w+)"><\/a>([A-Z_]+) \| (.+) \|$/gm)].map(
+  ([, anchor = '', code = '', facts = '']) => ({ anchor, code, facts: facts.split(' | ') }),
+);
+
+test('docs/errors.md has one row a code, in the order of the code', (t) => {
+  t.deepEqual(
+    errorRows.map(({ code }) => code),
+    [...errorCodes],
+  );
+});
+
+test('every row of docs/errors.md has all its facts, and statuses and exit codes are the real ones', (t) => {
+  for (const [at, code] of errorCodes.entries()) {
+    const { anchor, facts } = errorRows[at] ?? { anchor: '', facts: [] };
+    const [meaning, happened, mayTryAgain, whatToDo, exitCode, status] = facts;
+    t.is(facts.length, 6, code);
+    t.is(anchor, code.toLowerCase());
+    for (const fact of [meaning, mayTryAgain, whatToDo]) t.regex(fact ?? '', /\w/, code);
+    t.regex(happened ?? '', /^`(no|unknown)`$/, code);
+    t.is(/^(yes|a read)/.test(mayTryAgain ?? ''), new RingraftError(code, '').mayRetry, code);
+    t.is(exitCode, String(exitCodeOf(new RingraftError(code, ''))), code);
+    t.is(status, String(statusOf(code)), code);
+  }
+});
+
+test('docs/protocol.md numbers the codes as the wire does', (t) => {
+  for (const code of errorCodes) t.regex(protocol, new RegExp(`\\| ${codeNumber(code)} \\| ${code} \\|`), code);
+});
+
+/** Messages and enums by name, without comments and blanks. */
+function definitions(text: string): Map<string, string> {
+  const plain = text.replaceAll(/\/\/.*$/gm, '').replaceAll(/\s+/g, ' ');
+  return new Map(
+    [...plain.matchAll(/(?:message|enum) (\w+) \{([^}]*)\}/g)].map(([, name = '', body = '']) => [name, body.trim()]),
+  );
+}
+
+const describedIn = (page: string): Map<string, string> =>
+  definitions([...page.matchAll(/```proto\n([\s\S]*?)```/g)].map(([, block]) => block).join('\n'));
+
+test('docs/api.md and docs/protocol.md have the messages of the schema, field by field', (t) => {
+  const publicSchema = definitions(read('src', 'protocol', 'proto', 'service.proto'));
+  const schema = definitions(read('src', 'protocol', 'proto', 'kv.proto'));
+  t.deepEqual(Object.fromEntries(describedIn(api)), Object.fromEntries(publicSchema));
+  const described = describedIn(protocol);
+  const needed = [
+    ...['Operation', 'OperationBatch', 'OperationResult', 'ResultBatch', 'ScanRequest', 'ScanPair', 'ScanPage'],
+    ...['ReplicaFacts', 'ReadIndexRequest', 'ReadIndexAnswer', 'ConditionKind', 'OperationKind', 'ConsistencyLevel'],
+  ];
+  for (const name of needed) t.true(described.has(name), name);
+  for (const [name, body] of described) t.is(body, schema.get(name) ?? `${name} is not in the schema`);
+});
+
+test('docs/api.md has every endpoint in every form, and the limits there are', (t) => {
+  for (const { name, raw } of endpoints) {
+    if (raw !== undefined) t.regex(api, new RegExp(`^\\| \`kv\\.${name}\\.<bucket>\\.<key`, 'm'), name);
+    t.regex(api, new RegExp(`^\\| ${name} \\| .+ \\| .+ \\|$`, 'm'), name);
+  }
+  const { maxRequests, maxBytes } = usualLimits;
+  const limits = readFileSync('docs/limits.md', 'utf8');
+  t.true(limits.includes(`| API requests in progress | ${maxRequests.toLocaleString('en-US')}`));
+  t.true(limits.includes(`| bytes of API requests in progress | ${maxBytes / 2 ** 20} MiB`));
+  t.true(api.includes(`up to ${maxPublicBatch} requests as above`));
+  t.true(api.includes(`headers of more than ${maxHeaderBytes} bytes`));
+  t.true(api.includes(`1 to ${maxScanLimit}, default 100`));
+});
+
+test('the rows about operations in docs/api.md are what scripts/build-operation-tables.mjs writes', (t) => {
+  t.is(withOperationTables(api), api);
+  t.is(withOperationTables(api.replace('| Read a value |', '| Write a value |')), api);
+  t.is(withOperationTables(api.replace('| get | `key`;', '| get | `lock`;')), api);
+});
+
+test('docs/protocol.md places keys where the ring does', async (t) => {
+  await initHash();
+  const rows = [...protocol.matchAll(/^\| `([^`]+)` \| `([0-9a-f]{8})` \|$/gm)];
+  t.true(rows.length >= 6);
+  for (const [, key = '', position = ''] of rows)
+    t.is(ringHash(Buffer.from(key)).toString(16).padStart(8, '0'), position, key);
+});
+
+test('docs/api.md names every header', (t) => {
+  for (const name of [requestHeaders, answerHeaders, errorHeaders].flatMap(Object.values))
+    t.true(api.includes(name), name);
+});
+
+test('docs/protocol.md names the bound of the window', (t) => {
+  t.true(protocol.includes(`(${maxSpan} in the`));
+});

@@ -1,0 +1,121 @@
+/**
+ * Goal: scans and counts at the public API take turns, leave point operations their places, and end when their caller's time is over.
+ * Method: a service whose nodes give short pages slowly, on a virtual clock.
+ */
+import test from '#ava';
+import { pause } from '../../../../src/base/index.js';
+import { type FindOptions, onPassed, outOfTime } from '../../../../src/client/direct/index.js';
+import { type ServiceFixture, startServiceFixture } from '../../../support/service-fixture.js';
+
+type Page = { items: { key: string }[]; more: boolean; resumeAfter?: string };
+type Options = Parameters<typeof startServiceFixture>[0];
+
+const keys = Array.from({ length: 100 }, (_, at) => `k${String(at).padStart(2, '0')}`);
+
+/** A page of a node has one key, and takes 100 ms. */
+async function slowFixture(options: Options = {}, value = 'v'): Promise<ServiceFixture> {
+  const fixture = await startServiceFixture({ nodes: 1, shards: 1, ...options });
+  const { bus, client, clock, cluster } = fixture;
+  for (const key of keys) await clock.until(client.put('default', key, value));
+  cluster.scanPagePairs = 1;
+  bus.delayMs = ({ subject }) => (subject.includes('.scan.n') ? 100 : 0);
+  return fixture;
+}
+
+const codeIn = (body: string | Buffer): string | undefined => JSON.parse(body.toString()).error?.code;
+
+test('a count ends 3 s after its time-out if others had to wait, and asks for no further page', async (t) => {
+  const { bus, ask, clock, cluster } = await slowFixture();
+  const body = Buffer.from(JSON.stringify({ timeoutMs: 1050 }));
+  const counts = Array.from({ length: 5 }, () => bus.request('kv.count.default', body));
+  const codes = (await clock.until(Promise.all(counts))).map(({ payload }) => codeIn(payload));
+  t.deepEqual(codes, new Array(5).fill('TIMEOUT'));
+  await clock.advance(10_000);
+  t.is(cluster.scanRequests, 4 * 41);
+  t.is(JSON.parse((await ask('kv.count.default')).body).count, 100, 'without one it goes on while pages come');
+});
+
+test('a count whose pages keep coming may outlast its time-out, as in release 0.2', async (t) => {
+  const { ask } = await slowFixture();
+  t.like(JSON.parse((await ask('kv.count.default', { timeoutMs: 500 })).body), { count: 100 });
+});
+
+test('a count that waits for its turn is dropped at its time-out', async (t) => {
+  const { bus, ask, clock, service } = await slowFixture();
+  const running = Array.from({ length: 4 }, () => bus.request('kv.count.default', Buffer.alloc(0)));
+  t.is(codeIn((await ask('kv.count.default', { timeoutMs: 500 })).body), 'TIMEOUT');
+  t.like(service.ranges.counters, { apiScansDropped: 1 });
+  await clock.until(Promise.all(running));
+});
+
+test('a scan that may be stale stays linearizable when its page runs out of time while leaders answer', async (t) => {
+  const { ask } = await slowFixture();
+  for (const timeoutMs of [1050, 60_000]) {
+    const page = JSON.parse((await ask('kv.scan.default', { available: true, timeoutMs })).body);
+    t.like(page, { more: true, consistency: 'linearizable', stale: false });
+  }
+});
+
+test('a slow scan ends after two seconds with a place to resume from', async (t) => {
+  const { ask, clock } = await slowFixture();
+  const found: string[] = [];
+  for (let page: Page = { items: [], more: true }; page.more; ) {
+    const beganMs = clock.nowMs();
+    page = JSON.parse((await ask('kv.scan.default', { after: page.resumeAfter, timeoutMs: 60_000 })).body);
+    t.true(clock.nowMs() - beganMs <= 2000);
+    found.push(...page.items.map(({ key }) => key));
+  }
+  t.deepEqual(found, keys);
+});
+
+test('a scan that finds nothing in its time says how far it came', async (t) => {
+  const { ask, cluster } = await slowFixture();
+  cluster.scanPageEntries = 2;
+  cluster.isShownInScans = (key) => key.toString() === 'k99';
+  t.like(JSON.parse((await ask('kv.scan.default', { timeoutMs: 1050 })).body), { more: true, resumeAfter: 'k19' });
+  const last: Page = JSON.parse((await ask('kv.scan.default', { after: 'k89' })).body);
+  t.deepEqual([last.items.map(({ key }) => key), last.more], [['k99'], false]);
+});
+
+test('a crowd of scans and counts waits or gets BUSY, and refuses no point operation', async (t) => {
+  const { bus, ask, clock, cluster, service } = await slowFixture();
+  const send = (subject: string) => bus.request(subject, Buffer.from('{"timeoutMs":60000}'));
+  const crowd = Array.from({ length: 600 }, () => [send('kv.scan.default'), send('kv.count.default')]).flat();
+  await clock.advance(150);
+  t.is(cluster.scanRequests, 64 + 4);
+  t.like(service.ranges.counters, { apiScansWaiting: 2 * 512, apiScansRefused: 1200 - 68 - 2 * 512 });
+  t.is((await ask('kv.get.default.k00')).body, 'v');
+  const codes = (await clock.until(Promise.all(crowd))).map(({ payload }) => codeIn(payload));
+  t.is(codes.filter((code) => code === undefined).length, 68);
+  t.is(codes.filter((code) => code === 'BUSY').length, 1200 - 68);
+});
+
+test('pages are shorter while many share the memory', async (t) => {
+  const limits = { maxRequests: 1024, maxBytes: 2 * 1024 * 1024 };
+  const { bus, clock, cluster } = await slowFixture({ limits }, 'v'.repeat(50_000));
+  cluster.scanPagePairs = 1000;
+  const lengthsOf = async (count: number): Promise<number[]> => {
+    const scans = Array.from({ length: count }, () => bus.request('kv.scan.default', Buffer.alloc(0)));
+    const responses = await clock.until(Promise.all(scans));
+    return responses.map(({ payload }) => (JSON.parse(payload.toString()) as Page).items.length);
+  };
+  t.deepEqual(await lengthsOf(1), [20]);
+  t.is((await lengthsOf(8))[0], 3);
+});
+
+test('a find with a key prefix in the subject tells no place of another key', async (t) => {
+  const { ask, client, clock } = await startServiceFixture();
+  const place = Buffer.from('the indexed value and key of another user');
+  const find = (_bucket: string, _where: unknown, options: FindOptions): AsyncIterable<never> => {
+    const next = async (): Promise<never> => {
+      options[onPassed]?.(place);
+      await pause(clock, 5000);
+      throw outOfTime();
+    };
+    return { [Symbol.asyncIterator]: () => ({ next }) };
+  };
+  Object.assign(client, { find });
+  const whole = await ask('kv.find.default', { where: { age: {} }, prefix: 'eu.' });
+  t.like(JSON.parse(whole.body), { more: true, resumeAfter: place.toString('base64url') });
+  t.is(codeIn((await ask('kv.find.default.eu.>', { age: {} })).body), 'TIMEOUT');
+});

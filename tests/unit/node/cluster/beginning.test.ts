@@ -1,0 +1,55 @@
+/**
+ * Goal: a node marks its data directory for the level of a map before the map is in there, wherever it has it from, and does
+ * not begin with one whose level it does not speak. Method: a store and a directory that note the order of what happens.
+ */
+import test from '#ava';
+import { isRingraftError, silentLogger } from '../../../../src/base/index.js';
+import { beginningOf, type Origin } from '../../../../src/node/cluster/index.js';
+import { encodeSavedMap } from '../../../../src/node/cluster/map-follower.js';
+import { type ClusterMap, managerSubject, mapSubject } from '../../../../src/protocol/wire/index.js';
+import type { NodeNotebook } from '../../../../src/storage/state-machine/index.js';
+import { LocalBus } from '../../../support/local-bus.js';
+import { VirtualClock } from '../../../support/virtual-clock.js';
+import { aMap, n1, n2, n3 } from './fake-system.js';
+
+const risen = aMap(2, [n1, n2, n3], { epoch: 5, level: 2 });
+const found: Origin = { type: 'found', map: { ...aMap(2, [n1, n2, n3]), epoch: 0 } };
+const join: Origin = { type: 'join', zone: 'z', weight: 1 };
+
+async function begin(origin: Origin, highestLevel: number, saved?: ClusterMap): Promise<readonly string[]> {
+  const clock = new VirtualClock();
+  const bus = new LocalBus(clock);
+  const doings: string[] = [];
+  const notebook = {
+    firstStart: async () => (saved === undefined ? 'none' : 'done'),
+    savedMap: async () => (saved === undefined ? undefined : encodeSavedMap(saved)),
+    saveMap: async () => void doings.push('saved'),
+  } as unknown as NodeNotebook;
+  const directoryLevel = { current: 1, raise: async (level: number) => void doings.push(`marked for ${level}`) };
+  for (const subject of [managerSubject('test'), mapSubject('test')]) {
+    bus.subscribe('client', subject, ({ replyTo }) => {
+      if (replyTo !== undefined) bus.publish('client', replyTo, Buffer.from(JSON.stringify({ map: risen })));
+    });
+  }
+  const parts = { bus, clock, logger: silentLogger, notebook, directoryLevel };
+  const begun = beginningOf(parts, { cluster: 'test', nodeId: n1, origin, highestLevel });
+  try {
+    await clock.until(begun);
+  } catch (error) {
+    doings.push(isRingraftError(error) ? `${error.code} ${error.message}` : String(error));
+  }
+  return doings;
+}
+
+test('the directory is marked before the map is saved: joining, found by an empty node, and saved earlier', async (t) => {
+  t.deepEqual(await begin(join, 2), ['marked for 2', 'saved']);
+  t.deepEqual(await begin(found, 2), ['marked for 2', 'saved']);
+  t.deepEqual(await begin(found, 2, risen), ['marked for 2']);
+});
+
+test('a node that does not speak the level begins with nothing', async (t) => {
+  const refusal = ['CONFIG cluster test has feature level 2, this kvd speaks 1: start a newer version of it'];
+  t.deepEqual(await begin(join, 1), refusal);
+  t.deepEqual(await begin(found, 1), refusal);
+  t.deepEqual(await begin(found, 1, risen), refusal);
+});

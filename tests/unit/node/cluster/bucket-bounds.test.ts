@@ -1,0 +1,55 @@
+/** Goal: orders give buckets bounds and policies, and refuse what cannot go together. Method: orders to a map. */
+import test from '#ava';
+import { levelFor, nodeId } from '../../../../src/base/index.js';
+import { configureBucket, createBucket } from '../../../../src/node/cluster/bucket-orders.js';
+import { foundingMap } from '../../../../src/node/cluster/index.js';
+import { parseManagerRequest } from '../../../../src/node/cluster/manager-requests.js';
+import { initHash } from '../../../../src/protocol/ring/index.js';
+import { type BucketWish, boundsOfBucket, type ClusterMap } from '../../../../src/protocol/wire/index.js';
+import { usualSettings, usualTimings } from '../../../support/maps.js';
+
+await initHash();
+
+const mapWith = (wish: BucketWish): ClusterMap =>
+  foundingMap({
+    cluster: 'test',
+    shards: 1,
+    replication: 1,
+    nodes: [{ id: nodeId('n1'), zone: 'z', weight: 1 }],
+    buckets: [{ name: 'pages', id: 1, ...wish }],
+    management: usualSettings,
+    raft: usualTimings,
+  });
+
+const cache = mapWith({ maxBytes: 1000, evict: 'auto', cacheShare: 0.2, cacheEvict: 'lfu' });
+
+function boundsAfter(wish: BucketWish, map = cache): object | undefined {
+  const [bucket] = configureBucket(map, { op: 'configureBucket', name: 'pages', ...wish })?.buckets ?? [];
+  return bucket && boundsOfBucket(bucket);
+}
+
+test('what is not named stays, and a policy goes with what it is for', (t) => {
+  t.is(cache.level, levelFor('caches'));
+  t.deepEqual(boundsAfter({ ttlMs: 5 }), { maxBytes: 1000, evict: 's3fifo', cacheEvict: 'lfu' });
+  t.deepEqual(boundsAfter({ evict: 'none', cacheEvict: 'lru' }), { maxBytes: 1000, cacheEvict: 'lru' });
+  t.deepEqual(boundsAfter({ maxBytes: 0 }), { cacheEvict: 'lfu' });
+  t.deepEqual(boundsAfter({ cacheShare: 0, maxBytes: 7 }), { maxBytes: 7, evict: 's3fifo' });
+  t.is(boundsAfter({ evict: 's3fifo' }), undefined, 'nothing changes');
+});
+
+test('what cannot go together is refused by name', (t) => {
+  const refuses = (wish: BucketWish, message: RegExp, map = cache): unknown =>
+    t.throws(() => createBucket(map, { op: 'createBucket', name: 'other', ...wish }), { code: 'BAD_REQUEST', message });
+  refuses({ mode: 'leaderless', maxBytes: 1 }, /a leaderless bucket takes no maxBytes/);
+  refuses({ mode: 'leaderless', evict: 'lru' }, /a leaderless bucket takes no evict/);
+  refuses({ mirror: { from: 'far', bucket: 'b' }, maxBytes: 1 }, /a mirror takes no maxBytes/);
+  refuses({ evict: 'lru' }, /evict needs maxBytes/);
+  refuses({ cacheEvict: 'lru' }, /cacheEvict needs cacheShare/);
+  const older = { ...mapWith({}), level: levelFor('caches') - 1 };
+  refuses({ maxBytes: 1 }, /need feature level 13/, older);
+  refuses({ cacheShare: 0.1, cacheEvict: 'auto' }, /need feature level 13/, older);
+  for (const wrong of [{ evict: 'mru' }, { maxBytes: -1 }, { maxBytes: '1GiB' }]) {
+    const order = Buffer.from(JSON.stringify({ op: 'createBucket', name: 'other', ...wrong }));
+    t.throws(() => parseManagerRequest(order), { code: 'BAD_REQUEST', message: /(evict|maxBytes) must be/ });
+  }
+});

@@ -1,0 +1,233 @@
+/** Goal: an order about a bucket does what it says, and a wrong one is refused with a code and words that say why. */
+import test from '#ava';
+import { bucketId, isRingraftError } from '../../../../src/base/index.js';
+import {
+  configureBucket,
+  createBucket,
+  removeBucket,
+  renameBucket,
+} from '../../../../src/node/cluster/bucket-orders.js';
+import { applyChange } from '../../../../src/node/cluster/map-changes.js';
+import type { ChangeDraft } from '../../../../src/node/cluster/map-keeper.js';
+import type { BucketWish, ClusterMap, MapBucket } from '../../../../src/protocol/wire/index.js';
+import { aBucket } from '../../../support/maps.js';
+import { aMap, n1, n2, n3 } from './fake-system.js';
+
+const refusal = (run: () => unknown): string => {
+  try {
+    return `done: ${JSON.stringify(run())}`;
+  } catch (error) {
+    return isRingraftError(error) ? error.code : String(error);
+  }
+};
+
+/** The map after the draft, which must be one. */
+function after(map: ClusterMap, draft: ChangeDraft | undefined): ClusterMap {
+  if (draft === undefined) throw new Error('no change');
+  return applyChange(map, { ...draft, epoch: map.epoch + 1, atMs: 0 });
+}
+
+test('createBucket: a new id above all that ever were, settings as said, and a change that tells', (t) => {
+  const marks = aMap(1, [n1, n2, n3], {
+    buckets: [aBucket(), aBucket({ id: bucketId(9), name: 'old', isRemoved: true })],
+  });
+  const draft = createBucket(marks, { op: 'createBucket', name: 'old', cacheShare: 0.5 });
+  t.is(draft.summary, 'bucket old (10): cacheShare=0.5');
+  const next = after(marks, draft);
+  t.deepEqual(next.buckets[2], aBucket({ id: bucketId(10), name: 'old', cacheShare: 0.5 }));
+  t.is(
+    refusal(() => createBucket(next, { op: 'createBucket', name: 'old' })),
+    'CONFLICT',
+  );
+  for (const name of ['', 'A', 'a.b', '-a', 'x'.repeat(64), 'a b', '*'])
+    t.is(
+      refusal(() => createBucket(next, { op: 'createBucket', name })),
+      'BAD_REQUEST',
+      name,
+    );
+});
+
+test('changes are announced from feature level 6 on, and not of leaderless buckets', (t) => {
+  const old = aMap(1, [n1, n2, n3], { level: 5 });
+  const create = { op: 'createBucket', name: 'loud', announce: true } as const;
+  const configure = { op: 'configureBucket', name: 'default', announce: true } as const;
+  for (const run of [() => createBucket(old, create), () => configureBucket(old, configure)]) {
+    t.throws(run, {
+      code: 'BAD_REQUEST',
+      message: /announce their changes need feature level 6, and the cluster has 5/,
+    });
+  }
+  t.is(configureBucket(old, { ...configure, announce: false }), undefined, 'none is announced anyway');
+
+  const map = after(aMap(1, [n1, n2, n3], { level: 6 }), createBucket(aMap(1, [n1, n2, n3], { level: 6 }), create));
+  t.true(map.buckets.at(-1)?.announce);
+  t.true(after(map, configureBucket(map, configure)).buckets[0]?.announce);
+  const off = after(map, configureBucket(map, { op: 'configureBucket', name: 'loud', announce: false }));
+  t.false('announce' in (off.buckets.at(-1) as MapBucket));
+  const kept = after(map, configureBucket(map, { op: 'configureBucket', name: 'loud', ttlMs: 5 }));
+  t.true(kept.buckets.at(-1)?.announce, 'another setting changes');
+  t.throws(() => createBucket(map, { ...create, name: 'x', mode: 'leaderless' }), {
+    message: /leaderless bucket announces no/,
+  });
+});
+
+test('createBucket: after the last id the first that nobody ever had; up to feature level 2 at most 1000 buckets in a life', (t) => {
+  const top = aMap(1, [n1, n2, n3], {
+    buckets: [1, 2, 0xffff].map((id) => aBucket({ id: bucketId(id), name: `b${id}` })),
+  });
+  t.is(createBucket(top, { op: 'createBucket', name: 'x' }).buckets?.[0]?.id, bucketId(3));
+  const buckets = Array.from({ length: 1000 }, (_, at) =>
+    aBucket({ id: bucketId(at + 1), name: `b${at}`, isRemoved: at > 0 }),
+  );
+  const full = aMap(1, [n1, n2, n3], { buckets, level: 2 });
+  t.throws(() => createBucket(full, { op: 'createBucket', name: 'x' }), {
+    message: /at most 1000 buckets, and up to feature level 2 removed ones count: 1 are there, and the level is 2;/,
+  });
+  t.true(JSON.stringify(full).length < 250_000, 'so many fit into a message beside 4096 shards');
+});
+
+test('createBucket: from feature level 3 on 1000 buckets at a time, and 65,534 in a life', (t) => {
+  const createIn = (map: ClusterMap, name: string): ClusterMap =>
+    after(map, createBucket(map, { op: 'createBucket', name }));
+  const buckets = Array.from({ length: 1000 }, (_, at) => aBucket({ id: bucketId(at + 1), name: `b${at}` }));
+  const full = aMap(1, [n1, n2, n3], { buckets, level: 3 });
+  t.throws(() => createIn(full, 'x'), { message: /^a cluster has at most 1000 buckets: remove one/ });
+  const next = createIn(after(full, removeBucket(full, { op: 'removeBucket', name: 'b7' })), 'b7');
+  t.is(next.buckets.length, 1000);
+  t.deepEqual(next.buckets.at(-1), aBucket({ id: bucketId(1001), name: 'b7' }));
+  t.deepEqual(next.removedBuckets, [[8, 8]]);
+
+  const worn = aMap(1, [n1, n2, n3], { level: 3, removedBuckets: [[2, 0xfffd]] });
+  const last = createIn(worn, 'last');
+  t.is(last.buckets.at(-1)?.id, bucketId(0xfffe));
+  t.throws(() => createIn(last, 'x'), { message: /at most 65534 buckets in its life, and this one has had them/ });
+  const gap = aMap(1, [n1, n2, n3], {
+    level: 3,
+    removedBuckets: [
+      [2, 40],
+      [42, 0xffff],
+    ],
+  });
+  t.is(createIn(gap, 'x').buckets.at(-1)?.id, bucketId(41));
+});
+
+test('after 20,000 buckets that were removed again the map is as small as before, and finds the next id', (t) => {
+  let map = aMap(1, [n1, n2, n3], { level: 3 });
+  const { length } = JSON.stringify(map);
+  for (let i = 0; i < 20_000; i++) {
+    map = after(map, createBucket(map, { op: 'createBucket', name: `run-${i}` }));
+    // Of those that tests left behind one stays for a while.
+    if (i > 0) map = after(map, removeBucket(map, { op: 'removeBucket', name: `run-${i - 1}` }));
+  }
+  t.true(JSON.stringify(map).length < length + 300, `${JSON.stringify(map).length} bytes after ${length}`);
+  t.is(map.buckets.at(-1)?.id, bucketId(20_001));
+});
+
+test('configureBucket and removeBucket: the live bucket of the name changes, its id and mark stay', (t) => {
+  const old = aBucket({ id: bucketId(2), name: 'b', isRemoved: true });
+  const map = aMap(1, [n1, n2, n3], { buckets: [aBucket(), old, aBucket({ id: bucketId(3), name: 'b', ttlMs: 9 })] });
+  const changed = after(map, configureBucket(map, { op: 'configureBucket', name: 'b', maxValueBytes: 5 }));
+  t.deepEqual(changed.buckets[1], old);
+  t.deepEqual(changed.buckets[2], aBucket({ id: bucketId(3), name: 'b', ttlMs: 9, maxValueBytes: 5 }));
+  t.is(configureBucket(map, { op: 'configureBucket', name: 'b', ttlMs: 9 }), undefined);
+  const removed = after(map, removeBucket(map, { op: 'removeBucket', name: 'b' }));
+  t.deepEqual(
+    removed.buckets.map(({ id, isRemoved }) => [Number(id), isRemoved]),
+    [
+      [1, false],
+      [2, true],
+      [3, true],
+    ],
+  );
+  for (const run of [
+    () => removeBucket(removed, { op: 'removeBucket', name: 'b' }),
+    () => configureBucket(removed, { op: 'configureBucket', name: 'b' }),
+  ])
+    t.is(refusal(run), 'NOT_FOUND');
+});
+
+const risen = aMap(1, [n1, n2, n3], { level: 5 });
+const create = (wish: BucketWish, map = risen): ClusterMap =>
+  after(map, createBucket(map, { op: 'createBucket', name: 'carts', ...wish }));
+const configure = (map: ClusterMap, wish: BucketWish): ClusterMap =>
+  after(map, configureBucket(map, { op: 'configureBucket', name: 'carts', ...wish }));
+const carts = ({ buckets }: ClusterMap): MapBucket | undefined => buckets.at(-1);
+
+test('a leaderless bucket has what was said of it, and else siblings, a majority, and nothing strict', (t) => {
+  const usual = { kind: 'siblings', writeQuorum: 2, readQuorum: 2, isStrict: false } as const;
+  const mode = 'leaderless';
+  t.like(carts(create({ mode })), { mode, defaultLevel: 'quorum', merging: usual });
+  const said = create({ mode, merge: 'counter', writeQuorum: 3, readQuorum: 1, strict: true, ttlMs: 5 });
+  const merging = { kind: 'counter', writeQuorum: 3, readQuorum: 1, isStrict: true } as const;
+  t.like(carts(said), { ttlMs: 5, merging });
+  t.like(carts(create({ mode }, { ...risen, replication: 1 }))?.merging, { writeQuorum: 1, readQuorum: 1 });
+  t.false('merging' in (carts(create({})) ?? {}), 'one with leaders has nothing of it');
+});
+
+test('a leaderless bucket gets other quorums while it is in use, and what is not said stays', (t) => {
+  const made = create({ mode: 'leaderless', merge: 'set', writeQuorum: 3 });
+  const strict = configure(made, { readQuorum: 1, strict: true, ttlMs: 7 });
+  t.like(carts(strict), { ttlMs: 7, merging: { kind: 'set', writeQuorum: 3, readQuorum: 1, isStrict: true } });
+  t.like(carts(configure(strict, { strict: false }))?.merging, { writeQuorum: 3, readQuorum: 1, isStrict: false });
+  const again = { op: 'configureBucket', name: 'carts', mode: 'leaderless', merge: 'set', writeQuorum: 3 } as const;
+  t.is(configureBucket(made, again), undefined);
+});
+
+test('what cannot go together is refused, in words that say what to do', (t) => {
+  const mode = 'leaderless';
+  const wrong: readonly (readonly [BucketWish, RegExp])[] = [
+    [{ merge: 'set' }, /^merge is for leaderless buckets, which are created with mode leaderless$/],
+    [{ mode: 'available', strict: false }, /^strict is for leaderless buckets/],
+    [{ mode, defaultLevel: 'quorum' }, /takes no default level/],
+    [{ mode, writeQuorum: 4 }, /^writeQuorum is at most 3, the replicas of a key, not 4$/],
+    [{ mode, readQuorum: 4 }, /^readQuorum is at most 3/],
+  ];
+  for (const [wish, message] of wrong) t.throws(() => create(wish), { code: 'BAD_REQUEST', message });
+  const changes: readonly (readonly [BucketWish, BucketWish, RegExp])[] = [
+    [{}, { mode }, /^bucket carts has mode consistent for good: create another one with mode leaderless$/],
+    [{ mode }, { mode: 'available' }, /has mode leaderless for good: create another one with mode available$/],
+    [{ mode }, { merge: 'map' }, /^bucket carts merges as siblings for good: create another one with merge map$/],
+    [{ mode }, { defaultLevel: 'one' }, /takes no default level/],
+    [{ mode }, { writeQuorum: 4 }, /at most 3/],
+    [{}, { writeQuorum: 1 }, /^writeQuorum is for leaderless buckets/],
+  ];
+  for (const [made, wish, message] of changes) {
+    const map = create(made);
+    t.throws(() => configure(map, wish), { code: 'BAD_REQUEST', message });
+  }
+});
+
+test('below feature level 5 there is no leaderless bucket, and the refusal says where to look', (t) => {
+  const message = /^leaderless buckets need feature level 5, and the cluster has 4; kvctl cluster status says/;
+  t.throws(() => create({ mode: 'leaderless' }, { ...risen, level: 4 }), { code: 'BAD_REQUEST', message });
+});
+
+test('a history is kept from feature level 6 on, and never without leaders', (t) => {
+  const map = aMap(1, [n1, n2, n3], { buckets: [aBucket()], level: 5 });
+  const order = { op: 'createBucket', name: 'notes', history: 3 } as const;
+  t.throws(() => createBucket(map, order), { message: /a history needs feature level 6, and the cluster has 5/ });
+  t.throws(() => configureBucket(map, { op: 'configureBucket', name: 'default', history: 2 }), { message: /level 6/ });
+  t.is(createBucket(map, { ...order, history: 1 }).buckets?.[0]?.history, undefined, 'one version is what all have');
+  const next = after({ ...map, level: 6 }, createBucket({ ...map, level: 6 }, order));
+  t.is(next.buckets[1]?.history, 3);
+  const off = configureBucket(next, { op: 'configureBucket', name: 'notes', history: 1 });
+  t.is(off?.buckets?.[0]?.history, undefined);
+  t.throws(() => createBucket(next, { op: 'createBucket', name: 'likes', mode: 'leaderless', history: 2 }), {
+    message: /a leaderless bucket takes no history: its writes have no order/,
+  });
+});
+
+test('a bucket takes the name, and the place, of another one in one change', (t) => {
+  const map = aMap(1, [n1, n2, n3], {
+    buckets: [aBucket(), aBucket({ id: bucketId(2), name: 'restored', history: 3 })],
+    level: 10,
+  });
+  const order = { op: 'renameBucket', name: 'restored', to: 'default' } as const;
+  t.throws(() => renameBucket(map, order), { code: 'CONFLICT' });
+  const next = after(map, renameBucket(map, { ...order, replace: true }));
+  t.deepEqual(next.buckets, [aBucket({ id: bucketId(2), name: 'default', history: 3 })]);
+  t.is(after(map, renameBucket(map, { ...order, to: 'then' })).buckets[1]?.name, 'then');
+  t.is(renameBucket(map, { ...order, to: 'restored' }), undefined);
+  t.throws(() => renameBucket(map, { ...order, to: 'A' }), { code: 'BAD_REQUEST' });
+  t.throws(() => renameBucket({ ...map, level: 9 }, order), { message: /from feature level 10 on/ });
+});

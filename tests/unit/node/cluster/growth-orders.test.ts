@@ -1,0 +1,172 @@
+/** Goal: orders about replicas, hosts and regions do what they say or say why not, and a status tells what a loss would cost. */
+import test from '#ava';
+import { isRingraftError, levelFor, nodeId, systemShardId } from '../../../../src/base/index.js';
+import { checkConfiguration, foundingMap } from '../../../../src/node/cluster/founding-map.js';
+import { applyChange } from '../../../../src/node/cluster/map-changes.js';
+import type { ChangeDraft } from '../../../../src/node/cluster/map-keeper.js';
+import * as orders from '../../../../src/node/cluster/orders.js';
+import { homesOf, plannedShards, redirected } from '../../../../src/node/cluster/planning.js';
+import { initHash } from '../../../../src/protocol/ring/index.js';
+import type { BucketWish, ClusterMap, MapNode } from '../../../../src/protocol/wire/index.js';
+import { spreadWarnings } from '../../../../src/tools/ring-view/index.js';
+import { usualSettings, usualTimings } from '../../../support/maps.js';
+
+test.before(() => initHash());
+
+type Said = Partial<Pick<MapNode, 'zone' | 'host' | 'region'>>;
+
+const founded = (nodes: readonly Said[], replication = 3, bucket: BucketWish = {}): ClusterMap =>
+  foundingMap({
+    cluster: 'test',
+    shards: 4,
+    replication,
+    nodes: nodes.map((said, at) => ({ id: nodeId(`n${at + 1}`), zone: 'z', weight: 1, ...said })),
+    buckets: [{ name: 'carts', id: 1, ...bucket }],
+    management: usualSettings,
+    raft: usualTimings,
+  });
+
+const running = (...given: Parameters<typeof founded>): ClusterMap => ({
+  ...founded(...given),
+  epoch: 1,
+  level: levelFor('hostsAndRegions'),
+});
+const five: readonly Said[] = [{}, {}, {}, {}, {}];
+const inRegions = (...regions: string[]): Said[] => regions.map((region) => ({ region }));
+const onHosts = (...hosts: string[]): Said[] => hosts.map((host) => ({ host }));
+
+const after = (map: ClusterMap, draft: ChangeDraft | undefined): ClusterMap =>
+  applyChange(map, { ...(draft as ChangeDraft), epoch: map.epoch + 1, atMs: 0 });
+
+function answer(run: () => unknown): string {
+  try {
+    run();
+    return 'done';
+  } catch (error) {
+    return isRingraftError(error) ? `${error.code} ${error.message}` : String(error);
+  }
+}
+
+const resized = (map: ClusterMap, replication: number): string => answer(() => orders.settings(map, { replication }));
+const joined = (map: ClusterMap, said: Said) =>
+  orders.join(map, {
+    op: 'join',
+    node: { id: 'n9', zone: 'z', weight: 1, level: levelFor('hostsAndRegions'), ...said },
+  });
+
+test('replication is 1, 3 or 5, on as many nodes that are up', (t) => {
+  t.is(resized(running(five), 5), 'done');
+  t.is(resized(running(five), 4), 'BAD_REQUEST replication cannot be 4');
+  const map = after(running(five), orders.drain(running(five), 'n5'));
+  t.is(
+    resized(map, 5),
+    'BAD_REQUEST replication stays 3: 5 replicas need as many nodes that are up, there are 4. Add nodes first',
+  );
+});
+
+test("replication stays where a leaderless bucket's quorums would not fit, or a strict one's would not meet", (t) => {
+  const leaderless = (wish: BucketWish, replication = 3) => running(five, replication, { mode: 'leaderless', ...wish });
+  t.regex(
+    resized(leaderless({ writeQuorum: 1 }), 1),
+    /stays 3: leaderless bucket carts writes to 1 nodes and reads from 2/,
+  );
+  t.is(resized(leaderless({ writeQuorum: 1, readQuorum: 1 }), 1), 'done');
+  t.regex(resized(leaderless({ strict: true }), 5), /stays 3: strict bucket carts .* could miss a write/);
+  t.is(resized(leaderless({ strict: true, writeQuorum: 3, readQuorum: 3 }), 5), 'done');
+  t.is(resized(leaderless({ strict: true }, 1), 3), 'done');
+});
+
+test('what older nodes would decide otherwise waits for the feature level', (t) => {
+  const map = { ...running(five), level: levelFor('hostsAndRegions') - 1 };
+  const all = [
+    () => orders.settings(map, { replication: 5 }),
+    () => orders.settings(map, { leaderRegions: ['eu'] }),
+    () => orders.setNode(map, { op: 'setNode', node: 'n1', host: 'm1' }),
+    () => joined(map, { region: 'eu' }),
+  ];
+  for (const order of all) t.regex(answer(order), /^BAD_REQUEST .* needs feature level 13, and the cluster has 12/);
+  t.is(founded(onHosts('a', 'b', 'c')).level, levelFor('hostsAndRegions'));
+});
+
+test('a configuration may name any replication once an order has set it', (t) => {
+  const map = after(running(five), orders.settings(running(five), { replication: 5 }));
+  t.is(map.replication, 5);
+  for (const replication of [3, 5])
+    t.is(
+      answer(() => checkConfiguration(founded(five, replication), map)),
+      'done',
+    );
+});
+
+test('a shard that grows cannot be stopped, nor moved by hand', (t) => {
+  const map = running(five);
+  const growing = {
+    ...map,
+    system: redirected(
+      map.system,
+      map.nodes.map(({ id }) => id),
+    ),
+  };
+  t.like(growing.system, { adding: 2, leaving: [] });
+  t.regex(
+    answer(() => orders.cancelMove(growing, 0, undefined)),
+    /^CONFLICT .* gets the 5 replicas that were ordered/,
+  );
+});
+
+test('hosts and regions are taken, checked, and taken away', (t) => {
+  const map = running(five);
+  const set = (on: ClusterMap, said: Said) => orders.setNode(on, { op: 'setNode', node: 'n1', ...said });
+  const named = after(map, set(map, { host: 'm1', region: 'eu' }));
+  t.like(named.nodes[0], { host: 'm1', region: 'eu' });
+  t.is(set(named, { host: 'm1' }), undefined);
+  t.like(after(named, set(named, { zone: 'b' })).nodes[0], { zone: 'b', host: 'm1', region: 'eu' });
+  t.deepEqual(after(named, set(named, { host: '', region: '' })).nodes, map.nodes);
+  t.regex(
+    answer(() => set(map, { host: 'M 1' })),
+    /^BAD_REQUEST a host is lower-case/,
+  );
+  t.regex(
+    answer(() => joined(map, { region: 'E.U' })),
+    /^BAD_REQUEST a region is lower-case/,
+  );
+  t.like(joined(map, { host: 'm2', region: 'us' })?.nodes?.[0], { host: 'm2', region: 'us' });
+  t.regex(
+    answer(() => joined(running(inRegions('eu', 'us', 'us')), {})),
+    /in the regions eu, us: start n9 with --region/,
+  );
+});
+
+test('the system shard moves to a third region that comes', (t) => {
+  const two = running(inRegions('eu', 'eu', 'us', 'us'));
+  t.false(plannedShards(two).some(({ shardId }) => shardId === systemShardId));
+  const homes =
+    plannedShards(after(two, joined(two, { region: 'asia' }))).find(({ shardId }) => shardId === systemShardId)
+      ?.homes ?? [];
+  t.deepEqual(
+    homes.filter((id) => !homesOf(two.system).includes(id)),
+    ['n9'],
+  );
+});
+
+test('a status says what the loss of a host or a region would stop', (t) => {
+  const warnings = (nodes: readonly Said[], replication = 3): string =>
+    spreadWarnings(running(nodes, replication)).join('\n');
+  t.is(warnings(five), '');
+  t.is(warnings(onHosts('a', 'a', 'b', 'c')), '');
+  t.is(warnings(inRegions('eu', 'eu', 'us', 'us', 'asia'), 5), '');
+  t.is(
+    warnings(onHosts('a', 'a', 'b')),
+    '5 of 5 shards have several replicas on one host (a), and stop when it is lost: 3 replicas need as many hosts, there are 2',
+  );
+  t.regex(
+    warnings(onHosts('a', 'a', 'b', 'b', 'c'), 5),
+    /one host \(a, b\): 5 replicas need as many hosts, there are 3$/,
+  );
+  t.regex(
+    warnings(inRegions('eu', 'eu', 'us')),
+    /^5 of 5 shards have their majority in one region \(eu\), .* has 2 regions and 3 replicas$/,
+  );
+  t.is(warnings([...inRegions('eu', 'us'), {}]), 'replicas are not spread over regions while some nodes name none: n3');
+  t.regex(warnings([{ host: 'a', zone: 'x' }, ...onHosts('a', 'b', 'c')]), /different zones or regions \(a\)/);
+});

@@ -1,0 +1,129 @@
+/** Goal: the manager splits the shards that it should, and no others. */
+import test from '#ava';
+import { levelFor, type ShardId } from '../../../../src/base/index.js';
+import { applyChange } from '../../../../src/node/cluster/map-changes.js';
+import type { ChangeDraft } from '../../../../src/node/cluster/map-keeper.js';
+import { mapOverflow } from '../../../../src/node/cluster/map-room.js';
+import { AutoSplits, growthSplits, split, splitCalmMs, splitsDone } from '../../../../src/node/cluster/splits.js';
+import {
+  type ClusterMap,
+  type ClusterSettings,
+  foundingShards,
+  type ShardLoad,
+  shardCountAt,
+  shardsAtCount,
+} from '../../../../src/protocol/wire/index.js';
+import { usualSettings } from '../../../support/maps.js';
+import { aMap, aReport, n1, n2, n3 } from './fake-system.js';
+
+const mapOf = (shards: number, settings: Partial<ClusterSettings> = {}): ClusterMap =>
+  aMap(shards, [n1, n2, n3], { level: levelFor('splits'), settings: { ...usualSettings, ...settings } });
+
+const after = (map: ClusterMap, draft: ChangeDraft | undefined): ClusterMap =>
+  draft === undefined ? map : applyChange(map, { ...draft, epoch: map.epoch + 1, atMs: 0 });
+
+const settled = (map: ClusterMap): ClusterMap =>
+  after(map, splitsDone(map, new Map(map.shards.map(({ id }) => [id, aReport(id)]))));
+
+const arcsOf = (shards: ClusterMap['shards']) => shards.map(({ id, arcStart, arcEnd }) => [id, arcStart, arcEnd]);
+
+test('shards grow to the number asked for, none more than twice as wide as another, and every earlier layout is known', (t) => {
+  let map = mapOf(3, { minShards: 50 });
+  const earlier = [map];
+  for (let draft = growthSplits(map); draft !== undefined; draft = growthSplits(map)) {
+    map = settled(after(map, draft));
+    earlier.push(map);
+  }
+  const widths = map.shards.map(({ arcStart, arcEnd }) => arcEnd - arcStart);
+  t.is(widths.length, 50);
+  t.true(Math.max(...widths) <= 2 * Math.min(...widths) + 2);
+  for (const { shards, epoch } of earlier) {
+    t.deepEqual(arcsOf(shardsAtCount(map, shards.length)), arcsOf(shards));
+    t.is(shardCountAt(map, epoch), shards.length);
+  }
+  t.deepEqual(arcsOf(foundingShards(map)), arcsOf(mapOf(3).shards));
+});
+
+test('nothing is split below the feature level, or while its last split is under way', (t) => {
+  const old = { ...mapOf(2, { minShards: 4 }), level: levelFor('splits') - 1 };
+  t.is(growthSplits(old), undefined);
+  t.throws(() => split(old, 1, 0x50000), { code: 'CONFIG' });
+  const begun = after(mapOf(1), split(mapOf(1), 1, 0x100000));
+  t.throws(() => split(begun, 1, 0x80000), { code: 'BUSY' });
+  t.throws(() => split(begun, 2, 0x500000), { code: 'BUSY' });
+  t.is(splitsDone(begun, new Map([[1 as ShardId, aReport(1)]])), undefined, 'the old half says nothing of the new one');
+  t.is(split(settled(begun), 2, 0x500000)?.summary, 'shard 2 into 2 and 3, by order');
+});
+
+test('no half is narrower than 65,536 positions', (t) => {
+  t.throws(() => split(mapOf(1), 1, 0xffff), { message: /at 00010000 to ffff0000, not at 0000ffff$/ });
+  const narrow = settled(after(mapOf(1), split(mapOf(1), 1, 0x1ffff)));
+  t.throws(() => split(narrow, 1, 0x10000), { message: /^shard 1 is too narrow/ });
+});
+
+test('nothing is split while a bucket with leaders is a mirror', (t) => {
+  const map = mapOf(2, { minShards: 4 });
+  const bucket = { ...map.buckets[0], name: 'orders', mirror: { from: 'nats://east', bucket: 'orders' } };
+  const following = { ...map, buckets: [bucket] } as ClusterMap;
+  t.throws(() => split(following, 1, 0x50000), { code: 'CONFLICT', message: /bucket orders is a mirror/ });
+  t.is(growthSplits(following), undefined);
+  t.not(growthSplits(map), undefined);
+});
+
+/** What is split when shard 1 of four has the load at every look for so long. */
+function splitAfter(
+  forMs: number,
+  loadAt: (nowMs: number) => Partial<ShardLoad>,
+  autoSplit = true,
+): string | undefined {
+  let nowMs = 0;
+  const usual = { operationsPerSecond: 400, writesPerSecond: 0, hottestShare: 0.01, bytes: 1000 };
+  const splits = new AutoSplits({ ofShard: (shardId) => ({ shardId, ...usual, ...(shardId === 1 && loadAt(nowMs)) }) });
+  for (const map = mapOf(4, { autoSplit }); nowMs <= forMs; nowMs += 1000) {
+    const draft = splits.draft(map, nowMs);
+    if (draft !== undefined) return draft.summary;
+  }
+  return undefined;
+}
+
+test('a shard that stays hot or large is split, where that is on', (t) => {
+  const hot = () => ({ operationsPerSecond: 900 });
+  t.is(splitAfter(splitCalmMs, hot), 'shard 1 into 1 and 5, it has 900 operations a second');
+  t.is(
+    splitAfter(splitCalmMs, () => ({ bytes: 2 ** 30 })),
+    'shard 1 into 1 and 5, it has 1024 MiB',
+  );
+  t.is(splitAfter(splitCalmMs - 1000, hot), undefined);
+  t.is(splitAfter(10 * splitCalmMs, hot, false), undefined);
+});
+
+test('bursts, an even load and one hot key split nothing', (t) => {
+  const longMs = 10 * splitCalmMs;
+  t.is(
+    splitAfter(longMs, (nowMs) => (nowMs % 50_000 === 0 ? {} : { operationsPerSecond: 9000 })),
+    undefined,
+  );
+  t.is(
+    splitAfter(longMs, () => ({ operationsPerSecond: 700 })),
+    undefined,
+  );
+  t.is(
+    splitAfter(longMs, () => ({ operationsPerSecond: 9000, hottestShare: 0.8 })),
+    undefined,
+  );
+});
+
+test('an order for more shards is refused if their map would not fit into a message, and taken if it clearly does', (t) => {
+  const start = mapOf(3);
+  const order: ChangeDraft = { kind: 'settingsChanged', summary: '', settings: { ...start.settings, minShards: 200 } };
+  let map = after(start, order);
+  for (let draft = growthSplits(map); draft !== undefined; draft = growthSplits(map)) map = settled(after(map, draft));
+  const bytes = JSON.stringify({ map, leaders: map.shards.map(() => n1) }).length;
+  t.is(mapOverflow(start, order, bytes + 2000)?.code, 'TOO_LARGE');
+  t.is(mapOverflow(start, order, 1.15 * bytes), undefined);
+
+  const change = (set: Partial<ClusterSettings>): ChangeDraft => ({ ...order, settings: { ...map.settings, ...set } });
+  t.is(mapOverflow(map, change({ replication: 5 }), 1.2 * bytes)?.code, 'TOO_LARGE');
+  t.is(mapOverflow(map, change({ autoSplit: false }), bytes + 100), undefined, 'a small change may use the reserve');
+  t.is(mapOverflow(map, change({ minShards: 0 }), 1000), undefined, 'one that adds nothing is never refused');
+});

@@ -1,0 +1,91 @@
+/** Goal: flags, configuration and what earlier starts have left decide which nodes a kvd runs, and with how much memory. */
+import { mkdirSync, writeFileSync } from 'node:fs';
+import { join, relative } from 'node:path';
+import test from '#ava';
+import { configFrom, type DaemonFlags, membersOf, parseDaemonFlags } from '../../../../src/node/daemon/index.js';
+import { inDirectory } from '../../../support/temporary-directory.js';
+
+const mebibyte = 1024 * 1024;
+const cores = 3;
+
+/** `files`: below the data directory. */
+const membersFor = (line: string, nodes: readonly object[] = [{ id: 'n1' }], files: readonly string[] = []) =>
+  inDirectory('members', async (directory) => {
+    const path = join(directory, 'cluster.config.json');
+    writeFileSync(path, JSON.stringify({ cluster: 'test', replication: 1, nodes, dataDirectory: '.' }));
+    for (const file of files) {
+      mkdirSync(join(directory, file, '..'), { recursive: true });
+      writeFileSync(join(directory, file), '');
+    }
+    const args = line.split(' ').map((word) => word.replace('DIR', directory));
+    const flags = parseDaemonFlags(['--config', path, ...args], {}) as DaemonFlags;
+    const members = await membersOf(flags, configFrom(flags, {}), cores);
+    return members.map((member) => ({ ...member, directory: relative(directory, member.directory) }));
+  });
+
+const rolesFor = async (...args: Parameters<typeof membersFor>) =>
+  (await membersFor(...args)).map(({ nodeId, role, directory }) => `${nodeId} ${role} ${directory}`);
+
+test('the first node keeps its name and its directory', async (t) => {
+  t.deepEqual(await rolesFor('--node n1'), ['n1 first n1']);
+  t.deepEqual(await rolesFor('--node n1 --processes cores'), ['n1 first n1', 'n1-p2 new n1-p2', 'n1-p3 new n1-p3']);
+  t.deepEqual(await rolesFor('--node n1 --processes 2 --data DIR/own'), ['n1 first own', 'n1-p2 new own/n1-p2']);
+});
+
+test('siblings have the host that is given, or the name of the first', async (t) => {
+  t.is((await membersFor('--node n1 --processes 2'))[1]?.first?.host, 'n1');
+  t.is((await membersFor('--node n1 --processes 2', [{ id: 'n1', host: 'a' }]))[1]?.first?.host, 'a');
+  t.is((await membersFor('--node n4 --join --cluster test --host b --processes 2'))[1]?.first?.host, 'b');
+  await t.throwsAsync(membersFor('--node n1 --host b'), { message: /--host goes with --join/ });
+});
+
+test('siblings that are no longer asked for leave, and nodes that only have such a name are left alone', async (t) => {
+  const files = ['n1-p2/sibling', 'n1-p3/identity.json', 'n1-p10/sibling'];
+  t.deepEqual(await rolesFor('--node n1 --processes 2', undefined, files), [
+    'n1 first n1',
+    'n1-p2 joined n1-p2',
+    'n1-p10 leaving n1-p10',
+  ]);
+});
+
+test('a sibling in the configuration founds, if it is on the same host', async (t) => {
+  const together = [
+    { id: 'n1', host: 'a' },
+    { id: 'n1-p2', host: 'a' },
+  ];
+  t.deepEqual(await rolesFor('--node n1 --processes 2', together), ['n1 first n1', 'n1-p2 founding n1-p2']);
+  await t.throwsAsync(membersFor('--node n1', together, ['n1-p2/sibling']), {
+    message: /take it out of the configuration/,
+  });
+  await t.throwsAsync(membersFor('--node n1 --processes 2', [{ id: 'n1' }, { id: 'n1-p2' }]), {
+    message: /the same host/,
+  });
+});
+
+test('memory is shared out, and too little is refused with the least that works', async (t) => {
+  const shares = async (flags: string) =>
+    (await membersFor(`--node n1 ${flags}`)).map(({ memoryBytes = 0 }) => memoryBytes / mebibyte);
+  t.deepEqual(await shares('--memory 192MiB'), [192]);
+  t.deepEqual(await shares('--memory 464MiB --processes 2'), [192, 192]);
+  await t.throwsAsync(shares('--memory 191MiB'), { code: 'CONFIG', message: /the least is 192MiB/ });
+  await t.throwsAsync(shares('--memory 463MiB --processes 2'), { message: /2 processes; the least is 464MiB/ });
+  await t.throwsAsync(shares(`--memory 256MiB --set engine.cacheBytes=${100 * mebibyte}`), {
+    message: /the least is 296MiB/,
+  });
+});
+
+test('what is no count and no size is refused', async (t) => {
+  for (const count of ['0', '257', '1.5', 'many'])
+    await t.throwsAsync(membersFor(`--node n1 --processes ${count}`), {
+      code: 'CONFIG',
+      message: /processes: a whole number from 1 to 256, or "cores"/,
+    });
+  await t.throwsAsync(membersFor('--node n1 --memory lots'), {
+    code: 'CONFIG',
+    message: /memory: a size such as "512MiB"/,
+  });
+  await t.throwsAsync(membersFor('--node n1 --processes 2 --faults f'), { message: /single process/ });
+  await t.throwsAsync(membersFor(`--node ${'n'.repeat(61)} --join --cluster test --processes 2`), {
+    message: /too long/,
+  });
+});

@@ -1,0 +1,98 @@
+/** Goal: a node at its bound refuses what would take more, and nothing for good. Method: a gauge that the test sets, in virtual time. */
+import test from '#ava';
+import { silentLogger } from '../../../../src/base/index.js';
+import { MemoryGuard } from '../../../../src/node/daemon/index.js';
+import { VirtualClock } from '../../../support/virtual-clock.js';
+
+const mebibyte = 1024 * 1024;
+const large = [{ data: Buffer.alloc(600_000) }];
+const small = [{ data: Buffer.alloc(100) }];
+
+function fixture() {
+  const clock = new VirtualClock();
+  const mebibytes = { resident: 100, alive: 50, garbage: 0 };
+  const collections = { count: 0 };
+  const gauge = {
+    residentBytes: () => mebibytes.resident * mebibyte,
+    heldBytes: () => (mebibytes.alive + mebibytes.garbage) * mebibyte,
+    collectYoung: () => {},
+    collectAll() {
+      collections.count++;
+      mebibytes.garbage = 0;
+    },
+  };
+  const bound = { boundBytes: 256 * mebibyte, markBytes: 200 * mebibyte, restingBytes: 90 * mebibyte };
+  const limits = { maxInflightBytes: 1000, maxUnloggedBytes: mebibyte, maxPendingWriteBytes: mebibyte };
+  const guard = new MemoryGuard({ clock, logger: silentLogger, gauge }, { ...bound, ...limits });
+  guard.start();
+  const set = (now: Partial<typeof mebibytes>): Promise<void> => {
+    Object.assign(mebibytes, now);
+    return clock.advance(25);
+  };
+  return { clock, guard, set, collections };
+}
+
+test('garbage is collected before anything is refused', async (t) => {
+  const { guard, set, collections } = fixture();
+  await set({ resident: 199, garbage: 100 });
+  t.is(collections.count, 0);
+  await set({ resident: 210 });
+  t.is(collections.count, 1);
+  t.is(guard.refusalOf(10, 0), undefined);
+});
+
+test('writes are refused at the bound, and taken again though the C library keeps what was freed', async (t) => {
+  const { clock, guard, set, collections } = fixture();
+  await set({ resident: 210, alive: 150 });
+  t.regex(guard.refusalOf(10, 0) ?? '', /^nothing was written: the node is at the bound/);
+  t.like(guard.counters, { memoryFull: 1, memoryRefusals: 1 });
+  await clock.advance(3000);
+  t.is(collections.count, 4, 'once a second while nothing changes');
+  await set({ alive: 60 });
+  t.is(guard.refusalOf(10, 0), undefined);
+});
+
+test('the slots and policies of a full cache do not keep writes out', async (t) => {
+  const { guard, set } = fixture();
+  const store = { pendingWriteBytes: 0, cacheOverheadBytes: 30 * mebibyte };
+  guard.backlog = { wal: { writingSinceMs: undefined }, store };
+  await set({ resident: 210, alive: 120 });
+  t.is(guard.refusalOf(10, 0), undefined);
+  await set({ alive: 121 });
+  t.regex(guard.refusalOf(10, 0) ?? '', /at the bound/);
+});
+
+test('writes in flight are limited, but one alone always fits', (t) => {
+  const { guard } = fixture();
+  t.is(guard.refusalOf(5000, 0), undefined);
+  t.is(guard.refusalOf(400, 600), undefined);
+  t.regex(guard.refusalOf(401, 600) ?? '', /in flight/);
+});
+
+test('close to the bound replicas take small appends, and a large one now and then', async (t) => {
+  const { clock, guard, set } = fixture();
+  const taken = () => [large, large, small].map((entries) => guard.takesEntries(entries));
+  await set({ resident: 210, alive: 150 });
+  t.deepEqual(taken(), [true, true, true]);
+  await set({ resident: 240 });
+  t.deepEqual(taken(), [true, false, true]);
+  await clock.advance(250);
+  t.deepEqual(taken(), [true, false, true]);
+});
+
+test('entries do not pile up behind a slow log or a slow engine', (t) => {
+  const { guard } = fixture();
+  const backlog = {
+    wal: { writingSinceMs: 1 as number | undefined },
+    store: { pendingWriteBytes: 0, cacheOverheadBytes: 0 },
+  };
+  guard.backlog = backlog;
+  const taken = () => [large, large, large].map((entries) => guard.takesEntries(entries));
+  t.deepEqual(taken(), [true, true, false]);
+  backlog.wal.writingSinceMs = 2;
+  t.deepEqual(taken(), [true, true, false]);
+  backlog.wal.writingSinceMs = undefined;
+  t.deepEqual(taken(), [true, true, true]);
+  backlog.store.pendingWriteBytes = 2 * mebibyte;
+  t.deepEqual(taken(), [true, false, false]);
+});

@@ -1,0 +1,184 @@
+/**
+ * Goal: a damaged state is renewed, and nothing but what does not read is missing afterwards; where that would lose something,
+ * nothing changes. Method: real engines whose files are harmed.
+ */
+import { cpSync, readdirSync, readFileSync, rmSync } from 'node:fs';
+import { join } from 'node:path';
+import test from '#ava';
+import { isRingraftError, type ShardId, silentLogger, systemClock } from '../../../../src/base/index.js';
+import { type OpenState, openState, StateDirectory, type StateParts } from '../../../../src/node/daemon/index.js';
+import type { LogFacts } from '../../../../src/node/multiraft/index.js';
+import { type EngineType, engineTypes, openEngine } from '../../../../src/storage/engine/index.js';
+import { engineIn } from '../../../support/engine-calls.js';
+import { fillState, pairsByShard } from '../../../support/node-state.js';
+import { bend, removeTable, tablesIn } from '../../../support/table-damage.js';
+import { inDirectory } from '../../../support/temporary-directory.js';
+
+const allShards = [0, 1, 2, 3, 4] as ShardId[];
+const usualLog: LogFacts = { hasReplicas: true, hasData: true, soleReplicas: [] };
+
+const partsFor = (type: EngineType, directory: string, more: Partial<StateParts> = {}): StateParts => ({
+  clock: systemClock,
+  logger: silentLogger,
+  place: new StateDirectory(directory),
+  engineAt: (path) => openEngine(type, path),
+  logFacts: () => Promise.resolve(usualLog),
+  freeBytes: () => Promise.resolve(1e12),
+  stopping: new AbortController().signal,
+  ...more,
+});
+
+/** Of each engine one state for all tests, which is copied. */
+const whole = new Map<EngineType, string>();
+type Pairs = Awaited<ReturnType<typeof pairsByShard>>;
+const wholePairs = new Map<EngineType, Pairs>();
+
+test.before(async () => {
+  for (const type of engineTypes) {
+    const directory = join(process.env.TMPDIR ?? '/tmp', `ringraft-whole-${type}-${process.pid}`);
+    await fillState(type, join(directory, 'state'));
+    whole.set(type, directory);
+    wholePairs.set(type, await engineIn(type, join(directory, 'state'), pairsByShard));
+  }
+});
+
+test.after.always(() => {
+  for (const directory of whole.values()) rmSync(directory, { recursive: true, force: true });
+});
+
+const withState = (type: EngineType, work: (directory: string) => Promise<void>): Promise<void> =>
+  inDirectory('state', async (directory) => {
+    cpSync(whole.get(type) as string, directory, { recursive: true });
+    await work(directory);
+  });
+
+/** Opens the state, and gives what it holds with which shards were lost. */
+async function opened(parts: StateParts) {
+  const state = await openState(parts);
+  if (state === undefined) throw new Error('it was told to stop');
+  const { engine, isDamaged, lostState } = state;
+  const pairs = await pairsByShard(engine);
+  await engine.close();
+  await parts.place.settle();
+  return { pairs, isDamaged, lost: allShards.filter((id) => lostState(id) !== undefined) };
+}
+
+const pairsOf = (type: EngineType): Pairs => wholePairs.get(type) as Pairs;
+
+/** Every file with its bytes, but for what an engine writes whenever it is opened. */
+const filesIn = (directory: string): readonly string[] =>
+  tablesIn(join(directory, 'state')).map((path) => `${path} ${readFileSync(path).toString('base64')}`);
+
+for (const type of engineTypes) {
+  test(`${type}: a whole state is opened as it is, and copied as it is when somebody asks for a new one`, (t) =>
+    withState(type, async (directory) => {
+      const expected = pairsOf(type);
+      t.deepEqual([...expected.keys()].sort(), [0, 1, 2, 3, 4, undefined]);
+      t.deepEqual(await opened(partsFor(type, directory)), { pairs: expected, isDamaged: false, lost: [] });
+      t.deepEqual(readdirSync(directory), ['state']);
+      const parts = partsFor(type, directory);
+      parts.place.ask('a compaction failed');
+      t.deepEqual(await opened(parts), { pairs: expected, isDamaged: false, lost: [] });
+      t.deepEqual(readdirSync(directory).sort(), ['state', 'state.damaged', 'state.lock']);
+      t.deepEqual((await opened(parts)).lost, [], 'once');
+    }));
+
+  test(`${type}: shards with a damaged block are left out as a whole, the others are there as they were`, async (t) => {
+    const expected = pairsOf(type);
+    let kept = 0;
+    for (const part of [0, 0.2, 0.4, 0.6]) {
+      await withState(type, async (directory) => {
+        const [path] = tablesIn(join(directory, 'state'));
+        const parts = partsFor(type, directory);
+        bend(path as string, Math.floor(readFileSync(path as string).length * part), 5000);
+        parts.place.ask('a value does not match its checksum');
+        const { pairs, lost } = await opened(parts);
+        const left = [...expected].filter(([shard]) => shard === undefined || !lost.includes(shard));
+        t.deepEqual(pairs, new Map(left), `${part}: ${lost}`);
+        t.true(lost.length > 0, `${part}`);
+        kept += allShards.length - lost.length;
+      });
+    }
+    t.true(kept >= 8, `${kept} of 20 are kept`);
+  });
+
+  test(`${type}: a node that ends again and again looks at every block`, (t) =>
+    withState(type, async (directory) => {
+      const [path] = tablesIn(join(directory, 'state'));
+      bend(path as string, Math.floor(readFileSync(path as string).length * 0.5), 5000);
+      const parts = partsFor(type, directory);
+      const lost = async (): Promise<number> => {
+        const { engine, lostState } = (await openState(parts)) as OpenState;
+        await engine.close();
+        return allShards.filter((id) => lostState(id) !== undefined).length;
+      };
+      const found = [await lost(), await lost(), await lost(), await lost()];
+      t.deepEqual(found.slice(0, 3), [0, 0, 0]);
+      t.true((found[3] as number) > 0);
+      await parts.place.settle();
+      t.is(await parts.place.beginLife(), 0);
+    }));
+
+  test(`${type}: where a file is missing, or what names the files, the node begins with what is left`, (t) =>
+    withState(type, async (directory) => {
+      const [path] = tablesIn(join(directory, 'state'));
+      removeTable(path as string);
+      t.deepEqual((await opened(partsFor(type, directory))).lost, allShards);
+      rmSync(join(directory, 'state'), { recursive: true });
+      cpSync(join(whole.get(type) as string, 'state'), join(directory, 'state'), { recursive: true });
+      const before = filesIn(directory);
+      rmSync(join(directory, 'state', 'CURRENT'));
+      t.deepEqual((await opened(partsFor(type, directory))).lost, allShards);
+      t.is(tablesIn(join(directory, 'state.damaged')).length, before.length, 'the newest damage is kept');
+    }));
+
+  test(`${type}: nothing changes where nobody else has the shards, where there is no room, or after SIGTERM`, (t) =>
+    withState(type, async (directory) => {
+      const expected = pairsOf(type);
+      const place = new StateDirectory(directory);
+      place.ask('a value does not match its checksum');
+      const sole = { ...usualLog, soleReplicas: [2 as ShardId] };
+      const obstacles: Partial<StateParts>[] = [
+        { logFacts: () => Promise.resolve(sole) },
+        { freeBytes: () => Promise.resolve(1000) },
+      ];
+      for (const obstacle of obstacles) {
+        const parts = partsFor(type, directory, obstacle);
+        t.deepEqual(await opened(parts), { pairs: expected, isDamaged: true, lost: [] });
+      }
+      const stopping = AbortSignal.abort();
+      t.is(await openState(partsFor(type, directory, { stopping })), undefined);
+      t.deepEqual(readdirSync(directory).sort(), ['state', 'state.lock', 'state.reason']);
+      rmSync(join(directory, 'state', 'CURRENT'));
+      const before = filesIn(directory);
+      const error = await t.throwsAsync(openState(partsFor(type, directory, obstacles[0])));
+      t.true(isRingraftError(error, 'CORRUPT'));
+      t.regex(error?.message ?? '', /Nothing was changed/);
+      t.deepEqual(filesIn(directory), before);
+    }));
+}
+
+test('a second process does not touch what the first one renews', (t) =>
+  withState('rocksdb', async (directory) => {
+    const { place } = partsFor('rocksdb', directory);
+    place.ask('a value does not match its checksum');
+    let second: unknown;
+    const freeBytes = async (): Promise<number> => {
+      // The first one is about to build.
+      second = await openState(partsFor('rocksdb', directory)).catch((error: unknown) => error);
+      return 1e12;
+    };
+    t.deepEqual((await opened(partsFor('rocksdb', directory, { freeBytes }))).lost, []);
+    t.true(isRingraftError(second, 'LOCKED'));
+  }));
+
+test('a state of the other engine is no damage', async (t) => {
+  for (const [written, configured] of [['rocksdb', 'classic-level'] as const, ['classic-level', 'rocksdb'] as const]) {
+    await withState(written, async (directory) => {
+      const before = filesIn(directory);
+      const error = await t.throwsAsync(openState(partsFor(configured, directory)));
+      t.true(isRingraftError(error, 'CONFIG'));
+      t.deepEqual(filesIn(directory), before);
+    });
+  }
+});

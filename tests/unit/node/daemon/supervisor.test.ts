@@ -1,0 +1,98 @@
+/** Goal: the processes of a machine are started, started again and stopped as promised. Method: children that are played, in virtual time. */
+import test from '#ava';
+import { nodeId, silentLogger } from '../../../../src/base/index.js';
+import type { Member } from '../../../../src/node/daemon/index.js';
+import { pagesOfSeveral } from '../../../../src/node/daemon/several.js';
+import { type ChildEvents, Supervisor } from '../../../../src/node/daemon/supervisor.js';
+import { VirtualClock } from '../../../support/virtual-clock.js';
+
+function fixture(...roles: readonly Member['role'][]) {
+  const clock = new VirtualClock();
+  const happened: string[] = [];
+  const children = new Map<string, ChildEvents>();
+  const members = roles.map((role, at) => ({
+    nodeId: nodeId(`p${at + 1}`),
+    directory: '',
+    role,
+    memoryBytes: undefined,
+  }));
+  const startChild = ({ nodeId }: Member, events: ChildEvents) => {
+    children.set(nodeId, events);
+    happened.push(`start ${nodeId}`);
+    return { pid: 1, signal: (signal: string) => happened.push(`${signal} ${nodeId}`), askForStatus: () => {} };
+  };
+  const supervisor = new Supervisor({ clock, logger: silentLogger, startChild }, members);
+  const child = (name: string) => children.get(name) as ChildEvents;
+  return { clock, supervisor, child, ended: supervisor.run(), since: () => happened.splice(0) };
+}
+
+test('a new sibling waits until the first node serves, and one that the cluster has does not', (t) => {
+  const { child, since } = fixture('first', 'joined', 'new');
+  t.deepEqual(since(), ['start p1', 'start p2']);
+  child('p2').onWord({ type: 'serving' });
+  t.deepEqual(since(), []);
+  child('p1').onWord({ type: 'serving' });
+  child('p1').onWord({ type: 'serving' });
+  t.deepEqual(since(), ['start p3']);
+});
+
+test('pauses between starts double up to 30 s, and begin anew after a steady life', async (t) => {
+  const { clock, child, since } = fixture('first', 'joined');
+  since();
+  for (const pauseMs of [250, 500, 1000, 2000, 4000, 8000, 16_000, 30_000, 30_000]) {
+    child('p2').onEnd('SIGKILL');
+    await clock.advance(pauseMs - 1);
+    t.deepEqual(since(), []);
+    await clock.advance(1);
+    t.deepEqual(since(), ['start p2']);
+  }
+  await clock.advance(60_000);
+  child('p2').onEnd(1);
+  await clock.advance(250);
+  t.deepEqual(since(), ['start p2']);
+});
+
+test('a wrong configuration stops all at the start, and nobody later', async (t) => {
+  const early = fixture('first', 'joined');
+  early.child('p1').onEnd(2);
+  t.is(early.since().at(-1), 'SIGTERM p2');
+  early.child('p2').onEnd(0);
+  t.is(await early.ended, 2);
+
+  const late = fixture('first', 'joined');
+  late.since();
+  late.child('p1').onWord({ type: 'serving' });
+  late.child('p1').onEnd(2);
+  await late.clock.advance(250);
+  t.deepEqual(late.since(), ['start p1']);
+});
+
+test('a stop starts nobody again, and its exit code tells of a child that failed', async (t) => {
+  for (const [ending, exitCode] of [
+    [0, 0],
+    ['SIGTERM', 0],
+    [1, 1],
+    ['SIGKILL', 1],
+  ] as const) {
+    const { clock, supervisor, child, since, ended } = fixture('first', 'joined');
+    child('p2').onEnd(1);
+    since();
+    supervisor.stop();
+    await clock.advance(60_000);
+    t.deepEqual(since(), ['SIGTERM p1']);
+    child('p1').onEnd(ending);
+    t.is(await ended, exitCode);
+  }
+});
+
+test('who has left is stopped for good, and who is silent makes the whole unready', async (t) => {
+  const { clock, supervisor, child, since } = fixture('first', 'joined', 'leaving');
+  since();
+  child('p3').onWord({ type: 'left' });
+  child('p3').onEnd(0);
+  await clock.advance(60_000);
+  t.deepEqual(since(), ['SIGTERM p3']);
+  const page = pagesOfSeveral(supervisor, 'test')['/readyz']();
+  child('p1').onWord({ type: 'status', status: { shards: [], counters: {} } as never });
+  t.deepEqual(await clock.until(page), { status: 503, text: 'p2: it is not serving' });
+});

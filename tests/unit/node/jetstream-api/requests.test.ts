@@ -1,0 +1,77 @@
+/**
+ * Goal: the JetStream domain answers every request once, in the form that its clients read, and keeps to the node's limits.
+ * Method: its service with a real client against fake nodes; requests as any NATS client would make them.
+ */
+import test from '#ava';
+import { silentLogger } from '../../../../src/base/index.js';
+import { startJetStream } from '../../../../src/node/jetstream-api/index.js';
+import { type ServiceFixture, startServiceFixture } from '../../../support/service-fixture.js';
+
+type Limits = NonNullable<Parameters<typeof startServiceFixture>[0]>['limits'];
+
+async function start(limits?: Limits): Promise<ServiceFixture & { readonly door: ReturnType<typeof startJetStream> }> {
+  const fixture = await startServiceFixture(limits === undefined ? {} : { limits });
+  const { bus, client, service } = fixture;
+  const door = startJetStream(bus, client, { domain: 'd', desk: service.desk, logger: silentLogger });
+  return { ...fixture, door };
+}
+
+const put = '$JS.d.API.$KV.cities.paris';
+const directGet = '$JS.d.API.DIRECT.GET.KV_cities.$KV.cities.paris';
+
+test('a value comes with what clients read it by, and its absence as a status', async (t) => {
+  const { ask, bus } = await start();
+  await ask(directGet);
+  t.deepEqual(bus.published.at(-1)?.options.status, { code: 404, description: 'Message Not Found' });
+  t.deepEqual(JSON.parse((await ask(put, 'capital')).body), { stream: 'KV_cities', seq: 1, domain: 'd' });
+  const { body, headers } = await ask(directGet);
+  t.is(body, 'capital');
+  t.deepEqual(headers, {
+    'Nats-Stream': 'KV_cities',
+    'Nats-Subject': '$KV.cities.paris',
+    'Nats-Sequence': '1',
+    'Nats-Time-Stamp': '1970-01-01T00:00:01Z',
+  });
+});
+
+test('a subject in the body stands for a key of the bucket that the request names, and of no other', async (t) => {
+  const { ask } = await start();
+  await ask(put, 'capital');
+  const get = async (stream: string, body: object): Promise<Record<string, Record<string, unknown>>> =>
+    JSON.parse((await ask(`$JS.d.API.STREAM.MSG.GET.${stream}`, body)).body);
+  const asked = { last_by_subj: '$KV.cities.paris' };
+  t.is((await get('KV_cities', asked)).message?.data, Buffer.from('capital').toString('base64'));
+  t.is((await get('KV_default', asked)).error?.err_code, 10037);
+  t.regex(String((await get('KV_cities', { last_by_subj: '$KV.cities.*' })).error?.description), /without wildcards/);
+  t.regex(String((await get('KV_cities', { seq: 1 })).error?.description), /leave the revision out/);
+});
+
+test('what is too much for the node is refused in the form of the request, with the places of the public subjects', async (t) => {
+  const { ask, bus, clock } = await start({ maxRequests: 1, maxBytes: 1000 });
+  bus.delayMs = ({ subject }) => (subject.startsWith('_kv.') ? 500 : 1);
+  void bus.request('kv.get.cities.paris', Buffer.alloc(0));
+  await clock.until(new Promise<void>((resolve) => clock.after(5, resolve)));
+  t.regex(JSON.parse((await ask(put, 'capital')).body).error.description, /^BUSY: /);
+  await ask(directGet);
+  t.regex(bus.published.at(-1)?.options.status?.description ?? '', /^BUSY: /);
+});
+
+test('a write without a reply subject is done; one with a reply subject of the cluster is not', async (t) => {
+  const { ask, bus, cluster } = await start();
+  bus.publish('client', put, Buffer.from('a'), { replyTo: '_kv.test.node.n1' });
+  bus.publish('client', put, Buffer.from('b'), { replyTo: 'kv.put.cities.rome' });
+  await ask(directGet);
+  t.is(cluster.data.size, 0);
+  bus.publish('client', put, Buffer.from('c'));
+  t.is((await ask(directGet)).body, 'c');
+});
+
+test('who stops takes no more requests, and answers those under way', async (t) => {
+  const { clock, door, bus } = await start();
+  bus.delayMs = ({ subject }) => (subject.startsWith('_kv.') ? 100 : 1);
+  const asked = bus.request(put, Buffer.from('capital'));
+  await clock.until(new Promise<void>((resolve) => clock.after(10, resolve)));
+  await clock.until(door.stop());
+  t.is(JSON.parse((await clock.until(asked)).payload.toString()).seq, 1);
+  t.true((await clock.until(bus.request(put, Buffer.from('late')))).noResponders);
+});

@@ -1,0 +1,36 @@
+/**
+ * Goal: a copy that lost a value does not have it deleted elsewhere, and one that has not heard of a deletion does not bring it back.
+ * Method: what copies show, made by hand.
+ */
+import test from '#ava';
+import { believable, type Shown } from '../../../../src/node/leaderless/requests/contradictions.js';
+import { blankEntry, type Entry, EntryKind } from '../../../../src/node/leaderless/values/entry.js';
+
+const nowMs = 1_700_000_000_000;
+const apple: Entry = { ...blankEntry, kind: EntryKind.Value, actor: 7, number: 3, value: Buffer.from('apple') };
+
+const shown = (seen: number, ...entries: readonly Entry[]): Shown => ({
+  seen: new Map([[7, seen]]),
+  object: { entries, context: new Map() },
+  isWhole: true,
+});
+
+test('what a copy lost counts as unseen there, once another one shows that nothing deleted it', (t) => {
+  const [good, odd] = [shown(5, apple), shown(5)];
+  const [first, second] = believable([good, odd], nowMs);
+  t.is(first, good);
+  t.deepEqual(second?.seen, new Map());
+});
+
+test('a deletion, a write on its way, and a copy that is being filled are believed', (t) => {
+  const over = { ...apple, expiresAtMs: nowMs + 1000 };
+  for (const all of [
+    [shown(3, apple), shown(4)],
+    [shown(3, apple), shown(2)],
+    [shown(5, over), shown(5)],
+    [shown(5, apple), { ...shown(5), isWhole: false }],
+    [{ ...shown(5, apple), isWhole: false }, shown(5)],
+  ]) {
+    t.is(believable(all, nowMs), all);
+  }
+});

@@ -1,0 +1,82 @@
+/** Goal: of copies that differ the damaged ones are named, and none to which a write is merely on its way. Method: what copies show, made by hand. */
+import test from '#ava';
+import { nodeId } from '../../../../src/base/index.js';
+import { judgeKey, lateOnes } from '../../../../src/node/leaderless/repair/key-verdict.js';
+import type { CopyView } from '../../../../src/node/leaderless/requests/reads.js';
+import { blankEntry, type Entry, EntryKind } from '../../../../src/node/leaderless/values/entry.js';
+import { initHash } from '../../../../src/protocol/ring/index.js';
+
+const nowMs = 1_700_000_000_000;
+
+const written = (number: number, value: string, fields: Partial<Entry> = {}): Entry => ({
+  ...blankEntry,
+  kind: EntryKind.Value,
+  actor: 7,
+  number,
+  value: Buffer.from(value),
+  ...fields,
+});
+
+/** A copy that has seen so many events of the only actor. */
+const view = (node: string, seen: number, ...entries: readonly Entry[]): CopyView => ({
+  node: nodeId(node),
+  seen: new Map([[7, seen]]),
+  object: { entries, context: new Map() },
+  isWhole: true,
+  isLasting: true,
+});
+
+const judge = (now: readonly CopyView[], before = now) => judgeKey(before, now, 3, nowMs);
+
+test.before(initHash);
+
+test('equal copies are equal, whatever else they have seen', (t) => {
+  const apple = written(3, 'apple');
+  t.deepEqual(judge([view('n1', 3, apple), view('n2', 9, apple), view('n3', 4, apple)]), { state: 'equal' });
+  const over = written(4, 'old', { expiresAtMs: nowMs - 1 });
+  t.deepEqual(judge([view('n1', 4, apple, over), view('n2', 4, apple)]), { state: 'equal' });
+});
+
+test('a write, or a deletion, that is on its way is no damage', (t) => {
+  const apple = written(3, 'apple');
+  t.deepEqual(judge([view('n1', 3, apple), view('n2', 2), view('n3', 3, apple)]), { state: 'open' });
+  t.deepEqual(judge([view('n1', 3, apple), view('n2', 4), view('n3', 4)]), { state: 'open' }, 'event 4 deleted it');
+  const before = [view('n1', 3, apple), view('n2', 4), view('n3', 4)];
+  const pear = written(6, 'pear');
+  t.deepEqual(judge([view('n1', 5, pear), view('n2', 6, pear), view('n3', 7)], before), { state: 'open' });
+});
+
+test('who has seen all that another one had, and shows something else, contradicts it: the majority is right', (t) => {
+  const apple = written(3, 'apple');
+  const good = [view('n1', 5, apple), view('n2', 5, apple)];
+  t.deepEqual(judge([...good, view('n3', 5)]), { state: 'damaged', odd: ['n3'] }, 'it is gone');
+  t.deepEqual(judge([...good, view('n3', 5, written(3, 'pear'))]), { state: 'damaged', odd: ['n3'] }, 'it is another');
+  t.deepEqual(
+    judge([view('n1', 5, apple), view('n2', 5), view('n3', 5)]),
+    { state: 'damaged', odd: ['n1'] },
+    'it is back',
+  );
+});
+
+test('while others write all the time what a copy showed a moment ago tells', (t) => {
+  const apple = written(3, 'apple');
+  const at = (seen: number): readonly CopyView[] => [
+    view('n1', seen, apple),
+    view('n2', seen + 2, apple),
+    view('n3', seen + 5),
+  ];
+  t.deepEqual(judge(at(20)), { state: 'open' });
+  t.deepEqual(judge(at(40), at(20)), { state: 'damaged', odd: ['n3'] });
+});
+
+test('without a majority of all replicas nobody is odd', (t) => {
+  const apple = written(3, 'apple');
+  t.deepEqual(judge([view('n1', 5, apple), view('n2', 5)]), { state: 'damaged', odd: [] });
+});
+
+test('a copy is late that has not seen what was there a while ago', (t) => {
+  const apple = written(3, 'apple');
+  const before = [view('n1', 3, apple), view('n2', 2)];
+  t.deepEqual(lateOnes(before, [view('n1', 9), view('n2', 2)]), ['n2']);
+  t.deepEqual(lateOnes(before, [view('n1', 9), view('n2', 8)]), []);
+});

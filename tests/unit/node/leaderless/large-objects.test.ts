@@ -1,0 +1,82 @@
+/** Goal: large leaderless values are read a few at a time, and written only while there is memory. Method: a fake store on a virtual clock. */
+import test from '#ava';
+import type { BucketId } from '../../../../src/base/index.js';
+import { CopyTasks } from '../../../../src/node/leaderless/copies/copy-tasks.js';
+import { LookUps } from '../../../../src/node/leaderless/copies/look-ups.js';
+import type { Asked } from '../../../../src/node/leaderless/requests/asked.js';
+import { LargeObjects } from '../../../../src/node/leaderless/requests/large-objects.js';
+import { OperationKind } from '../../../../src/protocol/wire/index.js';
+import type { Store } from '../../../../src/storage/state-machine/index.js';
+import { VirtualClock } from '../../../support/virtual-clock.js';
+
+const keyOf = (at: number) => ({ bucketId: 1 as BucketId, key: Buffer.from(`k${at}`) });
+
+/** The number of keys in each call to the engine, for 1,000 tasks on keys that are not in memory. */
+async function callsFor(valueBytes: number, isWanted: (at: number) => boolean = () => true): Promise<number[]> {
+  const clock = new VirtualClock();
+  const calls: number[] = [];
+  const found = { value: Buffer.alloc(valueBytes), revision: 1, expiresAtMs: 0 };
+  const getMany: Store['getMany'] = (keys, _, callback) => {
+    calls.push(keys.length);
+    clock.defer(() =>
+      callback(
+        undefined,
+        keys.map(() => found),
+        new Map(),
+      ),
+    );
+  };
+  const store = { getNow: () => undefined, getMany } as unknown as Store;
+  const tasks = new CopyTasks({ store, lookUps: new LookUps({ clock, store }) }, { isGone: false });
+  for (let at = 0; at < 1000; at++) {
+    tasks.do([keyOf(at)], () => tasks.storedValueOf(keyOf(at)), {
+      instead: () => (isWanted(at) ? undefined : () => {}),
+    });
+  }
+  await clock.advance(1);
+  return calls;
+}
+
+const sumOf = (numbers: readonly number[]): number => numbers.reduce((sum, one) => sum + one, 0);
+
+test('a look-up reads about 2 MiB of large values, and many small ones', async (t) => {
+  const [large, small] = [await callsFor(250_000), await callsFor(100)];
+  t.deepEqual([sumOf(large), Math.max(...large)], [1000, 8]);
+  t.deepEqual([sumOf(small), Math.max(...small)], [1000, 128]);
+});
+
+test('no key is read for a caller that has given up', async (t) => {
+  t.is(sumOf(await callsFor(100, (at) => at % 10 === 0)), 100);
+});
+
+test('a small write to a large key is refused while memory is full, a delete is not, and both are while the store is behind', (t) => {
+  const store = { pendingWriteBytes: 0, reader: { storedBytesNow: () => 250_000 } as unknown as Store['reader'] };
+  const memory = { refusalOf: (bytes: number) => `no space for ${bytes}` };
+  const large = new LargeObjects({ clock: new VirtualClock(), store, memory, maxPendingWriteBytes: 10 });
+  const delays = (): unknown[] =>
+    [OperationKind.Touch, OperationKind.Delete].map((kind) =>
+      large.delayOf({ operation: { kind }, key: keyOf(1), leaveQueue: () => {} } as Asked),
+    );
+  t.deepEqual(delays(), ['no space for 250000', undefined]);
+  store.pendingWriteBytes = 11;
+  t.deepEqual(delays(), Array(2).fill('the store is behind with its writes'));
+});
+
+test('keys that are not in memory wait for a turn only while the engine gives one large object after the other', (t) => {
+  const store = { pendingWriteBytes: 0, reader: { storedBytesNow: () => undefined } as unknown as Store['reader'] };
+  const large = new LargeObjects({ clock: new VirtualClock(), store, maxPendingWriteBytes: 10 });
+  const request = (more?: Partial<Asked>) =>
+    ({ key: keyOf(1), deadlineMs: Number.POSITIVE_INFINITY, ...more }) as Asked;
+  const waits = (asked = request()): boolean => large.insteadOfReading(asked, () => {}) !== undefined;
+  const read = (bytes: number): void => {
+    const admitted = request({ leaveQueue: () => {} });
+    waits(admitted);
+    large.defers(admitted, Buffer.alloc(bytes), () => {});
+  };
+  for (let count = 0; count < 7; count++) read(20_000);
+  t.false(waits());
+  read(20_000);
+  t.true(waits());
+  read(100);
+  t.false(waits());
+});

@@ -1,0 +1,209 @@
+/**
+ * Goal: merging gives the same in whatever order, and bytes that make no sense are refused as such. Method: objects that three copies came to by
+ * random writes and exchanges, of every kind of bucket; and their encodings, whole, cut and damaged.
+ */
+import test, { type ExecutionContext } from '#ava';
+import { type BucketId, type ErrorCode, isRingraftError, type ShardId } from '../../../../src/base/index.js';
+import { Copy } from '../../../../src/node/leaderless/copies/copy.js';
+import { nameOf } from '../../../../src/node/leaderless/copies/object-key.js';
+import { encodeParcel, type Parcel, readParcel } from '../../../../src/node/leaderless/copies/parcel.js';
+import { nothingShared } from '../../../../src/node/leaderless/copies/shared.js';
+import { ByteReader, ByteWriter } from '../../../../src/node/leaderless/values/bytes.js';
+import { type Context, joined, noContext } from '../../../../src/node/leaderless/values/context.js';
+import { EventClock } from '../../../../src/node/leaderless/values/event-clock.js';
+import {
+  decodeObject,
+  encodeObject,
+  type MergeObject,
+  merged,
+  noObject,
+} from '../../../../src/node/leaderless/values/merge-object.js';
+import {
+  contextOf,
+  decodeToldContext,
+  encodeToldContext,
+} from '../../../../src/node/leaderless/values/told-context.js';
+import { type MergeKind, mergeKinds } from '../../../../src/protocol/wire/index.js';
+import { fc } from '../../../support/fast-check.js';
+import { drawOperation } from './model/writes.js';
+
+const key = { bucketId: 1 as BucketId, key: Buffer.from('cart') };
+
+/** What a copy has of the key, and had seen. */
+type State = { readonly object: MergeObject; readonly seen: Context };
+
+/** Who writes, or gets what another one has; and what is drawn for it. */
+const steps = fc.array(fc.tuple(fc.nat(2), fc.nat(2), fc.integer({ min: 0, max: 0xffff_ffff })), { maxLength: 25 });
+
+function statesAfter(merge: MergeKind, all: readonly (readonly [number, number, number])[]): [State, State, State] {
+  const copies = [1, 2, 3].map((actor) => {
+    const objects = new Map<string, MergeObject>();
+    const keep = (at: typeof key, object: MergeObject): MergeObject => {
+      objects.set(nameOf(at), object);
+      return object;
+    };
+    const find = (at: typeof key): MergeObject => objects.get(nameOf(at)) ?? noObject;
+    return new Copy({ find, keep, shared: nothingShared }, { note: () => {}, clear: () => {} }, actor);
+  });
+  const stateOf = (copy: Copy): State => ({
+    object: (Reflect.get(copy, 'objects') as { find(at: typeof key): MergeObject }).find(key),
+    seen: copy.seenOf(key),
+  });
+  for (const [at, [from, to, drawn]] of all.entries()) {
+    const [copy, other] = [copies[from] as Copy, copies[to] as Copy];
+    if (copy === other) {
+      let state = drawn;
+      const random = { nextU32: () => (state = Math.imul(state ^ (state >>> 13), 0x5bd1_e995) >>> 0) };
+      const operation = drawOperation(random, merge, () => String(at));
+      copy.write(
+        key,
+        merge,
+        { ...operation, expiresAtMs: 0, context: undefined, maxBytes: 1e6 },
+        1000,
+        1 + (drawn % 5),
+      );
+    } else {
+      const { object, seen } = stateOf(copy);
+      const events = object.entries.flatMap(({ actor, number }) => [actor, number]);
+      other.receive({ seen, items: [{ key, events, object }] });
+    }
+  }
+  return copies.map(stateOf) as [State, State, State];
+}
+
+const both = (one: State, other: State): State => ({
+  object: merged(one.object, one.seen, other.object, other.seen),
+  seen: joined(one.seen, other.seen),
+});
+
+const shownBy = ({ object }: State): string =>
+  object.entries
+    .map(({ actor, number, field, member, isDeleted }) => [actor, number, field, member, isDeleted])
+    .join(' ');
+
+for (const merge of mergeKinds) {
+  test(`${merge}: merging is commutative, associative and idempotent`, (t) => {
+    fc.assert(
+      fc.property(steps, (all) => {
+        const [a, b, c] = statesAfter(merge, all);
+        t.is(shownBy(both(a, b)), shownBy(both(b, a)));
+        t.is(shownBy(both(both(a, b), c)), shownBy(both(a, both(b, c))));
+        t.is(shownBy(both(a, a)), shownBy(a));
+        t.is(shownBy(both(both(a, b), b)), shownBy(both(a, b)));
+      }),
+      { numRuns: 400 },
+    );
+  });
+}
+
+const states = fc.tuple(fc.constantFrom(...mergeKinds), steps).map(([merge, all]) => statesAfter(merge, all)[0]);
+
+/** Every part of it ends too early; with other bytes it reads, or is refused as damaged. */
+function checkDamage(
+  t: ExecutionContext,
+  bytes: Buffer,
+  code: ErrorCode,
+  decode: (bytes: Buffer) => unknown,
+  change: number,
+): void {
+  const isRefused = (damaged: Buffer): boolean => {
+    try {
+      decode(damaged);
+      return false;
+    } catch (error) {
+      if (!isRingraftError(error)) throw error;
+      t.is(error.code, code);
+      return true;
+    }
+  };
+  for (let length = 0; length < bytes.length; length++)
+    t.true(isRefused(bytes.subarray(0, length)), `cut at ${length}`);
+  const changed = Buffer.from(bytes);
+  const at = change % bytes.length;
+  changed[at] = (changed[at] as number) ^ (1 + ((change >>> 8) % 255));
+  isRefused(changed);
+}
+
+const damage = fc.integer({ min: 0, max: 0x7fff_ffff });
+
+test('objects are read as they were written, and refused where they were cut', (t) => {
+  fc.assert(
+    fc.property(states, damage, ({ object }, change) => {
+      const bytes = encodeObject({ entries: object.entries, context: object.context });
+      const { entries, context } = decodeObject(bytes);
+      t.deepEqual({ entries, context }, { entries: object.entries, context: object.context });
+      checkDamage(t, bytes, 'CORRUPT', decodeObject, change);
+    }),
+  );
+});
+
+test('so are parcels, clocks and the contexts of answers', (t) => {
+  fc.assert(
+    fc.property(states, damage, ({ object, seen }, change) => {
+      const events = object.entries.flatMap(({ actor, number }) => [actor, number]);
+      const parcel: Parcel = {
+        shardId: 7 as ShardId,
+        seen,
+        items: [
+          { key, events, object },
+          { key, events, object: undefined },
+        ],
+      };
+      const bytes = encodeParcel(parcel);
+      const read = (from: Buffer): Parcel => readParcel(new ByteReader(from));
+      t.deepEqual(encodeParcel(read(bytes)), bytes);
+      checkDamage(t, bytes, 'CORRUPT', read, change);
+
+      const told = contextOf(object, seen);
+      const writer = new ByteWriter();
+      told.events.write(writer);
+      const clock = writer.finish();
+      t.true(EventClock.read(new ByteReader(clock)).includes(told.events));
+      checkDamage(t, clock, 'CORRUPT', (from) => EventClock.read(new ByteReader(from)), change);
+
+      const context = encodeToldContext(told, key);
+      t.deepEqual(encodeToldContext(decodeToldContext(context, key), key), context);
+      checkDamage(t, context, 'BAD_REQUEST', (from) => decodeToldContext(from, key), change);
+      t.throws(() => decodeToldContext(context, { ...key, key: Buffer.from('other') }), {
+        message: /answer about this key/,
+      });
+    }),
+    { numRuns: 60 },
+  );
+});
+
+test('many events of one actor take two bytes each in a parcel, whatever comes between them', (t) => {
+  const sizeWith = (events: readonly number[]): number => {
+    const bytes = encodeParcel({ shardId: 7 as ShardId, seen: noContext, items: [{ key, events, object: undefined }] });
+    t.deepEqual(readParcel(new ByteReader(bytes)).items[0]?.events, events);
+    return bytes.length;
+  };
+  const [actor, other] = [2 ** 53 - 1, 5];
+  t.is(sizeWith([actor, 1, actor, 2, actor, 100, actor, 101]) - sizeWith([actor, 1]), 6);
+  sizeWith([actor, 9, actor, 4, other, 4, other, 5, actor, 10, actor, 10]);
+});
+
+test('no bytes make a reader do more than they are worth', (t) => {
+  const readers = [
+    decodeObject,
+    (from: Buffer) => readParcel(new ByteReader(from)),
+    (from: Buffer) => EventClock.read(new ByteReader(from)),
+  ];
+  fc.assert(
+    fc.property(fc.uint8Array({ maxLength: 200 }), (some) => {
+      for (const read of readers) {
+        try {
+          read(Buffer.from(some));
+        } catch (error) {
+          t.true(isRingraftError(error, 'CORRUPT'), String(error));
+        }
+      }
+    }),
+    { numRuns: 3000 },
+  );
+  // A count that the bytes behind it cannot hold is refused before anything is made of it.
+  for (const start of [[1, 0], [1]]) {
+    const huge = Buffer.from([...start, 0xff, 0xff, 0xff, 0xff, 0x7f, ...new Array(64).fill(0)]);
+    t.throws(() => decodeObject(huge), { code: 'CORRUPT' });
+  }
+});

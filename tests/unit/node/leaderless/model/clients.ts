@@ -1,0 +1,154 @@
+/**
+ * Clients of the model: they read from one or two copies, and write to any node, often with a context that they were told elsewhere. Each write
+ * is noted with what it had seen.
+ */
+import { type Random, randomBetween } from '../../../../../src/base/index.js';
+import { isRefusal } from '../../../../../src/node/leaderless/copies/copy.js';
+import { type Context, joined, noContext } from '../../../../../src/node/leaderless/values/context.js';
+import { type Entry, EntryKind } from '../../../../../src/node/leaderless/values/entry.js';
+import { isShown } from '../../../../../src/node/leaderless/values/expiry.js';
+import { merged, noObject } from '../../../../../src/node/leaderless/values/merge-object.js';
+import { contextAfter, contextOf, type ToldContext } from '../../../../../src/node/leaderless/values/told-context.js';
+import { OperationKind } from '../../../../../src/protocol/wire/index.js';
+import type { Write } from './ledger.js';
+import { brief, type ModelNode, type World } from './node.js';
+import { drawOperation, isMeant, type ModelKey, type ModelOperation } from './writes.js';
+
+/** What a client knows of a key: the context that it was told, and what that stands for. */
+type Knowledge = {
+  readonly key: ModelKey;
+  readonly context: ToldContext;
+  /** What it was shown. */
+  readonly entries: readonly Entry[];
+  /** That, and what the copies knew to be replaced. */
+  readonly writes: ReadonlySet<Write>;
+  readonly isRead: boolean;
+};
+
+const maxValueBytes = 1_000_000;
+const noWrites: ReadonlySet<Write> = new Set();
+
+export class Clients {
+  private readonly known: Knowledge[] = [];
+
+  constructor(
+    private readonly world: World,
+    private readonly random: Random,
+  ) {}
+
+  private chance(percent: number): boolean {
+    return randomBetween(this.random, 1, 100) <= percent;
+  }
+
+  /** What the copies have together is given to each of them, if it is certain to stay. */
+  read(key: ModelKey, copies: readonly ModelNode[]): void {
+    const { ledger } = this.world;
+    let object = noObject;
+    let seen: Context = noContext;
+    for (const node of copies) {
+      if (node.copy === undefined) continue;
+      const theirs = node.copy.seenOf(key.key);
+      object = merged(object, seen, node.objectOf(key.key), theirs);
+      seen = joined(seen, theirs);
+    }
+    const entries = object.entries.filter((entry) => copies.some((node) => isShown(entry, node.wallMs)));
+    const received = ledger.all.filter((write) => write.key === key && copies.some((node) => node.has(write)));
+    const writes = withReplaced([...received, ...entries.flatMap((entry) => ledger.shownBy(entry, key))]);
+    this.known.push({ key, context: contextOf(object, seen), entries, writes, isRead: true });
+
+    const isLasting = (node: ModelNode): boolean =>
+      node.isDurable && node.copy?.hasEventsOf(key.key, node.objectOf(key.key)) === true;
+    const isShared = this.world.shared?.has(key.key.bucketId) === true;
+    if (this.chance(50) || isShared || !copies.every(isLasting)) return;
+    const events = object.entries.flatMap(({ actor, number }) => [actor, number]);
+    for (const node of copies) {
+      node.receive({ oldestUs: 0, parcel: { seen, items: [{ key: key.key, events, object }] } });
+    }
+  }
+
+  /** Gives what is wrong; undefined: nothing. */
+  write(node: ModelNode, usual: ModelKey, isRemoved: (key: ModelKey) => boolean): string | undefined {
+    const { ledger, rules, trace } = this.world;
+    const known = this.chance(25) ? this.known.at(-randomBetween(this.random, 1, 4)) : undefined;
+    const key = known?.key ?? usual;
+    if (isRemoved(key)) return undefined;
+    const operation = drawOperation(this.random, key.merge, () => String(ledger.all.length));
+    const { kind, field, hasTimeToLive } = operation;
+    const amount = kind === OperationKind.Increment ? ledger.nextAmount() : 0;
+    const value = amount > 0 ? Buffer.from(String(amount)) : operation.value;
+    const copy = node.open();
+    const nowMs = node.wallMs;
+    const own = node.objectOf(key.key).entries.filter((entry) => isShown(entry, nowMs));
+    const expiresAtMs = hasTimeToLive ? nowMs + randomBetween(this.random, 1, 20_000) : 0;
+    const context = known === undefined ? undefined : rules.readContext(known.context);
+    const change = { kind, field, value, expiresAtMs, context, maxBytes: maxValueBytes };
+    const timeUs = node.nextUs();
+    const written = copy.write(key.key, key.merge, change, nowMs, timeUs);
+    trace(() => {
+      const outcome = isRefusal(written) ? written.message : brief(written.object);
+      return `n${node.id} ${key.name} ${kind} ${field} ${value} ${known ? 'with context' : ''} -> ${outcome}`;
+    });
+    if (isRefusal(written)) return undefined;
+
+    const { here, replaces, mayReplace } = this.replacedBy(operation, key, own, known);
+    if (written.events.length === 0) return here.length > 0 ? 'nothing was done, and there was something' : undefined;
+    const [actor, number] = written.events as [number, number];
+    const mine = written.object.entries.filter((entry) => entry.actor === actor && entry.number === number);
+    const isRegister = (entry: Entry): boolean => entry.kind === EntryKind.Register;
+    const write: Write = {
+      ...{ actor, number, key, field, amount, replaces, mayReplace },
+      registers: new Map(mine.filter(isRegister).map((entry) => [entry.field, entry])),
+      hasEntry: mine.some(({ isDeleted }) => !isDeleted),
+      expires: hasTimeToLive,
+      isCertain: false,
+      isEffective: true,
+      holders: new Set(),
+    };
+    if ([...replaces, ...mayReplace].some((old) => isOlder(write, old)))
+      return 'a write is older than what it had seen';
+    ledger.add(write);
+    node.note(write);
+    node.noteLeaving(key.key, written.events, timeUs);
+    if (this.chance(50)) {
+      const entries = [...(known?.entries ?? []), ...mine.filter(({ isDeleted }) => !isDeleted)];
+      const writes = new Set([...(known?.writes ?? []), write]);
+      this.known.push({ key, context: contextAfter(known?.context, written), entries, writes, isRead: false });
+    }
+    return undefined;
+  }
+
+  /** What a write is to replace: of what its node holds (`here`), and of what its writer had seen elsewhere. */
+  private replacedBy(operation: ModelOperation, key: ModelKey, own: readonly Entry[], known: Knowledge | undefined) {
+    const { ledger } = this.world;
+    const writesOf = (entries: readonly Entry[]): readonly Write[] =>
+      entries.filter((entry) => isMeant(operation, key.merge, entry)).flatMap((entry) => ledger.shownBy(entry, key));
+    if (known === undefined) {
+      const here = writesOf(own);
+      return { here, replaces: new Set(here), mayReplace: noWrites };
+    }
+    const { events, counts } = known.context;
+    const isTold = ({ kind, actor, number }: Entry): boolean => kind !== EntryKind.Count && events.has(actor, number);
+    const here = writesOf(own.filter(isTold)).filter((write) => known.writes.has(write));
+    const elsewhere = writesOf(known.entries);
+    // Where a write is about all that a key holds, its node remembers what may come yet. It does for whoever has read all.
+    const isAboutAll = key.merge === 'siblings' || key.merge === 'newest' || key.merge === 'flag';
+    const isRemembered = known.isRead && isAboutAll && operation.kind !== OperationKind.Touch;
+    const replaces = new Set([...here, ...writesOf(counts), ...(isRemembered ? elsewhere : [])]);
+    return { here, replaces, mayReplace: new Set(elsewhere) };
+  }
+}
+
+/** With all that those had replaced, and so on. */
+function withReplaced(writes: readonly Write[]): ReadonlySet<Write> {
+  const all = new Set(writes);
+  for (const write of all) for (const old of write.replaces) all.add(old);
+  return all;
+}
+
+function isOlder(write: Write, old: Write): boolean {
+  for (const [field, { timeUs }] of old.registers) {
+    const own = write.registers.get(field);
+    if (own !== undefined && own.timeUs <= timeUs) return true;
+  }
+  return false;
+}

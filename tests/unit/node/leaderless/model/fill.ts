@@ -1,0 +1,81 @@
+/** A copy that is filled from another one: a stretch of keys at a time, while both are written to. */
+import { nameOf } from '../../../../../src/node/leaderless/copies/object-key.js';
+import type { ParcelItem } from '../../../../../src/node/leaderless/copies/parcel.js';
+import type { Context } from '../../../../../src/node/leaderless/values/context.js';
+import type { EventClock } from '../../../../../src/node/leaderless/values/event-clock.js';
+import type { Ledger } from './ledger.js';
+import { brief, type ModelNode } from './node.js';
+import type { ModelKey } from './writes.js';
+
+type Stretch = { readonly seen: Context; readonly items: readonly ParcelItem[]; readonly upTo: number };
+
+export class Fill {
+  private done = 0;
+  private asked: Stretch | undefined;
+  private readonly clock: EventClock;
+
+  constructor(
+    readonly into: ModelNode,
+    readonly from: ModelNode,
+    private readonly keys: readonly ModelKey[],
+    private readonly ledger: Ledger,
+    keepsFloor: boolean,
+  ) {
+    from.sync();
+    this.clock = from.open().clock.copy();
+    into.trace(() => `n${into.id}: a fill from n${from.id} begins`);
+    const copy = into.open();
+    const seen = (keepsFloor ? copy.floor?.seen : undefined) ?? this.clock.base;
+    copy.floor = { seen, isDone: (key) => keys.findIndex((each) => nameOf(each.key) === nameOf(key)) < this.done };
+  }
+
+  /** Asks for a stretch, or applies the one that was asked for. Gives whether that was all. */
+  goOn(stretchKeys: number, adopted = this.clock): boolean {
+    if (this.done === this.keys.length) return this.finish(adopted);
+    if (this.asked === undefined) this.ask(stretchKeys);
+    else this.apply(this.asked);
+    return false;
+  }
+
+  private ask(stretchKeys: number): void {
+    const { from, keys, done } = this;
+    from.sync();
+    const upTo = Math.min(keys.length, done + stretchKeys);
+    const some = keys.slice(done, upTo).filter(({ key }) => from.objects.has(nameOf(key)));
+    const items = some.map(({ key }) => ({ key, events: [], object: from.objectOf(key) }));
+    this.asked = { seen: from.open().clock.base, items, upTo };
+  }
+
+  private apply({ seen, items, upTo }: Stretch): void {
+    const { from, into, keys } = this;
+    const given = new Set(items.map(({ key }) => nameOf(key)));
+    const some = keys.slice(this.done, upTo).map(({ key }) => key);
+    const own = some.filter((key) => into.objects.has(nameOf(key)) && !given.has(nameOf(key)));
+    const differing = into.open().receiveStretch(seen, items, own);
+    for (const key of some)
+      into.trace(() => `n${into.id} is filled from n${from.id}: ${key.key} -> ${brief(into.objectOf(key))}`);
+    for (const { key, events } of into.open().announce(differing)) into.noteLeaving(key, events, into.nextUs());
+    this.done = upTo;
+    this.asked = undefined;
+  }
+
+  private finish(adopted: EventClock): boolean {
+    const { into, from } = this;
+    if (!into.open().adopt(adopted)) {
+      // What the other one got since the beginning.
+      const all = into.open().clock.copy();
+      all.addAll(this.clock);
+      for (const sent of from.missing(all, false)) into.receive(sent);
+      return false;
+    }
+    into.trace(() => `n${into.id}: the fill from n${from.id} ends`);
+    into.needsFill = false;
+    for (const write of this.ledger.all) if (this.clock.has(write.actor, write.number)) into.note(write);
+    return true;
+  }
+
+  breakOff(keepsFloor: boolean): void {
+    this.into.trace(() => `n${this.into.id}: the fill from n${this.from.id} is broken off`);
+    if (this.into.copy !== undefined && !keepsFloor) this.into.copy.floor = undefined;
+  }
+}

@@ -1,0 +1,288 @@
+/** A node of the model: the real rules over a map, and a disk that may not have the newest of it yet. */
+import type { BucketId } from '../../../../../src/base/index.js';
+import type { Copy, Objects } from '../../../../../src/node/leaderless/copies/copy.js';
+import type { ToldOfShard } from '../../../../../src/node/leaderless/copies/forgetting.js';
+import { Mentions } from '../../../../../src/node/leaderless/copies/mentions.js';
+import { nameOf, type ObjectKey } from '../../../../../src/node/leaderless/copies/object-key.js';
+import type { Parcel, ParcelItem } from '../../../../../src/node/leaderless/copies/parcel.js';
+import { nothingShared, type SharedBuckets } from '../../../../../src/node/leaderless/copies/shared.js';
+import { EventClock } from '../../../../../src/node/leaderless/values/event-clock.js';
+import { type MergeObject, noObject } from '../../../../../src/node/leaderless/values/merge-object.js';
+import type { Ledger, Write } from './ledger.js';
+import type { Rules } from './rules.js';
+
+type Noted = { readonly actor: number; readonly number: number; readonly key: ObjectKey };
+
+type Saved = {
+  readonly objects: ReadonlyMap<string, MergeObject>;
+  readonly clock: EventClock;
+  readonly mentions: Mentions;
+  readonly log: readonly Noted[];
+  readonly needsFill: boolean;
+};
+
+const nothingSaved: Saved = {
+  objects: new Map(),
+  clock: new EventClock(),
+  mentions: new Mentions(),
+  log: [],
+  needsFill: false,
+};
+
+/** Nodes take no parcel of writes that are older. */
+export const patienceUs = 10_000_000;
+/** By which nodes' clocks differ, and times of writes run ahead of them, at most. */
+export const maxSkewUs = 4_000_000;
+
+export type World = {
+  nowUs: number;
+  lastActor: number;
+  readonly ledger: Ledger;
+  readonly rules: Rules;
+  readonly trace: (line: () => string) => void;
+  readonly shared?: SharedBuckets;
+};
+
+export class ModelNode {
+  copy: Copy | undefined;
+  objects = new Map<string, MergeObject>();
+  log: Noted[] = [];
+  /** Changed here, and not sent yet. */
+  leaving = new Map<string, { readonly key: ObjectKey; readonly events: number[] }>();
+  private oldestLeavingUs = 0;
+  /** Here, and not on the disk yet. */
+  private fresh = new Set<Write>();
+  private saved = nothingSaved;
+  private lastUs = 0;
+  private sinceUs = 0;
+  /** It was damaged: what it has is not all, and some of it may be nowhere else. */
+  needsFill = false;
+  /** It let go of; where a mistake makes use of that. */
+  private former: Copy | undefined;
+  isAway = false;
+  isDurable = true;
+  readonly removedBuckets = new Set<BucketId>();
+  readonly told = new Map<number, ToldOfShard>();
+
+  constructor(
+    readonly id: number,
+    private readonly world: World,
+    private readonly skewUs: number,
+  ) {}
+
+  trace(line: () => string): void {
+    this.world.trace(line);
+  }
+
+  get wallUs(): number {
+    return this.world.nowUs + this.skewUs;
+  }
+
+  get wallMs(): number {
+    return Math.floor(this.wallUs / 1000);
+  }
+
+  nextUs(): number {
+    this.lastUs = Math.max(this.lastUs + 1, this.wallUs);
+    return this.lastUs;
+  }
+
+  /** It begins with nothing where there is none. */
+  open(): Copy {
+    if (this.copy !== undefined) return this.copy;
+    this.copy = this.begin(this.former?.actor ?? ++this.world.lastActor);
+    this.copy.given = this.former?.given ?? 0;
+    return this.copy;
+  }
+
+  private begin(actor: number): Copy {
+    this.sinceUs = this.wallUs + maxSkewUs;
+    const objects: Objects = {
+      find: (key) => this.objects.get(nameOf(key)) ?? noObject,
+      keep: (key, object) => {
+        this.isDurable = false;
+        if (this.removedBuckets.has(key.bucketId)) return noObject;
+        if (object.entries.length === 0 && object.context.size === 0) this.objects.delete(nameOf(key));
+        else this.objects.set(nameOf(key), object);
+        return object;
+      },
+      shared: this.world.shared ?? nothingShared,
+    };
+    const events = {
+      note: (actor: number, number: number, key: ObjectKey) => {
+        this.isDurable = false;
+        this.log.push({ actor, number, key });
+      },
+      clear: () => {
+        this.log = [];
+      },
+    };
+    return new this.world.rules.Copy(objects, events, actor);
+  }
+
+  /** On the disk or not. */
+  has(write: Write): boolean {
+    return write.holders.has(this.id) || this.fresh.has(write);
+  }
+
+  note(write: Write): void {
+    if (!write.holders.has(this.id)) this.fresh.add(write);
+  }
+
+  /** Everything is on the disk from now on. */
+  sync(): void {
+    const { copy } = this;
+    if (copy === undefined) return;
+    this.isDurable = true;
+    const { objects, log, needsFill } = this;
+    const [clock, mentions] = [copy.clock.copy(), copy.mentions.copy()];
+    this.saved = { objects: new Map(objects), clock, mentions, log: [...log], needsFill };
+    for (const write of this.fresh) {
+      write.isCertain = true;
+      write.holders.add(this.id);
+    }
+    this.fresh.clear();
+  }
+
+  /** The clock that others may be told of. */
+  get savedClock(): EventClock {
+    return this.saved.clock;
+  }
+
+  /** Without power: what was not on the disk is gone. */
+  crash(): void {
+    const { copy } = this;
+    if (copy === undefined) return;
+    const { rules } = this.world;
+    const clock = rules.savesClockFirst ? copy.clock : this.saved.clock.copy();
+    this.objects = new Map(this.saved.objects);
+    this.log = [...this.saved.log];
+    this.needsFill = this.saved.needsFill;
+    this.fresh.clear();
+    this.leaving.clear();
+    this.isDurable = true;
+    this.copy = this.begin(rules.keepsActorOverCrash ? copy.actor : ++this.world.lastActor);
+    this.copy.clock = clock;
+    this.copy.mentions = this.saved.mentions.copy();
+    if (rules.keepsActorOverCrash) this.copy.given = clock.base.get(copy.actor) ?? 0;
+  }
+
+  /** Some objects do not read any more. */
+  damage(isLost: (name: string) => boolean): void {
+    const former = this.copy;
+    this.crash();
+    if (this.copy === undefined || former === undefined) return;
+    const lost = new Set([...this.objects.keys()].filter(isLost));
+    for (const name of lost) this.objects.delete(name);
+    const isKept = this.world.rules.keepsActorOfDamaged;
+    this.copy.doubt(isKept ? former.actor : ++this.world.lastActor);
+    if (isKept) this.copy.given = former.given;
+    this.sinceUs = this.wallUs + maxSkewUs;
+    this.needsFill = true;
+    for (const write of this.world.ledger.all) {
+      write.holders.delete(this.id);
+      if (write.holders.size > 0) continue;
+      write.isEffective = false;
+      if (lost.has(nameOf(write.key.key))) write.isCertain = false;
+    }
+    this.sync();
+  }
+
+  /** Others have all that it had. */
+  letGo(): void {
+    if (this.world.rules.keepsActorOfGuests) this.former = this.copy;
+    this.copy = undefined;
+    this.sinceUs = this.wallUs + maxSkewUs;
+    this.objects.clear();
+    this.log = [];
+    this.leaving.clear();
+    this.saved = nothingSaved;
+    this.fresh.clear();
+    for (const write of this.world.ledger.all) write.holders.delete(this.id);
+  }
+
+  noteLeaving(key: ObjectKey, events: readonly number[], atUs: number): void {
+    const name = nameOf(key);
+    const known = this.leaving.get(name);
+    if (this.leaving.size === 0) this.oldestLeavingUs = atUs;
+    if (known === undefined) this.leaving.set(name, { key, events: [...events] });
+    else known.events.push(...events);
+  }
+
+  /** All that is leaving, as it is now. */
+  takeLeaving(): Sent {
+    const items = [...this.leaving.values()].map(({ key, events }) => ({ key, events, object: this.objectOf(key) }));
+    this.leaving.clear();
+    return { oldestUs: this.oldestLeavingUs, parcel: { seen: this.open().clock.base, items } };
+  }
+
+  objectOf(key: ObjectKey): MergeObject {
+    return this.objects.get(nameOf(key)) ?? noObject;
+  }
+
+  receive({ oldestUs, parcel }: Sent): void {
+    const isLate = oldestUs > 0 && oldestUs <= this.wallUs - patienceUs;
+    if (isLate) return;
+    for (const { object } of parcel.items) {
+      for (const { timeUs } of object?.entries ?? []) this.lastUs = Math.max(this.lastUs, timeUs);
+    }
+    this.open().receive(parcel);
+    for (const { events, key, object } of parcel.items) {
+      this.noteAll(events);
+      this.trace(
+        () =>
+          `n${this.id} gets (${events}) ${key.key}: ${brief(object)} [${[...parcel.seen]}] -> ${brief(this.objectOf(key))}`,
+      );
+    }
+  }
+
+  private noteAll(events: readonly number[]): void {
+    for (let at = 0; at < events.length; at += 2) {
+      for (const write of this.world.ledger.carriedBy(events[at] as number, events[at + 1] as number)) this.note(write);
+    }
+  }
+
+  /**
+   * The objects of all events that somebody lacks, as they are now. With `isSplit` some of the events come second, without the objects that
+   * show them: those are in the first parcel.
+   */
+  missing(theirs: EventClock, isSplit: boolean): readonly [first: Sent, second: Sent] {
+    this.sync();
+    const wanted = new Map<string, { readonly key: ObjectKey; readonly events: number[] }>();
+    for (const { actor, number, key } of this.log) {
+      if (theirs.has(actor, number)) continue;
+      const known = wanted.get(nameOf(key));
+      if (known === undefined) wanted.set(nameOf(key), { key, events: [actor, number] });
+      else known.events.push(actor, number);
+    }
+    const seen = this.open().clock.base;
+    const [first, second]: [ParcelItem[], ParcelItem[]] = [[], []];
+    for (const { key, events } of wanted.values()) {
+      const most = isSplit ? 2 : events.length;
+      first.push({ key, events: events.slice(0, most), object: this.objectOf(key) });
+      if (events.length > most) second.push({ key, events: events.slice(most), object: undefined });
+    }
+    return [
+      { oldestUs: 0, parcel: { seen, items: first } },
+      { oldestUs: 0, parcel: { seen, items: second } },
+    ];
+  }
+
+  tell(): ToldOfShard {
+    this.sync();
+    const clock = this.copy?.clock.copy();
+    return { untilUs: this.wallUs - patienceUs, sinceUs: this.sinceUs, clock };
+  }
+}
+
+export const brief = ({ entries, context }: MergeObject = noObject): string =>
+  [
+    ...entries.map(
+      ({ actor, number, field, member, isDeleted, value, count }) =>
+        `(${actor}, ${number}${isDeleted ? ', deleted' : ''}) ${field}${member}=${value}${count || ''}`,
+    ),
+    ...[...context].map((pair) => `seen ${pair}`),
+  ].join('; ');
+
+/** `oldestUs`: of the writes in it; 0: all are on the disk of whoever sends it. */
+export type Sent = { readonly oldestUs: number; readonly parcel: Pick<Parcel, 'seen' | 'items'> };

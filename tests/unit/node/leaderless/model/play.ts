@@ -1,0 +1,31 @@
+/** Runs of the model, one seed after the other. */
+import { messageOf } from '../../../../../src/base/index.js';
+import { mistakes, type Rules, rulesAsTheyAre } from './rules.js';
+import { type Focus, Run } from './run.js';
+
+export type Mistake = keyof typeof mistakes;
+export type Failure = { readonly seed: number; readonly wrong: string };
+
+/** undefined: nothing was wrong. */
+export function playRuns(from: number, runs: number, mistake: Mistake): Failure | undefined {
+  for (let seed = from; seed < from + runs; seed++) {
+    const wrong = playOne(seed, mistake);
+    if (wrong !== undefined) return { seed, wrong };
+  }
+  return undefined;
+}
+
+function playOne(seed: number, mistake: Mistake, trace?: (line: () => string) => void): string | undefined {
+  const [changes, focus]: readonly [Partial<Rules>, Focus] = mistakes[mistake];
+  try {
+    return new Run(seed, { ...rulesAsTheyAre, ...changes }, focus, trace).play();
+  } catch (error) {
+    return messageOf(error);
+  }
+}
+
+export function describeRun(seed: number, mistake: Mistake): string {
+  const lines: string[] = [];
+  playOne(seed, mistake, (line) => lines.push(line()));
+  return lines.join('\n');
+}

@@ -1,0 +1,72 @@
+/** What clients of the model write, and what each operation is to replace of what its writer sees. */
+import { type BucketId, emptyBytes, type Random, randomBetween } from '../../../../../src/base/index.js';
+import type { ObjectKey } from '../../../../../src/node/leaderless/copies/object-key.js';
+import { type Entry, EntryKind } from '../../../../../src/node/leaderless/values/entry.js';
+import { type MergeKind, mergeKinds, OperationKind } from '../../../../../src/protocol/wire/index.js';
+
+export type ModelKey = {
+  readonly at: number;
+  readonly name: string;
+  readonly merge: MergeKind;
+  readonly key: ObjectKey;
+};
+
+export const modelKey = (at: number, merge: MergeKind): ModelKey => {
+  const bucketId = (mergeKinds.indexOf(merge) + 1) as BucketId;
+  return { at, name: `${merge} ${at}`, merge, key: { bucketId, key: Buffer.from(String(at)) } };
+};
+
+export type ModelOperation = {
+  readonly kind: OperationKind;
+  readonly field: string;
+  readonly value: Buffer;
+  readonly hasTimeToLive: boolean;
+};
+
+const { Put, Delete, Touch, Increment, Add, Remove, Enable, Disable } = OperationKind;
+
+/** The likely ones several times. */
+const operations = {
+  siblings: [Put, Put, Put, Put, Delete, Touch],
+  newest: [Put, Put, Put, Put, Delete, Delete, Touch],
+  counter: [Increment, Increment, Increment, Delete],
+  set: [Add, Add, Add, Remove, Remove, Delete],
+  flag: [Enable, Enable, Enable, Disable, Disable, Delete],
+  map: [Put, Put, Increment, Increment, Add, Add, Remove, Enable, Disable, Delete, Delete, Touch],
+} as const;
+
+const withTimeToLive: ReadonlySet<OperationKind> = new Set([Put, Touch, Add, Enable]);
+
+export function drawOperation(random: Random, merge: MergeKind, value: () => string): ModelOperation {
+  const pick = <T>(list: readonly T[]): T => list[randomBetween(random, 0, list.length - 1)] as T;
+  const kind = pick<OperationKind>(operations[merge]);
+  const isWhole = merge !== 'map' || (kind === Delete && pick([true, false, false]));
+  const isOfMember = kind === Add || kind === Remove;
+  return {
+    kind,
+    field: isWhole ? '' : pick(['f', 'g']),
+    value: isOfMember ? Buffer.from(pick(['p', 'q'])) : kind === Delete ? emptyBytes : Buffer.from(value()),
+    hasTimeToLive: withTimeToLive.has(kind) && pick([true, false, false, false]),
+  };
+}
+
+/** Whether the operation takes the place of an entry that its writer sees. */
+export function isMeant({ kind, field, value }: ModelOperation, merge: MergeKind, entry: Entry): boolean {
+  const isInField = entry.field === field;
+  switch (kind) {
+    case Put:
+      return isInField;
+    case Delete:
+      return isInField || (merge === 'map' && field === '');
+    case Touch:
+      return isInField && (entry.kind === EntryKind.Value || entry.kind === EntryKind.Register);
+    case Add:
+    case Remove:
+      return isInField && entry.kind === EntryKind.Member && entry.member === value.toString();
+    case Enable:
+    case Disable:
+      return isInField && entry.kind === EntryKind.On;
+    default:
+      return false;
+  }
+}

@@ -1,0 +1,67 @@
+/** Goal: a node that is away is found out soon, and one that is busy is waited for. Method: two nodes on one bus, and a virtual clock. */
+import test from '#ava';
+import type { NodeId } from '../../../../src/base/index.js';
+import { Peers, Question } from '../../../../src/node/leaderless/nodes/peers.js';
+import { LocalBus } from '../../../support/local-bus.js';
+import { VirtualClock } from '../../../support/virtual-clock.js';
+
+const [n1, n2] = ['n1', 'n2'] as NodeId[];
+
+function setUp() {
+  const clock = new VirtualClock();
+  const bus = new LocalBus(clock);
+  const start = (nodeId: NodeId | undefined) => {
+    const peers = new Peers({ bus, clock, cluster: 'test', nodeId: nodeId as NodeId });
+    peers.start();
+    return peers;
+  };
+  const [asking, answering] = [start(n1), start(n2)];
+  const ask = (question: Question) => {
+    const asked = { answer: 'none yet' };
+    asking.ask(
+      n2 as NodeId,
+      question,
+      () => {},
+      (answer) => {
+        asked.answer = typeof answer === 'string' ? answer : 'answered';
+      },
+    );
+    return asked;
+  };
+  return { clock, asking, answering, ask };
+}
+
+test('who says nothing at all is away after 150 ms at most', async (t) => {
+  const { clock, asking, answering, ask } = setUp();
+  answering.answer(Question.Keep, () => {});
+  const asked = ask(Question.Keep);
+  await clock.advance(160);
+  t.deepEqual([asked.answer, asking.isAway(n2 as NodeId)], ['silent', true]);
+});
+
+test('who answers other questions meanwhile is busy, and waited for', async (t) => {
+  const { clock, asking, answering, ask } = setUp();
+  answering.answer(Question.Read, (_from, _question, answer) => answer(() => {}));
+  answering.answer(Question.Keep, (_from, _question, answer) => {
+    clock.after(300, () => answer(() => {}));
+  });
+  const slow = ask(Question.Keep);
+  await clock.advance(20);
+  const quick = ask(Question.Read);
+  await clock.advance(200);
+  t.deepEqual([slow.answer, quick.answer, asking.isAway(n2 as NodeId)], ['none yet', 'answered', false]);
+  await clock.advance(100);
+  t.is(slow.answer, 'answered');
+});
+
+test('an answer that came while this node was held up counts', async (t) => {
+  const { clock, asking, answering, ask } = setUp();
+  answering.answer(Question.Keep, (_from, _question, answer) => {
+    clock.after(100, () => answer(() => {}));
+  });
+  const asked = ask(Question.Keep);
+  await clock.advance(50);
+  clock.skip(400);
+  await clock.advance(10);
+  t.deepEqual([asked.answer, asking.isAway(n2 as NodeId)], ['answered', false]);
+});

@@ -1,0 +1,87 @@
+/**
+ * Goal: a bucket that two sites write comes to be the same on both, loses nothing, counts everything once and brings back nothing that was replaced
+ * or deleted, however long the sites were cut off, and though both forget in the end what they deleted. Method: random runs of the real rules
+ * (`model/sites-run.ts`); tests/long/unit/leaderless has more runs, and mistakes that they must find.
+ */
+import test from '#ava';
+import type { BucketId } from '../../../../src/base/index.js';
+import { Copy } from '../../../../src/node/leaderless/copies/copy.js';
+import { nameOf } from '../../../../src/node/leaderless/copies/object-key.js';
+import type { SharedBuckets, Sharing } from '../../../../src/node/leaderless/copies/shared.js';
+import { type MergeObject, noObject } from '../../../../src/node/leaderless/values/merge-object.js';
+import { OperationKind } from '../../../../src/protocol/wire/index.js';
+import { playSites } from './model/sites-run.js';
+
+const runs = 300;
+
+test('two sites come to agree, lose nothing and bring back nothing', (t) => {
+  t.is(playSites(1, runs, 'none'), undefined);
+});
+
+const bucketId = 2 as BucketId;
+
+class Node {
+  objects = new Map<string, MergeObject>();
+  shared: SharedBuckets = new Map();
+  readonly copy: Copy;
+
+  constructor(actor: number, sharing: Sharing) {
+    this.shared = new Map([[bucketId, sharing]]);
+    const node = this;
+    const port = {
+      find: (key: Parameters<typeof nameOf>[0]) => this.objects.get(nameOf(key)) ?? noObject,
+      keep: (key: Parameters<typeof nameOf>[0], object: MergeObject) => {
+        this.objects.set(nameOf(key), object);
+        return object;
+      },
+      get shared() {
+        return node.shared;
+      },
+    };
+    this.copy = new Copy(port, { note: () => {}, clear: () => {} }, actor);
+  }
+
+  private key = (name: string) => ({ bucketId, key: Buffer.from(name) });
+
+  put(name: string, value: string): void {
+    const change = { kind: OperationKind.Put, field: '', value: Buffer.from(value), expiresAtMs: 0, maxBytes: 1e6 };
+    this.copy.write(this.key(name), 'siblings', { ...change, context: undefined }, 1, 1);
+  }
+
+  get(name: string): readonly string[] {
+    return this.objectOf(name).entries.map(({ value }) => value.toString());
+  }
+
+  objectOf = (name: string): MergeObject => this.objects.get(nameOf(this.key(name))) ?? noObject;
+
+  takeOver(name: string, from: Node): readonly number[] {
+    return this.copy.takeOver(this.key(name), from.objectOf(name), 1).events;
+  }
+
+  receive(name: string, from: Node, events: readonly number[]): void {
+    const items = [{ key: this.key(name), events, object: from.objectOf(name) }];
+    this.copy.receive({ seen: from.copy.clock.base, items });
+  }
+}
+
+test('a bucket that was removed on one site, and is there again, gets back what the other one has', (t) => {
+  const [first, second] = [new Node(11, 'always'), new Node(12, 'always')];
+  const other = new Node(21, 'always');
+  for (const name of ['a', 'b']) {
+    first.put(name, 'old');
+    second.receive(name, first, [11, first.copy.given]);
+    other.takeOver(name, first);
+  }
+  // Their clocks go on: they know those events.
+  for (const node of [first, second]) node.objects = new Map();
+  first.copy.beginActor(13);
+  second.copy.beginActor(14);
+
+  first.put('b', 'new');
+  const events = first.takeOver('a', other);
+  t.deepEqual(first.get('a'), ['old']);
+  second.receive('a', first, events);
+  t.deepEqual(second.get('a'), ['old'], 'also on nodes that have seen it deleted with its bucket');
+  other.takeOver('b', first);
+  t.deepEqual([...other.get('b')].sort(), ['new', 'old'], 'a new value does not stand for what nobody there has seen');
+});

@@ -1,0 +1,152 @@
+/**
+ * Goal: every shard that is led here is compared within the first hour, then once or twice a day, a few at a time, and on order at once; in
+ * a cluster of an older level never. Method: groups of one replica whose digests are there as soon as they are wanted, over a virtual clock.
+ */
+import test from '#ava';
+import { type ShardId, seededRandom, shardId, silentLogger } from '../../../../src/base/index.js';
+import { Comparisons, type ComparisonsParts } from '../../../../src/node/multiraft/digests/comparisons.js';
+import type { Group } from '../../../../src/node/multiraft/groups/group.js';
+import { SpanOpener } from '../../../../src/node/multiraft/groups/span-opener.js';
+import { initHash } from '../../../../src/protocol/ring/index.js';
+import { decodeCommandBatch } from '../../../../src/protocol/wire/index.js';
+import { HashTree, type KnownDigests } from '../../../../src/storage/state-machine/index.js';
+import { groupsOf } from '../../../support/groups.js';
+import { LocalBus } from '../../../support/local-bus.js';
+import { VirtualClock } from '../../../support/virtual-clock.js';
+
+test.before(initHash);
+
+const hourMs = 3_600_000;
+const arc = { start: 0, end: 1024 };
+
+/** `isDamaged`: no digest comes. */
+function fixture(shards: number, { level = 5, digestMs = 0, isDamaged = false } = {}) {
+  const clock = new VirtualClock();
+  const digests = new Map<ShardId, KnownDigests>();
+  /** By shard: when an entry that wants a digest was made. */
+  const times = new Map<ShardId, number[]>();
+  let mostAtOnce = 0;
+  let atOnce = 0;
+  const groups = Array.from({ length: shards }, (_, at) => {
+    const id = shardId(at + 1);
+    const raft = {
+      isLeader: true,
+      currentTerm: 1,
+      appliedIndex: 0,
+      configuration: { voters: [1], outgoing: [], learners: [] },
+      propose(data: Buffer) {
+        t5(data);
+        times.set(id, [...(times.get(id) ?? []), clock.nowMs()]);
+        const index = ++raft.appliedIndex;
+        if (isDamaged) return { index, term: 1 };
+        digests.set(id, { newest: digests.get(id)?.newest, underWay: index });
+        mostAtOnce = Math.max(mostAtOnce, ++atOnce);
+        const appliedMs = clock.nowMs();
+        clock.after(digestMs, () => {
+          atOnce--;
+          digests.set(id, { newest: { index, appliedMs, tree: new HashTree(arc), buckets: new Map() }, underWay: 0 });
+        });
+        return { index, term: 1 };
+      },
+    };
+    const spans = new SpanOpener({ random: seededRandom(1), clock });
+    return { shardId: id, replicaId: 1, raft, spans, nodes: new Map([[1, 'n1']]) } as unknown as Group & {
+      raft: typeof raft;
+    };
+  });
+  const t5 = (data: Buffer): void => {
+    if (decodeCommandBatch(data).featureLevel !== level) throw new Error('the entry names its level');
+  };
+  const parts = {
+    bus: new LocalBus(clock),
+    clock,
+    logger: silentLogger,
+    store: {
+      digests: { of: (id: ShardId) => digests.get(id) ?? { newest: undefined, underWay: 0 } },
+      damage: { reasonOf: () => undefined },
+    },
+    maps: { isFounded: true, featureLevel: level, current: { level }, arcOf: () => arc },
+    groups: groupsOf(groups),
+    options: { cluster: 'test' },
+    onOutvoted: () => {},
+  } as unknown as ComparisonsParts;
+  const comparisons = new Comparisons(parts);
+  const run = async (ms: number, stepMs: number): Promise<void> => {
+    for (const endMs = clock.nowMs() + ms; clock.nowMs() < endMs; ) {
+      comparisons.check(clock.nowMs());
+      await clock.advance(stepMs);
+    }
+  };
+  return { clock, comparisons, groups, times, run, most: () => mostAtOnce };
+}
+
+test('each shard within the first hour, then every 12 to 24 hours, spread over the time', async (t) => {
+  const { times, run, comparisons } = fixture(40);
+  await run(hourMs, 5000);
+  t.is(times.size, 40);
+  const firsts = [...times.values()].map(([first = 0]) => Math.floor((6 * first) / hourMs));
+  for (let part = 0; part < 6; part++) t.true(firsts.includes(part), `some in part ${part} of the hour`);
+  await run(75 * hourMs, 60_000);
+  for (const [id, [first = 0, ...more]] of times) {
+    let before = first;
+    for (const at of more) {
+      t.true(
+        at - before >= 12 * hourMs && at - before <= 24.1 * hourMs,
+        `shard ${id} after ${(at - before) / hourMs} h`,
+      );
+      before = at;
+    }
+    t.true(more.length >= 3);
+  }
+  const { comparisons: found, underWay } = comparisons.tell([]);
+  t.is(found.length, 40);
+  t.deepEqual(underWay, []);
+  t.true(found.every(({ agoMs, difference, missing }) => agoMs < 25 * hourMs && !difference && !missing));
+});
+
+test('what is ordered goes first and at once, four at a time, and is told until it is done', async (t) => {
+  const { times, run, comparisons, most } = fixture(10, { digestMs: 1000 });
+  const all = Array.from({ length: 10 }, (_, at) => shardId(at + 1));
+  t.deepEqual(comparisons.tell(all).underWay, all);
+  await run(1000, 50);
+  t.is(times.size, 4);
+  t.is(comparisons.tell([]).underWay.length, 10);
+  await run(3500, 50);
+  t.is(times.size, 10);
+  t.is(most(), 4);
+  t.deepEqual(comparisons.tell([]).underWay, []);
+  t.is(comparisons.tell([]).comparisons.length, 10);
+});
+
+test('who leads no more tells nothing, and the next leader finds it in the digests', async (t) => {
+  const { groups, run, comparisons, times } = fixture(1);
+  comparisons.tell([shardId(1)]);
+  await run(1000, 50);
+  t.is(comparisons.tell([]).comparisons.length, 1);
+  const [group] = groups as [(typeof groups)[0]];
+  group.raft.isLeader = false;
+  t.deepEqual(comparisons.tell([]).comparisons, []);
+  group.raft.isLeader = true;
+  group.raft.currentTerm = 3;
+  await run(2000, 50);
+  t.is(comparisons.tell([]).comparisons.length, 1);
+  t.is(times.get(shardId(1))?.length, 1, 'nothing was read again');
+});
+
+test('a leader whose state does not read says once that it could not be compared', async (t) => {
+  const { times, run, comparisons } = fixture(1, { isDamaged: true });
+  comparisons.tell([shardId(1)]);
+  await run(10_000, 50);
+  const { comparisons: found, underWay } = comparisons.tell([]);
+  t.like(found, [{ index: 1, missing: ['n1'] }]);
+  t.deepEqual(underWay, []);
+  t.is(times.get(shardId(1))?.length, 1);
+});
+
+test('a cluster of an older level gets no such entries, and an order is refused', async (t) => {
+  const { times, run, comparisons } = fixture(3, { level: 4 });
+  await run(30 * hourMs, 60_000);
+  t.is(times.size, 0);
+  t.deepEqual(comparisons.tell([]), { comparisons: [], underWay: [] });
+  t.throws(() => comparisons.tell([shardId(1)]), { message: /from feature level 5 on; this cluster has 4/ });
+});

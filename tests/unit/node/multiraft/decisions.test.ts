@@ -1,0 +1,41 @@
+/**
+ * Goal: leaders that ask each other what was decided never wait for each other. Found by a model: two transactions, each with a key that the
+ * other decides by, kept their readers waiting in a circle.
+ */
+import test from '#ava';
+import { emptyBytes } from '../../../../src/base/index.js';
+import {
+  LeaderReads,
+  type LeaderReadsParts,
+  type ServableRead,
+} from '../../../../src/node/multiraft/operations/leader-reads.js';
+import { Branch, ConsistencyLevel, OperationKind, type OperationResult } from '../../../../src/protocol/wire/index.js';
+import { TransactionTable } from '../../../../src/storage/state-machine/shards/transaction-table.js';
+import { VirtualClock } from '../../../support/virtual-clock.js';
+
+test('what was decided is told although a transaction has the key that is asked about', (t) => {
+  const table = new TransactionTable();
+  const attempt = Buffer.from('attempt1');
+  const home = { bucketId: 1 as never, key: Buffer.from('home') };
+  table.decide({ attempt, branch: Branch.Then, atMs: 1, keys: [home], home });
+  const answers: OperationResult[] = [];
+  const parts = {
+    clock: new VirtualClock(),
+    store: { transactionsIn: () => table, places: { hasLost: () => false } },
+    answers: { answer: (_: unknown, result: OperationResult) => void answers.push(result) },
+    waitsForTransaction: () => true,
+  };
+  const reads = new LeaderReads(parts as unknown as LeaderReadsParts);
+  for (const value of [attempt, Buffer.from('attempt2')]) {
+    const operation = { ...home, kind: OperationKind.Decision, requestId: 1, value, expectedValue: emptyBytes };
+    reads.add({ pending: { operation }, level: ConsistencyLevel.Linearizable, group: {} } as unknown as ServableRead);
+  }
+  reads.serve();
+  t.deepEqual(
+    answers.map(({ found, number }) => [found, number]),
+    [
+      [true, Branch.Then],
+      [false, 0],
+    ],
+  );
+});

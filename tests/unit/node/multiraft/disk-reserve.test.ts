@@ -1,0 +1,137 @@
+/** Goal: a node keeps space for deletes that neither users nor other programs can take. Method: a disk that is only a few numbers. */
+import { setImmediate as nextTurn } from 'node:timers/promises';
+import test from '#ava';
+import { type Clock, silentLogger, systemClock } from '../../../../src/base/index.js';
+import { segmentSpace } from '../../../../src/node/daemon/disk-space.js';
+import { DeleteReserve, DiskRoom } from '../../../../src/node/multiraft/index.js';
+import { memoryEngine, WaitingEngine } from '../../../../src/storage/engine/index.js';
+import { getValues, writeChanges } from '../../../support/engine-calls.js';
+
+const mebibyte = 1024 * 1024;
+const sizeBytes = 500 * mebibyte;
+const withoutTimers = { after: () => ({ cancel: () => undefined }) } as unknown as Clock;
+
+async function started(reserveBytes?: number) {
+  const disk = { freeBytes: sizeBytes };
+  const fileOnDisk = () => {
+    const file = {
+      heldBytes: 0,
+      async resize(bytes: number): Promise<void> {
+        const grownBytes = Math.min(bytes - file.heldBytes, disk.freeBytes);
+        disk.freeBytes -= grownBytes;
+        file.heldBytes += grownBytes;
+      },
+      take: (bytes: number) => file.resize(bytes),
+      giveBack: () => file.resize(0),
+    };
+    return file;
+  };
+  const room = new DiskRoom({
+    clock: withoutTimers,
+    logger: silentLogger,
+    space: async () => ({ ...disk, sizeBytes }),
+    ballast: fileOnDisk(),
+    deleteReserve: new DeleteReserve(fileOnDisk(), async () => disk.freeBytes),
+    reserveBytes,
+  });
+  room.valueFiles = () => ({ bytes: 100 * mebibyte, largestBytes: 4 * mebibyte });
+  await room.start();
+  /** Another program takes every byte, also those of the released ballast. */
+  const fill = async (): Promise<void> => {
+    for (let round = 0; round < 2; round++) {
+      disk.freeBytes = 0;
+      await room.look();
+    }
+  };
+  return { disk, room, fill };
+}
+
+for (const reserveBytes of [undefined, mebibyte, 0]) {
+  test(`with reserveBytes ${reserveBytes} the engine writes after another program took every byte`, async (t) => {
+    const { room, fill } = await started(reserveBytes);
+    await fill();
+    t.is(room.deleteReserveBytes, 36 * mebibyte);
+    const engine = new WaitingEngine(memoryEngine(setImmediate), systemClock, () => room.hasEngineRoom, room);
+    await engine.open();
+    await writeChanges(engine, [['key', 'value']]);
+    t.deepEqual(await getValues(engine, ['key']), ['value']);
+    await fill();
+    t.true(room.isFull);
+    t.true(room.deleteReserveBytes > 36 * mebibyte - 100, 'the other program gets nothing that the write did not use');
+  });
+}
+
+test('freed space refills the delete reserve before another program can take it', async (t) => {
+  const { disk, room, fill } = await started();
+  await fill();
+  await room.lend(2 * mebibyte, async () => {
+    t.true(disk.freeBytes >= 2 * mebibyte);
+    disk.freeBytes -= 2 * mebibyte;
+  });
+  t.deepEqual([disk.freeBytes, room.deleteReserveBytes], [0, 34 * mebibyte]);
+  const remove = async (): Promise<void> => {
+    disk.freeBytes += 5 * mebibyte;
+  };
+  await room.lend(0, remove, 5 * mebibyte);
+  t.deepEqual([disk.freeBytes, room.deleteReserveBytes], [3 * mebibyte, 36 * mebibyte]);
+});
+
+test('a write larger than the delete reserve does not run, and releases nothing', async (t) => {
+  const { room, fill } = await started();
+  await fill();
+  t.false(room.hasRoomFor(35 * mebibyte));
+  await t.throwsAsync(
+    room.lend(40 * mebibyte, async () => t.fail('it ran')),
+    { code: 'ENOSPC' },
+  );
+  t.is(room.deleteReserveBytes, 36 * mebibyte);
+});
+
+const noSpace = (): Error => Object.assign(new Error('no space'), { code: 'ENOSPC' });
+
+test('a log segment whose loan another writer took gets a new loan at once, a few times', async (t) => {
+  const { disk, room, fill } = await started();
+  await fill();
+  let thefts = 2;
+  const create = async (): Promise<string> => {
+    if (thefts-- <= 0) return 'segment';
+    disk.freeBytes = 0;
+    throw noSpace();
+  };
+  const space = segmentSpace('unused', room);
+  t.is(await space.lend(mebibyte / 2, create), 'segment');
+  thefts = Number.POSITIVE_INFINITY;
+  await t.throwsAsync(space.lend(mebibyte / 2, create), { code: 'ENOSPC' });
+  t.true(room.deleteReserveBytes > 30 * mebibyte, 'a writer that takes every loan does not get the whole reserve');
+});
+
+test('a batch waits after a loan was refused, and fails with all later ones after any other error', async (t) => {
+  const broken = new Error('EIO: i/o error, ftruncate');
+  const errors = [noSpace(), broken];
+  const lend = <T>(_bytes: number, write: () => Promise<T>): Promise<T> =>
+    errors.length > 0 ? Promise.reject(errors.shift()) : write();
+  const engine = new WaitingEngine(memoryEngine(setImmediate), systemClock, () => false, { canLend: () => true, lend });
+  await engine.open();
+  const outcomes: unknown[] = [];
+  const write = async (key: string): Promise<void> => {
+    outcomes.push(await writeChanges(engine, [[key, 'value']]).catch((error: unknown) => error));
+  };
+  const first = write('first');
+  await nextTurn();
+  t.deepEqual(outcomes, []);
+  engine.goOn();
+  await nextTurn();
+  await Promise.all([write('second'), first]);
+  t.deepEqual(outcomes, [broken, broken]);
+  t.deepEqual(await getValues(engine, ['first', 'second']), [undefined, undefined]);
+});
+
+test('writes that the engine has yet to store count as used space', async (t) => {
+  const { disk, room } = await started();
+  disk.freeBytes = 40 * mebibyte;
+  await room.look();
+  t.false(room.isFull);
+  room.backlogBytes = () => 40 * mebibyte;
+  await room.look();
+  t.true(room.isFull);
+});

@@ -1,0 +1,32 @@
+/** Goal: what is cut into parts comes out whole or not at all. Method: any bytes and sizes; parts lost, twice, or of two wholes. */
+import test from '#ava';
+import { PartCollector, partsOf } from '../../../../src/node/multiraft/turn/envelope-parts.js';
+
+const whole = Buffer.from(Array.from({ length: 1000 }, (_, at) => at % 251));
+const collected = (parts: readonly Buffer[]): Buffer[] => {
+  const collector = new PartCollector();
+  return parts.flatMap((part) => collector.add(part) ?? []);
+};
+
+test('every part fits, and together they are what was cut', (t) => {
+  for (const maxBytes of [13, 100, 512, 1011, 1012, 5000]) {
+    const parts = partsOf(whole, maxBytes, 7);
+    t.true(parts.every(({ length }) => length <= maxBytes));
+    t.deepEqual(collected(parts), [whole]);
+  }
+});
+
+test('a whole that misses a part is lost, the next one is not', (t) => {
+  const [first, second] = [partsOf(whole, 100, 1), partsOf(whole, 100, 2)];
+  for (let lost = 0; lost < first.length; lost++) {
+    t.deepEqual(collected([...first.filter((_, at) => at !== lost), ...second]), [whole]);
+  }
+  const mixed = [...first.slice(0, 3), ...second.slice(3)];
+  t.deepEqual(collected(mixed), []);
+});
+
+test('parts that come twice, as from a server that leaves and the one after it, do no harm', (t) => {
+  const parts = partsOf(whole, 100, 3);
+  t.deepEqual(collected(parts.flatMap((part) => [part, part])), [whole]);
+  t.deepEqual(collected([Buffer.alloc(3), ...parts]), [whole]);
+});

@@ -1,0 +1,58 @@
+/** Goal: whatever happens to a group is followed by one turn, and a failure by none. Method: the real object on a virtual clock. */
+import test from '#ava';
+import { shardId } from '../../../../src/base/index.js';
+import type { Group } from '../../../../src/node/multiraft/groups/group.js';
+import { groupsOf } from '../../../support/groups.js';
+import { VirtualClock } from '../../../support/virtual-clock.js';
+
+function fixture() {
+  const clock = new VirtualClock();
+  const failures: unknown[] = [];
+  const made = [1, 2].map((id) => ({ shardId: shardId(id), isMarked: false }) as unknown as Group);
+  const groups = groupsOf(made, clock, (error) => failures.push(error));
+  /** The shards of each turn. */
+  const turns: number[][] = [];
+  groups.onTurn = () => {
+    const marked = groups.takeMarked();
+    for (const group of marked) group.isMarked = false;
+    turns.push(marked.map((group) => Number(group.shardId)));
+  };
+  const [one, two] = made as [Group, Group];
+  return { clock, failures, groups, turns, one, two };
+}
+
+test('a group that is marked again and again is in the next turn once, and not in the one after', async (t) => {
+  const { clock, groups, turns, one, two } = fixture();
+  for (const group of [one, two, one]) groups.mark(group);
+  await clock.advance(1);
+  groups.schedule();
+  groups.schedule();
+  await clock.advance(1);
+  t.deepEqual(turns, [[1, 2], []]);
+});
+
+test('a turn that fails ends the node: that is told once, and nothing follows', async (t) => {
+  const { clock, failures, groups, turns, one } = fixture();
+  const failure = new Error('an invariant does not hold');
+  const turn = groups.onTurn;
+  groups.onTurn = () => {
+    throw failure;
+  };
+  groups.mark(one);
+  await clock.advance(1);
+  groups.onTurn = turn;
+  groups.fail(new Error('a write of the log failed as well'));
+  groups.mark(one);
+  groups.guard(() => t.fail('the node is over'));
+  await clock.advance(1);
+  t.deepEqual([failures, turns, groups.hasEnded], [[failure], [], true]);
+});
+
+test('after a stop in good order nothing fails any more', async (t) => {
+  const { clock, failures, groups, turns, one } = fixture();
+  groups.mark(one);
+  groups.end();
+  groups.fail(new Error('the log was closed'));
+  await clock.advance(1);
+  t.deepEqual([failures, turns], [[], []]);
+});

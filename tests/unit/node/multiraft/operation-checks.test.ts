@@ -1,0 +1,154 @@
+/**
+ * Goal: what the state machine could not apply never reaches the log, where it would stop every replica.
+ * Method: an operation server over a bus in memory; its shards would fail the test if anything reached them.
+ */
+import test from '#ava';
+import { levelFor, nodeId } from '../../../../src/base/index.js';
+import type { Group } from '../../../../src/node/multiraft/groups/group.js';
+import { Answers } from '../../../../src/node/multiraft/operations/answers.js';
+import { Judge } from '../../../../src/node/multiraft/operations/judging.js';
+import {
+  OperationServer,
+  type OperationServerParts,
+} from '../../../../src/node/multiraft/operations/operation-server.js';
+import { Reads } from '../../../../src/node/multiraft/operations/reads.js';
+import { ResultOutbox } from '../../../../src/node/multiraft/operations/result-outbox.js';
+import { Writes } from '../../../../src/node/multiraft/operations/writes.js';
+import { initHash } from '../../../../src/protocol/ring/index.js';
+import { LargeAnswers } from '../../../../src/protocol/transport/index.js';
+import {
+  codeNumber,
+  decodeResultBatch,
+  encodeOperationBatch,
+  nodeSubject,
+  type Operation,
+  OperationKind,
+} from '../../../../src/protocol/wire/index.js';
+import { LocalBus } from '../../../support/local-bus.js';
+import { putOperation } from '../../../support/put-operation.js';
+import { VirtualClock, wallStartMs } from '../../../support/virtual-clock.js';
+
+type Circumstances = {
+  readonly whileFull?: Group['whileFull'];
+  readonly fullSinceMs?: number;
+  readonly notAfterMs?: number;
+  /** Of a leaderless bucket. */
+  readonly merging?: object;
+};
+
+/** The code of the answer to the operation, or what reached the shards. */
+async function outcomeOf(
+  fields: object,
+  { whileFull, fullSinceMs, notAfterMs = 0, merging }: Circumstances = {},
+): Promise<number | 'accepted'> {
+  const clock = new VirtualClock();
+  const bus = new LocalBus(clock);
+  const largeAnswers = new LargeAnswers(bus, clock);
+  const outbox = new ResultOutbox(
+    bus,
+    () => 1,
+    largeAnswers,
+    { schedule: () => {} },
+    () => 0,
+  );
+  let accepted = false;
+  const limits = { maxKeyBytes: 100, maxValueBytes: 100, maxInflightOperations: 10, maxPendingWriteBytes: 1000 };
+  const parts = {
+    bus,
+    clock,
+    largeAnswers,
+    options: { cluster: 'test', nodeId: nodeId('n1'), limits },
+    store: { pendingWriteBytes: 0, isDropped: () => false, oldValues: { bytesFor: () => 0 } },
+    maps: {
+      current: {},
+      bucket: () => ({ id: 1, name: 'default', maxValueBytes: 0, merging }),
+      shardAt: () => 1,
+      hasNode: () => true,
+      isFounded: true,
+      featureLevel: levelFor('oldValues'),
+    },
+    wal: { fullSinceMs },
+    leaderless: () => ({
+      take: () => {
+        accepted = true;
+      },
+    }),
+    groups: {
+      get: () => {
+        if (whileFull !== undefined)
+          return { raft: { isLeader: true }, builder: { add: () => {} }, newReads: [], whileFull };
+        accepted = true;
+        return undefined;
+      },
+      mark: () => {
+        accepted = true;
+      },
+      schedule: () => outbox.flush(),
+    },
+  };
+  const answers = new Answers({ outbox, options: parts.options, times: { note: () => {}, flush: () => {} } });
+  const rest = { ...parts, answers } as never;
+  const rooms = { answers, judge: new Judge(rest), writes: new Writes(rest), reads: new Reads(rest) };
+  new OperationServer({ ...parts, ...rooms } as unknown as OperationServerParts).start();
+  const batch = {
+    clientId: '12345678',
+    ackedBelow: 0,
+    mapEpoch: 1,
+    notAfterMs,
+    operations: [{ ...putOperation(), ...fields } as Operation],
+  };
+  const codes: number[] = [];
+  bus.subscribe('client', 'answers', ({ payload }) => {
+    for (const { code } of decodeResultBatch(payload).results) codes.push(code);
+  });
+  bus.publish('client', nodeSubject('test', nodeId('n1')), encodeOperationBatch(batch), { replyTo: 'answers' });
+  await clock.advance(10);
+  return accepted ? 'accepted' : (codes[0] ?? -1);
+}
+
+test.before(initHash);
+
+test('issue: a condition of an unknown kind reached the log and stopped every replica for good', async (t) => {
+  t.is(await outcomeOf({}), 'accepted');
+  for (const condition of [4, 5, 1000, -1])
+    t.is(await outcomeOf({ condition }), codeNumber('BAD_REQUEST'), `${condition}`);
+  for (const condition of [0, 1, 2, 3]) t.is(await outcomeOf({ condition }), 'accepted', `${condition}`);
+});
+
+test('on a full disk writes are refused as not done, and deletes taken, while the log has room', async (t) => {
+  const full = { whileFull: 'refused' } as const;
+  const remove = { kind: OperationKind.Delete };
+  t.is(await outcomeOf({}, full), codeNumber('DISK_FULL'));
+  t.is(await outcomeOf({ kind: OperationKind.Append }, full), codeNumber('DISK_FULL'));
+  t.is(await outcomeOf(remove, full), 'accepted');
+  t.is(await outcomeOf({ kind: OperationKind.Get }, full), 'accepted');
+  t.is(await outcomeOf(remove, { ...full, fullSinceMs: 1 }), codeNumber('DISK_FULL'), 'the log has none');
+  const telling = { ...remove, clientId: Buffer.alloc(8, 1), maxOldValueBytes: 10 };
+  t.is(await outcomeOf(telling, full), codeNumber('DISK_FULL'), 'what it tells stays on disk');
+  t.is(await outcomeOf(telling, { whileFull: 'taken' }), 'accepted');
+  t.is(await outcomeOf({}, { whileFull: 'elsewhere' }), codeNumber('NOT_LEADER'), 'another node is to take it');
+  t.is(await outcomeOf({}, { whileFull: 'taken' }), 'accepted');
+});
+
+test('numbers that cannot be stored are refused', async (t) => {
+  for (const fields of [
+    { expectedRevision: 2 ** 60 },
+    { sequence: 2 ** 48 },
+    { ttlMs: 2 ** 52 },
+    { kind: 99 },
+    { kind: OperationKind.Increment, value: Buffer.from('1e3') },
+    { clientId: Buffer.alloc(9) },
+  ]) {
+    t.is(await outcomeOf(fields), codeNumber('BAD_REQUEST'), JSON.stringify(fields));
+  }
+});
+
+test('a write to a leaderless bucket that comes after it was given up is refused, and may be sent again', async (t) => {
+  const now = wallStartMs;
+  const leaderless = { merging: { kind: 'siblings' } };
+  t.is(await outcomeOf({}, { ...leaderless, notAfterMs: now - 1 }), codeNumber('BUSY'));
+  t.is(await outcomeOf({}, { ...leaderless, notAfterMs: now + 1000 }), 'accepted');
+  t.is(await outcomeOf({}, leaderless), 'accepted', 'nobody said when');
+  t.is(await outcomeOf({ kind: OperationKind.Get }, { ...leaderless, notAfterMs: now - 1 }), 'accepted');
+  t.is(await outcomeOf({}, { notAfterMs: now - 1 }), 'accepted', 'where a leader knows it again it may come late');
+});

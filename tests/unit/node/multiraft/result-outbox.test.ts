@@ -1,0 +1,50 @@
+/** Goal: answers leave in messages that NATS takes. Method: an outbox over a bus in memory. */
+import test from '#ava';
+import { ResultOutbox } from '../../../../src/node/multiraft/operations/result-outbox.js';
+import { okResult } from '../../../../src/node/multiraft/operations/results.js';
+import { LargeAnswers } from '../../../../src/protocol/transport/index.js';
+import { codeNumber, decodeResultBatch } from '../../../../src/protocol/wire/index.js';
+import { LocalBus } from '../../../support/local-bus.js';
+import { VirtualClock } from '../../../support/virtual-clock.js';
+
+test('issue: a value that grew beyond a message by appending stopped the node that read it', (t) => {
+  const clock = new VirtualClock();
+  const bus = new LocalBus(clock, { maxPayloadBytes: 4096 });
+  const outbox = new ResultOutbox(
+    bus,
+    () => 1,
+    new LargeAnswers(bus, clock),
+    { schedule: () => {} },
+    () => 0,
+  );
+  outbox.add('to', okResult(1, 1, true, Buffer.alloc(5000), 1));
+  outbox.add('to', okResult(2, 1, true, Buffer.alloc(3900), 1));
+  outbox.flush();
+  const results = bus.published.flatMap(({ payload }) => decodeResultBatch(payload).results);
+  t.deepEqual(
+    results.map(({ requestId, code, value }) => [requestId, code, value.length]),
+    [
+      [1, codeNumber('TOO_LARGE'), 0],
+      [2, 0, 3900],
+    ],
+  );
+});
+
+test('the members and siblings of leaderless results count towards their message', (t) => {
+  const clock = new VirtualClock();
+  const bus = new LocalBus(clock, { maxPayloadBytes: 4096 });
+  const outbox = new ResultOutbox(
+    bus,
+    () => 1,
+    new LargeAnswers(bus, clock),
+    { schedule: () => {} },
+    () => 0,
+  );
+  for (const id of [1, 2, 3])
+    outbox.add('to', { ...okResult(id, 1, true, Buffer.alloc(10), 1), merged: Buffer.alloc(1800) });
+  outbox.flush();
+  t.deepEqual(
+    bus.published.map(({ payload }) => decodeResultBatch(payload).results.length),
+    [2, 1],
+  );
+});

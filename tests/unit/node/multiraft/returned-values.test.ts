@@ -1,0 +1,99 @@
+/**
+ * Goal: under a bound on memory, a write that returns values counts as large as its response is likely to be.
+ * Method: the judge and the responses of a node whose memory takes 2 MB of writes in flight.
+ */
+import test from '#ava';
+import { emptyBytes, newestFeatureLevel } from '../../../../src/base/index.js';
+import type { PendingOperation } from '../../../../src/node/multiraft/groups/pending.js';
+import { Answers } from '../../../../src/node/multiraft/operations/answers.js';
+import { Judge } from '../../../../src/node/multiraft/operations/judging.js';
+import { ResultOutbox } from '../../../../src/node/multiraft/operations/result-outbox.js';
+import { okResult } from '../../../../src/node/multiraft/operations/results.js';
+import { LargeAnswers } from '../../../../src/protocol/transport/index.js';
+import { type Operation, OperationKind } from '../../../../src/protocol/wire/index.js';
+import { LocalBus } from '../../../support/local-bus.js';
+import { putOperation } from '../../../support/put-operation.js';
+import { VirtualClock } from '../../../support/virtual-clock.js';
+
+function node() {
+  const outbox = { add: () => {}, waitingReturnedBytes: 0 };
+  const answers = new Answers({ outbox, times: { note: () => {} } } as never);
+  const memory = {
+    isFull: false,
+    refusalOf: (bytes: number, inflightBytes: number) =>
+      memory.isFull || inflightBytes + bytes > 2_000_000 ? 'no memory' : undefined,
+  };
+  const judge = new Judge({
+    options: { limits: { maxKeyBytes: 100, maxValueBytes: 100, maxInflightOperations: 1000 } },
+    maps: { featureLevel: newestFeatureLevel },
+    store: { isDropped: () => false },
+    answers,
+    memory,
+  } as never);
+  /** Sends 100 at once and answers those that are accepted with a value of this size. Gives their number. */
+  const burst = (operation: Operation, valueBytes: number): number => {
+    const accepted: PendingOperation[] = [];
+    while (accepted.length < 100 && judge.refusalOf(operation, { maxValueBytes: 0 } as never, 1) === undefined) {
+      const pending = { operation, replyTo: 'me', takenAt: 0, steps: undefined };
+      answers.begin(pending);
+      accepted.push(pending);
+    }
+    for (const pending of accepted)
+      answers.answer(pending, { ...okResult(1, 1, true), value: Buffer.alloc(valueBytes) });
+    return accepted.length;
+  };
+  return { answers, judge, outbox, memory, burst };
+}
+
+const returning = (kind: OperationKind): Operation =>
+  putOperation({ kind, value: emptyBytes, maxOldValueBytes: 900_000, clientId: Buffer.from('12345678'), sequence: 1 });
+
+for (const kind of ['Delete', 'Transaction'] as const) {
+  test(`writes that return values are admitted by the size of recent responses (${kind})`, (t) => {
+    const { answers, burst } = node();
+    const operation = returning(OperationKind[kind]);
+    const sizes = [500_000, 10, 10, 10, 500_000, 500_000];
+    t.deepEqual(
+      sizes.map((bytes) => burst(operation, bytes)),
+      [3, 3, 31, 100, 100, 3],
+    );
+    t.is(answers.bytesAheadOf(operation), 0);
+  });
+}
+
+test('returned values that wait to be sent hold back a getdel, and no put', async (t) => {
+  const clock = new VirtualClock();
+  const bus = new LocalBus(clock);
+  const real = new ResultOutbox(
+    bus,
+    () => 1,
+    new LargeAnswers(bus, clock),
+    { schedule: () => {} },
+    () => 0,
+  );
+  for (let id = 1; id <= 4; id++) real.add('me', { ...okResult(id, 1, true), value: Buffer.alloc(700_000) });
+  real.flush();
+  const { outbox, burst } = node();
+  outbox.waitingReturnedBytes = real.waitingReturnedBytes;
+  t.is(burst(returning(OperationKind.Delete), 0), 0);
+  t.is(burst(putOperation(), 0), 100);
+  await clock.advance(1000);
+  t.is(real.waitingReturnedBytes, 0);
+});
+
+test('a node whose memory is full takes a delete, and no getdel', (t) => {
+  const { memory, burst } = node();
+  memory.isFull = true;
+  t.is(burst(putOperation({ kind: OperationKind.Delete }), 0), 100);
+  t.is(burst(returning(OperationKind.Delete), 0), 0);
+});
+
+test('getdels leave room for a small put, and one is admitted however large the last response was', (t) => {
+  const { answers, judge, burst } = node();
+  const operation = returning(OperationKind.Delete);
+  t.is(burst(operation, 3_000_000), 3);
+  t.is(burst(operation, 10), 1);
+  while (judge.refusalOf(operation, { maxValueBytes: 0 } as never, 1) === undefined)
+    answers.begin({ operation, replyTo: 'me', takenAt: 0, steps: undefined });
+  t.is(burst(putOperation(), 0), 100);
+});

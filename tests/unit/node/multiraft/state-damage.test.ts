@@ -1,0 +1,204 @@
+/** When a node with a damaged engine asks for a new one: once, and not before every shard can do without it. */
+import test, { type ExecutionContext } from '#ava';
+import { type NodeId, type ReplicaId, type ShardId, silentLogger } from '../../../../src/base/index.js';
+import type { Group } from '../../../../src/node/multiraft/groups/group.js';
+import { StandIns } from '../../../../src/node/multiraft/groups/stand-ins.js';
+import { StateDamage, type StateDamageParts } from '../../../../src/node/multiraft/replicas/state-damage.js';
+import { DamagedShards } from '../../../../src/storage/state-machine/shards/damaged-shards.js';
+import { groupsOf } from '../../../support/groups.js';
+
+const nodes = new Map([1, 2, 3].map((id) => [id as ReplicaId, `n${id}` as NodeId]));
+
+/** This node has replica 1, and replica 2 leads. */
+function fixture(t: ExecutionContext, shards: readonly { readonly id: number; readonly replicas: number }[]) {
+  const damage = new DamagedShards();
+  const groups = shards.map(({ id, replicas }) => {
+    const voters = [1, 2, 3].slice(0, replicas) as ReplicaId[];
+    const raft = {
+      isLeader: replicas === 1,
+      leader: replicas === 1 ? 1 : 2,
+      currentTerm: 1,
+      isConfigurationCommitted: true,
+      configurationIndex: 0,
+      configuration: { voters, outgoing: [], learners: [] as ReplicaId[] },
+      isResponsive: () => true,
+    };
+    const group = {
+      shardId: id,
+      replicaId: 1,
+      raft,
+      nodes,
+      standIns: new StandIns(),
+      waitingReads: [],
+      leaderNode: 'n2',
+    };
+    return group as unknown as Group & { raft: typeof raft };
+  });
+  const silent = new Set<string>();
+  const renewed: string[] = [];
+  const rebuilt: ShardId[] = [];
+  const others = { matchIndex: 0 };
+  let receive: (message: { subject: string; payload: Buffer }) => void = () => {};
+  /** The leader, as far as it is asked. */
+  const answer = (payload: Buffer, replyTo: string): void => {
+    const { op, shardId, newReplicaId } = JSON.parse(payload.toString());
+    const raft = groups.find((group) => group.shardId === shardId)?.raft;
+    if (raft === undefined) return;
+    if (op === 'replaceReplica') {
+      raft.configuration.learners.push(newReplicaId);
+      raft.configurationIndex = 7;
+      return;
+    }
+    const followers = [{ replicaId: 3, matchIndex: others.matchIndex }];
+    const status = { shards: [{ shardId, role: 'leader', replicaId: 2, detail: { voters: [1, 2, 3], followers } }] };
+    receive({ subject: replyTo, payload: Buffer.from(JSON.stringify({ status })) });
+  };
+  const parts = {
+    logger: silentLogger,
+    maps: {
+      shard: (id: number) => ({ replicas: Array(shards.find((shard) => shard.id === id)?.replicas ?? 0).fill({}) }),
+    },
+    store: { damage, isStuck: () => false },
+    groups: groupsOf(groups),
+    replicas: {
+      isReplacing: false,
+      giveWay: (group: Group, _: string, successor: ReplicaId) => {
+        t.deepEqual(group.raft.configuration.learners, [successor]);
+        rebuilt.push(group.shardId);
+      },
+    },
+    bus: {
+      newInbox: () => 'inbox',
+      subscribe: (_lane: string, _subject: string, handler: typeof receive) => {
+        receive = handler;
+        return { unsubscribe: () => {} };
+      },
+      publish: (_lane: string, _subject: string, payload: Buffer, { replyTo }: { replyTo: string }) =>
+        answer(payload, replyTo),
+    },
+    random: { nextU32: () => 5 },
+    peers: { lastHeardMs: (node: NodeId) => (silent.has(node) ? Number.NEGATIVE_INFINITY : Number.POSITIVE_INFINITY) },
+    renewState: (reason: string) => renewed.push(reason),
+    options: { nodeId: 'n1', cluster: 'c', raft: { electionTimeoutMs: 1000 } },
+  } as unknown as StateDamageParts;
+  return { damage, groups, silent, renewed, rebuilt, others, parts };
+}
+
+test('the engine is renewed once, when all others of all shards are there and no membership changes', (t) => {
+  const { damage, groups, silent, renewed, others, parts } = fixture(t, [
+    { id: 1, replicas: 3 },
+    { id: 2, replicas: 3 },
+  ]);
+  const watch = new StateDamage(parts);
+  watch.start();
+  watch.check(0);
+  t.deepEqual(renewed, []);
+  damage.note(1 as ShardId, 'a block does not read');
+  silent.add('n3');
+  watch.check(1000);
+  t.deepEqual(renewed, []);
+  silent.clear();
+  others.matchIndex = 7;
+  groups[1]?.raft.configuration.learners.push(9 as ReplicaId);
+  watch.check(2000);
+  t.deepEqual(renewed, []);
+  groups[1]?.raft.configuration.learners.pop();
+  for (const nowMs of [2500, 3000, 4000, 5000, 6000, 7000]) watch.check(nowMs);
+  t.deepEqual(renewed, ['shard 1: a block does not read']);
+  t.true(groups[0]?.hasStandIn);
+});
+
+test('a damaged index takes nothing from any shard, and the engine is renewed for it', (t) => {
+  const { damage, groups, renewed, parts } = fixture(t, [{ id: 1, replicas: 3 }]);
+  const watch = new StateDamage(parts);
+  watch.start();
+  damage.noteIndex('a key is not there under its name');
+  watch.check(1000);
+  t.deepEqual(renewed, ['the ordered index: a key is not there under its name']);
+  t.is(groups[0]?.damage, undefined);
+});
+
+test('what is damaged and nowhere else stays; a shard of one replica that reads well keeps nobody waiting', (t) => {
+  const lost = fixture(t, [
+    { id: 1, replicas: 1 },
+    { id: 2, replicas: 3 },
+  ]);
+  lost.damage.note(1 as ShardId, 'lost');
+  const watch = new StateDamage(lost.parts);
+  watch.start();
+  watch.check(1000);
+  t.deepEqual(lost.renewed, []);
+  t.is(lost.groups[0]?.hasStandIn, false);
+  const other = fixture(t, [
+    { id: 1, replicas: 1 },
+    { id: 2, replicas: 3 },
+  ]);
+  other.damage.note(2 as ShardId, 'found before the node served');
+  const second = new StateDamage(other.parts);
+  second.start();
+  other.others.matchIndex = 7;
+  for (const nowMs of [1000, 2000, 3000, 4000]) second.check(nowMs);
+  t.deepEqual(other.renewed, ['shard 2: found before the node served']);
+});
+
+test('where nobody renews the engine the replica is begun anew, once every other voter knows of its successor', (t) => {
+  const { damage, rebuilt, others, parts } = fixture(t, [{ id: 1, replicas: 3 }]);
+  const { renewState: _, ...withoutRenewal } = parts;
+  const watch = new StateDamage(withoutRenewal);
+  watch.start();
+  damage.note(1 as ShardId, 'damaged');
+  // The third voter may have been given up just now: it does not take the entry.
+  others.matchIndex = 6;
+  for (const nowMs of [1000, 2000, 3000, 4000, 5000]) watch.check(nowMs);
+  t.deepEqual(rebuilt, []);
+  others.matchIndex = 7;
+  for (const nowMs of [6000, 7000]) watch.check(nowMs);
+  t.deepEqual(rebuilt, [1 as ShardId]);
+});
+
+test('a busy shard, whose log begins anew all the time, keeps no successor waiting', (t) => {
+  const { damage, groups, rebuilt, others, parts } = fixture(t, [{ id: 1, replicas: 3 }]);
+  const { renewState: _, ...withoutRenewal } = parts;
+  const watch = new StateDamage(withoutRenewal);
+  watch.start();
+  damage.note(1 as ShardId, 'damaged');
+  const raft = groups[0]?.raft as Group['raft'] & { configurationIndex: number };
+  for (let nowMs = 1000; nowMs < 6000 && rebuilt.length === 0; nowMs += 1000) {
+    others.matchIndex += 10;
+    watch.check(nowMs);
+    raft.configurationIndex += 10;
+  }
+  t.deepEqual(rebuilt, [1 as ShardId]);
+});
+
+test('a successor that an earlier life asked for takes over, and the engine is left as it is', (t) => {
+  const { groups, renewed, rebuilt, others, parts } = fixture(t, [{ id: 1, replicas: 3 }]);
+  const [group] = groups;
+  Object.assign(group as object, { nodes: new Map([...nodes, [9, 'n1']]) });
+  group?.raft.configuration.learners.push(9 as ReplicaId);
+  others.matchIndex = 7;
+  const watch = new StateDamage(parts);
+  watch.start();
+  for (let nowMs = 0; nowMs <= 5000 && rebuilt.length === 0; nowMs += 500) watch.check(nowMs);
+  t.deepEqual([rebuilt, renewed], [[1], []]);
+});
+
+test('an election takes nobody from a damaged replica who stands in for it', (t) => {
+  const { damage, groups, parts } = fixture(t, [{ id: 1, replicas: 3 }]);
+  const watch = new StateDamage(parts);
+  const [group] = groups;
+  const raft = group?.raft as { leader: number };
+  watch.start();
+  raft.leader = 0;
+  damage.note(1 as ShardId, 'a block does not read');
+  t.true(group?.hasStandIn);
+  watch.check(1000);
+  t.true(group?.hasStandIn);
+  watch.check(2900);
+  t.true(group?.hasStandIn);
+  watch.check(3100);
+  t.false(group?.hasStandIn, 'nobody was elected in the time of two elections');
+  raft.leader = 2;
+  watch.check(3110);
+  t.true(group?.hasStandIn);
+});

@@ -1,0 +1,94 @@
+/**
+ * Goal: who hears that a write did not happen can rely on it, also where the write came twice. Method: writes of a group whose core a test
+ * answers for.
+ */
+import test from '#ava';
+import { nodeId, replicaId, seededRandom, shardId, systemClock } from '../../../../src/base/index.js';
+import { Group } from '../../../../src/node/multiraft/groups/group.js';
+import { SpanOpener } from '../../../../src/node/multiraft/groups/span-opener.js';
+import { Answers } from '../../../../src/node/multiraft/operations/answers.js';
+import { Writes } from '../../../../src/node/multiraft/operations/writes.js';
+import { codeNumber, type OperationBatch, type OperationResult } from '../../../../src/protocol/wire/index.js';
+import type { AppliedEntry } from '../../../../src/storage/state-machine/index.js';
+import { putOperation } from '../../../support/put-operation.js';
+
+const [ok, busy, notLeader] = [0, codeNumber('BUSY'), codeNumber('NOT_LEADER')];
+
+function fixture() {
+  const state = { term: 3, lastIndex: 0, refusal: undefined as string | undefined };
+  const raft = {
+    configuration: { voters: [replicaId(1)] },
+    leader: replicaId(2),
+    propose: () => state.refusal ?? { index: ++state.lastIndex, term: state.term },
+  };
+  const spans = new SpanOpener({ random: seededRandom(1), clock: { wallMs: () => 0 } });
+  const group = new Group(shardId(1), replicaId(1), nodeId('n1'), raft as never, 1000, spans);
+  group.leaderTerm = state.term;
+  const answered: OperationResult[] = [];
+  const outbox = { add: (_: string, result: OperationResult) => answered.push(result) };
+  const answers = new Answers({
+    outbox: outbox as never,
+    options: { nodeId: nodeId('n1') },
+    times: { note: () => {}, flush: () => {} },
+  });
+  const writes = new Writes({
+    ...{
+      clock: systemClock,
+      store: { foresee: () => {}, oldValues: { bytesFor: () => 0 } } as never,
+      groups: [] as never,
+    },
+    options: { limits: { maxValueBytes: 100 } } as never,
+    maps: { featureLevel: 0, current: {} } as never,
+    answers,
+  });
+  const take = (requestId: number): void => {
+    const operation = { ...putOperation(), requestId };
+    const batch: OperationBatch = { clientId: '12345678', ackedBelow: 0, mapEpoch: 1, operations: [operation] };
+    writes.take(group, { operation, replyTo: 'me', takenAt: 0, steps: undefined }, batch, undefined, 0);
+  };
+  const apply = (index: number, term: number): void => {
+    const outcomes = [{ code: ok, revision: index, found: false }];
+    writes.onApplied(group, [{ entry: { index, term }, outcomes }] as unknown as AppliedEntry[]);
+  };
+  /** Request, code, and whether it may have happened, of each answer since the last call. */
+  const heard = (): readonly unknown[] =>
+    answered.splice(0).map(({ requestId, code, maybeHappened }) => [requestId, code, maybeHappened]);
+  return { state, group, answers, writes, take, apply, heard };
+}
+
+test('a leadership ends: what was proposed may happen yet, what had only gathered will not', (t) => {
+  const { group, answers, writes, take, heard } = fixture();
+  take(1);
+  writes.propose(group);
+  take(2);
+  group.leaderTerm = 0;
+  writes.onRole(group);
+  t.deepEqual(heard(), [
+    [1, notLeader, true],
+    [2, notLeader, false],
+  ]);
+  t.is(answers.inflight, 0);
+});
+
+test("another leader's entry stands where ours would have been: it did not happen", (t) => {
+  const { group, writes, take, apply, heard } = fixture();
+  take(1);
+  writes.propose(group);
+  apply(1, 4);
+  t.deepEqual(heard(), [[1, notLeader, false]]);
+});
+
+test('of a write that came twice the copy that is refused says nothing: the other one may take effect', (t) => {
+  const { state, group, answers, writes, take, apply, heard } = fixture();
+  take(1);
+  writes.propose(group);
+  state.refusal = 'busy';
+  take(1);
+  take(2);
+  writes.propose(group);
+  t.deepEqual(heard(), [[2, busy, false]]);
+  t.is(answers.inflight, 1);
+  apply(1, state.term);
+  t.deepEqual(heard(), [[1, ok, false]]);
+  t.is(answers.inflight, 0);
+});

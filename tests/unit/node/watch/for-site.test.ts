@@ -1,0 +1,113 @@
+/**
+ * Goal: another site that writes the bucket as well is told what was written here, deletions included, and not what it has brought itself.
+ * Method: one request over copies that say what they are told to.
+ */
+import test from '#ava';
+import type { BucketId, ShardId } from '../../../../src/base/index.js';
+import { blankEntry, EntryKind } from '../../../../src/node/leaderless/values/entry.js';
+import { EventClock } from '../../../../src/node/leaderless/values/event-clock.js';
+import { decodeObject, type MergeObject } from '../../../../src/node/leaderless/values/merge-object.js';
+import { hasSeen, LeaderlessRequest } from '../../../../src/node/watch/leaderless-request.js';
+import { Listener } from '../../../../src/node/watch/listeners.js';
+import { ReadQueues, ReadTurns } from '../../../../src/node/watch/read-turns.js';
+import { initHash } from '../../../../src/protocol/ring/index.js';
+import { VirtualClock } from '../../../support/virtual-clock.js';
+
+const [ours, theirs] = [7, 9];
+const shard = 1 as ShardId;
+const bucket = { id: 3 as BucketId, name: 'carts', merging: { kind: 'siblings' } };
+const value = (actor: number, number: number): MergeObject['entries'][number] => ({
+  ...blankEntry,
+  ...{ kind: EntryKind.Value, actor, number, value: Buffer.from('x') },
+});
+
+const changed: Record<string, MergeObject> = {
+  written: { entries: [value(ours, 1)], context: new Map([[ours, 1]]) },
+  brought: { entries: [value(theirs, 1)], context: new Map([[theirs, 1]]) },
+  both: { entries: [value(ours, 2), value(theirs, 2)], context: new Map([[ours, 2]]) },
+  deleted: {
+    entries: [],
+    context: new Map([
+      [ours, 3],
+      [theirs, 3],
+    ]),
+  },
+};
+
+async function ask(since: string | undefined, selectionNumber = 5) {
+  await initHash();
+  const clock = new VirtualClock();
+  const told: { readonly key: Buffer; readonly value?: Buffer }[] = [];
+  const events = {
+    add: (event: (typeof told)[number]) => told.push(event) > 0,
+    clear: () => told.splice(0),
+    get count() {
+      return told.length;
+    },
+    finish: () => undefined,
+  };
+  const keys = Object.entries(changed).map(([name, object]) => ({ key: Buffer.from(name), object }));
+  const shards = [{ shardId: shard, seen: new Map([[ours, 3]]), isForgotten: false }];
+  const request = new LeaderlessRequest(
+    {
+      clock,
+      copies: {
+        isHere: () => true,
+        hasLost: async () => false,
+        wallMs: () => clock.wallMs(),
+        find: async () => ({ keys, shards, last: undefined }),
+      },
+      shardAt: () => shard,
+      shards: [shard],
+      selectionNumber,
+      listener: new Listener(clock),
+    },
+    {
+      bucket: bucket as never,
+      selection: { prefix: Buffer.alloc(0), isExact: false },
+      ...{ since, timeoutMs: 1000, isFresh: false, isForSite: true, events: events as never },
+      turns: new ReadTurns(new ReadQueues(clock), 1000),
+    },
+  );
+  const answer = await request.answer();
+  return { answer, told };
+}
+
+test('a site is told all there is at first, then what was written here', async (t) => {
+  const first = await ask(undefined);
+  t.deepEqual(
+    first.told.map(({ key }) => String(key)),
+    Object.keys(changed),
+    'also what it brought: it may have lost that',
+  );
+  t.is(first.answer.merge, 'siblings');
+  const next = await ask(first.answer.since);
+  t.deepEqual(
+    next.told.map(({ key }) => String(key)),
+    ['written', 'both', 'deleted'],
+  );
+  const last = next.told.at(-1)?.value as Buffer;
+  t.deepEqual(
+    [...decodeObject(last).context],
+    [...(changed.deleted as MergeObject).context],
+    'a deletion says what it replaced',
+  );
+});
+
+test('a site that has followed another cluster before is told all there is', async (t) => {
+  const { told } = await ask((await ask(undefined)).answer.since, 6);
+  t.is(told.length, Object.keys(changed).length);
+});
+
+test('a token says which events it has seen', async (t) => {
+  const { answer } = await ask((await ask(undefined)).answer.since);
+  const upTo = (last: number) => {
+    const events = new EventClock();
+    events.addUpTo(ours, last);
+    return new Map([[shard, events]]);
+  };
+  t.true(hasSeen(answer.since, bucket, [shard], upTo(3)));
+  t.false(hasSeen(answer.since, bucket, [shard], upTo(4)));
+  t.false(hasSeen(answer.since, { id: 4 as BucketId }, [shard], upTo(3)), 'it is of another bucket');
+  t.false(hasSeen('no token', bucket, [shard], upTo(3)));
+});

@@ -1,0 +1,65 @@
+/** Goal: a page of a leaderless watch has a budget too. Method: copies in memory that have nothing but deleted keys. */
+import test from '#ava';
+import type { BucketId, ShardId } from '../../../../src/base/index.js';
+import type { Found } from '../../../../src/node/leaderless/index.js';
+import { WatchedCopies, type WatchedCopiesParts } from '../../../../src/node/leaderless/watching/watched-copies.js';
+import { LeaderlessRequest } from '../../../../src/node/watch/leaderless-request.js';
+import { Listener } from '../../../../src/node/watch/listeners.js';
+import { maxRecordsAPage, ReadQueues, ReadTurns } from '../../../../src/node/watch/read-turns.js';
+import { initHash } from '../../../../src/protocol/ring/index.js';
+import { pagesOf } from '../../../simulation/watch-load.js';
+import { VirtualClock } from '../../../support/virtual-clock.js';
+
+const shardId = 1 as ShardId;
+const shards = [{ shardId, seen: new Map(), isForgotten: false }];
+const deleted = { key: Buffer.from('k'), object: { entries: [], context: new Map() } };
+
+test('a backfill through deleted keys ends its page at the budget, and the next page goes on from there', async (t) => {
+  await initHash();
+  const clock = new VirtualClock();
+  const pagesRead: number[] = [];
+  const find = async ({ after }: { readonly after: Buffer | undefined }): Promise<Found> => {
+    if (after === undefined) return { keys: [], shards, last: undefined };
+    const page = Number(after.toString()) + 1;
+    pagesRead.push(page);
+    return { keys: Array(1000).fill(deleted), shards, last: page < 30 ? Buffer.from(`${page}`) : undefined };
+  };
+  const ask = (since: string | undefined) =>
+    new LeaderlessRequest(
+      {
+        ...{ clock, shardAt: () => shardId, shards: [shardId], selectionNumber: 1, listener: new Listener(clock) },
+        copies: { find, isHere: () => true, hasLost: async () => false, wallMs: () => 0 },
+      },
+      {
+        bucket: { id: 1, merging: { kind: 'siblings' } } as never,
+        selection: { prefix: Buffer.alloc(0), isExact: false },
+        ...{ since, timeoutMs: 1000, isFresh: false, events: pagesOf(10).begin() },
+        turns: new ReadTurns(new ReadQueues(clock), 1000),
+      },
+    ).answer();
+  const first = await ask(undefined);
+  t.deepEqual([first.isCaughtUp, 1000 * pagesRead.length], [false, maxRecordsAPage]);
+  t.true((await ask(first.since)).isCaughtUp);
+  t.deepEqual([pagesRead.length, pagesRead.at(-1)], [30, 30]);
+});
+
+test('a copy that leaves the node while a request waits for its turn is not read', async (t) => {
+  const key = { bucketId: 1 as BucketId, key: Buffer.from('k') };
+  const copy = {
+    copy: { clock: { base: new Map([[1, 1]]) } },
+    events: { eachKnown: (each: (actor: number, number: number, of: typeof key) => void) => each(1, 1, key) },
+    // A removed copy finds no key, or never calls back.
+    look: (_: unknown, done: (object: unknown) => void) => done(deleted.object),
+  };
+  let isHeld = true;
+  const copies = new WatchedCopies({
+    copies: { get: () => (isHeld ? copy : undefined), isComplete: () => isHeld },
+    peers: { answer: () => {}, maxBytes: 100_000 },
+    places: { nodeId: 'n1', isReplica: () => isHeld },
+  } as unknown as WatchedCopiesParts);
+  const asked = { keys: { bucketId: key.bucketId, prefix: key.key, isExact: true }, shards, after: undefined };
+  const found = await copies.find(asked, async () => {
+    isHeld = false;
+  });
+  t.deepEqual([found.keys, found.shards], [[], []]);
+});

@@ -1,0 +1,387 @@
+/**
+ * Goal: a watch request does a bounded amount of work, few run at a time, and nothing goes on for long after the watchers have left.
+ * Method: the watches of one node over one shard in memory that counts what is read, on a virtual clock.
+ */
+import test from '#ava';
+import { type BucketId, newestFeatureLevel, nodeId, RingraftError, type ShardId } from '../../../../src/base/index.js';
+import type { ScanOptions } from '../../../../src/client/direct/index.js';
+import { Audience, Audiences } from '../../../../src/node/watch/audiences.js';
+import { Watches } from '../../../../src/node/watch/index.js';
+import { maxRecordsAPage, ReadQueues, ReadTurns, readLimits } from '../../../../src/node/watch/read-turns.js';
+import { maxKeptBytes, SharedValues } from '../../../../src/node/watch/shared-values.js';
+import { joinedTokens } from '../../../../src/node/watch/token.js';
+import { initHash } from '../../../../src/protocol/ring/index.js';
+import {
+  type ChangesAnswer,
+  type ChangesRequest,
+  KeyChange,
+  wholeBucket,
+} from '../../../../src/protocol/wire/index.js';
+import { pagesOf } from '../../../simulation/watch-load.js';
+import { LocalBus } from '../../../support/local-bus.js';
+import { VirtualClock } from '../../../support/virtual-clock.js';
+import { unsplit } from './layouts.js';
+
+const node = nodeId('n1');
+const bucket = wholeBucket({ id: 1 as BucketId, name: 'default' });
+const small = Buffer.from('v');
+const nameOf = (at: number): string => `k${String(at).padStart(6, '0')}`;
+
+type Stored = { readonly value: Buffer; readonly revision: number; readonly expiresAtMs: number };
+
+class Node {
+  readonly clock = new VirtualClock();
+  /** In the order of the keys. */
+  readonly keys = new Map<string, Stored>();
+  readonly removals: { readonly key: string; readonly revision: number }[] = [];
+  readonly counts = { records: 0, valueBytes: 0, scans: 0, scanning: 0, maxScanning: 0 };
+  readonly limits = { watchReadsRefused: 0, watchPagesCut: 0 };
+  revision = 0;
+  scanMs = 0;
+  isBusy = false;
+  hasLeader = true;
+  /** The leader remembers every put, and sends so many at a time without saying that there are more, as release 0.2 does. */
+  oldLeaderSends = 0;
+  /** What it remembers, if that is more than the last put of each key. */
+  log: (readonly [string, Stored])[] | undefined;
+  watches = this.restart();
+
+  put(key: string, value = small, expiresAtMs = 0): void {
+    this.keys.set(key, { value, revision: ++this.revision, expiresAtMs });
+  }
+
+  /** A node that remembers no change. */
+  restart(): Watches {
+    this.watches?.stop();
+    const { clock } = this;
+    this.watches = new Watches({
+      ...{ bus: new LocalBus(clock), clock, cluster: 'test', nodeId: node },
+      own: { ask: (request, done) => this.ask(request, done), countLimit: (name) => void this.limits[name]++ },
+      map: {
+        ...{ level: newestFeatureLevel, ...unsplit([1] as ShardId[]), isRemoved: () => false, follows: () => false },
+        ...{ leaderOf: () => node, replicasOf: () => [node], followLeaders: () => {} },
+      },
+      client: { getMany: async (_, keys) => keys.map((key) => this.get(String(key))), scan: (_, of) => this.scan(of) },
+    });
+    return this.watches;
+  }
+
+  private get(key: string) {
+    const found = this.keys.get(key);
+    this.counts.valueBytes += found?.value.length ?? 0;
+    const isLive = found !== undefined && found.expiresAtMs === 0;
+    const result = isLive ? ({ ...found, consistency: 'linearizable', maybeStale: false } as const) : undefined;
+    return { ok: true, result } as const;
+  }
+
+  private async *scan({ prefix, gte, lt, limit = Number.POSITIVE_INFINITY, timeoutMs = 0 }: ScanOptions = {}) {
+    const { counts } = this;
+    counts.scans++;
+    counts.maxScanning = Math.max(counts.maxScanning, ++counts.scanning);
+    if (this.scanMs > 0) await new Promise<void>((resolve) => this.clock.after(this.scanMs, resolve));
+    counts.scanning--;
+    if (this.scanMs > timeoutMs) throw new RingraftError('TIMEOUT', 'no page in time');
+    if (this.isBusy) throw new RingraftError('BUSY', 'too many scans');
+    const [start, from, to] = [prefix ?? '', gte ?? '', lt ?? '~'].map(String) as [string, string, string];
+    let left = limit;
+    for (const [key, stored] of this.keys) {
+      if (!key.startsWith(start) || key < from || key >= to) continue;
+      if (left-- === 0) return;
+      counts.records++;
+      yield { key: Buffer.from(key), ...stored };
+    }
+  }
+
+  private ask({ since: [since = 0], removals, waitMs }: ChangesRequest, done: (answer: ChangesAnswer) => void): void {
+    if (!this.hasLeader) {
+      done({ shards: [], notLed: [1], leaders: [''] });
+      return;
+    }
+    if (this.oldLeaderSends > 0 && since > 0 && since <= this.revision) {
+      done({ shards: [this.putsFrom(since)], notLed: [], leaders: [] });
+      return;
+    }
+    const page = removals ? this.removals.filter(({ revision }) => revision >= since).slice(0, 1000) : [];
+    this.counts.records += page.length;
+    const changes = page.map(({ key, revision }) => ({
+      ...{ key: Buffer.from(key), revision, kind: KeyChange.Delete, bucketId: 1 },
+      ...{ value: Buffer.alloc(0), lacksValue: false, expiresAtMs: 0 },
+    }));
+    const revision = page[999]?.revision ?? this.revision;
+    const isForgotten = !removals && since > 0 && since <= revision;
+    const answer = (): void =>
+      done({ shards: [{ shard: 1, revision, isForgotten, changes }], notLed: [], leaders: [] });
+    if (waitMs === 0) answer();
+    else this.clock.after(waitMs, answer);
+  }
+
+  private putsFrom(since: number) {
+    const changes = [...(this.log ?? this.keys)]
+      .filter(([, { revision }]) => revision >= since)
+      .slice(0, this.oldLeaderSends)
+      .map(([key, put]) => ({ ...put, key: Buffer.from(key), kind: KeyChange.Put, bucketId: 1, lacksValue: false }));
+    this.counts.records += changes.length;
+    return { shard: 1, revision: changes.at(-1)?.revision ?? this.revision, isForgotten: false, changes };
+  }
+
+  request(
+    since?: string,
+    prefix = '',
+    { isExact = false, timeoutMs = 120_000, events = 1000, isFromNow = false, isFresh = false } = {},
+  ) {
+    const selection = { prefix: Buffer.from(prefix), isExact };
+    return this.watches.answer({
+      bucket,
+      selection,
+      since,
+      timeoutMs,
+      isFresh,
+      isFromNow,
+      pages: pagesOf(events),
+    });
+  }
+
+  /** All pages up to `caughtUp`, and the most that one of them has read. */
+  async catchUp(from?: string, prefix = '', options = {}) {
+    const found = { since: from, events: [] as string[], records: 0, valueBytes: 0 };
+    for (let isCaughtUp = false; !isCaughtUp; ) {
+      Object.assign(this.counts, { records: 0, valueBytes: 0 });
+      const page = await this.clock.until(this.request(found.since, prefix, options));
+      ({ since: found.since, isCaughtUp } = page);
+      found.events.push(...page.events.map(({ op, key }) => `${op} ${key}`));
+      found.records = Math.max(found.records, this.counts.records);
+      found.valueBytes = Math.max(found.valueBytes, this.counts.valueBytes);
+    }
+    return found;
+  }
+
+  /** The token of a watcher that has everything there is now. */
+  async token(prefix = '', options = {}): Promise<string | undefined> {
+    const { since } = await this.catchUp(undefined, prefix, { events: 1_000_000, ...options });
+    return since;
+  }
+}
+
+test.before(() => initHash());
+
+const codeOf = (request: Promise<unknown>): Promise<string> =>
+  request.then(
+    () => 'ok',
+    ({ code }: RingraftError) => code,
+  );
+
+test('catching up through keys that have not changed takes pages of bounded work, and misses no change', async (t) => {
+  const node = new Node();
+  for (let at = 0; at < 45_000; at++) node.put(nameOf(at));
+  const since = await node.token();
+  const changed = [0, 4999, 5000, 19_999, 20_000, 44_999].map(nameOf);
+  for (const key of changed) node.put(key);
+  node.restart();
+  const { events, records } = await node.catchUp(since);
+  t.deepEqual(
+    events,
+    changed.map((key) => `put ${key}`),
+  );
+  t.true(records <= maxRecordsAPage + 5000, `${records} keys for one page`);
+  t.true(node.limits.watchPagesCut >= 2);
+});
+
+test('so does catching up through removals of other keys', async (t) => {
+  const node = new Node();
+  node.put('mine');
+  const since = await node.token('mine');
+  for (let at = 0; at < 45_000; at++)
+    node.removals.push({ key: at === 20_000 ? 'mine' : 'x', revision: ++node.revision });
+  node.keys.clear();
+  node.restart();
+  const { events, records } = await node.catchUp(since, 'mine');
+  t.deepEqual(events, ['del mine']);
+  t.is(records, maxRecordsAPage);
+});
+
+test('catching up reads hardly more large values than its page has room for', async (t) => {
+  const node = new Node();
+  const large = Buffer.alloc(400_000);
+  node.put('first');
+  const since = await node.token();
+  for (let at = 0; at < 100; at++) node.put(nameOf(at), large);
+  node.restart();
+  const { events, valueBytes } = await node.catchUp(since, '', { events: 2 });
+  t.is(events.length, 100);
+  t.is(valueBytes, 3 * large.length);
+});
+
+test('more expired keys than fit into a page are each reported once, also to the watcher of one key', async (t) => {
+  const node = new Node();
+  for (let at = 0; at < 10; at++) node.put(nameOf(at));
+  const one = { isExact: true };
+  const tokens = [await node.token(), await node.token(nameOf(3), one)];
+  for (let at = 0; at < 10; at++) node.put(nameOf(at), small, 1);
+  node.restart();
+  t.is((await node.catchUp(tokens[0], '', { events: 3 })).events.length, 10);
+  t.deepEqual((await node.catchUp(tokens[1], nameOf(3), one)).events, [`expire ${nameOf(3)}`]);
+});
+
+test('a watch of updates only reads no key, and misses no later change', async (t) => {
+  const node = new Node();
+  node.put('a');
+  await node.token();
+  node.put('b');
+  const { since, events, records } = await node.catchUp(undefined, '', { isFromNow: true });
+  t.deepEqual([events, records], [[], 0]);
+  node.put('c');
+  node.restart();
+  t.deepEqual((await node.catchUp(since)).events, ['put c']);
+});
+
+test('of 2,000 backfills few run at a time, the rest get BUSY, and one key is served meanwhile', async (t) => {
+  const node = new Node();
+  node.put('a');
+  node.scanMs = 50;
+  const codes = Promise.all(Array.from({ length: 2000 }, () => codeOf(node.request())));
+  await node.clock.advance(100);
+  const askedMs = node.clock.nowMs();
+  t.true((await node.clock.until(node.request(undefined, 'a', { isExact: true }))).isCaughtUp);
+  t.is(node.clock.nowMs(), askedMs);
+  const all = await node.clock.until(codes);
+  t.true(node.clock.nowMs() - askedMs < 3100);
+  t.deepEqual(new Set(all), new Set(['ok', 'BUSY']));
+  t.is(node.counts.maxScanning, readLimits.backfills.maxRunning);
+  t.is(node.counts.scans + node.limits.watchReadsRefused, 2000);
+});
+
+test('no further page is made while the previous ones wait to be sent', async (t) => {
+  const node = new Node();
+  node.put('a');
+  const sent: (() => void)[] = [];
+  const asker = { answer: () => new Promise<void>((resolve) => sent.push(resolve)), fail: () => {} };
+  const selection = { prefix: Buffer.alloc(0), isExact: false };
+  const question = { bucket, selection, since: undefined, timeoutMs: 9000, isFresh: false, pages: pagesOf(9) };
+  for (let at = 0; at < 20; at++) node.watches.ask(question, asker);
+  await node.clock.advance(100);
+  t.is(node.counts.scans, readLimits.backfills.maxRunning);
+  sent[0]?.();
+  await node.clock.advance(100);
+  t.is(node.counts.scans, readLimits.backfills.maxRunning + 1);
+});
+
+test('a backfill whose time-out passes in the queue reads nothing', async (t) => {
+  const node = new Node();
+  node.scanMs = 1000;
+  const running = Array.from({ length: readLimits.backfills.maxRunning }, () => node.request());
+  t.is(await node.clock.until(codeOf(node.request(undefined, '', { timeoutMs: 300 }))), 'BUSY');
+  await node.clock.until(Promise.all(running));
+  t.is(node.counts.scans, running.length);
+});
+
+test('a backfill whose scan is refused is not repeated for a watcher that may have left', async (t) => {
+  const node = new Node();
+  node.isBusy = true;
+  t.is(await node.clock.until(codeOf(node.request())), 'BUSY');
+  await node.clock.advance(10_000);
+  t.is(node.counts.scans, 1);
+});
+
+test('backfills that are given up while a shard has no leader do not scan outside their turns', async (t) => {
+  const node = new Node();
+  for (const key of 'ab') node.put(key);
+  const { since } = await node.clock.until(node.request(undefined, '', { events: 1 }));
+  Object.assign(node, { hasLeader: false, scanMs: 700 });
+  await node.clock.advance(5000);
+  const pages = await node.clock.until(Promise.all(Array.from({ length: 100 }, () => node.request(since))));
+  t.true(pages.every(({ lacksLeader }) => lacksLeader));
+  await node.clock.advance(5000);
+  t.is(node.counts.maxScanning, readLimits.backfills.maxRunning);
+  t.is(node.counts.scans, 1 + readLimits.backfills.maxRunning);
+  Object.assign(node, { hasLeader: true, scanMs: 0 });
+  t.deepEqual((await node.catchUp(since)).events, ['put b']);
+});
+
+test('a backfill that begins just before its time-out has time for a page', async (t) => {
+  const node = new Node();
+  node.put('a');
+  node.scanMs = 50;
+  t.is((await node.clock.until(node.request(undefined, '', { timeoutMs: 10 }))).events.length, 1);
+});
+
+test('a node that stops refuses the backfills that wait for a turn', async (t) => {
+  const node = new Node();
+  node.scanMs = 50;
+  const codes = Promise.all(Array.from({ length: 100 }, () => codeOf(node.request())));
+  await node.clock.advance(10);
+  node.watches.stop();
+  await node.clock.until(codes);
+  t.is(node.counts.scans, readLimits.backfills.maxRunning);
+});
+
+test('a request that is admitted twice gives both turns back', async (t) => {
+  const queues = new ReadQueues(new VirtualClock());
+  const turns = new ReadTurns(queues, 1000);
+  await Promise.all([turns.take('backfills'), turns.take('backfills')]);
+  turns.release();
+  t.is(queues.running('backfills'), 0);
+});
+
+test('a watcher is not caught up by a response that a leader of release 0.2 has cut short', async (t) => {
+  const node = new Node();
+  node.put('a');
+  const since = await node.token();
+  for (const key of 'bcd') node.put(key);
+  node.oldLeaderSends = 2;
+  node.restart();
+  t.deepEqual((await node.catchUp(since)).events, ['put b', 'put c', 'put d']);
+});
+
+test('a page of a lagging watcher costs the same however far the watcher has to get', async (t) => {
+  const node = new Node();
+  node.put('a');
+  const since = await node.token();
+  for (let at = 0; at < 2000; at++) node.put(nameOf(at));
+  node.oldLeaderSends = 100;
+  node.restart();
+  const { events, records } = await node.catchUp(since, '', { events: 70, isFresh: true });
+  t.deepEqual(
+    events,
+    Array.from({ length: 2000 }, (_, at) => `put ${nameOf(at)}`),
+  );
+  t.is(records, 100);
+});
+
+test('a joined token gets no change that is older than one that was sent, in any of its pages', async (t) => {
+  const node = new Node();
+  node.put('a');
+  const first = (await node.token()) as string;
+  for (const key of 'bcde') node.put(key);
+  const log = [...node.keys];
+  node.put('d');
+  const told = (await node.token()) as string;
+  // The leader has both changes of d.
+  node.log = [...log, ['d', node.keys.get('d') as Stored]];
+  node.oldLeaderSends = 1;
+  node.restart();
+  const { events } = await node.catchUp(joinedTokens(first, told), '', { events: 1 });
+  t.deepEqual(events, ['put b', 'put c', 'put e', 'put d']);
+});
+
+test('values that were read for watchers are shared, and kept within a bound', async (t) => {
+  const values = new SharedValues(new VirtualClock());
+  const value = Buffer.alloc(maxKeptBytes / 4);
+  const reads: string[] = [];
+  const read = (name: string) => values.read(name, async () => ({ value, revision: reads.push(name), expiresAtMs: 0 }));
+  for (const name of 'aabcddba') await read(name);
+  t.is(reads.join(''), 'abcda');
+});
+
+test('a watcher joins the others of its key without copying them', (t) => {
+  const clock = new VirtualClock();
+  const lists = new Set<unknown>();
+  const audiences = new Audiences({ clock, onWoken: () => {} });
+  const { waiting } = audiences as unknown as { waiting: { all: ReadonlySet<Audience> } };
+  const pages = pagesOf(1);
+  const asker = { answer: () => {}, fail: () => {} };
+  for (let at = 0; at < 100; at++) {
+    audiences.add(new Audience({ prefix: small, isExact: true }, pages, [{ endsMs: 1000, asker }]));
+    for (const { waiters } of waiting.all) lists.add(waiters);
+  }
+  t.deepEqual([audiences.size, lists.size], [100, 1]);
+});

@@ -1,0 +1,277 @@
+/**
+ * Goal: a node says `diverged` only on the word of a confirmed leader or of the manager, and then promptly. Tokens stay small, and can be joined.
+ * Method: the watches of a node over one shard in memory, whose history and whose lag the test controls.
+ */
+import test from '#ava';
+import { type BucketId, newestFeatureLevel, nodeId, type ShardId, seededRandom } from '../../../../src/base/index.js';
+import { drawIdentities } from '../../../../src/node/cluster/identities.js';
+import { applyChange } from '../../../../src/node/cluster/map-changes.js';
+import { SpanOpener } from '../../../../src/node/multiraft/groups/span-opener.js';
+import { joinedTokens, Watches } from '../../../../src/node/watch/index.js';
+import { claimsOf, decodePlace, encodePlace, type Place } from '../../../../src/node/watch/token.js';
+import {
+  type ChangesAnswer,
+  type ChangesRequest,
+  type ClusterMap,
+  decodeCommandBatch,
+  encodeCommandBatch,
+  FailoverLog,
+  type MapBucket,
+  managerSubject,
+  maxRemovedIdentities,
+  maxSpans,
+} from '../../../../src/protocol/wire/index.js';
+import type { Raft } from '../../../../src/raft/index.js';
+import { pagesOf } from '../../../simulation/watch-load.js';
+import { LocalBus } from '../../../support/local-bus.js';
+import { aBucket, aClusterMap, aMapShard, withIdentities } from '../../../support/maps.js';
+import { VirtualClock } from '../../../support/virtual-clock.js';
+import { unsplit } from './layouts.js';
+
+const node = nodeId('n1');
+const shard = aMapShard({ id: 1 as ShardId, arcStart: 0, arcEnd: 2 ** 32 }, [node]);
+const founded = withIdentities(aClusterMap([node], [shard], { level: newestFeatureLevel }));
+
+/** The map after the manager has changed these buckets. */
+function changed(map: ClusterMap, ...buckets: MapBucket[]): ClusterMap {
+  const change = { epoch: map.epoch + 1, atMs: 0, kind: 'bucketChanged', summary: '', buckets } as const;
+  const identities = drawIdentities(applyChange(map, change), seededRandom(1000 + map.epoch));
+  return applyChange(map, { ...change, ...(identities && { identities }) });
+}
+
+const madeAgain = (map: ClusterMap): ClusterMap => {
+  const bucket = map.buckets[0] as MapBucket;
+  return changed(map, { ...bucket, isRemoved: true }, aBucket({ id: (bucket.id + 1) as BucketId }));
+};
+
+type History = { readonly revision: number; readonly log: FailoverLog };
+
+/** After one more leadership, which has written so often to other buckets. */
+const led = ({ revision, log }: History, number: number, writes: number): History => ({
+  revision: revision + writes,
+  log: log.opened(number, revision),
+});
+const first = led({ revision: 0, log: FailoverLog.initial }, 11, 10);
+
+class Cluster {
+  readonly clock = new VirtualClock();
+  private readonly bus = new LocalBus(this.clock);
+  history = first;
+  /** What a leader says that is not confirmed; undefined: the same. */
+  unconfirmed: History | undefined;
+  canConfirm = true;
+  /** The manager's; undefined: it does not answer. */
+  managed: ClusterMap | undefined = founded;
+  readonly resets: string[] = [];
+
+  constructor() {
+    this.bus.subscribe('client', managerSubject('test'), ({ replyTo }) => {
+      if (this.managed === undefined) return;
+      this.bus.publish('client', replyTo as string, Buffer.from(JSON.stringify({ map: this.managed })));
+    });
+  }
+
+  private tell(
+    { since, isFresh, waitMs, failoverNumbers }: ChangesRequest,
+    done: (answer: ChangesAnswer) => void,
+  ): void {
+    this.clock.after(since[0] === 0 ? 1 : waitMs + 1, () => {
+      if (isFresh && !this.canConfirm) return done({ shards: [], notLed: [1], leaders: [''] });
+      const { revision, log } = isFresh ? this.history : (this.unconfirmed ?? this.history);
+      const lacking = log.numberAt(revision) === failoverNumbers?.[0] ? {} : { failoverLog: log.bytes };
+      done({ shards: [{ shard: 1, revision, isForgotten: false, changes: [], ...lacking }], notLed: [], leaders: [] });
+    });
+  }
+
+  /** Starts a node that has this map, and gives what asks it. */
+  start(current = founded) {
+    const { bus, clock } = this;
+    const watches = new Watches({
+      ...{ bus, clock, cluster: 'test', nodeId: node },
+      own: { ask: (request, done) => this.tell(request, done), countResets: (reason) => this.resets.push(reason) },
+      map: {
+        ...{ current, level: newestFeatureLevel, ...unsplit([shard.id]), isRemoved: () => false, follows: () => false },
+        ...{ leaderOf: () => node, replicasOf: () => [node], followLeaders: () => {} },
+      },
+      client: { getMany: async () => [], scan: async function* () {} },
+    });
+    return (since?: string, hasLineage = true, limits: { readonly maxTokenLength?: number } = {}) => {
+      const asked = { bucket: current.buckets[0] as MapBucket, selection: { prefix: Buffer.alloc(0), isExact: false } };
+      return clock.until(
+        watches.answer({
+          ...asked,
+          since,
+          timeoutMs: 3000,
+          isFresh: false,
+          pages: { ...pagesOf(9, hasLineage), ...limits },
+        }),
+      );
+    };
+  }
+}
+
+test('a node whose leader lags asks a confirmed one, and resets nothing', async (t) => {
+  const cluster = new Cluster();
+  cluster.history = led(first, 22, 5);
+  const { since } = await cluster.start()();
+  cluster.unconfirmed = first;
+  cluster.canConfirm = false;
+  const lagging = cluster.start();
+  const unsure = await lagging(since).catch(() => undefined);
+  t.false(unsure?.isReset === true || unsure?.isCaughtUp === true);
+  cluster.canConfirm = true;
+  t.like(await lagging(since), { isReset: false, isCaughtUp: true, since });
+});
+
+test('a token that is ahead of a rolled-back shard is diverged before its request times out', async (t) => {
+  const cluster = new Cluster();
+  const { since } = await cluster.start()();
+  cluster.history = { ...first, revision: 4 };
+  const askedMs = cluster.clock.nowMs();
+  t.like(await cluster.start()(since), { isReset: true, resetReason: 'diverged', isCaughtUp: true });
+  t.true(cluster.clock.nowMs() - askedMs < 1500);
+  t.deepEqual(cluster.resets, ['diverged']);
+});
+
+for (const writes of [0, 6, 20]) {
+  test(`a node that stays up while a shard is rolled back and takes ${writes} writes notices it`, async (t) => {
+    const cluster = new Cluster();
+    const ask = cluster.start();
+    const { since } = await ask();
+    cluster.history = led({ ...first, revision: 4 }, 22, writes);
+    const waited = await ask(since);
+    t.like(waited, { isReset: false, isCaughtUp: false });
+    t.like(await ask(waited.since), { isReset: true, resetReason: 'diverged' });
+  });
+}
+
+test('leaders that write nothing cost no span; a token older than all spans cannot be proven, and is diverged', async (t) => {
+  const cluster = new Cluster();
+  const { since } = await cluster.start()();
+  const elect = (count: number, writes: number): void => {
+    for (let n = 0; n < count; n++) cluster.history = led(cluster.history, 100 + n, writes);
+  };
+  elect(1000, 0);
+  t.false((await cluster.start()(since)).isReset);
+  elect(maxSpans - 1, 1);
+  t.false((await cluster.start()(since)).isReset);
+  elect(1, 1);
+  t.like(await cluster.start()(since), { isReset: true, resetReason: 'diverged' });
+  t.is(cluster.history.log.bytes.length, 10 * maxSpans);
+});
+
+test('a watcher of an idle bucket outlasts any number of leaders that write to other buckets', async (t) => {
+  const cluster = new Cluster();
+  const ask = cluster.start();
+  let { since } = await ask();
+  for (let round = 0; round < 4; round++) {
+    for (let n = 0; n < maxSpans / 2; n++) cluster.history = led(cluster.history, 100 + round * maxSpans + n, 1);
+    const answer = await ask(since);
+    t.like(answer, { isReset: false, isCaughtUp: true });
+    ({ since } = answer);
+  }
+  t.false((await cluster.start()(since)).isReset);
+});
+
+test('a token of release 0.2 goes on and gains its lineage; one of another history is not judged', async (t) => {
+  const cluster = new Cluster();
+  const { since } = await cluster.start()(undefined, false);
+  t.is(Buffer.from(since, 'base64url')[0], 1);
+  cluster.history = led({ ...first, revision: 4 }, 22, 6);
+  const answer = await cluster.start()(since);
+  t.false(answer.isReset);
+  t.deepEqual(claimsOf(decodePlace(answer.since) as Place), [{ revision: 10, number: 22 }]);
+});
+
+for (const hasLineage of [true, false]) {
+  test(`a node that does not know the bucket of a token asks the manager (lineage: ${hasLineage})`, async (t) => {
+    const cluster = new Cluster();
+    const newer = madeAgain(founded);
+    const { since } = await cluster.start(newer)(undefined, hasLineage);
+    const behind = cluster.start();
+    cluster.managed = newer;
+    await t.throwsAsync(behind(since), { code: 'BUSY' });
+    cluster.managed = undefined;
+    await t.throwsAsync(behind(since), { code: 'NO_LEADER' });
+    // The map was rolled back.
+    cluster.managed = founded;
+    t.like(await behind(since), { isReset: true, resetReason: 'diverged' });
+  });
+}
+
+test('a removed bucket is replaced as long as the map has a record of it', async (t) => {
+  const cluster = new Cluster();
+  const { since } = await cluster.start()();
+  let map = founded;
+  for (let n = 0; n < maxRemovedIdentities; n++) map = madeAgain(map);
+  t.is((await cluster.start(map)(since)).resetReason, 'replaced');
+  cluster.managed = madeAgain(map);
+  t.is(cluster.managed.lineage?.removed.length, maxRemovedIdentities);
+  t.is((await cluster.start(cluster.managed)(since)).resetReason, 'diverged');
+});
+
+test('a token that is too long for a header names no history, and still goes on', async (t) => {
+  const ask = new Cluster().start();
+  const { since } = await ask();
+  t.is((await ask(undefined, true, { maxTokenLength: since.length })).since, since);
+  const short = (await ask(undefined, true, { maxTokenLength: since.length - 1 })).since;
+  t.true(short.length < since.length);
+  t.like(await ask(short), { isReset: false, since });
+});
+
+const identity = { cluster: 'c'.repeat(16), bucket: 'b'.repeat(16) };
+const placeAt = (since: readonly number[], numbers: readonly number[]): Place => ({
+  ...{ bucketId: 1, selection: 2 ** 31, isTold: true, ahead: undefined, reading: undefined },
+  ...{ since, identity, numbers },
+});
+
+test('joined tokens claim the greater revision of each shard, under its own number', (t) => {
+  const reading = { targets: [9, 3, 8], removals: undefined, last: undefined };
+  const joined = joinedTokens(
+    encodePlace(placeAt([5, 7, 1], [1, 2, 3])),
+    encodePlace({ ...placeAt([6, 3, 1], [4, 5, 6]), reading }),
+  );
+  const place = decodePlace(joined) as Place;
+  t.like(place, { since: [5, 7, 1], identity });
+  t.deepEqual(claimsOf(place), [
+    { revision: 9, number: 4 },
+    { revision: 7, number: 2 },
+    { revision: 8, number: 6 },
+  ]);
+});
+
+test('tokens have the lengths that the manual gives', (t) => {
+  const lengthsFor = (shards: number): readonly number[] => {
+    const all = (value: number): number[] => Array.from({ length: shards }, () => value);
+    const place = placeAt(all(1_000_000), all(2 ** 32 - 1));
+    const reading = { targets: place.since, removals: undefined, last: Buffer.alloc(20) };
+    return [place, { ...place, since: all(0), reading }].map((one) => encodePlace(one).length);
+  };
+  t.deepEqual(
+    [lengthsFor(12), lengthsFor(512)],
+    [
+      [148, 195],
+      [4816, 5530],
+    ],
+  );
+});
+
+test('only the first accepted entry of a term, or after a lost connection, has a number, and none below level 15', (t) => {
+  const opener = new SpanOpener({ random: seededRandom(1), clock: { wallMs: () => 5 } });
+  const data = encodeCommandBatch({ timeStampMs: 1, featureLevel: 15, sessions: [], commands: [] });
+  const numberIn = (currentTerm: number, level = 15, isBusy = false): number | undefined => {
+    let proposed = data;
+    const propose = (bytes: Buffer) => {
+      proposed = bytes;
+      return isBusy ? 'busy' : { index: 1, term: currentTerm };
+    };
+    opener.propose({ currentTerm, propose } as unknown as Raft, data, level);
+    return decodeCommandBatch(proposed).failoverNumber;
+  };
+  t.is(numberIn(1, 14), undefined);
+  const numbers = [numberIn(1, 15, true), numberIn(1)];
+  t.is(numberIn(1), undefined);
+  opener.onConnectionLost();
+  numbers.push(numberIn(1), numberIn(2));
+  t.is(new Set(numbers.filter((number) => number !== undefined)).size, 4);
+});

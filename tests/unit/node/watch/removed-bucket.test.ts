@@ -1,0 +1,34 @@
+/** Whoever asks about a bucket that was removed a moment ago may have looked it up by an older map. He is told at once, and does not wait. */
+import test from '#ava';
+import { type BucketId, newestFeatureLevel, nodeId, type ShardId } from '../../../../src/base/index.js';
+import { type Pages, Watches } from '../../../../src/node/watch/index.js';
+import { type MergeKind, wholeBucket } from '../../../../src/protocol/wire/index.js';
+import { LocalBus } from '../../../support/local-bus.js';
+import { VirtualClock } from '../../../support/virtual-clock.js';
+import { unsplit } from './layouts.js';
+
+const clock = new VirtualClock();
+const node = nodeId('n1');
+const watches = new Watches({
+  ...{ bus: new LocalBus(clock), clock, cluster: 'test', nodeId: node },
+  own: { ask: () => {} },
+  map: {
+    ...{ level: newestFeatureLevel, ...unsplit([1 as ShardId]) },
+    ...{ isRemoved: ({ id }) => id === 7, follows: () => false },
+    ...{ leaderOf: () => node, replicasOf: () => [node], followLeaders: () => {} },
+  },
+  client: { getMany: async () => [], scan: async function* () {} },
+});
+const pages: Pages<unknown> = {
+  begin: () => ({ count: 0, add: () => true, clear: () => {}, finish: (answer) => answer }),
+};
+const merging = { kind: 'siblings' as MergeKind, writeQuorum: 1, readQuorum: 1, isStrict: false, since: 1 };
+
+for (const [kind, more] of Object.entries({ 'with leaders': {}, leaderless: { merging } })) {
+  test(`a removed bucket is not watched: ${kind}`, async (t) => {
+    const bucket = wholeBucket({ id: 7 as BucketId, name: 'passing', ...more });
+    const selection = { prefix: Buffer.alloc(0), isExact: false };
+    const asked = { bucket, selection, pages, since: undefined, timeoutMs: 300_000, isFresh: false };
+    await t.throwsAsync(watches.answer(asked), { message: 'bucket passing was removed' });
+  });
+}

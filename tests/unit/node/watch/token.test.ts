@@ -1,0 +1,76 @@
+/** What a watcher carries from one node to the next comes back whole; anything else is refused with a word about it. */
+import test from '#ava';
+import { decodePlace, encodePlace, type Place, selectionOf } from '../../../../src/node/watch/token.js';
+import { fc } from '../../../support/fast-check.js';
+
+const revision = fc.oneof(fc.nat(1000), fc.integer({ min: 0, max: 2 ** 48 }));
+
+const place = fc.nat(70).chain((shards) => {
+  const revisions = fc.array(revision, { minLength: shards, maxLength: shards });
+  const reading = fc.record({
+    targets: revisions,
+    removals: fc.option(fc.record({ shard: fc.nat(70), revision }), { nil: undefined }),
+    last: fc.option(
+      fc.uint8Array({ maxLength: 40 }).map((bytes) => Buffer.from(bytes)),
+      { nil: undefined },
+    ),
+  });
+  return fc.record({
+    bucketId: fc.nat(65_535),
+    selection: fc.nat(2 ** 31 - 1),
+    since: revisions,
+    ahead: fc.option(fc.array(fc.nat(100), { minLength: shards, maxLength: shards }), { nil: undefined }),
+    isTold: fc.boolean(),
+    reading: fc.option(reading, { nil: undefined }),
+  });
+});
+
+/** In one order of fields. */
+const shown = (one: Place | undefined): string =>
+  JSON.stringify([one?.bucketId, one?.selection, one?.since, one?.ahead, one?.isTold, one?.reading?.targets]) +
+  JSON.stringify([one?.reading?.removals?.shard, one?.reading?.removals?.revision, one?.reading?.last]);
+
+test('a place is read as it was written', (t) => {
+  t.notThrows(() =>
+    fc.assert(
+      fc.property(place, ({ ahead, ...rest }) => {
+        const whole: Place = { ...rest, ahead: ahead?.map((more, at) => (rest.since[at] as number) + more) };
+        const text = encodePlace(whole);
+        if (!/^[\w-]+$/.test(text)) throw new Error(`${text} does not fit into a header`);
+        if (shown(decodePlace(text)) !== shown(whole)) throw new Error(JSON.stringify(whole));
+      }),
+    ),
+  );
+});
+
+test('what is no token is BAD_REQUEST, whatever it is', (t) => {
+  for (const text of ['', 'a b', 'Ä', 'AQ', 'AQEB', 'AwAA', `${encodePlace(ofNothing)}AA`]) {
+    t.throws(() => decodePlace(text), { code: 'BAD_REQUEST', message: /^"since" is no token of a watch/ }, text);
+  }
+  t.notThrows(() =>
+    fc.assert(
+      fc.property(fc.uint8Array({ maxLength: 60 }), (bytes) => {
+        try {
+          decodePlace(Buffer.from(bytes).toString('base64url'));
+        } catch (error) {
+          if ((error as { readonly code?: string }).code !== 'BAD_REQUEST') throw error;
+        }
+      }),
+      { numRuns: 2000 },
+    ),
+  );
+});
+
+const ofNothing: Place = {
+  ...{ bucketId: 1, selection: 1, since: [], ahead: undefined, isTold: true, reading: undefined },
+};
+
+test('a prefix, a key and another cluster have numbers of their own', (t) => {
+  const numbers = [
+    selectionOf('main', { prefix: Buffer.from('a'), isExact: false }),
+    selectionOf('main', { prefix: Buffer.from('a'), isExact: true }),
+    selectionOf('other', { prefix: Buffer.from('a'), isExact: false }),
+    selectionOf('main', { prefix: Buffer.from('b'), isExact: false }),
+  ];
+  t.is(new Set(numbers).size, 4);
+});

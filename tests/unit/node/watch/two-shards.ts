@@ -1,0 +1,139 @@
+/** The watches of one node over two shards in memory, whose changes and failures a test controls. */
+import { type BucketId, newestFeatureLevel, nodeId, RingraftError, type ShardId } from '../../../../src/base/index.js';
+import {
+  type EventSink,
+  type Pages,
+  type WatchAnswer,
+  type WatchEvent,
+  Watches,
+} from '../../../../src/node/watch/index.js';
+import type { WatchQuestion } from '../../../../src/node/watch/standing.js';
+import {
+  type ChangesAnswer,
+  type ChangesRequest,
+  KeyChange,
+  type ShardChange,
+  wholeBucket,
+} from '../../../../src/protocol/wire/index.js';
+import { LocalBus } from '../../../support/local-bus.js';
+import { VirtualClock } from '../../../support/virtual-clock.js';
+import { unsplit } from './layouts.js';
+
+const node = nodeId('n1');
+const bucket = wholeBucket({ id: 1 as BucketId, name: 'default' });
+export const readTimeoutMs = 5000;
+
+type Told = WatchAnswer & { readonly events: readonly WatchEvent[] };
+
+class Events implements EventSink<Told> {
+  readonly all: WatchEvent[] = [];
+
+  get count(): number {
+    return this.all.length;
+  }
+
+  add(event: WatchEvent): boolean {
+    this.all.push(event);
+    return true;
+  }
+
+  clear(): void {
+    this.all.length = 0;
+  }
+
+  finish(answer: WatchAnswer): Told {
+    return { ...answer, events: this.all };
+  }
+}
+
+const pages: Pages<Told> = { begin: () => new Events() };
+
+/** Shards that are led here, unless they are silent. Keys are named for them. */
+export class Shards {
+  readonly clock = new VirtualClock();
+  readonly silent = new Set<number>();
+  /** Nobody answers any more who asks for one of these, or did before. */
+  readonly lost = new Set<string>();
+  private readonly changes = new Map<number, ShardChange[]>([1, 2].map((shard) => [shard, []]));
+  private waiting: (() => boolean)[] = [];
+
+  readonly watches = new Watches({
+    ...{ bus: new LocalBus(this.clock), clock: this.clock, cluster: 'test', nodeId: node },
+    own: { ask: (request, done) => this.ask(request, done) },
+    map: {
+      level: newestFeatureLevel,
+      ...{ ...unsplit([1, 2] as ShardId[]), isRemoved: () => false, follows: () => false },
+      ...{ leaderOf: () => node, replicasOf: () => [node], followLeaders: () => {} },
+    },
+    client: {
+      getMany: async (_, keys) => {
+        const [key = ''] = keys.map(String);
+        const shard = Number(key.slice(0, 1));
+        const isSilent = (): boolean => this.silent.has(shard) || this.lost.has(key);
+        if (isSilent()) await new Promise<void>((resolve) => this.clock.after(readTimeoutMs, resolve));
+        if (isSilent()) return [{ ok: false, error: new RingraftError('TIMEOUT', 'no answer') }];
+        const changes = this.changes.get(shard) as ShardChange[];
+        const { kind, revision, value } = changes.findLast((change) => String(change.key) === key) as ShardChange;
+        if (kind === KeyChange.Delete) return [{ ok: true, result: undefined }];
+        return [{ ok: true, result: { value, revision, consistency: 'linearizable', maybeStale: false } }];
+      },
+      scan: async function* () {},
+    },
+  });
+
+  put(shard: number, revision: number, isLong = false, key = `${shard}`): void {
+    const value = Buffer.from(isLong ? 'long' : 'short');
+    const change = { revision, kind: KeyChange.Put, bucketId: 1, key: Buffer.from(key), value, expiresAtMs: 0 };
+    this.changes.get(shard)?.push({ ...change, lacksValue: isLong });
+    this.waiting = this.waiting.filter((isDone) => !isDone());
+  }
+
+  /** Deletes a key. Reads see that at once; the response to the pending request for changes is delayed. */
+  deleteUnannounced(shard: number, revision: number, key = `${shard}`): void {
+    const change = { revision, kind: KeyChange.Delete, bucketId: 1, key: Buffer.from(key), expiresAtMs: 0 };
+    this.changes.get(shard)?.push({ ...change, value: Buffer.alloc(0), lacksValue: false });
+  }
+
+  /** Nobody can say whether it leads. */
+  isStuck = false;
+
+  private ask({ shards, since, waitMs, isFresh }: ChangesRequest, done: (answer: ChangesAnswer) => void): void {
+    if (isFresh && this.isStuck) return;
+    const answer = (isOver: boolean): boolean => {
+      const notLed = shards.filter((shard) => this.silent.has(shard));
+      const told = shards.flatMap((shard, at) => {
+        const all = this.changes.get(shard) as ShardChange[];
+        const changes = since[at] === 0 ? [] : all.filter(({ revision }) => revision >= (since[at] as number));
+        return notLed.includes(shard)
+          ? []
+          : [{ shard, revision: all.at(-1)?.revision ?? 0, isForgotten: false, changes }];
+      });
+      const hasNews = told.some(({ changes }) => changes.length > 0) || since.includes(0) || notLed.length > 0;
+      if (!isOver && !hasNews) return false;
+      done({ shards: told, notLed, leaders: notLed.map(() => '') });
+      return true;
+    };
+    if (answer(waitMs === 0)) return;
+    let isDone = false;
+    this.waiting.push(() => {
+      isDone ||= answer(false);
+      return isDone;
+    });
+    this.clock.after(waitMs, () => {
+      isDone ||= answer(true);
+    });
+  }
+
+  /** The answer, and how long it took. */
+  async watch(
+    since: string | undefined,
+    more: Partial<Pick<WatchQuestion, 'isFresh' | 'timeoutMs' | 'isStrict'>> = {},
+  ) {
+    const startMs = this.clock.nowMs();
+    const selection = { prefix: Buffer.alloc(0), isExact: false };
+    const question = { bucket, selection, since, timeoutMs: 30_000, isFresh: false, pages, ...more };
+    const answer = await this.clock.until(this.watches.answer(question));
+    const told = answer.events.map(({ key, value, revision }) => `${key} ${value} ${revision}`);
+    return { ...answer, told, tookMs: this.clock.nowMs() - startMs };
+  }
+}

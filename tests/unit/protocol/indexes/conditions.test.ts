@@ -1,0 +1,153 @@
+/** What people and programs ask of an index, and the places in its order that this comes to. */
+import test from '#ava';
+import {
+  askedWhere,
+  type Conditions,
+  entriesOf,
+  parseCondition,
+  parseSource,
+  placesFor,
+} from '../../../../src/protocol/indexes/index.js';
+import { fc } from '../../../support/fast-check.js';
+
+type Scalar = null | boolean | number | string;
+const wholeValue = [parseSource('$')];
+const entryOf = (value: Scalar) =>
+  entriesOf(wholeValue, Buffer.from('k'), Buffer.from(JSON.stringify(value)))[0]?.[0] as Buffer;
+
+const ranks = ['null', 'false', 'true', 'number', 'string'];
+const rankOf = (value: Scalar) =>
+  ranks.indexOf(typeof value === 'number' || typeof value === 'string' ? typeof value : String(value));
+const compared = (one: Scalar, other: Scalar) => {
+  if (rankOf(one) !== rankOf(other)) return Math.sign(rankOf(one) - rankOf(other));
+  if (typeof one === 'number') return Math.sign(one - (other as number));
+  return Buffer.compare(Buffer.from(String(one)), Buffer.from(String(other)));
+};
+
+const anyText = fc.oneof(
+  fc.string(),
+  fc.string({ unit: 'binary', maxLength: 4 }),
+  fc.constantFrom('', '\u0000', '\u0000\u0001', 'a\u0000'),
+);
+const anyScalar = fc.oneof(
+  fc.constantFrom(null, true, false, 0, -0, 5e-324, -5e-324, Number.MAX_VALUE),
+  fc.double({ noNaN: true, noDefaultInfinity: true }),
+  anyText,
+);
+
+test('entries are in the order of what they stand for, and none is the beginning of another one', (t) => {
+  fc.assert(
+    fc.property(anyScalar, anyScalar, (one, other) => {
+      const [first, second] = [entryOf(one), entryOf(other)];
+      t.true(Buffer.compare(first, second) === compared(one, other));
+      if (compared(one, other) !== 0) t.false(first.equals(second.subarray(0, first.length)));
+    }),
+  );
+  t.pass();
+});
+
+test('an interval has the entries that meet its conditions, and no others', (t) => {
+  const meets: Readonly<Record<string, (value: Scalar, operand: Scalar) => boolean>> = {
+    eq: (value, operand) => compared(value, operand) === 0,
+    gt: (value, operand) => compared(value, operand) > 0,
+    gte: (value, operand) => compared(value, operand) >= 0,
+    lt: (value, operand) => compared(value, operand) < 0,
+    lte: (value, operand) => compared(value, operand) <= 0,
+  };
+  const isAlike = (one: Scalar, other: Scalar) => typeof one === typeof other && (one === null) === (other === null);
+  fc.assert(
+    fc.property(fc.constantFrom(...Object.keys(meets)), anyScalar, anyScalar, (name, operand, value) => {
+      const places = placesFor({ [name]: operand } as Conditions);
+      const entry = entryOf(value);
+      const isWithin =
+        places !== undefined && Buffer.compare(entry, places.gte) >= 0 && Buffer.compare(entry, places.lt) < 0;
+      const isMet = isAlike(value, operand) && meets[name]?.(value, operand) === true;
+      t.is(isWithin, isMet, `${JSON.stringify(value)} ${name} ${JSON.stringify(operand)}`);
+    }),
+  );
+  t.pass();
+});
+
+test('long texts are equal to themselves alone, and in the order of their first 512 bytes', (t) => {
+  const [one, other] = ['a', 'b'].map((end) => 'x'.repeat(600) + end) as [string, string];
+  t.false(entryOf(one).equals(entryOf(other)));
+  t.deepEqual(placesFor({ eq: one })?.gte, entryOf(one));
+  t.is(Buffer.compare(entryOf('x'.repeat(512)), entryOf(one)), -1);
+  t.is(Buffer.compare(entryOf(other), entryOf(`${'x'.repeat(511)}y`)), -1);
+  for (const conditions of [{ gte: one }, { prefix: one }])
+    t.throws(() => placesFor(conditions), { message: /512 bytes/ });
+});
+
+test('conditions as people write them', (t) => {
+  const written: Readonly<Record<string, Conditions>> = {
+    'f=anna@example.org': { eq: 'anna@example.org' },
+    'f=12': { eq: 12 },
+    'f="12"': { eq: '12' },
+    'f=null': { eq: null },
+    'f>=18': { gte: 18 },
+    'f<b': { lt: 'b' },
+    'f=18..30': { gte: 18, lte: 30 },
+    'f=..30': { lte: 30 },
+    'f=an*': { prefix: 'an' },
+    'f="an*"': { eq: 'an*' },
+    'f=': { eq: '' },
+    f: {},
+  };
+  for (const [text, conditions] of Object.entries(written))
+    t.deepEqual(parseCondition(text), { index: 'f', conditions }, text);
+  t.throws(() => parseCondition('=5'), { message: /no condition/ });
+});
+
+test('what programs ask is checked field by field', (t) => {
+  t.deepEqual(askedWhere({ email: 'a' }), { index: 'email', conditions: { eq: 'a' } });
+  t.deepEqual(askedWhere({ age: { gte: 18 } }), { index: 'age', conditions: { gte: 18 } });
+  t.deepEqual(askedWhere({ age: {} }), { index: 'age', conditions: {} });
+  for (const wrong of [
+    undefined,
+    null,
+    'a',
+    [],
+    {},
+    { a: 1, b: 2 },
+    { a: { ge: 1 } },
+    { a: [1] },
+    { a: { eq: {} } },
+    { a: { prefix: 1 } },
+  ]) {
+    t.throws(() => askedWhere(wrong), { name: 'RingraftError' }, JSON.stringify(wrong));
+  }
+});
+
+test('a sign of another language is understood or refused, and never taken for the beginning of a text', (t) => {
+  for (const text of ['age==30', 'age = 30', 'age == 30']) t.deepEqual(parseCondition(text), parseCondition('age=30'));
+  t.deepEqual(parseCondition('tag=<b>').conditions, { eq: '<b>' });
+  t.deepEqual(parseCondition('tag="=x"').conditions, { eq: '=x' });
+  for (const text of ['age<>18', 'age!=18', 'age=>18', 'age=<18', 'age===18', 'age>=', 'age<']) {
+    t.throws(() => parseCondition(text), { code: 'BAD_REQUEST', message: /is no condition/ }, text);
+  }
+});
+
+test('only a literal {} asks for everything', (t) => {
+  const noConditions = [undefined, new Date(), /a/, new Map(), Buffer.alloc(0), [1n], new (class {})()];
+  for (const token of [...noConditions, { eq: undefined }, { gte: undefined, lte: undefined }, { gte: new Date() }]) {
+    t.throws(() => askedWhere({ token }), { code: 'BAD_REQUEST' }, String(token));
+  }
+  t.throws(() => askedWhere({ token: undefined }), { message: /^token is asked for undefined, which is no condition/ });
+  t.deepEqual(askedWhere({ age: { gte: 18, lte: undefined } }).conditions, { gte: 18 });
+  t.deepEqual(askedWhere({ age: Object.create({ gte: 18 }) }).conditions, { gte: 18 });
+  t.deepEqual(askedWhere({ age: Object.create(null) }).conditions, {});
+});
+
+test('paths lead to values, elements of lists and parts of keys', (t) => {
+  const document = { a: { 'b c': [1, 'x', { d: true }] }, list: [{ sku: 'p' }, { sku: 'q' }, 3], none: {} };
+  const found = (on: string) =>
+    entriesOf([parseSource(on)], Buffer.from('eu.anna/9'), Buffer.from(JSON.stringify(document)))[0];
+  t.deepEqual(found("$.a['b c']"), [1, 'x'].map(entryOf));
+  t.deepEqual(found('$.a["b c"][1]'), [entryOf('x')]);
+  t.deepEqual(found('$.list[*].sku'), ['p', 'q'].map(entryOf));
+  t.deepEqual(found('key:2'), [entryOf('anna')]);
+  for (const on of ['$.none', '$.nowhere', '$.a.b', '$.list.sku', 'key:4', '$']) t.deepEqual(found(on), [], on);
+  for (const on of ['email', '$email', '$.', '$.a[', 'key:0', 'key:x', `$.${'a'.repeat(300)}`]) {
+    t.throws(() => parseSource(on), { message: /no path/ }, on);
+  }
+});

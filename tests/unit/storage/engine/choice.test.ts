@@ -1,0 +1,66 @@
+/**
+ * Goal: a state is opened with the engine that wrote it, and a new one finds an engine on every machine. Method: directories that engines
+ * wrote; a process in which the binding of RocksDB does not load, as on machines that it has no build for.
+ */
+import { execFileSync } from 'node:child_process';
+import { mkdirSync, writeFileSync } from 'node:fs';
+import { join } from 'node:path';
+import { pathToFileURL } from 'node:url';
+import test from '#ava';
+import { packageRoot } from '../../../../src/base/index.js';
+import { chooseEngine, type EngineType, engineTypes, openEngine } from '../../../../src/storage/engine/index.js';
+import { inDirectory } from '../../../support/temporary-directory.js';
+
+const engineModule = pathToFileURL(join(packageRoot(), 'dist', 'src', 'storage', 'engine', 'index.js')).href;
+
+/** What `chooseEngine` gives, or the message it throws, in a process without RocksDB. */
+function chosenWithoutRocksdb(asked: EngineType | undefined, path: string): { type?: string; lack?: string } | string {
+  const program = `import { chooseEngine } from ${JSON.stringify(engineModule)};
+    const said = await chooseEngine(${JSON.stringify(asked)}, [${JSON.stringify(path)}]).catch(({ message }) => message);
+    console.log(JSON.stringify(said));`;
+  const env = { ...process.env, ROCKSDB_PREBUILD: join(path, 'nothing') };
+  return JSON.parse(execFileSync(process.execPath, ['--input-type=module', '-e', program], { env, encoding: 'utf8' }));
+}
+
+async function written(directory: string, type: EngineType): Promise<string> {
+  const path = join(directory, type);
+  const engine = openEngine(type, path);
+  await engine.open();
+  await engine.close();
+  return path;
+}
+
+test('without a word in the configuration a state keeps the engine that wrote it, and a new one gets RocksDB', (t) =>
+  inDirectory('choice', async (directory) => {
+    t.deepEqual(await chooseEngine(undefined, [join(directory, 'new')]), { type: 'rocksdb' });
+    for (const type of engineTypes) {
+      const path = await written(directory, type);
+      t.deepEqual(await chooseEngine(undefined, [join(directory, 'new'), path]), { type });
+    }
+  }));
+
+test('where RocksDB does not load a new state gets the other engine, and says why', (t) =>
+  inDirectory('choice', async (directory) => {
+    t.like(chosenWithoutRocksdb(undefined, join(directory, 'new')), { type: 'classic-level' });
+    t.regex(JSON.stringify(chosenWithoutRocksdb(undefined, join(directory, 'new'))), /"lack":"No native build/);
+  }));
+
+test('a build of RocksDB that the system cannot load is given as the reason', (t) =>
+  inDirectory('choice', async (directory) => {
+    const builds = join(directory, 'nothing', 'prebuilds', `${process.platform}-${process.arch}`);
+    mkdirSync(builds, { recursive: true });
+    writeFileSync(join(builds, 'node.napi.node'), 'no library');
+    const chosen = chosenWithoutRocksdb(undefined, directory);
+    t.like(chosen, { type: 'classic-level' });
+    t.regex(JSON.stringify(chosen), /"lack":"[^"]*node\.napi\.node/);
+  }));
+
+test('where RocksDB does not load and has to be it, that is said and nothing else is taken', (t) =>
+  inDirectory('choice', async (directory) => {
+    const path = await written(directory, 'rocksdb');
+    t.regex(String(chosenWithoutRocksdb(undefined, path)), /was written by RocksDB, which does not load/);
+    t.regex(
+      String(chosenWithoutRocksdb('rocksdb', join(directory, 'new'))),
+      /^engine\.type is rocksdb, which does not/,
+    );
+  }));

@@ -1,0 +1,43 @@
+import test from '#ava';
+import { Deletions } from '../../../../src/storage/engine/index.js';
+
+/** As the engines do, a batch at a time. */
+function deleteKeys(deletions: Deletions, keys: readonly string[]): void {
+  deletions.add(keys.flatMap((key) => deletions.sample(Buffer.from(key)) ?? []));
+}
+
+const keysOf = (kind: string, count: number): string[] =>
+  Array.from({ length: count }, (_, i) => `${kind}${String(i).padStart(7, '0')}`);
+
+test('a sample tells how many keys were deleted, and where, however many they were', (t) => {
+  for (const count of [100, 5000, 100_000, 1_000_000]) {
+    const deletions = new Deletions();
+    deleteKeys(deletions, keysOf('k', count));
+    const samples = deletions.noted;
+    t.true(samples.length <= 2048, 'memory is bounded');
+    t.true(deletions.count > 0.8 * count && deletions.count <= count, `${deletions.count} of ${count}`);
+    const half = samples.filter(({ key }) => key.toString() < `k${String(count / 2).padStart(7, '0')}`);
+    const counted = half.reduce((sum, sample) => sum + sample.count, 0);
+    t.true(Math.abs(counted - count / 2) <= 0.2 * count, `${counted} in the first half of ${count}`);
+  }
+});
+
+test('keys of several kinds that are deleted in turns are all met', (t) => {
+  for (const kinds of [2, 3, 4, 5, 8]) {
+    const deletions = new Deletions();
+    const names = Array.from({ length: kinds }, (_, i) => String.fromCharCode(97 + i));
+    deleteKeys(
+      deletions,
+      keysOf('', 2000).flatMap((key) => names.map((name) => name + key)),
+    );
+    t.deepEqual([...new Set(deletions.noted.map(({ key }) => key.toString()[0]))], names);
+  }
+});
+
+test('what was taken is forgotten', (t) => {
+  const deletions = new Deletions();
+  deleteKeys(deletions, keysOf('k', 1000));
+  t.is(deletions.take().length, Math.floor(1000 / 17));
+  t.is(deletions.count, 0);
+  t.deepEqual(deletions.take(), []);
+});

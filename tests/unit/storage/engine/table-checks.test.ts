@@ -1,0 +1,115 @@
+/**
+ * Goal: what is wrong with an engine's files is found, and nothing is found where nothing is. Method: both engines write real
+ * files, which are then harmed.
+ */
+import { createHash } from 'node:crypto';
+import { cpSync, statSync } from 'node:fs';
+import { join } from 'node:path';
+import test from '#ava';
+import {
+  type EngineType,
+  engineTypes,
+  type KeyRange,
+  unreadableRanges,
+  wrongTables,
+} from '../../../../src/storage/engine/index.js';
+import { type Change, engineIn, writeChanges } from '../../../support/engine-calls.js';
+import { bend, exchangeTables, removeTable, tablesIn, truncateTable } from '../../../support/table-damage.js';
+import { inDirectory } from '../../../support/temporary-directory.js';
+
+/** Does not compress; of a length of its own, or of the same as the others. */
+const noise = (seed: string, bytes: number): string =>
+  createHash('shake256', { outputLength: bytes }).update(seed).digest().toString('latin1');
+
+/** A file for each letter: what was written in one life is written to one when the next begins. */
+async function fill(type: EngineType, path: string, letters: string, bytesOf: (at: number) => number): Promise<void> {
+  for (const letter of letters) {
+    const changes = Array.from({ length: 200 }, (_, at): Change => {
+      const key = `d${letter}' .. '\\x41${String(at).padStart(3, '0')}\n`;
+      return [key, noise(`${letter}${at}`, bytesOf(at))];
+    });
+    await engineIn(type, path, (engine) => writeChanges(engine, changes));
+  }
+  await engineIn(type, path, async () => {});
+}
+
+/** Where two of the sizes are the same, so that size does not tell the files apart. */
+function sameTwice(sizes: readonly number[]): readonly [number, number] {
+  const one = sizes.findIndex((size, at) => sizes.indexOf(size, at + 1) > at);
+  if (one < 0) throw new Error(`no two files of one size: ${sizes.join(', ')}`);
+  return [one, sizes.indexOf(sizes[one] as number, one + 1)];
+}
+
+const covers = (ranges: readonly KeyRange[], key: string): boolean =>
+  ranges.some(
+    ({ gte, lte }) => Buffer.compare(gte, Buffer.from(key)) <= 0 && Buffer.compare(lte, Buffer.from(key)) >= 0,
+  );
+
+for (const type of engineTypes) {
+  test(`${type}: whole files are found whole, however they were made`, (t) =>
+    inDirectory('tables', async (directory) => {
+      await fill(type, directory, 'abc', (at) => 1 + at * 7);
+      await engineIn(type, directory, async (engine) => {
+        t.is(engine.tables().length, 3);
+        t.deepEqual(await wrongTables(engine), []);
+        t.deepEqual(await unreadableRanges(engine, () => {}), []);
+        // A block that compresses, though its beginning does not.
+        await writeChanges(engine, [['A', `${noise('A', 20_000)}${'x'.repeat(20_000)}`]]);
+        await engine.compactRange(Buffer.from('A'), Buffer.from('z'));
+        t.deepEqual(await wrongTables(engine), []);
+        // Overwritten, deleted and compacted; keys and values that compress, as well.
+        for (let round = 0; round < 3; round++) {
+          const changes = Array.from({ length: 1000 }, (_, at): Change => {
+            const key = `d${'k'.repeat(at % 50)}${(at * 7919 + round) % 1200}`;
+            return [key, at % 5 === 0 ? undefined : `${round}`.repeat(at % 3000)];
+          });
+          await writeChanges(engine, changes);
+          await engine.compactRange(Buffer.from('a'), Buffer.from('z'));
+          t.deepEqual(await wrongTables(engine), []);
+        }
+        t.deepEqual(await unreadableRanges(engine, () => {}), []);
+      });
+      await engineIn(type, directory, async (engine) => t.deepEqual(await wrongTables(engine), []));
+    }));
+
+  test(`${type}: a file that is missing, cut short or another one is found by looking at it`, (t) =>
+    inDirectory('tables', async (directory) => {
+      const whole = join(directory, 'whole');
+      await fill(type, whole, 'abcde', () => 100);
+      const sizes = tablesIn(whole).map((path) => statSync(path).size);
+      const [one, other] = sameTwice(sizes);
+      const harms: readonly (readonly [string, RegExp, (tables: readonly string[]) => void])[] = [
+        ['missing', /is missing/, (tables) => removeTable(tables[one] as string)],
+        ['short', /bytes instead of/, (tables) => truncateTable(tables[one] as string, 3000)],
+        ['zeros', /does not read/, (tables) => bend(tables[one] as string, 0, 4096)],
+        [
+          'exchanged',
+          /is another file.*is another file/s,
+          (tables) => exchangeTables(tables[one] as string, tables[other] as string),
+        ],
+      ];
+      for (const [name, expected, harm] of harms) {
+        const path = join(directory, name);
+        cpSync(whole, path, { recursive: true });
+        harm(tablesIn(path));
+        const found = await engineIn(type, path, wrongTables).catch((error: { code?: string }) => error.code);
+        // LevelDB looks whether its files are there, and does not open.
+        if (type === 'classic-level' && name === 'missing') t.is(found, 'CORRUPT');
+        else t.regex((found as readonly string[]).join('\n'), expected, name);
+      }
+    }));
+
+  test(`${type}: a flipped bit, or zeros over whole blocks, are found between the keys they are among`, (t) =>
+    inDirectory('tables', async (directory) => {
+      await fill(type, directory, 'a', () => 1000);
+      const [path] = tablesIn(directory);
+      const { size } = statSync(path as string);
+      bend(path as string, Math.floor(size * 0.25));
+      bend(path as string, Math.floor(size * 0.75), 9000);
+      const key = (at: number): string => `da' .. '\\x41${String(at).padStart(3, '0')}\n`;
+      const ranges = await engineIn(type, directory, (engine) => unreadableRanges(engine, () => {}));
+      t.is(ranges.length, 2);
+      for (const at of [50, 150, 155]) t.true(covers(ranges, key(at)), `${at}`);
+      for (const at of [0, 40, 60, 100, 140, 170, 199]) t.false(covers(ranges, key(at)), `${at}`);
+    }));
+}

@@ -1,0 +1,28 @@
+/** Goal: a shard lies where the cluster map of now says, also when that changed since it was opened. */
+import test from '#ava';
+import { ringHash, ringSize } from '../../../../src/protocol/ring/index.js';
+import { StoreFixture, theShard } from '../../../support/store-fixture.js';
+
+const keys = Array.from({ length: 40 }, (_, at) => `key ${at}`);
+const middle = ringSize / 2;
+const lower = { start: 0, end: middle };
+const upper = { start: middle, end: ringSize };
+const isUpper = (key: string): boolean => ringHash(Buffer.from(key)) >= middle;
+
+test('a snapshot has the keys of the arc of now, and so has what is removed', async (t) => {
+  const from = await StoreFixture.start();
+  await from.apply({ commands: keys.map((key) => ({ key, value: 'x' })) });
+  await from.sync();
+  for (const arc of [lower, upper]) {
+    from.store.useArcs(() => arc);
+    const to = await StoreFixture.start();
+    const { path, metadata } = await from.stageSnapshot(to.files);
+    await to.store.installSnapshot(theShard, path, metadata);
+    const found = (await to.scan()).pairs.map(({ key }) => key.toString());
+    t.deepEqual(found.sort(), keys.filter((key) => isUpper(key) === (arc === upper)).sort());
+  }
+  from.store.useArcs(() => lower);
+  await from.store.removeShard(theShard);
+  const left = (await from.scan()).pairs.map(({ key }) => key.toString());
+  t.deepEqual(left.sort(), keys.filter(isUpper).sort());
+});

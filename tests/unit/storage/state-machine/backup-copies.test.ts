@@ -1,0 +1,224 @@
+/**
+ * Goal: a copy for a backup is of the state after its barrier, whatever comes later and wherever it is read on, and what is restored from it is
+ * what was there. Method: stores over the engine in memory.
+ */
+import test, { type ExecutionContext } from '#ava';
+import { levelFor, replicaId } from '../../../../src/base/index.js';
+import {
+  CommandKind,
+  type CopyPart,
+  type DecidedAttempt,
+  encodeBarrier,
+  encodeRestored,
+  KeyChange,
+} from '../../../../src/protocol/wire/index.js';
+import {
+  decodeRemovalsFrom,
+  encodeRemovalsFrom,
+  isKnownSince,
+} from '../../../../src/storage/state-machine/changes/removals.js';
+import { type EntrySpec, StoreFixture, theShard } from '../../../support/store-fixture.js';
+
+const cut = 'one';
+const level = 10;
+
+async function started(t: ExecutionContext, ...entries: readonly EntrySpec[]): Promise<StoreFixture> {
+  const fixture = await StoreFixture.start();
+  fixture.store.copies.replicaHere = () => replicaId(2);
+  t.teardown(() => fixture.store.close());
+  for (const entry of entries) await fixture.apply({ featureLevel: level, ...entry });
+  return fixture;
+}
+
+async function takeCopy(fixture: StoreFixture, replica = 2): Promise<void> {
+  const value = encodeBarrier({ cut, replicaId: replica }).toString('latin1');
+  await fixture.apply({ featureLevel: level, commands: [{ key: '', kind: CommandKind.Barrier, value }] });
+  await fixture.sync();
+}
+
+async function linesOf(
+  { store }: StoreFixture,
+  part: CopyPart,
+  maxBytes = 100_000,
+  decided: readonly DecidedAttempt[] = [],
+): Promise<readonly Record<string, unknown>[]> {
+  const lines: string[] = [];
+  for (let after: string | undefined; ; ) {
+    const piece = await store.copies.read(cut, theShard, { part, after, decided }, maxBytes);
+    if (piece === undefined) throw new Error('there is no copy');
+    lines.push(...piece.lines.split('\n').slice(0, -1));
+    if (piece.next === undefined) return lines.map((line) => JSON.parse(line) as Record<string, unknown>);
+    after = piece.next;
+  }
+}
+
+test('a copy has what was there at its barrier, in pieces of any size', async (t) => {
+  const keys = Array.from({ length: 200 }, (_, at) => `key-${at}`);
+  const fixture = await started(t, { commands: keys.map((key) => ({ key, value: `of ${key}` })) });
+  await takeCopy(fixture);
+  await fixture.apply({ featureLevel: level, commands: [{ key: 'key-7', value: 'later' }, { key: 'key-8' }] });
+  await fixture.apply({ featureLevel: level, commands: [{ key: 'another', value: 'later' }] });
+  await fixture.sync();
+  const whole = await linesOf(fixture, 'keys');
+  t.deepEqual(whole.map(({ key }) => key as string).sort(), [...keys].sort());
+  t.deepEqual(
+    whole.find(({ key }) => key === 'key-7'),
+    { bucket: 1, key: 'key-7', value: 'of key-7', revision: 8 },
+  );
+  t.deepEqual(await linesOf(fixture, 'keys', 1), whole);
+  const [copy] = await fixture.store.copies.of(cut);
+  t.like(copy, { shardId: theShard, index: 2, term: 1, revision: 200 });
+  fixture.store.copies.letGo(cut);
+  t.is(await fixture.store.copies.read(cut, theShard, { part: 'keys', after: undefined, decided: [] }, 1), undefined);
+});
+
+test('a long record is a piece by itself', async (t) => {
+  const values = ['short', 'x'.repeat(2000), 'short'];
+  const fixture = await started(t, { commands: values.map((value, at) => ({ key: `{a}${at}`, value })) });
+  await takeCopy(fixture);
+  const first = await fixture.store.copies.read(cut, theShard, { part: 'keys', after: undefined, decided: [] }, 1000);
+  t.is(first?.records, 1);
+  t.deepEqual(
+    (await linesOf(fixture, 'keys', 1000)).map(({ value }) => value),
+    values,
+  );
+});
+
+test('a barrier for another replica leaves no copy', async (t) => {
+  const fixture = await started(t, { commands: [{ key: 'a', value: '1' }] });
+  await takeCopy(fixture, 1);
+  await fixture.sync();
+  t.deepEqual(await fixture.store.copies.of(cut), []);
+});
+
+test('times to live, versions, bytes that are no text, and leases are in it', async (t) => {
+  const commands = [
+    { key: 'soon', value: 'v', expiresAtMs: 5000 },
+    { key: '\xff\x00', value: '\xfe' },
+    { key: 'old', value: '1', maxVersions: 3 },
+    { key: 'old', value: '2', maxVersions: 3 },
+    { key: 'gone', value: '1', maxVersions: 3 },
+    { key: 'gone', maxVersions: 3 },
+    { key: '{job}', kind: CommandKind.GrantLease, expiresAtMs: 11_000 },
+  ];
+  const fixture = await started(
+    t,
+    { commands },
+    { commands: [{ key: '{job}/a', value: 'held', lease: ['{job}', 0] }] },
+  );
+  await takeCopy(fixture);
+  const byKey = new Map((await linesOf(fixture, 'keys')).map((line) => [line.key ?? line.keyB64, line]));
+  t.deepEqual(byKey.get('soon'), { bucket: 1, key: 'soon', value: 'v', revision: 1, expiresAtMs: 5000 });
+  t.deepEqual(byKey.get('/wA='), { bucket: 1, keyB64: '/wA=', valueB64: '/g==', revision: 2 });
+  t.like(byKey.get('old'), { value: '2', revision: 4, history: [{ revision: 3, value: '1', writtenAtMs: 1000 }] });
+  t.like(byKey.get('gone'), { op: 'del', revision: 6, history: [{ revision: 5, value: '1', writtenAtMs: 1000 }] });
+  t.is(byKey.size, 4);
+  t.deepEqual(await linesOf(fixture, 'leases'), [
+    { bucket: 1, lease: '{job}', ttlMs: 10_000 },
+    { bucket: 1, key: '{job}/a', revision: 8, value: 'held', lease: '{job}' },
+  ]);
+});
+
+test('a restored key has its revision and versions, and the next one is above all', async (t) => {
+  const fixture = await started(t);
+  const versions = [
+    { revision: 40, writtenAtMs: 7, kind: KeyChange.Put, value: Buffer.from('new') },
+    { revision: 30, writtenAtMs: 5, kind: KeyChange.Put, value: Buffer.from('old') },
+  ];
+  const value = encodeRestored({ versions, expiresAtMs: 5000 }).toString('latin1');
+  const restored = { key: 'a', kind: CommandKind.Restore, value, revision: 1000 };
+  const entry = { featureLevel: level, commands: [restored] };
+  t.like(await fixture.apply(entry), [{ code: 0, revision: 40 }]);
+  t.like(await fixture.apply(entry), [{ code: 0, revision: 40 }], 'once more');
+  const [put] = await fixture.apply({ featureLevel: level, commands: [{ key: 'b', value: '1' }] });
+  t.is(put?.revision, 1001);
+  await takeCopy(fixture);
+  const found = (await linesOf(fixture, 'keys')).find(({ key }) => key === 'a');
+  t.like(found, {
+    value: 'new',
+    revision: 40,
+    writtenAtMs: 7,
+    history: [{ revision: 30, writtenAtMs: 5, value: 'old' }],
+  });
+  t.is((await fixture.scan()).pairs.length, 2);
+});
+
+test('a shard where nothing has happened since it keeps records of removals says what changed since a backup', async (t) => {
+  const fixture = await started(t, { featureLevel: 5, commands: [{ key: 'a', value: '1' }] });
+  const takeAt = async (name: string, base?: string) => {
+    const value = encodeBarrier({ cut: name, replicaId: 2 }).toString('latin1');
+    await fixture.apply({
+      featureLevel: levelFor('incrementalBackups'),
+      commands: [{ key: '', kind: CommandKind.Barrier, value }],
+    });
+    await fixture.sync();
+    const [facts] = await fixture.store.copies.of(name, base);
+    return facts?.since;
+  };
+  t.is(await takeAt('first'), undefined, 'nobody asked');
+  t.is(await takeAt('second', 'first'), 1);
+  t.is(await takeAt('third', 'of another history'), undefined);
+});
+
+test('where versions went that were forgotten at the revision of a backup, it is not known what has changed', (t) => {
+  t.true(isKnownSince(encodeRemovalsFrom(7), 7));
+  t.false(isKnownSince(encodeRemovalsFrom(7, true), 7));
+  t.true(isKnownSince(encodeRemovalsFrom(7, true), 8));
+  t.false(isKnownSince(encodeRemovalsFrom(7), 6));
+  t.is(decodeRemovalsFrom(encodeRemovalsFrom(7, true)), 7);
+});
+
+test('a read that fails leaves nothing out when it is asked for again', async (t) => {
+  const nameOf = (at: number): string => `key-${1000 + at}`;
+  const keys = Array.from({ length: 200 }, (_, at) => nameOf(at));
+  // Then all revisions have as many digits, and all lines are as long.
+  const before = Array.from({ length: 1000 }, () => ({ key: nameOf(0), value: 'v' }));
+  const fixture = await started(t, { commands: [...before, ...keys.map((key) => ({ key, value: 'v' }))] });
+  const { engine, store } = fixture;
+  const { iterate } = engine;
+  let isFailing = false;
+  engine.iterate = (range) => {
+    const iterator = iterate(range);
+    const next: typeof iterator.next = (count, callback) =>
+      iterator.next(count, (error, pairs) => {
+        if (isFailing) callback(new Error('the disk does not answer'), []);
+        else callback(error, pairs);
+        isFailing = false;
+      });
+    return { ...iterator, next };
+  };
+  await takeCopy(fixture);
+  const [line] = await linesOf(fixture, 'keys');
+  const readBytes = 64 * (JSON.stringify(line).length + 1);
+  const question = { part: 'keys', decided: [] } as const;
+  const first = await store.copies.read(cut, theShard, { ...question, after: undefined }, readBytes);
+  t.is(first?.records, 64, 'it ends where the engine was read up to');
+  isFailing = true;
+  await t.throwsAsync(store.copies.read(cut, theShard, { ...question, after: first?.next }, 1_000_000));
+  const rest = await store.copies.read(cut, theShard, { ...question, after: first?.next }, 1_000_000);
+  t.is(rest?.records, keys.length - 64);
+});
+
+test('a copy tells nothing of a bucket that the shard holds and the backup does not have', async (t) => {
+  const fixture = await started(t, { commands: [{ key: 'of a removed bucket', value: 'x' }] });
+  await takeCopy(fixture);
+  const recordsOf = async (buckets: readonly number[]) =>
+    (await fixture.store.copies.read(cut, theShard, { part: 'keys', after: undefined, decided: [], buckets }, 1000))
+      ?.records;
+  t.is(await recordsOf([1, 2]), 1);
+  t.is(await recordsOf([2]), 0);
+});
+
+test('a piece that is read slowly ends before whoever asked gives up, and the next one goes on there', async (t) => {
+  const commands = Array.from({ length: 400 }, (_, at) => ({ key: `key-${at}`, value: 'x'.repeat(1000) }));
+  const fixture = await started(t, { commands });
+  await takeCopy(fixture);
+  const { copies } = fixture.store;
+  const read = (after: string | undefined) =>
+    copies.read(cut, theShard, { part: 'keys', after, decided: [] }, 10_000_000);
+  copies.setRate(65_536);
+  const first = await read(undefined);
+  t.not(first?.next, undefined);
+  copies.setRate(2 ** 30);
+  t.is((first?.records ?? 0) + ((await read(first?.next))?.records ?? 0), 400);
+});

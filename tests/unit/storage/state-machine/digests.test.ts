@@ -1,0 +1,91 @@
+/**
+ * Goal: digests of equal data are equal, whichever way they came about and whichever version wrote them, and what is silently another one in
+ * the engine shows. Method: stores over the engine in memory, which is changed behind the store's back.
+ */
+import test from '#ava';
+import { ringHash } from '../../../../src/protocol/ring/index.js';
+import { CommandKind } from '../../../../src/protocol/wire/index.js';
+import type { ShardDigest } from '../../../../src/storage/state-machine/index.js';
+import { dataKey } from '../../../../src/storage/state-machine/records/keys.js';
+import { writeChanges } from '../../../support/engine-calls.js';
+import { bucket, type CommandSpec, type EntrySpec, StoreFixture, theShard } from '../../../support/store-fixture.js';
+
+const puts = (...keys: readonly string[]): readonly CommandSpec[] =>
+  keys.map((key) => ({ key, value: `value of ${key}` }));
+const many = Array.from({ length: 300 }, (_, at) => `key-${at}`);
+const storedKey = (key: string): Buffer => dataKey(bucket, ringHash(Buffer.from(key)), Buffer.from(key));
+
+async function digestOf(store: StoreFixture): Promise<ShardDigest> {
+  const index = store.nextIndex;
+  await store.apply({ commands: [{ key: '', kind: CommandKind.Digest }] });
+  for (;;) {
+    const { newest, underWay } = store.store.digests.of(theShard);
+    if (newest?.index === index) return newest;
+    if (underWay === 0) throw new Error('there is no digest');
+    await new Promise((resolve) => setImmediate(resolve));
+  }
+}
+
+async function storeWith(...entries: readonly EntrySpec[]): Promise<StoreFixture> {
+  const store = await StoreFixture.start();
+  for (const entry of entries) await store.apply(entry);
+  return store;
+}
+
+test('values with and without a checksum, of a running store and of a started one, have one digest', async (t) => {
+  const store = await storeWith({ commands: puts(...many) });
+  const { tree, buckets } = await digestOf(store);
+  await store.sync();
+  await store.restart();
+  t.deepEqual(store.store.digests.of(theShard), { newest: undefined, underWay: 0 });
+  t.is((await digestOf(store)).tree.root, tree.root);
+  const newer = await digestOf(await storeWith({ featureLevel: 5, commands: puts(...many) }));
+  t.deepEqual(newer.tree.differences(tree), []);
+  t.deepEqual(newer.buckets, buckets);
+  const other = await digestOf(await storeWith({ commands: puts(...many) }, { commands: puts('key-7') }));
+  t.is(other.tree.differences(tree).length, 1, 'the same value with another revision');
+});
+
+test('a key that is gone from the engine, or came there, shows where it lies, and in its bucket', async (t) => {
+  const store = await storeWith({ commands: [...puts(...many), { key: 'other', value: '1', bucketId: 2 }] });
+  const before = await digestOf(store);
+  const key = storedKey('key-9');
+  await writeChanges(store.engine, [[key.toString('latin1'), undefined]]);
+  const after = await digestOf(store);
+  const [where, ...more] = after.tree.differences(before.tree);
+  t.deepEqual(more, []);
+  const ring = ringHash(Buffer.from('key-9'));
+  t.true(where !== undefined && ring >= where.start && ring < where.end);
+  const differing = [...before.buckets].filter(([id, hash]) => after.buckets.get(id) !== hash);
+  t.deepEqual(
+    differing.map(([id]) => id),
+    [bucket],
+  );
+});
+
+test('a bucket that was dropped counts no more, whether its data are gone or not', async (t) => {
+  const some = { commands: [...puts(...many), { key: 'other', value: '1', bucketId: 2 }] };
+  const dropped = await storeWith(some, { commands: [{ key: '', bucketId: 2, drop: true }] });
+  const { tree, buckets } = await digestOf(dropped);
+  t.deepEqual([...buckets.keys()], [bucket]);
+  t.is((await digestOf(dropped)).tree.root, tree.root);
+  t.is((await digestOf(await storeWith({ commands: puts(...many) }))).tree.root, tree.root);
+});
+
+test('what does not read as it was written is damage, and has no digest', async (t) => {
+  const store = await storeWith({ featureLevel: 2, commands: puts(...many) });
+  await store.sync();
+  t.true(store.engine.flipBit(storedKey('key-9'), 80));
+  await t.throwsAsync(digestOf(store), { message: 'there is no digest' });
+  t.regex(store.store.damage.reasonOf(theShard) ?? '', /checksum/);
+  await t.throwsAsync(digestOf(store), { message: 'there is no digest' });
+  t.deepEqual(store.failures, []);
+});
+
+test('a store closes while digests are made', async (t) => {
+  const store = await storeWith({ commands: puts(...many) });
+  await store.apply({ commands: [{ key: '', kind: CommandKind.Digest }] });
+  await store.store.close();
+  t.deepEqual(store.store.digests.of(theShard).newest, undefined);
+  t.deepEqual(store.failures, []);
+});

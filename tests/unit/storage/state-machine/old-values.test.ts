@@ -1,0 +1,69 @@
+/** Goal: a write that tells the old value tells it to whoever asks again, too, and to nobody else. */
+import test from '#ava';
+import { CommandKind, codeNumber } from '../../../../src/protocol/wire/index.js';
+import { type CommandSpec, StoreFixture, theShard } from '../../../support/store-fixture.js';
+
+const featureLevel = 2;
+const idleMs = 100_000;
+const sessions = { maxSessions: 2, maxOutcomes: 4, idleMs };
+const remove: CommandSpec = { key: 'k', sequence: 1, maxOldValueBytes: 10_000 };
+
+async function withValue(value: string) {
+  const fixture = await StoreFixture.start({ sessions });
+  await fixture.apply({ featureLevel, commands: [{ key: 'k', value }] });
+  const ask = async (client: string, command: CommandSpec, timeMs = 1000) =>
+    (await fixture.apply({ featureLevel, timeMs, client, commands: [command] }))[0];
+  return { fixture, ask };
+}
+
+test('a deletion tells what it removed, again and again, over restarts and snapshots', async (t) => {
+  const value = 'x'.repeat(5000);
+  const { fixture, ask } = await withValue(value);
+  const first = await ask('getdel_1', remove);
+  t.deepEqual(first, { code: 0, revision: 2, found: true, oldValue: Buffer.from(value) });
+  t.is(await fixture.text('k'), undefined);
+  t.deepEqual(await ask('getdel_2', remove), { code: 0, revision: 0, found: false }, 'another request finds nothing');
+  t.deepEqual(await ask('getdel_1', remove), first);
+  await fixture.sync();
+  await fixture.restart();
+  t.deepEqual(await ask('getdel_1', remove), first, 'after a restart');
+  const { path, metadata } = await fixture.stageSnapshot();
+  await fixture.store.installSnapshot(theShard, path, metadata);
+  t.deepEqual(await ask('getdel_1', remove), first, 'after a snapshot');
+  // Asked for in the next slot of time it counts from then on.
+  for (const timeMs of [idleMs, 1.9 * idleMs, 2.7 * idleMs]) t.deepEqual(await ask('getdel_1', remove, timeMs), first);
+});
+
+test('an empty value is another answer than none', async (t) => {
+  const { ask } = await withValue('');
+  const first = await ask('getdel_1', remove);
+  t.deepEqual(first?.oldValue, Buffer.alloc(0));
+  t.deepEqual(await ask('getdel_1', remove), first);
+});
+
+test('every kind of write can tell it; without a key, or where nothing happens, there is nothing to tell', async (t) => {
+  const { fixture, ask } = await withValue('7');
+  const told = async (client: string, command: Partial<CommandSpec>) =>
+    (await ask(client, { ...remove, ...command }))?.oldValue?.toString();
+  t.is(await told('getset_1', { value: '8' }), '7');
+  t.is(await told('getset_2', { value: '2', kind: CommandKind.Increment }), '8');
+  t.is(await fixture.text('k'), '10');
+  t.is(await told('getset_3', { value: 'x', key: 'new' }), undefined);
+  const refused = await ask('getdel_1', { ...remove, ifRevision: 1 });
+  t.deepEqual(refused, { code: codeNumber('CONFLICT'), revision: 3, found: true });
+  t.is(await fixture.text('k'), '10');
+});
+
+test('a value that is longer than may be told stays as it is', async (t) => {
+  const { fixture, ask } = await withValue('12345');
+  const refused = await ask('getdel_1', { ...remove, maxOldValueBytes: 4 });
+  t.deepEqual(refused, { code: codeNumber('TOO_LARGE'), revision: 1, found: true });
+  t.is(await fixture.text('k'), '12345');
+  t.is((await ask('getdel_2', { ...remove, maxOldValueBytes: 5 }))?.oldValue?.toString(), '12345');
+});
+
+test('a key whose time is over has no old value', async (t) => {
+  const { fixture, ask } = await withValue('v');
+  await fixture.apply({ featureLevel, commands: [{ key: 'k', value: 'short', expiresAtMs: 2000 }] });
+  t.deepEqual(await ask('getdel_1', remove, 3000), { code: 0, revision: 0, found: false });
+});

@@ -1,0 +1,101 @@
+/** Keys that go are events as those that come: each has a revision, and a record for whoever was away. */
+import test from '#ava';
+import { newestFeatureLevel } from '../../../../src/base/index.js';
+import { CommandKind, KeyChange } from '../../../../src/protocol/wire/index.js';
+import { listOf } from '../../../support/list-of.js';
+import { type EntrySpec, StoreFixture, theShard } from '../../../support/store-fixture.js';
+import { until } from '../../../support/until.js';
+
+const hourMs = 3_600_000;
+const reclaim = (key: string, expiresAtMs: number) => ({ key, value: '', kind: CommandKind.Reclaim, expiresAtMs });
+
+async function started(options = {}) {
+  const fixture = await StoreFixture.start(options);
+  const apply = (timeMs: number, commands: EntrySpec['commands'], featureLevel = newestFeatureLevel) =>
+    fixture.apply({ timeMs, featureLevel, commands });
+  const removals = async (after: number) =>
+    (await fixture.store.removalsSince(theShard, after, 1000))?.map(
+      ({ revision, kind, key }) => `${revision} ${kind === KeyChange.Expire ? 'expire' : 'del'} ${key}`,
+    );
+  return { fixture, apply, removals };
+}
+
+test('deletions and the end of times to live have revisions, each once, and leave records', async (t) => {
+  const { fixture, apply, removals } = await started();
+  await apply(100, [
+    { key: 'a', value: '1', expiresAtMs: 150 },
+    { key: 'b', value: '2', expiresAtMs: 150 },
+    { key: 'c', value: '3' },
+  ]);
+  const outcomes = await apply(200, [reclaim('a', 150), reclaim('a', 150), { key: 'b' }, { key: 'c' }, { key: 'c' }]);
+  t.deepEqual(
+    outcomes.map(({ revision, found }) => [revision, found]),
+    [
+      [4, true],
+      [0, false],
+      [0, false],
+      [6, true],
+      [0, false],
+    ],
+  );
+  t.deepEqual(await removals(0), ['4 expire a', '5 expire b', '6 del c']);
+  t.deepEqual(await removals(4), ['5 expire b', '6 del c']);
+  const changes = listOf(fixture.store.changesSince(theShard, 3));
+  t.deepEqual(
+    changes?.map(({ kind }) => kind),
+    [KeyChange.Expire, KeyChange.Expire, KeyChange.Delete],
+  );
+});
+
+test('under the rules of an earlier level an end has no revision, and what went then is not known', async (t) => {
+  const { fixture, apply, removals } = await started();
+  await apply(
+    100,
+    [
+      { key: 'a', value: '1', expiresAtMs: 150 },
+      { key: 'b', value: '2' },
+    ],
+    5,
+  );
+  await apply(200, [reclaim('a', 150), { key: 'b' }], 5);
+  t.is(fixture.store.revisionOf(theShard), 3);
+  t.is(await removals(3), undefined);
+  await apply(200, [{ key: 'c', value: '1' }, { key: 'c' }]);
+  t.is(await removals(2), undefined, 'there may have been others');
+  t.deepEqual(await removals(3), ['5 del c']);
+});
+
+test('a restart and a snapshot keep the records; memory of the changes begins anew with a snapshot', async (t) => {
+  const { fixture, apply, removals } = await started();
+  await apply(100, [{ key: 'a', value: '1' }, { key: 'a' }]);
+  await fixture.sync();
+  await fixture.restart();
+  t.deepEqual(await removals(0), ['2 del a']);
+  t.is(fixture.store.changesSince(theShard, 1), undefined);
+  await apply(100, [{ key: 'b', value: '1' }, { key: 'b' }]);
+  const other = await started();
+  await other.apply(100, [{ key: 'z', value: '1' }, { key: 'z' }, { key: 'z', value: '2' }]);
+  const { path, metadata } = await fixture.stageSnapshot(other.fixture.files);
+  await other.fixture.store.installSnapshot(theShard, path, metadata);
+  t.deepEqual(await other.removals(0), ['2 del a', '4 del b']);
+  t.is(
+    other.fixture.store.changesSince(theShard, 2),
+    undefined,
+    'the changes of another state are not those of this one',
+  );
+  t.deepEqual(listOf(other.fixture.store.changesSince(theShard, 4)), []);
+});
+
+test('records of more than an hour ago go, and nobody takes what is left for all', async (t) => {
+  const { apply, removals } = await started({
+    sessions: { maxSessions: 10, maxOutcomes: 10, idleMs: hourMs },
+  });
+  await apply(100, [{ key: 'a', value: '1' }, { key: 'a' }]);
+  // An entry takes session time 10 s further.
+  for (let at = 1; at < 400; at++) await apply(100 + at * 10_000, [{ key: 'b', value: '1' }, { key: 'b' }]);
+  const isTrimmed = async (): Promise<boolean> => (await removals(0)) === undefined;
+  await until('the records are trimmed', isTrimmed);
+  t.is(await removals(0), undefined);
+  const left = await removals(700);
+  t.is(left?.length, 50);
+});

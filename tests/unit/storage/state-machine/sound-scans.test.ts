@@ -1,0 +1,43 @@
+/** The engine reads in order without comparing checksums: a key of the index that was bent must not hide the true one from a scan. */
+import test from '#ava';
+import type { EnginePair } from '../../../../src/storage/engine/index.js';
+import { StoreFixture } from '../../../support/store-fixture.js';
+
+const indexTag = 0x69;
+
+test('a scan that comes upon a bent key of the index fails, and says what is damaged', async (t) => {
+  const fixture = await StoreFixture.start();
+  await fixture.apply({ commands: ['a', 'b', 'c'].map((key) => ({ key, value: key })) });
+  await fixture.sync();
+  await fixture.restart();
+  t.is((await fixture.scan()).pairs.length, 3);
+  const { engine } = fixture;
+  const shown = engine.dump().map(([key, value]): EnginePair => {
+    const bent = Buffer.from(key);
+    if (key[0] === indexTag && key.at(-1) === 0x62) bent[key.length - 1] = 0x60;
+    return [bent, value];
+  });
+  engine.iterate = ({ gte, lt }) => {
+    const pairs = shown.filter(([key]) => Buffer.compare(key, gte) >= 0 && Buffer.compare(key, lt) < 0);
+    return {
+      next: (count, callback) => setImmediate(callback, undefined, pairs.splice(0, count)),
+      seek: () => {},
+      close: (callback = () => {}) => setImmediate(callback),
+    };
+  };
+  await t.throwsAsync(() => fixture.scan(), { code: 'CORRUPT' });
+  t.regex(fixture.store.damage.index ?? '', /not there under its name/);
+});
+
+test('keys that were deleted while a scan is under way are no damage', async (t) => {
+  const fixture = await StoreFixture.start({ cacheBytes: 0 });
+  const keys = Array.from({ length: 600 }, (_, at) => `key${at}`);
+  await fixture.apply({ commands: keys.map((key) => ({ key, value: 'v' })) });
+  await fixture.sync();
+  const scan = fixture.scan();
+  await fixture.apply({ commands: keys.map((key) => ({ key })) });
+  await fixture.sync();
+  await scan;
+  t.is(fixture.store.damage.index, undefined);
+  t.is((await fixture.scan()).pairs.length, 0);
+});

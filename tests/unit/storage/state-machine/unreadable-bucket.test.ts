@@ -1,0 +1,62 @@
+/** A key that does not read may be of any bucket there can be. The node must not go on as if it held them all. */
+import test from '#ava';
+import { systemBucketId } from '../../../../src/base/index.js';
+import { gatesBucketId } from '../../../../src/protocol/wire/index.js';
+import { memoryEngine } from '../../../../src/storage/engine/memory-engine.js';
+import { dataKey } from '../../../../src/storage/state-machine/records/keys.js';
+import { writeBatch } from '../../../../src/storage/state-machine/records/ranges.js';
+import { DamagedShards } from '../../../../src/storage/state-machine/shards/damaged-shards.js';
+import { HeldBuckets } from '../../../../src/storage/state-machine/shards/held-buckets.js';
+import { StoreFixture, theShard } from '../../../support/store-fixture.js';
+
+const dataTag = 0x64;
+
+test('once a state that did not read is replaced, the node looks at the buckets it has, not at all there can be', async (t) => {
+  const fixture = await StoreFixture.start();
+  await fixture.apply({ commands: [{ key: 'k', value: 'v' }] });
+  await fixture.sync();
+  const { engine } = fixture;
+  const dataKeys = () => engine.dump().flatMap(([key]) => (key[0] === dataTag ? [key] : []));
+  const [key = Buffer.alloc(0)] = dataKeys();
+  t.true(engine.flipBit(key, 3));
+  await fixture.restart();
+  t.regex(fixture.store.damage.reasonOf(theShard) ?? '', /checksum/);
+
+  let iterators = 0;
+  const { iterate } = engine;
+  engine.iterate = (range) => {
+    iterators++;
+    return iterate(range);
+  };
+  await t.throwsAsync(fixture.stageSnapshot(), { message: /checksum/ });
+  t.true(iterators > 0 && iterators < 100, `${iterators} iterators`);
+  iterators = 0;
+  const sound = await StoreFixture.start();
+  await sound.apply({ commands: [{ key: 'k', value: 'new' }] });
+  await sound.sync();
+  const { path, metadata } = await sound.stageSnapshot(fixture.files);
+  await fixture.store.installSnapshot(theShard, path, metadata);
+  t.is(await fixture.text('k'), 'new');
+  t.true(iterators > 0 && iterators < 100, `${iterators} iterators`);
+
+  iterators = 0;
+  await fixture.stageSnapshot();
+  t.true(iterators > 0 && iterators < 100, `${iterators} iterators`);
+  await fixture.store.clearShard(theShard);
+  t.deepEqual(dataKeys(), []);
+});
+
+test('while a key does not read, each bucket may have data, also that of unique values', async (t) => {
+  const engine = memoryEngine();
+  const batch = engine.batch();
+  const key = dataKey(gatesBucketId, 7, Buffer.from('k'));
+  batch.put(key, Buffer.from('v'));
+  await writeBatch(batch, true);
+  t.true(engine.flipBit(key, 3));
+  const damage = new DamagedShards();
+  const held = new HeldBuckets(engine, new Map(), damage);
+  await held.find(true);
+  const ids = held.of({ shardId: theShard });
+  t.true(ids.includes(gatesBucketId));
+  t.false(ids.includes(systemBucketId));
+});

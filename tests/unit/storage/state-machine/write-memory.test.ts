@@ -1,0 +1,177 @@
+/**
+ * From the second feature level on a shard forgets by time alone what its writes came to. The limits here are so small that memory has
+ * room for nearly nothing.
+ */
+import test from '#ava';
+import { CommandKind, codeNumber } from '../../../../src/protocol/wire/index.js';
+import { fc } from '../../../support/fast-check.js';
+import { type CommandSpec, type EntrySpec, StoreFixture, theShard } from '../../../support/store-fixture.js';
+
+const idleMs = 100_000;
+const sessions = { maxSessions: 2, maxOutcomes: 4, idleMs };
+const featureLevel = 2;
+const add = (key: string, sequence: number, value = '100'): CommandSpec => ({
+  kind: CommandKind.Increment,
+  key,
+  value,
+  sequence,
+});
+/** Eight characters. */
+const nameOf = (number: number): string => `r${String(number).padStart(7, '0')}`;
+
+/** Asked for by a request id, as nobody acknowledges anything. */
+const request = (client: string, commands: readonly CommandSpec[], timeMs = 1000): EntrySpec => ({
+  featureLevel,
+  timeMs,
+  client,
+  commands,
+});
+
+test('a request is booked once, however many others come in between', async (t) => {
+  const fixture = await StoreFixture.start({ sessions });
+  const [first] = await fixture.apply(request('payment1', [add('balance', 7)]));
+  t.is(first?.number, 100);
+  for (let n = 0; n < 500; n++)
+    await fixture.apply(request(nameOf(n), [{ key: `order${n % 9}`, value: 'x', sequence: 1 }]));
+  t.deepEqual(await fixture.apply(request('payment1', [add('balance', 7)])), [first]);
+  await fixture.sync();
+  await fixture.restart();
+  t.deepEqual(await fixture.apply(request('payment1', [add('balance', 7)])), [first], 'after a restart');
+  t.is(await fixture.text('balance'), '100');
+});
+
+test('by the rules of the first level it is forgotten when others need the room', async (t) => {
+  const fixture = await StoreFixture.start({ sessions });
+  const old = (client: string, commands: readonly CommandSpec[]): EntrySpec => ({ client, commands });
+  await fixture.apply(old('payment1', [add('balance', 7)]));
+  for (let n = 0; n < 3; n++) await fixture.apply(old(nameOf(n), [{ key: 'order', value: 'x', sequence: 1 }]));
+  await fixture.apply(old('payment1', [add('balance', 7)]));
+  t.is(await fixture.text('balance'), '200');
+});
+
+test('what was asked for before the level rose is known after it', async (t) => {
+  const fixture = await StoreFixture.start({ sessions });
+  const [first] = await fixture.apply({ client: 'payment1', commands: [add('balance', 7)] });
+  t.deepEqual(await fixture.apply(request('payment1', [add('balance', 7)])), [first]);
+  for (let n = 0; n < 5; n++) {
+    await fixture.apply({ ...request(nameOf(n), [{ key: 'k', value: 'x', sequence: 9 }]), ackedBelow: 5 });
+  }
+  t.deepEqual(await fixture.apply(request('payment1', [add('balance', 7)])), [first]);
+  t.is(await fixture.text('balance'), '100');
+});
+
+test('an entry of a leader that has not heard of the new level does not bring the old rules back', async (t) => {
+  const fixture = await StoreFixture.start({ sessions });
+  const [first] = await fixture.apply(request('payment1', [add('balance', 7)]));
+  t.deepEqual(await fixture.apply({ client: 'payment1', commands: [add('balance', 7)] }), [first]);
+  t.is(await fixture.text('balance'), '100');
+});
+
+test('one id for several keys names as many writes', async (t) => {
+  const fixture = await StoreFixture.start({ sessions });
+  const both = request('order--1', [add('{a}stock', 7), add('{a}sold', 7)]);
+  const first = await fixture.apply(both);
+  t.deepEqual(await fixture.apply(both), first);
+  t.deepEqual([await fixture.text('{a}stock'), await fixture.text('{a}sold')], ['100', '100']);
+});
+
+test('a client whose session had to leave memory gets its first answers, and its old writes are refused', async (t) => {
+  const fixture = await StoreFixture.start({ sessions });
+  const client = (name: string, sequence: number, ackedBelow: number): EntrySpec => ({
+    ...request(name, [add('counter', sequence, '1')]),
+    ackedBelow,
+  });
+  await fixture.apply(client('client-a', 5, 5));
+  const [sixth] = await fixture.apply(client('client-a', 6, 6));
+  for (const name of ['client-b', 'client-c', 'client-d']) await fixture.apply(client(name, 1, 1));
+  t.deepEqual(await fixture.apply(client('client-a', 6, 6)), [sixth]);
+  t.is((await fixture.apply(client('client-a', 5, 1)))[0]?.code, codeNumber('SESSION_EXPIRED'));
+  await fixture.sync();
+  for (const name of ['client-b', 'client-c', 'client-d']) await fixture.apply(client(name, 1, 1));
+  await fixture.sync();
+  await fixture.restart();
+  t.deepEqual(await fixture.apply(client('client-a', 6, 6)), [sixth], 'after a restart');
+  t.is(await fixture.text('counter'), '5');
+});
+
+/** Session time runs by 10 s an entry at most. */
+async function pass(fixture: StoreFixture, fromMs: number, ms: number): Promise<number> {
+  let timeMs = fromMs;
+  for (const endMs = fromMs + ms; timeMs < endMs; ) {
+    timeMs += 10_000;
+    await fixture.apply({ featureLevel, timeMs, commands: [{ key: 'clock', value: 'x' }] });
+  }
+  return timeMs;
+}
+
+test('what nobody asked for again in two slots of time takes no room any more', async (t) => {
+  const fixture = await StoreFixture.start({ sessions });
+  const remembered = (): number => fixture.engine.dump().filter(([key]) => key[0] === 0x71).length;
+  await fixture.apply(request('payment1', [add('balance', 7)], 1000));
+  let nowMs = await pass(fixture, 1000, idleMs);
+  await fixture.apply(request('payment1', [add('balance', 7)], nowMs));
+  t.is(await fixture.text('balance', nowMs), '100', 'remembered for a slot at least');
+  await fixture.sync();
+  t.is(remembered(), 2, 'and counted from when it was last asked for');
+  nowMs = await pass(fixture, nowMs, 3 * idleMs);
+  // In the background.
+  while (remembered() > 0) await new Promise((resolve) => setTimeout(resolve, 5));
+  await fixture.apply(request('payment1', [add('balance', 7)], nowMs));
+  t.is(await fixture.text('balance', nowMs), '200');
+});
+
+const step = fc.oneof(
+  {
+    weight: 8,
+    arbitrary: fc.record({ ask: fc.nat(11), again: fc.boolean(), aheadMs: fc.constantFrom(0, 0, 5000, 10_000) }),
+  },
+  { weight: 1, arbitrary: fc.constant('restart' as const) },
+  { weight: 1, arbitrary: fc.constant('snapshot' as const) },
+);
+
+test('whoever asks again within a slot gets the first answer, over restarts and snapshots', async (t) => {
+  const property = fc.asyncProperty(fc.array(step, { minLength: 20, maxLength: 120 }), async (steps) => {
+    const fixture = await StoreFixture.start({ sessions });
+    const first = new Map<string, { readonly outcome: unknown; askedMs: number }>();
+    let nowMs = 1000;
+    let booked = 0;
+    let next = 1;
+    const last = new Map<number, number>();
+    for (const what of steps) {
+      if (what === 'restart') {
+        await fixture.sync();
+        await fixture.restart();
+      } else if (what === 'snapshot') {
+        if (fixture.nextIndex === 1) continue;
+        const { path, metadata } = await fixture.stageSnapshot();
+        await fixture.store.installSnapshot(theShard, path, metadata);
+      } else {
+        const { ask, again, aheadMs } = what;
+        nowMs += aheadMs;
+        // Half of them number their writes, and are asked for the last one again.
+        const isClient = ask < 6;
+        const sequence = again && last.has(ask) ? (last.get(ask) as number) : next++;
+        last.set(ask, sequence);
+        const ackedBelow = isClient ? sequence : 0;
+        const [outcome] = await fixture.apply({
+          ...request(nameOf(ask), [add('sum', sequence, '1')], nowMs),
+          ackedBelow,
+        });
+        const name = `${ask} ${sequence}`;
+        const known = first.get(name);
+        if (known === undefined || nowMs - known.askedMs > idleMs) {
+          // It may be remembered for up to two slots.
+          if (outcome?.number === booked + 1) booked++;
+          else t.deepEqual(outcome, known?.outcome);
+          first.set(name, { outcome, askedMs: nowMs });
+        } else {
+          t.deepEqual(outcome, known.outcome);
+          known.askedMs = nowMs;
+        }
+      }
+      t.deepEqual(fixture.failures, []);
+    }
+    if (booked > 0) t.is(await fixture.text('sum', nowMs), String(booked));
+  });
+  await fc.assert(property, { numRuns: 60 });
+});

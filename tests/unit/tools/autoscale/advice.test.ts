@@ -1,0 +1,61 @@
+/** Goal: the advice names as many nodes as the load needs, is slow to give nodes up, and says where nodes do not help. */
+import test from '#ava';
+import { nodeId, shardId } from '../../../../src/base/index.js';
+import type { NodeFacts } from '../../../../src/protocol/wire/index.js';
+import { adviceFor } from '../../../../src/tools/autoscale/index.js';
+import { aNodeView, aView } from '../../../support/views.js';
+import { seenWith } from './seen.js';
+
+const nodes = (count: number) => Array.from({ length: count }, (_, at) => aNodeView(`n${at + 1}`));
+const byOperations = { operationsPerSecond: 1000 };
+
+test('more nodes above the target, fewer only well below it, and never fewer than replicas', (t) => {
+  const wanted = (perSecond: number): number => adviceFor(seenWith(nodes(5), perSecond), byOperations).wantedNodes;
+  t.deepEqual([7500, 5005, 5000, 3300, 3200, 2400, 0].map(wanted), [8, 6, 5, 5, 4, 3, 3]);
+  t.is(adviceFor(seenWith(nodes(2), 0), byOperations).wantedNodes, 3);
+});
+
+test('of two targets the one that needs more nodes counts', (t) => {
+  const seen = seenWith(nodes(3), 27_000);
+  const { wantedNodes, reasons } = adviceFor(seen, { processorShare: 0.6, operationsPerSecond: 20_000 });
+  t.is(wantedNodes, 5);
+  t.is(reasons[0], 'all nodes together have 270 % of a core; one should have 60 % of a core at most');
+  t.is(adviceFor(seen, { processorShare: 0.6, operationsPerSecond: 3000 }).wantedNodes, 9);
+});
+
+test('no node should go while one is silent, nearly full or beyond the target, or while figures are new', (t) => {
+  const busy = [{ node: nodeId('n1'), operationsPerSecond: 1100, processorShare: 0 }];
+  for (const [seen, reason] of [
+    [seenWith([...nodes(4), aNodeView('n5', { liveness: 'dead' })], 0), /do not answer: n5/],
+    [seenWith([...nodes(4), aNodeView('n5', { facts: { diskRoom: 'nearlyFull' } as NodeFacts })], 0), /full: n5/],
+    [seenWith(nodes(5), 0, { nodes: busy }), /more than that: n1/],
+    [seenWith(nodes(5), 0, { isComplete: false }), /ask again/],
+  ] as const) {
+    const { wantedNodes, reasons } = adviceFor(seen, byOperations);
+    t.is(wantedNodes, 5);
+    t.regex(reasons.join('\n'), reason);
+  }
+});
+
+test('too few shards bound the nodes, and more of them are advised', (t) => {
+  t.like(adviceFor(seenWith(nodes(3), 6000, {}, 4), byOperations), {
+    wantedNodes: 4,
+    wantedShards: 32,
+    hints: ['too few shards for the nodes that the load wants: `kvctl cluster grow-shards 32`'],
+  });
+  t.deepEqual(adviceFor(seenWith(nodes(3), 0, {}, 4), byOperations).hints, []);
+});
+
+test('a shard that is more than a node should have is to be split, unless one key makes it so', (t) => {
+  const shards = [0.9, 0.1, 0.1].map((hottestShare, at) => ({
+    ...{ shardId: shardId(at + 1), operationsPerSecond: at < 2 ? 1500 : 900 },
+    ...{ hottestShare, writesPerSecond: 0, bytes: null },
+  }));
+  const { hints } = adviceFor(seenWith(nodes(5), 4000, { shards }), byOperations);
+  t.is(hints.length, 2);
+  t.regex(hints.join('\n'), /key or tag of shard 1 .*\n.*`kvctl shard split 2`/);
+});
+
+test('a manager that knows no load gets no advice made up for it', (t) => {
+  t.throws(() => adviceFor({ view: aView(nodes(5)), shards: 16, replication: 3 }, byOperations), { code: 'CONFLICT' });
+});

@@ -1,0 +1,36 @@
+/** Goal: of each key that line holds which was said last, and nothing of what a newer backup has as a whole. */
+import test from '#ava';
+import { initHash, ringHash } from '../../../../src/protocol/ring/index.js';
+import { KeySet } from '../../../../src/tools/backup/key-set.js';
+import { LatestLines } from '../../../../src/tools/backup/latest-lines.js';
+
+const line = (key: string, bucket = 1) => ({ bucket, key });
+
+test('newer backups hide keys that they name, and parts of the ring and buckets that they have as a whole', async (t) => {
+  await initHash();
+  const latest = new LatestLines(2);
+  const start = ringHash(Buffer.from('moved'));
+  t.true(latest.take(line('a')));
+  t.true(latest.forget(line('b')));
+  t.false(latest.forget(line('a')), 'its value holds');
+  latest.next({ whole: { arcs: [[start, start + 1]], buckets: [2] } });
+  t.deepEqual(
+    [line('a'), line('b'), line('moved'), line('c', 2), line('c'), line('a', 3)].map((one) => latest.take(one)),
+    [false, false, false, false, true, true],
+  );
+  latest.next({});
+  t.deepEqual(
+    [line('c'), line('moved'), line('d')].map((one) => latest.take(one)),
+    [false, false, true],
+  );
+});
+
+test('a set of many keys has those that were added, by their buckets', (t) => {
+  const set = new KeySet();
+  for (let at = 0; at < 20_000; at++) set.add(at % 3, Buffer.from(`key-${at}`));
+  set.add(0, Buffer.from('key-0'));
+  t.is(set.size, 20_000);
+  for (let at = 0; at < 20_000; at++) {
+    if (!set.has(at % 3, Buffer.from(`key-${at}`)) || set.has((at + 1) % 3, Buffer.from(`key-${at}`))) t.fail(`${at}`);
+  }
+});

@@ -1,0 +1,29 @@
+/** Runs of the model, one seed after the other. */
+import { messageOf } from '../../../../../src/base/index.js';
+import { mistakes, type Rules, rulesAsTheyAre } from './rules.js';
+import { Run } from './run.js';
+
+export type Mistake = keyof typeof mistakes;
+export type Failure = { readonly seed: number; readonly wrong: string };
+
+export type Played = {
+  /** Backups that were whole. */
+  readonly backups: number;
+  /** undefined: nothing was wrong. */
+  readonly failure: Failure | undefined;
+};
+
+export function playRuns(from: number, runs: number, mistake?: Mistake): Played {
+  const rules: Rules = { ...rulesAsTheyAre, ...(mistake === undefined ? {} : mistakes[mistake]) };
+  let backups = 0;
+  for (let seed = from; seed < from + runs; seed++) {
+    const run = new Run(seed, rules);
+    try {
+      run.play();
+    } catch (error) {
+      return { backups, failure: { seed, wrong: messageOf(error) } };
+    }
+    backups += run.backups;
+  }
+  return { backups, failure: undefined };
+}

@@ -1,0 +1,166 @@
+/** Two shards in memory that respond to the requests of a backup, so that the real `createBackup` and `Archive` run without nodes. */
+
+import { type Clock, newestFeatureLevel, nodeId, seededRandom, shardId } from '../../../../src/base/index.js';
+import type { RingraftClient } from '../../../../src/client/direct/index.js';
+import { initHash, ringHash } from '../../../../src/protocol/ring/index.js';
+import type { BackupRequest } from '../../../../src/protocol/wire/index.js';
+import { Archive, type ArchiveParts } from '../../../../src/tools/backup/archive.js';
+import type { CreateParts } from '../../../../src/tools/backup/create.js';
+import { type Chain, createBackup, type Manifest } from '../../../../src/tools/backup/index.js';
+import { checkFiles, keyLines } from '../../../../src/tools/backup/reading.js';
+import type { Storage } from '../../../../src/tools/backup-targets/index.js';
+import { aClusterMap, aMapShard } from '../../../support/maps.js';
+
+await initHash();
+const half = 2 ** 31;
+const node = nodeId('n1');
+const shards = [1, 2].map((id) => aMapShard({ id: shardId(id), arcStart: (id - 1) * half, arcEnd: id * half }, [node]));
+const map = aClusterMap([node], shards, { level: newestFeatureLevel });
+/** Heartbeats have this interval, and never fire here. */
+const neverMs = 3000;
+
+/** A missing `value` is a removal. */
+type Write = { readonly value?: string; readonly revision: number };
+type Writes = ReadonlyMap<string, Write>;
+
+export const shardOf = (key: string): number => (ringHash(Buffer.from(key)) < half ? 1 : 2);
+
+const liveIn = (writes: Writes): readonly string[] =>
+  [...writes].flatMap(([key, { value }]) => (value === undefined ? [] : [`${key}=${value}`])).sort();
+
+/** What a restore of the chain would write. Rejects where the restore's check of the files does. */
+export async function restoredFrom(chain: Chain): Promise<readonly string[]> {
+  await checkFiles(chain, new Set([1]), () => {});
+  const pairs: string[] = [];
+  for await (const lines of keyLines(chain, 1, () => {}))
+    for (const { key, value } of lines) pairs.push(`${key}=${value}`);
+  return pairs.sort();
+}
+
+export class ScriptedCluster {
+  private readonly writes = new Map<string, Write>();
+  private readonly cuts = new Map<string, { writes: Writes; revision: number; knownTo: Set<number> }>();
+  private readonly random = seededRandom(1);
+  private revision = 0;
+  private nowMs = Date.parse('2026-12-18T10:00:00Z');
+  /** Above 0: the map is that of a forced recovery. */
+  generation = 0;
+  /** Runs before each piece of a copy is served. */
+  onRead: () => Promise<void> = async () => {};
+
+  /** A short pause ends at once, and moves the time. */
+  readonly clock: Clock = {
+    nowMs: () => this.nowMs,
+    wallMs: () => this.nowMs,
+    defer: (action) => void setImmediate(action),
+    after: (delayMs, action) => {
+      if (delayMs >= neverMs) return { cancel() {} };
+      const timer = setImmediate(() => {
+        this.nowMs += delayMs;
+        action();
+      });
+      return { cancel: () => clearImmediate(timer) };
+    },
+  };
+
+  private readonly client = {
+    map: async () => ({
+      map: { ...map, replication: 3, ...(this.generation > 0 && { recovery: { generation: this.generation } }) },
+    }),
+    manage: async () => ({ map }),
+    askForBackup: (_node: string, request: BackupRequest) => this.respond(request),
+  } as unknown as RingraftClient;
+
+  get cutCount(): number {
+    return this.cuts.size;
+  }
+
+  get pairs(): readonly string[] {
+    return liveIn(this.writes);
+  }
+
+  pairsAt({ cut = '' }: Manifest): readonly string[] | undefined {
+    const writes = this.cuts.get(cut)?.writes;
+    return writes && liveIn(writes);
+  }
+
+  write(key: string, value?: string): void {
+    this.writes.set(key, { ...(value !== undefined && { value }), revision: ++this.revision });
+  }
+
+  /** The keys are gone without a record, the shard forgets its cuts, and revisions leap. */
+  recover(shard: number, lostKeys: readonly string[]): void {
+    for (const key of lostKeys) if (shardOf(key) === shard) this.writes.delete(key);
+    for (const { knownTo } of this.cuts.values()) knownTo.delete(shard);
+    this.revision += 2 ** 32;
+  }
+
+  skip(durationMs: number): void {
+    this.nowMs += durationMs;
+  }
+
+  private partsFor(store: Storage, signal = new AbortController().signal) {
+    this.skip(2000);
+    return { client: this.client, clock: this.clock, random: this.random, cluster: 'test', signal, store };
+  }
+
+  create(store: Storage, options: Partial<CreateParts> = {}): Promise<Manifest> {
+    return createBackup({ ...this.partsFor(store), onProgress() {}, ...options });
+  }
+
+  /** Runs an archive for so many points. `afterPoint` gets their number so far, and ends before the next point is checked and taken. */
+  async archive(
+    store: Storage,
+    points: number,
+    afterPoint: (count: number) => unknown = () => {},
+    options: Partial<ArchiveParts> = {},
+  ): Promise<{ backups: readonly Manifest[]; troubles: readonly string[] }> {
+    const ending = new AbortController();
+    const backups: Manifest[] = [];
+    const troubles: string[] = [];
+    let count = 0;
+    await new Archive({
+      ...this.partsFor(store, ending.signal),
+      everyMs: 1000,
+      renewMs: Number.POSITIVE_INFINITY,
+      // Memory storages settle within one turn of the event loop, and the archive pauses for one.
+      onPoint: () => void (++count === points ? ending.abort() : afterPoint(count)),
+      onBackup: (manifest) => void backups.push(manifest),
+      onTrouble({ message }) {
+        if (troubles.push(message) > 10) throw new Error(`the archive does not go on: ${message}`);
+      },
+      ...options,
+    }).run();
+    return { backups, troubles };
+  }
+
+  private async respond(request: BackupRequest): Promise<object> {
+    const index = this.cuts.size;
+    const held = shards.map(({ id }) => ({ shardId: id, term: 1 }));
+    if (request.op === 'hold') return { held };
+    if (request.op === 'cut') {
+      this.cuts.set(request.cut, { writes: new Map(this.writes), revision: this.revision, knownTo: new Set([1, 2]) });
+      return { cut: held.map((shard) => ({ ...shard, index, nodeId: node })) };
+    }
+    if (request.op === 'copyPart') return this.piece(request);
+    if (request.op !== 'copies') return {};
+    const cut = this.cuts.get(request.cut);
+    const base = this.cuts.get(request.base ?? '');
+    const facts = { index: [...this.cuts.keys()].indexOf(request.cut), revision: cut?.revision, timeMs: 0 };
+    const copies = held.map((shard) => ({
+      ...shard,
+      ...facts,
+      ...(base?.knownTo.has(shard.shardId) && { since: base.revision }),
+    }));
+    return { copies: cut === undefined ? [] : copies };
+  }
+
+  private async piece({ cut, shardId: shard, part, since = 0 }: BackupRequest & { op: 'copyPart' }): Promise<object> {
+    await this.onRead();
+    const lines = [...(this.cuts.get(cut)?.writes ?? [])]
+      .filter(([key, { revision }]) => shardOf(key) === shard && revision > since)
+      .filter(([, { value }]) => part === (value === undefined ? 'gone' : 'keys'))
+      .map(([key, write]) => `${JSON.stringify({ bucket: 1, key, ...(part === 'gone' ? { gone: true } : write) })}\n`);
+    return { piece: { records: lines.length }, lines: Buffer.from(lines.join('')) };
+  }
+}

@@ -1,0 +1,73 @@
+/** Goal: a backup is gone on with once whoever took it has left or died, and never while he is at it. */
+import test from '#ava';
+import type { Clock } from '../../../../src/base/index.js';
+import { Unfinished } from '../../../../src/tools/backup/unfinished.js';
+import type { Storage } from '../../../../src/tools/backup-targets/index.js';
+
+/** Its time goes by as fast as it is waited for. */
+function fastClock(): Clock {
+  let nowMs = 0;
+  const after = (delayMs: number, action: () => void) => {
+    let isCancelled = false;
+    setImmediate(() => {
+      nowMs += delayMs / 4;
+      if (!isCancelled) action();
+    });
+    return {
+      cancel() {
+        isCancelled = true;
+      },
+    };
+  };
+  return { nowMs: () => nowMs, wallMs: () => nowMs, after, defer: (action) => void setImmediate(action) };
+}
+
+async function begun() {
+  const files = new Map<string, Buffer>();
+  const store: Storage = {
+    shown: 'memory',
+    put: async (name, bytes) => void files.set(name, bytes),
+    get: async (name) => files.get(name),
+    list: async () => [...files.keys()],
+    sizes: async () => new Map([...files].map(([name, bytes]) => [name, bytes.length])),
+    delete: async (name) => void files.delete(name),
+  };
+  const cut = { name: 'c', takenAtMs: 0, copies: [] };
+  const first = await Unfinished.begin(store, { id: 'b' } as never, cut);
+  const find = async () => (await Unfinished.find(store, 'b')) as Unfinished;
+  return { first, find, clock: fastClock() };
+}
+
+test('who left says so, and somebody else goes on at once', async (t) => {
+  const { first, find, clock } = await begun();
+  first.keep(clock);
+  await first.note(undefined, new Map());
+  await first.leave();
+  t.true(await (await find()).isLeft(clock));
+  t.is(clock.nowMs(), 0);
+});
+
+test('while somebody is at it nobody else is', async (t) => {
+  const { first, find, clock } = await begun();
+  first.keep(clock);
+  await first.note(undefined, new Map());
+  await t.throwsAsync((await find()).isLeft(clock), { code: 'BUSY' });
+  await first.leave();
+});
+
+test('who has died is waited for, and no longer', async (t) => {
+  const { first, find, clock } = await begun();
+  first.keep({ ...clock, after: () => ({ cancel() {} }) });
+  await first.note(undefined, new Map());
+  t.true(await (await find()).isLeft(clock));
+  t.true(clock.nowMs() >= 12_000);
+});
+
+test('one that is finished meanwhile is not there any more', async (t) => {
+  const { first, find, clock } = await begun();
+  first.keep({ ...clock, after: () => ({ cancel() {} }) });
+  await first.note(undefined, new Map());
+  const other = (await find()).isLeft(clock);
+  await first.forget();
+  t.false(await other);
+});

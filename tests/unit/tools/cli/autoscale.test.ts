@@ -1,0 +1,68 @@
+/** Goal: `kvctl autoscale` and `kvctl cluster advice` refuse what cannot work, say what they found, and run commands as they were given. */
+import test from '#ava';
+import { systemClock } from '../../../../src/base/index.js';
+import { runMachineCommand } from '../../../../src/tools/cli/parts/machine-command.js';
+import type { Io } from '../../../../src/tools/terminal/index.js';
+import { FakeClient, kvctl } from '../../../support/fake-client.js';
+import { managing, threeNodes } from '../../../support/views.js';
+import { aMap, n1, n2, n3 } from '../../node/cluster/fake-system.js';
+import { seenWith } from '../autoscale/seen.js';
+
+function busyClient(): FakeClient {
+  const client = new FakeClient();
+  client.onManage = managing([seenWith(threeNodes(), 27_000).view], (request) => {
+    if (request.op === 'map') return { map: aMap(16, [n1, n2, n3]) };
+    throw new RangeError(`${request.op} was ordered`);
+  });
+  return client;
+}
+
+test('cluster advice: the verdict, why, and the load of each node', async (t) => {
+  const { out } = await kvctl(['cluster', 'advice'], { client: busyClient() });
+  t.regex(
+    out.toString(),
+    /^add 2 nodes: 3 are up, the load wants 5\n.*270 %.*\n.*grow-shards 32`\n\nNODE.*\nn1 +9,000 +90 %\n/,
+  );
+  const asJson = await kvctl(['cluster', 'advice', '--target-ops', '9000', '-o', 'json'], { client: busyClient() });
+  t.like(JSON.parse(asJson.out.toString()), { nodes: 3, wantedNodes: 3, targets: { operationsPerSecond: 9000 } });
+});
+
+test('autoscale --dry-run names the step, and neither orders nor writes', async (t) => {
+  const client = busyClient();
+  const { out, code } = await kvctl(['autoscale', '--min', '3', '--max', '9', '--zones', 'z1,z7', '--dry-run'], {
+    client,
+  });
+  t.is(code, 0);
+  t.regex(out.toString(), /^would add auto-42 in zone z7: 3 nodes up, and the load wants 5\n/);
+  t.is(client.entries.size, 0);
+});
+
+test('autoscale refuses what cannot work', async (t) => {
+  for (const [words, refusal] of [
+    ['--min 3 --max 9', /--add and --remove/],
+    ['--min 5 --max 4 --dry-run', /--max is a whole number of at least 5/],
+    ['--min 2 --max 4 --dry-run', /--min is at least 3/],
+    ['--min 3 --max 4 --dry-run --prefix a;b', /--prefix/],
+    ['--min 3 --max 4 --dry-run --zones a,$b', /--zones/],
+    ['--min 3 --max 4 --dry-run --target-cpu 101', /at most 100/],
+    ['--min 3 --max 4 --dry-run --target-ops 5', /at least 100/],
+  ] as const) {
+    const { code, err } = await kvctl(['autoscale', ...words.split(' ')], { client: busyClient() });
+    t.is(code, 2, words);
+    t.regex(err, refusal);
+  }
+});
+
+test('a command gets names as variables, and its failure or lateness is told', async (t) => {
+  const context = { io: { env: process.env } as Io, clock: systemClock };
+  const run = (text: string, timeoutMs = 600_000) =>
+    runMachineCommand(context, {
+      text,
+      variables: { KV_NODE: 'a; exit 9' },
+      timeoutMs,
+      signal: new AbortController().signal,
+    });
+  t.is(await run(`test "$KV_NODE" = 'a; exit 9'`), undefined);
+  t.is(await run('exit 3'), 'ended with exit code 3');
+  t.is(await run('sleep 600', 20), 'did not end within 20ms');
+});

@@ -1,0 +1,78 @@
+/** Goal: the path of a command's file is what is typed; one that is loaded alone is the one that is found among all, under the word that calls it. */
+import { readdirSync } from 'node:fs';
+import { join, relative, sep } from 'node:path';
+import test from '#ava';
+import { packageRoot } from '../../../../src/base/index.js';
+import { described, loadCommands, otherNames } from '../../../../src/tools/cli/catalogue.js';
+import { type Command, type Group, nameOf } from '../../../../src/tools/cli/frame/command.js';
+import { kvctl } from '../../../support/fake-client.js';
+
+const wordOf = (loaded: Command | Group): string => ('commands' in loaded ? loaded.name : nameOf(loaded));
+
+const belowOf = (loaded: Command | Group): readonly Command[] =>
+  'commands' in loaded ? loaded.commands : (loaded.below ?? []);
+
+test('what names a command loads it alone', async (t) => {
+  const all = await loadCommands(undefined);
+  t.true(all.length > 20);
+  for (const loaded of all) {
+    const word = wordOf(loaded);
+    t.deepEqual((await loadCommands(word)).map(wordOf), [word]);
+  }
+});
+
+test('another name of a command is known before it is loaded, and is its own word', async (t) => {
+  const all = await loadCommands(undefined);
+  const own = all.flatMap((loaded) => ('commands' in loaded ? [] : [loaded.command].flat().slice(1)));
+  t.deepEqual([...own].sort(), [...otherNames.keys()].sort());
+  for (const [other, word] of otherNames) t.deepEqual((await loadCommands(other)).map(wordOf), [word]);
+});
+
+test('what names none loads all: help, completion and suggestions are about all of them', async (t) => {
+  const all = (await loadCommands(undefined)).map(wordOf);
+  t.is(new Set(all).size, all.length);
+  for (const first of ['--help', '-o', 'gett', 'completion', '--get-yargs-completions', '', 'toString', '__proto__']) {
+    t.deepEqual((await loadCommands(first)).map(wordOf), all, first);
+  }
+});
+
+/** `node/drain.ts` is `node drain`. */
+function wordsOfFiles(): readonly string[] {
+  const directory = join(packageRoot(), 'src', 'tools', 'cli', 'commands');
+  return readdirSync(directory, { recursive: true, withFileTypes: true })
+    .filter((entry) => entry.isFile())
+    .map((entry) => relative(directory, join(entry.parentPath, entry.name)).replace(/\.ts$/, '').split(sep).join(' '))
+    .sort();
+}
+
+/** What the help of a command offers below it. */
+async function wordsOfHelp(words: readonly string[]): Promise<readonly string[]> {
+  const help = (await kvctl([...words, '--help'])).out.toString();
+  const [, commands = ''] = help.split('\nCommands:\n');
+  const offered = commands.split('\n\n')[0]?.matchAll(/^ {2}kvctl ([a-z -]+)/gm) ?? [];
+  return [...offered].map(([, found = '']) => found.trim().split(/ {2}| (?=-)/, 1)[0] as string);
+}
+
+test('every command has a file of its own, at the path that is typed, or a description; the help offers it', async (t) => {
+  const all = await loadCommands(undefined);
+  const listed = all.flatMap((loaded) => [
+    wordOf(loaded),
+    ...belowOf(loaded).map((command) => `${wordOf(loaded)} ${nameOf(command)}`),
+  ]);
+  t.deepEqual([...listed].sort(), [...wordsOfFiles(), ...described].sort());
+  const offered = await wordsOfHelp([]);
+  // yargs has that one.
+  t.deepEqual(
+    offered.filter((word) => word !== 'completion'),
+    all.map(wordOf),
+  );
+  for (const loaded of all.filter((each) => belowOf(each).length > 0)) {
+    const word = wordOf(loaded);
+    const below = belowOf(loaded).map((command) => `${word} ${nameOf(command)}`);
+    t.deepEqual(
+      (await wordsOfHelp([word])).filter((each) => each !== word),
+      below,
+      word,
+    );
+  }
+});

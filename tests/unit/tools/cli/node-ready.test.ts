@@ -1,0 +1,68 @@
+/** Goal: a node counts as ready only while it takes part in all its shards, and the exit code says so. */
+import test from '#ava';
+import { RingraftError } from '../../../../src/base/index.js';
+import type { ShardStatus } from '../../../../src/protocol/wire/index.js';
+import { type FakeClient, hastyClock, kvctl } from '../../../support/fake-client.js';
+import { aLeader, aNode, clusterTelling, onNode, type Told } from '../../../support/statuses.js';
+import { aView, managing, threeNodes } from '../../../support/views.js';
+
+const second = (fields: Partial<ShardStatus> = {}): Told => aNode('n2', [onNode(2, fields)]);
+
+function clusterOf(...told: readonly Told[]): FakeClient {
+  const client = clusterTelling(aNode('n1', [aLeader()]), ...told);
+  client.onManage = managing([aView(threeNodes())]);
+  return client;
+}
+
+const ready = (client: FakeClient, ...argv: readonly string[]) =>
+  kvctl(['node', 'ready', ...argv], { client, clock: hastyClock() });
+
+test('every node is looked at unless some are named', async (t) => {
+  const client = clusterOf(second(), 'down');
+  const all = await ready(client);
+  t.is(all.out.toString(), 'n1 is ready\nn2 is ready\nn3 is not ready: it does not answer\n');
+  t.is(all.code, 1);
+  t.is((await ready(client, '--nodes', 'n1', '--nodes', 'n2')).out.toString(), 'n1 is ready\nn2 is ready\n');
+  const two = await ready(client, 'n1', 'n2', '-o', 'json');
+  t.is(two.code, 0, two.err);
+  t.deepEqual(JSON.parse(two.out.toString()), {
+    ready: true,
+    nodes: [
+      { node: 'n1', reason: null },
+      { node: 'n2', reason: null },
+    ],
+  });
+});
+
+test('a node that answers is not ready while a replica does not vote, is damaged or unknown to the map', async (t) => {
+  for (const [told, node, said] of [
+    [second({ role: 'learner' }), 'n2', 'its replica of shard 7 does not vote yet'],
+    [second({ role: 'damaged' }), 'n2', 'its replica of shard 7 is damaged'],
+    [second(), 'n9', 'the map does not have it'],
+  ] as const) {
+    const { code, out } = await ready(clusterOf(told, 'down'), node);
+    t.is(out.toString(), `${node} is not ready: ${said}\n`);
+    t.is(code, 1);
+  }
+});
+
+test('--wait stays until it is, over a change of the manager', async (t) => {
+  const client = clusterOf(second(), 'down');
+  client.onManage = managing([new RingraftError('NO_LEADER', 'an election'), aView(threeNodes())]);
+  let looks = 0;
+  const { statusOf } = client;
+  client.statusOf = (id, shard) => {
+    if (id === 'n2' && ++looks < 3) throw new RingraftError('UNREACHABLE', 'it starts');
+    return statusOf?.(id, shard) as ReturnType<NonNullable<typeof statusOf>>;
+  };
+  const { code, out, err } = await ready(client, 'n2', '--wait');
+  t.is(code, 0, err);
+  t.is(out.toString(), 'n2 is ready\n');
+  t.is(looks, 3);
+});
+
+test('--wait-timeout says what is missing', async (t) => {
+  const { code, err } = await ready(clusterOf(second(), 'down'), 'n3', '--wait-timeout', '2s');
+  t.is(code, 6);
+  t.regex(err, /not done within 2s: n3 is not ready: it does not answer/);
+});

@@ -1,0 +1,231 @@
+/**
+ * Goal: shard check has every shard compared once, waits for it wherever it is led, and says what is not equal; bucket info and status say
+ * the same later. Method: nodes that answer as a script says.
+ */
+import test from '#ava';
+import { bucketId, nodeId, RingraftError, type ShardId, shardId } from '../../../../src/base/index.js';
+import type { NodeComparisons, ReplicaDifference, ShardComparison } from '../../../../src/protocol/wire/index.js';
+import { FakeClient, hastyClock, kvctl } from '../../../support/fake-client.js';
+import { aBucket, aClusterMap, aMapShard } from '../../../support/maps.js';
+import { aLeader, aNode, clusterTelling, onNode } from '../../../support/statuses.js';
+
+const ids = ['n1', 'n2', 'n3'].map(nodeId);
+const map = aClusterMap(
+  ids,
+  [1, 2].map((id) => aMapShard({ id: shardId(id), arcStart: (id - 1) * 2 ** 31, arcEnd: id * 2 ** 31 }, ids)),
+  { buckets: [aBucket(), aBucket({ id: bucketId(2), name: 'sessions' })] },
+);
+
+const decided: ReplicaDifference = {
+  sides: [[ids[0], ids[2]] as never, [ids[1]] as never],
+  isDecided: true,
+  buckets: [bucketId(1)],
+  arcs: [[0, 100]],
+};
+const undecided = { ...decided, sides: ids.map((id) => [id]), isDecided: false };
+
+const nothing: NodeComparisons = { comparisons: [], underWay: [] };
+
+/** n1 leads shards 0 and 1, n2 leads 2. What is ordered is done two questions later. */
+function client(results: Readonly<Record<number, Partial<ShardComparison>>> = {}): FakeClient {
+  const fake = new FakeClient();
+  fake.clusterMap = { map, leaders: [ids[0] as never, ids[1] as never] };
+  fake.onManage = () => ({ map });
+  const led: Readonly<Record<string, readonly number[]>> = { n1: [0, 1], n2: [2] };
+  const asked = new Map<ShardId, number>();
+  fake.comparisonsOf = (node, order) => {
+    const here = (led[node] ?? []).map((id) => id as ShardId);
+    for (const id of here) if (order.includes(id)) asked.set(id, 0);
+    const counted = here.filter((id) => asked.has(id));
+    for (const id of counted) asked.set(id, (asked.get(id) ?? 0) + 1);
+    const isDone = (id: ShardId): boolean => (asked.get(id) ?? 0) > 2;
+    const done = counted.filter(isDone).map((id) => ({ shardId: id, index: 9, agoMs: 720_000, ...results[id] }));
+    return { comparisons: done, underWay: counted.filter((id) => !isDone(id)) };
+  };
+  return fake;
+}
+
+const run = (argv: readonly string[], fake: FakeClient) => kvctl(argv, { client: fake, clock: hastyClock() });
+
+test('every shard is ordered once, of every node; all equal is exit code 0', async (t) => {
+  const fake = client();
+  const { code, out, err } = await run(['shard', 'check'], fake);
+  t.is(code, 0, err);
+  t.is(out.toString(), 'the replicas of every shard hold the same\n');
+  t.deepEqual(
+    fake.calls.filter(({ what }) => what === 'compare').map(({ bucket }) => bucket),
+    ['0,1,2', '0,1,2', '0,1,2'],
+  );
+  const two = await run(['shard', 'check', '1', '2'], client());
+  t.is(two.out.toString(), 'the replicas of shards 1 and 2 hold the same\n');
+  t.is((await run(['shard', 'check', '7'], client())).code, 1);
+});
+
+test('what differs, and what could not be compared, is said; exit code 1', async (t) => {
+  const fake = (): FakeClient =>
+    client({ 1: { difference: decided }, 2: { difference: undecided, missing: [ids[2] as never] } });
+  const { code, out } = await run(['shard', 'check'], fake());
+  t.is(code, 1);
+  t.is(
+    out.toString(),
+    [
+      'the replicas of 1 of 3 shards hold the same',
+      'shard 1: n2 differs from n1 and n3, and is to be replaced',
+      'shard 2: n1, n2 and n3 differ, and no majority holds the same: nothing is replaced',
+      'shard 2: n3 could not be compared',
+      '',
+    ].join('\n'),
+  );
+  const told = JSON.parse((await run(['shard', 'check', '1', '-o', 'json'], fake())).out.toString());
+  t.like(told, { equal: false, shards: [{ shard: 1, equal: false, missing: [], difference: { isDecided: true } }] });
+});
+
+test('an order that went with its leader is given again; a cluster that compares nothing says why', async (t) => {
+  const fake = client();
+  const { comparisonsOf } = fake;
+  let questions = 0;
+  // The first order is lost.
+  fake.comparisonsOf = (node, order) => (++questions <= 6 ? nothing : comparisonsOf(node, order, []));
+  t.is((await run(['shard', 'check'], fake)).code, 0);
+  const old = client();
+  old.comparisonsOf = (_, order) => {
+    if (order.length > 0) throw new RingraftError('CONFIG', 'replicas are compared from feature level 5 on');
+    return nothing;
+  };
+  const refused = await run(['shard', 'check'], old);
+  t.is(refused.code, 2);
+  t.regex(refused.err, /from feature level 5 on/);
+});
+
+test('bucket info tells of the shards that differ in this bucket, and when the first was compared', async (t) => {
+  const info = async (name: string, comparisons: readonly Partial<ShardComparison>[]) => {
+    const fake = client();
+    fake.comparisonsOf = (node) => {
+      const found = comparisons.map((one, at) => ({ shardId: shardId(at + 1), index: 3, agoMs: 60_000, ...one }));
+      return { comparisons: node === 'n1' ? found : [], underWay: [] };
+    };
+    const { out } = await run(['bucket', 'info', name], fake);
+    const text = out.toString();
+    return text.slice(text.indexOf('replicas'));
+  };
+  t.is(await info('default', []), 'replicas     not compared yet\n');
+  t.is(await info('default', [{}, { agoMs: 720_000 }]), 'replicas     equal, checked 12 m ago\n');
+  t.is(await info('default', [{}]), 'replicas     equal, checked 1 m ago, 1 of 2 shards\n');
+  const differing = [{ difference: decided }, {}];
+  t.is(
+    await info('default', differing),
+    'replicas     not equal, checked 1 m ago\n             shard 1: n2 differs from n1 and n3, and is to be replaced\n',
+  );
+  t.is(await info('sessions', differing), 'replicas     equal, checked 1 m ago\n');
+  const older = new FakeClient();
+  older.onManage = () => ({ map });
+  const { code, out } = await run(['bucket', 'info', 'default', '-o', 'json'], older);
+  t.is(code, 0);
+  t.like(JSON.parse(out.toString()), { replicas: { shards: 2, compared: 0, checkedAgoMs: null, differing: [] } });
+});
+
+/** The same cluster with a leaderless bucket. n3 compares the copies of shard 1, n1 those of shard 2; `known` is what it found before. */
+function leaderlessClient(
+  known: readonly ShardComparison[],
+  results: Readonly<Record<number, Partial<ShardComparison>>>,
+) {
+  const fake = client();
+  const merging = { kind: 'siblings', writeQuorum: 2, readQuorum: 2, isStrict: false } as const;
+  const carts = aBucket({ id: bucketId(3), name: 'carts', mode: 'leaderless', merging });
+  const mixed = { ...map, buckets: [...map.buckets, carts] };
+  fake.clusterMap = { map: mixed, leaders: [ids[0] as never, ids[1] as never] };
+  fake.onManage = () => ({ map: mixed });
+  const { comparisonsOf } = fake;
+  const places: Readonly<Record<string, number>> = { n3: 1, n1: 2 };
+  const done = new Map(known.map((one) => [one.shardId, one]));
+  const open = new Set<ShardId>();
+  fake.comparisonsOf = (node, order, leaderlessOrder) => {
+    const here = places[node] as ShardId | undefined;
+    const leaderless = { comparisons: [...done.values()].filter((one) => one.shardId === here), underWay: [...open] };
+    if (here !== undefined && open.delete(here)) {
+      done.set(here, { shardId: here, index: 2000, agoMs: 100, ...results[here] });
+    } else if (here !== undefined && leaderlessOrder.includes(here)) open.add(here);
+    return { ...comparisonsOf(node, order, []), leaderless };
+  };
+  return fake;
+}
+
+test('leaderless copies are compared as well: what differs is said, and was found after the order', async (t) => {
+  const before = [{ shardId: shardId(1), index: 1000, agoMs: 5000, difference: decided }];
+  const equal = leaderlessClient(before, {});
+  const { code, out, err } = await run(['shard', 'check'], equal);
+  t.is(code, 0, err);
+  t.is(out.toString(), 'the replicas of every shard hold the same\n');
+  const orders = equal.calls.filter(({ what }) => what === 'compareLeaderless').map(({ bucket }) => bucket);
+  t.deepEqual(orders.slice(0, 3), ['1,2', '1,2', '1,2'], 'the system shard has none');
+
+  const differing = { 1: { difference: { ...decided, buckets: [bucketId(3)] } }, 2: { missing: [ids[1] as never] } };
+  const found = await run(['shard', 'check'], leaderlessClient([], differing));
+  t.is(found.code, 1);
+  t.is(
+    found.out.toString(),
+    [
+      'the replicas of 1 of 3 shards hold the same',
+      'leaderless copies of shard 1: n2 differs from n1 and n3, and is to be filled anew',
+      'leaderless copies of shard 2: n2 could not be compared',
+      '',
+    ].join('\n'),
+  );
+  const told = JSON.parse(
+    (await run(['shard', 'check', '1', '-o', 'json'], leaderlessClient([], differing))).out.toString(),
+  );
+  t.like(told, { equal: false, shards: [{ shard: 1, equal: true }] });
+  t.like(told.leaderless, [{ shard: 1, equal: false, missing: [], difference: { isDecided: true } }]);
+});
+
+test('where a node cannot compare leaderless copies yet the replicas are compared all the same', async (t) => {
+  const fake = leaderlessClient([], {});
+  const { comparisonsOf } = fake;
+  fake.comparisonsOf = (node, order, leaderlessOrder) => {
+    const { leaderless, ...others } = comparisonsOf(node, order, leaderlessOrder);
+    return node === 'n2' || leaderless === undefined ? others : { ...others, leaderless };
+  };
+  const { code, out, err } = await run(['shard', 'check'], fake);
+  t.is(code, 0);
+  t.is(out.toString(), 'the replicas of every shard hold the same\n');
+  t.regex(err, /leaderless copies are not compared: n2 /);
+});
+
+test('bucket info of a leaderless bucket tells of its copies', async (t) => {
+  const info = async (name: string, comparisons: readonly ShardComparison[]): Promise<string> => {
+    const { out } = await run(['bucket', 'info', name], leaderlessClient(comparisons, {}));
+    const text = out.toString();
+    return text.slice(text.indexOf('replicas'));
+  };
+  const one = { shardId: shardId(1), index: 1000, agoMs: 60_000 };
+  const other = { shardId: shardId(2), index: 1000, agoMs: 1000 };
+  t.is(await info('carts', []), 'replicas     not compared yet\n');
+  t.is(await info('carts', [one, other]), 'replicas     equal, checked 1 m ago\n');
+  const difference = { ...decided, buckets: [bucketId(3)] };
+  t.is(
+    await info('carts', [{ ...one, difference }, other]),
+    'replicas     not equal, checked 1 m ago\n             shard 1: n2 differs from n1 and n3, and is to be filled anew\n',
+  );
+  t.is(await info('default', [{ ...one, difference }, other]), 'replicas     not compared yet\n');
+});
+
+test('status says that leaderless copies differ, and fails', async (t) => {
+  const nodes = [aNode('n1', [aLeader()], { counters: { leaderlessDiffering: 1 } }), aNode('n2', [onNode(2)])];
+  const { code, out } = await kvctl(['status'], { client: clusterTelling(...nodes, aNode('n3', [onNode(3)])) });
+  t.is(code, 1);
+  t.regex(out.toString(), /the leaderless copies of 1 shard do not hold the same, as n1 found/);
+});
+
+test('status and shard info say that replicas differ, and fail', async (t) => {
+  const { sides, isDecided } = undecided;
+  const told = clusterTelling(
+    aNode('n1', [aLeader({ difference: { sides, isDecided } })]),
+    aNode('n2', [onNode(2)]),
+    aNode('n3', [onNode(3)]),
+  );
+  const status = await kvctl(['status'], { client: told });
+  t.is(status.code, 1);
+  t.regex(status.out.toString(), /^problem: the replicas do not hold the same. shard 7: n1, n2 and n3 differ/m);
+  const info = await kvctl(['shard', 'info', '7'], { client: told });
+  t.regex(info.out.toString(), /its replicas do not hold the same: n1, n2 and n3 differ/);
+});

@@ -1,0 +1,55 @@
+/** Goal: `kvctl status` warns of expiry and of an old backup, and exits as it would without them. Method: nodes whose status a test sets. */
+import test from '#ava';
+import { replicaId } from '../../../../src/base/index.js';
+import type { NodeStatus } from '../../../../src/protocol/wire/index.js';
+import { kvctl } from '../../../support/fake-client.js';
+import { aLeader, aNode, aShard, clusterTelling } from '../../../support/statuses.js';
+
+const dayMs = 86_400_000;
+
+async function status(fields: readonly Partial<NodeStatus>[], ...more: string[]) {
+  const nodes = [aLeader(), aShard({ replicaId: replicaId(2) }), aShard({ replicaId: replicaId(3) })].map((shard, at) =>
+    aNode(`n${at + 1}`, [shard], fields[at] ?? {}),
+  );
+  const target = ['--cluster', 'test', '--server', 'nats://a:1', '--state-dir', '/nonexistent'];
+  const { code, out } = await kvctl(['status', ...target, ...more], { client: clusterTelling(...nodes) });
+  return { code, text: out.toString() };
+}
+
+const expiringIn = (leftMs: number): Partial<NodeStatus> => ({
+  credentials: {
+    expiries: [{ kind: 'server', source: 'tls://a:1', subject: 'CN=a', expiresAtMs: Date.UTC(2030, 0), leftMs }],
+    unreadable: [],
+  },
+});
+
+test('a certificate is a warning from 30 days before it expires, once for all nodes', async (t) => {
+  t.notRegex((await status([expiringIn(30 * dayMs + 1)])).text, /warning/);
+  const near = [expiringIn(30 * dayMs), {}, expiringIn(30 * dayMs)];
+  const message =
+    'the certificate "CN=a" of the NATS server tls://a:1 expires at 2030-01-01T00:00:00Z, in 30 d (used by n1, n3)';
+  const { code, text } = await status(near);
+  t.is(code, 0);
+  t.deepEqual(text.match(/^warning: .*/gm)?.slice(), [`warning: ${message}`]);
+  t.like(JSON.parse((await status(near, '-o', 'json')).text), {
+    healthy: true,
+    expiryWarnings: [{ kind: 'server', users: ['n1', 'n3'], message }],
+  });
+  t.regex((await status([expiringIn(-1)])).text, /expired at 2030-01-01T00:00:00Z, so new connections fail/);
+});
+
+test('the newest backup that a node knows is shown, as a warning after 26 hours', async (t) => {
+  const aged = (hours: number): Partial<NodeStatus> => {
+    const ageMs = hours * 3_600_000;
+    return { lastBackup: { kind: 'backup', location: '/b/', ageMs, takenAtMs: 100 * dayMs - ageMs } };
+  };
+  const lineOf = async (...fields: Partial<NodeStatus>[]) => {
+    const { code, text } = await status(fields);
+    t.is(code, 0);
+    return /^.*backup.*$/m.exec(text)?.[0];
+  };
+  t.is(await lineOf(), undefined);
+  t.is(await lineOf({}, { lastBackup: null }), 'last good backup: none recorded');
+  t.is(await lineOf({ lastBackup: null }, aged(40), aged(26)), 'last good backup: 26 h ago, in "/b/"');
+  t.is(await lineOf(aged(27)), 'warning: last good backup: 27 h ago, in "/b/"');
+});

@@ -1,0 +1,170 @@
+/** Goal: a transaction as people write it means what it says, and one that does not read is refused with its line. */
+import test from '#ava';
+import { transactionInJson } from '../../../../src/tools/cli/parts/transaction-json.js';
+import { decodedText, transactionIn } from '../../../../src/tools/cli/parts/transaction-text.js';
+import { FakeClient, kvctl } from '../../../support/fake-client.js';
+
+const read = { key: (text: string) => Buffer.from(text), value: (text: string) => Buffer.from(text) };
+const parse = (text: string) => transactionIn(text, read);
+const key = (text: string): Buffer => Buffer.from(text);
+
+test('three parts, with comments, quotes, either line end and times to live', (t) => {
+  const text =
+    '# sell one\r\nnumber(stock) > 0\r\nrevision("a b") = 7\r\nvalue(k)!="x = y"\r\n\r\nincr stock -1\r\nput "a b" \'two words\' --ttl 1m\r\n\r\nget stock\r\n\r\n';
+  t.deepEqual(parse(text), {
+    if: [
+      { key: key('stock'), is: '>', number: 0 },
+      { key: key('a b'), is: '=', revision: 7 },
+      { key: key('k'), is: '!=', value: key('x = y') },
+    ],
+    do: [
+      { op: 'incr', key: key('stock'), by: -1 },
+      { op: 'put', key: key('a b'), value: key('two words'), ttlMs: 60_000 },
+    ],
+    else: [{ op: 'get', key: key('stock') }],
+  });
+});
+
+test('who compares nothing begins with what is done, or with an empty line as for etcdctl', (t) => {
+  const done = { if: [], do: [{ op: 'del', key: key('a') }].map((work) => ({ ...work, op: 'delete' })), else: [] };
+  t.deepEqual(parse('del a'), done);
+  t.deepEqual(parse('\ndel a\n'), done);
+});
+
+test('files for etcdctl read: mod is revision, and create = 0 says that there is no such key', (t) => {
+  t.deepEqual(parse('mod("key1") > "0"\ncreate("key2") = "0"\n\nput key1 "over"\n').if, [
+    { key: key('key1'), is: '>', revision: 0 },
+    { key: key('key2'), is: '=', revision: 0 },
+  ]);
+  t.throws(() => parse('version("k") > "3"\n\nget k'), { message: /compared with 0 alone.*version/ });
+});
+
+test('texts that differ in signs, empty lines, labels or quotes alone mean the same', (t) => {
+  for (const [text, plain] of [
+    ['value(k) == 7', 'value(k) = 7'],
+    ['value(k)<>7', 'value(k) != 7'],
+    ['m("k") = "7"', 'revision(k) = 7'],
+    ['value(f(x)) = {"a": 1}', `value("f(x)") = '{"a": 1}'`],
+    ['# sell\n\n\nvalue(k) = 7\n\nput a 1\n\n\n', 'value(k) = 7\n\nput a 1'],
+    ['\n\n\nput a 1', 'put a 1'],
+    [
+      'value(k) = 7\n\n\nput a 1\n\nput b 1\nelse\n\nget a\n\nget b',
+      'value(k) = 7\n\nput a 1\nput b 1\n\nget a\nget b',
+    ],
+    ['value(k) = 7\n\n# success requests:\n\n# failure requests:\nput a 1\n\n', 'value(k) = 7\nelse\nput a 1'],
+    ['value(k) = 7\n\n\nget k\n', 'value(k) = 7\nelse\nget k'],
+    ['touch a --forever', 'touch a'],
+  ] as const) {
+    t.deepEqual(parse(text), parse(plain), text);
+  }
+  t.like(parse('value(k) = 7\nelse\nput a 1'), { do: { length: 0 }, else: [{ op: 'put' }] });
+});
+
+test('writes take conditions, and a quoted word is no flag', (t) => {
+  t.deepEqual(parse('put a "--ttl" --absent\ndel --revision=7 b\nput c {"a":1}').do, [
+    { op: 'put', key: key('a'), value: key('--ttl'), ifAbsent: true },
+    { op: 'delete', key: key('b'), ifRevision: 7 },
+    { op: 'put', key: key('c'), value: key('{"a":1}') },
+  ]);
+});
+
+test('a text that has no meaning, or two, is refused with the number of its line', (t) => {
+  for (const [text, line, said] of [
+    ['put a', 1, /put takes a key and a value: put a/],
+    ['get a\r\nget a b', 2, /get takes a key alone: get a b/],
+    ['steal a', 1, /a transaction has get, put, del, incr, append, touch, not steal/],
+    ['incr a much', 1, /much is not a whole number within 2\^53/],
+    ['size(a) > 3\n\nget a', 1, /a comparison begins with revision\(KEY\)/],
+    ['value(a) is 3\n\nget a', 1, /a comparison begins with revision\(KEY\)/],
+    ['value(a) = 1\nput a 2', 2, /an empty line ends them/],
+    ['value(a) = 1\n\nvalue(b) = 1\n\nput a 2', 3, /comparisons come first/],
+    ['if value(a) = 1\nthen\nput a 2\nelse\nget a', 1, /leave out `if`/],
+    ['value(a) = 1\n\nthen\nput a 2', 3, /leave out `then`/],
+    ['pat a 1\n\nput b 1', 1, /not pat/],
+    ['put a 1\n\nput b 1', 3, /never done without a comparison/],
+    ['put a 1\nelse\nput b 1', 2, /never done without a comparison/],
+    ['value(a) = 1\n\n\nput b 1', 4, /leave one empty line/],
+    ['value(a) = 1\n\n# the order\n\nput b 1', 5, /leave one empty line/],
+    ['value(a) = 1\n\nget a\n\n\nget b', 6, /three parts/],
+    ['value(a) = 1\n\nget b\n\nget c\n\nget d', 7, /three parts/],
+    ['value(a) === 1', 1, /=== is none of/],
+    ['value(a) =< 1', 1, /=< is none of/],
+    ['value(a) =~ x', 1, /=~ is none of/],
+    ['value(a) >=', 1, /nothing follows the sign/],
+    ['value(a) = 1 # paid', 1, /words follow/],
+    ['value(a) = 1 and value(b) = 2', 1, /words follow/],
+    ["value(a) = 'x' or 'y'", 1, /words follow/],
+    ['value(a)!=1&&value(b)=2', 1, /words follow/],
+    ['value(a)=1,number(b)>2', 1, /words follow/],
+    ['value(a) or value(b) = 2', 1, /has one key/],
+    ['revision(a) = -1', 1, /from 0/],
+    ['put "a"b', 1, /takes a key and a value/],
+    ["put 'a b", 1, /closing quote/],
+    ['put "" 1', 1, /at least one byte/],
+    ['del --prefix', 1, /unknown flag of del --prefix/],
+    ['put a --lease=1', 1, /unknown flag of put --lease/],
+    ['put a --ttl 1h --ttl=2h', 1, /--ttl is given twice/],
+    ['put a 1 --ttl', 1, /--ttl takes a value/],
+    ['put a 1 --ttl soon', 1, /not a duration/],
+    ['put a 1 --absent=false', 1, /--absent takes no value/],
+    ['put a 1 --absent --revision 3', 1, /exclude each other/],
+    ['put a 1\n# again\ndel "a"', 3, /line 1 writes it/],
+  ] as const) {
+    const error = t.throws(() => parse(text), { code: 'BAD_REQUEST', message: said }, text);
+    t.regex(String(error?.message), new RegExp(`^line ${line}: `), text);
+  }
+});
+
+test('JSON is that of kv.txn', (t) => {
+  const { request, requestId } = transactionInJson(
+    '{"if":[{"key":"a","revision":0}],"then":[{"op":"del","keyB64":"/w==","expectedValue":"\\"a\\":"}],"requestId":"r"}',
+  );
+  t.deepEqual(request, {
+    if: [{ key: key('a'), revision: 0 }],
+    do: [{ op: 'delete', key: Buffer.from([0xff]), ifValue: key('"a":') }],
+    else: [],
+  });
+  t.is(requestId, 'r');
+});
+
+test('JSON with a field that is unknown, repeated, mistyped or misplaced is refused by its name', (t) => {
+  const operation = (fields: string): string => `{"then":[{"op":"get","key":"a"},{${fields}}]}`;
+  for (const [text, said] of [
+    ['{"than":[]}', /unknown field than; did you mean then/],
+    ['{"then":[{"op":"get","key":"a"}],"th\\u0065n":[]}', /"then" is given twice/],
+    ['{"then":[],"requestId":17}', /requestId is text, not 17/],
+    ['{"if":[{"key":"a","value":"1","op":"!="}]}', /item 1 of "if": unknown field op/],
+    ['{"if":[{"key":"a","revision":"1"}]}', /revision is a whole number/],
+    [operation('"op":"put","key":"a\\\\","value":"1","key":"b"'), /"key" is given twice/],
+    [operation('"op":"put","key":"a","value":"1","valueB64":"Mg=="'), /value and valueB64 exclude each other/],
+    [operation('"op":"put","key":"a","valueB64":"no base64!"'), /valueB64 is not base64/],
+    [operation('"op":"put","key":"a","value":"\\ud800"'), /value is Unicode text/],
+    [operation('"op":"put","key":"a","value":"1","revision":3'), /item 2 of "then": unknown field revision/],
+    [operation('"op":"put","key":"a"'), /value is missing/],
+    [operation('"op":"incr","key":"a","value":"5"'), /unknown field value/],
+    [operation('"op":"del","key":"a","ttlMs":5'), /unknown field ttlMs/],
+  ] as const) {
+    t.throws(() => transactionInJson(text), { code: 'BAD_REQUEST', message: said }, text);
+  }
+});
+
+test('a byte-order mark names the encoding, and bytes that are no text are refused with their line', (t) => {
+  t.is(decodedText(Buffer.from('\ufeffput a \u00e4')), 'put a \u00e4');
+  t.is(decodedText(Buffer.from('\ufeffput a \u00e4', 'utf16le')), 'put a \u00e4');
+  t.throws(() => decodedText(Buffer.from('put a 1\nput b \u00e4', 'latin1')), { message: /^line 2 is not UTF-8/ });
+});
+
+test('two different request ids are refused', async (t) => {
+  const client = new FakeClient();
+  const input = [Buffer.from('{"then":[{"op":"incr","key":"a"}],"requestId":"one"}')];
+  t.is((await kvctl(['txn', '--request-id', 'other'], { client, input })).code, 2);
+  t.deepEqual(client.calls, []);
+});
+
+test('exit code 4 where a comparison does not hold and there is nothing to do else', async (t) => {
+  const client = new FakeClient();
+  client.transacted = { succeeded: false, results: [] };
+  const ask = (input: string) => kvctl(['txn'], { client, input: [Buffer.from(input)] });
+  t.is((await ask('revision(a) = 1\n\ndel a')).code, 4);
+  t.is((await ask('revision(a) = 1\n\ndel a\n\nget a')).code, 0);
+});

@@ -1,0 +1,52 @@
+/** Goal: a word that is no command is called so, with what was meant where something is near; a value is never taken for a command. */
+import test from '#ava';
+import { loadCommands } from '../../../../src/tools/cli/catalogue.js';
+import { otherTools, refuseUnknown } from '../../../../src/tools/cli/frame/unknown-command.js';
+import { FakeClient, kvctl } from '../../../support/fake-client.js';
+
+test('a word that is no command is called so, and what comes near is named', async (t) => {
+  for (const [line, message] of [
+    ['gte x', 'unknown command "gte"; did you mean get?'],
+    ['-b cities gte x', 'unknown command "gte"; did you mean get?'],
+    ['stat', 'unknown command "stat"; did you mean status?'],
+    ['node lst', 'unknown command "node lst"; did you mean node ls?'],
+    ['node lst --wide', 'unknown command "node lst"; did you mean node ls?'],
+    ['ring pln', 'unknown command "ring pln"; did you mean ring plan?'],
+    ['drain n2', 'unknown command "drain"; did you mean node drain?'],
+    ['nonsense', 'unknown command "nonsense"; kvctl --help lists those there are'],
+    ['bucket fill', 'unknown command "bucket fill"; bucket has ls, info, create, config, index, rm'],
+    ['endpoint health', 'unknown command "endpoint"; did you mean status?'],
+    ['member remove n2', 'unknown command "member"; did you mean node decommission?'],
+    ['constructor', 'unknown command "constructor"; kvctl --help lists those there are'],
+  ] as const) {
+    const { code, err, out, requests } = await kvctl(line.split(' '));
+    t.deepEqual([code, err], [2, `kvctl: ${message}\n`], line);
+    t.is(out.length + requests.length, 0);
+  }
+});
+
+test('words of other tools are none here, and what is named instead is there', async (t) => {
+  const commands = await loadCommands(undefined);
+  for (const [words, instead] of Object.entries(otherTools)) {
+    t.throws(() => refuseUnknown(words.split(' '), commands), { message: /did you mean/ }, words);
+    const named = instead.split(' ').filter((word) => /^[a-z]/.test(word));
+    t.notThrows(() => refuseUnknown(named, commands), instead);
+  }
+});
+
+test('a value may be `help`; behind the command it asks for help', async (t) => {
+  const client = new FakeClient();
+  t.is((await kvctl(['put', 'k', 'help'], { client })).code, 0);
+  t.is(client.valueOf('k')?.toString(), 'help');
+  t.is((await kvctl(['-b', 'default', 'put', 'k', 'v', 'help', 'help'], { client })).code, 0);
+  t.is(client.valueOf('help')?.toString(), 'help');
+  for (const argv of [['get', 'help'], ['node', 'help'], ['node', 'drain', 'help'], ['help']]) {
+    const { code, out } = await kvctl(argv, { client });
+    t.is(code, 0);
+    t.regex(out.toString(), /Options:/, argv.join(' '));
+  }
+});
+
+test('what stands behind -- and is too much is named as it was typed', async (t) => {
+  t.is((await kvctl(['get', 'k', '--', '-x'])).err, 'kvctl: Unknown argument: -x\n');
+});

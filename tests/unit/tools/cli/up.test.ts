@@ -1,0 +1,232 @@
+/**
+ * Goal: `kvctl up` waits as long as the cluster comes nearer, stops no majority, and refuses by name what contradicts the cluster there
+ * is. Method: processes that are numbers, a clock that leaps, files that are real.
+ */
+import { mkdirSync, writeFileSync } from 'node:fs';
+import { join } from 'node:path';
+import test, { type ExecutionContext } from '#ava';
+import { isRingraftError, RingraftError } from '../../../../src/base/index.js';
+import { loadConfig } from '../../../../src/protocol/config/index.js';
+import {
+  checkCounts,
+  checkFile,
+  foundedSettings,
+  readFounded,
+  recordOrigin,
+} from '../../../../src/tools/local-cluster/founded.js';
+import { recordAdded } from '../../../../src/tools/local-cluster/membership.js';
+import { FakeLocal } from '../../../support/fake-local.js';
+import { inDirectory } from '../../../support/temporary-directory.js';
+
+function aLocal(t: ExecutionContext): FakeLocal {
+  const local = new FakeLocal();
+  t.teardown(() => local.remove());
+  return local;
+}
+
+/** n2 was started again and answers after so many looks; `installs`: how many snapshots it has installed by then. */
+function busy(local: FakeLocal, looks: number, installs: (look: number) => number): void {
+  const { statusOf } = local.client;
+  let look = 0;
+  local.client.statusOf = (id, shardId) => {
+    const status = statusOf?.(id, shardId);
+    if (status === undefined) throw new Error('no status');
+    if (id === 'n3') return { ...status, counters: { snapshotsInstalled: installs(look), snapshotBytesReceived: 1 } };
+    if (id === 'n2' && ++look < looks) throw new RingraftError('TIMEOUT', 'it is busy');
+    return status;
+  };
+  local.kill('n2');
+}
+
+test('up waits for minutes while snapshots are being installed, and says what it waits for', async (t) => {
+  const local = aLocal(t);
+  // A look every 50 ms: 200 s, with something new every 20 s.
+  busy(local, 4000, (look) => Math.floor(look / 400));
+  const { code, err } = await local.run(['up']);
+  t.is(code, 0, err);
+  t.regex(err, /^waiting {2}n2 does not answer yet; n3 gets snapshots \(9 installed\)$/m);
+});
+
+test('up gives up when nothing has changed for a minute, and leaves what runs alone', async (t) => {
+  const local = aLocal(t);
+  busy(local, 4000, (look) => Math.min(3, Math.floor(look / 400)));
+  const { code, err } = await local.run(['up']);
+  t.is(code, 1);
+  t.regex(
+    err,
+    /UNREACHABLE: the cluster is not ready, and nothing has changed for 60 s: n2 does not answer yet; n3 gets/,
+  );
+  t.deepEqual(local.signals, []);
+});
+
+test('up does not wait for a leader of a range that a recovery has lost', async (t) => {
+  const local = aLocal(t);
+  const { client } = local;
+  const { map } = await client.map();
+  const shards = map.shards.map((shard) => ({ ...shard, isLost: true as const }));
+  client.map = async () => ({ map: { ...map, shards }, leaders: [null] });
+  const { statusOf } = client;
+  client.statusOf = (id, shardId) => {
+    const status = statusOf?.(id, shardId);
+    if (status === undefined) throw new Error('no status');
+    return { ...status, shards: [] };
+  };
+  local.kill('n2');
+  const { code, err } = await local.run(['up']);
+  t.is(code, 0, err);
+});
+
+test('up names the nodes that keep their state in LevelDB, and says nothing of those on RocksDB', async (t) => {
+  const local = aLocal(t);
+  const { statusOf } = local.client;
+  const engines: Record<string, string> = { n1: 'rocksdb', n2: 'rocksdb', n3: 'rocksdb' };
+  local.client.statusOf = (id, shardId) => {
+    const status = statusOf?.(id, shardId);
+    if (status === undefined) throw new Error('no status');
+    return { ...status, engine: engines[id] as string };
+  };
+  local.kill('n2');
+  t.notRegex((await local.run(['up'])).err, /LevelDB|RocksDB/);
+  engines.n2 = 'classic-level';
+  local.kill('n2');
+  const { code, err } = await local.run(['up']);
+  t.is(code, 0, err);
+  t.regex(err, /^the state is kept in LevelDB, not RocksDB: n2$/m);
+});
+
+test('up ends when its nats-server has stopped, whoever answers at that port', async (t) => {
+  const local = aLocal(t);
+  busy(local, 4000, (look) => {
+    if (look === 10) local.kill('nats-server');
+    return look;
+  });
+  const { code, err } = await local.run(['up']);
+  t.is(code, 1);
+  t.regex(err, /UNREACHABLE: nats-server stopped\. The end of its log/);
+});
+
+test('beside a cluster that runs, options that ask for another one are refused by name, and nothing is started', async (t) => {
+  const local = aLocal(t);
+  local.kill('n2');
+  for (const [options, said] of [
+    [
+      ['--shards', '8'],
+      /--shards 8: the cluster here was founded with 1 shard; `kvctl cluster grow-shards`.*`kvctl up --fresh`/,
+    ],
+    [['--nodes', '5'], /--nodes 5: the cluster here has 3 nodes: n1, n2, n3; `kvctl node add` adds one/],
+    [['--port', '4998'], /runs already, at nats:\/\/127\.0\.0\.1:4999; `kvctl down` stops it/],
+    [['--fresh'], /--fresh would delete its data; `kvctl down`/],
+    [['--topology', 'clustered'], /runs already, with one nats-server/],
+  ] as const) {
+    const { code, err } = await local.run(['up', ...options]);
+    t.is(code, 4, options.join(' '));
+    t.regex(err, said);
+  }
+  t.deepEqual(local.started, []);
+  const same = await local.run(['up', '--shards', '1', '--nodes', '3', '--port', '4999', '--topology', 'single']);
+  t.is(same.code, 0, same.err);
+  t.is(local.started.length, 1);
+});
+
+const nodes = ['n1', 'n2', 'n3'].map((id) => ({ id, zone: `z${id}` }));
+
+/** A cluster that was founded with options, and stopped; the path of its configuration file. */
+function founded(directory: string, file: object, options: object): string {
+  const source = join(directory, 'mine.json');
+  writeFileSync(source, JSON.stringify(file));
+  mkdirSync(join(directory, 'data', 'n1'), { recursive: true });
+  recordOrigin(directory, source, loadConfig(source));
+  writeFileSync(join(directory, 'cluster.config.json'), JSON.stringify({ ...file, ...options }));
+  return source;
+}
+
+const refusal = (action: () => void): string => {
+  try {
+    action();
+  } catch (error) {
+    return isRingraftError(error, 'CONFLICT') ? error.message : `another error: ${error}`;
+  }
+  return '';
+};
+
+test('what a cluster was founded with is found again, from its own configuration file', (t) =>
+  inDirectory('founded', async (directory) => {
+    t.is(readFounded(directory, 'usual.json'), undefined);
+    const file = { cluster: 'test', shards: 16, nodes, engine: { type: 'classic-level' } };
+    const source = founded(directory, file, { shards: 4 });
+    mkdirSync(join(directory, 'data', 'n4'));
+    recordAdded(directory, { id: 'n4', zone: 'z4', weight: 1 });
+    const found = readFounded(directory, 'usual.json');
+    if (found === undefined) throw new Error('nothing was found');
+    t.like(found, { source, secureDirectory: undefined, members: ['n1', 'n2', 'n3', 'n4'] });
+    t.like(found.config, { shards: 4, replication: 3 });
+    t.is(
+      refusal(() => checkFile(found, source, true)),
+      '',
+      'an option went before it',
+    );
+    const settings = foundedSettings(directory, { engine: { cacheBytes: 1000 } });
+    t.like(settings, {
+      cluster: 'test',
+      shards: 4,
+      replication: 3,
+      engine: { type: 'classic-level', cacheBytes: 1000 },
+    });
+    for (const counts of [{}, { shards: 4 }, { nodes: 3 }, { nodes: 4 }])
+      t.is(
+        refusal(() => checkCounts(found, counts)),
+        '',
+      );
+    t.regex(
+      refusal(() => checkCounts(found, { shards: 16 })),
+      /^--shards 16: .*founded with 4 shards/,
+    );
+    t.regex(
+      refusal(() => checkCounts(found, { nodes: 5 })),
+      /^--nodes 5: .*has 4 nodes: n1, n2, n3, n4/,
+    );
+  }));
+
+test('a configuration file that was changed since, or another one, is refused with what it says otherwise', (t) =>
+  inDirectory('founded', async (directory) => {
+    const file = { cluster: 'test', shards: 16, nodes };
+    const source = founded(directory, file, { shards: 4 });
+    const found = readFounded(directory, 'usual.json');
+    if (found === undefined) throw new Error('nothing was found');
+    const other = join(directory, 'other.json');
+    writeFileSync(other, JSON.stringify(file));
+    t.regex(
+      refusal(() => checkFile(found, other, false)),
+      /shards: founded with 4, .*other\.json says 16/,
+    );
+    writeFileSync(other, JSON.stringify({ ...file, shards: 4, limits: { maxValueBytes: 1000 } }));
+    t.is(
+      refusal(() => checkFile(found, other, false)),
+      '',
+      'what may differ does',
+    );
+    for (const [change, said] of [
+      [{ shards: 8 }, /shards: founded with 4, .*mine\.json says 8/],
+      [{ replication: 1 }, /replication: founded with 3, .* says 1/],
+      [{ engine: { type: 'classic-level' } }, /engine\.type: founded with rocksdb, .* says classic-level/],
+      [
+        { nodes: [...nodes, { id: 'n4' }] },
+        /nodes: founded with n1 \(zone zn1\), .*`kvctl node` adds and removes nodes/,
+      ],
+    ] as const) {
+      writeFileSync(source, JSON.stringify({ ...file, ...change }));
+      t.regex(
+        refusal(() => checkFile(found, source, true)),
+        said,
+      );
+    }
+    mkdirSync(join(directory, 'data', 'n4'));
+    recordAdded(directory, { id: 'n4', zone: 'z4', weight: 1 });
+    writeFileSync(source, JSON.stringify({ ...file, nodes: [...nodes, { id: 'n4' }] }));
+    const now = readFounded(directory, 'usual.json');
+    t.is(
+      refusal(() => checkFile(now ?? found, source, true)),
+      '',
+      'it names the nodes there are by now',
+    );
+  }));

@@ -1,0 +1,69 @@
+/** Goal: a page hears of the keys that it shows, and nobody reads a large bucket for it. */
+import test from '#ava';
+import type { ChangePage, WatchedChange } from '../../../../src/client/connection/index.js';
+import { startConsole } from '../../../../src/tools/console/index.js';
+import type { KeyChanges } from '../../../../src/tools/console/messages/keys.js';
+import { FakeClient, hastyClock } from '../../../support/fake-client.js';
+
+const put = (key: string, value: string | undefined): WatchedChange => ({
+  ...{ op: 'put', key: Buffer.from(key), revision: 1, expiresAtMs: 0 },
+  value: value === undefined ? undefined : Buffer.from(value),
+});
+const page = (changes: readonly WatchedChange[], more: Partial<ChangePage> = {}): ChangePage => ({
+  ...{ changes, since: '', isCaughtUp: true, isReset: false },
+  ...more,
+});
+
+type Told = { readonly event: string; readonly data: unknown };
+
+/** What a page is told until the changes end. */
+async function told(pages: readonly ChangePage[], query = ''): Promise<readonly Told[]> {
+  const client = new FakeClient();
+  await client.put('default', 'b', 'too long to be told');
+  const changes = async function* () {
+    yield* pages;
+  };
+  const parts = {
+    client,
+    clock: hastyClock(),
+    timeoutMs: 1000,
+    words: () => '',
+    changes,
+    busyKeys: async () => ({ keys: [], advice: [] }),
+  };
+  const console = await startConsole(parts, 0);
+  try {
+    const text = await (await fetch(`${console.url}changes?bucket=default&${query}`)).text();
+    return [...text.matchAll(/^event: (\w+)\ndata: (.+)$/gm)].map(([, event = '', data = '']) => ({
+      event,
+      data: JSON.parse(data),
+    }));
+  } finally {
+    await console.close();
+  }
+}
+
+test('keys behind the last one on the page are left out; long values are read', async (t) => {
+  const gone: WatchedChange = { ...put('a', undefined), op: 'del' };
+  const until = Buffer.from('b').toString('base64url');
+  const [first, ...others] = await told([page([gone, put('b', undefined), put('c', 'x')])], `until=${until}`);
+  t.is(first?.event, 'changes');
+  const { changes, isCaughtUp } = (first as Told).data as KeyChanges;
+  t.true(isCaughtUp);
+  t.deepEqual(
+    changes.map(({ row }) => row?.preview ?? null),
+    [null, 'too long to be told'],
+  );
+  t.deepEqual(others, []);
+});
+
+test('a watch that begins with too many keys ends', async (t) => {
+  const many = page(
+    Array.from({ length: 10_001 }, (_, at) => put(`${at}`, '')),
+    { isCaughtUp: false },
+  );
+  const events = (await told([many, many, many], `until=${Buffer.from('0').toString('base64url')}`)).map(
+    ({ event }) => event,
+  );
+  t.deepEqual(events, ['changes', 'tooMany']);
+});

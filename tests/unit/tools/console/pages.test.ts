@@ -1,0 +1,54 @@
+/** Goal: what pages show of a value is the value, and what they follow stays in order. */
+import test from '#ava';
+import { arcPath } from '../../../../src/tools/console/pages/arcs.js';
+import { hexText } from '../../../../src/tools/console/pages/hex-text.js';
+import { indentedJson, jsonPieces } from '../../../../src/tools/console/pages/json-text.js';
+import { bytesIn, type Form, written } from '../../../../src/tools/console/pages/value-forms.js';
+
+test('JSON is indented as it is written: numbers keep their digits, fields their order', (t) => {
+  const text = '{"b":12345678901234567890,"a":[1.50,{},[],null],"c":"x: {\\"y\\"}"}';
+  const indented = indentedJson(text);
+  t.is(
+    indented,
+    '{\n  "b": 12345678901234567890,\n  "a": [\n    1.50,\n    {},\n    [],\n    null\n  ],\n  "c": "x: {\\"y\\"}"\n}',
+  );
+  t.is(indentedJson(indented), indented);
+  t.deepEqual(
+    jsonPieces('{"a":"b"}').map(({ type }) => type),
+    ['plain', 'name', 'plain', 'string', 'plain'],
+  );
+  // The beginning of a long one.
+  t.is(indentedJson('{"a":["bc'), '{\n  "a": [\n    "bc');
+});
+
+test('bytes are shown with their places and letters', (t) => {
+  const [first = '', second = ''] = hexText(Buffer.from('0123456789abcdef\0é').toString('base64')).split('\n');
+  t.regex(first, /^000000 {2}30 31 .* 66 {2}0123456789abcdef$/);
+  t.regex(second, /^000010 {2}00 c3 a9 +···$/);
+});
+
+test('a whole ring is drawn in parts', (t) => {
+  t.is(arcPath(1, 2, 0, 0.25), 'M0.00 -2.00 A2 2 0 0 1 2.00 0.00 L1.00 0.00 A1 1 0 0 0 0.00 -1.00Z');
+  t.is(arcPath(1, 2, 0, 1).match(/Z/g)?.length, 2);
+});
+
+test('bytes come back from the form in which they were typed', (t) => {
+  const all = Uint8Array.from({ length: 256 }, (_, at) => at);
+  for (const form of ['hex', 'base64'] as const) t.deepEqual(bytesIn(form, written(form, all) ?? ''), all, form);
+  t.is(written('hex', all.subarray(0, 17)), '00 01 02 03 04 05 06 07 08 09 0a 0b 0c 0d 0e 0f\n10');
+  const lines = Buffer.from('\ufeffä\r\nb\r\n');
+  // A field of text gives them back with other ends.
+  const typed = written('text', lines)?.replaceAll('\r', '') ?? '';
+  t.deepEqual(Buffer.from(bytesIn('text', typed, '\r\n')), lines);
+});
+
+test('what would come back as other bytes is no text, and what is no hex or base64 is refused', (t) => {
+  for (const bytes of [Buffer.of(0xff), Buffer.from('a\r\nb\n')]) t.is(written('text', bytes), undefined);
+  for (const [form, typed] of [
+    ['hex', '0'],
+    ['hex', '0g'],
+    ['base64', '!'],
+  ] as const satisfies readonly (readonly [Form, string])[]) {
+    t.throws(() => bytesIn(form, typed), { message: /hex|base64/i }, typed);
+  }
+});

@@ -1,0 +1,116 @@
+/** Goal: what is wrong in a cluster is told as data: what, where, how bad. Method: pure functions. */
+import test from '#ava';
+import { nodeId, shardId } from '../../../../src/base/index.js';
+import { readFacts } from '../../../../src/node/cluster/swim/message.js';
+import {
+  judgeCluster,
+  judgeMajorities,
+  judgeNodes,
+  judgeShard,
+  shardsWithoutLeader,
+} from '../../../../src/tools/health/index.js';
+import { aClusterMap, aMapShard } from '../../../support/maps.js';
+import { aDetail, aFollower, aLeader, aNode, onNode } from '../../../support/statuses.js';
+import { aNodeView, aView } from '../../../support/views.js';
+
+/** What a node tells others of itself, in every version. */
+const aFacts = {
+  ...{ version: '1', zone: 'z', weight: 1, groups: 3, leaders: 1 },
+  ...{ diskFreeBytes: null, diskUsedBytes: null, mapEpoch: 1, startedAtMs: 1 },
+};
+const [n1, n2, n3] = [nodeId('n1'), nodeId('n2'), nodeId('n3')];
+
+test('a cluster that is well has no findings, one that is not names node and shard', (t) => {
+  const nodes = ['n1', 'n2'].map((id) => aNodeView(id));
+  t.deepEqual(judgeCluster(aView(nodes), []), []);
+  const shards = [7, 8].map((id, at) => aMapShard({ id: shardId(id), arcStart: at, arcEnd: at + 1 }, [n1]));
+  const map = aClusterMap([n1], shards);
+  const gone = aNodeView('n3', { liveness: 'dead', condition: 'down', lastHeardAgoMs: 60_000 });
+  t.deepEqual(judgeCluster(aView([...nodes, gone], { problems: ['told'] }), shardsWithoutLeader(map, [n1, null])), [
+    { type: 'nodeUnwell', severity: 'problem', node: n3, condition: 'down', liveness: 'dead', lastHeardAgoMs: 60_000 },
+    { type: 'noLeader', severity: 'problem', shards: [shardId(8)] },
+    { type: 'reported', severity: 'problem', text: 'told' },
+  ]);
+});
+
+test('a disk that is full is a problem, one that soon is a warning', (t) => {
+  const found = (['roomy', 'nearlyFull', 'full'] as const).map((state) => {
+    const status = aNode('n1', [], { disk: { state, freeBytes: 5, reserveBytes: 10 } });
+    return judgeNodes([{ id: n1, state: 'up', status }], undefined);
+  });
+  t.deepEqual(found, [
+    [],
+    [{ type: 'diskNearlyFull', severity: 'warning', node: n1, freeBytes: 5 }],
+    [{ type: 'diskFull', severity: 'problem', node: n1, freeBytes: 5 }],
+  ]);
+});
+
+test('leaderless copies that wait are a warning once none got done for ten minutes', (t) => {
+  const told = (counters: Record<string, number>) =>
+    judgeNodes([{ id: n1, state: 'up', status: aNode('n1', [], { counters }) }], undefined);
+  const [soon, late] = [600_000, 600_001];
+  t.deepEqual(told({}), []);
+  t.deepEqual(told({ leaderlessIncomplete: 2, leaderlessIncompleteWaitMs: soon }), []);
+  t.deepEqual(told({ leaderlessIncomplete: 2, leaderlessIncompleteWaitMs: late }), [
+    { type: 'copiesIncomplete', severity: 'warning', node: n1, copies: 2, forMs: late },
+  ]);
+  t.deepEqual(told({ leaderlessGuests: 3, leaderlessGuestsWaitMs: soon }), []);
+  t.deepEqual(told({ leaderlessGuests: 3, leaderlessGuestsWaitMs: late }), [
+    { type: 'guestsWaiting', severity: 'warning', node: n1, copies: 3, forMs: late },
+  ]);
+});
+
+test('leaderless copies that differ are a problem, as long as they do', (t) => {
+  const told = (leaderlessDiffering: number) =>
+    judgeNodes([{ id: n1, state: 'up', status: aNode('n1', [], { counters: { leaderlessDiffering } }) }], undefined);
+  t.deepEqual(told(0), []);
+  t.deepEqual(told(2), [{ type: 'copiesDiffer', severity: 'problem', node: n1, shards: 2 }]);
+});
+
+test('replicas that differ are a problem of their shard, and of the cluster as far as their leaders tell', (t) => {
+  const sides = [[n1], [n2, n3]];
+  const replica = aLeader({ difference: { sides, isDecided: true } });
+  t.deepEqual(judgeShard([{ nodeId: n1, state: 'up', replica }]), [
+    { type: 'replicasDiffer', severity: 'problem', sides, isDecided: true },
+  ]);
+  const facts = readFacts({ ...aFacts, differingShards: 2 });
+  t.is(facts?.differingShards, 2);
+  const told = aNodeView('n1', facts === undefined ? {} : { facts });
+  t.deepEqual(judgeCluster(aView([told, aNodeView('n2')]), []), [
+    { type: 'shardsDiffer', severity: 'problem', node: n1, count: 2 },
+  ]);
+});
+
+test('what ends by itself is a notice', (t) => {
+  const detail = aDetail({ followers: [aFollower(2, { state: 'snapshot' })] });
+  const seen = [
+    { nodeId: n1, state: 'up' as const, replica: aLeader({ detail }) },
+    { nodeId: n2, state: 'up' as const, replica: onNode(2, { term: 5 }) },
+  ];
+  t.deepEqual(judgeShard(seen), [
+    { type: 'election', severity: 'notice', node: n2, term: 5, leaderTerm: 4 },
+    { type: 'sentSnapshot', severity: 'notice', member: { replicaId: detail.followers[0]?.replicaId, node: n2 } },
+  ]);
+});
+
+test('a node that found its own clock wrong is named', (t) => {
+  const told = (clockErrorMs: number) =>
+    judgeNodes([{ id: n1, state: 'up', status: aNode('n1', [], { counters: { clockErrorMs } }) }], undefined);
+  t.deepEqual(told(0), []);
+  t.deepEqual(told(-5000), [{ type: 'clockWrong', severity: 'warning', node: n1, errorMs: -5000 }]);
+});
+
+test('a majority is lost where half of the replicas are silent and none leads', (t) => {
+  const n4 = nodeId('n4');
+  const homes = [
+    [n1, n2, n3],
+    [n1, n2, n4],
+    [n2, n3, n4],
+  ];
+  const shards = homes.map((nodes, at) => aMapShard({ id: shardId(at + 1), arcStart: at, arcEnd: at + 1 }, nodes));
+  const map = aClusterMap([n1, n2, n3, n4], shards);
+  t.deepEqual(judgeMajorities(map, [null, null, null], [n2]), []);
+  t.deepEqual(judgeMajorities(map, [null, null, n4], [n2, n3]), [
+    { type: 'majorityLost', severity: 'problem', shards: [shardId(0), shardId(1)], silent: [n2, n3] },
+  ]);
+});

@@ -1,0 +1,60 @@
+/** Goal: objects that hold text alone are read as `JSON.parse` reads them, and everything else is left to it. */
+import test from '#ava';
+import { randomBetween, seededRandom } from '../../../../src/base/index.js';
+import { textFields } from '../../../../src/tools/import-export/json-text.js';
+
+const parsed = (text: string) => {
+  try {
+    return JSON.parse(text);
+  } catch {
+    return undefined;
+  }
+};
+
+test('objects of text are read, with blanks, escapes and names that are there twice', (t) => {
+  for (const text of [
+    '{"key":"row/1","value":"one"}',
+    ' {\t"key" : "a" ,\r\n "value" : "b" } ',
+    '{"key":"a \\"quoted\\" one","value":"{\\"n\\":1}"}',
+    '{"key":"\\u00e5\\\\","value":""}',
+    '{"a":"1","a":"2"}',
+  ]) {
+    t.deepEqual(textFields(text), JSON.parse(text), text);
+  }
+});
+
+test('what holds anything else, or is no JSON, is left alone', (t) => {
+  for (const text of [
+    '',
+    '{}',
+    '[]',
+    '{"a":1}',
+    '{"a":"b","c":null}',
+    '{"a":"b",}',
+    '{"a":"b"',
+    '{"a":"b"} x',
+    '{"a":"b\tc"}',
+    '{"a":"\\x"}',
+    '{"a" "b"}',
+    '{"__proto__":"b"}',
+    '"a"',
+  ]) {
+    t.is(textFields(text), undefined, text);
+  }
+});
+
+test('random texts are read as JSON.parse reads them, or not at all', (t) => {
+  const random = seededRandom(29);
+  const pick = (list: readonly string[]) => list[randomBetween(random, 0, list.length - 1)];
+  const pieces = ['{', '}', '"', '"a"', '"b"', ':', ',', ' ', '\\', '\\n', '\n', '1', 'é', '\u007f'];
+  let read = 0;
+  for (let round = 0; round < 50_000; round++) {
+    const inner = Array.from({ length: randomBetween(random, 0, 5) }, () => pick(pieces)).join('');
+    const text = `{"a":"b"${inner}${pick(['}', '"}', ',"c":"d"}'])}`;
+    const fields = textFields(text);
+    if (fields === undefined) continue;
+    read++;
+    t.deepEqual(fields, parsed(text), text);
+  }
+  t.true(read > 1000, `${read}`);
+});

@@ -1,0 +1,38 @@
+/** Goal: every number is handed out once, so many pieces at a time, and none after a failure. */
+import test from '#ava';
+import { inPieces } from '../../../../src/tools/load-generator/index.js';
+import { fc } from '../../../support/fast-check.js';
+
+const soon = (): Promise<void> => new Promise((resolve) => setImmediate(resolve));
+
+test('pieces cover all numbers once, at most so many at a time', async (t) => {
+  await fc.assert(
+    fc.asyncProperty(fc.nat(200), fc.integer({ min: 1, max: 30 }), fc.integer({ min: 1, max: 9 }), async (...args) => {
+      const [count, perPiece, atOnce] = args;
+      const seen: number[] = [];
+      let underWay = 0;
+      await inPieces({ count, perPiece, atOnce }, async (from, to) => {
+        underWay++;
+        t.true(underWay <= atOnce && to > from && to - from <= perPiece);
+        for (let number = from; number < to; number++) seen.push(number);
+        await soon();
+        underWay--;
+      });
+      t.deepEqual(seen, [...Array(count).keys()]);
+      t.is(underWay, 0);
+    }),
+  );
+});
+
+test('after a failure none is begun', async (t) => {
+  const begun: number[] = [];
+  const work = async (from: number): Promise<void> => {
+    begun.push(from);
+    await soon();
+    if (from === 1) throw new RangeError('no');
+  };
+  await t.throwsAsync(inPieces({ count: 100, perPiece: 1, atOnce: 2 }, work), { message: 'no' });
+  await soon();
+  await soon();
+  t.true(begun.length <= 4, `${begun}`);
+});

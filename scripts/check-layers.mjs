@@ -279,12 +279,12 @@ export const rooms = {
     administration: ['backups', 'digests', 'disks', 'groups', 'leases', 'map', 'operations', 'replicas'],
   },
   'node/leaderless': {
-    values: [],
-    copies: ['values'],
-    nodes: ['copies', 'values'],
-    requests: ['copies', 'nodes', 'values'],
-    repair: ['copies', 'nodes', 'requests', 'values'],
-    watching: ['copies', 'nodes', 'repair', 'values'],
+    crdt: [],
+    replicas: ['crdt'],
+    nodes: ['replicas', 'crdt'],
+    coordinator: ['replicas', 'nodes', 'crdt'],
+    'anti-entropy': ['replicas', 'nodes', 'coordinator', 'crdt'],
+    watching: ['replicas', 'nodes', 'anti-entropy', 'crdt'],
   },
   'storage/state-machine': {
     records: [],

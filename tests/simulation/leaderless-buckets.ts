@@ -1,7 +1,7 @@
 /** Leaderless buckets in runs of the simulation: which there are, and what nodes hold of them. */
 import { type BucketId, newestFeatureLevel, type ShardId } from '../../src/base/index.js';
-import type { HeldCopy } from '../../src/node/leaderless/copies/held-copy.js';
 import type { ClusterTime, Leaderless } from '../../src/node/leaderless/index.js';
+import type { StoredReplica } from '../../src/node/leaderless/replicas/stored-replica.js';
 import type { Host } from '../../src/node/multiraft/index.js';
 import {
   type BucketWish,
@@ -80,10 +80,10 @@ export const timeOf = (host: Host): ClusterTime =>
   (Reflect.get(host, 'parts') as { readonly clock: ClusterTime }).clock;
 
 /** The copies that a node holds, by shard. */
-export function copiesOf(host: Host | undefined): ReadonlyMap<ShardId, HeldCopy> {
+export function copiesOf(host: Host | undefined): ReadonlyMap<ShardId, StoredReplica> {
   const part = host === undefined ? undefined : leaderlessOf(host);
   if (part === undefined) return new Map();
-  const copies = Reflect.get(part, 'copies') as Iterable<HeldCopy>;
+  const copies = Reflect.get(part, 'copies') as Iterable<StoredReplica>;
   return new Map([...copies].map((copy) => [copy.shardId, copy]));
 }
 

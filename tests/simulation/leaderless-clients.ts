@@ -3,9 +3,9 @@
  * judged by what its context says it has seen (`leaderless-judge.ts`); each write is remembered, for the end of the run.
  */
 import { type Random, randomBetween } from '../../src/base/index.js';
-import { nameOf } from '../../src/node/leaderless/copies/object-key.js';
-import { type Context, covers } from '../../src/node/leaderless/values/context.js';
-import { decodeToldContext, type ToldContext } from '../../src/node/leaderless/values/told-context.js';
+import { type CausalContext, decodeCausalContext } from '../../src/node/leaderless/crdt/causal-context.js';
+import { covers, type VersionVector } from '../../src/node/leaderless/crdt/version-vector.js';
+import { nameOf } from '../../src/node/leaderless/replicas/object-key.js';
 import {
   ConsistencyLevel,
   codeOf,
@@ -268,7 +268,7 @@ export class LeaderlessClients {
     bucket: MapBucket,
     key: string,
     { result, facts, node }: Answer,
-    { context, earliestMs }: { readonly context: Context; readonly earliestMs: number },
+    { context, earliestMs }: { readonly context: VersionVector; readonly earliestMs: number },
   ): void {
     const { ledger, wall, trace, isSettled } = this.parts;
     const merge = bucket.merging?.kind ?? 'siblings';
@@ -362,8 +362,8 @@ export class LeaderlessClients {
   }
 }
 
-const contextFrom = ({ id: bucketId }: MapBucket, key: string, context: Buffer): ToldContext =>
-  decodeToldContext(context, { bucketId, key: Buffer.from(key) });
+const contextFrom = ({ id: bucketId }: MapBucket, key: string, context: Buffer): CausalContext =>
+  decodeCausalContext(context, { bucketId, key: Buffer.from(key) });
 
 /** As the judge reads it. */
 function viewOf({ name, merging }: MapBucket, { found, value }: OperationResult, { values }: MergeFacts): View {

@@ -2,7 +2,7 @@
  * What a read of a leaderless key must show: exactly what follows from the events that the copies had seen which it asked. Nothing that was
  * replaced by one of them, and everything else; and its context has what it shows.
  */
-import { type Entry, EntryKind } from '../../src/node/leaderless/values/entry.js';
+import { type Entry, EntryKind } from '../../src/node/leaderless/crdt/entry.js';
 import type { MergeKind } from '../../src/protocol/wire/index.js';
 import type { Deed } from './leaderless-ledger.js';
 

@@ -1,7 +1,7 @@
 /** Goal: requests for large leaderless keys take turns, keep their order, and end with their deadline. Method: stories in the simulated world. */
 import test from '#ava';
 import { newestFeatureLevel } from '../../src/base/index.js';
-import { LargeObjects, largeObjectLimits } from '../../src/node/leaderless/requests/large-objects.js';
+import { LargeObjects, largeObjectLimits } from '../../src/node/leaderless/coordinator/large-objects.js';
 import {
   codeOf,
   decodeMergeFacts,

@@ -2,19 +2,26 @@
  * What writes to leaderless buckets did, as the nodes that took them carried them out: each is one event, which had seen some others. From
  * that follows what a key holds for whoever has seen a given set of events. The judge compares answers with it.
  */
-import { Copy, isRefusal } from '../../src/node/leaderless/copies/copy.js';
-import { nameOf, type ObjectKey } from '../../src/node/leaderless/copies/object-key.js';
-import type { Asked } from '../../src/node/leaderless/requests/asked.js';
-import { LargeObjects } from '../../src/node/leaderless/requests/large-objects.js';
-import { Reads } from '../../src/node/leaderless/requests/reads.js';
-import type { Change } from '../../src/node/leaderless/values/changes.js';
-import { type Context, covers, joined, noContext, withEvent } from '../../src/node/leaderless/values/context.js';
-import { countOf, isCountMark } from '../../src/node/leaderless/values/counts.js';
-import { type Entry, EntryKind } from '../../src/node/leaderless/values/entry.js';
-import type { EventClock } from '../../src/node/leaderless/values/event-clock.js';
-import type { MergeObject } from '../../src/node/leaderless/values/merge-object.js';
-import type { ToldContext } from '../../src/node/leaderless/values/told-context.js';
-import { bytesOf } from '../../src/node/leaderless/values/tombstones.js';
+
+import type { Asked } from '../../src/node/leaderless/coordinator/asked.js';
+import { LargeObjects } from '../../src/node/leaderless/coordinator/large-objects.js';
+import { ReadCoordinator } from '../../src/node/leaderless/coordinator/reads.js';
+import type { CausalContext } from '../../src/node/leaderless/crdt/causal-context.js';
+import type { Change } from '../../src/node/leaderless/crdt/changes.js';
+import { countOf, isCountMark } from '../../src/node/leaderless/crdt/counts.js';
+import type { CrdtObject } from '../../src/node/leaderless/crdt/crdt-object.js';
+import { type Entry, EntryKind } from '../../src/node/leaderless/crdt/entry.js';
+import type { NodeClock } from '../../src/node/leaderless/crdt/node-clock.js';
+import { bytesOf } from '../../src/node/leaderless/crdt/tombstones.js';
+import {
+  covers,
+  joined,
+  noContext,
+  type VersionVector,
+  withEvent,
+} from '../../src/node/leaderless/crdt/version-vector.js';
+import { nameOf, type ObjectKey } from '../../src/node/leaderless/replicas/object-key.js';
+import { isRefusal, ReplicaState } from '../../src/node/leaderless/replicas/replica-state.js';
 import { type MergeKind, OperationKind, type OperationResult } from '../../src/protocol/wire/index.js';
 import { Violation } from './checks.js';
 
@@ -46,17 +53,17 @@ type Written = {
   readonly merge: MergeKind;
   readonly change: Change;
   readonly wallMs: number;
-  readonly before: MergeObject;
-  readonly after: MergeObject;
-  readonly clock: EventClock;
+  readonly before: CrdtObject;
+  readonly after: CrdtObject;
+  readonly clock: NodeClock;
   /** What the node had seen of the key, beside that. */
-  readonly seen: Context;
+  readonly seen: VersionVector;
   readonly actor: number;
   readonly number: number;
 };
 
 /** Of the run that is under way in this process. */
-let onWrite: ((copy: Copy, written: Omit<Written, 'node'>) => void) | undefined;
+let onWrite: ((copy: ReplicaState, written: Omit<Written, 'node'>) => void) | undefined;
 
 /** So small that the tombstones of a few fields reach it. */
 const maxMapBytes = 200;
@@ -79,18 +86,18 @@ function singleChanges(change: Change): readonly Change[] {
 }
 
 /** A map is too large only for what it holds. */
-function judgeExcess({ entries }: MergeObject, change: Change): void {
+function judgeExcess({ entries }: CrdtObject, change: Change): void {
   const held = entries.filter((one) => !one.isDeleted || (isCountMark(one) && countOf(one, entries) !== undefined));
   const addedBytes = singleChanges(change).reduce((sum, { value }) => sum + maxEntryBytes + value.length, 0);
   if (bytesOf(held) + addedBytes > maxMapBytes) return;
   throw new Violation('size', `a map of ${bytesOf(held)} bytes, beside its tombstones, is too large for a write`);
 }
 
-const { write } = Copy.prototype;
-Copy.prototype.write = function (this: Copy, key, merge, asked, nowMs, timeUs, upToMs) {
+const { write } = ReplicaState.prototype;
+ReplicaState.prototype.write = function (this: ReplicaState, key, merge, asked, nowMs, timeUs, upToMs) {
   if (onWrite === undefined) return write.call(this, key, merge, asked, nowMs, timeUs, upToMs);
   const change = merge === 'map' ? { ...asked, maxBytes: maxMapBytes } : asked;
-  const objects = Reflect.get(this, 'objects') as { find(key: ObjectKey): MergeObject };
+  const objects = Reflect.get(this, 'objects') as { find(key: ObjectKey): CrdtObject };
   const before = objects.find(key);
   const written = write.call(this, key, merge, change, nowMs, timeUs, upToMs);
   if (isRefusal(written) && written.code === 'TOO_LARGE') judgeExcess(before, change);
@@ -119,22 +126,22 @@ Object.defineProperty(LargeObjects.prototype, 'isLarge', {
 });
 
 /** A copy lost some of its objects, and begins to count anew. Its other objects are as all events before made them. */
-let onDoubt: ((clock: EventClock) => void) | undefined;
+let onDoubt: ((clock: NodeClock) => void) | undefined;
 
-const { doubt } = Copy.prototype;
-Copy.prototype.doubt = function (this: Copy, actor) {
+const { doubt } = ReplicaState.prototype;
+ReplicaState.prototype.doubt = function (this: ReplicaState, actor) {
   onDoubt?.(this.clock);
   doubt.call(this, actor);
 };
 
 /** What the copies that a read asked had seen of its key, by the request. */
-let onRead: ((requestId: number, seen: Context) => void) | undefined;
+let onRead: ((requestId: number, seen: VersionVector) => void) | undefined;
 
-type Found = { readonly object: MergeObject; readonly seen: Context };
+type Found = { readonly object: CrdtObject; readonly seen: VersionVector };
 type Answering = (asked: Asked, reading: { readonly found: readonly Found[] }) => OperationResult;
-const answerTo = Reflect.get(Reads.prototype, 'answerTo') as Answering;
-Object.defineProperty(Reads.prototype, 'answerTo', {
-  value(this: Reads, ...[asked, reading]: Parameters<Answering>) {
+const answerTo = Reflect.get(ReadCoordinator.prototype, 'answerTo') as Answering;
+Object.defineProperty(ReadCoordinator.prototype, 'answerTo', {
+  value(this: ReadCoordinator, ...[asked, reading]: Parameters<Answering>) {
     let seen = noContext;
     for (const one of reading.found) seen = joined(joined(seen, one.seen), one.object.context);
     for (const { object } of reading.found) {
@@ -172,7 +179,7 @@ export class Ledger {
   private readonly byEvent = new Map<string, Deed>();
   private readonly byKey = new Map<string, Deed[]>();
 
-  private readonly readBy = new Map<number, Context>();
+  private readonly readBy = new Map<number, VersionVector>();
 
   /** `running`: the node whose code runs. */
   constructor(
@@ -195,7 +202,7 @@ export class Ledger {
   }
 
   /** What the copies had seen that this read asked: more than its answer tells. */
-  seenByRead(requestId: number): Context {
+  seenByRead(requestId: number): VersionVector {
     const seen = this.readBy.get(requestId) ?? noContext;
     this.readBy.delete(requestId);
     return seen;
@@ -217,7 +224,7 @@ export class Ledger {
     return this.byEvent.get(eventName(actor, number));
   }
 
-  private noteForgotten(clock: EventClock): void {
+  private noteForgotten(clock: NodeClock): void {
     for (const deed of [...this.byKey.values()].flat())
       if (clock.has(deed.actor, deed.number)) deed.forgottenBy.add(this.running());
   }
@@ -264,7 +271,7 @@ export class Ledger {
   }
 }
 
-const hasSuccessor = ({ kind, field, member }: Entry, { entries }: MergeObject): boolean =>
+const hasSuccessor = ({ kind, field, member }: Entry, { entries }: CrdtObject): boolean =>
   entries.some((one) => one.kind === kind && one.field === field && one.member === member);
 
 export function describe({ node, change, actor, number, name }: Deed): string {
@@ -275,7 +282,7 @@ export function describe({ node, change, actor, number, name }: Deed): string {
   return `${what} of ${name.charCodeAt(0)}/${name.slice(1)} by ${node} as ${shortName(actor, number)}${seen}`;
 }
 
-export const showContext = ({ events }: ToldContext): string =>
+export const showContext = ({ events }: CausalContext): string =>
   `{${[...events.stretches()].map(([actor, , last]) => shortName(actor, last)).join(' ')}}`;
 
 /** Whether a write replaces what another one wrote: it is about that, and whoever wrote had seen it. */
@@ -300,6 +307,6 @@ function isReplacedBy({ change, before, after, seen }: Written, { actor, number,
 
 /** What somebody has seen. */
 export const seenBy =
-  ({ events }: ToldContext) =>
+  ({ events }: CausalContext) =>
   ({ actor, number }: Deed): boolean =>
     events.has(actor, number);

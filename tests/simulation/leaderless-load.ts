@@ -3,9 +3,9 @@
  * equal, no acknowledged write is lost, every node answers the same, guests hold nothing, and nothing is left of what was deleted.
  */
 import { type ShardId, supports } from '../../src/base/index.js';
-import type { HeldCopy } from '../../src/node/leaderless/copies/held-copy.js';
-import { bucketOfName, keyOfName } from '../../src/node/leaderless/copies/object-key.js';
-import type { MergeObject } from '../../src/node/leaderless/values/merge-object.js';
+import type { CrdtObject } from '../../src/node/leaderless/crdt/crdt-object.js';
+import { bucketOfName, keyOfName } from '../../src/node/leaderless/replicas/object-key.js';
+import type { StoredReplica } from '../../src/node/leaderless/replicas/stored-replica.js';
 import { arcAt, ringHash } from '../../src/protocol/ring/index.js';
 import {
   type ClusterMap,
@@ -213,10 +213,10 @@ export class LeaderlessLoad {
     }
   }
 
-  private async objectOf(node: SimNode, shardId: ShardId, name: string): Promise<MergeObject> {
+  private async objectOf(node: SimNode, shardId: ShardId, name: string): Promise<CrdtObject> {
     const { world } = this.parts;
-    const copy = copiesOf(node.host).get(shardId) as HeldCopy;
-    let found: MergeObject | undefined;
+    const copy = copiesOf(node.host).get(shardId) as StoredReplica;
+    let found: CrdtObject | undefined;
     node.life?.run(() =>
       copy.look(keyOfName(name), (object) => {
         found = object;
@@ -228,7 +228,7 @@ export class LeaderlessLoad {
   }
 
   /** But for what is over, or may be by some node's clock, and marks of it. */
-  private stateOf({ entries }: MergeObject): string {
+  private stateOf({ entries }: CrdtObject): string {
     const there = entries.filter(
       ({ expiresAtMs, isDeleted }) => !isDeleted && (expiresAtMs === 0 || expiresAtMs > this.clocks.removedUpToMs),
     );

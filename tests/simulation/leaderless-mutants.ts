@@ -1,21 +1,21 @@
 /** Bugs that leaderless buckets could have, switched on by name; see `mutants.ts`. */
 import type { ShardId } from '../../src/base/index.js';
-import { Copies } from '../../src/node/leaderless/copies/copies.js';
-import { Copy } from '../../src/node/leaderless/copies/copy.js';
-import type { HeldCopy } from '../../src/node/leaderless/copies/held-copy.js';
-import type { Journal } from '../../src/node/leaderless/copies/journal.js';
-import type { ObjectKey } from '../../src/node/leaderless/copies/object-key.js';
-import type { Parcel, ParcelItem } from '../../src/node/leaderless/copies/parcel.js';
+import { ClockExchange } from '../../src/node/leaderless/anti-entropy/clock-exchange.js';
+import { Upkeep, type UpkeepParts } from '../../src/node/leaderless/anti-entropy/upkeep.js';
+import type { Asked } from '../../src/node/leaderless/coordinator/asked.js';
+import { WriteCoordinator } from '../../src/node/leaderless/coordinator/writes.js';
+import type { CrdtObject } from '../../src/node/leaderless/crdt/crdt-object.js';
+import { EntryKind } from '../../src/node/leaderless/crdt/entry.js';
+import { noContext, type VersionVector } from '../../src/node/leaderless/crdt/version-vector.js';
 import { Leaderless } from '../../src/node/leaderless/index.js';
 import { ClusterTime } from '../../src/node/leaderless/nodes/cluster-time.js';
-import type { Places } from '../../src/node/leaderless/nodes/places.js';
-import { ClockExchange } from '../../src/node/leaderless/repair/clock-exchange.js';
-import { Upkeep, type UpkeepParts } from '../../src/node/leaderless/repair/upkeep.js';
-import type { Asked } from '../../src/node/leaderless/requests/asked.js';
-import { Writes } from '../../src/node/leaderless/requests/writes.js';
-import { type Context, noContext } from '../../src/node/leaderless/values/context.js';
-import { EntryKind } from '../../src/node/leaderless/values/entry.js';
-import type { MergeObject } from '../../src/node/leaderless/values/merge-object.js';
+import type { PreferenceList } from '../../src/node/leaderless/nodes/preference-list.js';
+import type { Journal } from '../../src/node/leaderless/replicas/journal.js';
+import type { ObjectKey } from '../../src/node/leaderless/replicas/object-key.js';
+import { ReplicaSet } from '../../src/node/leaderless/replicas/replica-set.js';
+import { ReplicaState } from '../../src/node/leaderless/replicas/replica-state.js';
+import type { StoredReplica } from '../../src/node/leaderless/replicas/stored-replica.js';
+import type { UpdateBatch, UpdateBatchItem } from '../../src/node/leaderless/replicas/update-batch.js';
 import { OperationKind } from '../../src/protocol/wire/index.js';
 
 import { mergingWatchMutants } from './watch-mutants.js';
@@ -37,11 +37,11 @@ function actorKeptOverRestart(): void {
     nodes.set(parts.store, Number(options.nodeId.slice(1)));
     return start.call(Leaderless, parts, options);
   };
-  replace<(this: Copies, shardId: ShardId) => Promise<HeldCopy>>(
-    Copies.prototype,
+  replace<(this: ReplicaSet, shardId: ShardId) => Promise<StoredReplica>>(
+    ReplicaSet.prototype,
     'openCopy',
     (open) =>
-      async function (this: Copies, shardId) {
+      async function (this: ReplicaSet, shardId) {
         const held = await open.call(this, shardId);
         const { copy } = held;
         const { store } = Reflect.get(this, 'parts') as { readonly store: object };
@@ -68,11 +68,11 @@ function clockBeforeDisk(): void {
 
 /** What a copy has seen of a key is not kept with it, although its clock does not say it yet. */
 function contextStrippedTooEarly(): void {
-  replace<(this: Copy, key: ObjectKey, object: MergeObject) => MergeObject>(
-    Copy.prototype,
+  replace<(this: ReplicaState, key: ObjectKey, object: CrdtObject) => CrdtObject>(
+    ReplicaState.prototype,
     'keep',
     (keep) =>
-      function (this: Copy, key, { entries }) {
+      function (this: ReplicaState, key, { entries }) {
         return keep.call(this, key, { entries, context: noContext });
       },
   );
@@ -80,8 +80,8 @@ function contextStrippedTooEarly(): void {
 
 /** With every parcel a copy takes over the clock of its sender, whose other objects it has not. */
 function clockWithoutObjects(): void {
-  const { receive } = Copy.prototype;
-  Copy.prototype.receive = function (this: Copy, parcel) {
+  const { receive } = ReplicaState.prototype;
+  ReplicaState.prototype.receive = function (this: ReplicaState, parcel) {
     const done = receive.call(this, parcel);
     for (const [actor, number] of parcel.seen) for (let at = 1; at <= number; at++) this.clock.add(actor, at);
     return done;
@@ -90,12 +90,12 @@ function clockWithoutObjects(): void {
 
 /** A guest lets go of its copy once a replica has answered it, whatever that has by then. */
 function removedBeforeGiven(): void {
-  replace<(this: ClockExchange, copy: HeldCopy) => void>(
+  replace<(this: ClockExchange, copy: StoredReplica) => void>(
     ClockExchange.prototype,
     'settle',
     (settle) =>
       function (this: ClockExchange, copy) {
-        const parts = Reflect.get(this, 'parts') as { readonly places: Places; readonly copies: Copies };
+        const parts = Reflect.get(this, 'parts') as { readonly places: PreferenceList; readonly copies: ReplicaSet };
         const { places, copies } = parts;
         const { shardId } = copy;
         const hasAnswered = places.replicasOf(shardId).some((node) => this.clockOf(node, shardId) !== undefined);
@@ -107,15 +107,15 @@ function removedBeforeGiven(): void {
 
 /** Of two registers of the same moment each side keeps its own. */
 function tieKeptLocally(): void {
-  replace<(this: Copy, item: ParcelItem, seen: Parcel['seen']) => MergeObject | undefined>(
-    Copy.prototype,
+  replace<(this: ReplicaState, item: UpdateBatchItem, seen: UpdateBatch['seen']) => CrdtObject | undefined>(
+    ReplicaState.prototype,
     'mergedWith',
     (merge) =>
-      function (this: Copy, item, seen: Context) {
+      function (this: ReplicaState, item, seen: VersionVector) {
         const { object } = item;
         if (object === undefined) return undefined;
-        const own = (Reflect.get(this, 'objects') as { find(key: ObjectKey): MergeObject }).find(item.key);
-        const isTied = ({ kind, field, timeUs, actor }: MergeObject['entries'][number]): boolean =>
+        const own = (Reflect.get(this, 'objects') as { find(key: ObjectKey): CrdtObject }).find(item.key);
+        const isTied = ({ kind, field, timeUs, actor }: CrdtObject['entries'][number]): boolean =>
           kind === EntryKind.Register &&
           own.entries.some(
             (one) => one.kind === kind && one.field === field && one.timeUs === timeUs && one.actor !== actor,
@@ -148,11 +148,11 @@ function expiryByOneClock(): void {
 
 /** An increment ignores the TTL of its bucket. */
 function counterNeverExpires(): void {
-  replace<(this: Writes, asked: Asked) => number>(
-    Writes.prototype,
+  replace<(this: WriteCoordinator, asked: Asked) => number>(
+    WriteCoordinator.prototype,
     'ttlOf',
     (ttlOf) =>
-      function (this: Writes, asked) {
+      function (this: WriteCoordinator, asked) {
         return asked.operation.kind === OperationKind.Increment ? 0 : ttlOf.call(this, asked);
       },
   );
@@ -162,9 +162,9 @@ export const leaderlessMutants = {
   'own-clock-trusted': ownClockTrusted,
   'expiry-by-one-clock': expiryByOneClock,
   'counter-never-expires': counterNeverExpires,
-  'strict-delete-reads-nothing': (): void => replace(Writes.prototype, 'readsQuorumFirst', () => () => false),
-  'tombstones-fill-the-map': (): void => replace(Writes.prototype, 'evictsTombstones', () => () => false),
-  'difference-not-announced': (): void => replace(Copy.prototype, 'mayDiffer', () => () => false),
+  'strict-delete-reads-nothing': (): void => replace(WriteCoordinator.prototype, 'readsQuorumFirst', () => () => false),
+  'tombstones-fill-the-map': (): void => replace(WriteCoordinator.prototype, 'evictsTombstones', () => () => false),
+  'difference-not-announced': (): void => replace(ReplicaState.prototype, 'mayDiffer', () => () => false),
   'actor-kept-over-restart': actorKeptOverRestart,
   'clock-before-disk': clockBeforeDisk,
   'context-stripped-too-early': contextStrippedTooEarly,

@@ -1,17 +1,17 @@
 /** Goal: the log of a leaderless copy gives back every write that its clock covers. Method: a clock is logged in the turn of a write, and the node is killed. */
 import test from '#ava';
-import type { HeldCopy } from '../../src/node/leaderless/copies/held-copy.js';
 import type { Leaderless } from '../../src/node/leaderless/index.js';
+import type { StoredReplica } from '../../src/node/leaderless/replicas/stored-replica.js';
 import { clusterScenario } from './cluster-scenario.js';
 import { shard1 } from './older-disk-stories.js';
 import type { SimNode } from './sim-node.js';
 
-const copyOn = ({ host }: SimNode): HeldCopy =>
-  (Reflect.get(host as object, 'leaderless') as Leaderless).copies.get(shard1) as HeldCopy;
+const copyOn = ({ host }: SimNode): StoredReplica =>
+  (Reflect.get(host as object, 'leaderless') as Leaderless).copies.get(shard1) as StoredReplica;
 
 const waysToLogClock = {
-  'a rollback is found': (copy: HeldCopy) => copy.noteWhole(false),
-  'the copy adopts a clock': (copy: HeldCopy) => copy.adopt(copy.copy.clock, true),
+  'a rollback is found': (copy: StoredReplica) => copy.noteWhole(false),
+  'the copy adopts a clock': (copy: StoredReplica) => copy.adopt(copy.copy.clock, true),
 };
 
 for (const [when, logClock] of Object.entries(waysToLogClock)) {
@@ -22,7 +22,7 @@ for (const [when, logClock] of Object.entries(waysToLogClock)) {
       await s.ask({ op: 'createBucket', name: 'carts', mode: 'leaderless', merge: 'newest' });
       await s.rest('the bucket is there');
       await s.run(1500);
-      const writes: [SimNode, Parameters<HeldCopy['look']>[0]][] = [];
+      const writes: [SimNode, Parameters<StoredReplica['look']>[0]][] = [];
       for (const node of s.cluster.founders) {
         const copy = copyOn(node);
         const noteLeaving = copy.noteLeaving.bind(copy);

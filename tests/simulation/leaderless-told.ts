@@ -3,13 +3,13 @@
  * had told last, but for those that know that they lost something.
  */
 import type { ShardId } from '../../src/base/index.js';
-import { ClockExchange } from '../../src/node/leaderless/repair/clock-exchange.js';
-import type { EventClock } from '../../src/node/leaderless/values/event-clock.js';
+import { ClockExchange } from '../../src/node/leaderless/anti-entropy/clock-exchange.js';
+import type { NodeClock } from '../../src/node/leaderless/crdt/node-clock.js';
 import { Violation } from './checks.js';
 import { copiesOf } from './leaderless-buckets.js';
 import type { SimNode } from './sim-node.js';
 
-type ToldClock = { readonly shardId: ShardId; readonly clock: EventClock };
+type ToldClock = { readonly shardId: ShardId; readonly clock: NodeClock };
 
 /** Of the run that is under way in this process. */
 let onTold: ((clocks: readonly ToldClock[]) => void) | undefined;
@@ -25,7 +25,7 @@ Object.defineProperty(ClockExchange.prototype, 'write', {
 
 export class ToldClocks {
   /** By node and shard: what was told last. */
-  private readonly told = new Map<string, Map<ShardId, EventClock>>();
+  private readonly told = new Map<string, Map<ShardId, NodeClock>>();
   private readonly lives = new WeakMap<SimNode, SimNode['life']>();
 
   /** `running`: the node whose code runs. */
@@ -34,7 +34,7 @@ export class ToldClocks {
   open(): void {
     onTold = (clocks) => {
       const node = this.running();
-      const known = this.told.get(node) ?? new Map<ShardId, EventClock>();
+      const known = this.told.get(node) ?? new Map<ShardId, NodeClock>();
       this.told.set(node, known);
       for (const { shardId, clock } of clocks) known.set(shardId, clock);
     };

@@ -1,4 +1,10 @@
-export { isCopyGroup } from './copies/journal.js';
+export type { SiteEvents, Sites } from './anti-entropy/sites.js';
+export { tooLate } from './coordinator/asked.js';
+export { ByteReader, ByteWriter } from './crdt/bytes.js';
+export { encodeObject } from './crdt/crdt-object.js';
+export { memberExpiries } from './crdt/member-expiries.js';
+export { shown } from './crdt/read-view.js';
+export { beyond, joined, noContext, readContext, type VersionVector, writeContext } from './crdt/version-vector.js';
 export {
   isLeaderless,
   Leaderless,
@@ -8,11 +14,5 @@ export {
 } from './leaderless.js';
 export { shareMemory } from './memory.js';
 export { ClusterTime } from './nodes/cluster-time.js';
-export type { SiteEvents, Sites } from './repair/sites.js';
-export { tooLate } from './requests/asked.js';
-export { ByteReader, ByteWriter } from './values/bytes.js';
-export { beyond, type Context, joined, noContext, readContext, writeContext } from './values/context.js';
-export { memberExpiries } from './values/member-expiries.js';
-export { encodeObject } from './values/merge-object.js';
-export { shown } from './values/shown.js';
+export { isCopyGroup } from './replicas/journal.js';
 export type { Found, FoundKey, WatchedCopies } from './watching/watched-copies.js';

@@ -19,32 +19,32 @@ import {
 } from '../../protocol/wire/index.js';
 import { isUnreadable, type Store } from '../../storage/state-machine/index.js';
 import type { Wal } from '../../storage/wal/index.js';
-import { Copies } from './copies/copies.js';
-import { type Hurry, Journal } from './copies/journal.js';
-import { readParcel } from './copies/parcel.js';
-import { nothingShared } from './copies/shared.js';
+import { CausalStability } from './anti-entropy/causal-stability.js';
+import { ClockExchange } from './anti-entropy/clock-exchange.js';
+import { HandoffBacklog } from './anti-entropy/handoff-backlog.js';
+import { ScrubScheduler } from './anti-entropy/scrub-scheduler.js';
+import { Sites } from './anti-entropy/sites.js';
+import { SyncClient } from './anti-entropy/sync-client.js';
+import { SyncServer } from './anti-entropy/sync-server.js';
+import { TombstoneCollector } from './anti-entropy/tombstone-collector.js';
+import { Upkeep } from './anti-entropy/upkeep.js';
+import { type Asked, keyOf, refusal } from './coordinator/asked.js';
+import { LargeObjects, type LargeObjectsParts } from './coordinator/large-objects.js';
+import { ReadCoordinator } from './coordinator/reads.js';
+import { type PageRoom, type ScanAnswer, scanCopies } from './coordinator/scans.js';
+import { WriteCoordinator } from './coordinator/writes.js';
+import { ByteReader } from './crdt/bytes.js';
+import { decodeObject } from './crdt/crdt-object.js';
+import { fieldEdits } from './crdt/edits.js';
 import { ClockPoll } from './nodes/clock-poll.js';
 import type { ClusterTime } from './nodes/cluster-time.js';
 import { HybridClock, parcelPatienceMs } from './nodes/hybrid-clock.js';
-import { type Answerer, notKept, Peers, Question } from './nodes/peers.js';
-import { type Maps, Places } from './nodes/places.js';
-import { CatchingUp } from './repair/catching-up.js';
-import { ClockExchange } from './repair/clock-exchange.js';
-import { Comparing } from './repair/comparing.js';
-import { Marks } from './repair/marks.js';
-import { Sites } from './repair/sites.js';
-import { Supply } from './repair/supply.js';
-import { Telling } from './repair/telling.js';
-import { Upkeep } from './repair/upkeep.js';
-import { Waiting } from './repair/waiting.js';
-import { type Asked, keyOf, refusal } from './requests/asked.js';
-import { LargeObjects, type LargeObjectsParts } from './requests/large-objects.js';
-import { Reads } from './requests/reads.js';
-import { type PageRoom, type ScanAnswer, scanCopies } from './requests/scans.js';
-import { Writes } from './requests/writes.js';
-import { ByteReader } from './values/bytes.js';
-import { fieldEdits } from './values/edits.js';
-import { decodeObject } from './values/merge-object.js';
+import { type Answerer, LeaderlessPeers, notKept, Question } from './nodes/peers.js';
+import { type Maps, PreferenceList } from './nodes/preference-list.js';
+import { type Hurry, Journal } from './replicas/journal.js';
+import { ReplicaSet } from './replicas/replica-set.js';
+import { nothingShared } from './replicas/shared.js';
+import { readUpdateBatch } from './replicas/update-batch.js';
 import { GatheredCopies } from './watching/gathered-copies.js';
 import { WatchedCopies } from './watching/watched-copies.js';
 
@@ -92,18 +92,18 @@ function misfitOf(
 const maxWaitMs = 3200;
 
 export class Leaderless {
-  private readonly peers: Peers;
-  private readonly places: Places;
+  private readonly peers: LeaderlessPeers;
+  private readonly places: PreferenceList;
   readonly poll: ClockPoll;
-  readonly copies: Copies;
-  readonly comparing: Comparing;
+  readonly copies: ReplicaSet;
+  readonly comparing: ScrubScheduler;
   readonly watched: WatchedCopies;
   /** For backups. */
   readonly gathered: GatheredCopies;
   /** Of buckets that another site writes as well. */
   readonly sites: Sites;
-  private readonly reads: Reads;
-  private readonly writes: Writes;
+  private readonly reads: ReadCoordinator;
+  private readonly writes: WriteCoordinator;
   private readonly living: readonly { start?(): void; stop(): void }[];
   private readonly counting: readonly { readonly counters: Readonly<Record<string, number>> }[];
 
@@ -115,9 +115,9 @@ export class Leaderless {
     options: LeaderlessOptions,
   ) {
     const { clock, bus, store, maps } = parts;
-    const places = new Places(maps, options.nodeId, clock);
+    const places = new PreferenceList(maps, options.nodeId, clock);
     const journal = new Journal(parts);
-    const copies = new Copies({
+    const copies = new ReplicaSet({
       ...parts,
       journal,
       isNew: (shardId, firstEpoch) => places.isNew(shardId, firstEpoch),
@@ -125,7 +125,7 @@ export class Leaderless {
       shared: () => places.shared,
       supportsHeads: () => places.supports('objectHeads'),
     });
-    const peers = new Peers({ bus, clock, ...options });
+    const peers = new LeaderlessPeers({ bus, clock, ...options });
     const times = new HybridClock(clock);
     // The copy was told to doubt itself where that was found. Whoever asked it asks another one.
     const onFatal = (error: unknown): void => {
@@ -136,25 +136,25 @@ export class Leaderless {
     const poll = new ClockPoll({ ...parts, time: clock, peers, places });
     const shared = { ...parts, onFatal, journal, copies, peers, places, time: clock, times, poll };
     const large = new LargeObjects({ ...parts, maxPendingWriteBytes: options.limits.maxPendingWriteBytes });
-    const reads = new Reads({ ...shared, large });
-    const writes = new Writes({ ...shared, large, reads });
+    const reads = new ReadCoordinator({ ...shared, large });
+    const writes = new WriteCoordinator({ ...shared, large, reads });
     const exchange: ClockExchange = new ClockExchange({
       ...shared,
       onBehind: (copy, node) => catchingUp.begin(copy, node),
     });
-    const catchingUp = new CatchingUp({
+    const catchingUp = new SyncClient({
       ...shared,
       maxBytesPerSecond: () => maps.current.settings.snapshotBytesPerSecond,
       buckets,
       clockOf: (node, shardId) => exchange.clockOf(node, shardId),
     });
-    new Supply(shared);
-    const comparing = new Comparing({ ...shared, reads, buckets });
+    new SyncServer(shared);
+    const comparing = new ScrubScheduler({ ...shared, reads, buckets });
     reads.onContradiction = (shardId) => comparing.suspect(shardId);
-    const telling = new Telling(shared);
-    const marks = new Marks({ ...shared, telling });
+    const telling = new CausalStability(shared);
+    const marks = new TombstoneCollector({ ...shared, telling });
     const sites = new Sites({ ...shared, telling, shards: () => maps.current.shards.map(({ id }) => id) });
-    const waiting = new Waiting(shared);
+    const waiting = new HandoffBacklog(shared);
     const upkeep = new Upkeep({ ...shared, waiting, map: () => maps.current });
     store.useArcs((shardId) => {
       const shard = maps.shard(shardId);
@@ -178,7 +178,7 @@ export class Leaderless {
         };
         while (question.hasMore) {
           const encoded = question.piece();
-          const parcel = readParcel(new ByteReader(encoded));
+          const parcel = readUpdateBatch(new ByteReader(encoded));
           for (const { object } of parcel.items) {
             for (const { timeUs } of object?.entries ?? []) if (timeUs > 0) times.see(timeUs);
           }

@@ -1,10 +1,4 @@
-/**
- * A node: many groups on one event loop, over ports (bus, log, store, clock, randomness) that a simulation can own. Here its rooms are
- * put together: who takes part in turns, in ticks, in a change of the map, and in which order.
- *
- * Life: `Host.start` brings up the replicas of this node; `stop` hands leaderships over, answers what it can and lets go.
- * A failed write of the log or a broken invariant is fatal: `onFatal` must end the process.
- */
+/** Runs a node's Raft groups on one event loop. A failed log write or a broken invariant is fatal: `onFatal` must end the process. */
 import type { Clock, Logger, NodeId, Random, ShardId } from '../../base/index.js';
 import { type Bus, holding, LargeAnswers, type NodeDoor } from '../../protocol/transport/index.js';
 import type {

@@ -11,7 +11,6 @@ import {
   ByteReader,
   ByteWriter,
   beyond,
-  type Context,
   encodeObject,
   type Found,
   type FoundKey,
@@ -21,6 +20,7 @@ import {
   readContext,
   type SiteEvents,
   shown,
+  type VersionVector,
   type WatchedCopies,
   writeContext,
 } from '../leaderless/index.js';
@@ -48,7 +48,7 @@ export type LeaderlessRequestParts = {
 const wrong = (): RingraftError => new RingraftError('BAD_REQUEST', '"since" is no token of a watch of this bucket');
 
 /** What both have seen. */
-function common(one: Context, other: Context): Context {
+function common(one: VersionVector, other: VersionVector): VersionVector {
   const both = new Map<number, number>();
   for (const [actor, number] of one) {
     const least = Math.min(number, other.get(actor) ?? 0);
@@ -58,7 +58,7 @@ function common(one: Context, other: Context): Context {
 }
 
 /** Whether something of it was written here: `seen` has this site's events alone. What only came from the other site is not told back. */
-const isOfSite = ({ object: { entries, context } }: FoundKey, seen: Context): boolean =>
+const isOfSite = ({ object: { entries, context } }: FoundKey, seen: VersionVector): boolean =>
   entries.some(({ actor }) => seen.has(actor)) || [...context.keys()].some((actor) => seen.has(actor));
 
 type ToldToken = {
@@ -66,11 +66,11 @@ type ToldToken = {
   readonly selectionNumber: number;
   readonly isTold: boolean;
   /** By shard, in the order of the ring. */
-  readonly seen: readonly Context[];
+  readonly seen: readonly VersionVector[];
   /** While everything is told: keys up to here are. */
   readonly last: Buffer | undefined;
   /** By shard: see `LeaderlessRequest.missing`. Empty where no shard has any. */
-  readonly missing: readonly Context[];
+  readonly missing: readonly VersionVector[];
 };
 
 /** undefined: it is of another version. Throws CORRUPT. */
@@ -114,7 +114,7 @@ export function hasSeen(
 export class LeaderlessRequest {
   private readonly endsMs: number;
   private readonly shards: readonly ShardId[];
-  private seen = new Map<ShardId, Context>();
+  private seen = new Map<ShardId, VersionVector>();
   /** While everything is told: keys up to here are; undefined: that is over. */
   private last: Buffer | undefined = Buffer.alloc(0);
   private isTold = false;
@@ -123,7 +123,7 @@ export class LeaderlessRequest {
   /** The token has an identity, and it is not known yet whether the cluster has all that the token has seen. */
   private isUnproven = false;
   /** Writes that the watcher was told and a copy lacks, while a node that may have them is away. The token keeps them until that is decided. */
-  private readonly missing = new Map<ShardId, Context>();
+  private readonly missing = new Map<ShardId, VersionVector>();
   /** When the first of the searches began that have found no replica of some shard since. */
   private failingSinceMs: number | undefined;
 
@@ -158,7 +158,7 @@ export class LeaderlessRequest {
         this.isReset = true;
         return;
       }
-      this.seen = new Map(this.shards.map((shardId, at) => [shardId, told.seen[at] as Context]));
+      this.seen = new Map(this.shards.map((shardId, at) => [shardId, told.seen[at] as VersionVector]));
       this.isTold = told.isTold;
       this.last = told.last;
       for (const [at, events] of told.missing.entries()) {

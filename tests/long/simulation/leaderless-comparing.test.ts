@@ -4,7 +4,7 @@
  */
 import test from '#ava';
 import type { ShardId } from '../../../src/base/index.js';
-import { decodeObject, encodeObject } from '../../../src/node/leaderless/values/merge-object.js';
+import { decodeObject, encodeObject } from '../../../src/node/leaderless/crdt/crdt-object.js';
 import type { ShardComparison } from '../../../src/protocol/wire/index.js';
 import { benchBucket, LeaderlessBench } from '../../simulation/leaderless-bench.js';
 import { copiesOf } from '../../simulation/leaderless-buckets.js';

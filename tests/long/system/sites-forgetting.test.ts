@@ -26,7 +26,7 @@ async function forgottenBy(cluster: TestCluster, client: RingraftClient): Promis
 t.test('what was deleted while a site was away stays deleted', async (t) => {
   const { kvd, remove } = hastyBuild({
     'node/leaderless/nodes/hybrid-clock.ts': { parcelPatienceMs: 4000, maxSkewMs: 1000 },
-    'node/leaderless/repair/sites.ts': { everyMs: 1000 },
+    'node/leaderless/anti-entropy/sites.ts': { everyMs: 1000 },
     'client/mirror/site-forgetting.ts': { everyMs: 1000 },
     'client/mirror/site-follower.ts': { pagePatienceMs: 3000 },
   });

@@ -5,10 +5,10 @@
  * Invariant: only the response to a short round trip is a reading. A message that was held up would make its sender's clock seem behind.
  */
 import type { Logger, NodeId, Timer } from '../../../base/index.js';
-import type { ByteReader } from '../values/bytes.js';
+import type { ByteReader } from '../crdt/bytes.js';
 import { type ClusterTime, toleranceMs } from './cluster-time.js';
-import { type Peers, Question } from './peers.js';
-import type { Places } from './places.js';
+import { type LeaderlessPeers, Question } from './peers.js';
+import type { PreferenceList } from './preference-list.js';
 
 const tickMs = 1000;
 const routineMs = 30_000;
@@ -19,8 +19,8 @@ const maxWitnesses = 6;
 export type ClockPollParts = {
   readonly time: ClusterTime;
   readonly logger: Logger;
-  readonly peers: Peers;
-  readonly places: Places;
+  readonly peers: LeaderlessPeers;
+  readonly places: PreferenceList;
 };
 
 export class ClockPoll {

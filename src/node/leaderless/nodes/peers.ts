@@ -11,8 +11,8 @@ import { crc32 } from 'node:zlib';
 import type { Clock, NodeId, Timer } from '../../../base/index.js';
 import type { Bus, BusMessage, BusSubscription } from '../../../protocol/transport/index.js';
 import { copiesSubject } from '../../../protocol/wire/index.js';
-import { ByteReader, ByteWriter } from '../values/bytes.js';
-import { UnderWay } from './under-way.js';
+import { ByteReader, ByteWriter } from '../crdt/bytes.js';
+import { InFlight } from './in-flight.js';
 
 export const Question = {
   /** Parcels to keep. The answer is empty: they are on the disk; or `notKept`. */
@@ -80,7 +80,7 @@ const usualShare = 0.1;
 /** Nodes that have just begun are slow with their first answers: they have most of the time there is. */
 const firstUsualMs = 75;
 
-export type PeersParts = {
+export type LeaderlessPeersParts = {
   readonly bus: Bus;
   readonly clock: Clock;
   readonly cluster: string;
@@ -89,9 +89,9 @@ export type PeersParts = {
 
 type Peer = { usualMs: number; isAway: boolean; heardMs: number };
 
-export class Peers {
+export class LeaderlessPeers {
   private readonly inbox: string;
-  private readonly asked = new UnderWay<Asked>();
+  private readonly asked = new InFlight<Asked>();
   private readonly peers = new Map<NodeId, Peer>();
   private readonly answerers = new Map<number, Answerer>();
   private subscriptions: readonly BusSubscription[] = [];
@@ -101,7 +101,7 @@ export class Peers {
   /** A node that was away is heard of again. */
   onBack: (node: NodeId) => void = () => {};
 
-  constructor(private readonly parts: PeersParts) {
+  constructor(private readonly parts: LeaderlessPeersParts) {
     this.inbox = parts.bus.newInbox();
   }
 

@@ -4,11 +4,11 @@
  */
 import type { BucketId, NodeId, ShardId } from '../../../base/index.js';
 import type { MapShard } from '../../../protocol/wire/index.js';
-import type { HeldCopy } from '../copies/held-copy.js';
+import { scanKeyRange } from '../anti-entropy/key-ranges.js';
+import { type CrdtObject, decodeObject, merged, noObject } from '../crdt/crdt-object.js';
+import { joined, noContext, type VersionVector } from '../crdt/version-vector.js';
 import { Question } from '../nodes/peers.js';
-import { scanStretch } from '../repair/stretches.js';
-import { type Context, joined, noContext } from '../values/context.js';
-import { decodeObject, type MergeObject, merged, noObject } from '../values/merge-object.js';
+import type { StoredReplica } from '../replicas/stored-replica.js';
 import { type Found, type FoundKey, readFound, type WatchedCopiesParts, writeFound } from './watched-copies.js';
 
 const patienceMs = 2000;
@@ -29,7 +29,7 @@ export type Gathered = {
 };
 
 /** One node's page. */
-type Page = { readonly objects: ReadonlyMap<string, MergeObject>; readonly seen: ReadonlyMap<ShardId, Context> };
+type Page = { readonly objects: ReadonlyMap<string, CrdtObject>; readonly seen: ReadonlyMap<ShardId, VersionVector> };
 
 const nameOf = (key: Buffer): string => key.toString('latin1');
 
@@ -81,7 +81,7 @@ export class GatheredCopies {
     const key = Buffer.from(name, 'latin1');
     const shardId = this.parts.places.shardOf({ key });
     let object = noObject;
-    let seen: Context = noContext;
+    let seen: VersionVector = noContext;
     for (const page of pages) {
       const known = page.seen.get(shardId);
       if (known === undefined) continue;
@@ -94,10 +94,12 @@ export class GatheredCopies {
 
   private async here(bucketId: BucketId, after: Buffer): Promise<Found> {
     const { copies, journal, maps, store } = this.parts;
-    const held = maps.current.shards.flatMap(({ id }): HeldCopy | readonly HeldCopy[] => copies.get(id) ?? []);
+    const held = maps.current.shards.flatMap(
+      ({ id }): StoredReplica | readonly StoredReplica[] => copies.get(id) ?? [],
+    );
     const shards = held.map(({ shardId, copy }) => ({ shardId, seen: copy.clock.base, isForgotten: false }));
     const limits = { keys: maxKeys, bytes: maxBytes, keysOnly: false };
-    const page = await scanStretch(store, bucketId, after, () => true, limits);
+    const page = await scanKeyRange(store, bucketId, after, () => true, limits);
     // What the log may not have kept is told to nobody.
     if (held.some((copy) => copy.isDurable === false)) await new Promise<void>((done) => journal.afterDurable(done));
     const keys = page.pairs.map(({ key, value }) => ({

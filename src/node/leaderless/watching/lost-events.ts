@@ -5,13 +5,17 @@
  * Invariant: events count as lost only when every node of the map has answered, and none has them.
  */
 import type { NodeId, ShardId } from '../../../base/index.js';
-import type { Copies } from '../copies/copies.js';
-import { type Peers, Question } from '../nodes/peers.js';
-import type { Places } from '../nodes/places.js';
-import { beyond, type Context, noContext, readContext, writeContext } from '../values/context.js';
+import { beyond, noContext, readContext, type VersionVector, writeContext } from '../crdt/version-vector.js';
+import { type LeaderlessPeers, Question } from '../nodes/peers.js';
+import type { PreferenceList } from '../nodes/preference-list.js';
+import type { ReplicaSet } from '../replicas/replica-set.js';
 
-export type SeenShard = { readonly shardId: ShardId; readonly seen: Context };
-export type LostEventsParts = { readonly copies: Copies; readonly peers: Peers; readonly places: Places };
+export type SeenShard = { readonly shardId: ShardId; readonly seen: VersionVector };
+export type LostEventsParts = {
+  readonly copies: ReplicaSet;
+  readonly peers: LeaderlessPeers;
+  readonly places: PreferenceList;
+};
 
 const patienceMs = 500;
 
@@ -25,7 +29,7 @@ export class LostEvents {
     });
   }
 
-  private clockOf(shardId: ShardId): Context {
+  private clockOf(shardId: ShardId): VersionVector {
     return this.parts.copies.get(shardId)?.copy.clock.base ?? noContext;
   }
 
@@ -43,7 +47,7 @@ export class LostEvents {
       const clocks = await this.clocksOf(node, missing);
       if (clocks === undefined) return undefined;
       missing = missing
-        .map(({ shardId, seen }, at) => ({ shardId, seen: beyond(seen, clocks[at] as Context) }))
+        .map(({ shardId, seen }, at) => ({ shardId, seen: beyond(seen, clocks[at] as VersionVector) }))
         .filter(({ seen }) => seen.size > 0);
       if (missing.length === 0) return false;
     }
@@ -51,7 +55,7 @@ export class LostEvents {
   }
 
   /** undefined: the node does not answer. */
-  private async clocksOf(node: NodeId, shards: readonly SeenShard[]): Promise<readonly Context[] | undefined> {
+  private async clocksOf(node: NodeId, shards: readonly SeenShard[]): Promise<readonly VersionVector[] | undefined> {
     const { peers, places } = this.parts;
     if (node === places.nodeId) return shards.map(({ shardId }) => this.clockOf(shardId));
     if (peers.isAway(node)) return undefined;

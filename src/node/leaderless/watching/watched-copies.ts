@@ -17,24 +17,24 @@ import {
   type ShardId,
 } from '../../../base/index.js';
 import type { Store } from '../../../storage/state-machine/index.js';
-import type { Copies } from '../copies/copies.js';
-import type { HeldCopy } from '../copies/held-copy.js';
-import type { Journal } from '../copies/journal.js';
-import { nameOf, type ObjectKey } from '../copies/object-key.js';
-import { type Peers, Question } from '../nodes/peers.js';
-import type { Places } from '../nodes/places.js';
-import { scanStretch } from '../repair/stretches.js';
-import type { ByteReader, ByteWriter } from '../values/bytes.js';
-import { type Context, readContext, writeContext } from '../values/context.js';
-import { decodeObject, encodeObject, type MergeObject } from '../values/merge-object.js';
+import { scanKeyRange } from '../anti-entropy/key-ranges.js';
+import type { ByteReader, ByteWriter } from '../crdt/bytes.js';
+import { type CrdtObject, decodeObject, encodeObject } from '../crdt/crdt-object.js';
+import { readContext, type VersionVector, writeContext } from '../crdt/version-vector.js';
+import { type LeaderlessPeers, Question } from '../nodes/peers.js';
+import type { PreferenceList } from '../nodes/preference-list.js';
+import type { Journal } from '../replicas/journal.js';
+import { nameOf, type ObjectKey } from '../replicas/object-key.js';
+import type { ReplicaSet } from '../replicas/replica-set.js';
+import type { StoredReplica } from '../replicas/stored-replica.js';
 import { LostEvents, type SeenShard } from './lost-events.js';
 
 export type WatchedKeys = { readonly bucketId: BucketId; readonly prefix: Buffer; readonly isExact: boolean };
-export type FoundKey = { readonly key: Buffer; readonly object: MergeObject };
+export type FoundKey = { readonly key: Buffer; readonly object: CrdtObject };
 
 export type FoundShard = {
   readonly shardId: ShardId;
-  readonly seen: Context;
+  readonly seen: VersionVector;
   readonly isForgotten: boolean;
 };
 
@@ -52,10 +52,10 @@ export type Found = {
 export type WatchedCopiesParts = {
   readonly clock: Clock;
   readonly store: Store;
-  readonly copies: Copies;
+  readonly copies: ReplicaSet;
   readonly journal: Journal;
-  readonly peers: Peers;
-  readonly places: Places;
+  readonly peers: LeaderlessPeers;
+  readonly places: PreferenceList;
   readonly onFatal: (error: unknown) => void;
 };
 
@@ -69,7 +69,7 @@ const nothing: Found = { keys: [], shards: [], last: undefined };
 /** What a watcher has seen of shards; `after` where he is being told everything: keys up to it he knows. */
 export type Asked = {
   readonly keys: WatchedKeys;
-  readonly shards: readonly { readonly shardId: ShardId; readonly seen: Context }[];
+  readonly shards: readonly { readonly shardId: ShardId; readonly seen: VersionVector }[];
   readonly after: Buffer | undefined;
 };
 
@@ -215,12 +215,12 @@ export class WatchedCopies {
   }: Asked): Promise<Found> {
     const { copies, places, store } = this.parts;
     const shards = asked.map(({ shardId }) => {
-      const seen: Context = copies.get(shardId)?.copy.clock.base ?? new Map();
+      const seen: VersionVector = copies.get(shardId)?.copy.clock.base ?? new Map();
       return { shardId, seen, isForgotten: false };
     });
     if (shards.length === 0) return nothing;
     const wanted = new Set(shards.map(({ shardId }) => shardId));
-    const page = await scanStretch(store, bucketId, after, (key) => wanted.has(places.shardOf({ key })), {
+    const page = await scanKeyRange(store, bucketId, after, (key) => wanted.has(places.shardOf({ key })), {
       ...{ keys: maxKeys, bytes: maxBytes, keysOnly: false },
       ...{ gte: prefix, lt: isExact ? keyBehind(prefix) : prefixEnd(prefix) },
     });
@@ -232,10 +232,14 @@ export class WatchedCopies {
   }
 }
 
-type News = { readonly keys: readonly ObjectKey[]; readonly seen: Context; readonly isForgotten: boolean };
+type News = { readonly keys: readonly ObjectKey[]; readonly seen: VersionVector; readonly isForgotten: boolean };
 
 /** Keys of events that were not seen. */
-function newsOf({ copy, events }: HeldCopy, { bucketId, prefix, isExact }: WatchedKeys, known: Context): News {
+function newsOf(
+  { copy, events }: StoredReplica,
+  { bucketId, prefix, isExact }: WatchedKeys,
+  known: VersionVector,
+): News {
   const seen = copy.clock.base;
   let missing = 0;
   for (const [actor, number] of seen) missing += Math.max(0, number - (known.get(actor) ?? 0));
@@ -253,14 +257,14 @@ function newsOf({ copy, events }: HeldCopy, { bucketId, prefix, isExact }: Watch
 
 const bytesOf = ({ key, object }: FoundKey): number => headBytes + key.length + encodeObject(object).length;
 
-const look = (copy: HeldCopy, key: ObjectKey): Promise<FoundKey> =>
+const look = (copy: StoredReplica, key: ObjectKey): Promise<FoundKey> =>
   new Promise((resolve) => copy.look(key, (object) => resolve({ key: key.key, object })));
 
 const noKeys = { keys: [], bytes: 0 };
 
 /** undefined: they are too many, or larger than `maxBytes`. The rest is not read then. */
 async function lookAll(
-  copy: HeldCopy,
+  copy: StoredReplica,
   keys: readonly ObjectKey[],
   maxBytes: number,
 ): Promise<{ readonly keys: readonly FoundKey[]; readonly bytes: number } | undefined> {
@@ -310,7 +314,7 @@ function readAsked(reader: ByteReader): Asked {
   const keys = { bucketId, prefix: Buffer.from(reader.piece()), isExact: reader.u8() === 1 };
   const isPage = reader.u8() === 1;
   const after = Buffer.from(reader.piece());
-  const shards: { shardId: ShardId; seen: Context }[] = [];
+  const shards: { shardId: ShardId; seen: VersionVector }[] = [];
   for (let left = reader.countOf(2); left > 0; left--) {
     shards.push({ shardId: reader.count() as ShardId, seen: readContext(reader) });
   }

@@ -3,8 +3,8 @@
  * Method: what copies show, made by hand.
  */
 import test from '#ava';
-import { believable, type Shown } from '../../../../src/node/leaderless/requests/contradictions.js';
-import { blankEntry, type Entry, EntryKind } from '../../../../src/node/leaderless/values/entry.js';
+import { believable, type Shown } from '../../../../src/node/leaderless/coordinator/contradictions.js';
+import { blankEntry, type Entry, EntryKind } from '../../../../src/node/leaderless/crdt/entry.js';
 
 const nowMs = 1_700_000_000_000;
 const apple: Entry = { ...blankEntry, kind: EntryKind.Value, actor: 7, number: 3, value: Buffer.from('apple') };

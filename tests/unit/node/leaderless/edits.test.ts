@@ -2,21 +2,21 @@
 import test from '#ava';
 import { type BucketId, emptyBytes } from '../../../../src/base/index.js';
 import { prepareForLevel } from '../../../../src/client/direct/level-needs.js';
-import { Copy } from '../../../../src/node/leaderless/copies/copy.js';
-import { believable } from '../../../../src/node/leaderless/requests/contradictions.js';
-import { type Change, changed } from '../../../../src/node/leaderless/values/changes.js';
-import { noContext } from '../../../../src/node/leaderless/values/context.js';
-import { fieldEdits } from '../../../../src/node/leaderless/values/edits.js';
+import { believable } from '../../../../src/node/leaderless/coordinator/contradictions.js';
+import { type CausalContext, contextOf } from '../../../../src/node/leaderless/crdt/causal-context.js';
+import { type Change, changed } from '../../../../src/node/leaderless/crdt/changes.js';
 import {
+  type CrdtObject,
   decodeObject,
   encodeObject,
   hasSameEntries,
-  type MergeObject,
   merged,
   noObject,
-} from '../../../../src/node/leaderless/values/merge-object.js';
-import { shown } from '../../../../src/node/leaderless/values/shown.js';
-import { contextOf, type ToldContext } from '../../../../src/node/leaderless/values/told-context.js';
+} from '../../../../src/node/leaderless/crdt/crdt-object.js';
+import { fieldEdits } from '../../../../src/node/leaderless/crdt/edits.js';
+import { shown } from '../../../../src/node/leaderless/crdt/read-view.js';
+import { noContext } from '../../../../src/node/leaderless/crdt/version-vector.js';
+import { ReplicaState } from '../../../../src/node/leaderless/replicas/replica-state.js';
 import {
   type ClusterMap,
   decodeEdit,
@@ -64,7 +64,7 @@ class Key {
     return undefined;
   }
 
-  edit(parts: readonly EditPart[], context?: ToldContext): string | undefined {
+  edit(parts: readonly EditPart[], context?: CausalContext): string | undefined {
     return this.write({
       kind: Edit,
       context,
@@ -187,7 +187,7 @@ test('a client refuses an edit below feature level 15', (t) => {
 });
 
 /** How often `work` reads a property of one of the object's entries. */
-function entryReads({ entries, context }: MergeObject, work: (object: MergeObject) => void): number {
+function entryReads({ entries, context }: CrdtObject, work: (object: CrdtObject) => void): number {
   let reads = 0;
   const get = (entry: object, name: string | symbol): unknown => {
     reads++;
@@ -197,7 +197,7 @@ function entryReads({ entries, context }: MergeObject, work: (object: MergeObjec
   return reads;
 }
 
-const largeWork: Readonly<Record<string, (object: MergeObject, fields: readonly string[]) => void>> = {
+const largeWork: Readonly<Record<string, (object: CrdtObject, fields: readonly string[]) => void>> = {
   'an edit of every field': (object, fields) =>
     new Key('map', object, 8).edit(
       fields.map((field) => part(Delete, field)),
@@ -208,7 +208,7 @@ const largeWork: Readonly<Record<string, (object: MergeObject, fields: readonly 
     new Key('map', object, 8).write({ kind: Delete, context: contextOf(object, noContext) }),
   'the merge of a mirror': (object) => {
     const shared = new Map([[bucketId, 'always' as const]]);
-    const copy = new Copy(
+    const copy = new ReplicaState(
       { find: () => object, keep: (_, kept) => kept, shared },
       { note: () => {}, clear: () => {} },
       8,

@@ -1,9 +1,9 @@
 /** Goal: of copies that differ the damaged ones are named, and none to which a write is merely on its way. Method: what copies show, made by hand. */
 import test from '#ava';
 import { nodeId } from '../../../../src/base/index.js';
-import { judgeKey, lateOnes } from '../../../../src/node/leaderless/repair/key-verdict.js';
-import type { CopyView } from '../../../../src/node/leaderless/requests/reads.js';
-import { blankEntry, type Entry, EntryKind } from '../../../../src/node/leaderless/values/entry.js';
+import { judgeKey, lateOnes } from '../../../../src/node/leaderless/anti-entropy/key-verdict.js';
+import type { CopyView } from '../../../../src/node/leaderless/coordinator/reads.js';
+import { blankEntry, type Entry, EntryKind } from '../../../../src/node/leaderless/crdt/entry.js';
 import { initHash } from '../../../../src/protocol/ring/index.js';
 
 const nowMs = 1_700_000_000_000;

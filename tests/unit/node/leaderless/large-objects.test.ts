@@ -1,10 +1,10 @@
 /** Goal: large leaderless values are read a few at a time, and written only while there is memory. Method: a fake store on a virtual clock. */
 import test from '#ava';
 import type { BucketId } from '../../../../src/base/index.js';
-import { CopyTasks } from '../../../../src/node/leaderless/copies/copy-tasks.js';
-import { LookUps } from '../../../../src/node/leaderless/copies/look-ups.js';
-import type { Asked } from '../../../../src/node/leaderless/requests/asked.js';
-import { LargeObjects } from '../../../../src/node/leaderless/requests/large-objects.js';
+import type { Asked } from '../../../../src/node/leaderless/coordinator/asked.js';
+import { LargeObjects } from '../../../../src/node/leaderless/coordinator/large-objects.js';
+import { CopyTasks } from '../../../../src/node/leaderless/replicas/copy-tasks.js';
+import { LookUps } from '../../../../src/node/leaderless/replicas/look-ups.js';
 import { OperationKind } from '../../../../src/protocol/wire/index.js';
 import type { Store } from '../../../../src/storage/state-machine/index.js';
 import { VirtualClock } from '../../../support/virtual-clock.js';

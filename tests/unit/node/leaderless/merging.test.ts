@@ -4,25 +4,29 @@
  */
 import test, { type ExecutionContext } from '#ava';
 import { type BucketId, type ErrorCode, isRingraftError, type ShardId } from '../../../../src/base/index.js';
-import { Copy } from '../../../../src/node/leaderless/copies/copy.js';
-import { nameOf } from '../../../../src/node/leaderless/copies/object-key.js';
-import { encodeParcel, type Parcel, readParcel } from '../../../../src/node/leaderless/copies/parcel.js';
-import { nothingShared } from '../../../../src/node/leaderless/copies/shared.js';
-import { ByteReader, ByteWriter } from '../../../../src/node/leaderless/values/bytes.js';
-import { type Context, joined, noContext } from '../../../../src/node/leaderless/values/context.js';
-import { EventClock } from '../../../../src/node/leaderless/values/event-clock.js';
-import {
-  decodeObject,
-  encodeObject,
-  type MergeObject,
-  merged,
-  noObject,
-} from '../../../../src/node/leaderless/values/merge-object.js';
+import { ByteReader, ByteWriter } from '../../../../src/node/leaderless/crdt/bytes.js';
 import {
   contextOf,
-  decodeToldContext,
-  encodeToldContext,
-} from '../../../../src/node/leaderless/values/told-context.js';
+  decodeCausalContext,
+  encodeCausalContext,
+} from '../../../../src/node/leaderless/crdt/causal-context.js';
+import {
+  type CrdtObject,
+  decodeObject,
+  encodeObject,
+  merged,
+  noObject,
+} from '../../../../src/node/leaderless/crdt/crdt-object.js';
+import { NodeClock } from '../../../../src/node/leaderless/crdt/node-clock.js';
+import { joined, noContext, type VersionVector } from '../../../../src/node/leaderless/crdt/version-vector.js';
+import { nameOf } from '../../../../src/node/leaderless/replicas/object-key.js';
+import { ReplicaState } from '../../../../src/node/leaderless/replicas/replica-state.js';
+import { nothingShared } from '../../../../src/node/leaderless/replicas/shared.js';
+import {
+  encodeUpdateBatch,
+  readUpdateBatch,
+  type UpdateBatch,
+} from '../../../../src/node/leaderless/replicas/update-batch.js';
 import { type MergeKind, mergeKinds } from '../../../../src/protocol/wire/index.js';
 import { fc } from '../../../support/fast-check.js';
 import { drawOperation } from './model/writes.js';
@@ -30,27 +34,27 @@ import { drawOperation } from './model/writes.js';
 const key = { bucketId: 1 as BucketId, key: Buffer.from('cart') };
 
 /** What a copy has of the key, and had seen. */
-type State = { readonly object: MergeObject; readonly seen: Context };
+type State = { readonly object: CrdtObject; readonly seen: VersionVector };
 
 /** Who writes, or gets what another one has; and what is drawn for it. */
 const steps = fc.array(fc.tuple(fc.nat(2), fc.nat(2), fc.integer({ min: 0, max: 0xffff_ffff })), { maxLength: 25 });
 
 function statesAfter(merge: MergeKind, all: readonly (readonly [number, number, number])[]): [State, State, State] {
   const copies = [1, 2, 3].map((actor) => {
-    const objects = new Map<string, MergeObject>();
-    const keep = (at: typeof key, object: MergeObject): MergeObject => {
+    const objects = new Map<string, CrdtObject>();
+    const keep = (at: typeof key, object: CrdtObject): CrdtObject => {
       objects.set(nameOf(at), object);
       return object;
     };
-    const find = (at: typeof key): MergeObject => objects.get(nameOf(at)) ?? noObject;
-    return new Copy({ find, keep, shared: nothingShared }, { note: () => {}, clear: () => {} }, actor);
+    const find = (at: typeof key): CrdtObject => objects.get(nameOf(at)) ?? noObject;
+    return new ReplicaState({ find, keep, shared: nothingShared }, { note: () => {}, clear: () => {} }, actor);
   });
-  const stateOf = (copy: Copy): State => ({
-    object: (Reflect.get(copy, 'objects') as { find(at: typeof key): MergeObject }).find(key),
+  const stateOf = (copy: ReplicaState): State => ({
+    object: (Reflect.get(copy, 'objects') as { find(at: typeof key): CrdtObject }).find(key),
     seen: copy.seenOf(key),
   });
   for (const [at, [from, to, drawn]] of all.entries()) {
-    const [copy, other] = [copies[from] as Copy, copies[to] as Copy];
+    const [copy, other] = [copies[from] as ReplicaState, copies[to] as ReplicaState];
     if (copy === other) {
       let state = drawn;
       const random = { nextU32: () => (state = Math.imul(state ^ (state >>> 13), 0x5bd1_e995) >>> 0) };
@@ -141,7 +145,7 @@ test('so are parcels, clocks and the contexts of answers', (t) => {
   fc.assert(
     fc.property(states, damage, ({ object, seen }, change) => {
       const events = object.entries.flatMap(({ actor, number }) => [actor, number]);
-      const parcel: Parcel = {
+      const parcel: UpdateBatch = {
         shardId: 7 as ShardId,
         seen,
         items: [
@@ -149,22 +153,22 @@ test('so are parcels, clocks and the contexts of answers', (t) => {
           { key, events, object: undefined },
         ],
       };
-      const bytes = encodeParcel(parcel);
-      const read = (from: Buffer): Parcel => readParcel(new ByteReader(from));
-      t.deepEqual(encodeParcel(read(bytes)), bytes);
+      const bytes = encodeUpdateBatch(parcel);
+      const read = (from: Buffer): UpdateBatch => readUpdateBatch(new ByteReader(from));
+      t.deepEqual(encodeUpdateBatch(read(bytes)), bytes);
       checkDamage(t, bytes, 'CORRUPT', read, change);
 
       const told = contextOf(object, seen);
       const writer = new ByteWriter();
       told.events.write(writer);
       const clock = writer.finish();
-      t.true(EventClock.read(new ByteReader(clock)).includes(told.events));
-      checkDamage(t, clock, 'CORRUPT', (from) => EventClock.read(new ByteReader(from)), change);
+      t.true(NodeClock.read(new ByteReader(clock)).includes(told.events));
+      checkDamage(t, clock, 'CORRUPT', (from) => NodeClock.read(new ByteReader(from)), change);
 
-      const context = encodeToldContext(told, key);
-      t.deepEqual(encodeToldContext(decodeToldContext(context, key), key), context);
-      checkDamage(t, context, 'BAD_REQUEST', (from) => decodeToldContext(from, key), change);
-      t.throws(() => decodeToldContext(context, { ...key, key: Buffer.from('other') }), {
+      const context = encodeCausalContext(told, key);
+      t.deepEqual(encodeCausalContext(decodeCausalContext(context, key), key), context);
+      checkDamage(t, context, 'BAD_REQUEST', (from) => decodeCausalContext(from, key), change);
+      t.throws(() => decodeCausalContext(context, { ...key, key: Buffer.from('other') }), {
         message: /answer about this key/,
       });
     }),
@@ -174,8 +178,12 @@ test('so are parcels, clocks and the contexts of answers', (t) => {
 
 test('many events of one actor take two bytes each in a parcel, whatever comes between them', (t) => {
   const sizeWith = (events: readonly number[]): number => {
-    const bytes = encodeParcel({ shardId: 7 as ShardId, seen: noContext, items: [{ key, events, object: undefined }] });
-    t.deepEqual(readParcel(new ByteReader(bytes)).items[0]?.events, events);
+    const bytes = encodeUpdateBatch({
+      shardId: 7 as ShardId,
+      seen: noContext,
+      items: [{ key, events, object: undefined }],
+    });
+    t.deepEqual(readUpdateBatch(new ByteReader(bytes)).items[0]?.events, events);
     return bytes.length;
   };
   const [actor, other] = [2 ** 53 - 1, 5];
@@ -186,8 +194,8 @@ test('many events of one actor take two bytes each in a parcel, whatever comes b
 test('no bytes make a reader do more than they are worth', (t) => {
   const readers = [
     decodeObject,
-    (from: Buffer) => readParcel(new ByteReader(from)),
-    (from: Buffer) => EventClock.read(new ByteReader(from)),
+    (from: Buffer) => readUpdateBatch(new ByteReader(from)),
+    (from: Buffer) => NodeClock.read(new ByteReader(from)),
   ];
   fc.assert(
     fc.property(fc.uint8Array({ maxLength: 200 }), (some) => {

@@ -1,7 +1,7 @@
 /** Goal: a node that is away is found out soon, and one that is busy is waited for. Method: two nodes on one bus, and a virtual clock. */
 import test from '#ava';
 import type { NodeId } from '../../../../src/base/index.js';
-import { Peers, Question } from '../../../../src/node/leaderless/nodes/peers.js';
+import { LeaderlessPeers, Question } from '../../../../src/node/leaderless/nodes/peers.js';
 import { LocalBus } from '../../../support/local-bus.js';
 import { VirtualClock } from '../../../support/virtual-clock.js';
 
@@ -11,7 +11,7 @@ function setUp() {
   const clock = new VirtualClock();
   const bus = new LocalBus(clock);
   const start = (nodeId: NodeId | undefined) => {
-    const peers = new Peers({ bus, clock, cluster: 'test', nodeId: nodeId as NodeId });
+    const peers = new LeaderlessPeers({ bus, clock, cluster: 'test', nodeId: nodeId as NodeId });
     peers.start();
     return peers;
   };

@@ -5,10 +5,10 @@
  */
 import test from '#ava';
 import type { BucketId } from '../../../../src/base/index.js';
-import { Copy } from '../../../../src/node/leaderless/copies/copy.js';
-import { nameOf } from '../../../../src/node/leaderless/copies/object-key.js';
-import type { SharedBuckets, Sharing } from '../../../../src/node/leaderless/copies/shared.js';
-import { type MergeObject, noObject } from '../../../../src/node/leaderless/values/merge-object.js';
+import { type CrdtObject, noObject } from '../../../../src/node/leaderless/crdt/crdt-object.js';
+import { nameOf } from '../../../../src/node/leaderless/replicas/object-key.js';
+import { ReplicaState } from '../../../../src/node/leaderless/replicas/replica-state.js';
+import type { SharedBuckets, Sharing } from '../../../../src/node/leaderless/replicas/shared.js';
 import { OperationKind } from '../../../../src/protocol/wire/index.js';
 import { playSites } from './model/sites-run.js';
 
@@ -21,16 +21,16 @@ test('two sites come to agree, lose nothing and bring back nothing', (t) => {
 const bucketId = 2 as BucketId;
 
 class Node {
-  objects = new Map<string, MergeObject>();
+  objects = new Map<string, CrdtObject>();
   shared: SharedBuckets = new Map();
-  readonly copy: Copy;
+  readonly copy: ReplicaState;
 
   constructor(actor: number, sharing: Sharing) {
     this.shared = new Map([[bucketId, sharing]]);
     const node = this;
     const port = {
       find: (key: Parameters<typeof nameOf>[0]) => this.objects.get(nameOf(key)) ?? noObject,
-      keep: (key: Parameters<typeof nameOf>[0], object: MergeObject) => {
+      keep: (key: Parameters<typeof nameOf>[0], object: CrdtObject) => {
         this.objects.set(nameOf(key), object);
         return object;
       },
@@ -38,7 +38,7 @@ class Node {
         return node.shared;
       },
     };
-    this.copy = new Copy(port, { note: () => {}, clear: () => {} }, actor);
+    this.copy = new ReplicaState(port, { note: () => {}, clear: () => {} }, actor);
   }
 
   private key = (name: string) => ({ bucketId, key: Buffer.from(name) });
@@ -52,7 +52,7 @@ class Node {
     return this.objectOf(name).entries.map(({ value }) => value.toString());
   }
 
-  objectOf = (name: string): MergeObject => this.objects.get(nameOf(this.key(name))) ?? noObject;
+  objectOf = (name: string): CrdtObject => this.objects.get(nameOf(this.key(name))) ?? noObject;
 
   takeOver(name: string, from: Node): readonly number[] {
     return this.copy.takeOver(this.key(name), from.objectOf(name), 1).events;

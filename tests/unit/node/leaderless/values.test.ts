@@ -1,18 +1,18 @@
 /** Goal: what users write to a leaderless key, and read of it, is what the kind of its bucket promises. Method: two copies that are cut off, and meet. */
 import test from '#ava';
 import type { BucketId } from '../../../../src/base/index.js';
-import { Copy, isRefusal, type Written } from '../../../../src/node/leaderless/copies/copy.js';
-import { forgettable, type ToldOfShard } from '../../../../src/node/leaderless/copies/forgetting.js';
-import { nothingShared } from '../../../../src/node/leaderless/copies/shared.js';
-import { type MergeObject, noObject } from '../../../../src/node/leaderless/values/merge-object.js';
-import { contains, type Shown, shown } from '../../../../src/node/leaderless/values/shown.js';
 import {
+  type CausalContext,
   contextAfter,
   contextOf,
+  encodeCausalContext,
   encodeContextAfter,
-  encodeToldContext,
-  type ToldContext,
-} from '../../../../src/node/leaderless/values/told-context.js';
+} from '../../../../src/node/leaderless/crdt/causal-context.js';
+import { type CrdtObject, noObject } from '../../../../src/node/leaderless/crdt/crdt-object.js';
+import { contains, type ReadView, shown } from '../../../../src/node/leaderless/crdt/read-view.js';
+import { isRefusal, ReplicaState, type Written } from '../../../../src/node/leaderless/replicas/replica-state.js';
+import { nothingShared } from '../../../../src/node/leaderless/replicas/shared.js';
+import { forgettable, type ToldOfShard } from '../../../../src/node/leaderless/replicas/tombstone-rule.js';
 import { type MergeKind, OperationKind } from '../../../../src/protocol/wire/index.js';
 
 const { Put, Delete, Touch, Increment, Add, Remove, Enable, Disable } = OperationKind;
@@ -22,31 +22,31 @@ let nowMs = 1000;
 type More = {
   readonly field?: string;
   readonly expiresAtMs?: number;
-  readonly context?: ToldContext;
+  readonly context?: CausalContext;
   readonly maxBytes?: number;
 };
 
 /** A node's copy of one key. */
 class Side {
-  private object: MergeObject = noObject;
-  readonly copy: Copy;
+  private object: CrdtObject = noObject;
+  readonly copy: ReplicaState;
 
   constructor(
     private readonly merge: MergeKind,
     actor: number,
   ) {
-    const keep = (_: unknown, object: MergeObject): MergeObject => {
+    const keep = (_: unknown, object: CrdtObject): CrdtObject => {
       this.object = object;
       return object;
     };
-    this.copy = new Copy(
+    this.copy = new ReplicaState(
       { find: () => this.object, keep, shared: nothingShared },
       { note: () => {}, clear: () => {} },
       actor,
     );
   }
 
-  try(kind: OperationKind, value: string | Buffer = '', more: More = {}): ReturnType<Copy['write']> {
+  try(kind: OperationKind, value: string | Buffer = '', more: More = {}): ReturnType<ReplicaState['write']> {
     const { field = '', expiresAtMs = 0, context, maxBytes = 1e6 } = more;
     const change = { kind, field, value: Buffer.from(value), expiresAtMs, context, maxBytes };
     return this.copy.write(key, this.merge, change, nowMs, ++nowMs * 1000);
@@ -72,11 +72,11 @@ class Side {
     other.copy.receive({ seen: clock.base, items: [{ key, events, object: this.object }] });
   }
 
-  get context(): ToldContext {
+  get context(): CausalContext {
     return contextOf(this.object, this.copy.seenOf(key));
   }
 
-  view(field = ''): Shown {
+  view(field = ''): ReadView {
     return shown(this.object, this.merge, field, nowMs);
   }
 
@@ -338,7 +338,7 @@ test('the context of a write is the same, whether it is put together at once or 
     const [a] = sides(merge);
     for (const given of [undefined, a.context]) {
       const written = a.do(kind, '1', given === undefined ? {} : { context: given });
-      const slowly = encodeToldContext(contextAfter(given, written), key);
+      const slowly = encodeCausalContext(contextAfter(given, written), key);
       t.deepEqual(encodeContextAfter(given, written, key), slowly, `${merge}, ${kind}`);
     }
   }

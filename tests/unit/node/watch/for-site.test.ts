@@ -4,9 +4,9 @@
  */
 import test from '#ava';
 import type { BucketId, ShardId } from '../../../../src/base/index.js';
-import { blankEntry, EntryKind } from '../../../../src/node/leaderless/values/entry.js';
-import { EventClock } from '../../../../src/node/leaderless/values/event-clock.js';
-import { decodeObject, type MergeObject } from '../../../../src/node/leaderless/values/merge-object.js';
+import { type CrdtObject, decodeObject } from '../../../../src/node/leaderless/crdt/crdt-object.js';
+import { blankEntry, EntryKind } from '../../../../src/node/leaderless/crdt/entry.js';
+import { NodeClock } from '../../../../src/node/leaderless/crdt/node-clock.js';
 import { hasSeen, LeaderlessRequest } from '../../../../src/node/watch/leaderless-request.js';
 import { Listener } from '../../../../src/node/watch/listeners.js';
 import { ReadQueues, ReadTurns } from '../../../../src/node/watch/read-turns.js';
@@ -16,12 +16,12 @@ import { VirtualClock } from '../../../support/virtual-clock.js';
 const [ours, theirs] = [7, 9];
 const shard = 1 as ShardId;
 const bucket = { id: 3 as BucketId, name: 'carts', merging: { kind: 'siblings' } };
-const value = (actor: number, number: number): MergeObject['entries'][number] => ({
+const value = (actor: number, number: number): CrdtObject['entries'][number] => ({
   ...blankEntry,
   ...{ kind: EntryKind.Value, actor, number, value: Buffer.from('x') },
 });
 
-const changed: Record<string, MergeObject> = {
+const changed: Record<string, CrdtObject> = {
   written: { entries: [value(ours, 1)], context: new Map([[ours, 1]]) },
   brought: { entries: [value(theirs, 1)], context: new Map([[theirs, 1]]) },
   both: { entries: [value(ours, 2), value(theirs, 2)], context: new Map([[ours, 2]]) },
@@ -89,7 +89,7 @@ test('a site is told all there is at first, then what was written here', async (
   const last = next.told.at(-1)?.value as Buffer;
   t.deepEqual(
     [...decodeObject(last).context],
-    [...(changed.deleted as MergeObject).context],
+    [...(changed.deleted as CrdtObject).context],
     'a deletion says what it replaced',
   );
 });
@@ -102,7 +102,7 @@ test('a site that has followed another cluster before is told all there is', asy
 test('a token says which events it has seen', async (t) => {
   const { answer } = await ask((await ask(undefined)).answer.since);
   const upTo = (last: number) => {
-    const events = new EventClock();
+    const events = new NodeClock();
     events.addUpTo(ours, last);
     return new Map([[shard, events]]);
   };

@@ -3,12 +3,12 @@
  * is noted with what it had seen.
  */
 import { type Random, randomBetween } from '../../../../../src/base/index.js';
-import { isRefusal } from '../../../../../src/node/leaderless/copies/copy.js';
-import { type Context, joined, noContext } from '../../../../../src/node/leaderless/values/context.js';
-import { type Entry, EntryKind } from '../../../../../src/node/leaderless/values/entry.js';
-import { isShown } from '../../../../../src/node/leaderless/values/expiry.js';
-import { merged, noObject } from '../../../../../src/node/leaderless/values/merge-object.js';
-import { contextAfter, contextOf, type ToldContext } from '../../../../../src/node/leaderless/values/told-context.js';
+import { type CausalContext, contextAfter, contextOf } from '../../../../../src/node/leaderless/crdt/causal-context.js';
+import { merged, noObject } from '../../../../../src/node/leaderless/crdt/crdt-object.js';
+import { type Entry, EntryKind } from '../../../../../src/node/leaderless/crdt/entry.js';
+import { isShown } from '../../../../../src/node/leaderless/crdt/expiry.js';
+import { joined, noContext, type VersionVector } from '../../../../../src/node/leaderless/crdt/version-vector.js';
+import { isRefusal } from '../../../../../src/node/leaderless/replicas/replica-state.js';
 import { OperationKind } from '../../../../../src/protocol/wire/index.js';
 import type { Write } from './ledger.js';
 import { brief, type ModelNode, type World } from './node.js';
@@ -17,7 +17,7 @@ import { drawOperation, isMeant, type ModelKey, type ModelOperation } from './wr
 /** What a client knows of a key: the context that it was told, and what that stands for. */
 type Knowledge = {
   readonly key: ModelKey;
-  readonly context: ToldContext;
+  readonly context: CausalContext;
   /** What it was shown. */
   readonly entries: readonly Entry[];
   /** That, and what the copies knew to be replaced. */
@@ -44,7 +44,7 @@ export class Clients {
   read(key: ModelKey, copies: readonly ModelNode[]): void {
     const { ledger } = this.world;
     let object = noObject;
-    let seen: Context = noContext;
+    let seen: VersionVector = noContext;
     for (const node of copies) {
       if (node.copy === undefined) continue;
       const theirs = node.copy.seenOf(key.key);

@@ -1,18 +1,19 @@
 /** A copy that is filled from another one: a stretch of keys at a time, while both are written to. */
-import { nameOf } from '../../../../../src/node/leaderless/copies/object-key.js';
-import type { ParcelItem } from '../../../../../src/node/leaderless/copies/parcel.js';
-import type { Context } from '../../../../../src/node/leaderless/values/context.js';
-import type { EventClock } from '../../../../../src/node/leaderless/values/event-clock.js';
+
+import type { NodeClock } from '../../../../../src/node/leaderless/crdt/node-clock.js';
+import type { VersionVector } from '../../../../../src/node/leaderless/crdt/version-vector.js';
+import { nameOf } from '../../../../../src/node/leaderless/replicas/object-key.js';
+import type { UpdateBatchItem } from '../../../../../src/node/leaderless/replicas/update-batch.js';
 import type { Ledger } from './ledger.js';
 import { brief, type ModelNode } from './node.js';
 import type { ModelKey } from './writes.js';
 
-type Stretch = { readonly seen: Context; readonly items: readonly ParcelItem[]; readonly upTo: number };
+type Stretch = { readonly seen: VersionVector; readonly items: readonly UpdateBatchItem[]; readonly upTo: number };
 
 export class Fill {
   private done = 0;
   private asked: Stretch | undefined;
-  private readonly clock: EventClock;
+  private readonly clock: NodeClock;
 
   constructor(
     readonly into: ModelNode,
@@ -59,7 +60,7 @@ export class Fill {
     this.asked = undefined;
   }
 
-  private finish(adopted: EventClock): boolean {
+  private finish(adopted: NodeClock): boolean {
     const { into, from } = this;
     if (!into.open().adopt(adopted)) {
       // What the other one got since the beginning.

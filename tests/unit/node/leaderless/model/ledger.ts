@@ -3,8 +3,9 @@
  *
  * A write is *certain* once some disk had it. What was not may be there at the end, or not.
  */
-import { type Entry, EntryKind } from '../../../../../src/node/leaderless/values/entry.js';
-import type { MergeObject } from '../../../../../src/node/leaderless/values/merge-object.js';
+
+import type { CrdtObject } from '../../../../../src/node/leaderless/crdt/crdt-object.js';
+import { type Entry, EntryKind } from '../../../../../src/node/leaderless/crdt/entry.js';
 import type { ModelKey } from './writes.js';
 
 export type Register = { readonly timeUs: number; readonly isDeleted: boolean };
@@ -74,7 +75,7 @@ export class Ledger {
   }
 
   /** What is wrong with what a key holds at the end; undefined: nothing. */
-  judge(key: ModelKey, { entries }: MergeObject, total: (field: string) => number): string | undefined {
+  judge(key: ModelKey, { entries }: CrdtObject, total: (field: string) => number): string | undefined {
     const there = new Set(
       entries.filter(({ isDeleted }) => !isDeleted).map(({ actor, number }) => this.find(actor, number)),
     );

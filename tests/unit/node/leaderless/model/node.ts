@@ -1,30 +1,30 @@
 /** A node of the model: the real rules over a map, and a disk that may not have the newest of it yet. */
 import type { BucketId } from '../../../../../src/base/index.js';
-import type { Copy, Objects } from '../../../../../src/node/leaderless/copies/copy.js';
-import type { ToldOfShard } from '../../../../../src/node/leaderless/copies/forgetting.js';
-import { Mentions } from '../../../../../src/node/leaderless/copies/mentions.js';
-import { nameOf, type ObjectKey } from '../../../../../src/node/leaderless/copies/object-key.js';
-import type { Parcel, ParcelItem } from '../../../../../src/node/leaderless/copies/parcel.js';
-import { nothingShared, type SharedBuckets } from '../../../../../src/node/leaderless/copies/shared.js';
-import { EventClock } from '../../../../../src/node/leaderless/values/event-clock.js';
-import { type MergeObject, noObject } from '../../../../../src/node/leaderless/values/merge-object.js';
+import { type CrdtObject, noObject } from '../../../../../src/node/leaderless/crdt/crdt-object.js';
+import { NodeClock } from '../../../../../src/node/leaderless/crdt/node-clock.js';
+import { DotReferences } from '../../../../../src/node/leaderless/replicas/dot-references.js';
+import { nameOf, type ObjectKey } from '../../../../../src/node/leaderless/replicas/object-key.js';
+import type { Objects, ReplicaState } from '../../../../../src/node/leaderless/replicas/replica-state.js';
+import { nothingShared, type SharedBuckets } from '../../../../../src/node/leaderless/replicas/shared.js';
+import type { ToldOfShard } from '../../../../../src/node/leaderless/replicas/tombstone-rule.js';
+import type { UpdateBatch, UpdateBatchItem } from '../../../../../src/node/leaderless/replicas/update-batch.js';
 import type { Ledger, Write } from './ledger.js';
 import type { Rules } from './rules.js';
 
 type Noted = { readonly actor: number; readonly number: number; readonly key: ObjectKey };
 
 type Saved = {
-  readonly objects: ReadonlyMap<string, MergeObject>;
-  readonly clock: EventClock;
-  readonly mentions: Mentions;
+  readonly objects: ReadonlyMap<string, CrdtObject>;
+  readonly clock: NodeClock;
+  readonly mentions: DotReferences;
   readonly log: readonly Noted[];
   readonly needsFill: boolean;
 };
 
 const nothingSaved: Saved = {
   objects: new Map(),
-  clock: new EventClock(),
-  mentions: new Mentions(),
+  clock: new NodeClock(),
+  mentions: new DotReferences(),
   log: [],
   needsFill: false,
 };
@@ -44,8 +44,8 @@ export type World = {
 };
 
 export class ModelNode {
-  copy: Copy | undefined;
-  objects = new Map<string, MergeObject>();
+  copy: ReplicaState | undefined;
+  objects = new Map<string, CrdtObject>();
   log: Noted[] = [];
   /** Changed here, and not sent yet. */
   leaving = new Map<string, { readonly key: ObjectKey; readonly events: number[] }>();
@@ -58,7 +58,7 @@ export class ModelNode {
   /** It was damaged: what it has is not all, and some of it may be nowhere else. */
   needsFill = false;
   /** It let go of; where a mistake makes use of that. */
-  private former: Copy | undefined;
+  private former: ReplicaState | undefined;
   isAway = false;
   isDurable = true;
   readonly removedBuckets = new Set<BucketId>();
@@ -88,14 +88,14 @@ export class ModelNode {
   }
 
   /** It begins with nothing where there is none. */
-  open(): Copy {
+  open(): ReplicaState {
     if (this.copy !== undefined) return this.copy;
     this.copy = this.begin(this.former?.actor ?? ++this.world.lastActor);
     this.copy.given = this.former?.given ?? 0;
     return this.copy;
   }
 
-  private begin(actor: number): Copy {
+  private begin(actor: number): ReplicaState {
     this.sinceUs = this.wallUs + maxSkewUs;
     const objects: Objects = {
       find: (key) => this.objects.get(nameOf(key)) ?? noObject,
@@ -117,7 +117,7 @@ export class ModelNode {
         this.log = [];
       },
     };
-    return new this.world.rules.Copy(objects, events, actor);
+    return new this.world.rules.ReplicaState(objects, events, actor);
   }
 
   /** On the disk or not. */
@@ -145,7 +145,7 @@ export class ModelNode {
   }
 
   /** The clock that others may be told of. */
-  get savedClock(): EventClock {
+  get savedClock(): NodeClock {
     return this.saved.clock;
   }
 
@@ -216,7 +216,7 @@ export class ModelNode {
     return { oldestUs: this.oldestLeavingUs, parcel: { seen: this.open().clock.base, items } };
   }
 
-  objectOf(key: ObjectKey): MergeObject {
+  objectOf(key: ObjectKey): CrdtObject {
     return this.objects.get(nameOf(key)) ?? noObject;
   }
 
@@ -246,7 +246,7 @@ export class ModelNode {
    * The objects of all events that somebody lacks, as they are now. With `isSplit` some of the events come second, without the objects that
    * show them: those are in the first parcel.
    */
-  missing(theirs: EventClock, isSplit: boolean): readonly [first: Sent, second: Sent] {
+  missing(theirs: NodeClock, isSplit: boolean): readonly [first: Sent, second: Sent] {
     this.sync();
     const wanted = new Map<string, { readonly key: ObjectKey; readonly events: number[] }>();
     for (const { actor, number, key } of this.log) {
@@ -256,7 +256,7 @@ export class ModelNode {
       else known.events.push(actor, number);
     }
     const seen = this.open().clock.base;
-    const [first, second]: [ParcelItem[], ParcelItem[]] = [[], []];
+    const [first, second]: [UpdateBatchItem[], UpdateBatchItem[]] = [[], []];
     for (const { key, events } of wanted.values()) {
       const most = isSplit ? 2 : events.length;
       first.push({ key, events: events.slice(0, most), object: this.objectOf(key) });
@@ -275,7 +275,7 @@ export class ModelNode {
   }
 }
 
-export const brief = ({ entries, context }: MergeObject = noObject): string =>
+export const brief = ({ entries, context }: CrdtObject = noObject): string =>
   [
     ...entries.map(
       ({ actor, number, field, member, isDeleted, value, count }) =>
@@ -285,4 +285,4 @@ export const brief = ({ entries, context }: MergeObject = noObject): string =>
   ].join('; ');
 
 /** `oldestUs`: of the writes in it; 0: all are on the disk of whoever sends it. */
-export type Sent = { readonly oldestUs: number; readonly parcel: Pick<Parcel, 'seen' | 'items'> };
+export type Sent = { readonly oldestUs: number; readonly parcel: Pick<UpdateBatch, 'seen' | 'items'> };

@@ -1,20 +1,21 @@
 /** The rules of the model as they are, and mistakes that it has to find. */
-import { Copy } from '../../../../../src/node/leaderless/copies/copy.js';
-import { forgettable } from '../../../../../src/node/leaderless/copies/forgetting.js';
-import type { ObjectKey } from '../../../../../src/node/leaderless/copies/object-key.js';
-import { beyond, type Context } from '../../../../../src/node/leaderless/values/context.js';
-import { EntryKind } from '../../../../../src/node/leaderless/values/entry.js';
-import type { EventClock } from '../../../../../src/node/leaderless/values/event-clock.js';
-import { withoutExpired } from '../../../../../src/node/leaderless/values/expiry.js';
-import type { MergeObject } from '../../../../../src/node/leaderless/values/merge-object.js';
-import type { ToldContext } from '../../../../../src/node/leaderless/values/told-context.js';
+
+import type { CausalContext } from '../../../../../src/node/leaderless/crdt/causal-context.js';
+import type { CrdtObject } from '../../../../../src/node/leaderless/crdt/crdt-object.js';
+import { EntryKind } from '../../../../../src/node/leaderless/crdt/entry.js';
+import { withoutExpired } from '../../../../../src/node/leaderless/crdt/expiry.js';
+import type { NodeClock } from '../../../../../src/node/leaderless/crdt/node-clock.js';
+import { beyond, type VersionVector } from '../../../../../src/node/leaderless/crdt/version-vector.js';
+import type { ObjectKey } from '../../../../../src/node/leaderless/replicas/object-key.js';
+import { ReplicaState } from '../../../../../src/node/leaderless/replicas/replica-state.js';
+import { forgettable } from '../../../../../src/node/leaderless/replicas/tombstone-rule.js';
 import type { Focus } from './run.js';
 
 export type Rules = {
-  readonly Copy: typeof Copy;
+  readonly ReplicaState: typeof ReplicaState;
   readonly forgettable: typeof forgettable;
   /** What a write knows of the context that it was given. */
-  readonly readContext: (context: ToldContext) => ToldContext;
+  readonly readContext: (context: CausalContext) => CausalContext;
   readonly keepsActorOverCrash: boolean;
   readonly keepsActorOfGuests: boolean;
   readonly keepsActorOfDamaged: boolean;
@@ -25,7 +26,7 @@ export type Rules = {
 };
 
 export const rulesAsTheyAre: Rules = {
-  Copy,
+  ReplicaState,
   forgettable,
   readContext: (context) => context,
   keepsActorOverCrash: false,
@@ -38,59 +39,65 @@ export const rulesAsTheyAre: Rules = {
 };
 
 /** The newest event of each actor, whatever is missing before it. */
-const topOf = (clock: EventClock): Context => new Map([...clock.stretches()].map(([actor, , last]) => [actor, last]));
+const topOf = (clock: NodeClock): VersionVector =>
+  new Map([...clock.stretches()].map(([actor, , last]) => [actor, last]));
 
-class StrippedTooEarly extends Copy {
-  protected override stripped(context: Context): Context {
+class StrippedTooEarly extends ReplicaState {
+  protected override stripped(context: VersionVector): VersionVector {
     return beyond(context, topOf(this.clock));
   }
 }
 
-class SeenFromTheTop extends Copy {
-  protected override seenNow(): Context {
+class SeenFromTheTop extends ReplicaState {
+  protected override seenNow(): VersionVector {
     return topOf(this.clock);
   }
 }
 
-class TieKeptLocally extends Copy {
-  protected override merged(own: MergeObject, ownSeen: Context, object: MergeObject, seen: Context): MergeObject {
-    const isTied = ({ kind, field, timeUs }: MergeObject['entries'][number]): boolean =>
+class TieKeptLocally extends ReplicaState {
+  protected override merged(
+    own: CrdtObject,
+    ownSeen: VersionVector,
+    object: CrdtObject,
+    seen: VersionVector,
+  ): CrdtObject {
+    const isTied = ({ kind, field, timeUs }: CrdtObject['entries'][number]): boolean =>
       kind === EntryKind.Register && own.entries.some((entry) => entry.field === field && entry.timeUs === timeUs);
     const entries = object.entries.filter((entry) => !isTied(entry));
     return super.merged(own, ownSeen, { ...object, entries }, seen);
   }
 }
 
-class ExpiredWithoutMark extends Copy {
-  protected override current(object: MergeObject, nowMs: number): MergeObject {
+class ExpiredWithoutMark extends ReplicaState {
+  protected override current(object: CrdtObject, nowMs: number): CrdtObject {
     const left = withoutExpired(object, nowMs);
     if (left === object) return object;
-    const isExpired = (entry: MergeObject['entries'][number]): boolean =>
+    const isExpired = (entry: CrdtObject['entries'][number]): boolean =>
       entry.isDeleted && !object.entries.includes(entry);
     return { ...left, entries: left.entries.filter((entry) => !isExpired(entry)) };
   }
 }
 
-class NothingAnnounced extends Copy {
+class NothingAnnounced extends ReplicaState {
   override announce(): readonly never[] {
     return [];
   }
 }
 
-class ContextsNotStripped extends Copy {
-  protected override stripped(context: Context): Context {
+class ContextsNotStripped extends ReplicaState {
+  protected override stripped(context: VersionVector): VersionVector {
     return context;
   }
 }
 
-class FloorFromTheStart extends Copy {
-  protected override seenNow(key: ObjectKey, base?: Context): Context {
+class FloorFromTheStart extends ReplicaState {
+  protected override seenNow(key: ObjectKey, base?: VersionVector): VersionVector {
     const { floor } = this;
     return floor === undefined ? super.seenNow(key, base) : new Map([...this.clock.base, ...floor.seen]);
   }
 }
 
-class NeverLooked extends Copy {
+class NeverLooked extends ReplicaState {
   protected override get isPlain(): boolean {
     return true;
   }
@@ -99,14 +106,14 @@ class NeverLooked extends Copy {
 /** Each with what has to happen often for it to show soon. */
 export const mistakes = {
   none: [{}, {}],
-  'context-stripped-too-early': [{ Copy: StrippedTooEarly }, {}],
-  'base-filled-from-the-top': [{ Copy: SeenFromTheTop }, {}],
+  'context-stripped-too-early': [{ ReplicaState: StrippedTooEarly }, {}],
+  'base-filled-from-the-top': [{ ReplicaState: SeenFromTheTop }, {}],
   'clock-saved-before-objects': [{ savesClockFirst: true }, {}],
   'actor-kept-over-crash': [{ keepsActorOverCrash: true }, {}],
   'clock-of-another-adopted': [{ adoptsAnotherClock: true }, { fill: 5 }],
   'removed-before-given': [{ letsGoFirst: true }, {}],
-  'tie-kept-locally': [{ Copy: TieKeptLocally }, {}],
-  'expired-without-mark': [{ Copy: ExpiredWithoutMark }, { tidy: 5, late: 5 }],
+  'tie-kept-locally': [{ ReplicaState: TieKeptLocally }, {}],
+  'expired-without-mark': [{ ReplicaState: ExpiredWithoutMark }, { tidy: 5, late: 5 }],
   'actor-kept-after-letting-go': [{ keepsActorOfGuests: true }, { letGo: 10, repair: 5, cut: 0 }],
   'actor-kept-after-damage': [{ keepsActorOfDamaged: true }, { damage: 5 }],
   'floor-kept-for-another-fill': [
@@ -126,13 +133,13 @@ export const mistakes = {
       remove: 0,
     },
   ],
-  'floor-before-the-stretch': [{ Copy: FloorFromTheStart }, {}],
-  'difference-not-announced': [{ Copy: NothingAnnounced }, { damage: 5 }],
-  'contexts-left-of-deleted-keys': [{ Copy: ContextsNotStripped }, {}],
+  'floor-before-the-stretch': [{ ReplicaState: FloorFromTheStart }, {}],
+  'difference-not-announced': [{ ReplicaState: NothingAnnounced }, { damage: 5 }],
+  'contexts-left-of-deleted-keys': [{ ReplicaState: ContextsNotStripped }, {}],
   'marks-forgotten-by-one': [{ forgettable: () => () => true }, { tidy: 5 }],
-  'old-value-never-looked-at': [{ Copy: NeverLooked }, {}],
+  'old-value-never-looked-at': [{ ReplicaState: NeverLooked }, {}],
   'time-of-the-context-ignored': [
-    { readContext: (context: ToldContext) => ({ ...context, newestUs: 0 }) },
+    { readContext: (context: CausalContext) => ({ ...context, newestUs: 0 }) },
     { read: 5 },
   ],
 } satisfies Readonly<Record<string, readonly [Partial<Rules>, Focus]>>;

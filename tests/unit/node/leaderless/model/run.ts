@@ -4,10 +4,10 @@
  * what they have read elsewhere. Then everything is exchanged, and judged.
  */
 import { randomBetween } from '../../../../../src/base/index.js';
-import { nameOf } from '../../../../../src/node/leaderless/copies/object-key.js';
-import { noContext } from '../../../../../src/node/leaderless/values/context.js';
-import { totalOf } from '../../../../../src/node/leaderless/values/counts.js';
-import { encodeObject } from '../../../../../src/node/leaderless/values/merge-object.js';
+import { totalOf } from '../../../../../src/node/leaderless/crdt/counts.js';
+import { encodeObject } from '../../../../../src/node/leaderless/crdt/crdt-object.js';
+import { noContext } from '../../../../../src/node/leaderless/crdt/version-vector.js';
+import { nameOf } from '../../../../../src/node/leaderless/replicas/object-key.js';
 import { mergeKinds } from '../../../../../src/protocol/wire/index.js';
 import { Chances } from './chances.js';
 import { Clients } from './clients.js';

@@ -1,8 +1,9 @@
 /** The rules between sites as they are, and mistakes that the model has to find. */
-import { Copy, type Written } from '../../../../../src/node/leaderless/copies/copy.js';
-import type { ObjectKey } from '../../../../../src/node/leaderless/copies/object-key.js';
-import { noContext } from '../../../../../src/node/leaderless/values/context.js';
-import type { MergeObject } from '../../../../../src/node/leaderless/values/merge-object.js';
+
+import type { CrdtObject } from '../../../../../src/node/leaderless/crdt/crdt-object.js';
+import { noContext } from '../../../../../src/node/leaderless/crdt/version-vector.js';
+import type { ObjectKey } from '../../../../../src/node/leaderless/replicas/object-key.js';
+import { ReplicaState, type Written } from '../../../../../src/node/leaderless/replicas/replica-state.js';
 import { type Rules, rulesAsTheyAre } from './rules.js';
 import type { SiteHappening } from './sites-run.js';
 
@@ -44,14 +45,14 @@ const forgetting = {
 };
 
 /** As in buckets of one site: what its clock says as well is left out. */
-class ContextsLeftToClocks extends Copy {
-  protected override keep(key: ObjectKey, { entries, context }: MergeObject): MergeObject {
+class ContextsLeftToClocks extends ReplicaState {
+  protected override keep(key: ObjectKey, { entries, context }: CrdtObject): CrdtObject {
     return super.keep(key, { entries, context: this.stripped(context) });
   }
 }
 
-class NothingToldInTheSite extends Copy {
-  override takeOver(key: ObjectKey, sent: MergeObject): Written {
+class NothingToldInTheSite extends ReplicaState {
+  override takeOver(key: ObjectKey, sent: CrdtObject): Written {
     const object = this.merged(this.objects.find(key), this.seenNow(key), sent, noContext);
     return { object: this.keep(key, object), wasThere: true, total: 0, events: [] };
   }
@@ -59,8 +60,8 @@ class NothingToldInTheSite extends Copy {
 
 export const siteMistakes = {
   none: {},
-  'contexts-left-to-clocks': { Copy: ContextsLeftToClocks },
-  'nothing-told-in-the-site': { Copy: NothingToldInTheSite },
+  'contexts-left-to-clocks': { ReplicaState: ContextsLeftToClocks },
+  'nothing-told-in-the-site': { ReplicaState: NothingToldInTheSite },
   'deletions-not-told': { tellsDeletions: false },
   'place-before-data': { noPlaceAfterData: true },
   'forgotten-without-a-node': { waitsForNoNode: true, steps: 250, focus: { ...forgetting, repair: 0.5, late: 1 } },

@@ -4,12 +4,12 @@
  * takes it over on any node. Then everything is exchanged, and both sites are judged.
  */
 import { type BucketId, randomBetween } from '../../../../../src/base/index.js';
-import { nameOf } from '../../../../../src/node/leaderless/copies/object-key.js';
-import type { Sharing } from '../../../../../src/node/leaderless/copies/shared.js';
-import { noContext } from '../../../../../src/node/leaderless/values/context.js';
-import { totalOf } from '../../../../../src/node/leaderless/values/counts.js';
-import { EventClock } from '../../../../../src/node/leaderless/values/event-clock.js';
-import { encodeObject, type MergeObject } from '../../../../../src/node/leaderless/values/merge-object.js';
+import { totalOf } from '../../../../../src/node/leaderless/crdt/counts.js';
+import { type CrdtObject, encodeObject } from '../../../../../src/node/leaderless/crdt/crdt-object.js';
+import { NodeClock } from '../../../../../src/node/leaderless/crdt/node-clock.js';
+import { noContext } from '../../../../../src/node/leaderless/crdt/version-vector.js';
+import { nameOf } from '../../../../../src/node/leaderless/replicas/object-key.js';
+import type { Sharing } from '../../../../../src/node/leaderless/replicas/shared.js';
 import { mergeKinds } from '../../../../../src/protocol/wire/index.js';
 import { Chances } from './chances.js';
 import { Clients } from './clients.js';
@@ -32,31 +32,31 @@ type Page = {
   readonly atUs: number;
   readonly items: readonly {
     readonly key: ModelKey;
-    readonly object: MergeObject;
+    readonly object: CrdtObject;
     readonly writes: readonly Write[];
   }[];
-  readonly seen: EventClock;
+  readonly seen: NodeClock;
 };
 
 /** Whether every node of a site has what any of them had at one moment. */
 type Settling = {
   readonly atUs: number;
   /** All events that there were. */
-  readonly events: EventClock;
+  readonly events: NodeClock;
   /** Of the other site. */
-  readonly known: EventClock;
+  readonly known: NodeClock;
   /** What nodes held by then. */
-  readonly held: ReadonlyMap<ModelNode, ReadonlyMap<string, MergeObject>>;
+  readonly held: ReadonlyMap<ModelNode, ReadonlyMap<string, CrdtObject>>;
 };
 
 type Site = {
   readonly name: string;
   readonly nodes: readonly ModelNode[];
   /** What the other site had seen, up to which it is here. */
-  known: EventClock;
+  known: NodeClock;
   settling: Settling | undefined;
   /** What every node here has of the other site. */
-  acknowledged: EventClock;
+  acknowledged: NodeClock;
   /** What every node here has, and the other site may not. */
   settled: Settling | undefined;
   /** Since when the other site has it as well. */
@@ -114,9 +114,9 @@ export class SitesRun {
         { length: nodesOfSite },
         (_, at) => new ModelNode(first + at, this.world, tickUs * randomBetween(this.chances.random, 0, 2)),
       ),
-      known: new EventClock(),
+      known: new NodeClock(),
       settling: undefined,
-      acknowledged: new EventClock(),
+      acknowledged: new NodeClock(),
       settled: undefined,
       sinceUs: Number.POSITIVE_INFINITY,
     });
@@ -281,7 +281,7 @@ export class SitesRun {
   }
 
   /** What changed there after what is known here; all there is where nobody remembers which keys that was. */
-  private readFrom(node: ModelNode, known: EventClock): Page {
+  private readFrom(node: ModelNode, known: NodeClock): Page {
     node.sync();
     const seen = node.open().clock.copy();
     const names = new Set<string>();
@@ -355,7 +355,7 @@ export class SitesRun {
     const { rules, nowUs } = { ...this.world, rules: this.rules };
     const told = nodes.map((node) => node.tell());
     if (settling === undefined) {
-      const events = new EventClock();
+      const events = new NodeClock();
       for (const { clock } of told) if (clock !== undefined) events.addAll(clock);
       const held = new Map(nodes.map((node) => [node, new Map(node.objects)]));
       site.settling = { atUs: nowUs, events, known: site.known.copy(), held };
@@ -459,7 +459,7 @@ export class SitesRun {
       const total = (field: string): number => totalOf(object.entries.filter((entry) => entry.field === field));
       const wrong = this.world.ledger.judge(key, object, total);
       if (wrong !== undefined) return wrong;
-      const isLeft = ({ entries, context }: MergeObject): boolean =>
+      const isLeft = ({ entries, context }: CrdtObject): boolean =>
         context.size > 0 || (entries.length > 0 && entries.every(({ isDeleted }) => isDeleted));
       const left = this.allNodes.find((node) => isLeft(node.objectOf(key.key)));
       if (left !== undefined) return `${key.name} left something on n${left.id}: ${brief(left.objectOf(key.key))}`;

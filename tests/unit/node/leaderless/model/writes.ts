@@ -1,7 +1,7 @@
 /** What clients of the model write, and what each operation is to replace of what its writer sees. */
 import { type BucketId, emptyBytes, type Random, randomBetween } from '../../../../../src/base/index.js';
-import type { ObjectKey } from '../../../../../src/node/leaderless/copies/object-key.js';
-import { type Entry, EntryKind } from '../../../../../src/node/leaderless/values/entry.js';
+import { type Entry, EntryKind } from '../../../../../src/node/leaderless/crdt/entry.js';
+import type { ObjectKey } from '../../../../../src/node/leaderless/replicas/object-key.js';
 import { type MergeKind, mergeKinds, OperationKind } from '../../../../../src/protocol/wire/index.js';
 
 export type ModelKey = {

@@ -1,0 +1,110 @@
+/**
+ * What every node of the cluster has of some shards, and up to which time that is all. From that follows what may be forgotten.
+ *
+ * Invariant: a node that has told a time takes no parcel any more that was sent before it by somebody who may have lost it since.
+ */
+import type { Clock, ShardId } from '../../../base/index.js';
+import type { ByteReader, ByteWriter } from '../crdt/bytes.js';
+import { NodeClock } from '../crdt/node-clock.js';
+import { maxSkewMs, parcelPatienceMs } from '../nodes/hybrid-clock.js';
+import { type LeaderlessPeers, Question } from '../nodes/peers.js';
+import type { PreferenceList } from '../nodes/preference-list.js';
+import type { Journal } from '../replicas/journal.js';
+import type { ReplicaSet } from '../replicas/replica-set.js';
+import type { ToldOfShard } from '../replicas/tombstone-rule.js';
+
+const patienceMs = 2000;
+/** Clocks of so many fit into a message. */
+const maxShardsTogether = 64;
+
+export type CausalStabilityParts = {
+  readonly clock: Clock;
+  readonly copies: ReplicaSet;
+  readonly journal: Journal;
+  readonly peers: LeaderlessPeers;
+  readonly places: PreferenceList;
+};
+
+export type Told = { readonly wallMs: number; readonly shards: ReadonlyMap<ShardId, ToldOfShard> };
+
+export class CausalStability {
+  constructor(private readonly parts: CausalStabilityParts) {
+    parts.peers.answer(Question.Settled, (_, question, answer) => {
+      const shards: ShardId[] = [];
+      for (let left = question.countOf(1); left > 0; left--) shards.push(question.count() as ShardId);
+      const told = this.tell(shards);
+      parts.journal.afterDurable(() => answer((writer) => writeTold(writer, told)));
+    });
+  }
+
+  private tell(shards: readonly ShardId[]): Told {
+    const { clock, copies } = this.parts;
+    const wallMs = clock.wallMs();
+    const untilUs = Math.max(0, wallMs - parcelPatienceMs) * 1000;
+    const of = (shardId: ShardId): ToldOfShard => {
+      const sinceUs = Math.max(0, Math.ceil(wallMs - (clock.nowMs() - copies.sinceMs(shardId))) + maxSkewMs) * 1000;
+      return { untilUs, sinceUs, clock: copies.get(shardId)?.copy.clock.copy() };
+    };
+    return { wallMs, shards: new Map(shards.map((shardId) => [shardId, of(shardId)])) };
+  }
+
+  /** What each node says of each shard, this one included; undefined: one of them does not answer, or its clock is wrong. */
+  async ask(shards: readonly ShardId[]): Promise<ReadonlyMap<ShardId, readonly ToldOfShard[]> | undefined> {
+    const { places, peers, journal, clock } = this.parts;
+    const { others } = places;
+    if (others.some((node) => peers.isAway(node))) return undefined;
+    const found = new Map<ShardId, readonly ToldOfShard[]>();
+    for (let from = 0; from < shards.length; from += maxShardsTogether) {
+      const some = shards.slice(from, from + maxShardsTogether);
+      const own = this.tell(some);
+      const durable = new Promise<Told>((resolve) => journal.afterDurable(() => resolve(own)));
+      const all = await Promise.all([durable, ...others.map((node) => this.askOne(node, some))]);
+      const isCertain = all.every((told) => told !== undefined && Math.abs(told.wallMs - clock.wallMs()) < maxSkewMs);
+      if (!isCertain) return undefined;
+      for (const shardId of some)
+        found.set(
+          shardId,
+          all.flatMap((told) => told?.shards.get(shardId) ?? []),
+        );
+    }
+    return found;
+  }
+
+  private askOne(node: PreferenceList['nodeId'], shards: readonly ShardId[]): Promise<Told | undefined> {
+    return new Promise((resolve) =>
+      this.parts.peers.ask(
+        node,
+        Question.Settled,
+        (writer) => {
+          writer.count(shards.length);
+          for (const shardId of shards) writer.count(shardId);
+        },
+        (answer) => resolve(typeof answer === 'string' ? undefined : readTold(answer)),
+        patienceMs,
+      ),
+    );
+  }
+}
+
+function writeTold(writer: ByteWriter, { wallMs, shards }: Told): void {
+  writer.long(wallMs);
+  writer.count(shards.size);
+  for (const [shardId, { untilUs, sinceUs, clock }] of shards) {
+    writer.count(shardId);
+    writer.long(untilUs);
+    writer.long(sinceUs);
+    writer.u8(clock === undefined ? 0 : 1);
+    clock?.write(writer);
+  }
+}
+
+function readTold(reader: ByteReader): Told {
+  const wallMs = reader.long();
+  const shards = new Map<ShardId, ToldOfShard>();
+  for (let left = reader.countOf(16); left > 0; left--) {
+    const shardId = reader.count() as ShardId;
+    const [untilUs, sinceUs] = [reader.long(), reader.long()];
+    shards.set(shardId, { untilUs, sinceUs, clock: reader.u8() === 0 ? undefined : NodeClock.read(reader) });
+  }
+  return { wallMs, shards };
+}

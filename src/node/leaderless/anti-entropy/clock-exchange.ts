@@ -1,0 +1,219 @@
+/**
+ * Copies of a shard tell one another which events they have. From that follows who lacks what, which events need not be remembered any
+ * more, when a copy has had everything, and when one that does not belong here may go.
+ *
+ * Invariants:
+ * 1. A copy tells only what is on its disk: others let go of what it has.
+ * 2. A copy that does not belong here goes only when every replica has told that it has all its events.
+ */
+import { type Clock, type NodeId, type Random, randomBetween, type ShardId, type Timer } from '../../../base/index.js';
+import type { ByteReader, ByteWriter } from '../crdt/bytes.js';
+import { NodeClock } from '../crdt/node-clock.js';
+import type { ClockPoll } from '../nodes/clock-poll.js';
+import type { ClusterTime } from '../nodes/cluster-time.js';
+import type { HybridClock } from '../nodes/hybrid-clock.js';
+import { type LeaderlessPeers, Question } from '../nodes/peers.js';
+import type { PreferenceList } from '../nodes/preference-list.js';
+import type { Journal } from '../replicas/journal.js';
+import type { ReplicaSet } from '../replicas/replica-set.js';
+import type { StoredReplica } from '../replicas/stored-replica.js';
+
+const everyMs = 500;
+const soonMs = 5;
+/** Where nothing is new: an answer may have been lost. */
+const seldomMs = 20_000;
+const patienceMs = 400;
+
+export type ClockExchangeParts = {
+  readonly clock: Clock;
+  readonly random: Random;
+  readonly copies: ReplicaSet;
+  readonly journal: Journal;
+  readonly peers: LeaderlessPeers;
+  readonly places: PreferenceList;
+  readonly time: ClusterTime;
+  readonly times: HybridClock;
+  readonly poll: ClockPoll;
+  /** The copy here lacks something that the node has. */
+  readonly onBehind: (copy: StoredReplica, node: NodeId) => void;
+};
+
+/** What this node told another one of a copy, and when. */
+type Told = { changes: number; atMs: number };
+
+export class ClockExchange {
+  private timer: Timer | undefined;
+  /** By node, then by shard: what copies elsewhere have. */
+  private readonly known = new Map<NodeId, Map<ShardId, NodeClock>>();
+  private readonly told = new Map<NodeId, Map<ShardId, Told>>();
+
+  constructor(private readonly parts: ClockExchangeParts) {
+    parts.copies.onBegun = () => this.tellSoon();
+    parts.peers.answer(Question.Clocks, (from, question, answer) => this.onAsked(from, question, answer));
+  }
+
+  start(): void {
+    this.next(randomBetween(this.parts.random, everyMs / 2, everyMs));
+  }
+
+  private next(afterMs: number): void {
+    this.timer?.cancel();
+    this.timer = this.parts.clock.after(afterMs, () => {
+      this.tellAll();
+      this.start();
+    });
+  }
+
+  tellSoon(): void {
+    if (this.timer !== undefined) this.next(soonMs);
+  }
+
+  stop(): void {
+    this.timer?.cancel();
+  }
+
+  /** What the node's copy of the shard has, as far as it told. */
+  clockOf(node: NodeId, shardId: ShardId): NodeClock | undefined {
+    return this.known.get(node)?.get(shardId);
+  }
+
+  private tellAll(): void {
+    const { copies, places, clock } = this.parts;
+    const nowMs = clock.nowMs();
+    const news = new Map<NodeId, StoredReplica[]>();
+    for (const copy of copies) {
+      this.settle(copy);
+      for (const node of places.replicasOf(copy.shardId)) {
+        if (node === places.nodeId || !this.isNews(node, copy, nowMs)) continue;
+        const known = news.get(node);
+        if (known === undefined) news.set(node, [copy]);
+        else known.push(copy);
+      }
+    }
+    for (const [node, some] of news) this.tell(node, some);
+  }
+
+  private isNews(node: NodeId, { shardId, copy }: StoredReplica, nowMs: number): boolean {
+    const { peers, places } = this.parts;
+    // Whether it is back is found out by asking. So is whether replicas have by now what a guest has for them: they do not tell it.
+    if (peers.isAway(node) || !places.isReplica(shardId)) return true;
+    const told = this.told.get(node)?.get(shardId);
+    return told === undefined || told.changes !== copy.clock.changes || nowMs - told.atMs >= seldomMs;
+  }
+
+  private tell(node: NodeId, copies: readonly StoredReplica[]): void {
+    const { journal, peers, clock } = this.parts;
+    const changes = copies.map(({ copy }) => copy.clock.changes);
+    const clocks = copies.map(({ shardId, copy }) => ({ shardId, clock: copy.clock.copy() }));
+    journal.afterDurable(() =>
+      peers.ask(
+        node,
+        Question.Clocks,
+        (writer) => this.write(writer, clocks),
+        (answer) => {
+          if (typeof answer === 'string') return;
+          const told = this.toldTo(node);
+          const atMs = clock.nowMs();
+          for (const [at, { shardId }] of copies.entries()) told.set(shardId, { changes: changes[at] as number, atMs });
+          this.hear(node, answer);
+        },
+        patienceMs,
+      ),
+    );
+  }
+
+  private toldTo(node: NodeId): Map<ShardId, Told> {
+    let told = this.told.get(node);
+    if (told === undefined) {
+      told = new Map();
+      this.told.set(node, told);
+    }
+    return told;
+  }
+
+  private write(writer: ByteWriter, clocks: readonly { shardId: ShardId; clock: NodeClock }[]): void {
+    writer.long(this.parts.time.local.wallMs());
+    writer.count(clocks.length);
+    for (const { shardId, clock } of clocks) {
+      writer.count(shardId);
+      clock.write(writer);
+    }
+  }
+
+  /** Answers with the clocks of the same shards: of those that belong here even where there is nothing yet. */
+  private onAsked(from: NodeId, question: ByteReader, answer: (write: (writer: ByteWriter) => void) => void): void {
+    const { copies, places, journal } = this.parts;
+    const shards = this.hear(from, question);
+    // A poll of the wall clock does not wait for the disk.
+    if (shards.length === 0) {
+      answer((writer) => this.write(writer, []));
+      return;
+    }
+    let open = 1;
+    const finish = (): void => {
+      if (--open > 0) return;
+      const own = shards.flatMap((shardId) => {
+        const copy = copies.get(shardId);
+        return copy === undefined ? [] : [{ shardId, clock: copy.copy.clock.copy() }];
+      });
+      journal.afterDurable(() => answer((writer) => this.write(writer, own)));
+    };
+    for (const shardId of shards) {
+      if (!places.isReplica(shardId) || copies.get(shardId) !== undefined) continue;
+      open++;
+      copies.with(shardId, finish);
+    }
+    finish();
+  }
+
+  private hear(node: NodeId, reader: ByteReader): readonly ShardId[] {
+    const { copies, times, poll } = this.parts;
+    const wallMs = reader.long();
+    times.noteWallOf(node, wallMs);
+    poll.hear(node, wallMs);
+    let known = this.known.get(node);
+    if (known === undefined) {
+      known = new Map();
+      this.known.set(node, known);
+    }
+    const shards: ShardId[] = [];
+    for (let left = reader.countOf(2); left > 0; left--) {
+      const shardId = reader.count() as ShardId;
+      known.set(shardId, NodeClock.read(reader));
+      shards.push(shardId);
+      const copy = copies.get(shardId);
+      if (copy !== undefined) this.settle(copy);
+    }
+    return shards;
+  }
+
+  /** What follows from what is known of the others. */
+  private settle(copy: StoredReplica): void {
+    const { places, copies, peers, onBehind } = this.parts;
+    const { shardId } = copy;
+    const { clock } = copy.copy;
+    const others = places.replicasOf(shardId).filter((node) => node !== places.nodeId);
+    const clocks = others.map((node) => this.clockOf(node, shardId));
+    const source = others.find((node) => !peers.isAway(node));
+    if (copy.isDoubted && source !== undefined) onBehind(copy, source);
+    if (!places.isReplica(shardId)) {
+      if (copy.isDoubted) return;
+      const haveAll = others.length > 0 && clocks.every((known) => known?.includes(clock) === true);
+      if (haveAll) copies.remove(shardId);
+      // What replicas are told from now on it is not.
+      else if (copy.isWhole) copy.adopt(new NodeClock(), false);
+      return;
+    }
+    if (clocks.every((known) => known?.includes(clock) === true)) copy.events.release();
+    else if (!clocks.includes(undefined)) {
+      copy.trimEvents((actor, number) => clocks.every((known) => (known as NodeClock).has(actor, number)));
+    }
+    for (const node of places.others) {
+      const theirs = this.clockOf(node, shardId);
+      if (theirs !== undefined && !peers.isAway(node) && !clock.includes(theirs)) onBehind(copy, node);
+    }
+    if (!copy.isWhole && !copy.isDoubted && clocks.every((known) => known !== undefined && clock.includes(known))) {
+      copy.adopt(new NodeClock(), true);
+    }
+  }
+}

@@ -1,0 +1,59 @@
+/** Keys of a bucket in order, a stretch at a time. */
+import { type BucketId, keyBehind } from '../../../base/index.js';
+import type { ScanPageResult, Store } from '../../../storage/state-machine/index.js';
+
+export type Accept = (key: Buffer) => boolean;
+
+export type KeyRangeLimits = {
+  readonly keys: number;
+  readonly bytes: number;
+  readonly keysOnly: boolean;
+  readonly gte?: Buffer;
+  readonly lt?: Buffer | undefined;
+};
+
+/** Keys behind `after`; that empty: from the first. */
+export function scanKeyRange(
+  store: Store,
+  bucketId: BucketId,
+  after: Buffer,
+  accept: Accept,
+  limits: KeyRangeLimits,
+): Promise<ScanPageResult> {
+  const next = after.length === 0 ? after : keyBehind(after);
+  const { gte = next } = limits;
+  const query = {
+    gte: Buffer.compare(gte, next) < 0 ? next : gte,
+    lt: limits.lt,
+    reverse: false,
+    keysOnly: limits.keysOnly,
+    limit: limits.keys,
+    maxBytes: limits.bytes,
+    accept,
+    share: 1,
+    nowMs: 0,
+    // What a key is called can be told all the same.
+    takesDamaged: limits.keysOnly,
+  };
+  return new Promise((resolve, reject) =>
+    store.scan(bucketId, query, (error, page) => (error === undefined ? resolve(page) : reject(error))),
+  );
+}
+
+/** All keys behind `after` up to `upTo`; that empty: to the end. */
+export async function scanKeys(
+  store: Store,
+  bucketId: BucketId,
+  after: Buffer,
+  upTo: Buffer,
+  accept: Accept,
+): Promise<readonly Buffer[]> {
+  const keys: Buffer[] = [];
+  const lt = upTo.length === 0 ? undefined : keyBehind(upTo);
+  for (let from = after; ; ) {
+    const page = await scanKeyRange(store, bucketId, from, accept, { keys: 4096, bytes: 2 ** 20, keysOnly: true, lt });
+    for (const { key } of page.pairs) keys.push(key);
+    if (!page.more) return keys;
+    from = page.resumeAfter;
+  }
+}

@@ -1,0 +1,236 @@
+/**
+ * What copies hold between two places of a shard, as hashes: read of the copy here, and asked of others. So that a key that differs among
+ * thousands costs little, the keys of a stretch are in groups by their hash: first the sum of all is compared, then that of each group, and only
+ * of groups that differ each key.
+ */
+import {
+  type BucketId,
+  type Clock,
+  emptyBytes,
+  isRingraftError,
+  type NodeId,
+  type ShardId,
+  TokenBucket,
+} from '../../../base/index.js';
+import { ringHash } from '../../../protocol/ring/index.js';
+import { isUnreadable, type Store, type StretchQuery } from '../../../storage/state-machine/index.js';
+import { type ByteReader, type ByteWriter, hashBytes } from '../crdt/bytes.js';
+import { decodeObject } from '../crdt/crdt-object.js';
+import { beforeAnyExpiryMs } from '../crdt/expiry.js';
+import type { HybridClock } from '../nodes/hybrid-clock.js';
+import { type LeaderlessPeers, Question } from '../nodes/peers.js';
+import type { PreferenceList } from '../nodes/preference-list.js';
+import type { ReplicaSet } from '../replicas/replica-set.js';
+import type { StoredReplica } from '../replicas/stored-replica.js';
+import { hashOfObject } from './key-digest.js';
+
+const bytesPerSecond = 8 * 1024 * 1024;
+const patienceMs = 15_000;
+/** Of a key and its hash in an answer. */
+const leastItemBytes = 10;
+/** With the usual thousands of keys in a stretch their sums take as much as the keys of one of them. */
+const groupCount = 128;
+const allGroups: readonly number[] = Array.from({ length: groupCount }, (_, at) => at);
+const groupOf = (key: Buffer): number => ringHash(key) % groupCount;
+/** Asked for instead of a bucket by whoever only wants to know whether the copy is whole. */
+const noBucket = 0 as BucketId;
+
+export type KeyRange = StretchQuery & { readonly shardId: ShardId; readonly bucketId: BucketId };
+
+/** By key, one character a byte. */
+type Hashes = ReadonlyMap<string, bigint>;
+
+/** All sums are hashes of keys, combined by exclusive or. */
+export type RangeDigest = {
+  readonly sum: bigint;
+  /** Up to where: see `FoundStretch`. */
+  readonly upTo: Buffer;
+  /** By group. */
+  readonly groups: readonly { readonly sum: bigint; readonly hashes: Hashes }[];
+};
+
+/** What another node tells: the sum alone, that of each group, or the keys of some groups. */
+export type Told = {
+  readonly sum: bigint;
+  readonly upTo: Buffer;
+  readonly sums: readonly bigint[];
+  /** By group: of those that were asked for as many as fit into the answer, the first one at least. */
+  readonly hashes: ReadonlyMap<number, Hashes>;
+};
+
+export type Wish = 'sum' | 'sums' | readonly number[];
+
+export type RangeDigestsParts = {
+  readonly clock: Clock;
+  readonly copies: ReplicaSet;
+  readonly peers: LeaderlessPeers;
+  readonly places: Pick<PreferenceList, 'nodeId'>;
+  readonly store: Store;
+  readonly times: Pick<HybridClock, 'latestMs'>;
+  readonly onFatal: (error: unknown) => void;
+};
+
+export class RangeDigests {
+  private readonly pace: TokenBucket;
+
+  constructor(private readonly parts: RangeDigestsParts) {
+    this.pace = new TokenBucket(parts.clock, bytesPerSecond);
+    parts.peers.answer(Question.Compare, (_, question, answer) => {
+      this.onAsked(question, answer).catch(parts.onFatal);
+    });
+  }
+
+  stop(): void {
+    this.pace.close();
+  }
+
+  /** All of it, of a node's copy: from elsewhere each key travels. undefined: it is not whole, does not read, or does not answer. */
+  async whole(node: NodeId, stretch: KeyRange): Promise<RangeDigest | undefined> {
+    if (node === this.parts.places.nodeId) return this.own(stretch);
+    const groups = allGroups.map(() => ({ sum: 0n, hashes: new Map<string, bigint>() as Hashes }));
+    let { upTo } = stretch;
+    for (let left = allGroups; left.length > 0; ) {
+      const told = await this.of(node, { ...stretch, upTo }, left);
+      if (told === undefined || told.hashes.size === 0) return undefined;
+      // The others are asked for as far as the first ones went.
+      upTo = told.upTo;
+      for (const [at, hashes] of told.hashes) groups[at] = { sum: sumOf(hashes.values()), hashes };
+      left = left.filter((at) => !told.hashes.has(at));
+    }
+    return { sum: sumOf(groups.map(({ sum }) => sum)), upTo, groups };
+  }
+
+  private async own({ shardId, bucketId, ...query }: KeyRange): Promise<RangeDigest | undefined> {
+    const { store, copies, times } = this.parts;
+    const copy = copies.get(shardId);
+    if (copy?.isWhole !== true) return undefined;
+    if (bucketId === noBucket) return { sum: 0n, groups: [], upTo: emptyBytes };
+    try {
+      const { pairs, upTo, bytes } = await store.stretch(shardId, bucketId, query);
+      const { latestMs } = times;
+      const groups = allGroups.map(() => ({ sum: 0n, hashes: new Map<string, bigint>() }));
+      for (const { key, value } of pairs) {
+        const hash = this.hashOf(copy, bucketId, key, value, latestMs);
+        const group = groups[groupOf(key)];
+        if (hash === 0n || group === undefined) continue;
+        group.hashes.set(key.toString('latin1'), hash);
+        group.sum ^= hash;
+      }
+      await this.pace.take(bytes);
+      return { sum: sumOf(groups.map(({ sum }) => sum)), upTo, groups };
+    } catch (error) {
+      // It was told to doubt itself, or is gone by now.
+      if (isUnreadable(error) || isRingraftError(error, 'WRONG_SHARD')) return undefined;
+      throw error;
+    }
+  }
+
+  /** Leftovers of deleted keys go in passing. */
+  private hashOf(copy: StoredReplica, bucketId: BucketId, key: Buffer, value: Buffer, latestMs: number): bigint {
+    const object = decodeObject(value);
+    if (object.entries.length === 0 || object.context.size > 0)
+      copy.tidy({ bucketId, key }, beforeAnyExpiryMs, () => {});
+    return hashOfObject(key, object, latestMs);
+  }
+
+  /** The same of another node; undefined also where it does not answer. */
+  of(node: NodeId, stretch: KeyRange, wish: Wish): Promise<Told | undefined> {
+    const write = (writer: ByteWriter): void => {
+      writer.count(stretch.shardId);
+      writer.count(stretch.bucketId);
+      writer.piece(stretch.after);
+      writer.piece(stretch.upTo);
+      writer.count(stretch.maxBytes);
+      writeWish(writer, wish);
+    };
+    return new Promise((resolve) =>
+      this.parts.peers.ask(
+        node,
+        Question.Compare,
+        write,
+        (answer) => resolve(typeof answer === 'string' || answer.u8() === 0 ? undefined : readTold(answer)),
+        patienceMs,
+      ),
+    );
+  }
+
+  /** Whether the node is there, and its copy has all that others have. */
+  async isWhole(node: NodeId, shardId: ShardId): Promise<boolean> {
+    if (node === this.parts.places.nodeId) return this.parts.copies.get(shardId)?.isWhole === true;
+    const nothing = { shardId, bucketId: noBucket, after: emptyBytes, upTo: emptyBytes, maxBytes: 0 };
+    return (await this.of(node, nothing, 'sum')) !== undefined;
+  }
+
+  private async onAsked(question: ByteReader, answer: (write: (writer: ByteWriter) => void) => void): Promise<void> {
+    const stretch: KeyRange = {
+      shardId: question.count() as ShardId,
+      bucketId: question.count() as BucketId,
+      after: Buffer.from(question.piece()),
+      upTo: Buffer.from(question.piece()),
+      maxBytes: question.count(),
+    };
+    const wish = readWish(question);
+    const digest = await this.own(stretch);
+    answer((writer) => {
+      writer.u8(digest === undefined ? 0 : 1);
+      if (digest !== undefined) writeTold(writer, digest, wish, this.parts.peers.maxBytes);
+    });
+  }
+}
+
+function sumOf(hashes: Iterable<bigint>): bigint {
+  let sum = 0n;
+  for (const hash of hashes) sum ^= hash;
+  return sum;
+}
+
+const wishes = { sum: 0, sums: 1, keys: 2 } as const;
+
+function writeWish(writer: ByteWriter, wish: Wish): void {
+  writer.u8(typeof wish === 'string' ? wishes[wish] : wishes.keys);
+  if (typeof wish === 'string') return;
+  writer.count(wish.length);
+  for (const group of wish) writer.count(group);
+}
+
+function readWish(reader: ByteReader): Wish {
+  const wish = reader.u8();
+  if (wish !== wishes.keys) return wish === wishes.sums ? 'sums' : 'sum';
+  const groups: number[] = [];
+  for (let left = reader.countOf(1); left > 0; left--) groups.push(reader.count());
+  return groups;
+}
+
+function writeTold(writer: ByteWriter, { sum, upTo, groups }: RangeDigest, wish: Wish, maxBytes: number): void {
+  writer.hash(sum);
+  writer.piece(upTo);
+  writer.count(wish === 'sums' ? groups.length : 0);
+  if (wish === 'sums') for (const group of groups) writer.hash(group.sum);
+  if (typeof wish === 'string') return;
+  for (const at of wish) {
+    const { hashes } = groups[at] ?? { hashes: new Map<string, bigint>() };
+    let bytes = 0;
+    for (const key of hashes.keys()) bytes += key.length + leastItemBytes;
+    if (at !== wish[0] && writer.length + bytes > maxBytes) return;
+    writer.count(at);
+    writer.count(hashes.size);
+    for (const [key, hash] of hashes) {
+      writer.latin1(key);
+      writer.hash(hash);
+    }
+  }
+}
+
+function readTold(reader: ByteReader): Told {
+  const sum = reader.hash();
+  const upTo = Buffer.from(reader.piece());
+  const sums: bigint[] = [];
+  for (let left = reader.countOf(hashBytes); left > 0; left--) sums.push(reader.hash());
+  const hashes = new Map<number, Hashes>();
+  while (reader.hasMore) {
+    const group = new Map<string, bigint>();
+    hashes.set(reader.count(), group);
+    for (let left = reader.countOf(leastItemBytes - 1); left > 0; left--) group.set(reader.latin1(), reader.hash());
+  }
+  return { sum, upTo, sums, hashes };
+}

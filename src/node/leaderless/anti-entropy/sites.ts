@@ -1,0 +1,149 @@
+/**
+ * What is said of deletions in buckets that two sites write, and when it goes. One node finds out when every node of its site has had something
+ * (`settled`), and hears from the other site when that has had it as well; then all nodes here are told to forget.
+ *
+ * Invariants:
+ * 1. Nothing is forgotten that some node of either site has not had: what it holds from before would be back. A site that is away is waited for.
+ * 2. What was said anew since then stays.
+ */
+import { type BucketId, type Clock, emptyBytes, pause, pauseUnlessAborted, type ShardId } from '../../../base/index.js';
+import type { Store } from '../../../storage/state-machine/index.js';
+import { decodeObject } from '../crdt/crdt-object.js';
+import { NodeClock } from '../crdt/node-clock.js';
+import type { ClusterTime } from '../nodes/cluster-time.js';
+import { maxSkewMs } from '../nodes/hybrid-clock.js';
+import { type LeaderlessPeers, Question } from '../nodes/peers.js';
+import type { PreferenceList } from '../nodes/preference-list.js';
+import type { ReplicaSet } from '../replicas/replica-set.js';
+import type { StoredReplica } from '../replicas/stored-replica.js';
+import type { CausalStability } from './causal-stability.js';
+import { scanKeyRange } from './key-ranges.js';
+
+const everyMs = 20_000;
+const patienceMs = 2000;
+const pageKeys = 2000;
+const pageBytes = 512 * 1024;
+/** So that users are not kept waiting. */
+const pageRestMs = 100;
+
+export type SitesParts = {
+  readonly clock: Clock;
+  readonly copies: ReplicaSet;
+  readonly peers: LeaderlessPeers;
+  readonly places: PreferenceList;
+  readonly telling: CausalStability;
+  readonly time: ClusterTime;
+  readonly store: Store;
+  readonly shards: () => readonly ShardId[];
+  readonly onFatal: (error: unknown) => void;
+};
+
+/** Of every shard, events that there were. */
+export type SiteEvents = ReadonlyMap<ShardId, NodeClock>;
+
+export class Sites {
+  /** Looked through in this life: what an earlier one left is known. */
+  private readonly known = new Set<BucketId>();
+  private isStopped = false;
+  readonly counters = { leaderlessDeletionsForgotten: 0 };
+
+  constructor(private readonly parts: SitesParts) {
+    parts.peers.answer(Question.Forget, (_, question, answer) => {
+      this.forgetHere(question.count() as BucketId, question.long());
+      answer(() => {});
+    });
+  }
+
+  stop(): void {
+    this.isStopped = true;
+  }
+
+  /**
+   * Resolves once every node has all that any of them had at the call, and none takes anything from before. Gives what that was; undefined: nobody
+   * wants to know any more.
+   */
+  async settled(signal: AbortSignal): Promise<SiteEvents | undefined> {
+    const { clock, telling, shards } = this.parts;
+    let events: Map<ShardId, NodeClock> | undefined;
+    let sinceUs = 0;
+    for (; !signal.aborted && !this.isStopped; await pauseUnlessAborted(clock, everyMs, signal)) {
+      const told = await telling.ask(shards());
+      if (told === undefined) continue;
+      if (events === undefined) {
+        sinceUs = (clock.wallMs() + maxSkewMs) * 1000;
+        events = new Map([...told].map(([shardId, all]) => [shardId, union(all.flatMap((one) => one.clock ?? []))]));
+        continue;
+      }
+      const had = events;
+      const isSettled = [...told].every(([shardId, all]) =>
+        all.every(
+          (one) =>
+            one.untilUs > sinceUs &&
+            one.sinceUs <= one.untilUs &&
+            (one.clock === undefined || one.clock.includes(had.get(shardId) ?? new NodeClock())),
+        ),
+      );
+      if (isSettled) return events;
+    }
+    return undefined;
+  }
+
+  /** Everywhere here, what was said of deletions before this time, by the monotonic clock. */
+  forget(bucketId: BucketId, untilMs: number): void {
+    const { places, peers, clock, time } = this.parts;
+    if (!time.isConfirmed) return;
+    const beforeMs = Math.floor(clock.wallMs() - (clock.nowMs() - untilMs));
+    this.forgetHere(bucketId, beforeMs);
+    for (const node of places.others) {
+      const write = (writer: Parameters<Parameters<LeaderlessPeers['ask']>[2]>[0]): void => {
+        writer.count(bucketId);
+        writer.long(beforeMs);
+      };
+      peers.ask(node, Question.Forget, write, () => {}, patienceMs);
+    }
+  }
+
+  private forgetHere(bucketId: BucketId, beforeMs: number): void {
+    const { copies, places, clock, time, onFatal } = this.parts;
+    if (!places.shared.has(bucketId) || !time.isConfirmed) return;
+    // Deletions are dated by the monotonic clock, which was right even while the wall clock was not.
+    const timeMs = clock.nowMs() - (clock.wallMs() - beforeMs) - maxSkewMs;
+    for (const held of copies) {
+      for (const key of [...held.kept.before(bucketId, timeMs)]) {
+        held.do([key], () => {
+          if (!held.kept.isBefore(key, timeMs) || !held.copy.forget(key)) return;
+          held.noteChange();
+          this.counters.leaderlessDeletionsForgotten++;
+        });
+      }
+      if (held.kept.isFull) this.known.delete(bucketId);
+      held.kept.isFull = false;
+    }
+    if (this.known.has(bucketId)) return;
+    this.known.add(bucketId);
+    this.lookThrough(bucketId).catch(onFatal);
+  }
+
+  /** What an earlier life left, or found no room in memory. */
+  private async lookThrough(bucketId: BucketId): Promise<void> {
+    const { store, clock, copies, places } = this.parts;
+    const limits = { keys: pageKeys, bytes: pageBytes, keysOnly: false };
+    for (let after = emptyBytes; !this.isStopped; ) {
+      const page = await scanKeyRange(store, bucketId, after, () => true, limits);
+      for (const { key, value } of page.pairs) {
+        const found = { bucketId, key: Buffer.from(key) };
+        const held: StoredReplica | undefined = copies.get(places.shardOf(found));
+        held?.kept.noteFound(found, decodeObject(value), clock.nowMs());
+      }
+      if (!page.more) return;
+      after = Buffer.from(page.resumeAfter);
+      await pause(clock, pageRestMs);
+    }
+  }
+}
+
+function union(clocks: readonly NodeClock[]): NodeClock {
+  const all = new NodeClock();
+  for (const clock of clocks) all.addAll(clock);
+  return all;
+}

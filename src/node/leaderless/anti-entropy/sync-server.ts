@@ -1,0 +1,222 @@
+/** Gives other copies what they lack: see `catching-up.ts`, whose questions are answered here. */
+import { type BucketId, emptyBytes, type NodeId, type ShardId } from '../../../base/index.js';
+import type { Store } from '../../../storage/state-machine/index.js';
+import type { ByteReader, ByteWriter } from '../crdt/bytes.js';
+import { type CrdtObject, decodeObject } from '../crdt/crdt-object.js';
+import { NodeClock } from '../crdt/node-clock.js';
+import { type LeaderlessPeers, Question } from '../nodes/peers.js';
+import type { PreferenceList } from '../nodes/preference-list.js';
+import type { Journal } from '../replicas/journal.js';
+import { keyOfName, nameOf } from '../replicas/object-key.js';
+import type { ReplicaSet } from '../replicas/replica-set.js';
+import type { StoredReplica } from '../replicas/stored-replica.js';
+import { encodeUpdateBatch, type UpdateBatch, type UpdateBatchItem } from '../replicas/update-batch.js';
+import { scanKeyRange } from './key-ranges.js';
+
+const stretchKeys = 2000;
+const maxAnswerBytes = 256 * 1024;
+/** Of one session; beyond it objects may be sent again. */
+const maxRemembered = 200_000;
+
+export type SyncServerParts = {
+  readonly copies: ReplicaSet;
+  readonly journal: Journal;
+  readonly peers: LeaderlessPeers;
+  readonly places: PreferenceList;
+  readonly store: Store;
+  readonly onFatal: (error: unknown) => void;
+};
+
+type Answer = (write: (writer: ByteWriter) => void) => void;
+
+/** One copy that is being brought up. */
+type Session = {
+  readonly number: number;
+  readonly shardId: ShardId;
+  /** Of the last question: whoever asks the next one has the answer. */
+  step: number;
+  /** What this one had at the beginning. */
+  readonly clock: NodeClock;
+  /** Objects that were sent, by name: they showed all events of chunks before this one. */
+  readonly sent: Map<string, number>;
+};
+
+export class SyncServer {
+  private readonly sessions = new Map<string, Session>();
+
+  constructor(private readonly parts: SyncServerParts) {
+    const { peers, onFatal } = parts;
+    peers.answer(Question.Missing, (from, question, answer) => {
+      this.onMissing(from, question, answer).catch(onFatal);
+    });
+    peers.answer(Question.Stretch, (_, question, answer) => {
+      this.onStretch(question, answer).catch(onFatal);
+    });
+  }
+
+  private get maxBytes(): number {
+    return Math.min(maxAnswerBytes, this.parts.peers.maxBytes / 2);
+  }
+
+  private async onMissing(from: NodeId, question: ByteReader, answer: Answer): Promise<void> {
+    const shardId = question.count() as ShardId;
+    const number = question.count();
+    const step = question.count();
+    let at = question.count();
+    const theirs = NodeClock.read(question);
+    const copy = this.parts.copies.get(shardId);
+    if (copy === undefined) return;
+    const session = this.sessionOf(from, number, copy);
+    // The same question again: its answer would leave out what was in the first one, which may be lost.
+    if (step <= session.step) return;
+    session.step = step;
+    const wanted = new Map<string, Wanted>();
+    const repeated = new Map<string, Wanted>();
+    let bytes = 0;
+    for (;;) {
+      const found = await copy.eventsFrom(at);
+      if (found === undefined) break;
+      const { chunk, index } = found;
+      chunk.each((actor, event, key) => {
+        if (theirs.has(actor, event)) return;
+        const name = nameOf(key);
+        const isShown = (session.sent.get(name) ?? 0) > index;
+        const into = isShown ? repeated : wanted;
+        const known = into.get(name);
+        if (known === undefined) into.set(name, { index, events: [actor, event] });
+        else known.events.push(actor, event);
+        bytes += known === undefined && !isShown ? usualObjectBytes : usualEventBytes;
+      });
+      at = index + 1;
+      if (bytes >= this.maxBytes) break;
+    }
+    const isEnd = wanted.size + repeated.size === 0;
+    const isForgotten = isEnd && !theirs.includes(session.clock);
+    if (isEnd) this.sessions.delete(`${from} ${shardId}`);
+    const parcel = isEnd ? undefined : await this.parcelOf(copy, wanted, repeated);
+    for (const name of parcel?.sent ?? [])
+      if (session.sent.size < maxRemembered) session.sent.set(name, parcel?.openIndex ?? 0);
+    this.parts.journal.afterDurable(() =>
+      answer((writer) => {
+        writer.count(isEnd ? 0 : (parcel?.next ?? at));
+        writer.u8(isForgotten ? 1 : 0);
+        writer.piece(parcel?.encoded ?? emptyBytes);
+      }),
+    );
+  }
+
+  private sessionOf(from: NodeId, number: number, copy: StoredReplica): Session {
+    const name = `${from} ${copy.shardId}`;
+    const known = this.sessions.get(name);
+    if (known?.number === number) return known;
+    const { shardId } = copy;
+    const session = { number, shardId, step: 0, clock: copy.copy.clock.copy(), sent: new Map<string, number>() };
+    this.sessions.set(name, session);
+    return session;
+  }
+
+  /** As all are at one moment, and as many as fit into a message. */
+  private parcelOf(
+    copy: StoredReplica,
+    wanted: ReadonlyMap<string, Wanted>,
+    repeated: ReadonlyMap<string, Wanted>,
+  ): Promise<Packed> {
+    const keys = [...wanted].map(([name, { events, index }]) => ({ name, key: keyOfName(name), events, index }));
+    const shown: UpdateBatchItem[] = [...repeated].map(([name, { events }]) => ({
+      key: keyOfName(name),
+      events,
+      object: undefined,
+    }));
+    return new Promise((resolve) =>
+      copy.do(
+        keys.map(({ key }) => key),
+        () => {
+          const items = [...shown];
+          const sent: string[] = [];
+          let next: number | undefined;
+          let bytes = 0;
+          for (const { name, key, events, index } of keys) {
+            const object = copy.objectOf(key);
+            const size = encodedBytes(object);
+            if (sent.length > 0 && bytes + size > this.maxBytes) {
+              next = Math.min(next ?? index, index);
+              continue;
+            }
+            bytes += size;
+            sent.push(name);
+            items.push({ key, events, object });
+          }
+          const { shardId } = copy;
+          resolve({
+            encoded: encodeUpdateBatch({ shardId, seen: copy.copy.clock.base, items }),
+            sent,
+            next,
+            openIndex: copy.events.openIndex,
+          });
+        },
+      ),
+    );
+  }
+
+  private async onStretch(question: ByteReader, answer: Answer): Promise<void> {
+    const { copies, places, store, journal } = this.parts;
+    const shards: ShardId[] = [];
+    for (let left = question.countOf(1); left > 0; left--) shards.push(question.count() as ShardId);
+    const bucketId = question.count() as BucketId;
+    const after = Buffer.from(question.piece());
+    if (bucketId === 0) {
+      const clocks = shards.map((shardId) => copies.get(shardId)?.copy.clock.copy());
+      journal.afterDurable(() =>
+        answer((writer) => {
+          for (const clock of clocks) {
+            writer.u8(clock === undefined ? 0 : 1);
+            clock?.write(writer);
+          }
+        }),
+      );
+      return;
+    }
+    // Before the first key is looked at: what the scan shows is of now, or newer.
+    const parcels = new Map(
+      shards.map((shardId): [ShardId, UpdateBatch & { items: UpdateBatchItem[] }] => [
+        shardId,
+        { shardId, seen: copies.get(shardId)?.copy.clock.base ?? new Map(), items: [] },
+      ]),
+    );
+    const accept = (key: Buffer): boolean => parcels.has(places.shardOf({ key }));
+    const page = await scanKeyRange(store, bucketId, after, accept, {
+      keys: stretchKeys,
+      bytes: this.maxBytes,
+      keysOnly: false,
+    });
+    for (const { key, value } of page.pairs) {
+      const object = decodeObject(value);
+      parcels.get(places.shardOf({ key }))?.items.push({ key: { bucketId, key }, events: [], object });
+    }
+    journal.afterDurable(() =>
+      answer((writer) => {
+        writer.piece(page.more ? page.resumeAfter : emptyBytes);
+        for (const parcel of parcels.values()) writer.piece(encodeUpdateBatch(parcel));
+      }),
+    );
+  }
+}
+
+/** Events of a key that the asker lacks, and the first chunk they are in. */
+type Wanted = { readonly index: number; readonly events: number[] };
+
+/** `next`: the chunk from which on something is still to be sent; undefined: all of it was. */
+type Packed = {
+  readonly encoded: Buffer;
+  readonly sent: readonly string[];
+  readonly next: number | undefined;
+  /** Events of earlier chunks show in the objects. */
+  readonly openIndex: number;
+};
+
+/** Roughly, and not too few. */
+const encodedBytes = ({ entries }: CrdtObject): number =>
+  entries.reduce((sum, { value, field, member }) => sum + value.length + field.length + member.length + 48, 64);
+
+const usualObjectBytes = 512;
+const usualEventBytes = 24;

@@ -1,0 +1,65 @@
+/**
+ * Marks of deleted registers and counts go once nothing can come any more that they keep away (`copies/forgetting.ts` has the rule). Whoever has
+ * marks asks every node of the cluster, now and then, what it has of the shard; without a word of one of them nothing is forgotten. What shared
+ * buckets have of that is for `sites.ts`.
+ */
+import type { Clock, ShardId, Timer } from '../../../base/index.js';
+import { beforeAnyExpiryMs } from '../crdt/expiry.js';
+import type { PreferenceList } from '../nodes/preference-list.js';
+import type { ReplicaSet } from '../replicas/replica-set.js';
+import type { StoredReplica } from '../replicas/stored-replica.js';
+import { forgettable, type ToldOfShard } from '../replicas/tombstone-rule.js';
+import type { CausalStability } from './causal-stability.js';
+
+const everyMs = 20_000;
+const maxMarksTogether = 2000;
+
+export type TombstoneCollectorParts = {
+  readonly clock: Clock;
+  readonly copies: ReplicaSet;
+  readonly places: PreferenceList;
+  readonly telling: CausalStability;
+  readonly onFatal: (error: unknown) => void;
+};
+
+export class TombstoneCollector {
+  private timer: Timer | undefined;
+  readonly counters = { leaderlessMarksForgotten: 0 };
+
+  constructor(private readonly parts: TombstoneCollectorParts) {}
+
+  start(): void {
+    this.timer = this.parts.clock.after(everyMs, () => {
+      this.round().catch(this.parts.onFatal);
+      this.start();
+    });
+  }
+
+  stop(): void {
+    this.timer?.cancel();
+  }
+
+  private async round(): Promise<void> {
+    const { copies, places, telling } = this.parts;
+    const marked = [...copies].filter((copy) => copy.marked.size > 0 && places.isReplica(copy.shardId));
+    if (marked.length === 0) return;
+    const told = await telling.ask(marked.map(({ shardId }) => shardId));
+    if (told !== undefined) this.forget(marked, told);
+  }
+
+  private forget(marked: readonly StoredReplica[], told: ReadonlyMap<ShardId, readonly ToldOfShard[]>): void {
+    for (const copy of marked) {
+      const isForgettable = forgettable(copy.copy.clock, told.get(copy.shardId) ?? []);
+      for (const key of [...copy.marked.values()].slice(0, maxMarksTogether)) {
+        copy.tidy(
+          key,
+          beforeAnyExpiryMs,
+          (isChanged) => {
+            if (isChanged) this.counters.leaderlessMarksForgotten++;
+          },
+          isForgettable,
+        );
+      }
+    }
+  }
+}

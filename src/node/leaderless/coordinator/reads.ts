@@ -1,0 +1,446 @@
+/**
+ * Reads that this node takes: its own copy and those of other replicas, as many as are asked for, merged. Whoever was behind is given what
+ * it lacks.
+ *
+ * Invariants:
+ * 1. A guest's copy is merged, and does not count: it may have some of the key's writes and not others.
+ * 2. What is merged is read together with what its copy had seen: an entry that is missing was replaced only if its event was seen.
+ */
+import { type Clock, emptyBytes, type NodeId, type ShardId } from '../../../base/index.js';
+import { ConsistencyLevel, type Operation, OperationKind, type OperationResult } from '../../../protocol/wire/index.js';
+import type { ByteReader, ByteWriter } from '../crdt/bytes.js';
+import { type CausalContext, contextOf, contextOfPart, encodeCausalContext } from '../crdt/causal-context.js';
+import { type CrdtObject, hasSameEntries, merged, noObject, objectIn } from '../crdt/crdt-object.js';
+import { misfit } from '../crdt/operation-rules.js';
+import { contains, shown } from '../crdt/read-view.js';
+import { joined, noContext, type VersionVector } from '../crdt/version-vector.js';
+import type { ClusterTime } from '../nodes/cluster-time.js';
+import type { HybridClock } from '../nodes/hybrid-clock.js';
+import { type LeaderlessPeers, Question } from '../nodes/peers.js';
+import type { PreferenceList } from '../nodes/preference-list.js';
+import type { ObjectKey } from '../replicas/object-key.js';
+import type { ReplicaSet } from '../replicas/replica-set.js';
+import type { StoredReplica } from '../replicas/stored-replica.js';
+import { encodeUpdateBatch, type UpdateBatch } from '../replicas/update-batch.js';
+import { type Asked, nothingInReach, okAnswer, refusal } from './asked.js';
+import { believable } from './contradictions.js';
+import type { LargeObjects } from './large-objects.js';
+import {
+  digestOf,
+  type Found,
+  outlineOf,
+  readFound,
+  readWanted,
+  type WantedKey,
+  writeAllFound,
+  writeWanted,
+} from './read-messages.js';
+
+export type ReadCoordinatorParts = {
+  readonly clock: Clock;
+  readonly time: ClusterTime;
+  readonly times: Pick<HybridClock, 'latestMs'>;
+  readonly copies: ReplicaSet;
+  readonly peers: LeaderlessPeers;
+  readonly places: PreferenceList;
+  readonly large: LargeObjects;
+};
+
+/** What a node's copy has of a key. */
+export type CopyView = Found & { readonly node: NodeId };
+
+type Reading = {
+  readonly key: ObjectKey;
+  readonly shardId: ReturnType<PreferenceList['shardOf']>;
+  readonly wanted: number;
+  readonly done: (reading: Reading) => void;
+  /** After this no node is asked again for what found no space in its response. */
+  readonly deadlineMs: number;
+  /** Of a client's read, which waits its turn for a large object, and is dropped at its deadline. */
+  readonly asked: Asked | undefined;
+  /** The read returns no value, so other nodes send outlines of large objects. */
+  readonly wantsOutlines: boolean;
+  /** What the copy here has, once it is read. */
+  own: CrdtObject | undefined;
+  found: CopyView[];
+  open: number;
+  /** Who may be asked yet, replicas first. */
+  readonly others: NodeId[];
+  isDone: boolean;
+};
+
+const maxQuestionKeys = 256;
+/** For a read before a write, or for a comparison. */
+const maxLookMs = 1000;
+/** Repairs under way: anti-entropy finds what is left out. */
+const maxRepairs = 64;
+
+export class ReadCoordinator {
+  private outgoing = new Map<NodeId, Reading[]>();
+  private isFlushDue = false;
+  private repairs = 0;
+  /** Copies of the shard contradict one another: one is damaged. */
+  onContradiction: (shardId: ShardId) => void = () => {};
+  readonly counters = { leaderlessReads: 0, readRepairs: 0 };
+
+  constructor(private readonly parts: ReadCoordinatorParts) {
+    parts.peers.answer(Question.Read, (_, question, answer) => this.onAsked(question, answer));
+  }
+
+  take(asked: Asked): void {
+    if (asked.leaveQueue === undefined) this.counters.leaderlessReads++;
+    const { operation, bucket, request, key } = asked;
+    const { requestId } = operation;
+    const wrong = misfit(bucket.merging.kind, operation.kind, request.field.toString('latin1'));
+    // A read of a whole map, or of a set's members, names no field.
+    if (wrong !== undefined && operation.kind === OperationKind.Contains) {
+      asked.answer(refusal(requestId, wrong.code, wrong.message, false));
+      return;
+    }
+    const replicas = this.parts.places.maxQuorumOf(this.parts.places.shardOf(key));
+    const wanted = operation.level === ConsistencyLevel.One ? 1 : request.quorum || bucket.merging.readQuorum;
+    if (wanted > replicas) {
+      const message = `a key has ${replicas} replicas: ${wanted} cannot answer`;
+      asked.answer(refusal(requestId, 'BAD_REQUEST', message, false));
+      return;
+    }
+    if (this.parts.large.defersUnread(asked, this.retry)) return;
+    this.read(key, wanted, (reading) => asked.answer(this.answerTo(asked, reading)), asked);
+  }
+
+  /** Brings what `wanted` replicas have of the key into the copy here. `done` is given what the whole replicas that answered had. */
+  look(key: ObjectKey, wanted: number, done: (replicas: readonly CopyView[]) => void): void {
+    this.read(key, wanted, (reading) => {
+      const { object, seen } = this.together(reading, reading.found);
+      const events = this.eventsOf(key, object, reading.found);
+      this.parts.copies.with(reading.shardId, (copy) => {
+        const parcel: UpdateBatch = { shardId: reading.shardId, seen, items: [{ key, events, object }] };
+        copy.receive(parcel, encodeUpdateBatch(parcel), () => done(reading.found.filter(({ isWhole }) => isWhole)));
+      });
+    });
+  }
+
+  /** What every whole replica has of the key that answers now. */
+  views(key: ObjectKey): Promise<readonly CopyView[]> {
+    const replicas = this.parts.places.replicasOf(this.parts.places.shardOf(key)).length;
+    return new Promise((resolve) =>
+      this.read(key, replicas, ({ found }) => resolve(found.filter(({ isWhole }) => isWhole))),
+    );
+  }
+
+  private read(key: ObjectKey, wanted: number, done: (reading: Reading) => void, asked?: Asked): void {
+    const { places, copies, peers, clock } = this.parts;
+    const shardId = places.shardOf(key);
+    const replicas = places.replicasOf(shardId).filter((node) => node !== places.nodeId);
+    const there = replicas.filter((node) => !peers.isAway(node));
+    const others = there.length < replicas.length ? [...there, ...places.guestsFor(shardId)] : there;
+    const reading: Reading = {
+      key,
+      shardId,
+      wanted,
+      done,
+      deadlineMs: asked?.deadlineMs ?? clock.nowMs() + maxLookMs,
+      asked,
+      wantsOutlines:
+        asked !== undefined && asked.operation.kind !== OperationKind.Get && places.supports('objectHeads'),
+      own: undefined,
+      found: [],
+      open: 0,
+      others: others.filter((node) => node !== places.nodeId && !peers.isAway(node)),
+      isDone: false,
+    };
+    if (copies.get(shardId) === undefined && !places.isReplica(shardId)) {
+      this.goOn(reading);
+      return;
+    }
+    reading.open++;
+    copies.with(shardId, (copy) => this.readOwn(copy, reading));
+    // Other nodes are asked while the disk is read, unless the digest of the own copy can spare them all members or fields.
+    const kind = asked?.bucket.merging.kind;
+    if (!reading.wantsOutlines || (kind !== 'set' && kind !== 'map')) this.goOn(reading);
+  }
+
+  private readOwn(copy: StoredReplica, reading: Reading): void {
+    const { key, asked } = reading;
+    const onStored = (stored: Buffer | undefined): void => {
+      reading.open--;
+      if (reading.isDone) return;
+      // In its turn the read begins anew.
+      reading.isDone = asked !== undefined && this.parts.large.defers(asked, stored, this.retry);
+      if (reading.isDone) return;
+      const found = this.foundIn(copy, key, stored);
+      reading.own = found.object;
+      reading.found.push({ ...found, node: this.parts.places.nodeId });
+      this.goOn(reading);
+    };
+    copy.peek(key, onStored, asked && { instead: () => this.insteadOfReading(reading, asked) });
+  }
+
+  private insteadOfReading(reading: Reading, asked: Asked): (() => void) | undefined {
+    if (reading.isDone) return () => {};
+    const instead = this.parts.large.insteadOfReading(asked, this.retry);
+    if (instead !== undefined) reading.isDone = true;
+    return instead;
+  }
+
+  private readonly retry = (admitted: Asked): void => this.take(admitted);
+
+  private drop(reading: Reading, asked: Asked): void {
+    if (reading.isDone) return;
+    reading.isDone = true;
+    this.parts.large.drop(asked);
+  }
+
+  /** At the moment when `stored` was read. */
+  private foundIn(
+    { copy, shardId, isWhole, isDurable }: StoredReplica,
+    key: ObjectKey,
+    stored: Buffer | undefined,
+  ): Found {
+    const object = objectIn(stored);
+    return {
+      object,
+      seen: copy.seenOf(key),
+      isWhole: isWhole && this.parts.places.isReplica(shardId),
+      isLasting: isDurable && copy.hasEventsOf(key, object),
+    };
+  }
+
+  private goOn(reading: Reading): void {
+    if (reading.isDone) return;
+    const counted = reading.found.filter(({ isWhole }) => isWhole).length;
+    if (counted >= reading.wanted || (reading.open === 0 && reading.others.length === 0)) {
+      reading.isDone = true;
+      reading.done(reading);
+      return;
+    }
+    while (counted + reading.open < reading.wanted && reading.others.length > 0) {
+      reading.open++;
+      this.ask(reading.others.shift() as NodeId, reading);
+    }
+  }
+
+  private ask(node: NodeId, reading: Reading): void {
+    const known = this.outgoing.get(node);
+    if (known === undefined) this.outgoing.set(node, [reading]);
+    else known.push(reading);
+    if (this.isFlushDue) return;
+    this.isFlushDue = true;
+    this.parts.clock.defer(() => this.flush());
+  }
+
+  private flush(): void {
+    this.isFlushDue = false;
+    const { outgoing } = this;
+    this.outgoing = new Map();
+    for (const [node, all] of outgoing) {
+      const readings = all.filter(({ isDone }) => !isDone);
+      for (let from = 0; from < readings.length; from += maxQuestionKeys) {
+        this.send(node, readings.slice(from, from + maxQuestionKeys));
+      }
+    }
+  }
+
+  /** `later`: readings for the same node that are sent once these are answered. */
+  private send(node: NodeId, readings: readonly Reading[], later: readonly Reading[] = []): void {
+    /** Returns how many the response has. */
+    const take = (answer: ByteReader): number => {
+      let count = 0;
+      for (; count < readings.length && answer.hasMore; count++) {
+        const reading = readings[count] as Reading;
+        const found = readFound(answer, reading.own);
+        if (found !== undefined && !reading.isDone) reading.found.push({ ...found, node });
+      }
+      return count;
+    };
+    this.parts.peers.ask(
+      node,
+      Question.Read,
+      (writer) => writeWanted(writer, readings.map(wantedBy)),
+      (answer) => {
+        const count = typeof answer === 'string' ? 0 : take(answer);
+        const all = later.length === 0 ? readings : [...readings, ...later];
+        const isCut = count > 0 && count < all.length;
+        this.endAsking(isCut ? all.slice(0, count) : all);
+        if (isCut) this.askAgain(node, all.slice(count), 2 * count);
+      },
+      undefined,
+      (answer) => {
+        take(answer);
+        for (const reading of readings) this.goOn(reading);
+      },
+    );
+  }
+
+  private endAsking(readings: readonly Reading[]): void {
+    for (const reading of readings) reading.open--;
+    for (const reading of readings) this.goOn(reading);
+  }
+
+  /** For objects that found no space in a response. They are asked for `maxKeys` at a time, one response after the other. */
+  private askAgain(node: NodeId, readings: readonly Reading[], maxKeys: number): void {
+    const nowMs = this.parts.clock.nowMs();
+    const late = readings.filter(({ deadlineMs }) => nowMs >= deadlineMs);
+    for (const reading of late) if (reading.asked !== undefined) this.drop(reading, reading.asked);
+    this.endAsking(late);
+    const left = readings.filter(({ isDone, deadlineMs }) => !isDone && nowMs < deadlineMs);
+    if (left.length > 0) this.send(node, left.slice(0, maxKeys), left.slice(maxKeys));
+  }
+
+  /** Decodes only about as much as a response holds, and always the first key. */
+  private onAsked(question: ByteReader, answer: (write: (writer: ByteWriter) => void) => void): void {
+    const { copies, places, peers } = this.parts;
+    const keys = readWanted(question);
+    const all: (Found | undefined)[] = new Array(keys.length);
+    let [open, count, bytes] = [keys.length, keys.length, 0];
+    const finishOne = (): void => {
+      if (--open === 0) answer((writer) => writeAllFound(writer, all.slice(0, count), peers.maxBytes));
+    };
+    const note = (at: number, copy: StoredReplica, stored: Buffer | undefined): void => {
+      if (at > 0 && stored !== undefined && bytes > peers.maxBytes / 2) count = Math.min(count, at);
+      if (at < count) {
+        bytes += stored?.length ?? 0;
+        const { key, digest } = keys[at] as WantedKey;
+        const outline = outlineOf(stored, digest);
+        all[at] = outline ? { ...this.foundIn(copy, key, undefined), ...outline } : this.foundIn(copy, key, stored);
+      }
+      finishOne();
+    };
+    for (const [at, { key }] of keys.entries()) {
+      const shardId = places.shardOf(key);
+      // A replica that nothing ever came to has a copy that is empty, and says so.
+      if (!places.isReplica(shardId) && copies.get(shardId) === undefined) finishOne();
+      else {
+        // A key behind the end of the response is not read.
+        const caller = { instead: () => (at < count ? undefined : finishOne) };
+        copies.with(shardId, (copy) => copy.peek(key, (stored) => note(at, copy, stored), caller));
+      }
+    }
+  }
+
+  private answerTo(asked: Asked, reading: Reading): OperationResult {
+    const { operation, bucket, request, isStrict } = asked;
+    const { requestId, kind, value } = operation;
+    const { found } = reading;
+    const real = found.filter(({ isWhole }) => isWhole).length;
+    if (isStrict && real < reading.wanted) {
+      const message = `${real} of the ${reading.wanted} replicas that bucket ${bucket.name} asks for answered`;
+      return refusal(requestId, 'NO_QUORUM', message, false);
+    }
+    if (found.length === 0) return nothingInReach(requestId);
+    const { object, seen } = this.together(reading, found);
+    if (found.some((one) => !hasSameEntries(one.object, object))) this.repair(reading);
+    const nowMs = this.parts.clock.wallMs();
+    const field = request.field.toString('latin1');
+    const { merging } = bucket;
+    const isContained = kind === OperationKind.Contains && contains(object, field, value, nowMs);
+    const view = shown(object, merging.kind, field, nowMs, kind !== OperationKind.Get);
+    const replicas = this.parts.places.maxQuorumOf(reading.shardId);
+    const isOverlapping = merging.isStrict && real + merging.writeQuorum > replicas;
+    const result = okAnswer(requestId, {
+      context: encodeCausalContext(contextAskedFor(object, seen, operation, field), asked.key),
+      values: kind === OperationKind.Get ? view.values : [],
+      copies: found.length,
+      isQuorumMissed: real < reading.wanted,
+      isOverlapping,
+    });
+    // A flag that is off has a value, and is not there.
+    const isFound = kind === OperationKind.Get ? view.hasValue : view.found;
+    result.found = kind === OperationKind.Contains ? isContained : isFound;
+    result.value = kind === OperationKind.Get ? view.value : emptyBytes;
+    result.expiresAtMs = view.expiresAtMs;
+    result.maybeStale = !isOverlapping;
+    if (reading.wanted === 1) result.servedLevel = ConsistencyLevel.One;
+    return result;
+  }
+
+  /** `isCertain`: no copy contradicts another one. Where one does, nothing counts as deleted because it lacks it. */
+  private together(
+    { shardId }: Reading,
+    found: readonly Found[],
+  ): { readonly object: CrdtObject; readonly seen: VersionVector; readonly isCertain: boolean } {
+    const all = together(found);
+    if (found.every((one) => hasSameEntries(one.object, all.object))) return { ...all, isCertain: true };
+    const believed = believable(found, this.parts.times.latestMs);
+    if (believed === found) return { ...all, isCertain: true };
+    this.onContradiction(shardId);
+    return { ...together(believed), isCertain: false };
+  }
+
+  /** Those that come with the object, with all they did. Of a shared bucket they may be another site's, which are in no clock here. */
+  private eventsOf(key: ObjectKey, object: CrdtObject, found: readonly Found[]): readonly number[] {
+    return this.parts.places.shared.has(key.bucketId) ? [] : eventsOf(object, found);
+  }
+
+  /** Gives what was put together to those that have something else. */
+  private repair(reading: Reading): void {
+    const { key, shardId, found } = reading;
+    // What a shared bucket holds comes with an event, or nobody could say when all nodes have it.
+    if (this.parts.places.shared.has(key.bucketId)) return;
+    const lasting = found.filter(({ isLasting }) => isLasting);
+    const { object, seen, isCertain } = this.together(reading, lasting);
+    if (!isCertain) return;
+    const behind = lasting.filter((one) => one.isWhole && !hasSameEntries(one.object, object));
+    if (behind.length === 0 || this.repairs >= maxRepairs) return;
+    const { peers, places, copies } = this.parts;
+    const events = this.eventsOf(key, object, lasting);
+    const parcel: UpdateBatch = { shardId, seen, items: [{ key, events, object }] };
+    const encoded = encodeUpdateBatch(parcel);
+    const sentMs = this.parts.time.local.wallMs();
+    for (const { node } of behind) {
+      this.counters.readRepairs++;
+      if (node === places.nodeId) copies.get(shardId)?.receive(parcel, encoded, () => {});
+      else {
+        this.repairs++;
+        peers.ask(
+          node,
+          Question.Keep,
+          (writer) => {
+            writer.long(sentMs);
+            writer.piece(encoded);
+          },
+          () => this.repairs--,
+        );
+      }
+    }
+  }
+}
+
+const wantedBy = ({ key, wantsOutlines, own }: Reading): WantedKey => ({
+  key,
+  digest: wantsOutlines ? digestOf(own) : undefined,
+});
+
+function together(found: readonly Found[]): { readonly object: CrdtObject; readonly seen: VersionVector } {
+  let object = noObject;
+  let seen = noContext;
+  for (const [at, one] of found.entries()) {
+    object = at === 0 ? one.object : merged(object, seen, one.object, one.seen);
+    seen = joined(seen, one.seen);
+  }
+  return { object, seen };
+}
+
+function eventsOf({ entries }: CrdtObject, found: readonly Found[]): readonly number[] {
+  const complete = new Set<string>();
+  for (const { isLasting, object } of found) {
+    for (const { actor, number } of isLasting ? object.entries : []) complete.add(`${actor} ${number}`);
+  }
+  // An event is listed once, however many entries it wrote.
+  return entries.flatMap(({ actor, number }) => (complete.delete(`${actor} ${number}`) ? [actor, number] : []));
+}
+
+/** What the answer speaks of: no more than that was seen. */
+function contextAskedFor(
+  object: CrdtObject,
+  seen: VersionVector,
+  { kind, value }: Operation,
+  field: string,
+): CausalContext {
+  const isOfMember = kind === OperationKind.Contains;
+  if (field === '' && !isOfMember) return contextOf(object, seen);
+  const member = value.toString('latin1');
+  return contextOfPart(
+    object.entries.filter((entry) => entry.field === field && (!isOfMember || entry.member === member)),
+  );
+}

@@ -1,0 +1,88 @@
+/** Pages of keys of a leaderless bucket, from the copies on this node. A page shows what this node has: possibly stale. */
+import { emptyBytes, type ShardId } from '../../../base/index.js';
+import type { MapBucket, Merging, ScanPage, ScanPair, ScanRequest } from '../../../protocol/wire/index.js';
+import { type PageBudget, type Store, visibleUntilIn } from '../../../storage/state-machine/index.js';
+import { decodeObject } from '../crdt/crdt-object.js';
+import { memberExpiries } from '../crdt/member-expiries.js';
+import { shown } from '../crdt/read-view.js';
+import type { PreferenceList } from '../nodes/preference-list.js';
+import type { ReplicaSet } from '../replicas/replica-set.js';
+
+const maxPageKeys = 10_000;
+
+export type ScansParts = {
+  readonly store: Store;
+  readonly copies: ReplicaSet;
+  readonly places: PreferenceList;
+  readonly wallMs: () => number;
+};
+
+export type ScanAnswer = (error: Error | undefined, page: ScanPage) => void;
+
+/** What a message has room for, and the work that the page may do. */
+export type PageRoom = { readonly maxBytes: number; readonly budget: PageBudget };
+
+export function scanCopies(
+  { store, copies, places, wallMs }: ScansParts,
+  request: ScanRequest,
+  { merging }: MapBucket & { readonly merging: Merging },
+  { maxBytes, budget }: PageRoom,
+  answer: ScanAnswer,
+): void {
+  // One that is being filled would hide keys.
+  const isHere = (shardId: ShardId): boolean => places.isReplica(shardId) && copies.isComplete(shardId);
+  const shards = new Set((request.shards as ShardId[]).filter(isHere));
+  const page: ScanPage = {
+    code: 0,
+    message: '',
+    pairs: [],
+    more: false,
+    resumeAfter: emptyBytes,
+    notLed: request.shards.filter((shardId) => !shards.has(shardId as ShardId)),
+    tellsExpiry: true,
+  };
+  if (shards.size === 0) {
+    answer(undefined, page);
+    return;
+  }
+  const nowMs = wallMs();
+  store.scan(
+    request.bucketId,
+    {
+      gte: request.gte,
+      lt: request.lt.length === 0 ? undefined : request.lt,
+      reverse: request.reverse,
+      keysOnly: request.keysOnly,
+      needsValue: (revision) => visibleUntilIn(revision) === undefined,
+      limit: Math.min(request.limit || maxPageKeys, maxPageKeys),
+      maxBytes: request.maxBytes > 0 ? Math.min(request.maxBytes, maxBytes) : maxBytes,
+      accept: (key) => shards.has(places.shardOf({ key })),
+      share: shards.size / Math.max(1, copies.size),
+      nowMs: 0,
+      budget,
+    },
+    (error, found) => {
+      const pairs = found.pairs.flatMap(({ key, value, revision }): ScanPair[] => {
+        const untilMs = visibleUntilIn(revision);
+        if (request.keysOnly && untilMs !== undefined) {
+          if (untilMs !== 0 && untilMs <= nowMs) return [];
+          // Members and fields expire one by one, and their key tells no time.
+          const hasParts = merging.kind === 'set' || merging.kind === 'map';
+          return [{ key, value: emptyBytes, revision: 0, expiresAtMs: hasParts ? 0 : untilMs }];
+        }
+        const object = decodeObject(value);
+        const view = shown(object, merging.kind, '', nowMs, request.keysOnly);
+        if (!view.found) return [];
+        const { expiresAtMs, values } = view;
+        if (request.keysOnly) return [{ key, value: emptyBytes, revision: 0, expiresAtMs }];
+        const pair = { key, value: view.value, revision: 0, expiresAtMs };
+        const expiries = request.withMemberExpiries === true ? memberExpiries(object, merging.kind, nowMs) : undefined;
+        if (expiries !== undefined) return [{ ...pair, memberExpiries: JSON.stringify(expiries) }];
+        // The members of a set come as several values, too: they are in its value.
+        const hasSiblings = merging.kind === 'siblings' && values.length > 1;
+        return [hasSiblings ? { ...pair, beside: { values: values.slice(1) } } : pair];
+      });
+      answer(error, { ...page, pairs, more: found.more, resumeAfter: found.resumeAfter });
+    },
+  );
+}

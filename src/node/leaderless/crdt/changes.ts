@@ -1,0 +1,368 @@
+/**
+ * What writes make of an object, on the node that takes them. A write is one event. It replaces what its writer had seen: what the given
+ * context says, or, without one, all that this node knows.
+ */
+import { emptyBytes, highest } from '../../../base/index.js';
+import { type MergeKind, OperationKind } from '../../../protocol/wire/index.js';
+import type { CausalContext } from './causal-context.js';
+import { findCount, ownerOf, totalOf } from './counts.js';
+import { type CrdtObject, settled } from './crdt-object.js';
+import type { FieldEdit } from './edits.js';
+import { compareEntries, type Entry, EntryKind, entriesByField, startOfField } from './entry.js';
+import { isShown } from './expiry.js';
+import { misfit, misfitOfField, type Refusal, unknownOperation } from './operation-rules.js';
+import { bytesOf, withTombstonesEvicted } from './tombstones.js';
+import { covers, type VersionVector, withEvent } from './version-vector.js';
+
+export type Change = {
+  readonly kind: OperationKind;
+  /** Of a map; empty: the key itself. */
+  readonly field: string;
+  readonly value: Buffer;
+  /** Of an `Edit`: what it does to each field. */
+  readonly edits?: readonly FieldEdit[] | undefined;
+  /** Of an `Edit`: the time from which the TTLs of its parts count. */
+  readonly ttlStartMs?: number;
+  readonly expiresAtMs: number;
+  /** What the writer had seen; undefined: all that is here. */
+  readonly context: CausalContext | undefined;
+  /** Of all that the key holds afterwards, roughly: several sides may merge, and one message has to carry the outcome. */
+  readonly maxBytes: number;
+  /** Whether the tombstones of a map make way for the write. */
+  readonly evictsTombstones?: boolean;
+};
+
+export type Changed = {
+  /** The same as before: there was nothing to be done. */
+  readonly object: CrdtObject;
+  /** Whether there was something to change. */
+  readonly wasThere: boolean;
+  /** Of a counter: what it came to. */
+  readonly total: number;
+};
+
+export type WriteEvent = { readonly actor: number; readonly number: number; readonly timeUs: number };
+
+/** Beyond it somebody has to settle them first. */
+export const maxSiblings = 64;
+/**
+ * No clock is that wrong: the context was made up, and times have an end. What a wrong clock gave a value has to be followed, or nobody who has
+ * seen it could write any more.
+ */
+const maxAheadUs = 366 * 86_400e6;
+
+const { Value, Register, Count, Member, On } = EntryKind;
+
+/** What a key holds may be beyond the limits after a cut: whatever makes it less is taken. */
+const growing: ReadonlySet<OperationKind> = new Set([
+  ...[OperationKind.Put, OperationKind.Increment, OperationKind.Add, OperationKind.Enable],
+]);
+
+type Work = {
+  readonly own: CrdtObject;
+  /** What the clock has: no context need say it. */
+  readonly known: VersionVector;
+  readonly change: Change;
+  readonly event: WriteEvent;
+  readonly merge: MergeKind;
+  readonly nowMs: number;
+};
+
+type IsMeant = (entry: Entry, change: Change) => boolean;
+
+/** Hot: one literal, so that all entries have one shape. */
+const entryOf = ({ change, event }: Work, kind: EntryKind, more: Partial<Entry>): Entry => ({
+  actor: event.actor,
+  number: event.number,
+  kind,
+  field: more.field ?? change.field,
+  member: more.member ?? '',
+  timeUs: more.timeUs ?? 0,
+  expiresAtMs: more.expiresAtMs ?? 0,
+  isDeleted: more.isDeleted ?? false,
+  value: more.value ?? emptyBytes,
+  count: more.count ?? 0,
+  edge: more.edge ?? 0,
+});
+
+/** The object after the change, or why there is none. Nothing is changed in what is given. `known`: the base of the clock. */
+export function changed(
+  own: CrdtObject,
+  known: VersionVector,
+  merge: MergeKind,
+  change: Change,
+  event: WriteEvent,
+  nowMs: number,
+): Changed | Refusal {
+  const { edits } = change;
+  const work = { own, known, change, event, merge, nowMs };
+  const wrong = (edits === undefined ? misfitOf(work) : undefined) ?? aheadOf(own, change, event);
+  if (wrong !== undefined) return wrong;
+  const done = edits === undefined ? outcomeOf(work) : edited(work, edits);
+  if ('code' in done) return done;
+  const grows = edits === undefined ? growing.has(change.kind) : hasGrown(own, done.object, edits);
+  if (!grows) return done;
+  const mayEvict = merge === 'map' && change.evictsTombstones === true;
+  const object = mayEvict ? withTombstonesEvicted(done.object, change.maxBytes) : done.object;
+  return excessOf(object, merge, change.maxBytes, nowMs) ?? (object === done.object ? done : { ...done, object });
+}
+
+const hasGrown = (before: CrdtObject, after: CrdtObject, edits: readonly FieldEdit[]): boolean =>
+  edits.some(({ kind }) => growing.has(kind)) && bytesOf(after.entries) > bytesOf(before.entries);
+
+const misfitOf = ({ own, merge, change: { kind, field }, nowMs }: Work): Refusal | undefined =>
+  misfit(merge, kind, field) ?? (merge === 'map' ? misfitOfField(own.entries, kind, field, nowMs) : undefined);
+
+/** Each field is changed apart from the others, so the cost is the size of the object plus that of the edit. All entries get one event. */
+function edited(work: Work, edits: readonly FieldEdit[]): Changed | Refusal {
+  const { own, change } = work;
+  const told = change.context;
+  const toldCounts = entriesByField(told?.counts ?? []);
+  const fields = entriesByField(own.entries);
+  let { context } = own;
+  let [isChanged, wasThere] = [false, false];
+  for (const edit of edits) {
+    const { kind, field, value } = edit;
+    const expiryOf = (member: string): number => {
+      const ttlMs = edit.ttlsMs?.get(member);
+      return ttlMs === undefined ? change.expiresAtMs : (change.ttlStartMs ?? work.nowMs) + ttlMs;
+    };
+    const toldOfField = told && { ...told, counts: toldCounts.get(field) ?? [] };
+    const part: Work = {
+      ...work,
+      own: { entries: fields.get(field) ?? [], context },
+      change: { ...change, kind, field, value, expiresAtMs: expiryOf(''), context: toldOfField },
+    };
+    const done =
+      misfitOf(part) ?? (edit.members === undefined ? outcomeOf(part) : withMembers(part, edit.members, expiryOf));
+    if ('code' in done) return done;
+    isChanged ||= done.object !== part.own;
+    wasThere ||= done.wasThere;
+    fields.set(field, done.object.entries as Entry[]);
+    context = done.object.context;
+  }
+  if (!isChanged) return { object: own, wasThere, total: 0 };
+  const entries = [...fields.keys()].sort().flatMap((field) => fields.get(field) ?? []);
+  return { object: { entries, context }, wasThere, total: 0 };
+}
+
+/** `members`: whether each is added or removed. */
+function withMembers(work: Work, members: ReadonlyMap<string, boolean>, expiryOf: (member: string) => number): Changed {
+  const { field } = work.change;
+  const added: Entry[] = [];
+  for (const [member, isAdded] of members)
+    if (isAdded) added.push(entryOf(work, Member, { member, expiresAtMs: expiryOf(member) }));
+  return replacing(work, (entry) => entry.kind === Member && entry.field === field && members.has(entry.member), added);
+}
+
+function outcomeOf(work: Work): Changed | Refusal {
+  const { change, merge } = work;
+  const { value, expiresAtMs } = change;
+  switch (change.kind) {
+    case OperationKind.Put:
+      if (merge === 'siblings') return replacing(work, isLive, [entryOf(work, Value, { value, expiresAtMs })]);
+      return replacing(work, isOfField, [registerOf(work, change.field, { value, expiresAtMs })]);
+    case OperationKind.Delete:
+      return remove(work);
+    case OperationKind.Increment:
+      return increment(work);
+    case OperationKind.Touch:
+      return touch(work);
+    case OperationKind.Add:
+    case OperationKind.Remove:
+      return withMembers(
+        work,
+        new Map([[value.toString('latin1'), change.kind === OperationKind.Add]]),
+        () => expiresAtMs,
+      );
+    case OperationKind.Enable:
+      return replacing(work, isOn, [entryOf(work, On, { expiresAtMs })]);
+    case OperationKind.Disable:
+      return replacing(work, isOn, []);
+    default:
+      return unknownOperation(merge);
+  }
+}
+
+const isLive: IsMeant = ({ isDeleted }) => !isDeleted;
+const isOfField: IsMeant = ({ isDeleted, field }, change) => !isDeleted && field === change.field;
+const isOn: IsMeant = ({ kind, field }, change) => kind === On && field === change.field;
+
+/** Replaces those of the entries in question that the writer had seen by these. */
+function replacing(work: Work, isMeant: IsMeant, added: readonly Entry[]): Changed {
+  const { own, known, change, nowMs } = work;
+  const { context } = change;
+  // Hot: there is nothing to replace.
+  if (own.entries.length === 0 && context === undefined && added.length === 1) {
+    return { object: { entries: added, context: own.context }, wasThere: false, total: 0 };
+  }
+  let seen = seenWith(own, known, work.merge, context);
+  let wasThere = false;
+  const entries: Entry[] = [];
+  for (const entry of own.entries) {
+    const { actor, number } = entry;
+    if (
+      !isMeant(entry, change) ||
+      (context !== undefined && (entry.kind === Count || !context.events.has(actor, number)))
+    ) {
+      entries.push(entry);
+      continue;
+    }
+    if (!covers(known, actor, number)) seen = withEvent(seen, actor, number);
+    wasThere ||= isShown(entry, nowMs);
+    if (entry.kind === Count) entries.push(markOf(work, entry));
+  }
+  for (const count of context?.counts ?? []) {
+    if (!isMeant(count, change) || !isLeft(work, count)) continue;
+    wasThere = true;
+    entries.push(markOf(work, count));
+  }
+  if (!wasThere && added.length === 0 && seen === own.context) return { object: own, wasThere, total: 0 };
+  for (const entry of added) entries.push(entry);
+  if (entries.length > 1) entries.sort(compareEntries);
+  return { object: settled({ entries, context: seen }), wasThere, total: 0 };
+}
+
+/** How much of a count was seen, and deleted: its actor may be counting on. */
+const markOf = (work: Work, entry: Entry): Entry =>
+  entryOf(work, Count, {
+    field: entry.field,
+    member: ownerOf(entry),
+    timeUs: work.event.timeUs,
+    isDeleted: true,
+    count: entry.count,
+    edge: entry.number,
+  });
+
+/** Whether something of a count that the writer had seen may be left: here, or where this node has not looked yet. */
+function isLeft({ own, known }: Work, { actor, number, field }: Entry): boolean {
+  const isSeen = covers(known, actor, number) || covers(own.context, actor, number);
+  return (
+    !isSeen || findCount(own.entries, field, (count) => count.actor === actor && count.edge <= number) !== undefined
+  );
+}
+
+/** Kinds of which one write is about all that a key holds. */
+const wholeKinds: ReadonlySet<MergeKind> = new Set(['siblings', 'newest', 'flag']);
+
+/**
+ * The context of the object, with what the writer had seen and this node has not: that may come yet, and was replaced. Where a write is about a
+ * part of the key alone, the context may speak of other parts: what is not here stays.
+ */
+export function seenWith(
+  own: CrdtObject,
+  known: VersionVector,
+  merge: MergeKind,
+  told: CausalContext | undefined,
+): VersionVector {
+  let seen = own.context;
+  if (told === undefined || !wholeKinds.has(merge)) return seen;
+  for (const [actor, first, last] of told.events.stretches()) {
+    const before = Math.max(known.get(actor) ?? 0, seen.get(actor) ?? 0);
+    // Else the writer had not seen what lies between.
+    if (first <= before + 1 && last > before) seen = withEvent(seen, actor, last);
+  }
+  return seen;
+}
+
+/** Newer than all that it takes the place of, and than all that its writer had seen, whatever this node's clock says. */
+function registerOf(work: Work, field: string, more: Partial<Entry>): Entry {
+  const { own, change, event } = work;
+  let timeUs = Math.max(event.timeUs, (change.context?.newestUs ?? 0) + 1);
+  for (let at = startOfField(own.entries, field); at < own.entries.length; at++) {
+    const entry = own.entries[at] as Entry;
+    if (entry.field !== field || entry.kind > Register) break;
+    if (entry.kind === Register && entry.timeUs >= timeUs) timeUs = entry.timeUs + 1;
+  }
+  return entryOf(work, Register, { field, timeUs, ...more });
+}
+
+function aheadOf({ entries }: CrdtObject, { context }: Change, { timeUs }: WriteEvent): Refusal | undefined {
+  if (context === undefined || context.newestUs <= timeUs + maxAheadUs) return undefined;
+  if (entries.some((entry) => entry.timeUs >= context.newestUs)) return undefined;
+  const seconds = Math.round((context.newestUs - timeUs) / 1e6);
+  return { code: 'BAD_REQUEST', message: `the context tells of a value that was written ${seconds} s from now` };
+}
+
+function remove(work: Work): Changed {
+  const { merge, change, own } = work;
+  if (merge === 'newest') return replacing(work, isLive, [registerOf(work, '', { isDeleted: true })]);
+  if (merge !== 'map') return replacing(work, isLive, []);
+  const isMeant = change.field === '' ? isLive : isOfField;
+  // What is older and comes later must not be back: a register is deleted by a newer one.
+  const fields = new Set<string>();
+  for (const entry of own.entries) if (entry.kind === Register && isMeant(entry, change)) fields.add(entry.field);
+  return replacing(
+    work,
+    isMeant,
+    [...fields].map((field) => registerOf(work, field, { isDeleted: true })),
+  );
+}
+
+/** The writer adds to what there is, whatever it has seen of it. */
+function increment(work: Work): Changed | Refusal {
+  const { own, change, event, merge, nowMs } = work;
+  const isOfCounter = ({ kind, field }: Entry): boolean => kind === Count && field === change.field;
+  const counts = own.entries.filter((entry) => isOfCounter(entry) && (entry.isDeleted || isShown(entry, nowMs)));
+  const mine = counts.find(({ actor, isDeleted }) => actor === event.actor && !isDeleted);
+  const by = Number(change.value.toString('latin1'));
+  const count = (mine?.count ?? 0) + by;
+  const total = totalOf(counts) + by;
+  if (!Number.isSafeInteger(count) || !Number.isSafeInteger(total)) {
+    return { code: 'BAD_REQUEST', message: `a value of kind ${merge} counts within 2^53` };
+  }
+  // Without a TTL of its own an increment keeps that of the counter.
+  const expiresAtMs = change.expiresAtMs || highest([0, ...counts.map((one) => one.expiresAtMs)]);
+  const timeUs = expiresAtMs > 0 ? event.timeUs : 0;
+  const entry = entryOf(work, Count, { count, edge: mine?.edge ?? event.number, expiresAtMs, timeUs });
+  const renewed = (other: Entry): Entry =>
+    other.expiresAtMs !== expiresAtMs && isOfCounter(other) && isShown(other, nowMs)
+      ? { ...other, expiresAtMs, timeUs: Math.max(event.timeUs, other.timeUs + 1) }
+      : other;
+  const entries = own.entries
+    .filter((other) => other !== mine)
+    .map(renewed)
+    .concat(entry);
+  if (entries.length > 1) entries.sort(compareEntries);
+  const wasThere = counts.some(({ isDeleted }) => !isDeleted);
+  return { object: settled({ entries, context: own.context }), wasThere, total };
+}
+
+/** The same value, written anew. */
+function touch(work: Work): Changed | Refusal {
+  const { own, merge, change, nowMs } = work;
+  const { field, expiresAtMs } = change;
+  const there = own.entries.filter((entry) => isValue(entry, change) && isShown(entry, nowMs));
+  const [first] = there;
+  if (first === undefined) return { object: own, wasThere: false, total: 0 };
+  const { value } = first;
+  if (!there.every((entry) => entry.value.equals(value))) {
+    const message = `${there.length} values stand side by side: write one of them, with a time to live`;
+    return { code: 'CONFLICT', message };
+  }
+  const more = { value, expiresAtMs };
+  return replacing(work, isValue, [merge === 'siblings' ? entryOf(work, Value, more) : registerOf(work, field, more)]);
+}
+
+const isValue: IsMeant = (entry, change) =>
+  isOfField(entry, change) && (entry.kind === Value || entry.kind === Register);
+
+/** What would grow without end. Expired values that wait for their removal have as much space again. */
+function excessOf(object: CrdtObject, merge: MergeKind, maxBytes: number, nowMs: number): Refusal | undefined {
+  const allBytes = bytesOf(object.entries);
+  if (allBytes <= maxBytes && (merge !== 'siblings' || object.entries.length <= maxSiblings)) return undefined;
+  const entries = object.entries.filter((entry) => entry.isDeleted || isShown(entry, nowMs));
+  if (merge === 'siblings' && entries.length > maxSiblings) {
+    return { code: 'CONFLICT', message: `${maxSiblings} values stand side by side: ${howToSettle}` };
+  }
+  if (bytesOf(entries) <= maxBytes && allBytes <= 2 * maxBytes) return undefined;
+  if (merge !== 'siblings' || entries.length === 1) {
+    return {
+      code: 'TOO_LARGE',
+      message: `the key would hold more than ${maxBytes} bytes, all that merges there together`,
+    };
+  }
+  return { code: 'CONFLICT', message: `more than ${maxBytes} bytes would stand side by side: ${howToSettle}` };
+}
+
+const howToSettle = 'read them, and write one with the context of that answer';

@@ -1,0 +1,47 @@
+/**
+ * What is under way, by numbers that are given out once. An array and no map: a map that changes all the time gets table after table, and V8 links
+ * each to the next. Once one of them is old, the collector of young objects keeps whatever the later ones held.
+ */
+import { assert } from '../../../base/index.js';
+
+const maxTogether = 2 ** 20;
+
+type Place<T> = { readonly number: number; readonly what: T };
+
+export class InFlight<T> {
+  private readonly places: (Place<T> | undefined)[] = [];
+  private readonly free: number[] = [];
+  private given = 0;
+
+  get size(): number {
+    return this.places.length - this.free.length;
+  }
+
+  /** Gives its number. */
+  add(what: T): number {
+    const at = this.free.pop() ?? this.places.length;
+    assert(at < maxTogether, 'there is a limit to what is under way');
+    const number = ++this.given * maxTogether + at;
+    this.places[at] = { number, what };
+    return number;
+  }
+
+  get(number: number): T | undefined {
+    const place = this.places[number % maxTogether];
+    return place?.number === number ? place.what : undefined;
+  }
+
+  /** It is not under way any more. undefined: it was not. */
+  take(number: number): T | undefined {
+    const what = this.get(number);
+    if (what === undefined) return undefined;
+    const at = number % maxTogether;
+    this.places[at] = undefined;
+    this.free.push(at);
+    return what;
+  }
+
+  *[Symbol.iterator](): Iterator<readonly [number: number, what: T]> {
+    for (const place of this.places) if (place !== undefined) yield [place.number, place.what];
+  }
+}

@@ -1,0 +1,35 @@
+/** Goal: it is told for how long copies have waited without any of them getting done. Method: a virtual clock, and copies as plain data. */
+import test from '#ava';
+import { type ShardId, shardId } from '../../../../src/base/index.js';
+import { HandoffBacklog } from '../../../../src/node/leaderless/anti-entropy/handoff-backlog.js';
+import { VirtualClock } from '../../../support/virtual-clock.js';
+
+/** Replicas of shards below 100 belong here. */
+const places = { isReplica: (id: ShardId) => id < 100 };
+
+test('the time runs while the number stands or grows, and begins anew when it falls', async (t) => {
+  const clock = new VirtualClock();
+  const copies = new Map<number, { shardId: ShardId; isWhole: boolean }>();
+  const put = (id: number, isWhole: boolean) => copies.set(id, { shardId: shardId(id), isWhole });
+  const held = { [Symbol.iterator]: () => copies.values(), size: 0 };
+  const waiting = new HandoffBacklog({ clock, places, copies: held });
+  const after = async (ms: number) => {
+    await clock.advance(ms);
+    const { leaderlessIncomplete, leaderlessIncompleteWaitMs, leaderlessGuests, leaderlessGuestsWaitMs } =
+      waiting.counters;
+    return [leaderlessIncomplete, leaderlessIncompleteWaitMs, leaderlessGuests, leaderlessGuestsWaitMs];
+  };
+  put(1, true);
+  t.deepEqual(await after(1000), [0, 0, 0, 0]);
+  put(2, false);
+  put(100, true);
+  t.deepEqual(await after(1000), [1, 0, 1, 0]);
+  put(3, false);
+  t.deepEqual(await after(1000), [2, 1000, 1, 1000]);
+  put(2, true);
+  t.deepEqual(await after(1000), [1, 0, 1, 2000]);
+  copies.delete(100);
+  t.deepEqual(await after(1000), [1, 1000, 0, 0]);
+  put(3, true);
+  t.deepEqual(await after(1000), [0, 0, 0, 0]);
+});

@@ -1,5 +1,5 @@
 /** Mistakes that bounds of buckets could have, switched on by name; see `mutants.ts`. Each gives what switches it off again. */
-import { LedBucket } from '../../src/node/multiraft/bounds/led-bucket.js';
+import { LedBucket } from '../../src/node/multiraft/quotas/led-bucket.js';
 import { type Command, CommandKind } from '../../src/protocol/wire/index.js';
 import { Applier } from '../../src/storage/state-machine/commands/apply.js';
 import { LeaseTable } from '../../src/storage/state-machine/leases/lease-table.js';

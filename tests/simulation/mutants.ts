@@ -7,7 +7,7 @@
 import { noReplica, type ShardId } from '../../src/base/index.js';
 import { DiskRoom } from '../../src/node/multiraft/disks/disk-room.js';
 import { ReadIndexes, type ReadIndexesParts } from '../../src/node/multiraft/operations/read-indexes.js';
-import { ReplicaReads } from '../../src/node/multiraft/operations/replica-reads.js';
+import { LocalReplicaReads } from '../../src/node/multiraft/operations/replica-reads.js';
 import { ReplicaRepair } from '../../src/node/multiraft/replicas/replica-repair.js';
 import { decodeReadIndexRequest, encodeReadIndexAnswer, type ReadIndexAnswer } from '../../src/protocol/wire/index.js';
 import { encodeConfiguration, enterConfiguration } from '../../src/raft/configuration.js';
@@ -252,7 +252,7 @@ function damageTakenForTornTail(): void {
 
 /** A quorum read asks nobody whether its log holds a newer write of the key than what is applied. */
 function touchingEntriesIgnored(): void {
-  ReplicaReads.prototype.newestTouching = () => 0;
+  LocalReplicaReads.prototype.newestTouching = () => 0;
 }
 
 /** A replica serves a scan once its leader has told the read index, however far it is itself. */

@@ -1,8 +1,8 @@
 import test from '#ava';
 import { isRingraftError, type NodeId, nodeId } from '../../src/base/index.js';
 import { createUniqueIndex, type EqualValues, equalValuesWords } from '../../src/client/admin/index.js';
+import type { RaftPeers } from '../../src/node/multiraft/event-loop/peers.js';
 import type { Host } from '../../src/node/multiraft/index.js';
-import type { Peers } from '../../src/node/multiraft/turn/peers.js';
 import { generationOf, type MapShard, maxFrozenMs, middleOf } from '../../src/protocol/wire/index.js';
 import { findDuplicates } from '../../src/tools/recovery/index.js';
 import { NextMap } from '../../src/tools/recovery/next-map.js';
@@ -367,7 +367,7 @@ test(
     const lost = ids('n2', 'n3');
     lose(s, lost);
     await recover(s, lost);
-    const peers = Reflect.get(s.node('n1').host as Host, 'peers') as Peers;
+    const peers = Reflect.get(s.node('n1').host as Host, 'peers') as RaftPeers;
     for (const node of ids('n2', 'n9')) peers.add(node);
     t.deepEqual(
       s.node('n1').host?.status.peers?.map(({ nodeId }) => nodeId),

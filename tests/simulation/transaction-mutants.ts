@@ -1,9 +1,9 @@
 /** Mistakes that transactions could have, and others' have had, switched on by name; see `mutants.ts`. */
 import { UniqueChecks } from '../../src/client/direct/unique/checks.js';
-import { Holds } from '../../src/node/multiraft/backups/holds.js';
+import { WriteBarrier } from '../../src/node/multiraft/backups/write-barrier.js';
 import type { Group } from '../../src/node/multiraft/groups/group.js';
-import { Writes } from '../../src/node/multiraft/operations/writes.js';
-import { Settling } from '../../src/node/multiraft/transactions/settling.js';
+import { ShardWrites } from '../../src/node/multiraft/operations/writes.js';
+import { LockResolver } from '../../src/node/multiraft/transactions/lock-resolver.js';
 import {
   type Command,
   CommandKind,
@@ -30,7 +30,7 @@ function decideAfterAbort(): void {
 
 /** A read takes what it finds, whatever was decided about the key elsewhere (tikv#8589). */
 function readPastALock(): void {
-  Settling.prototype.reveal = (_group, _locks, done) => done(true);
+  LockResolver.prototype.reveal = (_group, _locks, done) => done(true);
 }
 
 /** Plain writes do not look at locks. */
@@ -93,9 +93,9 @@ function uniqueRuleForgotten(): void {
 
 /** A leader that was deposed and leads again takes the barrier, though others have written meanwhile. */
 function barrierOfAnotherTerm(): void {
-  type IsHeldFor = (this: Holds, group: Group, cut: string, term: number) => boolean;
+  type IsHeldFor = (this: WriteBarrier, group: Group, cut: string, term: number) => boolean;
   replace<IsHeldFor>(
-    Holds.prototype,
+    WriteBarrier.prototype,
     'isHeldFor',
     () => (group, cut) => group.hold?.cut === cut && group.raft.isLeader && group.leaderTerm === group.raft.currentTerm,
   );
@@ -105,8 +105,8 @@ const isFinish = (command: Command): boolean => isStep(command, StepKind.Finish)
 
 /** What was decided elsewhere is done at once, though the shard is held, and what has gathered with it. */
 function finishDuringHold(): void {
-  const { propose } = Writes.prototype;
-  Writes.prototype.propose = function (this: Writes, group: Group) {
+  const { propose } = ShardWrites.prototype;
+  ShardWrites.prototype.propose = function (this: ShardWrites, group: Group) {
     type Gathered = readonly { readonly batch: { readonly commands: readonly Command[] } }[];
     const gathered = Reflect.get(group.builder, 'building') as Gathered;
     const { hold } = group;

@@ -1,7 +1,7 @@
 /** The object that every room of the host is given, over groups that a test made up. */
 import type { Clock } from '../../src/base/index.js';
 import type { Group } from '../../src/node/multiraft/groups/group.js';
-import { Groups } from '../../src/node/multiraft/groups/groups.js';
+import { RaftGroups } from '../../src/node/multiraft/groups/groups.js';
 import { VirtualClock } from './virtual-clock.js';
 
 export function groupsOf(
@@ -10,8 +10,8 @@ export function groupsOf(
   onFatal: (error: unknown) => void = (error) => {
     throw error;
   },
-): Groups {
-  const groups = new Groups({ clock, onFatal });
+): RaftGroups {
+  const groups = new RaftGroups({ clock, onFatal });
   for (const group of made) groups.add(group as Group);
   return groups;
 }

@@ -45,7 +45,7 @@ test('the table has every folder of src, with what it may import', (t) => {
 });
 
 test('the check finds a file that does not exist, and one that is another', (t) => {
-  t.is(brokenLink({ text: 'turn.ts', target: '../src/node/multiraft/turn/turn.ts' }), undefined);
+  t.is(brokenLink({ text: 'turn.ts', target: '../src/node/multiraft/event-loop/turn.ts' }), undefined);
   t.regex(brokenLink({ text: 'x.ts', target: '../src/x.ts' }) ?? '', /does not exist/);
-  t.regex(brokenLink({ text: 'x.ts', target: '../src/node/multiraft/turn/turn.ts' }) ?? '', /is a link to/);
+  t.regex(brokenLink({ text: 'x.ts', target: '../src/node/multiraft/event-loop/turn.ts' }) ?? '', /is a link to/);
 });

@@ -18,49 +18,49 @@ import { nodeStatus, type Program, thisProgram } from './administration/status.j
 import { SystemShard } from './administration/system-shard.js';
 import { Announcer } from './announcements/announcer.js';
 import { BackupServer } from './backups/backup-server.js';
-import { BucketBounds } from './bounds/bucket-bounds.js';
 import { ChangeServer } from './changes/change-server.js';
 import { ShardHomes } from './changes/shard-homes.js';
 import { Comparisons } from './digests/comparisons.js';
 import type { DiskRoom } from './disks/disk-room.js';
 import { Disks } from './disks/disks.js';
 import type { SlowDiskOf } from './disks/slow-disk.js';
+import { GroupInbox } from './event-loop/group-inbox.js';
+import { RaftPeers } from './event-loop/peers.js';
+import { Ticker } from './event-loop/ticker.js';
+import { TurnLoop } from './event-loop/turn.js';
 import type { Group } from './groups/group.js';
-import { Groups } from './groups/groups.js';
+import { RaftGroups } from './groups/groups.js';
 import type { MemoryRoom } from './groups/memory-room.js';
 import type { HostOptions } from './groups/options.js';
 import { LeaseKeeper } from './leases/lease-keeper.js';
+import { BucketDrops } from './maintenance/bucket-drops.js';
+import { ExpirySweeper } from './maintenance/expiry-sweeper.js';
+import { LogTrimmer } from './maintenance/log-trimmer.js';
+import { LostSplitNews, SplitNews } from './maintenance/split-news.js';
+import { UniqueRules } from './maintenance/unique-rules.js';
 import { foundingView, type LocalMap } from './map/local-map.js';
 import { MapSaver } from './map/map-saver.js';
 import { Answers } from './operations/answers.js';
-import { Judge } from './operations/judging.js';
 import { OperationServer } from './operations/operation-server.js';
 import { ReadIndexes } from './operations/read-indexes.js';
-import { Reads } from './operations/reads.js';
+import { ShardReads } from './operations/reads.js';
 import { ResultOutbox } from './operations/result-outbox.js';
 import { ScanServer } from './operations/scan-server.js';
-import { StepJudge } from './operations/step-judging.js';
+import { StepValidator } from './operations/step-validator.js';
 import { TimedOperations, type TracedOperation } from './operations/timed-operations.js';
+import { Validator } from './operations/validator.js';
 import type { Work } from './operations/work-meter.js';
-import { Writes } from './operations/writes.js';
+import { ShardWrites } from './operations/writes.js';
+import { BucketBounds } from './quotas/bucket-bounds.js';
 import { type DirectoryLevel, fixedDirectoryLevel } from './replicas/directory-level.js';
+import { stopGracefully } from './replicas/graceful-stop.js';
 import type { DamagedReplica } from './replicas/open-groups.js';
-import { partFromGroups } from './replicas/parting.js';
 import { Placement } from './replicas/placement.js';
 import { Replicas } from './replicas/replicas.js';
 import { RollbackWatch } from './replicas/rollback-watch.js';
 import { StateDamage } from './replicas/state-damage.js';
 import { SnapshotMover } from './snapshots/snapshot-mover.js';
-import { Settling, type TransactionDoor } from './transactions/settling.js';
-import { GroupInbox } from './turn/group-inbox.js';
-import { Peers } from './turn/peers.js';
-import { Ticker } from './turn/ticker.js';
-import { TurnLoop } from './turn/turn.js';
-import { BucketDrops } from './upkeep/bucket-drops.js';
-import { ExpirySweeper } from './upkeep/expiry-sweeper.js';
-import { LogTrimmer } from './upkeep/log-trimmer.js';
-import { LostSplitNews, SplitNews } from './upkeep/split-news.js';
-import { UniqueRules } from './upkeep/unique-rules.js';
+import { LockResolver, type TransactionDoor } from './transactions/lock-resolver.js';
 
 export type HostParts = {
   readonly clock: Clock;
@@ -120,8 +120,8 @@ export class Host {
   readonly homes: ShardHomes;
   readonly startedAtMs: number;
   private readonly startedMs: number;
-  private readonly groups: Groups;
-  private readonly peers: Peers;
+  private readonly groups: RaftGroups;
+  private readonly peers: RaftPeers;
   private readonly disks: Disks;
   private readonly answers: Answers;
   private readonly outbox: ResultOutbox;
@@ -156,10 +156,10 @@ export class Host {
     private readonly options: HostOptions,
   ) {
     const { clock, logger, bus, wal, store, maps, directoryLevel = fixedDirectoryLevel } = parts;
-    const groups = new Groups(parts);
+    const groups = new RaftGroups(parts);
     const shared = { ...parts, directoryLevel, options, groups };
 
-    const peers = new Peers(bus, clock, options, logger);
+    const peers = new RaftPeers(bus, clock, options, logger);
     const disks = new Disks({ ...shared, peers });
     const isUnfit = (node: NodeId): boolean => disks.isUnfit(node);
 
@@ -173,13 +173,13 @@ export class Host {
     );
     const times = new TimedOperations(parts);
     const answers = new Answers({ outbox, options, times });
-    const settling = new Settling({ ...shared, door: () => this.transactionDoor });
+    const settling = new LockResolver({ ...shared, door: () => this.transactionDoor });
     const bounds = new BucketBounds(shared);
-    const writes = new Writes({ ...shared, answers, bounds });
+    const writes = new ShardWrites({ ...shared, answers, bounds });
     const leases = new LeaseKeeper({ ...shared, answers });
-    const reads = new Reads({ ...shared, largeAnswers, answers, settling, leases, bounds });
-    const judge = new Judge({ ...shared, answers });
-    const stepJudge = new StepJudge(shared);
+    const reads = new ShardReads({ ...shared, largeAnswers, answers, settling, leases, bounds });
+    const judge = new Validator({ ...shared, answers });
+    const stepJudge = new StepValidator(shared);
     const leaderless = (): Leaderless | undefined => this.leaderless;
     const operations = new OperationServer({ ...shared, judge, stepJudge, answers, writes, reads, leaderless, bounds });
     const readIndexes = new ReadIndexes({ ...shared, reads });
@@ -456,7 +456,7 @@ export class Host {
     const { groups } = this;
     if (groups.isParting) return;
     groups.isParting = true;
-    await partFromGroups({
+    await stopGracefully({
       clock: this.parts.clock,
       groups,
       answers: this.answers,

@@ -1,7 +1,7 @@
 /** Known bugs that show only where features meet, so that only the simulation of the whole store finds them; see `../mutants.ts`. */
 
 import { KeptLease } from '../../../src/client/locks/index.js';
-import { LedBucket } from '../../../src/node/multiraft/bounds/led-bucket.js';
+import { LedBucket } from '../../../src/node/multiraft/quotas/led-bucket.js';
 import { clientMutants } from '../client-mutants.js';
 import { leaseMeetingMutants } from '../lease-mutants.js';
 import { lineageMutants } from '../lineage-mutants.js';

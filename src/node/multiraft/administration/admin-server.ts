@@ -38,7 +38,7 @@ import type { Comparisons } from '../digests/comparisons.js';
 import { digestAnswer } from '../digests/digest-answers.js';
 import type { SlowDiskOf } from '../disks/slow-disk.js';
 import type { Group } from '../groups/group.js';
-import type { Groups } from '../groups/groups.js';
+import type { RaftGroups } from '../groups/groups.js';
 import type { HostOptions } from '../groups/options.js';
 import type { LeaseKeeper } from '../leases/lease-keeper.js';
 import type { LocalMap } from '../map/local-map.js';
@@ -54,7 +54,7 @@ export type AdminServerParts = {
   readonly options: HostOptions;
   readonly maps: LocalMap;
   readonly directoryLevel: DirectoryLevel;
-  readonly groups: Groups;
+  readonly groups: RaftGroups;
   readonly replicas: Replicas;
   readonly system: SystemShard;
   readonly store: Pick<Store, 'digests' | 'damage'>;

@@ -1,7 +1,7 @@
 /** Answers whoever asks any node for the cluster map, with the leaders that this one knows of. */
 import type { Bus, BusSubscription } from '../../../protocol/transport/index.js';
 import { type ClusterMapAnswer, encodeAnswer, mapSubject, queueGroup } from '../../../protocol/wire/index.js';
-import type { Groups } from '../groups/groups.js';
+import type { RaftGroups } from '../groups/groups.js';
 import type { HostOptions } from '../groups/options.js';
 import type { LocalMap } from '../map/local-map.js';
 
@@ -9,7 +9,7 @@ export type MapServerParts = {
   readonly bus: Bus;
   readonly options: Pick<HostOptions, 'cluster'>;
   readonly maps: LocalMap;
-  readonly groups: Groups;
+  readonly groups: RaftGroups;
 };
 
 export class MapServer {

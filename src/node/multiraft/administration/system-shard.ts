@@ -12,10 +12,10 @@ import { CommandKind, encodeCommandBatch, ownCommand, type ScanPair } from '../.
 import { EntryType } from '../../../raft/index.js';
 import { isUnreadable, prepareEntry, type Store } from '../../../storage/state-machine/index.js';
 import type { Group } from '../groups/group.js';
-import type { Groups } from '../groups/groups.js';
+import type { RaftGroups } from '../groups/groups.js';
 import type { ProposalFate } from '../groups/pending.js';
 import type { LocalMap } from '../map/local-map.js';
-import type { Reads } from '../operations/reads.js';
+import type { ShardReads } from '../operations/reads.js';
 
 /** `value` undefined: removes the record. */
 export type SystemRecord = { readonly key: string; readonly value: string | undefined };
@@ -24,8 +24,8 @@ export type SystemShardParts = {
   readonly clock: Clock;
   readonly store: Store;
   readonly maps: LocalMap;
-  readonly groups: Groups;
-  readonly reads: Pick<Reads, 'confirm'>;
+  readonly groups: RaftGroups;
+  readonly reads: Pick<ShardReads, 'confirm'>;
 };
 
 const nothing = Buffer.alloc(0);

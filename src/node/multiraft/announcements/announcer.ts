@@ -16,10 +16,10 @@ import {
   isAnnouncement,
 } from '../../../protocol/wire/index.js';
 import type { AppliedEntry, ChangedKey, Store } from '../../../storage/state-machine/index.js';
+import type { AppliedFollower, RoleFollower } from '../event-loop/subscribers.js';
 import type { Group } from '../groups/group.js';
 import type { HostOptions } from '../groups/options.js';
 import type { LocalMap } from '../map/local-map.js';
-import type { AppliedFollower, RoleFollower } from '../turn/subscribers.js';
 
 /** For so long nothing is announced after NATS refused it: each attempt is a line in its log. */
 const refusedMs = 10_000;

@@ -14,8 +14,8 @@ import {
 } from '../../../protocol/wire/index.js';
 import type { Store } from '../../../storage/state-machine/index.js';
 import type { Leaderless } from '../../leaderless/index.js';
-import { Holds, type HoldsParts } from './holds.js';
 import { mergedLines } from './merged-keys.js';
+import { WriteBarrier, type WriteBarrierParts } from './write-barrier.js';
 
 const pieceBytes = 256 * 1024;
 /** For the head of a piece. */
@@ -23,7 +23,7 @@ const headBytes = 8 * 1024;
 
 type PartQuestion = Extract<BackupRequest, { readonly op: 'copyPart' }>;
 
-export type BackupServerParts = HoldsParts & {
+export type BackupServerParts = WriteBarrierParts & {
   readonly bus: Pick<Bus, 'maxPayloadBytes'>;
   readonly store: Pick<Store, 'copies'>;
   /** Absent: there is none here yet. */
@@ -31,11 +31,11 @@ export type BackupServerParts = HoldsParts & {
 };
 
 export class BackupServer {
-  private readonly holds: Holds;
+  private readonly holds: WriteBarrier;
 
   constructor(private readonly parts: BackupServerParts) {
     const { groups, store, maps } = parts;
-    this.holds = new Holds(parts);
+    this.holds = new WriteBarrier(parts);
     store.copies.replicaHere = (shardId) => groups.get(shardId)?.replicaId;
     this.onMap(maps.current);
   }

@@ -35,10 +35,10 @@ import {
 } from '../../../protocol/wire/index.js';
 import type { Change, Removal, Store } from '../../../storage/state-machine/index.js';
 import type { Group } from '../groups/group.js';
-import type { Groups } from '../groups/groups.js';
+import type { RaftGroups } from '../groups/groups.js';
 import type { HostOptions } from '../groups/options.js';
 import type { LocalMap } from '../map/local-map.js';
-import type { Reads } from '../operations/reads.js';
+import type { ShardReads } from '../operations/reads.js';
 import { QuietShards } from './quiet-shards.js';
 
 /** A follower that went away is not waited with for longer. */
@@ -83,10 +83,10 @@ export type ChangeServerParts = {
   readonly clock: Clock;
   readonly logger: Logger;
   readonly options: Pick<HostOptions, 'cluster' | 'nodeId'>;
-  readonly groups: Groups;
+  readonly groups: RaftGroups;
   readonly store: Store;
   readonly maps: LocalMap;
-  readonly reads: Pick<Reads, 'confirm'>;
+  readonly reads: Pick<ShardReads, 'confirm'>;
   readonly peers: { lastHeardMs(node: NodeId): number };
 };
 

@@ -2,7 +2,7 @@
 import type { NodeId, ShardId } from '../../../base/index.js';
 import { type ClusterMap, levelOf, type MapBucket } from '../../../protocol/wire/index.js';
 import type { Group } from '../groups/group.js';
-import type { Groups } from '../groups/groups.js';
+import type { RaftGroups } from '../groups/groups.js';
 import { LocalMap } from '../map/local-map.js';
 
 type Layout = { readonly shards: readonly ShardId[]; readonly shardAt: (ringPosition: number) => ShardId };
@@ -15,7 +15,7 @@ export class ShardHomes {
 
   constructor(
     private readonly maps: LocalMap,
-    private readonly groups: Groups,
+    private readonly groups: RaftGroups,
   ) {}
 
   /** Tells of every shard with a replica here that another node leads than before. */

@@ -22,7 +22,7 @@ import {
 } from '../../../protocol/wire/index.js';
 import type { Store } from '../../../storage/state-machine/index.js';
 import type { Group } from '../groups/group.js';
-import type { Groups } from '../groups/groups.js';
+import type { RaftGroups } from '../groups/groups.js';
 import type { HostOptions } from '../groups/options.js';
 import type { LocalMap } from '../map/local-map.js';
 import { digestAnswer } from './digest-answers.js';
@@ -40,7 +40,7 @@ export type ComparisonsParts = {
   readonly logger: Logger;
   readonly store: Pick<Store, 'digests' | 'damage'>;
   readonly maps: LocalMap;
-  readonly groups: Groups;
+  readonly groups: RaftGroups;
   readonly options: Pick<HostOptions, 'cluster'>;
   /** The replica here holds something else than a majority of its shard: see `StateDamage`. */
   readonly onOutvoted: (group: Group, index: number, mayGo: boolean) => void;

@@ -18,7 +18,7 @@ import {
 } from '../../../protocol/wire/index.js';
 import type { ShardDigest, Store } from '../../../storage/state-machine/index.js';
 import type { Group } from '../groups/group.js';
-import type { Groups } from '../groups/groups.js';
+import type { RaftGroups } from '../groups/groups.js';
 import { proposeOwn } from '../groups/own-entries.js';
 import type { LocalMap } from '../map/local-map.js';
 import { DigestRound } from './digest-round.js';
@@ -37,7 +37,7 @@ export type LedShardParts = {
   readonly clock: Pick<Clock, 'wallMs'>;
   readonly store: Pick<Store, 'digests'>;
   readonly maps: LocalMap;
-  readonly groups: Groups;
+  readonly groups: RaftGroups;
   /** Asks a replica, which may be the one here, for its digest. The answer comes to `hear`. */
   readonly ask: (replicaId: ReplicaId, index: number, isWhole: boolean) => void;
   /** The replica, which may be the one here, holds something else than a majority. See `AdminRequest`. */

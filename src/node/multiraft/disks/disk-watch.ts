@@ -4,13 +4,13 @@
 import type { Logger } from '../../../base/index.js';
 import type { Wal } from '../../../storage/wal/index.js';
 import type { Group } from '../groups/group.js';
-import type { Groups } from '../groups/groups.js';
+import type { RaftGroups } from '../groups/groups.js';
 import { handOverAll } from '../replicas/balance.js';
 
 export type DiskWatchParts = {
   readonly logger: Logger;
   readonly wal: Wal;
-  readonly groups: Groups;
+  readonly groups: RaftGroups;
   /** A write of the log that takes longer means that the disk hangs. */
   readonly stallMs: number;
 };

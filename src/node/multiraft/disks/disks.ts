@@ -2,11 +2,11 @@
 import type { Logger, NodeId } from '../../../base/index.js';
 import type { ComparedDiskSpeed } from '../../../protocol/wire/index.js';
 import type { Wal } from '../../../storage/wal/index.js';
-import type { Groups } from '../groups/groups.js';
+import type { Fitness } from '../event-loop/group-inbox.js';
+import type { RaftPeers } from '../event-loop/peers.js';
+import type { Duty } from '../event-loop/ticker.js';
+import type { RaftGroups } from '../groups/groups.js';
 import type { HostOptions } from '../groups/options.js';
-import type { Fitness } from '../turn/group-inbox.js';
-import type { Peers } from '../turn/peers.js';
-import type { Duty } from '../turn/ticker.js';
 import type { DiskRoom } from './disk-room.js';
 import { DiskWatch } from './disk-watch.js';
 import { FullDisk } from './full-disk.js';
@@ -17,8 +17,8 @@ export type DisksParts = {
   readonly wal: Wal;
   /** Absent: there is always room. */
   readonly room?: DiskRoom;
-  readonly groups: Groups;
-  readonly peers: Peers;
+  readonly groups: RaftGroups;
+  readonly peers: RaftPeers;
   readonly options: HostOptions;
 };
 

@@ -4,7 +4,7 @@
  */
 import type { NodeId, ReplicaId } from '../../../base/index.js';
 import type { Group } from '../groups/group.js';
-import type { Groups } from '../groups/groups.js';
+import type { RaftGroups } from '../groups/groups.js';
 import type { HostOptions } from '../groups/options.js';
 import { StandIns } from '../groups/stand-ins.js';
 import type { DiskRoom } from './disk-room.js';
@@ -12,7 +12,7 @@ import type { DiskRoom } from './disk-room.js';
 export type FullDiskParts = {
   /** Absent: there is always room. */
   readonly room?: Pick<DiskRoom, 'isFull'>;
-  readonly groups: Groups;
+  readonly groups: RaftGroups;
   readonly options: Pick<HostOptions, 'raft'>;
 };
 

@@ -11,9 +11,9 @@
 import type { Logger, NodeId } from '../../../base/index.js';
 import type { ComparedDiskSpeed } from '../../../protocol/wire/index.js';
 import type { Wal } from '../../../storage/wal/index.js';
-import type { Groups } from '../groups/groups.js';
+import type { RaftPeers } from '../event-loop/peers.js';
+import type { RaftGroups } from '../groups/groups.js';
 import { giveUpLeading } from '../replicas/balance.js';
-import type { Peers } from '../turn/peers.js';
 import { WriteTimes } from './write-times.js';
 
 const lookEveryMs = 1000;
@@ -31,8 +31,8 @@ const longestTrialSeconds = 300;
 export type SlowDiskParts = {
   readonly logger: Logger;
   readonly wal: Wal;
-  readonly peers: Peers;
-  readonly groups: Groups;
+  readonly peers: RaftPeers;
+  readonly groups: RaftGroups;
 };
 
 export type SlowDiskOf = ComparedDiskSpeed & { readonly nodeId: NodeId };

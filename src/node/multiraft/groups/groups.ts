@@ -9,13 +9,13 @@
 import type { Clock, ShardId } from '../../../base/index.js';
 import type { Group } from './group.js';
 
-export type GroupsParts = {
+export type RaftGroupsParts = {
   readonly clock: Pick<Clock, 'defer'>;
   /** Called once; the node must stop at once, without answering anything more. */
   readonly onFatal: (error: unknown) => void;
 };
 
-export class Groups implements Iterable<Group> {
+export class RaftGroups implements Iterable<Group> {
   private readonly byShard = new Map<ShardId, Group>();
   private marked: Group[] = [];
   private isTurnDue = false;
@@ -25,7 +25,7 @@ export class Groups implements Iterable<Group> {
   /** One turn; of the turn loop. */
   onTurn: () => void = () => {};
 
-  constructor(private readonly parts: GroupsParts) {}
+  constructor(private readonly parts: RaftGroupsParts) {}
 
   [Symbol.iterator](): Iterator<Group> {
     return this.byShard.values();

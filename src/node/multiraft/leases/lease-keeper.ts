@@ -23,8 +23,9 @@ import {
   ownCommand,
 } from '../../../protocol/wire/index.js';
 import type { AppliedEntry, Lease, LeaseTable, Store } from '../../../storage/state-machine/index.js';
+import type { AppliedFollower, RoleFollower } from '../event-loop/subscribers.js';
 import type { Group } from '../groups/group.js';
-import type { Groups } from '../groups/groups.js';
+import type { RaftGroups } from '../groups/groups.js';
 import { proposeOwn } from '../groups/own-entries.js';
 import type { PendingOperation } from '../groups/pending.js';
 import { keptVersions } from '../map/kept-versions.js';
@@ -32,7 +33,6 @@ import type { LocalMap } from '../map/local-map.js';
 import type { Answers } from '../operations/answers.js';
 import { isSingleUse, lineOf } from '../operations/lock-keys.js';
 import { elsewhereResult, errorResult, okResult } from '../operations/results.js';
-import type { AppliedFollower, RoleFollower } from '../turn/subscribers.js';
 import { leasePage } from './lease-list.js';
 import { migrationOf } from './lease-migration.js';
 import { LedLeases } from './led-leases.js';
@@ -49,7 +49,7 @@ export type LeaseKeeperParts = {
   readonly clock: Clock;
   readonly store: Pick<Store, 'oldValues' | 'leasesOf' | 'places'>;
   readonly maps: LocalMap;
-  readonly groups: Groups;
+  readonly groups: RaftGroups;
   readonly answers: Answers;
 };
 

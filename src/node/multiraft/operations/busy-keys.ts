@@ -9,7 +9,7 @@ import type { Clock, ShardId } from '../../../base/index.js';
 import { placementBytes, ringHash } from '../../../protocol/ring/index.js';
 import type { KeyTraffic, NodeTraffic, Operation, ShardTraffic } from '../../../protocol/wire/index.js';
 import type { LocalMap } from '../map/local-map.js';
-import { isRead } from './judging.js';
+import { isRead } from './validator.js';
 
 const maxSkipped = 32;
 /** Each that is counted stands for so many. */

@@ -9,10 +9,10 @@ import { type Clock, emptyBytes, momentOf } from '../../../base/index.js';
 import type { AnswerTurn, Bus, LargeAnswers } from '../../../protocol/transport/index.js';
 import { type ConsistencyLevel, OperationKind } from '../../../protocol/wire/index.js';
 import type { ReadKey, ReadValue, Store } from '../../../storage/state-machine/index.js';
-import type { BucketBounds } from '../bounds/bucket-bounds.js';
 import type { Group } from '../groups/group.js';
-import type { Groups } from '../groups/groups.js';
+import type { RaftGroups } from '../groups/groups.js';
 import type { PendingOperation, ReadSteps } from '../groups/pending.js';
+import type { BucketBounds } from '../quotas/bucket-bounds.js';
 import type { Answers } from './answers.js';
 import { largeValueBytes } from './result-outbox.js';
 import { busyResult, elsewhereResult, okResult, readKeyOf, readNow, readResult, replacedResult } from './results.js';
@@ -29,7 +29,7 @@ export type LeaderReadsParts = {
   readonly store: Store;
   readonly largeAnswers: LargeAnswers;
   readonly answers: Pick<Answers, 'answer' | 'unreadable'>;
-  readonly groups: Groups;
+  readonly groups: RaftGroups;
   readonly bounds?: Pick<BucketBounds, 'noteRead'>;
   /** Whether something may have been decided for its key that does not show here. If so, the read comes again, or is answered. */
   readonly waitsForTransaction: (read: ServableRead) => boolean;

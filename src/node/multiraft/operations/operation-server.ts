@@ -14,18 +14,18 @@ import {
   type OperationResult,
 } from '../../../protocol/wire/index.js';
 import { type Leaderless, type LeaderlessBucket, tooLate } from '../../leaderless/index.js';
-import type { BucketBounds } from '../bounds/bucket-bounds.js';
-import type { Groups } from '../groups/groups.js';
+import type { RaftGroups } from '../groups/groups.js';
 import type { HostOptions } from '../groups/options.js';
 import type { PendingOperation } from '../groups/pending.js';
 import { HistoryCheck, otherHistoryWords } from '../map/history-check.js';
 import type { LocalMap } from '../map/local-map.js';
+import type { BucketBounds } from '../quotas/bucket-bounds.js';
 import type { Answers } from './answers.js';
-import { faultOfBatch, isOfTransaction, isRead, isWrite, type Judge } from './judging.js';
-import type { Reads } from './reads.js';
+import type { ShardReads } from './reads.js';
 import { errorResult } from './results.js';
-import type { StepJudge } from './step-judging.js';
-import type { Writes } from './writes.js';
+import type { StepValidator } from './step-validator.js';
+import { faultOfBatch, isOfTransaction, isRead, isWrite, type Validator } from './validator.js';
+import type { ShardWrites } from './writes.js';
 
 export type OperationServerParts = {
   readonly bus: Bus;
@@ -33,12 +33,12 @@ export type OperationServerParts = {
   readonly logger: Logger;
   readonly options: Pick<HostOptions, 'cluster' | 'nodeId'>;
   readonly maps: LocalMap;
-  readonly groups: Groups;
-  readonly judge: Judge;
-  readonly stepJudge: StepJudge;
+  readonly groups: RaftGroups;
+  readonly judge: Validator;
+  readonly stepJudge: StepValidator;
   readonly answers: Answers;
-  readonly writes: Writes;
-  readonly reads: Reads;
+  readonly writes: ShardWrites;
+  readonly reads: ShardReads;
   readonly bounds?: Pick<BucketBounds, 'delayOf'>;
   /** Absent: there is none here yet. */
   readonly leaderless: () => Leaderless | undefined;

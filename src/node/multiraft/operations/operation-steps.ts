@@ -2,7 +2,7 @@
 import { type Moment, msBetween } from '../../../base/index.js';
 import { ConsistencyLevel, type OperationStep } from '../../../protocol/wire/index.js';
 import type { PendingOperation, ReadSteps, WriteSteps } from '../groups/pending.js';
-import { isRead } from './judging.js';
+import { isRead } from './validator.js';
 
 export type StepTimes = Partial<Record<OperationStep, number>>;
 

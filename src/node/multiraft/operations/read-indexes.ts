@@ -18,10 +18,10 @@ import {
   readIndexSubject,
 } from '../../../protocol/wire/index.js';
 import type { Group } from '../groups/group.js';
-import type { Groups } from '../groups/groups.js';
+import type { RaftGroups } from '../groups/groups.js';
 import type { HostOptions } from '../groups/options.js';
 import type { Confirmation } from '../groups/pending.js';
-import type { Reads } from './reads.js';
+import type { ShardReads } from './reads.js';
 
 /** From the question until the index is applied here. A round takes about a millisecond. */
 const timeoutMs = 500;
@@ -31,8 +31,8 @@ export type ReadIndexesParts = {
   readonly clock: Clock;
   readonly logger: Logger;
   readonly options: HostOptions;
-  readonly groups: Groups;
-  readonly reads: Pick<Reads, 'confirm' | 'serveWaiting'>;
+  readonly groups: RaftGroups;
+  readonly reads: Pick<ShardReads, 'confirm' | 'serveWaiting'>;
 };
 
 class Question {

@@ -11,16 +11,16 @@ import type { Bus, LargeAnswers } from '../../../protocol/transport/index.js';
 import { ConsistencyLevel, gatesBucket, isLeaseKind, type KeyLock } from '../../../protocol/wire/index.js';
 import type { ReadState } from '../../../raft/index.js';
 import type { Store } from '../../../storage/state-machine/index.js';
-import type { BucketBounds } from '../bounds/bucket-bounds.js';
+import type { AppliedFollower, ReadAsker, TurnEnder } from '../event-loop/subscribers.js';
 import type { Group } from '../groups/group.js';
-import type { Groups } from '../groups/groups.js';
+import type { RaftGroups } from '../groups/groups.js';
 import type { Confirmation, PendingOperation, ReadRound, ReadSteps } from '../groups/pending.js';
 import type { LocalMap } from '../map/local-map.js';
-import { mayHide, type Settling } from '../transactions/settling.js';
-import type { AppliedFollower, ReadAsker, TurnEnder } from '../turn/subscribers.js';
+import type { BucketBounds } from '../quotas/bucket-bounds.js';
+import { type LockResolver, mayHide } from '../transactions/lock-resolver.js';
 import type { Answers } from './answers.js';
 import { LeaderReads, type ServableRead } from './leader-reads.js';
-import { ReplicaReads } from './replica-reads.js';
+import { LocalReplicaReads } from './replica-reads.js';
 import { errorResult } from './results.js';
 
 const unsettled = 'a transaction has the key, and the shard where it is decided does not answer';
@@ -28,17 +28,17 @@ const unsettled = 'a transaction has the key, and the shard where it is decided 
 /** Whoever keeps the leases of the shards that are led here. */
 export type LeaseServer = { serve(group: Group, pending: PendingOperation): void };
 
-export type ReadsParts = {
+export type ShardReadsParts = {
   readonly leases: LeaseServer;
   readonly bus: Pick<Bus, 'maxPayloadBytes'>;
   readonly clock: Clock;
   readonly store: Store;
   readonly largeAnswers: LargeAnswers;
-  readonly groups: Groups;
+  readonly groups: RaftGroups;
   readonly maps: Pick<LocalMap, 'bucket'>;
   readonly bounds?: Pick<BucketBounds, 'noteRead'>;
   readonly answers: Answers;
-  readonly settling: Pick<Settling, 'reveal'>;
+  readonly settling: Pick<LockResolver, 'reveal'>;
 };
 
 /** Of reads that are known to have come while this replica led. */
@@ -48,15 +48,15 @@ function confirmedSteps(reads: readonly PendingOperation[], confirmedAt: Moment)
   return steps;
 }
 
-export class Reads implements ReadAsker, AppliedFollower, TurnEnder {
+export class ShardReads implements ReadAsker, AppliedFollower, TurnEnder {
   readonly counters = { gets: 0 };
-  private readonly replicaReads: ReplicaReads;
+  private readonly replicaReads: LocalReplicaReads;
   private readonly leaderReads: LeaderReads;
   /** How often home was asked for a read: what was decided before it came shows after that. */
   private readonly informed = new WeakMap<PendingOperation, number>();
 
-  constructor(private readonly parts: ReadsParts) {
-    this.replicaReads = new ReplicaReads(parts);
+  constructor(private readonly parts: ShardReadsParts) {
+    this.replicaReads = new LocalReplicaReads(parts);
     this.leaderReads = new LeaderReads({ ...parts, waitsForTransaction: (read) => this.waitsForTransaction(read) });
   }
 

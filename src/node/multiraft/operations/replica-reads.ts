@@ -26,22 +26,22 @@ import {
 } from '../../../protocol/wire/index.js';
 import { type Entry, EntryType } from '../../../raft/index.js';
 import type { ReadValue, Store } from '../../../storage/state-machine/index.js';
-import type { BucketBounds } from '../bounds/bucket-bounds.js';
 import type { Group } from '../groups/group.js';
-import type { Groups } from '../groups/groups.js';
+import type { RaftGroups } from '../groups/groups.js';
 import type { PendingOperation } from '../groups/pending.js';
-import { mayHide } from '../transactions/settling.js';
+import type { BucketBounds } from '../quotas/bucket-bounds.js';
+import { mayHide } from '../transactions/lock-resolver.js';
 import type { Answers } from './answers.js';
 import { largeValueBytes } from './result-outbox.js';
 import { busyResult, elsewhereResult, errorResult, readKeyOf, readNow, readResult, replacedResult } from './results.js';
 
-export type ReplicaReadsParts = {
+export type LocalReplicaReadsParts = {
   readonly bus: Pick<Bus, 'maxPayloadBytes'>;
   readonly clock: Clock;
   readonly store: Store;
   readonly largeAnswers: LargeAnswers;
   readonly answers: Pick<Answers, 'answer'>;
-  readonly groups: Groups;
+  readonly groups: RaftGroups;
   readonly bounds?: Pick<BucketBounds, 'noteRead'>;
 };
 
@@ -51,11 +51,11 @@ const undecidedIndex = 2 ** 48 - 1;
 /** A key with its bucket, as one string. */
 const nameOf = (bucketId: number, key: Buffer): string => `${bucketId} ${mapKey(key)}`;
 
-export class ReplicaReads {
+export class LocalReplicaReads {
   /** Which keys an entry touches. */
   private readonly touched = new WeakMap<Entry, ReadonlySet<string>>();
 
-  constructor(private readonly parts: ReplicaReadsParts) {}
+  constructor(private readonly parts: LocalReplicaReadsParts) {}
 
   /** Whether the operation was answered, or will be; false: its leader has to vouch for it. */
   serve(group: Group, pending: PendingOperation, turn?: AnswerTurn): boolean {

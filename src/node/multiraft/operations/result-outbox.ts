@@ -16,7 +16,7 @@ import {
   type OperationResult,
   type ResultBatch,
 } from '../../../protocol/wire/index.js';
-import type { Groups } from '../groups/groups.js';
+import type { RaftGroups } from '../groups/groups.js';
 import { busyResult, errorResult } from './results.js';
 
 /** Bytes of one result on the wire beside its value and message; generous. */
@@ -50,7 +50,7 @@ export class ResultOutbox {
     private readonly bus: Bus,
     private readonly mapEpoch: () => number,
     private readonly largeAnswers: LargeAnswers,
-    private readonly groups: Pick<Groups, 'schedule'>,
+    private readonly groups: Pick<RaftGroups, 'schedule'>,
     private readonly wallMs: () => number,
   ) {}
 

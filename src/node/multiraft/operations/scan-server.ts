@@ -29,7 +29,7 @@ import {
 import type { PageBudget, ScanPageResult, ScanQuery, Store } from '../../../storage/state-machine/index.js';
 import type { Leaderless, LeaderlessBucket } from '../../leaderless/index.js';
 import type { Group } from '../groups/group.js';
-import type { Groups } from '../groups/groups.js';
+import type { RaftGroups } from '../groups/groups.js';
 import type { HostOptions } from '../groups/options.js';
 import { HistoryCheck, otherHistoryWords } from '../map/history-check.js';
 import type { LocalMap } from '../map/local-map.js';
@@ -55,7 +55,7 @@ export type ScanServerParts = {
   readonly largeAnswers: LargeAnswers;
   readonly options: HostOptions;
   readonly maps: LocalMap;
-  readonly groups: Groups;
+  readonly groups: RaftGroups;
   readonly readIndexes: Pick<ReadIndexes, 'confirm'>;
   readonly leaderless: () => Leaderless | undefined;
   /** A count that rises with every point operation. */

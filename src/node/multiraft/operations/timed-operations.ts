@@ -12,12 +12,12 @@ import {
   okCode,
   type TraceParent,
 } from '../../../protocol/wire/index.js';
+import type { TurnEnder } from '../event-loop/subscribers.js';
 import type { PendingOperation } from '../groups/pending.js';
 import type { LocalMap } from '../map/local-map.js';
-import type { TurnEnder } from '../turn/subscribers.js';
 import { BusyKeys, countedPart } from './busy-keys.js';
-import { isRead } from './judging.js';
 import { SlowOperations } from './slow-operations.js';
+import { isRead } from './validator.js';
 import { WorkMeter } from './work-meter.js';
 
 const levels = bucketLevels.length + 1;

@@ -31,40 +31,40 @@ import {
   reusedIdOutcome,
   type Store,
 } from '../../../storage/state-machine/index.js';
-import type { BucketBounds } from '../bounds/bucket-bounds.js';
+import type { AppliedFollower, Proposer, RoleFollower } from '../event-loop/subscribers.js';
 import type { Group } from '../groups/group.js';
-import type { Groups } from '../groups/groups.js';
+import type { RaftGroups } from '../groups/groups.js';
 import type { HostOptions } from '../groups/options.js';
 import type { PendingOperation, PendingProposal, WriteSteps } from '../groups/pending.js';
 import type { LocalMap } from '../map/local-map.js';
-import type { AppliedFollower, Proposer, RoleFollower } from '../turn/subscribers.js';
+import type { BucketBounds } from '../quotas/bucket-bounds.js';
 import type { Answers } from './answers.js';
-import { givesTime } from './judging.js';
+import { proposedAsWell } from './duplicate-writes.js';
 import { LeaseMemory } from './lease-memory.js';
 import { LeaseRules } from './lease-rules.js';
 import { lockedWrite, takeFree, takeGivenUp } from './locked-writes.js';
 import { isRefusedByShard, turnIntoRefusal } from './oversized-writes.js';
 import { errorResult, messageOfOutcome, okResult, reusedIdWords } from './results.js';
-import { proposedAsWell } from './twin-writes.js';
+import { givesTime } from './validator.js';
 
-export type WritesParts = {
+export type ShardWritesParts = {
   /** For `disputedMs` see `ClusterTime`. */
   readonly clock: Clock & { readonly disputedMs?: number };
   readonly options: Pick<HostOptions, 'limits'>;
   readonly store: Pick<Store, 'foresee' | 'oldValues' | 'transactionsIn' | 'leasesOf' | 'droppedBuckets'>;
-  readonly groups: Groups;
+  readonly groups: RaftGroups;
   readonly maps: LocalMap;
   readonly answers: Answers;
   readonly bounds?: Pick<BucketBounds, 'delayOf' | 'admit' | 'makeRoom' | 'onProposed'>;
 };
 
-export class Writes implements Proposer, AppliedFollower, RoleFollower {
+export class ShardWrites implements Proposer, AppliedFollower, RoleFollower {
   readonly counters = { puts: 0, deletes: 0, leasesRefused: 0 };
   private mayHaveLockedWrites = false;
   private readonly leaseRules: LeaseRules;
   private readonly leaseMemory: LeaseMemory;
 
-  constructor(private readonly parts: WritesParts) {
+  constructor(private readonly parts: ShardWritesParts) {
     this.leaseRules = new LeaseRules(parts.store);
     this.leaseMemory = new LeaseMemory(parts, this.counters);
   }

@@ -1,7 +1,7 @@
 /** Replicas and leaders go where the map wants them, step by step; quickly while there are steps to take. */
 import type { Clock, Logger, NodeId } from '../../../base/index.js';
 import type { ShardReport } from '../../../protocol/wire/index.js';
-import type { Groups } from '../groups/groups.js';
+import type { RaftGroups } from '../groups/groups.js';
 import { balanceLeaders } from './balance.js';
 import type { Replicas } from './replicas.js';
 
@@ -14,7 +14,7 @@ const soonMs = 10;
 export type PlacementParts = {
   readonly clock: Clock;
   readonly logger: Logger;
-  readonly groups: Groups;
+  readonly groups: RaftGroups;
   readonly replicas: Replicas;
   /** Whether a node should not lead. */
   readonly isUnfit: (node: NodeId) => boolean;

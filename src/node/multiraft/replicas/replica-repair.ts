@@ -26,7 +26,7 @@ import {
 import type { Bus, BusSubscription } from '../../../protocol/transport/index.js';
 import { type AdminAnswer, type AdminRequest, adminSubject, type MapShard } from '../../../protocol/wire/index.js';
 import type { Group } from '../groups/group.js';
-import type { Groups } from '../groups/groups.js';
+import type { RaftGroups } from '../groups/groups.js';
 import type { HostOptions } from '../groups/options.js';
 import type { LocalMap } from '../map/local-map.js';
 import type { DamagedReplica } from './open-groups.js';
@@ -51,7 +51,7 @@ export type ReplicaRepairParts = {
   readonly logger: Logger;
   readonly options: HostOptions;
   readonly maps: LocalMap;
-  readonly groups: Groups;
+  readonly groups: RaftGroups;
   /** Begins the empty replica, in a directory that is marked for `level`; see `createReplica`. */
   readonly create: (shard: MapShard, replicaId: ReplicaId, level: number) => Promise<Group>;
   /** The replica is there: from now on it takes part. */

@@ -34,15 +34,15 @@ import {
 import type { NodeNotebook, Store } from '../../../storage/state-machine/index.js';
 import type { Wal } from '../../../storage/wal/index.js';
 import type { Group } from '../groups/group.js';
-import type { Groups } from '../groups/groups.js';
+import type { RaftGroups } from '../groups/groups.js';
 import type { HostOptions } from '../groups/options.js';
 import { allShards, isPlacedOn, type LocalMap } from '../map/local-map.js';
 import { Claims } from './claims.js';
 import type { DirectoryLevel } from './directory-level.js';
-import { Halves } from './halves.js';
 import { checkDispensable, reportOf, stepTowards } from './membership.js';
 import { commit, createReplica, type DamagedReplica, openGroups } from './open-groups.js';
 import { ReplicaRepair } from './replica-repair.js';
+import { SplitReplicas } from './split-replicas.js';
 
 export type RemovalFollower = {
   /** The replica takes part no more: what waits for it must be answered. */
@@ -64,7 +64,7 @@ export type ReplicasParts = {
   readonly notebook: Pick<NodeNotebook, 'firstStart' | 'noteFirstStart'>;
   readonly maps: LocalMap;
   readonly directoryLevel: DirectoryLevel;
-  readonly groups: Groups;
+  readonly groups: RaftGroups;
   readonly removalFollowers: readonly RemovalFollower[];
   readonly cutFollowers?: readonly CutFollower[];
   /** Resolves once the map, or a newer one, is durable. */
@@ -83,7 +83,7 @@ export class Replicas {
   private readonly removing = new Set<ShardId>();
   private readonly repair: ReplicaRepair;
   readonly claims: Claims;
-  readonly halves: Halves;
+  readonly halves: SplitReplicas;
   /** Placed here and not there, at the last look. */
   private missing: ReadonlySet<ShardId> = new Set();
   private isConfirmed = false;
@@ -106,7 +106,7 @@ export class Replicas {
     const isChanging = (id: ShardId): boolean =>
       this.removing.has(id) || this.repair.isWaiting(id) || this.halves.isChanging(id);
     this.claims = new Claims({ ...parts, isChanging });
-    this.halves = new Halves({
+    this.halves = new SplitReplicas({
       ...{ ...parts, options, claims: this.claims },
       onCut: (group) => {
         for (const follower of parts.cutFollowers ?? []) follower.onCut(group);

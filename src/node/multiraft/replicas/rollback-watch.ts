@@ -16,11 +16,11 @@ import type { LogMarks } from '../../../protocol/wire/index.js';
 import { type Configuration, type Contradiction, type Message, members } from '../../../raft/index.js';
 import { firstLogMarkOf, logMarksPerLife, type NodeNotebook } from '../../../storage/state-machine/index.js';
 import type { Wal } from '../../../storage/wal/index.js';
+import type { RollbackPort } from '../event-loop/group-inbox.js';
+import type { RaftPeers } from '../event-loop/peers.js';
 import type { Group } from '../groups/group.js';
-import type { Groups } from '../groups/groups.js';
+import type { RaftGroups } from '../groups/groups.js';
 import type { HostOptions } from '../groups/options.js';
-import type { RollbackPort } from '../turn/group-inbox.js';
-import type { Peers } from '../turn/peers.js';
 import type { Replicas } from './replicas.js';
 
 export type RollbackWatchParts = {
@@ -29,8 +29,8 @@ export type RollbackWatchParts = {
   readonly options: HostOptions;
   readonly wal: Pick<Wal, 'durableBatch'>;
   readonly notebook: Pick<NodeNotebook, 'logMarkBase' | 'noteLogMarkBase' | 'noteIncarnation'>;
-  readonly groups: Groups;
-  readonly peers: Pick<Peers, 'haveAllTestified'>;
+  readonly groups: RaftGroups;
+  readonly peers: Pick<RaftPeers, 'haveAllTestified'>;
   readonly replicas: Pick<Replicas, 'ids' | 'condemn'>;
   /** The leaderless copies here may lack writes that they acknowledged. */
   readonly onRollback: () => void;

@@ -9,12 +9,12 @@
  */
 import type { Logger, ReplicaId, ShardId } from '../../../base/index.js';
 import type { Store } from '../../../storage/state-machine/index.js';
+import type { RaftPeers } from '../event-loop/peers.js';
 import type { Group } from '../groups/group.js';
-import type { Groups } from '../groups/groups.js';
+import type { RaftGroups } from '../groups/groups.js';
 import { StandIns } from '../groups/stand-ins.js';
 import type { LocalMap } from '../map/local-map.js';
-import type { Reads } from '../operations/reads.js';
-import type { Peers } from '../turn/peers.js';
+import type { ShardReads } from '../operations/reads.js';
 import type { Replicas } from './replicas.js';
 import { Successors, type SuccessorsParts } from './successors.js';
 
@@ -22,10 +22,10 @@ export type StateDamageParts = SuccessorsParts & {
   readonly logger: Logger;
   readonly maps: LocalMap;
   readonly store: Pick<Store, 'damage' | 'isStuck' | 'digests'>;
-  readonly groups: Groups;
+  readonly groups: RaftGroups;
   readonly replicas: Pick<Replicas, 'isReplacing' | 'giveWay'>;
-  readonly reads: Pick<Reads, 'giveUp'>;
-  readonly peers: Peers;
+  readonly reads: Pick<ShardReads, 'giveUp'>;
+  readonly peers: RaftPeers;
   /**
    * The engine's files are damaged, and a compaction will fail on them for ever. Called once, when every shard here that has other
    * replicas can do without this node for a while: it is to stop in good order, and to start over a new engine with a copy of all that

@@ -27,7 +27,7 @@ import type { Ready, SnapshotMetadata, SnapshotRequest } from '../../../raft/ind
 import type { SnapshotFiles, Store } from '../../../storage/state-machine/index.js';
 import type { DiskRoom } from '../disks/disk-room.js';
 import type { Group } from '../groups/group.js';
-import type { Groups } from '../groups/groups.js';
+import type { RaftGroups } from '../groups/groups.js';
 import type { HostOptions } from '../groups/options.js';
 import type { LocalMap } from '../map/local-map.js';
 import { SnapshotReceiver } from './snapshot-receiver.js';
@@ -45,7 +45,7 @@ export type SnapshotMoverParts = {
   readonly room?: DiskRoom;
   readonly options: HostOptions;
   readonly maps: LocalMap;
-  readonly groups: Groups;
+  readonly groups: RaftGroups;
   readonly halves: { prepareSnapshot(group: Group, arcEnd: number): Promise<void> };
 };
 

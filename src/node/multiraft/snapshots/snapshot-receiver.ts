@@ -16,7 +16,7 @@ import {
 } from '../../../storage/state-machine/index.js';
 import type { DiskRoom } from '../disks/disk-room.js';
 import type { Group } from '../groups/group.js';
-import type { Groups } from '../groups/groups.js';
+import type { RaftGroups } from '../groups/groups.js';
 import { type SnapshotAnswer, type SnapshotBegin, stepOf } from './snapshot-transfer.js';
 
 type Incoming = {
@@ -35,7 +35,7 @@ export type SnapshotReceiverParts = {
   readonly logger: Logger;
   readonly files: SnapshotFiles;
   readonly room?: Pick<DiskRoom, 'isFull'>;
-  readonly groups: Groups;
+  readonly groups: RaftGroups;
   /** Resolves once a snapshot that ends there may be installed; rejects where none may. */
   readonly makeRoom: (group: Group, arcEnd: number | undefined) => Promise<void>;
   /** A whole, verified snapshot is staged: the core decides. */

@@ -8,11 +8,11 @@ import {
   type TransactionStep,
 } from '../../../protocol/wire/index.js';
 import type { Group } from '../groups/group.js';
-import type { Groups } from '../groups/groups.js';
+import type { RaftGroups } from '../groups/groups.js';
 import { proposeOwn } from '../groups/own-entries.js';
 import type { LocalMap } from '../map/local-map.js';
 
-export type OwnEntriesParts = { readonly clock: Clock; readonly maps: LocalMap; readonly groups: Groups };
+export type OwnEntriesParts = { readonly clock: Clock; readonly maps: LocalMap; readonly groups: RaftGroups };
 
 /** Resolves with whether it was applied here; false: perhaps, and it may be proposed again. `about`: any key of the shard. */
 export function proposeStep(

@@ -1,6 +1,6 @@
 /** Goal: what is cut into parts comes out whole or not at all. Method: any bytes and sizes; parts lost, twice, or of two wholes. */
 import test from '#ava';
-import { PartCollector, partsOf } from '../../../../src/node/multiraft/turn/envelope-parts.js';
+import { PartCollector, partsOf } from '../../../../src/node/multiraft/event-loop/envelope-parts.js';
 
 const whole = Buffer.from(Array.from({ length: 1000 }, (_, at) => at % 251));
 const collected = (parts: readonly Buffer[]): Buffer[] => {

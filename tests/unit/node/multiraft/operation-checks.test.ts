@@ -6,14 +6,14 @@ import test from '#ava';
 import { levelFor, nodeId } from '../../../../src/base/index.js';
 import type { Group } from '../../../../src/node/multiraft/groups/group.js';
 import { Answers } from '../../../../src/node/multiraft/operations/answers.js';
-import { Judge } from '../../../../src/node/multiraft/operations/judging.js';
 import {
   OperationServer,
   type OperationServerParts,
 } from '../../../../src/node/multiraft/operations/operation-server.js';
-import { Reads } from '../../../../src/node/multiraft/operations/reads.js';
+import { ShardReads } from '../../../../src/node/multiraft/operations/reads.js';
 import { ResultOutbox } from '../../../../src/node/multiraft/operations/result-outbox.js';
-import { Writes } from '../../../../src/node/multiraft/operations/writes.js';
+import { Validator } from '../../../../src/node/multiraft/operations/validator.js';
+import { ShardWrites } from '../../../../src/node/multiraft/operations/writes.js';
 import { initHash } from '../../../../src/protocol/ring/index.js';
 import { LargeAnswers } from '../../../../src/protocol/transport/index.js';
 import {
@@ -88,7 +88,7 @@ async function outcomeOf(
   };
   const answers = new Answers({ outbox, options: parts.options, times: { note: () => {}, flush: () => {} } });
   const rest = { ...parts, answers } as never;
-  const rooms = { answers, judge: new Judge(rest), writes: new Writes(rest), reads: new Reads(rest) };
+  const rooms = { answers, judge: new Validator(rest), writes: new ShardWrites(rest), reads: new ShardReads(rest) };
   new OperationServer({ ...parts, ...rooms } as unknown as OperationServerParts).start();
   const batch = {
     clientId: '12345678',

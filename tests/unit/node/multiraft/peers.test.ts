@@ -1,7 +1,7 @@
 /** Goal: the links between nodes carry what belongs to both of their lives, and nothing else. Method: two links, one bus. */
 import test from '#ava';
 import { type Clock, type NodeId, replicaId, type ShardId, silentLogger } from '../../../../src/base/index.js';
-import { Peers } from '../../../../src/node/multiraft/turn/peers.js';
+import { RaftPeers } from '../../../../src/node/multiraft/event-loop/peers.js';
 import type { Message } from '../../../../src/raft/index.js';
 import { LocalBus } from '../../../support/local-bus.js';
 import { VirtualClock } from '../../../support/virtual-clock.js';
@@ -24,7 +24,12 @@ function setUp() {
   const start = (nodeId: string, incarnation: number, peer: string) => {
     const heard: number[] = [];
     const lost: NodeId[] = [];
-    const peers = new Peers(bus, clock, { cluster: 'test', nodeId: nodeId as NodeId, incarnation, raft }, silentLogger);
+    const peers = new RaftPeers(
+      bus,
+      clock,
+      { cluster: 'test', nodeId: nodeId as NodeId, incarnation, raft },
+      silentLogger,
+    );
     peers.add(peer as NodeId);
     peers.start({
       onMessage: (_from, _shard, message) => {
@@ -134,7 +139,7 @@ test('no group is told a time that lies before one it was told already, when a s
   const moving: Clock = Object.assign(Object.create(clock) as Clock, { nowMs: () => clock.nowMs() + ++looks / 1000 });
   const times: number[] = [];
   const first = start('n1', 11, 'n2');
-  const peers = new Peers(
+  const peers = new RaftPeers(
     bus,
     moving,
     { cluster: 'test', nodeId: 'n2' as NodeId, incarnation: 21, raft },

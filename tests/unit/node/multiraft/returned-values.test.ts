@@ -6,9 +6,9 @@ import test from '#ava';
 import { emptyBytes, newestFeatureLevel } from '../../../../src/base/index.js';
 import type { PendingOperation } from '../../../../src/node/multiraft/groups/pending.js';
 import { Answers } from '../../../../src/node/multiraft/operations/answers.js';
-import { Judge } from '../../../../src/node/multiraft/operations/judging.js';
 import { ResultOutbox } from '../../../../src/node/multiraft/operations/result-outbox.js';
 import { okResult } from '../../../../src/node/multiraft/operations/results.js';
+import { Validator } from '../../../../src/node/multiraft/operations/validator.js';
 import { LargeAnswers } from '../../../../src/protocol/transport/index.js';
 import { type Operation, OperationKind } from '../../../../src/protocol/wire/index.js';
 import { LocalBus } from '../../../support/local-bus.js';
@@ -23,7 +23,7 @@ function node() {
     refusalOf: (bytes: number, inflightBytes: number) =>
       memory.isFull || inflightBytes + bytes > 2_000_000 ? 'no memory' : undefined,
   };
-  const judge = new Judge({
+  const judge = new Validator({
     options: { limits: { maxKeyBytes: 100, maxValueBytes: 100, maxInflightOperations: 1000 } },
     maps: { featureLevel: newestFeatureLevel },
     store: { isDropped: () => false },

@@ -8,8 +8,8 @@ import { emptyBytes, replicaId, shardId } from '../../../../src/base/index.js';
 import type { Group } from '../../../../src/node/multiraft/groups/group.js';
 import type { PendingOperation } from '../../../../src/node/multiraft/groups/pending.js';
 import { LeaderReads, type LeaderReadsParts } from '../../../../src/node/multiraft/operations/leader-reads.js';
-import { Reads, type ReadsParts } from '../../../../src/node/multiraft/operations/reads.js';
-import { ReplicaReads } from '../../../../src/node/multiraft/operations/replica-reads.js';
+import { ShardReads, type ShardReadsParts } from '../../../../src/node/multiraft/operations/reads.js';
+import { LocalReplicaReads } from '../../../../src/node/multiraft/operations/replica-reads.js';
 import { LargeAnswers } from '../../../../src/protocol/transport/index.js';
 import {
   ConsistencyLevel,
@@ -67,7 +67,7 @@ function surroundings() {
       done(undefined, [value], new Map());
     },
   };
-  return { clock, raft, group: group as unknown as Group, store: store as unknown as ReadsParts['store'] };
+  return { clock, raft, group: group as unknown as Group, store: store as unknown as ShardReadsParts['store'] };
 }
 
 for (const level of [ConsistencyLevel.One, ConsistencyLevel.Quorum]) {
@@ -75,7 +75,7 @@ for (const level of [ConsistencyLevel.One, ConsistencyLevel.Quorum]) {
     const { clock, group, store } = surroundings();
     const answers: OperationResult[] = [];
     const bus = new LocalBus(clock);
-    const reads = new ReplicaReads({
+    const reads = new LocalReplicaReads({
       ...{ bus, clock, store, groups: groupsOf() },
       largeAnswers: new LargeAnswers(bus, clock),
       answers: { answer: (_, result) => answers.push(result) },
@@ -95,7 +95,7 @@ test('a linearizable read names what was applied when it was served, not when it
     answers: { answer: (_: PendingOperation, result: OperationResult) => answers.push(result) },
     groups: groupsOf(),
   };
-  const served = new Reads(parts as unknown as ReadsParts);
+  const served = new ShardReads(parts as unknown as ShardReadsParts);
   const reads = [aRead(ConsistencyLevel.Linearizable)];
   group.waitingReads.push({ index: 9, level: ConsistencyLevel.Linearizable, reads, confirmations: [] });
   served.serveWaiting(group);
@@ -118,7 +118,7 @@ for (const change of [{ isReadable: false }, { installations: 1 }]) {
     const read = aRead(ConsistencyLevel.One);
     const pending = { ...read, operation: { ...read.operation, kind: OperationKind.Exists } };
     Object.assign(group, { isReadable: true, installations: 0 });
-    new ReplicaReads(parts).serve(group, pending);
+    new LocalReplicaReads(parts).serve(group, pending);
     Object.assign(group, { isReadable: true, installations: 0 });
     const leaderReads = new LeaderReads({ ...parts, waitsForTransaction: () => false } as unknown as LeaderReadsParts);
     leaderReads.add({ pending, level: ConsistencyLevel.Linearizable, group });

@@ -7,7 +7,7 @@ import { nodeId, replicaId, seededRandom, shardId, systemClock } from '../../../
 import { Group } from '../../../../src/node/multiraft/groups/group.js';
 import { SpanOpener } from '../../../../src/node/multiraft/groups/span-opener.js';
 import { Answers } from '../../../../src/node/multiraft/operations/answers.js';
-import { Writes } from '../../../../src/node/multiraft/operations/writes.js';
+import { ShardWrites } from '../../../../src/node/multiraft/operations/writes.js';
 import { codeNumber, type OperationBatch, type OperationResult } from '../../../../src/protocol/wire/index.js';
 import type { AppliedEntry } from '../../../../src/storage/state-machine/index.js';
 import { putOperation } from '../../../support/put-operation.js';
@@ -31,7 +31,7 @@ function fixture() {
     options: { nodeId: nodeId('n1') },
     times: { note: () => {}, flush: () => {} },
   });
-  const writes = new Writes({
+  const writes = new ShardWrites({
     ...{
       clock: systemClock,
       store: { foresee: () => {}, oldValues: { bytesFor: () => 0 } } as never,

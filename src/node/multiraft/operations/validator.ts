@@ -108,7 +108,7 @@ const takesMemory = ({ kind, maxOldValueBytes }: Operation): boolean =>
   kind !== OperationKind.Purge &&
   kind !== OperationKind.Decision;
 
-export type JudgeParts = {
+export type ValidatorParts = {
   readonly options: Pick<HostOptions, 'nodeId' | 'limits'>;
   readonly maps: LocalMap;
   readonly store: Pick<Store, 'isDropped' | 'pendingWriteBytes'>;
@@ -117,8 +117,8 @@ export type JudgeParts = {
   readonly memory?: MemoryRoom | undefined;
 };
 
-export class Judge {
-  constructor(private readonly parts: JudgeParts) {}
+export class Validator {
+  constructor(private readonly parts: ValidatorParts) {}
 
   /** Why no replica here takes it; `mapEpoch`: of the map that its sender has. */
   refusalOf(operation: Operation, bucket: MapBucket | undefined, mapEpoch: number): OperationResult | undefined {
@@ -126,7 +126,7 @@ export class Judge {
     const { requestId } = operation;
     const form = faultOfForm(operation);
     if (form !== undefined) return errorResult(requestId, 'BAD_REQUEST', form);
-    // What is left of a transaction ends also where its bucket has gone. `StepJudge` looks at the others.
+    // What is left of a transaction ends also where its bucket has gone. `StepValidator` looks at the others.
     if (!isOfTransaction(operation) && (bucket === undefined || store.isDropped(bucket.id))) {
       const { code, message } = maps.refusalOf(operation.bucketId, mapEpoch);
       return errorResult(requestId, code, message);

@@ -19,7 +19,7 @@ import {
   type Store,
 } from '../../../storage/state-machine/index.js';
 import type { Group } from '../groups/group.js';
-import type { Groups } from '../groups/groups.js';
+import type { RaftGroups } from '../groups/groups.js';
 import { proposeOwn } from '../groups/own-entries.js';
 import type { LocalMap } from '../map/local-map.js';
 import type { Addition } from './additions.js';
@@ -39,7 +39,7 @@ const searchRestMs = 1000;
 export type LedBucketParts = {
   readonly clock: Clock;
   readonly maps: LocalMap;
-  readonly groups: Groups;
+  readonly groups: RaftGroups;
   readonly store: Pick<Store, 'tallies' | 'transactionsIn' | 'leasesOf'>;
 };
 

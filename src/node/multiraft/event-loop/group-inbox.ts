@@ -3,9 +3,9 @@ import type { Clock, Logger, NodeId, ShardId } from '../../../base/index.js';
 import type { Bus } from '../../../protocol/transport/index.js';
 import type { Contradiction, Message } from '../../../raft/index.js';
 import type { Group } from '../groups/group.js';
-import type { Groups } from '../groups/groups.js';
+import type { RaftGroups } from '../groups/groups.js';
 import type { MemoryRoom } from '../groups/memory-room.js';
-import type { Peers, PeersEvents, PeersMemory } from './peers.js';
+import type { PeersEvents, PeersMemory, RaftPeers } from './peers.js';
 import type { Ticker } from './ticker.js';
 
 /** What this node is able to do, as its disks are. */
@@ -30,8 +30,8 @@ export type GroupInboxParts = {
   readonly bus: Bus;
   readonly clock: Clock;
   readonly logger: Logger;
-  readonly groups: Groups;
-  readonly peers: Peers;
+  readonly groups: RaftGroups;
+  readonly peers: RaftPeers;
   readonly ticker: Pick<Ticker, 'hasten'>;
   readonly fitness: Fitness;
   readonly rollback: RollbackPort;

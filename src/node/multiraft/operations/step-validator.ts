@@ -37,8 +37,8 @@ import {
 } from '../../../storage/state-machine/index.js';
 import type { HostLimits } from '../groups/options.js';
 import type { LocalMap } from '../map/local-map.js';
-import { faultOfSize, followsWords, givesTime } from './judging.js';
 import { errorResult } from './results.js';
+import { faultOfSize, followsWords, givesTime } from './validator.js';
 
 const identityBytes = 8;
 const kinds: ReadonlySet<number> = new Set(Object.values(StepKind));
@@ -80,7 +80,7 @@ function faultOfStep(step: TransactionStep, { sequence, maxOldValueBytes }: Oper
   return undefined;
 }
 
-export type StepJudgeParts = {
+export type StepValidatorParts = {
   /** See `ClusterTime`. */
   readonly clock: { readonly disputedMs: number };
   readonly options: { readonly limits: HostLimits };
@@ -104,8 +104,8 @@ function markChecked(operation: Own<TransactionOperation>, indexes: readonly Buc
   operation.checkedIndexes = encodeIndexIds(indexes);
 }
 
-export class StepJudge {
-  constructor(private readonly parts: StepJudgeParts) {}
+export class StepValidator {
+  constructor(private readonly parts: StepValidatorParts) {}
 
   /** Why the shard does not take the step. Otherwise the operation has the step as the log is to have it. */
   complete(operation: Operation, shardId: ShardId, mapEpoch: number): OperationResult | undefined {

@@ -19,7 +19,7 @@ import {
 } from '../../../storage/state-machine/index.js';
 import type { RecoveredGroup } from '../../../storage/wal/index.js';
 import type { Group } from '../groups/group.js';
-import type { Groups } from '../groups/groups.js';
+import type { RaftGroups } from '../groups/groups.js';
 import type { HostOptions } from '../groups/options.js';
 import { isPlacedOn } from '../map/local-map.js';
 import type { Claims } from './claims.js';
@@ -35,12 +35,12 @@ import {
 
 const mapLookMs = 20;
 
-export type HalvesParts = OpenGroupsParts & {
+export type SplitReplicasParts = OpenGroupsParts & {
   readonly clock: Clock;
   readonly logger: Logger;
   readonly store: Store;
   readonly options: HostOptions;
-  readonly groups: Groups;
+  readonly groups: RaftGroups;
   readonly claims: Claims;
   /** Resolves once the map, or a newer one, is durable. */
   readonly keepMap: () => Promise<void>;
@@ -50,7 +50,7 @@ export type HalvesParts = OpenGroupsParts & {
   readonly onDamaged: (replica: DamagedReplica) => void;
 };
 
-export class Halves implements SplitFollower {
+export class SplitReplicas implements SplitFollower {
   /** In the log, and covered. */
   private readonly dormant = new Map<ShardId, RecoveredGroup>();
   /** Their states are being made, opened or removed. */
@@ -62,7 +62,7 @@ export class Halves implements SplitFollower {
   private isStopped = false;
   splitsApplied = 0;
 
-  constructor(private readonly parts: HalvesParts) {}
+  constructor(private readonly parts: SplitReplicasParts) {}
 
   stop(): void {
     this.isStopped = true;

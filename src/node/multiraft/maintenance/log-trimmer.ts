@@ -15,7 +15,7 @@ import type { Raft } from '../../../raft/index.js';
 import type { ShardPosition, Store } from '../../../storage/state-machine/index.js';
 import type { Wal } from '../../../storage/wal/index.js';
 import type { Group } from '../groups/group.js';
-import type { Groups } from '../groups/groups.js';
+import type { RaftGroups } from '../groups/groups.js';
 import type { HostOptions } from '../groups/options.js';
 
 const checkIntervalMs = 250;
@@ -26,7 +26,7 @@ export type LogTrimmerParts = {
   readonly clock: Clock;
   readonly wal: Wal;
   readonly store: Pick<Store, 'syncWritten'>;
-  readonly groups: Groups;
+  readonly groups: RaftGroups;
   readonly options: Pick<HostOptions, 'limits'>;
 };
 

@@ -7,7 +7,7 @@
 import { type Clock, systemShardId } from '../../../base/index.js';
 import type { Command } from '../../../protocol/wire/index.js';
 import type { Group } from '../groups/group.js';
-import type { Groups } from '../groups/groups.js';
+import type { RaftGroups } from '../groups/groups.js';
 import { proposeOwn } from '../groups/own-entries.js';
 import type { LocalMap } from '../map/local-map.js';
 
@@ -15,7 +15,7 @@ const usualEveryMs = 1000;
 /** Some shards were told just now: others may not have taken it. */
 const soonMs = 100;
 
-export type MapNewsParts = { readonly clock: Clock; readonly maps: LocalMap; readonly groups: Groups };
+export type MapNewsParts = { readonly clock: Clock; readonly maps: LocalMap; readonly groups: RaftGroups };
 
 export abstract class MapNews {
   private dueMs = 0;

@@ -27,7 +27,7 @@ import {
   ownCommand,
 } from '../../../protocol/wire/index.js';
 import type { Group } from '../groups/group.js';
-import type { Groups } from '../groups/groups.js';
+import type { RaftGroups } from '../groups/groups.js';
 import { proposeOwn } from '../groups/own-entries.js';
 import type { LocalMap } from '../map/local-map.js';
 
@@ -35,17 +35,17 @@ const maxHoldMs = 1000;
 
 type CutOrder = Extract<BackupRequest, { readonly op: 'cut' }>;
 
-export type HoldsParts = {
+export type WriteBarrierParts = {
   readonly clock: Clock;
   readonly maps: LocalMap;
-  readonly groups: Groups;
+  readonly groups: RaftGroups;
   readonly options: { readonly nodeId: NodeId };
 };
 
-export class Holds {
+export class WriteBarrier {
   readonly counters = { shardsHeld: 0, shardsCut: 0 };
 
-  constructor(private readonly parts: HoldsParts) {}
+  constructor(private readonly parts: WriteBarrierParts) {}
 
   private leads({ shardId, raft, leaderTerm, isRemoved, installing }: Group): boolean {
     const isInOffice = raft.isLeader && leaderTerm === raft.currentTerm;

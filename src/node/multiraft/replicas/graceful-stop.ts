@@ -1,6 +1,6 @@
 /** How a node parts from its groups before it stops: others lead them, and what is in flight is answered. */
 import { type Clock, type NodeId, pause } from '../../../base/index.js';
-import type { Groups } from '../groups/groups.js';
+import type { RaftGroups } from '../groups/groups.js';
 import type { Answers } from '../operations/answers.js';
 import { handOverAll } from './balance.js';
 
@@ -10,16 +10,16 @@ const maxPartingMs = 3000;
 /** Where nobody takes over for so long, nobody will. */
 const patienceMs = 1000;
 
-export type PartingParts = {
+export type GracefulStopParts = {
   readonly clock: Clock;
-  readonly groups: Groups;
+  readonly groups: RaftGroups;
   readonly answers: Pick<Answers, 'inflight'>;
   /** Others lead in its stead, where there are any. */
   readonly isUnfit: (node: NodeId) => boolean;
 };
 
 /** Resolves once nothing is led here and nothing is in flight, or it takes too long. */
-export async function partFromGroups(parts: PartingParts): Promise<void> {
+export async function stopGracefully(parts: GracefulStopParts): Promise<void> {
   const { clock, groups, answers, isUnfit } = parts;
   const beganMs = clock.nowMs();
   const isBusy = (): boolean => answers.inflight > 0 || [...groups].some(({ raft }) => raft.isLeader);

@@ -14,7 +14,7 @@ import { ringHash } from '../../../protocol/ring/index.js';
 import { type Command, CommandKind, type MapBucket, ownCommand } from '../../../protocol/wire/index.js';
 import type { ExpiredKey, Store } from '../../../storage/state-machine/index.js';
 import type { Group } from '../groups/group.js';
-import type { Groups } from '../groups/groups.js';
+import type { RaftGroups } from '../groups/groups.js';
 import { proposeOwn } from '../groups/own-entries.js';
 import { keptVersions } from '../map/kept-versions.js';
 import type { LocalMap } from '../map/local-map.js';
@@ -32,7 +32,7 @@ export type ExpirySweeperParts = {
   readonly clock: Clock;
   readonly store: Store;
   readonly maps: LocalMap;
-  readonly groups: Groups;
+  readonly groups: RaftGroups;
   /** Shards that are about to begin here, with the keys of another one. */
   readonly halves: { isExpected(shardId: ShardId): boolean };
 };

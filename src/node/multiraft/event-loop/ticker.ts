@@ -4,16 +4,16 @@
  * Where every group is quiet, as where nobody asks for anything, it is looked more rarely.
  */
 import { type Clock, LatencyCounts, type LatencyFigures, momentOf, type Timer } from '../../../base/index.js';
-import type { Groups } from '../groups/groups.js';
-import type { Peers } from './peers.js';
+import type { RaftGroups } from '../groups/groups.js';
+import type { RaftPeers } from './peers.js';
 
 /** Something to be looked at every few milliseconds: whoever needs less looks at the time first. */
 export type Duty = { check(nowMs: number): void };
 
 export type TickerParts = {
   readonly clock: Clock;
-  readonly groups: Groups;
-  readonly peers: Peers;
+  readonly groups: RaftGroups;
+  readonly peers: RaftPeers;
   readonly duties: readonly Duty[];
 };
 

@@ -11,7 +11,7 @@ import { type Clock, type Logger, mapKey, messageOf } from '../../../base/index.
 import { Branch, type KeyLock, StepKind } from '../../../protocol/wire/index.js';
 import type { KnownDecision, Store } from '../../../storage/state-machine/index.js';
 import type { Group } from '../groups/group.js';
-import type { Groups } from '../groups/groups.js';
+import type { RaftGroups } from '../groups/groups.js';
 import type { LocalMap } from '../map/local-map.js';
 import { proposeStep } from './own-steps.js';
 
@@ -25,12 +25,12 @@ export type TransactionDoor = {
   finish(decision: KnownDecision): Promise<void>;
 };
 
-export type SettlingParts = {
+export type LockResolverParts = {
   readonly clock: Clock;
   readonly logger: Logger;
   readonly store: Pick<Store, 'transactionsIn'>;
   readonly maps: LocalMap;
-  readonly groups: Groups;
+  readonly groups: RaftGroups;
   /** Absent until there is one. */
   readonly door: () => TransactionDoor | undefined;
 };
@@ -47,7 +47,7 @@ type Answer = (isKnown: boolean) => void;
 export const mayHide = (lock: KeyLock | undefined): lock is KeyLock =>
   lock !== undefined && (lock.thenPlan !== null || lock.elsePlan !== null);
 
-export class Settling {
+export class LockResolver {
   /** Questions to home, by shard and attempt: those asked while one is under way wait for the next. */
   private readonly asking = new Map<string, Answer[]>();
   /** When locks and decisions that are still there were seen first, by shard and attempt. */
@@ -56,7 +56,7 @@ export class Settling {
   private dueMs = 0;
   readonly counters = { locksSettled: 0, transactionsFinished: 0 };
 
-  constructor(private readonly parts: SettlingParts) {}
+  constructor(private readonly parts: LockResolverParts) {}
 
   /**
    * Calls back once everything shows that was decided for these keys before this call; false: nobody could say. What is locked then was

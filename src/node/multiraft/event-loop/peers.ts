@@ -89,7 +89,7 @@ export type PeersEvents = {
   onSuspicion(peer: NodeId): void;
 };
 
-export class Peers {
+export class RaftPeers {
   private readonly links = new Map<NodeId, PeerLink>();
   /** Nodes that a forced recovery has removed get no link. They would learn the new terms, and elect a leader in a greater one. */
   private lost: ReadonlySet<NodeId> = new Set();

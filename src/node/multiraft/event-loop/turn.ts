@@ -24,7 +24,7 @@ import type { Entry, Message, Ready, SnapshotRequest } from '../../../raft/index
 import type { AppliedEntry } from '../../../storage/state-machine/index.js';
 import type { Wal } from '../../../storage/wal/index.js';
 import type { Group } from '../groups/group.js';
-import type { Groups } from '../groups/groups.js';
+import type { RaftGroups } from '../groups/groups.js';
 import type { TurnSubscribers } from './subscribers.js';
 
 /** The state machine as a turn sees it. */
@@ -56,7 +56,7 @@ type PersistWaiter = {
 };
 
 export type TurnParts = {
-  readonly groups: Groups;
+  readonly groups: RaftGroups;
   readonly clock: Clock;
   readonly logger: Logger;
   readonly wal: Wal;

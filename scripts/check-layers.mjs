@@ -301,7 +301,7 @@ export const rooms = {
     snapshots: ['indexes', 'records', 'sessions', 'values', 'shards'],
     digests: ['records', 'shards'],
     backups: ['changes', 'leases', 'records', 'shards'],
-    upkeep: ['changes', 'eviction', 'indexes', 'records', 'values', 'shards'],
+    maintenance: ['changes', 'eviction', 'indexes', 'records', 'values', 'shards'],
   },
 };
 

@@ -25,7 +25,7 @@ import { initHash } from '../protocol/ring/index.js';
 import { CredentialWatch, connectNats, lanes } from '../protocol/transport/index.js';
 import { announcementRoot, isAnnouncement } from '../protocol/wire/index.js';
 import { chooseEngine, isEngineDamage, isWantOfRoom, openEngine, type WaitingEngine } from '../storage/engine/index.js';
-import { leaderlessPart, NodeNotebook, nodeSnapshotFiles, Store } from '../storage/state-machine/index.js';
+import { leaderlessPart, NodeMetadata, nodeSnapshotFiles, StateMachine } from '../storage/state-machine/index.js';
 import { nodeDisk, openWal } from '../storage/wal/index.js';
 import { startService, streamNamesSubject, warnOfStreams } from './api/index.js';
 import { beginningOf, ClusterNode, foundingMap, type Origin } from './cluster/index.js';
@@ -237,14 +237,14 @@ async function serve(setting: Setting, opened: Opened, stopping: AbortSignal): P
   };
   for (const note of wal.notes) logger.warn({}, note);
   const files = nodeSnapshotFiles(join(directory, 'staging'));
-  const store = await Store.open(engine, {
+  const store = await StateMachine.open(engine, {
     clock,
     ...memory.store,
     files,
     onFailure: onFatal,
     freeBytes: async () => room.compactionBytes,
   });
-  const objects = await Store.open(leaderlessPart(engine), {
+  const objects = await StateMachine.open(leaderlessPart(engine), {
     clock,
     ...memory.store,
     files,
@@ -252,7 +252,7 @@ async function serve(setting: Setting, opened: Opened, stopping: AbortSignal): P
   });
   room.backlogBytes = () => store.pendingWriteBytes + objects.pendingWriteBytes;
   if (setting.guard !== undefined) setting.guard.backlog = { wal, store };
-  const notebook = new NodeNotebook(engine, clock);
+  const notebook = new NodeMetadata(engine, clock);
   const waiting = { clock, logger, stopping };
   const nats = { ...config.nats, name: `ringraft ${cluster} ${nodeId}` };
   const bus = await untilThere(() => connectNats(nats, lanes, setting.onPayload), {

@@ -7,7 +7,7 @@ import { systemClock } from '../../src/base/index.js';
 import { initHash } from '../../src/protocol/ring/index.js';
 import { CommandKind } from '../../src/protocol/wire/index.js';
 import { engineTypes, openEngine } from '../../src/storage/engine/index.js';
-import { Store } from '../../src/storage/state-machine/index.js';
+import { StateMachine } from '../../src/storage/state-machine/index.js';
 import { configuration, entryAt, MemoryFiles, theShard, wholeRing } from '../support/store-fixture.js';
 
 const all = { gte: Buffer.from([0]), lt: Buffer.from([0xff, 0xff]) };
@@ -20,7 +20,7 @@ for (const type of engineTypes) {
     const engine = openEngine(type, join(directory, 'state'));
     await engine.open();
     const onFailure = (error: Error): void => t.fail(error.message);
-    const store = await Store.open(engine, {
+    const store = await StateMachine.open(engine, {
       clock: systemClock,
       cacheBytes: 1000,
       files: new MemoryFiles(),

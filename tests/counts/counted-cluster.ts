@@ -9,8 +9,8 @@ import { Host, LocalMap } from '../../src/node/multiraft/index.js';
 import { initHash } from '../../src/protocol/ring/index.js';
 import type { ClusterMap } from '../../src/protocol/wire/index.js';
 import type { Engine } from '../../src/storage/engine/index.js';
-import { NodeNotebook } from '../../src/storage/state-machine/node-notebook.js';
-import { Store } from '../../src/storage/state-machine/store.js';
+import { NodeMetadata } from '../../src/storage/state-machine/node-metadata.js';
+import { StateMachine } from '../../src/storage/state-machine/state-machine.js';
 import { openWal } from '../../src/storage/wal/index.js';
 import { usualSettings, usualTimings, withoutSystem } from '../support/maps.js';
 import { CountedNetwork } from './counted-bus.js';
@@ -123,8 +123,8 @@ async function startNode(
   };
   const wal = await openWal(countedDisk(loop, storage), { directory: '/log', segmentBytes, clock });
   const engine = wrapEngine(countedEngine(loop, storage), clock);
-  const store = await Store.open(engine, { clock, cacheBytes: 33_554_432, files, onFailure: onFatal, pending });
-  const notebook = new NodeNotebook(engine, clock);
+  const store = await StateMachine.open(engine, { clock, cacheBytes: 33_554_432, files, onFailure: onFatal, pending });
+  const notebook = new NodeMetadata(engine, clock);
   const bus = network.connect('node');
   const parts = {
     clock,

@@ -3,9 +3,9 @@ import { LedBucket } from '../../src/node/multiraft/quotas/led-bucket.js';
 import { type Command, CommandKind } from '../../src/protocol/wire/index.js';
 import { Applier } from '../../src/storage/state-machine/commands/apply.js';
 import { LeaseTable } from '../../src/storage/state-machine/leases/lease-table.js';
+import { TallyKeeper } from '../../src/storage/state-machine/maintenance/tally-keeper.js';
 import type { StoredValue } from '../../src/storage/state-machine/records/stored-values.js';
 import type { BucketTally } from '../../src/storage/state-machine/shards/bucket-tally.js';
-import { TallyKeeper } from '../../src/storage/state-machine/upkeep/tally-keeper.js';
 
 type Method = (this: object, ...args: never[]) => unknown;
 

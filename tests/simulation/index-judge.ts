@@ -8,7 +8,7 @@ import { keyOfPlace, parseSource } from '../../src/protocol/indexes/index.js';
 import { ringHash } from '../../src/protocol/ring/index.js';
 import type { BucketIndex, ClusterMap, MapBucket } from '../../src/protocol/wire/index.js';
 import type { Engine, EnginePair } from '../../src/storage/engine/index.js';
-import type { Store } from '../../src/storage/state-machine/index.js';
+import type { StateMachine } from '../../src/storage/state-machine/index.js';
 import { allFieldKeys, indexOfFieldKey, placeAt } from '../../src/storage/state-machine/indexes/field-keys.js';
 import { KnownIndexes } from '../../src/storage/state-machine/indexes/known-indexes.js';
 import type { ShardIndexes } from '../../src/storage/state-machine/indexes/shard-indexes.js';
@@ -99,7 +99,7 @@ export class IndexJudge {
   }
 
   /** An entry was applied, and nothing after it. */
-  onApplied({ id, machine }: SimNode, store: Store, shardId: ShardId): void {
+  onApplied({ id, machine }: SimNode, store: StateMachine, shardId: ShardId): void {
     const shard = (Reflect.get(store, 'shards') as ReadonlyMap<ShardId, ShardState>).get(shardId);
     if (shard?.indexes === undefined || machine.engine.isDamaged) return;
     this.counts.entries++;
@@ -124,7 +124,7 @@ export class IndexJudge {
   }
 
   /** Those of the engine, and those that it does not show yet. */
-  private *keysOf(pairs: Pairs, store: Store): Generator<readonly [BucketId, Buffer]> {
+  private *keysOf(pairs: Pairs, store: StateMachine): Generator<readonly [BucketId, Buffer]> {
     for (const name of pairs.keys()) {
       const key = Buffer.from(name, 'latin1');
       if (isDataKey(key)) yield [bucketOfDataKey(key), userKeyOfDataKey(key)];

@@ -20,7 +20,7 @@ import { quorumReached } from '../../src/raft/quorum.js';
 import type { Replica } from '../../src/raft/replica.js';
 import { type Entry, EntryType, type Message } from '../../src/raft/types.js';
 import type { Engine, EngineBatch } from '../../src/storage/engine/index.js';
-import { LookUps } from '../../src/storage/state-machine/commands/look-ups.js';
+import { Prefetch } from '../../src/storage/state-machine/commands/prefetch.js';
 import { SystemKind } from '../../src/storage/state-machine/records/keys.js';
 import { PairCheck } from '../../src/storage/state-machine/records/pair-check.js';
 import { Session } from '../../src/storage/state-machine/sessions/sessions.js';
@@ -191,8 +191,8 @@ function duplicateAppliedTwice(): void {
 
 /** What a write came to is known while it is in memory, and nobody looks on the disk. */
 function idForgotten(): void {
-  const { fetch } = LookUps.prototype;
-  LookUps.prototype.fetch = function (this: LookUps, engine, reader, done) {
+  const { fetch } = Prefetch.prototype;
+  Prefetch.prototype.fetch = function (this: Prefetch, engine, reader, done) {
     (Reflect.get(this, 'wantedRecords') as Map<string, Buffer>).clear();
     fetch.call(this, engine, reader, done);
   };

@@ -6,7 +6,7 @@ import type { NodeId, ShardId } from '../../src/base/index.js';
 import { allShards, type Host } from '../../src/node/multiraft/index.js';
 import { ringHash } from '../../src/protocol/ring/index.js';
 import type { ClusterMap } from '../../src/protocol/wire/index.js';
-import { type Store, splitOrderOf } from '../../src/storage/state-machine/index.js';
+import { type StateMachine, splitOrderOf } from '../../src/storage/state-machine/index.js';
 import type { SimCluster } from './sim-cluster.js';
 
 /** The greatest index that is still committed in the shard of a key. */
@@ -33,7 +33,7 @@ function heldIndex(
     return durable === 0 ? [] : [Math.min(index, (lostSplit?.index ?? Number.POSITIVE_INFINITY) - 1)];
   });
   for (const host of hosts.values()) {
-    const { places } = (Reflect.get(host, 'parts') as { store: Store }).store;
+    const { places } = (Reflect.get(host, 'parts') as { store: StateMachine }).store;
     if (![...host.givenUp()].some((replica) => replica.shardId === shardId) || !places.isOpen(shardId)) continue;
     const position = places.positionOf(shardId);
     if (position.appliedIndex > 0 && !position.needsSnapshot) held.push(position.appliedIndex);

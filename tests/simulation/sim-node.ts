@@ -24,9 +24,9 @@ import { type ClusterMap, generationOf } from '../../src/protocol/wire/index.js'
 import { type Engine, WaitingEngine } from '../../src/storage/engine/index.js';
 import {
   leaderlessPart,
-  NodeNotebook,
-  Store,
-  type StoreOptions,
+  NodeMetadata,
+  StateMachine,
+  type StateMachineOptions,
   valueRules,
 } from '../../src/storage/state-machine/index.js';
 import { loadCompression, SeparatingEngine, type ValueLimits } from '../../src/storage/value-files/index.js';
@@ -45,9 +45,9 @@ export type NodeSettings = {
   readonly limits: HostOptions['limits'];
   readonly segmentBytes: number;
   readonly cacheBytes: number;
-  readonly sessions?: StoreOptions['sessions'];
+  readonly sessions?: StateMachineOptions['sessions'];
   readonly changeBytes?: number;
-  readonly upkeep?: Pick<StoreOptions, 'removals' | 'minHintsPerPass'>;
+  readonly upkeep?: Pick<StateMachineOptions, 'removals' | 'minHintsPerPass'>;
   /** Absent: all values stay in the tree. */
   readonly valueLimits?: ValueLimits;
 };
@@ -67,7 +67,7 @@ export type NodeParts = {
   /** A life of the node has begun to serve. */
   readonly onServing?: (node: SimNode) => void;
   /** A life of the node has opened its state machine, and has applied nothing yet. */
-  readonly onStore?: (store: Store, node: SimNode) => void;
+  readonly onStore?: (store: StateMachine, node: SimNode) => void;
   /** Of a cluster that manages itself; absent: a bare host over `map`, of which nothing but the level changes. */
   readonly managed?: ManagedParts;
 };
@@ -85,7 +85,7 @@ export type ManagedParts = {
 
 /** What a node tells of its program, which must not differ from run to run. */
 const program = { pid: 1, memory: { residentBytes: 100_000_000, heapBytes: 50_000_000 } };
-/** 2020-01-01, from where lives are numbered by the second (`NodeNotebook.nextIncarnation`). */
+/** 2020-01-01, from where lives are numbered by the second (`NodeMetadata.nextIncarnation`). */
 const incarnationEpochSeconds = 1_577_836_800;
 
 /** So little that shards are written apart from one another, as large ones are, and seldom all that is applied. */
@@ -106,8 +106,8 @@ export class SimNode {
   life: Life | undefined;
   endpoint: Endpoint | undefined;
   host: Host | undefined;
-  store: Store | undefined;
-  objects: Store | undefined;
+  store: StateMachine | undefined;
+  objects: StateMachine | undefined;
   cluster: ClusterNode | undefined;
   room: DiskRoom | undefined;
   private engine: WaitingEngine | undefined;
@@ -219,7 +219,7 @@ export class SimNode {
     const opened = mutation.wal(await openWal(this.machine.disk, log));
     const wal = this.parts.managed?.watchLog(this.id, opened) ?? opened;
     const files = this.machine.files;
-    const store = await Store.open(engine, {
+    const store = await StateMachine.open(engine, {
       clock,
       cacheBytes,
       files,
@@ -229,7 +229,7 @@ export class SimNode {
       ...(changeBytes === undefined ? {} : { changeBytes }),
       ...upkeep,
     });
-    const objects = await Store.open(leaderlessPart(engine), {
+    const objects = await StateMachine.open(leaderlessPart(engine), {
       clock,
       cacheBytes,
       files,
@@ -250,7 +250,7 @@ export class SimNode {
             done(applied);
           });
     };
-    const notebook = new NodeNotebook(engine, clock);
+    const notebook = new NodeMetadata(engine, clock);
     const saveMap = notebook.saveMap.bind(notebook);
     notebook.saveMap = async (bytes) => {
       await saveMap(bytes);

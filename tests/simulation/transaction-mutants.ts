@@ -17,7 +17,7 @@ import type { Outcome } from '../../src/storage/state-machine/index.js';
 import { UniqueFields } from '../../src/storage/state-machine/indexes/unique-fields.js';
 import type { ShardState } from '../../src/storage/state-machine/shards/shard-state.js';
 import { TransactionTable } from '../../src/storage/state-machine/shards/transaction-table.js';
-import { Transactions } from '../../src/storage/state-machine/transactions/transactions.js';
+import { TransactionParticipant } from '../../src/storage/state-machine/transactions/transactions.js';
 import { replace } from './watch-mutants.js';
 
 const isStep = ({ kind, value }: Command, step: StepKind): boolean =>
@@ -64,15 +64,21 @@ function prepareRepeated(): void {
 
 /** What cannot be done is left out, and the rest is done. */
 function partlyApplied(): void {
-  type CarryOut = (this: Transactions, asked: unknown, branch: unknown, plan: Plan, others: Outcomes) => Outcome;
+  type CarryOut = (
+    this: TransactionParticipant,
+    asked: unknown,
+    branch: unknown,
+    plan: Plan,
+    others: Outcomes,
+  ) => Outcome;
   type Outcomes = readonly OperationOutcome[];
   type Plan = { readonly outcomes: Outcomes };
   const possible = (outcomes: Outcomes): Outcomes => outcomes.map((outcome) => Object.assign(outcome, { code: 0 }));
   replace<CarryOut>(
-    Transactions.prototype,
+    TransactionParticipant.prototype,
     'carryOutAll',
     (carryOut) =>
-      function (this: Transactions, asked, branch, plan, others) {
+      function (this: TransactionParticipant, asked, branch, plan, others) {
         return carryOut.call(this, asked, branch, { ...plan, outcomes: possible(plan.outcomes) }, possible(others));
       },
   );

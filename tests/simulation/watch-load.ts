@@ -19,7 +19,7 @@ import {
   shardsAtCount,
   wholeBucket,
 } from '../../src/protocol/wire/index.js';
-import { type ChangeHead, ChangeRing, Store } from '../../src/storage/state-machine/index.js';
+import { type ChangeHead, ChangeRing, StateMachine } from '../../src/storage/state-machine/index.js';
 import { Violation } from './checks.js';
 import { Life } from './life.js';
 import type { Network } from './network.js';
@@ -252,7 +252,7 @@ export class WatchLoad {
   readonly truth = new Truth();
   private readonly random: Random;
   private readonly watchers: Watcher[] = [];
-  private readonly removalsSince = Store.prototype.removalsSince;
+  private readonly removalsSince = StateMachine.prototype.removalsSince;
   private client: RingraftClient | undefined;
   private isStopped = false;
   private isWriting = true;
@@ -295,7 +295,7 @@ export class WatchLoad {
     const { removalsSince } = this;
     // They are kept for an hour, which no run lasts.
     const forgets = (): boolean => this.between(0, 19) === 0;
-    Store.prototype.removalsSince = function (this: Store, ...asked) {
+    StateMachine.prototype.removalsSince = function (this: StateMachine, ...asked) {
       return forgets() ? Promise.resolve(undefined) : removalsSince.apply(this, asked);
     };
     const writer = new Life('writer', world, { rate: 1, wallOffsetMs: 0 });
@@ -330,7 +330,7 @@ export class WatchLoad {
   close(): void {
     this.isStopped = true;
     this.truth.close();
-    Store.prototype.removalsSince = this.removalsSince;
+    StateMachine.prototype.removalsSince = this.removalsSince;
   }
 
   /** Some are too long for the memory of changes. */

@@ -4,7 +4,7 @@ import { WatchedCopies } from '../../src/node/leaderless/watching/watched-copies
 import { CatchingUp } from '../../src/node/watch/catching-up.js';
 import { Standing } from '../../src/node/watch/standing.js';
 import { KeyWriter } from '../../src/storage/state-machine/commands/key-writer.js';
-import { type Change, ChangeRing, Store } from '../../src/storage/state-machine/index.js';
+import { type Change, ChangeRing, StateMachine } from '../../src/storage/state-machine/index.js';
 import type { ShardState } from '../../src/storage/state-machine/shards/shard-state.js';
 
 /** Replaces a method that is hidden as well; gives what it was. */
@@ -29,8 +29,8 @@ function progressBeforeEvents(): void {
 
 /** The first key that went after what the watcher knows is left out (etcd#18089). */
 function deletionAtTheEdge(): void {
-  const { removalsSince } = Store.prototype;
-  Store.prototype.removalsSince = function (this: Store, shardId, revision, count) {
+  const { removalsSince } = StateMachine.prototype;
+  StateMachine.prototype.removalsSince = function (this: StateMachine, shardId, revision, count) {
     return removalsSince.call(this, shardId, revision + 1, count);
   };
 }

@@ -6,7 +6,7 @@ import { LocalMap } from '../../src/node/multiraft/index.js';
 import { arcAt, equalArcs, initHash, ringHash } from '../../src/protocol/ring/index.js';
 import type { ClusterMap } from '../../src/protocol/wire/index.js';
 import { type Engine, type EngineType, openEngine } from '../../src/storage/engine/index.js';
-import { NodeNotebook, Store } from '../../src/storage/state-machine/index.js';
+import { NodeMetadata, StateMachine } from '../../src/storage/state-machine/index.js';
 import { drain, engineIn, everything } from './engine-calls.js';
 import { aClusterMap, aMapShard } from './maps.js';
 import { configuration, entryAt, MemoryFiles } from './store-fixture.js';
@@ -26,11 +26,11 @@ export async function aNodeMap(): Promise<ClusterMap> {
   return aClusterMap(nodes, placed);
 }
 
-export async function openStore(engine: Engine): Promise<Store> {
+export async function openStore(engine: Engine): Promise<StateMachine> {
   const onFailure = (error: Error): void => {
     throw error;
   };
-  return Store.open(engine, { clock: systemClock, cacheBytes: 100_000, files: new MemoryFiles(), onFailure });
+  return StateMachine.open(engine, { clock: systemClock, cacheBytes: 100_000, files: new MemoryFiles(), onFailure });
 }
 
 /** Fills the engine that is to be there, and closes it; all is in table files. */
@@ -41,7 +41,7 @@ export async function fillState(type: EngineType, path: string): Promise<void> {
   const store = await openStore(engine);
   const maps = new LocalMap(map);
   store.useArcs((id) => maps.arcOf(id));
-  const notebook = new NodeNotebook(engine, systemClock);
+  const notebook = new NodeMetadata(engine, systemClock);
   await notebook.noteFirstStart('done');
   await notebook.nextIncarnation();
   await notebook.saveMap(encodeSavedMap(map));

@@ -17,8 +17,8 @@ import {
   type ScanPageResult,
   type ScanQuery,
   type SnapshotFiles,
-  Store,
-  type StoreOptions,
+  StateMachine,
+  type StateMachineOptions,
 } from '../../src/storage/state-machine/index.js';
 import { SystemKind } from '../../src/storage/state-machine/records/keys.js';
 import type { ShardState } from '../../src/storage/state-machine/shards/shard-state.js';
@@ -153,20 +153,20 @@ export class StoreFixture {
 
   private constructor(
     readonly engine: MemoryEngine,
-    public store: Store,
-    private readonly options: Partial<StoreOptions>,
+    public store: StateMachine,
+    private readonly options: Partial<StateMachineOptions>,
   ) {}
 
-  static async start(options: Partial<StoreOptions> = {}, engine = memoryEngine()): Promise<StoreFixture> {
+  static async start(options: Partial<StateMachineOptions> = {}, engine = memoryEngine()): Promise<StoreFixture> {
     await initHash();
-    const fixture = new StoreFixture(engine, undefined as unknown as Store, options);
+    const fixture = new StoreFixture(engine, undefined as unknown as StateMachine, options);
     await fixture.open();
     return fixture;
   }
 
   private async open(): Promise<number> {
     await this.engine.open();
-    this.store = await Store.open(this.engine, {
+    this.store = await StateMachine.open(this.engine, {
       clock: systemClock,
       cacheBytes: 100_000,
       // Tests open thousands of stores, and the usual 8 MiB for each would cause a full garbage collection every few of them.

@@ -19,7 +19,7 @@ import {
   managerSubject,
   type ShardReport,
 } from '../../protocol/wire/index.js';
-import type { NodeNotebook } from '../../storage/state-machine/index.js';
+import type { NodeMetadata } from '../../storage/state-machine/index.js';
 import { arcOf, type DirectoryLevel, Host, type HostOptions, type HostParts, LocalMap } from '../multiraft/index.js';
 import { type Beginning, decideBeginning } from './founding.js';
 import { checkConfiguration } from './founding-map.js';
@@ -64,7 +64,7 @@ export async function beginningOf(
     readonly bus: Bus;
     readonly clock: Clock;
     readonly logger: Logger;
-    readonly notebook: NodeNotebook;
+    readonly notebook: NodeMetadata;
     /** Its log has data, whatever its state says. */
     readonly hasData?: boolean;
     readonly directoryLevel: DirectoryLevel;
@@ -107,7 +107,7 @@ export async function beginningOf(
 
 /** The map to start with. Throws CONFIG if a forced recovery has gone on without this node. */
 async function ofLatestGeneration(
-  parts: GenerationParts & { readonly notebook: NodeNotebook },
+  parts: GenerationParts & { readonly notebook: NodeMetadata },
   nodeId: NodeId,
   saved: ClusterMap,
 ): Promise<ClusterMap> {

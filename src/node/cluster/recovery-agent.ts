@@ -28,7 +28,7 @@ import {
   type SurveyedReplica,
   withWholeBuckets,
 } from '../../protocol/wire/index.js';
-import type { Store } from '../../storage/state-machine/index.js';
+import type { StateMachine } from '../../storage/state-machine/index.js';
 import type { Host } from '../multiraft/index.js';
 import { enterOrRefuse, GenerationWatch, mayEnter } from './generations.js';
 import { checkMap } from './map-changes.js';
@@ -39,7 +39,7 @@ export type RecoveryAgentParts = {
   readonly bus: Bus;
   readonly clock: Clock;
   readonly logger: Logger;
-  readonly store: Store;
+  readonly store: StateMachine;
   readonly host: Host;
   readonly nodeId: NodeId;
   readonly incarnation: number;

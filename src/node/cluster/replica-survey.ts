@@ -10,7 +10,7 @@ import {
   StepKind,
   type SurveyedReplica,
 } from '../../protocol/wire/index.js';
-import { prepareEntry, type Store, splitOrderOf } from '../../storage/state-machine/index.js';
+import { prepareEntry, type StateMachine, splitOrderOf } from '../../storage/state-machine/index.js';
 import { type Group, type Host, hasUsableState } from '../multiraft/index.js';
 
 const maxListedKeys = 100;
@@ -18,7 +18,7 @@ const maxListedKeys = 100;
 type Unapplied = readonly ReturnType<typeof prepareEntry>[];
 
 /** A key in the unapplied entries is listed even if its step is going to be refused. */
-function preparedKeys(store: Store, shardId: ShardId, unapplied: Unapplied): readonly PreparedKey[] {
+function preparedKeys(store: StateMachine, shardId: ShardId, unapplied: Unapplied): readonly PreparedKey[] {
   const locked = new Map<string, PreparedKey>();
   const idOf = (attempt: Buffer, name: KeyName): string => `${attempt.toString('hex')} ${nameOf(name)}`;
   const lock = (attempt: Buffer, name: KeyName): void => {
@@ -36,7 +36,7 @@ function preparedKeys(store: Store, shardId: ShardId, unapplied: Unapplied): rea
 type LogFacts = Pick<SurveyedReplica, 'replicaId' | 'term' | 'lastIndex' | 'lastTerm' | 'configuration' | 'isDamaged'>;
 
 /** The replica must not be installing a snapshot. */
-function surveyGroup(store: Store, { shardId, replicaId, raft, damage }: Group): SurveyedReplica {
+function surveyGroup(store: StateMachine, { shardId, replicaId, raft, damage }: Group): SurveyedReplica {
   const { appliedIndex, appliedTerm } = store.places.positionOf(shardId);
   const lastIndex = Math.max(raft.status.persistedIndex, appliedIndex);
   return survey(store, shardId, raft.isRestoring ? [] : raft.unapplied, {
@@ -46,7 +46,7 @@ function surveyGroup(store: Store, { shardId, replicaId, raft, damage }: Group):
 }
 
 /** A state is a log that ends with a committed entry. */
-function surveyState(store: Store, shardId: ShardId): SurveyedReplica {
+function surveyState(store: StateMachine, shardId: ShardId): SurveyedReplica {
   const { appliedIndex, appliedTerm, configuration } = store.places.positionOf(shardId);
   return survey(store, shardId, [], {
     ...{ replicaId: noReplica, term: appliedTerm, lastIndex: appliedIndex, lastTerm: appliedTerm },
@@ -55,7 +55,7 @@ function surveyState(store: Store, shardId: ShardId): SurveyedReplica {
 }
 
 /** The node's replicas from this shard id on, in the order of the ids. */
-export function* surveyReplicas(store: Store, host: Host, from: number): Iterable<SurveyedReplica> {
+export function* surveyReplicas(store: StateMachine, host: Host, from: number): Iterable<SurveyedReplica> {
   const groups = new Map([...host.replicas()].map((group) => [group.shardId, group]));
   const states = [...host.givenUp()]
     .map(({ shardId }) => shardId)
@@ -66,7 +66,12 @@ export function* surveyReplicas(store: Store, host: Host, from: number): Iterabl
   }
 }
 
-function survey(store: Store, shardId: ShardId, entries: Group['raft']['unapplied'], log: LogFacts): SurveyedReplica {
+function survey(
+  store: StateMachine,
+  shardId: ShardId,
+  entries: Group['raft']['unapplied'],
+  log: LogFacts,
+): SurveyedReplica {
   const position = store.places.positionOf(shardId);
   const unapplied = entries.map(prepareEntry);
   const drops = unapplied.flatMap(({ commands }) => commands.filter(({ kind }) => kind === CommandKind.DropBucket));

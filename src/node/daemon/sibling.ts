@@ -22,7 +22,7 @@ import {
   type ManagerRequest,
   type MapNode,
 } from '../../protocol/wire/index.js';
-import type { NodeNotebook } from '../../storage/state-machine/index.js';
+import type { NodeMetadata } from '../../storage/state-machine/index.js';
 import { decodeSavedMap, type Origin } from '../cluster/index.js';
 import type { Member } from './members.js';
 import { type Mark, SiblingMarks } from './sibling-marks.js';
@@ -37,7 +37,7 @@ export type SiblingParts = {
   readonly clock: Clock;
   readonly logger: Logger;
   readonly stopping: AbortSignal;
-  readonly notebook: Pick<NodeNotebook, 'savedMap'>;
+  readonly notebook: Pick<NodeMetadata, 'savedMap'>;
   readonly connect: () => Promise<ManagerDoor>;
 };
 

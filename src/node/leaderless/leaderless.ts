@@ -17,7 +17,7 @@ import {
   type OperationResult,
   type ScanRequest,
 } from '../../protocol/wire/index.js';
-import { isUnreadable, type Store } from '../../storage/state-machine/index.js';
+import { isUnreadable, type StateMachine } from '../../storage/state-machine/index.js';
 import type { Wal } from '../../storage/wal/index.js';
 import { CausalStability } from './anti-entropy/causal-stability.js';
 import { ClockExchange } from './anti-entropy/clock-exchange.js';
@@ -56,7 +56,7 @@ export type LeaderlessParts = {
   readonly bus: Bus;
   readonly wal: Wal;
   /** Of its own: no Raft group writes to it. */
-  readonly store: Store;
+  readonly store: StateMachine;
   readonly maps: Maps;
   readonly memory?: LargeObjectsParts['memory'];
   readonly onFatal: (error: unknown) => void;

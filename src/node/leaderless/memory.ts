@@ -1,12 +1,16 @@
 /** One cache a node for both kinds of buckets: each kind has a store, and a part of it as long as there are such buckets. */
 
 import type { MapBucket } from '../../protocol/wire/index.js';
-import type { Store } from '../../storage/state-machine/index.js';
+import type { StateMachine } from '../../storage/state-machine/index.js';
 
 /** What a kind without buckets keeps: a store needs some to work with. */
 const leastPart = 0.05;
 
-export function shareMemory(led: Store, leaderless: Store | undefined, buckets: readonly MapBucket[]): void {
+export function shareMemory(
+  led: StateMachine,
+  leaderless: StateMachine | undefined,
+  buckets: readonly MapBucket[],
+): void {
   const live = buckets.filter(({ isRemoved }) => !isRemoved);
   const withoutLeader = live.filter(({ merging }) => merging !== undefined);
   const withLeader = live.filter(({ merging }) => merging === undefined);

@@ -9,7 +9,12 @@ import type {
   ShardComparisons,
   ShardReport,
 } from '../../protocol/wire/index.js';
-import { type NodeNotebook, type SnapshotFiles, type Store, wantedIndexes } from '../../storage/state-machine/index.js';
+import {
+  type NodeMetadata,
+  type SnapshotFiles,
+  type StateMachine,
+  wantedIndexes,
+} from '../../storage/state-machine/index.js';
 import type { Wal } from '../../storage/wal/index.js';
 import { ClusterTime, Leaderless, type Sites, shareMemory, type WatchedCopies } from '../leaderless/index.js';
 import { AdminServer, type NodeMirrors, type NodeRecovery } from './administration/admin-server.js';
@@ -68,10 +73,10 @@ export type HostParts = {
   readonly logger: Logger;
   readonly bus: Bus;
   readonly wal: Wal;
-  readonly store: Store;
+  readonly store: StateMachine;
   /** For leaderless buckets: a store of their own over the same engine. Absent: none are served. */
-  readonly objects?: Store;
-  readonly notebook: NodeNotebook;
+  readonly objects?: StateMachine;
+  readonly notebook: NodeMetadata;
   readonly snapshotFiles: SnapshotFiles;
   /** Absent: there is always room. */
   readonly room?: DiskRoom;

@@ -5,7 +5,7 @@
  * 1. All buckets with leaders are as they were at one moment, also what transactions over several shards have changed there.
  * 2. The manifest is written last: without it nobody takes the files for a backup.
  * 3. Only what a shard itself says it knows is left to the base: it remembers the very moment of that one, and everything that has changed
- *    since (`FixedCopy`). Of the others, and of buckets that the base did not have, all is copied, and the manifest says so.
+ *    since (`Checkpoint`). Of the others, and of buckets that the base did not have, all is copied, and the manifest says so.
  * 4. The manifest is written only if every file of the backup, and of all that it builds on, is there with its size.
  */
 import { isRingraftError, pause, RingraftError, TokenBucket } from '../../base/index.js';

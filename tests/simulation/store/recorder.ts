@@ -8,7 +8,7 @@
 import { type BucketId, systemBucketId } from '../../../src/base/index.js';
 import { generationOf, KeyChange } from '../../../src/protocol/wire/index.js';
 import type { KeyWriter } from '../../../src/storage/state-machine/commands/key-writer.js';
-import type { Store } from '../../../src/storage/state-machine/index.js';
+import type { StateMachine } from '../../../src/storage/state-machine/index.js';
 import type { ShardState } from '../../../src/storage/state-machine/shards/shard-state.js';
 import { Violation } from '../checks.js';
 import type { SimNode } from '../sim-node.js';
@@ -56,7 +56,7 @@ function judgeRevision(site: Site, shard: ShardState, { bucketId, key }: Named, 
   }
 }
 
-export function recordChanges(site: Site, store: Store, node: SimNode): void {
+export function recordChanges(site: Site, store: StateMachine, node: SimNode): void {
   /** A survivor applies what it had begun to until it restarts. */
   const isOfEndedGeneration = (): boolean =>
     node.host !== undefined && generationOf(node.host.maps.current) < generationOf(site.cluster.map);

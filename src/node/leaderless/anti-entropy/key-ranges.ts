@@ -1,6 +1,6 @@
 /** Keys of a bucket in order, a stretch at a time. */
 import { type BucketId, keyBehind } from '../../../base/index.js';
-import type { ScanPageResult, Store } from '../../../storage/state-machine/index.js';
+import type { ScanPageResult, StateMachine } from '../../../storage/state-machine/index.js';
 
 export type Accept = (key: Buffer) => boolean;
 
@@ -14,7 +14,7 @@ export type KeyRangeLimits = {
 
 /** Keys behind `after`; that empty: from the first. */
 export function scanKeyRange(
-  store: Store,
+  store: StateMachine,
   bucketId: BucketId,
   after: Buffer,
   accept: Accept,
@@ -42,7 +42,7 @@ export function scanKeyRange(
 
 /** All keys behind `after` up to `upTo`; that empty: to the end. */
 export async function scanKeys(
-  store: Store,
+  store: StateMachine,
   bucketId: BucketId,
   after: Buffer,
   upTo: Buffer,

@@ -13,7 +13,7 @@ import {
   TokenBucket,
 } from '../../../base/index.js';
 import { ringHash } from '../../../protocol/ring/index.js';
-import { isUnreadable, type Store, type StretchQuery } from '../../../storage/state-machine/index.js';
+import { isUnreadable, type StateMachine, type StretchQuery } from '../../../storage/state-machine/index.js';
 import { type ByteReader, type ByteWriter, hashBytes } from '../crdt/bytes.js';
 import { decodeObject } from '../crdt/crdt-object.js';
 import { beforeAnyExpiryMs } from '../crdt/expiry.js';
@@ -65,7 +65,7 @@ export type RangeDigestsParts = {
   readonly copies: ReplicaSet;
   readonly peers: LeaderlessPeers;
   readonly places: Pick<PreferenceList, 'nodeId'>;
-  readonly store: Store;
+  readonly store: StateMachine;
   readonly times: Pick<HybridClock, 'latestMs'>;
   readonly onFatal: (error: unknown) => void;
 };

@@ -16,7 +16,7 @@ import {
   type Timer,
 } from '../../../base/index.js';
 import type { MapBucket, ShardComparison, ShardComparisons } from '../../../protocol/wire/index.js';
-import type { Store } from '../../../storage/state-machine/index.js';
+import type { StateMachine } from '../../../storage/state-machine/index.js';
 import type { ReadCoordinator } from '../coordinator/reads.js';
 import type { HybridClock } from '../nodes/hybrid-clock.js';
 import { type LeaderlessPeers, Question } from '../nodes/peers.js';
@@ -44,7 +44,7 @@ export type ScrubSchedulerParts = {
   readonly copies: ReplicaSet;
   readonly peers: LeaderlessPeers;
   readonly places: PreferenceList;
-  readonly store: Store;
+  readonly store: StateMachine;
   readonly times: HybridClock;
   readonly reads: Pick<ReadCoordinator, 'views'>;
   /** Leaderless ones there are. */

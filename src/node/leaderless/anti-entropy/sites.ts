@@ -7,7 +7,7 @@
  * 2. What was said anew since then stays.
  */
 import { type BucketId, type Clock, emptyBytes, pause, pauseUnlessAborted, type ShardId } from '../../../base/index.js';
-import type { Store } from '../../../storage/state-machine/index.js';
+import type { StateMachine } from '../../../storage/state-machine/index.js';
 import { decodeObject } from '../crdt/crdt-object.js';
 import { NodeClock } from '../crdt/node-clock.js';
 import type { ClusterTime } from '../nodes/cluster-time.js';
@@ -33,7 +33,7 @@ export type SitesParts = {
   readonly places: PreferenceList;
   readonly telling: CausalStability;
   readonly time: ClusterTime;
-  readonly store: Store;
+  readonly store: StateMachine;
   readonly shards: () => readonly ShardId[];
   readonly onFatal: (error: unknown) => void;
 };

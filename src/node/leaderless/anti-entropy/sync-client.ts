@@ -17,7 +17,7 @@ import {
   type ShardId,
 } from '../../../base/index.js';
 import type { MapBucket } from '../../../protocol/wire/index.js';
-import type { Store } from '../../../storage/state-machine/index.js';
+import type { StateMachine } from '../../../storage/state-machine/index.js';
 import { ByteReader } from '../crdt/bytes.js';
 import { NodeClock } from '../crdt/node-clock.js';
 import { type LeaderlessPeers, Question } from '../nodes/peers.js';
@@ -42,7 +42,7 @@ export type SyncClientParts = {
   readonly copies: ReplicaSet;
   readonly peers: LeaderlessPeers;
   readonly places: PreferenceList;
-  readonly store: Store;
+  readonly store: StateMachine;
   readonly maxBytesPerSecond: () => number;
   /** Leaderless ones there are. */
   readonly buckets: () => readonly MapBucket[];

@@ -1,6 +1,6 @@
 /** Gives other copies what they lack: see `catching-up.ts`, whose questions are answered here. */
 import { type BucketId, emptyBytes, type NodeId, type ShardId } from '../../../base/index.js';
-import type { Store } from '../../../storage/state-machine/index.js';
+import type { StateMachine } from '../../../storage/state-machine/index.js';
 import type { ByteReader, ByteWriter } from '../crdt/bytes.js';
 import { type CrdtObject, decodeObject } from '../crdt/crdt-object.js';
 import { NodeClock } from '../crdt/node-clock.js';
@@ -23,7 +23,7 @@ export type SyncServerParts = {
   readonly journal: Journal;
   readonly peers: LeaderlessPeers;
   readonly places: PreferenceList;
-  readonly store: Store;
+  readonly store: StateMachine;
   readonly onFatal: (error: unknown) => void;
 };
 

@@ -2,7 +2,7 @@
 import type { Clock, ShardId, Timer } from '../../../base/index.js';
 import type { ClusterMap } from '../../../protocol/wire/index.js';
 import { removedBucketsOf } from '../../../protocol/wire/index.js';
-import type { ExpiredKey, Store } from '../../../storage/state-machine/index.js';
+import type { ExpiredKey, StateMachine } from '../../../storage/state-machine/index.js';
 import type { ClockPoll } from '../nodes/clock-poll.js';
 import { type ClusterTime, toleranceMs } from '../nodes/cluster-time.js';
 import type { PreferenceList } from '../nodes/preference-list.js';
@@ -19,7 +19,7 @@ export type UpkeepParts = {
   readonly time: ClusterTime;
   readonly poll: ClockPoll;
   readonly waiting: HandoffBacklog;
-  readonly store: Store;
+  readonly store: StateMachine;
   readonly map: () => ClusterMap;
   readonly onFatal: (error: unknown) => void;
 };

@@ -11,7 +11,7 @@
  */
 import { type BucketId, type Clock, WorkQueue } from '../../../base/index.js';
 import { OperationKind } from '../../../protocol/wire/index.js';
-import type { Store } from '../../../storage/state-machine/index.js';
+import type { StateMachine } from '../../../storage/state-machine/index.js';
 import { entryCountOf } from '../crdt/crdt-object.js';
 import { nameOf } from '../replicas/object-key.js';
 import { type Asked, refusal } from './asked.js';
@@ -35,7 +35,7 @@ const suspectMs = 500;
 
 export type LargeObjectsParts = {
   readonly clock: Clock;
-  readonly store: Pick<Store, 'reader' | 'pendingWriteBytes'>;
+  readonly store: Pick<StateMachine, 'reader' | 'pendingWriteBytes'>;
   readonly maxPendingWriteBytes: number;
   /** Absent: the node has no bound on its memory. */
   readonly memory?: { refusalOf(bytes: number, inflightBytes: number): string | undefined } | undefined;

@@ -1,7 +1,7 @@
 /** Pages of keys of a leaderless bucket, from the copies on this node. A page shows what this node has: possibly stale. */
 import { emptyBytes, type ShardId } from '../../../base/index.js';
 import type { MapBucket, Merging, ScanPage, ScanPair, ScanRequest } from '../../../protocol/wire/index.js';
-import { type PageBudget, type Store, visibleUntilIn } from '../../../storage/state-machine/index.js';
+import { type PageBudget, type StateMachine, visibleUntilIn } from '../../../storage/state-machine/index.js';
 import { decodeObject } from '../crdt/crdt-object.js';
 import { memberExpiries } from '../crdt/member-expiries.js';
 import { shown } from '../crdt/read-view.js';
@@ -11,7 +11,7 @@ import type { ReplicaSet } from '../replicas/replica-set.js';
 const maxPageKeys = 10_000;
 
 export type ScansParts = {
-  readonly store: Store;
+  readonly store: StateMachine;
   readonly copies: ReplicaSet;
   readonly places: PreferenceList;
   readonly wallMs: () => number;

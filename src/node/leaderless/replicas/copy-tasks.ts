@@ -5,7 +5,7 @@
  * 1. Tasks run in the order of the calls, each once all that its keys hold is known.
  * 2. No key is read from the engine for a caller that has given up, or that would rather wait elsewhere.
  */
-import type { ReadValue, Store } from '../../../storage/state-machine/index.js';
+import type { ReadValue, StateMachine } from '../../../storage/state-machine/index.js';
 import type { LookUps } from './look-ups.js';
 import { nameOf, type ObjectKey } from './object-key.js';
 
@@ -17,7 +17,7 @@ export type Caller = {
 
 type Task = { readonly keys: readonly ObjectKey[]; readonly run: () => void; readonly caller?: Caller | undefined };
 
-export type CopyTasksParts = { readonly store: Store; readonly lookUps: LookUps };
+export type CopyTasksParts = { readonly store: StateMachine; readonly lookUps: LookUps };
 
 /** Thrown where memory does not know what a key holds. It has nothing to tell, and is cheap. */
 const unknownKey = Object.freeze({ isUnknownKey: true });

@@ -8,7 +8,7 @@
  */
 import { type Clock, noReplica, type ReplicaId, type ShardId, type Timer } from '../../../base/index.js';
 import { type Configuration, type Entry, EntryType } from '../../../raft/index.js';
-import type { ShardPosition, Store } from '../../../storage/state-machine/index.js';
+import type { ShardPosition, StateMachine } from '../../../storage/state-machine/index.js';
 import type { RecoveredGroup, Wal } from '../../../storage/wal/index.js';
 
 /** Shards have 16 bits. */
@@ -31,7 +31,7 @@ const laterMs = 10;
 
 export type JournalParts = {
   readonly wal: Wal;
-  readonly store: Pick<Store, 'syncWritten' | 'syncMarker'>;
+  readonly store: Pick<StateMachine, 'syncWritten' | 'syncMarker'>;
   readonly clock: Clock;
   readonly onFatal: (error: unknown) => void;
 };

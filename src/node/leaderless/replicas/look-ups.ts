@@ -6,7 +6,7 @@
  * largest of the call before, and that number grows only step by step.
  */
 import type { Clock } from '../../../base/index.js';
-import type { ReadValue, Store } from '../../../storage/state-machine/index.js';
+import type { ReadValue, StateMachine } from '../../../storage/state-machine/index.js';
 import type { ObjectKey } from './object-key.js';
 
 type Asked = {
@@ -24,7 +24,7 @@ export class LookUps {
   private waiting: Asked[] = [];
   private isDue = false;
 
-  constructor(private readonly parts: { readonly clock: Clock; readonly store: Pick<Store, 'getMany'> }) {}
+  constructor(private readonly parts: { readonly clock: Clock; readonly store: Pick<StateMachine, 'getMany'> }) {}
 
   /** What does not read counts as absent: the copy was told to doubt its clock. */
   find(keysNow: Asked['keysNow'], done: Asked['done']): void {

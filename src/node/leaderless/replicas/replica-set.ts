@@ -1,7 +1,7 @@
 /** The copies that this node holds, by shard: brought back at a start, begun when something of a shard comes here, and let go. */
 import type { Clock, Logger, Random, ShardId } from '../../../base/index.js';
 import type { ClusterMap } from '../../../protocol/wire/index.js';
-import type { Store } from '../../../storage/state-machine/index.js';
+import type { StateMachine } from '../../../storage/state-machine/index.js';
 import { newActor } from './actors.js';
 import { decodeCopyRecord } from './copy-record.js';
 import type { Journal } from './journal.js';
@@ -11,7 +11,7 @@ import type { SharedBuckets } from './shared.js';
 import { StoredReplica } from './stored-replica.js';
 
 export type ReplicaSetParts = {
-  readonly store: Store;
+  readonly store: StateMachine;
   readonly journal: Journal;
   readonly clock: Clock;
   readonly random: Random;

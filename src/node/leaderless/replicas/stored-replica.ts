@@ -8,7 +8,7 @@
  * 3. What the log may not have kept is told to nobody: `afterDurable`.
  */
 import { assert, type BucketId, type Clock, type IdRanges, type Random, type ShardId } from '../../../base/index.js';
-import { copyEventsKey, copyKey, type DirectShard, type Store } from '../../../storage/state-machine/index.js';
+import { copyEventsKey, copyKey, type DirectShard, type StateMachine } from '../../../storage/state-machine/index.js';
 import { ByteReader, ByteWriter } from '../crdt/bytes.js';
 import { type CrdtObject, encodeObject, noteStored, objectIn } from '../crdt/crdt-object.js';
 import type { Entry } from '../crdt/entry.js';
@@ -45,7 +45,7 @@ function visibleUntilMs({ entries }: CrdtObject): number {
 }
 
 export type StoredReplicaParts = {
-  readonly store: Store;
+  readonly store: StateMachine;
   readonly lookUps: LookUps;
   readonly journal: Journal;
   readonly clock: Clock;

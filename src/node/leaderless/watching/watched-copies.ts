@@ -16,7 +16,7 @@ import {
   prefixEnd,
   type ShardId,
 } from '../../../base/index.js';
-import type { Store } from '../../../storage/state-machine/index.js';
+import type { StateMachine } from '../../../storage/state-machine/index.js';
 import { scanKeyRange } from '../anti-entropy/key-ranges.js';
 import type { ByteReader, ByteWriter } from '../crdt/bytes.js';
 import { type CrdtObject, decodeObject, encodeObject } from '../crdt/crdt-object.js';
@@ -51,7 +51,7 @@ export type Found = {
 
 export type WatchedCopiesParts = {
   readonly clock: Clock;
-  readonly store: Store;
+  readonly store: StateMachine;
   readonly copies: ReplicaSet;
   readonly journal: Journal;
   readonly peers: LeaderlessPeers;

@@ -32,7 +32,7 @@ import {
   type RecoveryRequest,
   slowDiskWords,
 } from '../../../protocol/wire/index.js';
-import type { Store } from '../../../storage/state-machine/index.js';
+import type { StateMachine } from '../../../storage/state-machine/index.js';
 import type { BackupServer } from '../backups/backup-server.js';
 import type { Comparisons } from '../digests/comparisons.js';
 import { digestAnswer } from '../digests/digest-answers.js';
@@ -57,7 +57,7 @@ export type AdminServerParts = {
   readonly groups: RaftGroups;
   readonly replicas: Replicas;
   readonly system: SystemShard;
-  readonly store: Pick<Store, 'digests' | 'damage'>;
+  readonly store: Pick<StateMachine, 'digests' | 'damage'>;
   readonly comparisons: Pick<Comparisons, 'tell'>;
   /** The same of leaderless copies. */
   readonly compareLeaderless: Comparisons['tell'];

@@ -10,7 +10,7 @@
 import { type Clock, pause, RingraftError, systemBucketId, systemShardId } from '../../../base/index.js';
 import { CommandKind, encodeCommandBatch, ownCommand, type ScanPair } from '../../../protocol/wire/index.js';
 import { EntryType } from '../../../raft/index.js';
-import { isUnreadable, prepareEntry, type Store } from '../../../storage/state-machine/index.js';
+import { isUnreadable, prepareEntry, type StateMachine } from '../../../storage/state-machine/index.js';
 import type { Group } from '../groups/group.js';
 import type { RaftGroups } from '../groups/groups.js';
 import type { ProposalFate } from '../groups/pending.js';
@@ -22,7 +22,7 @@ export type SystemRecord = { readonly key: string; readonly value: string | unde
 
 export type SystemShardParts = {
   readonly clock: Clock;
-  readonly store: Store;
+  readonly store: StateMachine;
   readonly maps: LocalMap;
   readonly groups: RaftGroups;
   readonly reads: Pick<ShardReads, 'confirm'>;

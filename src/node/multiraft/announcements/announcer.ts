@@ -15,7 +15,7 @@ import {
   changeWords,
   isAnnouncement,
 } from '../../../protocol/wire/index.js';
-import type { AppliedEntry, ChangedKey, Store } from '../../../storage/state-machine/index.js';
+import type { AppliedEntry, ChangedKey, StateMachine } from '../../../storage/state-machine/index.js';
 import type { AppliedFollower, RoleFollower } from '../event-loop/subscribers.js';
 import type { Group } from '../groups/group.js';
 import type { HostOptions } from '../groups/options.js';
@@ -28,7 +28,7 @@ export type AnnouncerParts = {
   readonly clock: Clock;
   readonly logger: Logger;
   readonly bus: Bus;
-  readonly store: Pick<Store, 'changedKeysSince'>;
+  readonly store: Pick<StateMachine, 'changedKeysSince'>;
   readonly maps: LocalMap;
   readonly options: Pick<HostOptions, 'subjectPrefix'>;
 };

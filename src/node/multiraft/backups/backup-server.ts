@@ -12,7 +12,7 @@ import {
   levelOf,
   type MapBucket,
 } from '../../../protocol/wire/index.js';
-import type { Store } from '../../../storage/state-machine/index.js';
+import type { StateMachine } from '../../../storage/state-machine/index.js';
 import type { Leaderless } from '../../leaderless/index.js';
 import { mergedLines } from './merged-keys.js';
 import { WriteBarrier, type WriteBarrierParts } from './write-barrier.js';
@@ -25,7 +25,7 @@ type PartQuestion = Extract<BackupRequest, { readonly op: 'copyPart' }>;
 
 export type BackupServerParts = WriteBarrierParts & {
   readonly bus: Pick<Bus, 'maxPayloadBytes'>;
-  readonly store: Pick<Store, 'copies'>;
+  readonly store: Pick<StateMachine, 'copies'>;
   /** Absent: there is none here yet. */
   readonly leaderless: () => Leaderless | undefined;
 };

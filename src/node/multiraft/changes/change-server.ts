@@ -33,7 +33,7 @@ import {
   type ShardChange,
   type ShardChanges,
 } from '../../../protocol/wire/index.js';
-import type { Change, Removal, Store } from '../../../storage/state-machine/index.js';
+import type { Change, Removal, StateMachine } from '../../../storage/state-machine/index.js';
 import type { Group } from '../groups/group.js';
 import type { RaftGroups } from '../groups/groups.js';
 import type { HostOptions } from '../groups/options.js';
@@ -84,7 +84,7 @@ export type ChangeServerParts = {
   readonly logger: Logger;
   readonly options: Pick<HostOptions, 'cluster' | 'nodeId'>;
   readonly groups: RaftGroups;
-  readonly store: Store;
+  readonly store: StateMachine;
   readonly maps: LocalMap;
   readonly reads: Pick<ShardReads, 'confirm'>;
   readonly peers: { lastHeardMs(node: NodeId): number };

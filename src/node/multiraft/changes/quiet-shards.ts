@@ -5,7 +5,7 @@
  * Invariant: a request's bucket has no change in a shard between the revision that it asked with and `knownOf`.
  */
 import type { BucketId, ShardId } from '../../../base/index.js';
-import type { Store } from '../../../storage/state-machine/index.js';
+import type { StateMachine } from '../../../storage/state-machine/index.js';
 
 export type WaitingRequest = {
   readonly bucketId: BucketId;
@@ -24,7 +24,7 @@ type Shard<Request> = {
 export class QuietShards<Request extends WaitingRequest> {
   private readonly shards = new Map<ShardId, Shard<Request>>();
 
-  constructor(private readonly store: Pick<Store, 'revisionOf' | 'changedKeysSince'>) {}
+  constructor(private readonly store: Pick<StateMachine, 'revisionOf' | 'changedKeysSince'>) {}
 
   get shardIds(): readonly ShardId[] {
     return [...this.shards.keys()];

@@ -20,7 +20,7 @@ import {
   type ReplicaDifference,
   type ShardComparisons,
 } from '../../../protocol/wire/index.js';
-import type { Store } from '../../../storage/state-machine/index.js';
+import type { StateMachine } from '../../../storage/state-machine/index.js';
 import type { Group } from '../groups/group.js';
 import type { RaftGroups } from '../groups/groups.js';
 import type { HostOptions } from '../groups/options.js';
@@ -38,7 +38,7 @@ export type ComparisonsParts = {
   readonly bus: Bus;
   readonly clock: Clock;
   readonly logger: Logger;
-  readonly store: Pick<Store, 'digests' | 'damage'>;
+  readonly store: Pick<StateMachine, 'digests' | 'damage'>;
   readonly maps: LocalMap;
   readonly groups: RaftGroups;
   readonly options: Pick<HostOptions, 'cluster'>;

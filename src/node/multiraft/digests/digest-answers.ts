@@ -1,7 +1,7 @@
 /** What a replica tells of the digest after an entry of its log. */
 
 import type { DigestAnswer, HashText } from '../../../protocol/wire/index.js';
-import type { ShardDigest, Store } from '../../../storage/state-machine/index.js';
+import type { ShardDigest, StateMachine } from '../../../storage/state-machine/index.js';
 import type { Group } from '../groups/group.js';
 
 const textOf = (hash: bigint): HashText => hash.toString(16).padStart(16, '0');
@@ -12,7 +12,7 @@ const rest = ({ tree, buckets }: ShardDigest): Pick<DigestAnswer, 'leaves' | 'bu
 });
 
 export function digestAnswer(
-  { digests, damage }: Pick<Store, 'digests' | 'damage'>,
+  { digests, damage }: Pick<StateMachine, 'digests' | 'damage'>,
   { shardId, replicaId, raft }: Group,
   index: number,
   isWhole: boolean,

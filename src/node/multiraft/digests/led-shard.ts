@@ -16,7 +16,7 @@ import {
   type ReplicaDifference,
   type ShardComparison,
 } from '../../../protocol/wire/index.js';
-import type { ShardDigest, Store } from '../../../storage/state-machine/index.js';
+import type { ShardDigest, StateMachine } from '../../../storage/state-machine/index.js';
 import type { Group } from '../groups/group.js';
 import type { RaftGroups } from '../groups/groups.js';
 import { proposeOwn } from '../groups/own-entries.js';
@@ -35,7 +35,7 @@ const lookAgainMs = 2000;
 
 export type LedShardParts = {
   readonly clock: Pick<Clock, 'wallMs'>;
-  readonly store: Pick<Store, 'digests'>;
+  readonly store: Pick<StateMachine, 'digests'>;
   readonly maps: LocalMap;
   readonly groups: RaftGroups;
   /** Asks a replica, which may be the one here, for its digest. The answer comes to `hear`. */

@@ -1,7 +1,7 @@
 /** What the digests of a shard's replicas say together. Pure. */
 import type { BucketId, NodeId, ReplicaId } from '../../../base/index.js';
 import type { DigestAnswer, HashText, ReplicaDifference } from '../../../protocol/wire/index.js';
-import { type Arc, HashTree } from '../../../storage/state-machine/index.js';
+import { type Arc, MerkleTree } from '../../../storage/state-machine/index.js';
 
 /** Whoever looks for them needs no more. */
 const maxArcs = 8;
@@ -70,5 +70,5 @@ function differingBuckets(one: Partial<DigestAnswer>, other: Partial<DigestAnswe
 function differingArcs(one: Partial<DigestAnswer>, other: Partial<DigestAnswer>, arc: Arc): readonly Arc[] {
   const [leaves, others] = [one.leaves, other.leaves].map((text = '') => Buffer.from(text, 'base64'));
   if (leaves === undefined || leaves.length === 0 || leaves.length !== others?.length) return [arc];
-  return HashTree.decode(arc, leaves).differences(HashTree.decode(arc, others));
+  return MerkleTree.decode(arc, leaves).differences(MerkleTree.decode(arc, others));
 }

@@ -22,7 +22,7 @@ import {
   OperationKind,
   ownCommand,
 } from '../../../protocol/wire/index.js';
-import type { AppliedEntry, Lease, LeaseTable, Store } from '../../../storage/state-machine/index.js';
+import type { AppliedEntry, Lease, LeaseTable, StateMachine } from '../../../storage/state-machine/index.js';
 import type { AppliedFollower, RoleFollower } from '../event-loop/subscribers.js';
 import type { Group } from '../groups/group.js';
 import type { RaftGroups } from '../groups/groups.js';
@@ -47,7 +47,7 @@ const maxShownBytes = 64 * 1024;
 
 export type LeaseKeeperParts = {
   readonly clock: Clock;
-  readonly store: Pick<Store, 'oldValues' | 'leasesOf' | 'places'>;
+  readonly store: Pick<StateMachine, 'oldValues' | 'leasesOf' | 'places'>;
   readonly maps: LocalMap;
   readonly groups: RaftGroups;
   readonly answers: Answers;

@@ -1,13 +1,13 @@
 /** A bucket that was removed is dropped by every shard. From the entry on that says so there is nothing of it, and its data may go at any time. */
 import { emptyBytes } from '../../../base/index.js';
 import { type Command, CommandKind, ownCommand } from '../../../protocol/wire/index.js';
-import type { Store } from '../../../storage/state-machine/index.js';
+import type { StateMachine } from '../../../storage/state-machine/index.js';
 import type { Group } from '../groups/group.js';
 import { MapNews, type MapNewsParts } from './map-news.js';
 
 const keepsLeases = Buffer.of(1);
 
-export type BucketDropsParts = MapNewsParts & { readonly store: Pick<Store, 'droppedBuckets'> };
+export type BucketDropsParts = MapNewsParts & { readonly store: Pick<StateMachine, 'droppedBuckets'> };
 
 export class BucketDrops extends MapNews {
   constructor(private readonly parts: BucketDropsParts) {

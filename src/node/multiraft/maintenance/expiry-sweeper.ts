@@ -12,7 +12,7 @@
 import type { Clock, ShardId, Timer } from '../../../base/index.js';
 import { ringHash } from '../../../protocol/ring/index.js';
 import { type Command, CommandKind, type MapBucket, ownCommand } from '../../../protocol/wire/index.js';
-import type { ExpiredKey, Store } from '../../../storage/state-machine/index.js';
+import type { ExpiredKey, StateMachine } from '../../../storage/state-machine/index.js';
 import type { Group } from '../groups/group.js';
 import type { RaftGroups } from '../groups/groups.js';
 import { proposeOwn } from '../groups/own-entries.js';
@@ -30,7 +30,7 @@ const overdueMs = 10_000;
 
 export type ExpirySweeperParts = {
   readonly clock: Clock;
-  readonly store: Store;
+  readonly store: StateMachine;
   readonly maps: LocalMap;
   readonly groups: RaftGroups;
   /** Shards that are about to begin here, with the keys of another one. */

@@ -12,7 +12,7 @@
  */
 import type { Clock, Timer } from '../../../base/index.js';
 import type { Raft } from '../../../raft/index.js';
-import type { ShardPosition, Store } from '../../../storage/state-machine/index.js';
+import type { ShardPosition, StateMachine } from '../../../storage/state-machine/index.js';
 import type { Wal } from '../../../storage/wal/index.js';
 import type { Group } from '../groups/group.js';
 import type { RaftGroups } from '../groups/groups.js';
@@ -25,7 +25,7 @@ const maxSegmentsBehind = 3;
 export type LogTrimmerParts = {
   readonly clock: Clock;
   readonly wal: Wal;
-  readonly store: Pick<Store, 'syncWritten'>;
+  readonly store: Pick<StateMachine, 'syncWritten'>;
   readonly groups: RaftGroups;
   readonly options: Pick<HostOptions, 'limits'>;
 };

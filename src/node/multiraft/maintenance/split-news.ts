@@ -2,7 +2,7 @@
 import { emptyBytes, systemBucketId } from '../../../base/index.js';
 import { type Command, CommandKind, encodeSplitOrder, ownCommand } from '../../../protocol/wire/index.js';
 import { isJoint } from '../../../raft/index.js';
-import type { Store } from '../../../storage/state-machine/index.js';
+import type { StateMachine } from '../../../storage/state-machine/index.js';
 import type { Group } from '../groups/group.js';
 import { MapNews, type MapNewsParts } from './map-news.js';
 
@@ -10,7 +10,7 @@ import { MapNews, type MapNewsParts } from './map-news.js';
 const splitEveryMs = 20;
 const lostSplitEveryMs = 1000;
 
-export type SplitNewsParts = MapNewsParts & { readonly store: Pick<Store, 'places'> };
+export type SplitNewsParts = MapNewsParts & { readonly store: Pick<StateMachine, 'places'> };
 
 export class SplitNews extends MapNews {
   constructor(

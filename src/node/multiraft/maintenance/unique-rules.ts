@@ -1,13 +1,13 @@
 /** Every shard is told which values may exist once in a bucket, and refuses from then on what brings them in unlooked for. */
 import { type BucketId, supports } from '../../../base/index.js';
 import type { Command, UniqueRule } from '../../../protocol/wire/index.js';
-import type { Store } from '../../../storage/state-machine/index.js';
+import type { StateMachine } from '../../../storage/state-machine/index.js';
 import type { Group } from '../groups/group.js';
 import { commandOf, type Rules, rulesOf } from '../map/unique-commands.js';
 import { MapNews, type MapNewsParts } from './map-news.js';
 
 export type UniqueRulesParts = MapNewsParts & {
-  readonly store: { readonly indexes: Pick<Store['indexes'], 'uniqueFieldsIn'> };
+  readonly store: { readonly indexes: Pick<StateMachine['indexes'], 'uniqueFieldsIn'> };
 };
 
 const idsOf = (rule: UniqueRule | undefined): string => (rule?.indexes ?? []).map(({ id }) => id).join();

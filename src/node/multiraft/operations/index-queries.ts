@@ -4,12 +4,17 @@
  */
 import { RingraftError } from '../../../base/index.js';
 import { type IndexQuery, maxQueriedEntries, type ScanRequest } from '../../../protocol/wire/index.js';
-import { type FieldIndex, type ShardQuery, type Store, wantedIndexes } from '../../../storage/state-machine/index.js';
+import {
+  type FieldIndex,
+  type ShardQuery,
+  type StateMachine,
+  wantedIndexes,
+} from '../../../storage/state-machine/index.js';
 import type { Group } from '../groups/group.js';
 import type { RaftGroups } from '../groups/groups.js';
 import type { LocalMap } from '../map/local-map.js';
 
-export type IndexQueriesParts = { readonly store: Store; readonly maps: LocalMap; readonly groups: RaftGroups };
+export type IndexQueriesParts = { readonly store: StateMachine; readonly maps: LocalMap; readonly groups: RaftGroups };
 
 export type AskedIndex = { readonly index: FieldIndex; readonly query: IndexQuery };
 

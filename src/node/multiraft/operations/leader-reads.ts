@@ -8,7 +8,7 @@
 import { type Clock, emptyBytes, momentOf } from '../../../base/index.js';
 import type { AnswerTurn, Bus, LargeAnswers } from '../../../protocol/transport/index.js';
 import { type ConsistencyLevel, OperationKind } from '../../../protocol/wire/index.js';
-import type { ReadKey, ReadValue, Store } from '../../../storage/state-machine/index.js';
+import type { ReadKey, ReadValue, StateMachine } from '../../../storage/state-machine/index.js';
 import type { Group } from '../groups/group.js';
 import type { RaftGroups } from '../groups/groups.js';
 import type { PendingOperation, ReadSteps } from '../groups/pending.js';
@@ -26,7 +26,7 @@ export type ServableRead = {
 export type LeaderReadsParts = {
   readonly bus: Pick<Bus, 'maxPayloadBytes'>;
   readonly clock: Clock;
-  readonly store: Store;
+  readonly store: StateMachine;
   readonly largeAnswers: LargeAnswers;
   readonly answers: Pick<Answers, 'answer' | 'unreadable'>;
   readonly groups: RaftGroups;
@@ -121,7 +121,7 @@ export class LeaderReads {
     const count = Math.max(1, Math.floor(lookUpBytes / this.usualBytes));
     const now = reads.slice(0, count);
     const large = new Map<number, number>();
-    const onFound: Parameters<Store['getMany']>[2] = (_, values, damaged) => {
+    const onFound: Parameters<StateMachine['getMany']>[2] = (_, values, damaged) => {
       let bytes = 0;
       now.forEach((read, at) => {
         const largeBytes = large.get(at);

@@ -4,7 +4,7 @@
  */
 import type { Clock, ShardId } from '../../../base/index.js';
 import { type Operation, OperationKind } from '../../../protocol/wire/index.js';
-import type { Store } from '../../../storage/state-machine/index.js';
+import type { StateMachine } from '../../../storage/state-machine/index.js';
 import type { HostLimits } from '../groups/options.js';
 
 /** The sum over all replicas is not taken for every write. */
@@ -12,7 +12,7 @@ const recountMs = 20;
 
 export type LeaseMemoryParts = {
   readonly clock: Pick<Clock, 'nowMs'>;
-  readonly store: Pick<Store, 'leasesOf'>;
+  readonly store: Pick<StateMachine, 'leasesOf'>;
   readonly groups: Iterable<{ readonly shardId: ShardId; readonly isReadable: boolean }>;
   readonly options: { readonly limits: Pick<HostLimits, 'maxLeaseBytes'> };
 };

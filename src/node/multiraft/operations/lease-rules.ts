@@ -10,11 +10,11 @@ import {
   type Operation,
   OperationKind,
 } from '../../../protocol/wire/index.js';
-import type { Lease, Store } from '../../../storage/state-machine/index.js';
+import type { Lease, StateMachine } from '../../../storage/state-machine/index.js';
 import { lineOf } from './lock-keys.js';
 
 export class LeaseRules {
-  constructor(private readonly store: Pick<Store, 'leasesOf' | 'droppedBuckets'>) {}
+  constructor(private readonly store: Pick<StateMachine, 'leasesOf' | 'droppedBuckets'>) {}
 
   /** The TTL of a write that names none. A leased key ends with its lease, and never by the TTL of its bucket. */
   defaultTtlMs({ lease }: Operation, bucket: MapBucket | undefined): number {

@@ -11,7 +11,7 @@ import {
   OperationKind,
   type SessionReference,
 } from '../../../protocol/wire/index.js';
-import type { Store } from '../../../storage/state-machine/index.js';
+import type { StateMachine } from '../../../storage/state-machine/index.js';
 import type { Group } from '../groups/group.js';
 import type { LockedWrite, PendingOperation } from '../groups/pending.js';
 
@@ -35,7 +35,7 @@ function take(group: Group, isTaken: (write: LockedWrite) => boolean): readonly 
 }
 
 /** Takes those out of the group's line whose keys no transaction has. */
-export function takeFree(group: Group, store: Pick<Store, 'transactionsIn'>): readonly LockedWrite[] {
+export function takeFree(group: Group, store: Pick<StateMachine, 'transactionsIn'>): readonly LockedWrite[] {
   const table = store.transactionsIn(group.shardId);
   return take(group, ({ keys }) => keys.every((name) => table.lockOf(name) === undefined));
 }

@@ -10,7 +10,7 @@ import { append, type Clock, type Moment, momentOf } from '../../../base/index.j
 import type { Bus, LargeAnswers } from '../../../protocol/transport/index.js';
 import { ConsistencyLevel, gatesBucket, isLeaseKind, type KeyLock } from '../../../protocol/wire/index.js';
 import type { ReadState } from '../../../raft/index.js';
-import type { Store } from '../../../storage/state-machine/index.js';
+import type { StateMachine } from '../../../storage/state-machine/index.js';
 import type { AppliedFollower, ReadAsker, TurnEnder } from '../event-loop/subscribers.js';
 import type { Group } from '../groups/group.js';
 import type { RaftGroups } from '../groups/groups.js';
@@ -32,7 +32,7 @@ export type ShardReadsParts = {
   readonly leases: LeaseServer;
   readonly bus: Pick<Bus, 'maxPayloadBytes'>;
   readonly clock: Clock;
-  readonly store: Store;
+  readonly store: StateMachine;
   readonly largeAnswers: LargeAnswers;
   readonly groups: RaftGroups;
   readonly maps: Pick<LocalMap, 'bucket'>;

@@ -25,7 +25,7 @@ import {
   type OperationResult,
 } from '../../../protocol/wire/index.js';
 import { type Entry, EntryType } from '../../../raft/index.js';
-import type { ReadValue, Store } from '../../../storage/state-machine/index.js';
+import type { ReadValue, StateMachine } from '../../../storage/state-machine/index.js';
 import type { Group } from '../groups/group.js';
 import type { RaftGroups } from '../groups/groups.js';
 import type { PendingOperation } from '../groups/pending.js';
@@ -38,7 +38,7 @@ import { busyResult, elsewhereResult, errorResult, readKeyOf, readNow, readResul
 export type LocalReplicaReadsParts = {
   readonly bus: Pick<Bus, 'maxPayloadBytes'>;
   readonly clock: Clock;
-  readonly store: Store;
+  readonly store: StateMachine;
   readonly largeAnswers: LargeAnswers;
   readonly answers: Pick<Answers, 'answer'>;
   readonly groups: RaftGroups;

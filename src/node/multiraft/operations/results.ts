@@ -13,7 +13,7 @@ import {
   type OperationResult,
   refusalWords,
 } from '../../../protocol/wire/index.js';
-import type { ReadKey, ReadValue, Store } from '../../../storage/state-machine/index.js';
+import type { ReadKey, ReadValue, StateMachine } from '../../../storage/state-machine/index.js';
 
 /** A result of `code` 0. */
 export function okResult(
@@ -32,13 +32,13 @@ export function okResult(
   return result;
 }
 
-/** What memory has for a read, as `Store.getNow` tells it. Versions are always looked up. */
+/** What memory has for a read, as `StateMachine.getNow` tells it. Versions are always looked up. */
 export function readNow(
-  store: Store,
+  store: StateMachine,
   operation: Operation,
   nowMs: number,
   maxBytes: number | undefined,
-): ReturnType<Store['getNow']> {
+): ReturnType<StateMachine['getNow']> {
   const { kind, bucketId, key } = operation;
   if (kind === OperationKind.History) return undefined;
   if (kind === OperationKind.Exists) return store.reader.getHeadNow(operation, nowMs);

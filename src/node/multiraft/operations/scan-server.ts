@@ -26,7 +26,7 @@ import {
   type ScanRequest,
   scanSubject,
 } from '../../../protocol/wire/index.js';
-import type { PageBudget, ScanPageResult, ScanQuery, Store } from '../../../storage/state-machine/index.js';
+import type { PageBudget, ScanPageResult, ScanQuery, StateMachine } from '../../../storage/state-machine/index.js';
 import type { Leaderless, LeaderlessBucket } from '../../leaderless/index.js';
 import type { Group } from '../groups/group.js';
 import type { RaftGroups } from '../groups/groups.js';
@@ -51,7 +51,7 @@ export type ScanServerParts = {
   readonly bus: Bus;
   readonly clock: Clock;
   readonly logger: Logger;
-  readonly store: Store;
+  readonly store: StateMachine;
   readonly largeAnswers: LargeAnswers;
   readonly options: HostOptions;
   readonly maps: LocalMap;

@@ -33,7 +33,7 @@ import {
   gatesOfValue,
   isWriteInTransaction,
   numberIn,
-  type Store,
+  type StateMachine,
 } from '../../../storage/state-machine/index.js';
 import type { HostLimits } from '../groups/options.js';
 import type { LocalMap } from '../map/local-map.js';
@@ -85,7 +85,7 @@ export type StepValidatorParts = {
   readonly clock: { readonly disputedMs: number };
   readonly options: { readonly limits: HostLimits };
   readonly maps: LocalMap;
-  readonly store: Pick<Store, 'isDropped' | 'getNow'>;
+  readonly store: Pick<StateMachine, 'isDropped' | 'getNow'>;
 };
 
 /** What the decoder makes is ours. */

@@ -17,7 +17,7 @@ import {
   OperationKind,
   type OperationResult,
 } from '../../../protocol/wire/index.js';
-import { numberIn, type Store } from '../../../storage/state-machine/index.js';
+import { numberIn, type StateMachine } from '../../../storage/state-machine/index.js';
 import type { Wal } from '../../../storage/wal/index.js';
 import { commandKindOf } from '../groups/command-builder.js';
 import type { Group } from '../groups/group.js';
@@ -111,7 +111,7 @@ const takesMemory = ({ kind, maxOldValueBytes }: Operation): boolean =>
 export type ValidatorParts = {
   readonly options: Pick<HostOptions, 'nodeId' | 'limits'>;
   readonly maps: LocalMap;
-  readonly store: Pick<Store, 'isDropped' | 'pendingWriteBytes'>;
+  readonly store: Pick<StateMachine, 'isDropped' | 'pendingWriteBytes'>;
   readonly wal: Pick<Wal, 'fullSinceMs'>;
   readonly answers: Answers;
   readonly memory?: MemoryRoom | undefined;

@@ -29,7 +29,7 @@ import {
   lockedOutcome,
   type Outcome,
   reusedIdOutcome,
-  type Store,
+  type StateMachine,
 } from '../../../storage/state-machine/index.js';
 import type { AppliedFollower, Proposer, RoleFollower } from '../event-loop/subscribers.js';
 import type { Group } from '../groups/group.js';
@@ -51,7 +51,7 @@ export type ShardWritesParts = {
   /** For `disputedMs` see `ClusterTime`. */
   readonly clock: Clock & { readonly disputedMs?: number };
   readonly options: Pick<HostOptions, 'limits'>;
-  readonly store: Pick<Store, 'foresee' | 'oldValues' | 'transactionsIn' | 'leasesOf' | 'droppedBuckets'>;
+  readonly store: Pick<StateMachine, 'foresee' | 'oldValues' | 'transactionsIn' | 'leasesOf' | 'droppedBuckets'>;
   readonly groups: RaftGroups;
   readonly maps: LocalMap;
   readonly answers: Answers;

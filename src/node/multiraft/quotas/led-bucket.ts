@@ -16,7 +16,7 @@ import {
   type BucketTally,
   KeyOrder,
   type SizedKey,
-  type Store,
+  type StateMachine,
 } from '../../../storage/state-machine/index.js';
 import type { Group } from '../groups/group.js';
 import type { RaftGroups } from '../groups/groups.js';
@@ -40,7 +40,7 @@ export type LedBucketParts = {
   readonly clock: Clock;
   readonly maps: LocalMap;
   readonly groups: RaftGroups;
-  readonly store: Pick<Store, 'tallies' | 'transactionsIn' | 'leasesOf'>;
+  readonly store: Pick<StateMachine, 'tallies' | 'transactionsIn' | 'leasesOf'>;
 };
 
 /** What writes and evictions are going to do that are not applied yet. */

@@ -7,12 +7,12 @@
  * 2. No replica of a half begins, or takes part, while another one's claim covers it.
  */
 import type { ShardId } from '../../../base/index.js';
-import type { Arc, Store } from '../../../storage/state-machine/index.js';
+import type { Arc, StateMachine } from '../../../storage/state-machine/index.js';
 import type { LocalMap } from '../map/local-map.js';
 
 export type ClaimsParts = {
   readonly maps: LocalMap;
-  readonly store: Pick<Store, 'places'>;
+  readonly store: Pick<StateMachine, 'places'>;
   /** Whether a replica of the shard is being begun or removed. */
   readonly isChanging: (shardId: ShardId) => boolean;
 };

@@ -34,7 +34,7 @@ import {
   type HardState,
   type SnapshotMetadata,
 } from '../../../raft/index.js';
-import { type ShardPosition, type Store, splitOrderOf } from '../../../storage/state-machine/index.js';
+import { type ShardPosition, type StateMachine, splitOrderOf } from '../../../storage/state-machine/index.js';
 import type { RecoveredGroup, Wal } from '../../../storage/wal/index.js';
 import { allShards, arcOf, isPlacedOn, type LocalMap } from '../map/local-map.js';
 import { uniqueRuleCommands } from '../map/unique-commands.js';
@@ -49,7 +49,7 @@ export type ForcingParts = {
   readonly clock: Clock;
   readonly random: Random;
   readonly wal: Wal;
-  readonly store: Pick<Store, 'replacer'>;
+  readonly store: Pick<StateMachine, 'replacer'>;
   readonly maps: LocalMap;
 };
 

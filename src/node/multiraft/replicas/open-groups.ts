@@ -26,9 +26,9 @@ import type { ClusterMap, MapShard } from '../../../protocol/wire/index.js';
 import { type Configuration, type HardState, Raft } from '../../../raft/index.js';
 import {
   isUnreadable,
-  type NodeNotebook,
+  type NodeMetadata,
   type ShardPosition,
-  type Store,
+  type StateMachine,
 } from '../../../storage/state-machine/index.js';
 import type { RecoveredGroup, Wal } from '../../../storage/wal/index.js';
 import { Group } from '../groups/group.js';
@@ -43,8 +43,8 @@ export type OpenGroupsParts = {
   readonly random: Random;
   readonly logger: Logger;
   readonly wal: Wal;
-  readonly store: Store;
-  readonly notebook: Pick<NodeNotebook, 'firstStart' | 'noteFirstStart'>;
+  readonly store: StateMachine;
+  readonly notebook: Pick<NodeMetadata, 'firstStart' | 'noteFirstStart'>;
   readonly maps: LocalMap;
   /** See `HostParts`. */
   readonly lostState?: (shardId: ShardId) => string | undefined;

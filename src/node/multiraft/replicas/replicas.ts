@@ -31,7 +31,7 @@ import {
   type MapShard,
   type ShardReport,
 } from '../../../protocol/wire/index.js';
-import type { NodeNotebook, Store } from '../../../storage/state-machine/index.js';
+import type { NodeMetadata, StateMachine } from '../../../storage/state-machine/index.js';
 import type { Wal } from '../../../storage/wal/index.js';
 import type { Group } from '../groups/group.js';
 import type { RaftGroups } from '../groups/groups.js';
@@ -60,8 +60,8 @@ export type ReplicasParts = {
   readonly random: Random;
   readonly logger: Logger;
   readonly wal: Wal;
-  readonly store: Store;
-  readonly notebook: Pick<NodeNotebook, 'firstStart' | 'noteFirstStart'>;
+  readonly store: StateMachine;
+  readonly notebook: Pick<NodeMetadata, 'firstStart' | 'noteFirstStart'>;
   readonly maps: LocalMap;
   readonly directoryLevel: DirectoryLevel;
   readonly groups: RaftGroups;

@@ -14,7 +14,7 @@
 import { assertNever, type Clock, type Logger, type NodeId, type ReplicaId } from '../../../base/index.js';
 import type { LogMarks } from '../../../protocol/wire/index.js';
 import { type Configuration, type Contradiction, type Message, members } from '../../../raft/index.js';
-import { firstLogMarkOf, logMarksPerLife, type NodeNotebook } from '../../../storage/state-machine/index.js';
+import { firstLogMarkOf, logMarksPerLife, type NodeMetadata } from '../../../storage/state-machine/index.js';
 import type { Wal } from '../../../storage/wal/index.js';
 import type { RollbackPort } from '../event-loop/group-inbox.js';
 import type { RaftPeers } from '../event-loop/peers.js';
@@ -28,7 +28,7 @@ export type RollbackWatchParts = {
   readonly logger: Logger;
   readonly options: HostOptions;
   readonly wal: Pick<Wal, 'durableBatch'>;
-  readonly notebook: Pick<NodeNotebook, 'logMarkBase' | 'noteLogMarkBase' | 'noteIncarnation'>;
+  readonly notebook: Pick<NodeMetadata, 'logMarkBase' | 'noteLogMarkBase' | 'noteIncarnation'>;
   readonly groups: RaftGroups;
   readonly peers: Pick<RaftPeers, 'haveAllTestified'>;
   readonly replicas: Pick<Replicas, 'ids' | 'condemn'>;

@@ -14,7 +14,7 @@ import { type Configuration, decodeConfiguration, EntryType } from '../../../raf
 import {
   type ShardPosition,
   type SplitFollower,
-  type Store,
+  type StateMachine,
   splitOrderOf,
 } from '../../../storage/state-machine/index.js';
 import type { RecoveredGroup } from '../../../storage/wal/index.js';
@@ -38,7 +38,7 @@ const mapLookMs = 20;
 export type SplitReplicasParts = OpenGroupsParts & {
   readonly clock: Clock;
   readonly logger: Logger;
-  readonly store: Store;
+  readonly store: StateMachine;
   readonly options: HostOptions;
   readonly groups: RaftGroups;
   readonly claims: Claims;

@@ -8,7 +8,7 @@
  * 2. Where nobody stands in for a replica it serves what reads well: nobody is worse off for the damage than without it.
  */
 import type { Logger, ReplicaId, ShardId } from '../../../base/index.js';
-import type { Store } from '../../../storage/state-machine/index.js';
+import type { StateMachine } from '../../../storage/state-machine/index.js';
 import type { RaftPeers } from '../event-loop/peers.js';
 import type { Group } from '../groups/group.js';
 import type { RaftGroups } from '../groups/groups.js';
@@ -21,7 +21,7 @@ import { Successors, type SuccessorsParts } from './successors.js';
 export type StateDamageParts = SuccessorsParts & {
   readonly logger: Logger;
   readonly maps: LocalMap;
-  readonly store: Pick<Store, 'damage' | 'isStuck' | 'digests'>;
+  readonly store: Pick<StateMachine, 'damage' | 'isStuck' | 'digests'>;
   readonly groups: RaftGroups;
   readonly replicas: Pick<Replicas, 'isReplacing' | 'giveWay'>;
   readonly reads: Pick<ShardReads, 'giveUp'>;

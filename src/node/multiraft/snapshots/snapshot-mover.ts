@@ -24,7 +24,7 @@ import {
 import type { Bus, BusSubscription } from '../../../protocol/transport/index.js';
 import { type ClusterMap, snapshotSubject } from '../../../protocol/wire/index.js';
 import type { Ready, SnapshotMetadata, SnapshotRequest } from '../../../raft/index.js';
-import type { SnapshotFiles, Store } from '../../../storage/state-machine/index.js';
+import type { SnapshotFiles, StateMachine } from '../../../storage/state-machine/index.js';
 import type { DiskRoom } from '../disks/disk-room.js';
 import type { Group } from '../groups/group.js';
 import type { RaftGroups } from '../groups/groups.js';
@@ -40,7 +40,7 @@ export type SnapshotMoverParts = {
   readonly clock: Clock;
   readonly random: Random;
   readonly logger: Logger;
-  readonly store: Store;
+  readonly store: StateMachine;
   readonly files: SnapshotFiles;
   readonly room?: DiskRoom;
   readonly options: HostOptions;

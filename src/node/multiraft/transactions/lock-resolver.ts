@@ -9,7 +9,7 @@
  */
 import { type Clock, type Logger, mapKey, messageOf } from '../../../base/index.js';
 import { Branch, type KeyLock, StepKind } from '../../../protocol/wire/index.js';
-import type { KnownDecision, Store } from '../../../storage/state-machine/index.js';
+import type { KnownDecision, StateMachine } from '../../../storage/state-machine/index.js';
 import type { Group } from '../groups/group.js';
 import type { RaftGroups } from '../groups/groups.js';
 import type { LocalMap } from '../map/local-map.js';
@@ -28,7 +28,7 @@ export type TransactionDoor = {
 export type LockResolverParts = {
   readonly clock: Clock;
   readonly logger: Logger;
-  readonly store: Pick<Store, 'transactionsIn'>;
+  readonly store: Pick<StateMachine, 'transactionsIn'>;
   readonly maps: LocalMap;
   readonly groups: RaftGroups;
   /** Absent until there is one. */

@@ -37,10 +37,10 @@ import { ofDroppedBucket, refused } from './effect.js';
 import { EntryMemory } from './entry-memory.js';
 import { overfills } from './full-bucket.js';
 import type { KeyWriter } from './key-writer.js';
-import type { LookedUp } from './look-ups.js';
+import type { LookedUp } from './prefetch.js';
 import type { PreparedEntry } from './prepared-entry.js';
 import { put } from './put.js';
-import { bringsUnlookedFor } from './unlooked-for.js';
+import { bringsUnlookedFor } from './unique-guard.js';
 
 /** The session table is written whole when this many entries came since. */
 const sessionTableEveryEntries = 512;

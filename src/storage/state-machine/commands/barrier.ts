@@ -1,5 +1,5 @@
 /**
- * Barrier: a backup has the shard as it is after this entry, from the replica that is named (`FixedCopies`). No key changes; the shard
+ * Barrier: a backup has the shard as it is after this entry, from the replica that is named (`Checkpoints`). No key changes; the shard
  * remembers the moment, for a backup that builds on this one.
  */
 import { supports } from '../../../base/index.js';

@@ -10,7 +10,6 @@ import type { Command } from '../../../protocol/wire/index.js';
 import { parkedKey, requestKey } from '../records/remembered-keys.js';
 import { type Outcome, reusedIdOutcome } from '../sessions/outcome.js';
 import type { SessionTouch } from '../sessions/outcome-record.js';
-import type { Session } from '../sessions/sessions.js';
 import {
   decodeOutcome,
   decodeParked,
@@ -21,7 +20,8 @@ import {
   slotsThatCount,
   storedRequestKind,
   unknownRequestKind,
-} from '../sessions/write-memory.js';
+} from '../sessions/request-records.js';
+import type { Session } from '../sessions/sessions.js';
 import type { PendingWrites } from '../shards/pending-writes.js';
 import type { ShardState } from '../shards/shard-state.js';
 

@@ -13,8 +13,8 @@ import type { DamagedShards } from '../shards/damaged-shards.js';
 import type { ShardState } from '../shards/shard-state.js';
 import type { Reader } from '../values/reader.js';
 import type { AppliedEntry, Applier } from './apply.js';
-import { LookUps, maxReadBytes, needsLookUps, nothingKnown } from './look-ups.js';
 import type { OldValues } from './old-values.js';
+import { maxReadBytes, needsLookUps, nothingKnown, Prefetch } from './prefetch.js';
 import { type PreparedEntry, prepare } from './prepared-entry.js';
 import { splitOrderIn } from './split.js';
 
@@ -76,7 +76,7 @@ export class EntryQueue {
       done(this.applier.apply(shard, prepared, nothingKnown));
       return;
     }
-    const lookUps = new LookUps(shard, prepared, this.reader);
+    const lookUps = new Prefetch(shard, prepared, this.reader);
     const { heldBytes, wantedCount } = lookUps;
     if (lookUps.isComplete && this.oldValues.admits(heldBytes)) {
       done(this.applyKnown(shard, prepared, lookUps));
@@ -98,7 +98,7 @@ export class EntryQueue {
   private applySized(
     shard: ShardState,
     prepared: readonly PreparedEntry[],
-    lookUps: LookUps,
+    lookUps: Prefetch,
     bytes: number,
     done: Done,
   ): void {
@@ -126,7 +126,7 @@ export class EntryQueue {
 
   private applyAlone(shard: ShardState, prepared: readonly PreparedEntry[], done: Done): void {
     const { engine, reader, oldValues } = this;
-    const lookUps = new LookUps(shard, prepared, reader, true);
+    const lookUps = new Prefetch(shard, prepared, reader, true);
     const end = (error?: Error): void => {
       const applied =
         error === undefined && !oldValues.isStopped ? this.applyKnown(shard, prepared, lookUps) : undefined;
@@ -149,7 +149,11 @@ export class EntryQueue {
     shard.giveUpApplying();
   }
 
-  private applyKnown(shard: ShardState, prepared: readonly PreparedEntry[], lookUps: LookUps): readonly AppliedEntry[] {
+  private applyKnown(
+    shard: ShardState,
+    prepared: readonly PreparedEntry[],
+    lookUps: Prefetch,
+  ): readonly AppliedEntry[] {
     const applied = this.applier.apply(shard, prepared, lookUps);
     lookUps.tellTallies(shard, this.reader);
     return applied;

@@ -7,7 +7,7 @@ import { type Command, CommandKind, isFullFor, type KeyPlan } from '../../../pro
 import { type StoredValue, valueIn, versionsIn } from '../records/stored-values.js';
 import type { ShardState } from '../shards/shard-state.js';
 import { keepsVersions, versionBytesAfterPut } from './kept-versions.js';
-import { valueAfter } from './unlooked-for.js';
+import { valueAfter } from './unique-guard.js';
 
 /** Whether the key would count for more after the write. */
 export function addsBytes(

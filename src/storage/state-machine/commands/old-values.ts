@@ -11,7 +11,7 @@ import type { IndexEntry } from '../records/index-entries.js';
 import type { ShardState } from '../shards/shard-state.js';
 import type { WritePipeline } from '../shards/write-pipeline.js';
 import type { Reader } from '../values/reader.js';
-import { dataKeyOf, keptBytesOf, maxReadBytes, unknownKeysOf, unsizedBytes } from './look-ups.js';
+import { dataKeyOf, keptBytesOf, maxReadBytes, unknownKeysOf, unsizedBytes } from './prefetch.js';
 
 /** A leader begins a new entry when the old values that its commands need whole would exceed this. */
 export const maxEntryOldBytes = 16 * 1024 * 1024;

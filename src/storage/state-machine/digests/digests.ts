@@ -29,7 +29,7 @@ import type { DamagedShards } from '../shards/damaged-shards.js';
 import type { HeldBuckets } from '../shards/held-buckets.js';
 import type { ShardState } from '../shards/shard-state.js';
 import type { WritePipeline } from '../shards/write-pipeline.js';
-import { HashTree } from './hash-tree.js';
+import { MerkleTree } from './merkle-tree.js';
 
 const bytesPerSecond = 8 * 1024 * 1024;
 /** What a record costs beside its bytes, so that many small ones take no more of the processor. */
@@ -40,7 +40,7 @@ export type ShardDigest = {
   readonly index: number;
   /** When that was applied here, by the clock that does not jump. */
   readonly appliedMs: number;
-  readonly tree: HashTree;
+  readonly tree: MerkleTree;
   /** The hashes of a bucket's records, combined; of buckets that have any. */
   readonly buckets: ReadonlyMap<BucketId, bigint>;
 };
@@ -116,7 +116,7 @@ export class Digests {
     const { engine, clock } = this.parts;
     const { arc } = shard;
     const data = iterateAll(engine, dataRanges(arc, bucketIds));
-    const tree = new HashTree(arc);
+    const tree = new MerkleTree(arc);
     const buckets = new Map<BucketId, bigint>();
     const check = new PairCheck(engine);
     const work = new BackgroundWork(clock);

@@ -1,15 +1,15 @@
 /** The policies by their names. */
 import type { EvictionPolicy } from '../../../protocol/wire/index.js';
-import { Frequency } from './frequency.js';
+import { Lfu } from './lfu.js';
+import { Lru } from './lru.js';
 import type { Policy } from './policy.js';
-import { Recency } from './recency.js';
 import { S3Fifo } from './s3-fifo.js';
 import { TinyLfu } from './tiny-lfu.js';
 
 const makers: Readonly<Record<EvictionPolicy, () => Policy>> = {
-  lru: () => new Recency(true),
-  fifo: () => new Recency(false),
-  lfu: () => new Frequency(),
+  lru: () => new Lru(true),
+  fifo: () => new Lru(false),
+  lfu: () => new Lfu(),
   s3fifo: () => new S3Fifo(),
   tinylfu: () => new TinyLfu(),
 };

@@ -84,7 +84,7 @@ export const shardRecords = [
 /** What this replica alone has: removed with the shard, and in no snapshot. */
 export const replicaRecords = [SystemKind.FieldIndexes] as const;
 
-/** What the node keeps of itself (`NodeNotebook`), one each, under the system shard's id. */
+/** What the node keeps of itself (`NodeMetadata`), one each, under the system shard's id. */
 export const nodeRecords = [SystemKind.Started, SystemKind.Incarnation, SystemKind.ClusterMap] as const;
 
 /** Of these a shard has one each. */

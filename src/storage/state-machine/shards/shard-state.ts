@@ -128,7 +128,7 @@ export class ShardState {
   isApplying = false;
   /** An entry wants a digest of the state after it (`Digests`). */
   wantsDigest = false;
-  /** An entry wants a copy of the state after it (`FixedCopies`). */
+  /** An entry wants a copy of the state after it (`Checkpoints`). */
   barrier: Barrier | undefined;
   /** The next entry needs a value that the engine cannot give. */
   isStuck = false;

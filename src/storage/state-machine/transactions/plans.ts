@@ -21,11 +21,11 @@ import { deleteKey } from '../commands/delete.js';
 import { type ChangeTaker, type KeyEffect, type KeyWrite, refused } from '../commands/effect.js';
 import { addsBytes } from '../commands/full-bucket.js';
 import { increment } from '../commands/increment.js';
-import { dependsOnOld } from '../commands/look-ups.js';
 import { plannedChange } from '../commands/planned-change.js';
+import { dependsOnOld } from '../commands/prefetch.js';
 import { plainPut } from '../commands/put.js';
 import { touch } from '../commands/touch.js';
-import { isUnlookedFor } from '../commands/unlooked-for.js';
+import { isUnlookedFor } from '../commands/unique-guard.js';
 import { isLive, type StoredValue, valueIn } from '../records/stored-values.js';
 import type { ShardState } from '../shards/shard-state.js';
 

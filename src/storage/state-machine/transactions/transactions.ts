@@ -29,7 +29,7 @@ import {
 import { isScattered, scatteredOutcome } from '../commands/after-split.js';
 import { ofDroppedBucket, refused } from '../commands/effect.js';
 import type { KeyWriter } from '../commands/key-writer.js';
-import { planDependsOnOld } from '../commands/look-ups.js';
+import { planDependsOnOld } from '../commands/prefetch.js';
 import { givenUpKey } from '../records/transaction-records.js';
 import { elsewhereOutcome, lockedOutcome, type Outcome } from '../sessions/outcome.js';
 import type { ShardState } from '../shards/shard-state.js';
@@ -61,7 +61,7 @@ export type StepCase = {
   readonly memory: RequestMemory | undefined;
 };
 
-export class Transactions {
+export class TransactionParticipant {
   constructor(
     private readonly writer: KeyWriter,
     private readonly pipeline: WritePipeline,

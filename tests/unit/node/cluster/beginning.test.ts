@@ -7,7 +7,7 @@ import { isRingraftError, silentLogger } from '../../../../src/base/index.js';
 import { beginningOf, type Origin } from '../../../../src/node/cluster/index.js';
 import { encodeSavedMap } from '../../../../src/node/cluster/map-follower.js';
 import { type ClusterMap, managerSubject, mapSubject } from '../../../../src/protocol/wire/index.js';
-import type { NodeNotebook } from '../../../../src/storage/state-machine/index.js';
+import type { NodeMetadata } from '../../../../src/storage/state-machine/index.js';
 import { LocalBus } from '../../../support/local-bus.js';
 import { VirtualClock } from '../../../support/virtual-clock.js';
 import { aMap, n1, n2, n3 } from './fake-system.js';
@@ -24,7 +24,7 @@ async function begin(origin: Origin, highestLevel: number, saved?: ClusterMap): 
     firstStart: async () => (saved === undefined ? 'none' : 'done'),
     savedMap: async () => (saved === undefined ? undefined : encodeSavedMap(saved)),
     saveMap: async () => void doings.push('saved'),
-  } as unknown as NodeNotebook;
+  } as unknown as NodeMetadata;
   const directoryLevel = { current: 1, raise: async (level: number) => void doings.push(`marked for ${level}`) };
   for (const subject of [managerSubject('test'), mapSubject('test')]) {
     bus.subscribe('client', subject, ({ replyTo }) => {

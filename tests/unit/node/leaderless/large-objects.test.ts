@@ -6,7 +6,7 @@ import { LargeObjects } from '../../../../src/node/leaderless/coordinator/large-
 import { CopyTasks } from '../../../../src/node/leaderless/replicas/copy-tasks.js';
 import { LookUps } from '../../../../src/node/leaderless/replicas/look-ups.js';
 import { OperationKind } from '../../../../src/protocol/wire/index.js';
-import type { Store } from '../../../../src/storage/state-machine/index.js';
+import type { StateMachine } from '../../../../src/storage/state-machine/index.js';
 import { VirtualClock } from '../../../support/virtual-clock.js';
 
 const keyOf = (at: number) => ({ bucketId: 1 as BucketId, key: Buffer.from(`k${at}`) });
@@ -16,7 +16,7 @@ async function callsFor(valueBytes: number, isWanted: (at: number) => boolean = 
   const clock = new VirtualClock();
   const calls: number[] = [];
   const found = { value: Buffer.alloc(valueBytes), revision: 1, expiresAtMs: 0 };
-  const getMany: Store['getMany'] = (keys, _, callback) => {
+  const getMany: StateMachine['getMany'] = (keys, _, callback) => {
     calls.push(keys.length);
     clock.defer(() =>
       callback(
@@ -26,7 +26,7 @@ async function callsFor(valueBytes: number, isWanted: (at: number) => boolean = 
       ),
     );
   };
-  const store = { getNow: () => undefined, getMany } as unknown as Store;
+  const store = { getNow: () => undefined, getMany } as unknown as StateMachine;
   const tasks = new CopyTasks({ store, lookUps: new LookUps({ clock, store }) }, { isGone: false });
   for (let at = 0; at < 1000; at++) {
     tasks.do([keyOf(at)], () => tasks.storedValueOf(keyOf(at)), {
@@ -50,7 +50,10 @@ test('no key is read for a caller that has given up', async (t) => {
 });
 
 test('a small write to a large key is refused while memory is full, a delete is not, and both are while the store is behind', (t) => {
-  const store = { pendingWriteBytes: 0, reader: { storedBytesNow: () => 250_000 } as unknown as Store['reader'] };
+  const store = {
+    pendingWriteBytes: 0,
+    reader: { storedBytesNow: () => 250_000 } as unknown as StateMachine['reader'],
+  };
   const memory = { refusalOf: (bytes: number) => `no space for ${bytes}` };
   const large = new LargeObjects({ clock: new VirtualClock(), store, memory, maxPendingWriteBytes: 10 });
   const delays = (): unknown[] =>
@@ -63,7 +66,10 @@ test('a small write to a large key is refused while memory is full, a delete is 
 });
 
 test('keys that are not in memory wait for a turn only while the engine gives one large object after the other', (t) => {
-  const store = { pendingWriteBytes: 0, reader: { storedBytesNow: () => undefined } as unknown as Store['reader'] };
+  const store = {
+    pendingWriteBytes: 0,
+    reader: { storedBytesNow: () => undefined } as unknown as StateMachine['reader'],
+  };
   const large = new LargeObjects({ clock: new VirtualClock(), store, maxPendingWriteBytes: 10 });
   const request = (more?: Partial<Asked>) =>
     ({ key: keyOf(1), deadlineMs: Number.POSITIVE_INFINITY, ...more }) as Asked;

@@ -9,7 +9,7 @@ import type { Group } from '../../../../src/node/multiraft/groups/group.js';
 import { SpanOpener } from '../../../../src/node/multiraft/groups/span-opener.js';
 import { initHash } from '../../../../src/protocol/ring/index.js';
 import { decodeCommandBatch } from '../../../../src/protocol/wire/index.js';
-import { HashTree, type KnownDigests } from '../../../../src/storage/state-machine/index.js';
+import { type KnownDigests, MerkleTree } from '../../../../src/storage/state-machine/index.js';
 import { groupsOf } from '../../../support/groups.js';
 import { LocalBus } from '../../../support/local-bus.js';
 import { VirtualClock } from '../../../support/virtual-clock.js';
@@ -44,7 +44,7 @@ function fixture(shards: number, { level = 5, digestMs = 0, isDamaged = false } 
         const appliedMs = clock.nowMs();
         clock.after(digestMs, () => {
           atOnce--;
-          digests.set(id, { newest: { index, appliedMs, tree: new HashTree(arc), buckets: new Map() }, underWay: 0 });
+          digests.set(id, { newest: { index, appliedMs, tree: new MerkleTree(arc), buckets: new Map() }, underWay: 0 });
         });
         return { index, term: 1 };
       },

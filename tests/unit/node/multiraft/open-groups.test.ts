@@ -13,7 +13,7 @@ import {
 import type { Group } from '../../../../src/node/multiraft/groups/group.js';
 import { LocalMap } from '../../../../src/node/multiraft/map/local-map.js';
 import { openGroups } from '../../../../src/node/multiraft/replicas/open-groups.js';
-import type { FirstStart, ShardPosition, Store } from '../../../../src/storage/state-machine/index.js';
+import type { FirstStart, ShardPosition, StateMachine } from '../../../../src/storage/state-machine/index.js';
 import { aClusterMap, aMapShard } from '../../../support/maps.js';
 import { MemoryDisk } from '../../../support/memory-disk.js';
 import {
@@ -73,7 +73,7 @@ async function open(disk: MemoryDisk, appliedIndex: number, appliedTerm = 1, fou
     createShard: () => {},
     hasStateOf: async () => false,
     isInterrupted: async () => false,
-  } as unknown as Store;
+  } as unknown as StateMachine;
   const reached: FirstStart = startedBefore ? 'done' : 'none';
   const notebook = { firstStart: async () => reached, noteFirstStart: async () => {} };
   const shards = [aMapShard({ id: theShard, arcStart: 0, arcEnd: 2 ** 32 }, nodes)];

@@ -26,7 +26,7 @@ import {
   type ClusterMap,
   type MapShard,
 } from '../../../../src/protocol/wire/index.js';
-import type { FirstStart, Store } from '../../../../src/storage/state-machine/index.js';
+import type { FirstStart, StateMachine } from '../../../../src/storage/state-machine/index.js';
 import { groupsOf } from '../../../support/groups.js';
 import { LocalBus } from '../../../support/local-bus.js';
 import { aClusterMap, aMapShard, usualTimings } from '../../../support/maps.js';
@@ -79,7 +79,7 @@ class Fixture {
     return fixture;
   }
 
-  private store(): Store {
+  private store(): StateMachine {
     const { isDamaged = false } = this.setting;
     const nothing = { shardId: shard1, appliedIndex: 0, appliedTerm: 0, needsSnapshot: isDamaged };
     return {
@@ -98,7 +98,7 @@ class Fixture {
         this.doings.push(`data of ${id} removed, ${recovered ? 'its replica in the log' : 'its replica gone'}`);
         if (this.holdsRemovals) await new Promise<void>((resolve) => (this.release = resolve));
       },
-    } as unknown as Store;
+    } as unknown as StateMachine;
   }
 
   private async open(): Promise<void> {

@@ -4,7 +4,7 @@ import { bucketId, type NodeId, replicaId } from '../../../../src/base/index.js'
 import { type ComparedReplica, differenceOf, judgeReplicas } from '../../../../src/node/multiraft/digests/verdict.js';
 import { initHash } from '../../../../src/protocol/ring/index.js';
 import type { DigestAnswer } from '../../../../src/protocol/wire/index.js';
-import { HashTree } from '../../../../src/storage/state-machine/index.js';
+import { MerkleTree } from '../../../../src/storage/state-machine/index.js';
 
 test.before(initHash);
 
@@ -46,7 +46,7 @@ for (const [what, sides, outvoted, missing] of [
 
 test('where they differ is told by bucket and by place, the first places of many', (t) => {
   const holding = (rings: readonly number[], hash: string): Partial<DigestAnswer> => {
-    const tree = new HashTree(arc);
+    const tree = new MerkleTree(arc);
     for (const ring of rings) tree.toggle(ring, 1n);
     return {
       leaves: tree.encode().toString('base64'),

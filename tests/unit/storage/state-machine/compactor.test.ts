@@ -1,7 +1,7 @@
 /** Which ranges are compacted, and when; what a compaction does is the engines' affair (conformance/deleted-keys.test.ts). */
 import test from '#ava';
 import { Deletions, type Engine, memoryEngine } from '../../../../src/storage/engine/index.js';
-import { Compactor } from '../../../../src/storage/state-machine/upkeep/compactor.js';
+import { Compactor } from '../../../../src/storage/state-machine/maintenance/compactor.js';
 import { writeChanges } from '../../../support/engine-calls.js';
 import { VirtualClock } from '../../../support/virtual-clock.js';
 

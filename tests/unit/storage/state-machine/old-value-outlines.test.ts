@@ -15,7 +15,7 @@ import {
   StepKind,
   type TransactionStep,
 } from '../../../../src/protocol/wire/index.js';
-import { maxReadBytes } from '../../../../src/storage/state-machine/commands/look-ups.js';
+import { maxReadBytes } from '../../../../src/storage/state-machine/commands/prefetch.js';
 import { heldEngine } from '../../../support/held-engine.js';
 import { bucket, type CommandSpec, entryAt, StoreFixture, theShard } from '../../../support/store-fixture.js';
 import { until } from '../../../support/until.js';

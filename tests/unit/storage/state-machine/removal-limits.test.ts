@@ -7,7 +7,7 @@ import { newestFeatureLevel, type ShardId, shardId } from '../../../../src/base/
 import { ringHash } from '../../../../src/protocol/ring/index.js';
 import { CommandKind, encodeBarrier, encodeSplitOrder } from '../../../../src/protocol/wire/index.js';
 import { isKnownSince, removalKey } from '../../../../src/storage/state-machine/changes/removals.js';
-import type { Store, StoreOptions } from '../../../../src/storage/state-machine/index.js';
+import type { StateMachine, StateMachineOptions } from '../../../../src/storage/state-machine/index.js';
 import { isDataKey, SystemKind } from '../../../../src/storage/state-machine/records/keys.js';
 import { PairCheck } from '../../../../src/storage/state-machine/records/pair-check.js';
 import { writeBatch } from '../../../../src/storage/state-machine/records/ranges.js';
@@ -18,7 +18,9 @@ import { until } from '../../../support/until.js';
 const featureLevel = newestFeatureLevel;
 const [half, quarter] = [shardId(2), shardId(3)];
 const dayMs = 86_400_000;
-const limits = (maxRecords: number, maxBytes = 1e9): Partial<StoreOptions> => ({ removals: { maxRecords, maxBytes } });
+const limits = (maxRecords: number, maxBytes = 1e9): Partial<StateMachineOptions> => ({
+  removals: { maxRecords, maxBytes },
+});
 const names = (count: number, prefix = 'key'): string[] => Array.from({ length: count }, (_, at) => `${prefix}-${at}`);
 const apply = (fixture: StoreFixture, commands: readonly CommandSpec[]) => fixture.apply({ featureLevel, commands });
 
@@ -41,7 +43,7 @@ function held({ engine }: StoreFixture, shard = theShard): { records: number; by
   return { records: pairs.length, bytes: pairs.reduce((sum, [key, value]) => sum + key.length + value.length, 0) };
 }
 
-const told = async (store: Store, shard: ShardId, after: number): Promise<string[] | undefined> =>
+const told = async (store: StateMachine, shard: ShardId, after: number): Promise<string[] | undefined> =>
   (await store.removalsSince(shard, after, 10_000))?.map(({ key }) => key.toString());
 
 const splitAt = (at: number, into: ShardId): CommandSpec[] => [

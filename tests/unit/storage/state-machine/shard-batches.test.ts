@@ -9,7 +9,11 @@ import { type ShardId, shardId } from '../../../../src/base/index.js';
 import { initHash, ringHash, ringSize } from '../../../../src/protocol/ring/index.js';
 import { CommandKind } from '../../../../src/protocol/wire/index.js';
 import type { Entry } from '../../../../src/raft/index.js';
-import { type ShardDigest, Store, type StoreOptions } from '../../../../src/storage/state-machine/index.js';
+import {
+  type ShardDigest,
+  StateMachine,
+  type StateMachineOptions,
+} from '../../../../src/storage/state-machine/index.js';
 import type { WritePipeline } from '../../../../src/storage/state-machine/shards/write-pipeline.js';
 import { fc } from '../../../support/fast-check.js';
 import { type HeldEngine, heldEngine } from '../../../support/held-engine.js';
@@ -39,10 +43,10 @@ class Shards {
 
   private constructor(
     readonly held: HeldEngine,
-    readonly store: Store,
+    readonly store: StateMachine,
   ) {}
 
-  static async open(held = heldEngine(), options: Partial<StoreOptions> = {}): Promise<Shards> {
+  static async open(held = heldEngine(), options: Partial<StateMachineOptions> = {}): Promise<Shards> {
     await held.engine.open();
     const clock = new VirtualClock();
     const failed = (error: Error): never => {
@@ -50,7 +54,7 @@ class Shards {
     };
     const files = new MemoryFiles();
     const parts = { clock, cacheBytes: 100_000, files, onFailure: failed, ...options };
-    const store = await Store.open(held.engine, parts);
+    const store = await StateMachine.open(held.engine, parts);
     store.useArcs(arcOf);
     const opened = new Shards(held, store);
     Object.assign(opened, { clock });

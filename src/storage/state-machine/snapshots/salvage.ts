@@ -45,7 +45,7 @@ import { openSnapshotSource, type SnapshotSource } from './snapshot-source.js';
 
 const chunkBytes = 256 * 1024;
 
-export type RenewalParts = {
+export type SalvageParts = {
   readonly clock: Clock;
   readonly from: Engine;
   /** Empty. */
@@ -68,12 +68,12 @@ async function recordIn(engine: Engine, damaged: readonly KeyRange[], key: Buffe
   return value;
 }
 
-/** The copy of the cluster map, as `NodeNotebook.savedMap` has it; undefined as well where it does not read. */
+/** The copy of the cluster map, as `NodeMetadata.savedMap` has it; undefined as well where it does not read. */
 export const savedMapIn = (engine: Engine, damaged: readonly KeyRange[]): Promise<Buffer | undefined> =>
   recordIn(engine, damaged, systemKey(systemShardId, SystemKind.ClusterMap));
 
 /** Resolves with the shards that were left out, and what of them did not read. Rejects when `to` takes no more. */
-export async function copyReadable(parts: RenewalParts): Promise<ReadonlyMap<ShardId, string>> {
+export async function copyReadable(parts: SalvageParts): Promise<ReadonlyMap<ShardId, string>> {
   const { from, to, damaged, shards } = parts;
   const buckets = await readableBuckets(from, damaged).catch(() => undefined);
   const leftOut = new Map<ShardId, string>();
@@ -121,7 +121,7 @@ async function readableBuckets(engine: Engine, damaged: readonly KeyRange[]): Pr
 
 /** Resolves with what does not read; nothing of the shard is in the new engine then. */
 async function copyShard(
-  { from, to, goesOn, clock }: RenewalParts,
+  { from, to, goesOn, clock }: SalvageParts,
   { shardId, arc }: ShardPlace,
   userBuckets: readonly BucketId[],
 ): Promise<string | undefined> {

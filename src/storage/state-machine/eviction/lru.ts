@@ -1,7 +1,7 @@
 /** LRU and FIFO: what was used longest ago goes. To FIFO only a write is a use. */
 import { type Item, Line, type Policy } from './policy.js';
 
-export class Recency implements Policy {
+export class Lru implements Policy {
   private readonly line = new Line();
 
   constructor(readonly countsReads: boolean) {}

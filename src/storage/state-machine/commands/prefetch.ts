@@ -26,7 +26,7 @@ import { KeyMap } from '../records/key-map.js';
 import { dataKey } from '../records/keys.js';
 import { parkedKey, requestKey } from '../records/remembered-keys.js';
 import { type StoredValue, ValueOutline } from '../records/stored-values.js';
-import { isRequest, slotsThatCount } from '../sessions/write-memory.js';
+import { isRequest, slotsThatCount } from '../sessions/request-records.js';
 import type { ShardState } from '../shards/shard-state.js';
 import type { Reader } from '../values/reader.js';
 import { hasKey, needsOldBytes, needsOldValue } from './command-kinds.js';
@@ -202,7 +202,7 @@ function keptBytesOfStep(shard: ShardState, command: Command, reader: Reader): n
   return bytes;
 }
 
-export class LookUps implements LookedUp {
+export class Prefetch implements LookedUp {
   readonly values = new KeyMap<StoredValue | undefined>();
   /** Records of `write-memory.ts` by their keys as map keys, where there are any. */
   readonly records = new Map<string, Buffer>();

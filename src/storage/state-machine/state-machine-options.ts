@@ -6,7 +6,7 @@ import type { SessionLimits } from './sessions/sessions.js';
 import type { PendingLimits } from './shards/write-pipeline.js';
 import type { SnapshotFiles } from './snapshots/snapshot-files.js';
 
-export type StoreOptions = {
+export type StateMachineOptions = {
   readonly clock: Clock;
   readonly cacheBytes: number;
   readonly files: SnapshotFiles;

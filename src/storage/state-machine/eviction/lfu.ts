@@ -8,7 +8,7 @@ const maxUses = 15;
 /** Counts are halved after so many uses for each item that is there. */
 const usesPerHalving = 10;
 
-export class Frequency implements Policy {
+export class Lfu implements Policy {
   readonly countsReads = true;
   /** By the uses of their items. */
   private readonly lines = Array.from({ length: maxUses + 1 }, () => new Line());

@@ -24,7 +24,7 @@ export const firstLogMarkOf = (incarnation: number): number => incarnation * log
 /** `logMarkBase` is absent where a release wrote the record. */
 type Life = { readonly incarnation: number; readonly logMarkBase?: number };
 
-export class NodeNotebook {
+export class NodeMetadata {
   constructor(
     private readonly engine: Engine,
     private readonly clock: Clock,

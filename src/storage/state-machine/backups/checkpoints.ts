@@ -15,7 +15,7 @@ import type { DamagedShards } from '../shards/damaged-shards.js';
 import type { HeldBuckets } from '../shards/held-buckets.js';
 import type { ShardState } from '../shards/shard-state.js';
 import type { WritePipeline } from '../shards/write-pipeline.js';
-import { type CopyPiece, type CopyQuestion, FixedCopy } from './fixed-copy.js';
+import { Checkpoint, type CopyPiece, type CopyQuestion } from './checkpoint.js';
 
 const maxCuts = 3;
 /** Whoever takes a backup may be started again meanwhile, and go on. */
@@ -23,9 +23,9 @@ const maxIdleMs = 300_000;
 const lookEveryMs = 10_000;
 const usualBytesPerSecond = 32 * 1024 * 1024;
 
-type Cut = { readonly copies: Map<ShardId, FixedCopy>; askedMs: number };
+type Cut = { readonly copies: Map<ShardId, Checkpoint>; askedMs: number };
 
-export type FixedCopiesParts = {
+export type CheckpointsParts = {
   readonly engine: Engine;
   readonly clock: Clock;
   readonly pipeline: WritePipeline;
@@ -36,7 +36,7 @@ export type FixedCopiesParts = {
   readonly demand: () => number;
 };
 
-export class FixedCopies {
+export class Checkpoints {
   private readonly cuts = new Map<string, Cut>();
   private readonly pace: TokenBucket;
   private timer: Timer | undefined;
@@ -44,7 +44,7 @@ export class FixedCopies {
   /** Which replica of the shard is here. Of the host. */
   replicaHere: (shardId: ShardId) => number | undefined = () => undefined;
 
-  constructor(private readonly parts: FixedCopiesParts) {
+  constructor(private readonly parts: CheckpointsParts) {
     this.pace = new TokenBucket(parts.clock, usualBytesPerSecond);
   }
 
@@ -68,7 +68,7 @@ export class FixedCopies {
       void copies.get(shardId)?.close();
       copies.set(
         shardId,
-        new FixedCopy({ engine, facts, arc, bucketIds, pace: this.pace, clock, demand, changes, head }),
+        new Checkpoint({ engine, facts, arc, bucketIds, pace: this.pace, clock, demand, changes, head }),
       );
     });
   }
@@ -78,7 +78,7 @@ export class FixedCopies {
     if (known !== undefined) return known;
     const oldest = [...this.cuts].sort(([, one], [, other]) => one.askedMs - other.askedMs);
     for (const [other] of oldest.slice(0, Math.max(0, oldest.length + 1 - maxCuts))) this.letGo(other);
-    const cut = { copies: new Map<ShardId, FixedCopy>(), askedMs: this.parts.clock.nowMs() };
+    const cut = { copies: new Map<ShardId, Checkpoint>(), askedMs: this.parts.clock.nowMs() };
     this.cuts.set(name, cut);
     this.schedule();
     return cut;

@@ -81,7 +81,7 @@ export type CopyQuestion = {
   readonly buckets?: readonly number[] | undefined;
 };
 
-export type FixedCopyParts = {
+export type CheckpointParts = {
   readonly engine: Engine;
   readonly facts: CopyFacts;
   readonly arc: Arc;
@@ -110,7 +110,7 @@ type Leases = {
 
 const wholeEngine: EngineRange = { gte: Buffer.of(0), lt: Buffer.alloc(64, 0xff) };
 
-export class FixedCopy {
+export class Checkpoint {
   private readonly iterator: EngineIterator;
   /** The last key that the iterator gave; undefined: it stands elsewhere. */
   private readUpTo: Buffer | undefined;
@@ -123,7 +123,7 @@ export class FixedCopy {
   private closing: Promise<void> | undefined;
 
   /** The engine holds the shard as it is to be at this very moment. */
-  constructor(private readonly parts: FixedCopyParts) {
+  constructor(private readonly parts: CheckpointParts) {
     this.iterator = parts.engine.iterate(wholeEngine);
   }
 

@@ -14,7 +14,7 @@ import type { Arc } from '../records/keys.js';
 const usualLeaves = 256;
 const hashBytes = 8;
 
-export class HashTree {
+export class MerkleTree {
   /** In the order of the ring. */
   private readonly hashes: BigUint64Array;
 
@@ -49,7 +49,7 @@ export class HashTree {
   }
 
   /** Where the other one, over the same arc and with as many leaves, has something else: in order, each stretch as long as it can be. */
-  differences(other: HashTree): readonly Arc[] {
+  differences(other: MerkleTree): readonly Arc[] {
     const { arc, leaves } = this;
     const isAlike = other.leaves === leaves && other.arc.start === arc.start && other.arc.end === arc.end;
     assert(isAlike, 'trees of one form are compared');
@@ -72,8 +72,8 @@ export class HashTree {
     return bytes;
   }
 
-  static decode(arc: Arc, bytes: Buffer): HashTree {
-    const tree = new HashTree(arc, bytes.length / hashBytes);
+  static decode(arc: Arc, bytes: Buffer): MerkleTree {
+    const tree = new MerkleTree(arc, bytes.length / hashBytes);
     for (let leaf = 0; leaf < tree.leaves; leaf++) tree.hashes[leaf] = bytes.readBigUInt64BE(leaf * hashBytes);
     return tree;
   }

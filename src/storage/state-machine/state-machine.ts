@@ -10,7 +10,7 @@ import { ringHash } from '../../protocol/ring/index.js';
 import type { CommandBatch, MapBucket } from '../../protocol/wire/index.js';
 import type { Configuration, Entry, SnapshotMetadata } from '../../raft/index.js';
 import type { Engine } from '../engine/index.js';
-import { FixedCopies } from './backups/fixed-copies.js';
+import { Checkpoints } from './backups/checkpoints.js';
 import { type Change, type ChangedKey, type ChangeFilter, ChangeRing } from './changes/change-ring.js';
 import type { Removal } from './changes/removals.js';
 import { type AppliedEntry, Applier } from './commands/apply.js';
@@ -21,6 +21,13 @@ import { OldValues } from './commands/old-values.js';
 import { Digests } from './digests/digests.js';
 import { KnownIndexes } from './indexes/known-indexes.js';
 import type { LeaseTable } from './leases/lease-table.js';
+import { Compactor } from './maintenance/compactor.js';
+import { keysOver } from './maintenance/expired-keys.js';
+import { defaultMinHintsPerPass, ExpiryHints } from './maintenance/expiry-hints.js';
+import { IndexKeeper } from './maintenance/index-keeper.js';
+import { RemovalKeeper } from './maintenance/removal-keeper.js';
+import { ShardCleaner } from './maintenance/shard-cleaner.js';
+import { TallyKeeper } from './maintenance/tally-keeper.js';
 import { type Arc, dataRange, SystemKind, systemKey } from './records/keys.js';
 import { bytesOfRange } from './records/ranges.js';
 import { isUnreadable, readAllSoundly } from './records/sound-reads.js';
@@ -36,15 +43,8 @@ import { pendingLimits, WritePipeline } from './shards/write-pipeline.js';
 import { type SnapshotSource, snapshotOf } from './snapshots/snapshot-source.js';
 import { StateReplacer } from './snapshots/state-replacer.js';
 import { Splitter, type SplitterParts } from './splits/splitter.js';
-import type { StoreOptions, StoreStatistics } from './store-options.js';
-import { Transactions } from './transactions/transactions.js';
-import { Compactor } from './upkeep/compactor.js';
-import { keysOver } from './upkeep/expired-keys.js';
-import { defaultMinHintsPerPass, ExpiryHints } from './upkeep/expiry-hints.js';
-import { IndexKeeper } from './upkeep/index-keeper.js';
-import { RemovalKeeper } from './upkeep/removal-keeper.js';
-import { ShardCleaner } from './upkeep/shard-cleaner.js';
-import { TallyKeeper } from './upkeep/tally-keeper.js';
+import type { StateMachineOptions, StoreStatistics } from './state-machine-options.js';
+import { TransactionParticipant } from './transactions/transactions.js';
 import type { ScanCallback, ScanParts } from './values/page.js';
 import { type FoundNow, Reader } from './values/reader.js';
 import { type ScanQuery, scan } from './values/scan.js';
@@ -53,7 +53,7 @@ import { ValueTable } from './values/value-table.js';
 
 type Synced = (error: Error | undefined, durable: readonly ShardPosition[]) => void;
 
-export class Store {
+export class StateMachine {
   /** See `useArcs`. */
   private arcOf: ArcOf = (shardId) => {
     throw new RingraftError('WRONG_SHARD', `nobody has said where shard ${shardId} lies`);
@@ -78,7 +78,7 @@ export class Store {
   readonly digests: Digests;
   readonly copyRecords: CopyRecords;
   /** For backups. */
-  readonly copies: FixedCopies;
+  readonly copies: Checkpoints;
   private readonly knownIndexes = new KnownIndexes();
   readonly indexes: IndexKeeper;
   readonly tallies: TallyKeeper;
@@ -86,7 +86,7 @@ export class Store {
 
   private constructor(
     private readonly engine: Engine,
-    private readonly options: StoreOptions,
+    private readonly options: StateMachineOptions,
   ) {
     const { clock, cacheBytes, files, onFailure, pending = pendingLimits(cacheBytes) } = options;
     const { freeBytes = () => Promise.resolve(Number.POSITIVE_INFINITY) } = options;
@@ -133,15 +133,15 @@ export class Store {
     const digests = new Digests({ engine, clock, pipeline, buckets, damage, shards, onFailure });
     this.digests = digests;
     const demand = (): number => this.entryCount + reader.statistics.hits + reader.statistics.misses;
-    const copies = new FixedCopies({ engine, clock, pipeline, buckets, damage, changes: this.changes, demand });
+    const copies = new Checkpoints({ engine, clock, pipeline, buckets, damage, changes: this.changes, demand });
     this.copies = copies;
     const onSlotOver = (shard: ShardState): void => {
       this.cleaner.forgetWrites(shard);
       removals.trim(shard);
     };
-    const transactions = new Transactions(writer, pipeline);
+    const transactions = new TransactionParticipant(writer, pipeline);
     const onDigest = (shard: ShardState): void => digests.take(shard);
-    const onBarrier: FixedCopies['take'] = (shard, barrier) => copies.take(shard, barrier);
+    const onBarrier: Checkpoints['take'] = (shard, barrier) => copies.take(shard, barrier);
     const applier = new Applier(pipeline, reader, writer, onSlotOver, onDigest, onBarrier, transactions);
     const sync = (): Promise<void> => this.syncApplied();
     const open: SplitterParts['open'] = (id, leases) => this.openShard(id, leases).then(() => this.shard(id));
@@ -157,8 +157,8 @@ export class Store {
   }
 
   /** Over an engine that is open already and stays the caller's to close. */
-  static async open(engine: Engine, options: StoreOptions): Promise<Store> {
-    const store = new Store(engine, options);
+  static async open(engine: Engine, options: StateMachineOptions): Promise<StateMachine> {
+    const store = new StateMachine(engine, options);
     await store.buckets.find(true);
     await store.indexes.find();
     await store.compactor?.start();

@@ -4,7 +4,7 @@
  */
 import test from '#ava';
 import { hash64, initHash, ringSize } from '../../../../src/protocol/ring/index.js';
-import { HashTree } from '../../../../src/storage/state-machine/digests/hash-tree.js';
+import { MerkleTree } from '../../../../src/storage/state-machine/digests/merkle-tree.js';
 import { fc } from '../../../support/fast-check.js';
 
 test.before(initHash);
@@ -19,16 +19,16 @@ const items = fc.uniqueArray(fc.record({ ring, text: fc.string() }), {
   maxLength: 200,
 });
 
-const put = (tree: HashTree, { ring: at, text }: Item): void => tree.toggle(at, hash64(Buffer.from(`${at} ${text}`)));
+const put = (tree: MerkleTree, { ring: at, text }: Item): void => tree.toggle(at, hash64(Buffer.from(`${at} ${text}`)));
 
-function treeOf(some: readonly Item[], leaves = 64): HashTree {
-  const tree = new HashTree(arc, leaves);
+function treeOf(some: readonly Item[], leaves = 64): MerkleTree {
+  const tree = new MerkleTree(arc, leaves);
   for (const item of some) put(tree, item);
   return tree;
 }
 
 /** The hashes of the leaves. */
-const leavesOf = (tree: HashTree): readonly string[] => tree.encode().toString('hex').match(/.{16}/g) ?? [];
+const leavesOf = (tree: MerkleTree): readonly string[] => tree.encode().toString('hex').match(/.{16}/g) ?? [];
 
 test('trees of the same records are equal, in whatever order they came, and whatever came and went', (t) => {
   fc.assert(
@@ -64,26 +64,26 @@ test('one record that is missing, additional or another one changes exactly its 
 });
 
 test('stretches that differ side by side are one; every position belongs to one leaf', (t) => {
-  const tree = new HashTree({ start: 100, end: 200 }, 8);
-  const other = new HashTree({ start: 100, end: 200 }, 8);
+  const tree = new MerkleTree({ start: 100, end: 200 }, 8);
+  const other = new MerkleTree({ start: 100, end: 200 }, 8);
   for (const at of [100, 113, 199]) other.toggle(at, 7n);
   t.deepEqual(tree.differences(other), [
     { start: 100, end: 125 },
     { start: 188, end: 200 },
   ]);
   for (let at = 100; at < 200; at++) {
-    const one = new HashTree({ start: 100, end: 200 }, 8);
+    const one = new MerkleTree({ start: 100, end: 200 }, 8);
     one.toggle(at, 1n);
-    const [{ start, end } = { start: 0, end: 0 }] = new HashTree({ start: 100, end: 200 }, 8).differences(one);
+    const [{ start, end } = { start: 0, end: 0 }] = new MerkleTree({ start: 100, end: 200 }, 8).differences(one);
     t.true(at >= start && at < end, `${at} is in ${start} to ${end}`);
   }
   t.throws(() => tree.toggle(200, 1n), { message: /not on the arc/ });
 });
 
 test('a tree goes over as its leaves', (t) => {
-  const whole = new HashTree({ start: 0, end: ringSize }, 16);
+  const whole = new MerkleTree({ start: 0, end: ringSize }, 16);
   for (let at = 0; at < 1000; at++) whole.toggle(Math.imul(at, 0x9e37_79b1) >>> 0, BigInt(at) ** 6n);
-  const copy = HashTree.decode(whole.arc, whole.encode());
+  const copy = MerkleTree.decode(whole.arc, whole.encode());
   t.is(copy.root, whole.root);
   t.deepEqual(copy.differences(whole), []);
   t.is(copy.leaves, 16);

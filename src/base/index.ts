@@ -1,12 +1,12 @@
 export * from './assert.js';
 export * from './background-work.js';
+export { Backoff } from './backoff.js';
 export * from './bytes.js';
 export * from './clock.js';
 export * from './durations.js';
 export * from './engine-types.js';
 export * from './errors.js';
 export * from './feature-level.js';
-export { GrowingRest } from './growing-rest.js';
 export * from './id-ranges.js';
 export * from './ids.js';
 export { closest, unknownName } from './known-names.js';

@@ -19,7 +19,7 @@ import { connectForChanges, remoteOf } from '../client/connection/index.js';
 import { connectClient } from '../client/direct/index.js';
 import { MirrorKeeper, OtherSites } from '../client/mirror/index.js';
 import type { ClusterConfig } from '../protocol/config/index.js';
-import { openWebDoor, type Pages } from '../protocol/metrics/index.js';
+import { openHttpEndpoint, type Pages } from '../protocol/metrics/index.js';
 import { nameOfKind } from '../protocol/operations/index.js';
 import { initHash } from '../protocol/ring/index.js';
 import { CredentialWatch, connectNats, lanes } from '../protocol/transport/index.js';
@@ -460,7 +460,7 @@ async function run(): Promise<void> {
   parent?.answerFrom(view);
   const openPages = async (pages: Pages): Promise<void> => {
     if (flags.http === undefined || parent !== undefined) return;
-    const { url } = await openWebDoor(flags.http, pages);
+    const { url } = await openHttpEndpoint(flags.http, pages);
     logger.info({ url }, 'tells figures and health over HTTP');
   };
   try {

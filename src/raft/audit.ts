@@ -5,7 +5,7 @@
  * Invariant: a message that shows a contradiction changes nothing, and the replica takes no message while the contradiction stands.
  */
 import { noReplica } from '../base/index.js';
-import type { Replica } from './replica.js';
+import type { RaftReplica } from './replica.js';
 import type { AppendRequest, Contradiction, HeartbeatRequest, Message } from './types.js';
 
 export class Audit {
@@ -14,7 +14,7 @@ export class Audit {
   private acknowledgedIndex = 0;
   private acknowledgedTerm = 0;
 
-  constructor(private readonly replica: Replica) {}
+  constructor(private readonly replica: RaftReplica) {}
 
   /** Whether the message may be processed. Hot. */
   admits(message: Message): boolean {

@@ -5,7 +5,7 @@
  * (thesis §6.4.1). `dueMs` is never earlier.
  */
 import { noReplica, randomBetween } from '../base/index.js';
-import type { Replica } from './replica.js';
+import type { RaftReplica } from './replica.js';
 
 const never = Number.POSITIVE_INFINITY;
 /** How much later than we another replica may have heard the leader, as a rule. */
@@ -27,7 +27,7 @@ export class ElectionTimer {
   private candidacies = 0;
 
   constructor(
-    private readonly replica: Replica,
+    private readonly replica: RaftReplica,
     yieldMs: number,
   ) {
     const { clock, standing, log, options, id, isSoleVoter } = replica;

@@ -2,14 +2,14 @@
 import { assertNever, noReplica, type ReplicaId } from '../base/index.js';
 import { isVoter, members } from './configuration.js';
 import { quorumVotes } from './quorum.js';
-import type { Replica } from './replica.js';
+import type { RaftReplica } from './replica.js';
 import type { TimeoutNow, VoteRequest, VoteResponse } from './types.js';
 
 export class Election {
   /** Candidate: answers so far, its own among them. */
   private votes = new Map<ReplicaId, boolean>();
 
-  constructor(private readonly replica: Replica) {}
+  constructor(private readonly replica: RaftReplica) {}
 
   /**
    * A voter campaigns until its removal is committed (thesis §4.2.2): the other voters may still need its vote, which it refuses to their

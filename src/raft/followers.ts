@@ -3,14 +3,14 @@ import type { ReplicaId } from '../base/index.js';
 import { members } from './configuration.js';
 import { Progress } from './progress.js';
 import { quorumReached } from './quorum.js';
-import type { Replica } from './replica.js';
+import type { RaftReplica } from './replica.js';
 
 export class Followers {
   private progress = new Map<ReplicaId, Progress>();
   /** When the members were last given the benefit of the doubt. */
   private assumedMs = Number.NEGATIVE_INFINITY;
 
-  constructor(private readonly replica: Replica) {}
+  constructor(private readonly replica: RaftReplica) {}
 
   get all(): ReadonlyMap<ReplicaId, Readonly<Progress>> {
     return this.progress;

@@ -6,7 +6,7 @@
  */
 import { holdMarginMs } from './election-timer.js';
 import { quorumReached } from './quorum.js';
-import type { Replica } from './replica.js';
+import type { RaftReplica } from './replica.js';
 import type { HeartbeatRequest, HeartbeatResponse } from './types.js';
 
 const never = Number.POSITIVE_INFINITY;
@@ -35,7 +35,7 @@ export class Heartbeats {
   /** When followers are told again what their data's age rests on. */
   private factsDueMs = Number.NEGATIVE_INFINITY;
 
-  constructor(private readonly replica: Replica) {}
+  constructor(private readonly replica: RaftReplica) {}
 
   /** A leadership begins. */
   begin(): void {

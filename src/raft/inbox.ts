@@ -1,10 +1,10 @@
 /** What a message does to a replica: first its term, then, where they are of the same term, what it says. */
 import { noReplica } from '../base/index.js';
-import type { Replica } from './replica.js';
+import type { RaftReplica } from './replica.js';
 import type { Message } from './types.js';
 
 /** `message` is for this replica. */
-export function receive(replica: Replica, message: Message): void {
+export function receive(replica: RaftReplica, message: Message): void {
   const { currentTerm } = replica.standing;
   if (message.term > currentTerm) {
     if (acceptHigherTerm(replica, message)) dispatch(replica, message);
@@ -16,7 +16,7 @@ export function receive(replica: Replica, message: Message): void {
 }
 
 /** Whether to go on with a message of a later term, after following it into that term where that is right. */
-function acceptHigherTerm(replica: Replica, message: Message): boolean {
+function acceptHigherTerm(replica: RaftReplica, message: Message): boolean {
   switch (message.type) {
     case 'VoteRequest': {
       // While a leader may count on our silence, nobody makes us leave its term either (thesis §4.2.3).
@@ -39,7 +39,7 @@ function acceptHigherTerm(replica: Replica, message: Message): boolean {
 }
 
 /** A sender that is behind must learn so, or it (or we) could be stuck for ever: raft-rs#84 (docs/pitfalls.md 6). */
-function answerLowerTerm({ id, outbox, standing }: Replica, message: Message): void {
+function answerLowerTerm({ id, outbox, standing }: RaftReplica, message: Message): void {
   const answer = { from: id, to: message.from, term: standing.currentTerm };
   if (message.type === 'AppendRequest' || message.type === 'HeartbeatRequest' || message.type === 'SnapshotRequest') {
     const nothing = { index: 0, rejected: true, hintIndex: 0, hintTerm: 0 };
@@ -49,7 +49,7 @@ function answerLowerTerm({ id, outbox, standing }: Replica, message: Message): v
   }
 }
 
-function dispatch({ election, heartbeats, replication }: Replica, message: Message): void {
+function dispatch({ election, heartbeats, replication }: RaftReplica, message: Message): void {
   switch (message.type) {
     case 'AppendRequest':
       replication.onAppendRequest(message);

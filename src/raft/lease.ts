@@ -6,7 +6,7 @@
  * announced to its target forbids leases for the rest of the term, since the target may act on it at any later time
  * (docs/pitfalls.md 28).
  */
-import type { Replica } from './replica.js';
+import type { RaftReplica } from './replica.js';
 
 type SentRound = { readonly round: number; readonly sentMs: number };
 
@@ -26,7 +26,7 @@ export class Lease {
   /** When this leader was last asked to answer under its lease. */
   private askedMs = never;
 
-  constructor(private readonly replica: Replica) {}
+  constructor(private readonly replica: RaftReplica) {}
 
   noteSent(round: number, sentMs: number): void {
     this.sent.push({ round, sentMs });

@@ -8,7 +8,7 @@
 import { assert, noReplica, type ReplicaId } from '../base/index.js';
 import { encodeConfiguration, enterConfiguration, isJoint, isVoter, leaveConfiguration } from './configuration.js';
 import { quorumReached } from './quorum.js';
-import type { Replica } from './replica.js';
+import type { RaftReplica } from './replica.js';
 import { EntryType, type MembershipTarget } from './types.js';
 
 export type Proposed = { readonly index: number; readonly term: number };
@@ -22,7 +22,7 @@ export class Proposals {
   private termStartIndex = 0;
   private uncommittedBytes = 0;
 
-  constructor(private readonly replica: Replica) {}
+  constructor(private readonly replica: RaftReplica) {}
 
   /** A leadership begins, with an entry of its own: what came before commits only together with it. */
   begin(): void {

@@ -1,14 +1,14 @@
 /** A leader that has not heard from a quorum for an election timeout may have been replaced: it goes. */
 import { noReplica } from '../base/index.js';
 import { quorumVotes } from './quorum.js';
-import type { Replica } from './replica.js';
+import type { RaftReplica } from './replica.js';
 
 const never = Number.POSITIVE_INFINITY;
 
 export class QuorumCheck {
   dueMs = never;
 
-  constructor(private readonly replica: Replica) {}
+  constructor(private readonly replica: RaftReplica) {}
 
   /** A time begins in which a quorum must answer. */
   begin(): void {

@@ -13,11 +13,11 @@
  */
 import type { Random, ReplicaId } from '../base/index.js';
 import { receive } from './inbox.js';
+import type { TransferAnswer } from './leader-transfer.js';
 import type { Progress } from './progress.js';
 import type { ConfigurationRefusal, ProposalRefusal, Proposed } from './proposals.js';
-import { Replica } from './replica.js';
+import { RaftReplica } from './replica.js';
 import { statusOf } from './status.js';
-import type { TransferAnswer } from './transfer.js';
 import type {
   Configuration,
   Contradiction,
@@ -38,10 +38,10 @@ export type { ConfigurationRefusal, ProposalRefusal, Proposed } from './proposal
 export type MemberProgress = Pick<Readonly<Progress>, 'state' | 'matchIndex' | 'isActive'>;
 
 export class Raft {
-  private readonly replica: Replica;
+  private readonly replica: RaftReplica;
 
   constructor(options: RaftOptions, random: Random, initial: RaftInitialState, nowMs: number) {
-    this.replica = new Replica(options, random, initial, nowMs);
+    this.replica = new RaftReplica(options, random, initial, nowMs);
   }
 
   get role(): Role {

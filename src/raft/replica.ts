@@ -10,23 +10,23 @@ import { ElectionTimer } from './election-timer.js';
 import { Followers } from './followers.js';
 import { Freshness } from './freshness.js';
 import { Heartbeats } from './heartbeats.js';
+import { LeaderTransfer } from './leader-transfer.js';
 import { Lease } from './lease.js';
 import { RaftLog } from './log.js';
 import { Outbox } from './outbox.js';
 import { Proposals } from './proposals.js';
-import { Quiet } from './quiet.js';
+import { Quiescence } from './quiescence.js';
 import { QuorumCheck } from './quorum-check.js';
 import { ReadIndexQueue } from './read-index.js';
 import { Replication } from './replication.js';
-import { Standing } from './standing.js';
+import { RoleState } from './role-state.js';
 import { SteadyClock } from './steady-clock.js';
-import { Transfer } from './transfer.js';
 import type { Configuration, RaftInitialState, RaftOptions } from './types.js';
 
-export class Replica {
+export class RaftReplica {
   readonly id: ReplicaId;
   readonly clock: Readonly<SteadyClock>;
-  readonly standing: Readonly<Standing>;
+  readonly standing: Readonly<RoleState>;
   readonly log: Readonly<RaftLog>;
   readonly outbox: Readonly<Outbox> = new Outbox();
 
@@ -36,7 +36,7 @@ export class Replica {
   readonly replication: Readonly<Replication> = new Replication(this);
   readonly audit: Readonly<Audit> = new Audit(this);
   readonly freshness: Readonly<Freshness> = new Freshness();
-  readonly quiet: Readonly<Quiet>;
+  readonly quiet: Readonly<Quiescence>;
 
   // What only a leader uses.
   readonly followers: Readonly<Followers> = new Followers(this);
@@ -45,7 +45,7 @@ export class Replica {
   readonly reads: Readonly<ReadIndexQueue> = new ReadIndexQueue();
   readonly lease: Readonly<Lease> = new Lease(this);
   readonly quorumCheck: Readonly<QuorumCheck> = new QuorumCheck(this);
-  readonly transfer: Readonly<Transfer> = new Transfer(this);
+  readonly transfer: Readonly<LeaderTransfer> = new LeaderTransfer(this);
 
   constructor(
     readonly options: RaftOptions,
@@ -59,9 +59,9 @@ export class Replica {
     );
     this.id = options.replicaId;
     this.clock = new SteadyClock(nowMs);
-    this.standing = new Standing(this.id, initial.hardState);
+    this.standing = new RoleState(this.id, initial.hardState);
     this.log = new RaftLog(initial);
-    this.quiet = new Quiet(this);
+    this.quiet = new Quiescence(this);
     this.electionTimer = new ElectionTimer(this, initial.yieldMs ?? 0);
   }
 

@@ -2,7 +2,7 @@
 import { noReplica, type ReplicaId } from '../base/index.js';
 import type { RaftLog } from './log.js';
 import type { Progress } from './progress.js';
-import type { Replica } from './replica.js';
+import type { RaftReplica } from './replica.js';
 import type { AppendRequest, AppendResponse, Entry, SnapshotMetadata, SnapshotRequest } from './types.js';
 
 const noEntries: readonly Entry[] = [];
@@ -25,7 +25,7 @@ export class Replication {
   /** Follower: a snapshot that it was sent, until the host takes it. */
   restored: SnapshotMetadata | undefined;
 
-  constructor(private readonly replica: Replica) {}
+  constructor(private readonly replica: RaftReplica) {}
 
   wantAppends(): void {
     this.areAppendsWanted = true;

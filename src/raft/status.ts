@@ -1,8 +1,8 @@
 /** What a replica tells of itself, for people and for those who move leaders. */
-import type { Replica } from './replica.js';
+import type { RaftReplica } from './replica.js';
 import type { RaftStatus } from './types.js';
 
-export const statusOf = ({ id, standing, log, transfer, followers }: Replica): RaftStatus => ({
+export const statusOf = ({ id, standing, log, transfer, followers }: RaftReplica): RaftStatus => ({
   replicaId: id,
   role: standing.role,
   leader: standing.leader,

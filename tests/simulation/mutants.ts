@@ -17,7 +17,7 @@ import { Lease } from '../../src/raft/lease.js';
 import { RaftLog } from '../../src/raft/log.js';
 import { Proposals } from '../../src/raft/proposals.js';
 import { quorumReached } from '../../src/raft/quorum.js';
-import type { Replica } from '../../src/raft/replica.js';
+import type { RaftReplica } from '../../src/raft/replica.js';
 import { type Entry, EntryType, type Message } from '../../src/raft/types.js';
 import type { Engine, EngineBatch } from '../../src/storage/engine/index.js';
 import { Prefetch } from '../../src/storage/state-machine/commands/prefetch.js';
@@ -46,7 +46,7 @@ export const mutation: { wal: (wal: Wal) => Wal; engine: (engine: Engine) => Eng
 type Private<T> = T & Record<string, unknown>;
 
 /** Of a `Raft`, or of any part of a replica that knows the others. */
-const replicaOf = (part: object): Replica => Reflect.get(part, 'replica') as Replica;
+const replicaOf = (part: object): RaftReplica => Reflect.get(part, 'replica') as RaftReplica;
 
 /**
  * The current term's entries alone may be counted (Raft §5.4.2); this counts any. And no entry at the beginning of a

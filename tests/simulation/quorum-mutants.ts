@@ -1,11 +1,11 @@
 /** Leaders that ask nobody, switched on by name; see `mutants.ts`. Real processes can have these, too (`tests/chaos`). */
 import { Raft } from '../../src/raft/index.js';
 import { Proposals } from '../../src/raft/proposals.js';
-import type { Replica } from '../../src/raft/replica.js';
+import type { RaftReplica } from '../../src/raft/replica.js';
 import type { AppendRequest, Message, ReadState } from '../../src/raft/types.js';
 
 /** Of a `Raft`, or of any part of a replica that knows the others. */
-const replicaOf = (part: object): Replica => Reflect.get(part, 'replica') as Replica;
+const replicaOf = (part: object): RaftReplica => Reflect.get(part, 'replica') as RaftReplica;
 
 /**
  * Whoever takes itself for the leader answers reads at once. And it goes on doing so for as long as it hears of no other
@@ -31,7 +31,7 @@ function readWithoutQuorum(): () => void {
  * Whether the message shows that an entry which is committed here is another one there; or could only be answered by
  * claiming more than its sender has.
  */
-function contradicts({ log }: Replica, { prevIndex, prevTerm, entries }: AppendRequest): boolean {
+function contradicts({ log }: RaftReplica, { prevIndex, prevTerm, entries }: AppendRequest): boolean {
   if (prevIndex + entries.length < log.committed) return true;
   const pairs = [{ index: prevIndex, term: prevTerm }, ...entries];
   return pairs.some(({ index, term }) => index <= log.committed && (log.term(index) ?? term) !== term);

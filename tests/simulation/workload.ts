@@ -4,7 +4,7 @@
 import { type Clock, isRingraftError, pause, type Random, RingraftError, randomBetween } from '../../src/base/index.js';
 import { connectClient, type GetResult, type RingraftClient } from '../../src/client/direct/index.js';
 import type { OperationRecord } from '../../src/harness/checker/index.js';
-import type { NodeDoor } from '../../src/protocol/transport/index.js';
+import type { LocalChannel } from '../../src/protocol/transport/index.js';
 import type { Life } from './life.js';
 import type { Endpoint } from './network.js';
 import type { World } from './world.js';
@@ -27,7 +27,7 @@ export type WorkloadOptions = {
   readonly isJson?: boolean;
   readonly timeoutMs: number;
   /** Of the node in whose process this client is. */
-  readonly door?: NodeDoor;
+  readonly door?: LocalChannel;
 };
 
 /**

@@ -12,7 +12,7 @@ import {
   shardId,
 } from '../../src/base/index.js';
 import { arcAt, equalArcs, ringHash } from '../../src/protocol/ring/index.js';
-import type { BusSubscription, NodeDoor } from '../../src/protocol/transport/index.js';
+import type { BusSubscription, LocalChannel } from '../../src/protocol/transport/index.js';
 import {
   type AdminAnswer,
   type AdminRequest,
@@ -200,7 +200,7 @@ export class FakeCluster {
   }
 
   /** To a node that is in the client's process. It is open while the node runs. */
-  doorOf(nodeId: NodeId, clock: Pick<Clock, 'defer'>): NodeDoor {
+  doorOf(nodeId: NodeId, clock: Pick<Clock, 'defer'>): LocalChannel {
     const isRunning = (): boolean => this.subscriptions.has(nodeId);
     return {
       nodeId,

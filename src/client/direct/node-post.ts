@@ -1,6 +1,6 @@
 /** Takes batches of operations to nodes: to the one of this very process in memory, to all others through NATS. */
 import { type Clock, isRingraftError, type RingraftError } from '../../base/index.js';
-import type { Bus, NodeDoor } from '../../protocol/transport/index.js';
+import type { Bus, LocalChannel } from '../../protocol/transport/index.js';
 import { encodeOperationBatch, type Operation, type ResultBatch } from '../../protocol/wire/index.js';
 import type { NodeLink } from './node-link.js';
 import type { RoutingTable } from './routing-table.js';
@@ -12,7 +12,7 @@ export type NodePostParts = {
   readonly clientId: string;
   readonly routes: Pick<RoutingTable, 'map' | 'branches'>;
   /** Absent: there is no node in this process. */
-  readonly door: NodeDoor | undefined;
+  readonly door: LocalChannel | undefined;
 };
 
 export class NodePost {

@@ -10,7 +10,7 @@
  * 5. An operation is sent only under maps of the history in which it was submitted.
  */
 import { type Clock, type NodeId, type Random, RingraftError } from '../../base/index.js';
-import type { Bus, BusMessage, NodeDoor } from '../../protocol/transport/index.js';
+import type { Bus, BusMessage, LocalChannel } from '../../protocol/transport/index.js';
 import { decodeResultBatch, type OperationResult, okCode, type ResultBatch } from '../../protocol/wire/index.js';
 import { AnyNode } from './any-node.js';
 import { Attempts } from './attempts.js';
@@ -54,7 +54,7 @@ export type PipelineParts = {
   /** latin1 of 8 random bytes. */
   readonly clientId: string;
   /** To the node of this process, where there is one. */
-  readonly door: NodeDoor | undefined;
+  readonly door: LocalChannel | undefined;
   /** Leaderless buckets: the only node to ask. */
   readonly node: NodeId | undefined;
   readonly maxInFlight: number;

@@ -13,7 +13,7 @@ import {
   orNull,
   type Random,
 } from '../../base/index.js';
-import type { NodeDoor } from '../../protocol/transport/index.js';
+import type { LocalChannel } from '../../protocol/transport/index.js';
 import { bucketLevels } from '../../protocol/wire/index.js';
 import type { TraceSource } from './trace-source.js';
 
@@ -142,7 +142,7 @@ export const connecting = {
    * The node of this very process: its shards are reached without NATS. The caller must then not change the bytes of keys and values, neither
    * those it passes nor those it gets.
    */
-  door: orNull(anObject<NodeDoor | undefined>()),
+  door: orNull(anObject<LocalChannel | undefined>()),
   /** Leaderless buckets: only this node is asked. At level `one` it answers from its own replica, if it has one. */
   node: orNull(text as OptionKind<NodeId | undefined>),
 };

@@ -9,7 +9,7 @@
  * 3. There is no timer per read: one sweep runs while any is live.
  */
 import { type Clock, lowest, RingraftError } from '../../base/index.js';
-import type { Bus, BusMessage, NodeDoor } from '../../protocol/transport/index.js';
+import type { Bus, BusMessage, LocalChannel } from '../../protocol/transport/index.js';
 import {
   ConsistencyLevel,
   codeOf,
@@ -55,7 +55,7 @@ export type ReplicaReadsParts = {
   readonly routes: RoutingTable;
   readonly clientId: string;
   /** To the node of this process, where there is one. */
-  readonly door: NodeDoor | undefined;
+  readonly door: LocalChannel | undefined;
   readonly seen: SeenIndexes;
   /** Where answers come to that carry this token. */
   readonly replySubject: (token: string) => string;

@@ -9,11 +9,11 @@
  */
 import { deserialize, serialize } from 'node:v8';
 import {
+  Backoff,
   type Clock,
   checkArgument,
   checkedOptions,
   emptyBytes,
-  GrowingRest,
   isRingraftError,
   messageOf,
   optionKinds,
@@ -61,7 +61,7 @@ class Call<T> {
 
   async outcome(): Promise<Outcome<T>> {
     const { clock, random, keys } = this.parts;
-    const between = new GrowingRest(clock, random);
+    const between = new Backoff(clock, random);
     for (;;) {
       const footprint = new Footprint(keys, this.leftMs);
       const outcome = await this.run(footprint);

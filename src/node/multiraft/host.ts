@@ -1,6 +1,6 @@
 /** Runs a node's Raft groups on one event loop. A failed log write or a broken invariant is fatal: `onFatal` must end the process. */
 import type { Clock, Logger, NodeId, Random, ShardId } from '../../base/index.js';
-import { type Bus, holding, LargeAnswers, type NodeDoor } from '../../protocol/transport/index.js';
+import { type Bus, holding, LargeAnswers, type LocalChannel } from '../../protocol/transport/index.js';
 import type {
   ClusterMap,
   NodeLatencies,
@@ -119,7 +119,7 @@ export class Host {
   readonly maps: LocalMap;
   readonly system: SystemShard;
   /** For the client of this process. */
-  readonly door: NodeDoor;
+  readonly door: LocalChannel;
   /** For the watchers of this node. */
   readonly changes: ChangeServer;
   readonly homes: ShardHomes;

@@ -1,2 +1,2 @@
+export { type HttpEndpoint, openHttpEndpoint, type Page, type Pages, parseWebAddress } from './http-endpoint.js';
 export { type ClusterFigures, metricsContentType, metricsText } from './metrics-text.js';
-export { openWebDoor, type Page, type Pages, parseWebAddress, type WebDoor } from './web-door.js';

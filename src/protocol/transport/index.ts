@@ -3,6 +3,6 @@ export { CredentialCheck, tlsServersOf } from './credential-check.js';
 export { CredentialWatch } from './credential-watch.js';
 export { type JetStreamEntry, readJetStreamBucket } from './jetstream-bucket.js';
 export * from './large-answers.js';
+export type * from './local-channel.js';
 export { connectNats } from './nats-bus.js';
 export { type NatsOptions, natsLogin, natsOptionNames } from './nats-options.js';
-export type * from './node-door.js';

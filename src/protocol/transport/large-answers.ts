@@ -12,7 +12,7 @@
  */
 import type { Clock } from '../../base/index.js';
 import type { Bus } from './bus.js';
-import type { ReplyTo } from './node-door.js';
+import type { ReplyTo } from './local-channel.js';
 
 /** A smaller one is nothing that anybody would notice, and goes at once. */
 export const minLargeBytes = 64 * 1024;

@@ -7,9 +7,9 @@
  * 3. An attempt that finds a key locked gives up at once, and lets go of what it has locked: nobody waits for anybody.
  */
 import {
+  Backoff,
   type Clock,
   emptyBytes,
-  GrowingRest,
   isRingraftError,
   lowest,
   type Random,
@@ -137,7 +137,7 @@ export class Coordinator {
   ): Promise<TransactionAnswer> {
     const { clock, random, routes, submit } = this.parts;
     const deadlineMs = clock.nowMs() + timeoutMs;
-    const between = new GrowingRest(clock, random);
+    const between = new Backoff(clock, random);
     for (;;) {
       const leftMs = deadlineMs - clock.nowMs();
       if (leftMs <= 0) throw locked();

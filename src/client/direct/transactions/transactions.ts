@@ -1,9 +1,9 @@
 /** Transactions as callers see them. */
 import {
+  Backoff,
   type Clock,
   checkedOptions,
   type Feature,
-  GrowingRest,
   type Random,
   RingraftError,
   supports,
@@ -127,7 +127,7 @@ export class Transactions {
     };
     const read = async ({ bucketId, key }: KeyName) =>
       steps.submit(readOperation(bucketId, key, { consistency: 'linearizable' }), leftMs());
-    const between = new GrowingRest(clock, random);
+    const between = new Backoff(clock, random);
     for (let failed: readonly FailedCondition[] = []; ; ) {
       const answer = await this.decide(steps, assuming(transaction, conditions, failed), identity, leftMs());
       if (answer.status !== TransactionStatus.Outdated) return answer;

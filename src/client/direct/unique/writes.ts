@@ -1,12 +1,5 @@
 /** Writes that a shard refused, because they bring in a value which may exist once: done as transactions that look for it first. */
-import {
-  type Clock,
-  emptyBytes,
-  GrowingRest,
-  isRingraftError,
-  type Random,
-  RingraftError,
-} from '../../../base/index.js';
+import { Backoff, type Clock, emptyBytes, isRingraftError, type Random, RingraftError } from '../../../base/index.js';
 import {
   Branch,
   blankResult,
@@ -91,7 +84,7 @@ export class UniqueWrites {
     let name = identity && nextIdentity(identity);
     // An outdated comparison may be one of the caller's, which only the caller can renew.
     const hasNeeds = asked.comparisons.some(({ isNeeded }) => isNeeded);
-    const between = new GrowingRest(clock, random);
+    const between = new Backoff(clock, random);
     for (let isFirst = true; ; isFirst = false) {
       this.parts.checkHistory();
       const checked = await this.check(asked, { timeoutMs: leftMs(), mayBeStale: isFirst && !hasNeeds });

@@ -1,7 +1,7 @@
 /** Operations on their way in: each is refused, or handed to the writes or reads of its group. */
 import { type Clock, isRingraftError, type Logger, momentOf } from '../../../base/index.js';
 import { ringHash } from '../../../protocol/ring/index.js';
-import type { Bus, BusMessage, BusSubscription, NodeDoor, ReplyTo } from '../../../protocol/transport/index.js';
+import type { Bus, BusMessage, BusSubscription, LocalChannel, ReplyTo } from '../../../protocol/transport/index.js';
 import {
   type ClusterMap,
   ConsistencyLevel,
@@ -65,7 +65,7 @@ export class OperationServer {
   }
 
   /** For the client of this process. */
-  get door(): NodeDoor {
+  get door(): LocalChannel {
     const { groups, options } = this.parts;
     return {
       nodeId: options.nodeId,

@@ -6,7 +6,7 @@ import {
   type ClusterFigures,
   metricsContentType,
   metricsText,
-  openWebDoor,
+  openHttpEndpoint,
   type Page,
 } from '../../../protocol/metrics/index.js';
 import type { ClusterMap, ClusterView } from '../../../protocol/wire/index.js';
@@ -71,7 +71,7 @@ export const exporter: Command = {
       .example('$0 exporter --http 0.0.0.0:9717', 'for a Prometheus on another machine'),
   async run(context, args) {
     const client = await context.connect();
-    const door = await openWebDoor(text(args, 'http'), {
+    const door = await openHttpEndpoint(text(args, 'http'), {
       '/metrics': () => scrape(client, context.timeoutMs),
     });
     await write(context.io.out, `${door.url}/metrics\n`);

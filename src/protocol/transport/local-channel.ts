@@ -17,7 +17,7 @@ export type TellResults = (batch: ResultBatch) => void;
 /** Where results go: a subject, or somebody in this process. */
 export type ReplyTo = string | TellResults;
 
-export type NodeDoor = {
+export type LocalChannel = {
   readonly nodeId: NodeId;
   /** Whether somebody is there. What was taken before it closed has been answered; NATS knows whom to ask after that. */
   readonly isOpen: boolean;

@@ -1,6 +1,6 @@
 import test from '#ava';
 import { RingraftError } from '../../../../src/base/index.js';
-import { openWebDoor, parseWebAddress } from '../../../../src/protocol/metrics/index.js';
+import { openHttpEndpoint, parseWebAddress } from '../../../../src/protocol/metrics/index.js';
 
 test('a port alone is for this machine; others are named', (t) => {
   t.deepEqual(parseWebAddress('9100'), { host: '127.0.0.1', port: 9100 });
@@ -13,7 +13,7 @@ test('a port alone is for this machine; others are named', (t) => {
 });
 
 test('pages are read, and nothing else is done', async (t) => {
-  const door = await openWebDoor('0', {
+  const door = await openHttpEndpoint('0', {
     '/figures': () => ({ status: 200, text: 'one 1' }),
     '/broken': () => Promise.reject(new Error('no answer')),
   });
@@ -27,7 +27,7 @@ test('pages are read, and nothing else is done', async (t) => {
   t.deepEqual(await told('/broken'), [500, 'no answer\n']);
   t.deepEqual(await told('/toString'), [404, 'there are /figures, /broken\n']);
   const taken = new URL(door.url).port;
-  const error = await t.throwsAsync(openWebDoor(taken, {}), { instanceOf: RingraftError });
+  const error = await t.throwsAsync(openHttpEndpoint(taken, {}), { instanceOf: RingraftError });
   t.regex(error.message, new RegExp(`cannot listen on ${taken}`));
   await door.close();
   await t.throwsAsync(fetch(`${door.url}/figures`));

@@ -1,18 +1,18 @@
 /** A leader hands its leadership to a member of its choice (thesis §3.10). */
 import { noReplica, type ReplicaId } from '../base/index.js';
 import { isJoint } from './configuration.js';
-import type { Replica } from './replica.js';
+import type { RaftReplica } from './replica.js';
 
 const never = Number.POSITIVE_INFINITY;
 
 export type TransferAnswer = 'started' | 'notLeader' | 'notVoter' | 'alreadyLeader' | 'changeInFlight';
 
-export class Transfer {
+export class LeaderTransfer {
   target: ReplicaId = noReplica;
   /** Then it has come to nothing. */
   dueMs = never;
 
-  constructor(private readonly replica: Replica) {}
+  constructor(private readonly replica: RaftReplica) {}
 
   get isUnderWay(): boolean {
     return this.target !== noReplica;

@@ -5,7 +5,7 @@ import { type Random, randomBetween } from './random.js';
 const firstMs = 4;
 const maxMs = 200;
 
-export class GrowingRest {
+export class Backoff {
   /** Of the next one. */
   longestMs = firstMs;
 

@@ -8,7 +8,7 @@ export type Page = { readonly status: number; readonly text: string; readonly ty
 /** By path, as `/metrics`. */
 export type Pages = Readonly<Record<string, () => Page | Promise<Page>>>;
 
-export type WebDoor = {
+export type HttpEndpoint = {
   /** With the port that it has. */
   readonly url: string;
   close(): Promise<void>;
@@ -29,7 +29,7 @@ export function parseWebAddress(text: string): WebAddress {
 }
 
 /** Rejects with UNREACHABLE where the address cannot be had. */
-export async function openWebDoor(address: string, pages: Pages): Promise<WebDoor> {
+export async function openHttpEndpoint(address: string, pages: Pages): Promise<HttpEndpoint> {
   const { host, port } = parseWebAddress(address);
   const server = createServer((request, response) => {
     const { method = '' } = request;

@@ -4,15 +4,15 @@
  * Invariant: no lease outlives the beginning of the quiet.
  */
 import { isJoint } from './configuration.js';
-import type { Replica } from './replica.js';
+import type { RaftReplica } from './replica.js';
 
-export class Quiet {
+export class Quiescence {
   /** Nothing happens here, and nothing is expected to: no timers run. */
   isQuiet = false;
   /** Leader: when it was last asked for anything. */
   private activeAtMs: number;
 
-  constructor(private readonly replica: Replica) {
+  constructor(private readonly replica: RaftReplica) {
     this.activeAtMs = replica.clock.nowMs;
   }
 

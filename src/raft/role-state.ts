@@ -8,7 +8,7 @@
 import { assert, noReplica, type ReplicaId } from '../base/index.js';
 import type { HardState, Role } from './types.js';
 
-export class Standing {
+export class RoleState {
   currentTerm: number;
   votedFor: ReplicaId;
   role: Role = 'follower';

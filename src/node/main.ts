@@ -41,7 +41,6 @@ import {
   exitCodeOf,
   exitCodes,
   keepHeapSmall,
-  live,
   type Member,
   MemoryGuard,
   type MemoryPlan,
@@ -57,14 +56,15 @@ import {
   parseDaemonFlags,
   processMemory,
   type Running,
-  runSeveral,
+  retryUntilAvailable,
+  runMultiProcess,
+  runRestartLoop,
   Sibling,
   SpanExporter,
   StateDirectory,
   segmentSpace,
   spaceOf,
   stopOnSignals,
-  untilThere,
   whenDiskLetsUs,
   withRoomToStart,
   withValueFiles,
@@ -255,7 +255,7 @@ async function serve(setting: Setting, opened: Opened, stopping: AbortSignal): P
   const notebook = new NodeMetadata(engine, clock);
   const waiting = { clock, logger, stopping };
   const nats = { ...config.nats, name: `ringraft ${cluster} ${nodeId}` };
-  const bus = await untilThere(() => connectNats(nats, lanes, setting.onPayload), {
+  const bus = await retryUntilAvailable(() => connectNats(nats, lanes, setting.onPayload), {
     ...waiting,
     what: 'NATS',
     isFinal: (error) => isRingraftError(error, 'CONFIG'),
@@ -354,7 +354,7 @@ async function serve(setting: Setting, opened: Opened, stopping: AbortSignal): P
   );
   // The client behind the public API. What this node leads it asks of it in memory. A node that starts while it is cut off serves
   // its peers as soon as they are there.
-  const client = await untilThere(() => connectClient(bus, { cluster, clock, door: node.host.door }), {
+  const client = await retryUntilAvailable(() => connectClient(bus, { cluster, clock, door: node.host.door }), {
     ...waiting,
     what: 'the cluster',
     isFinal: (error) => isRingraftError(error, 'CLOSED'),
@@ -465,11 +465,11 @@ async function run(): Promise<void> {
   };
   try {
     if (members.length > 1)
-      process.exit(await runSeveral(members, { logger, cluster: config.cluster, stopping, openPages }));
+      process.exit(await runMultiProcess(members, { logger, cluster: config.cluster, stopping, openPages }));
     if (memory.warning !== undefined) logger.warn({}, memory.warning);
     await openPages(nodePages(view));
     const setting = await prepare({ ...member, flags, config, memory, logger, view, parent }, stopping);
-    if (setting !== undefined) await live((again) => start(setting, stopping, again), stopping);
+    if (setting !== undefined) await runRestartLoop((again) => start(setting, stopping, again), stopping);
     logger.info({}, 'stopped');
   } catch (error) {
     const { aborted } = stopping;

@@ -9,7 +9,7 @@
 import { isRingraftError, type Random, randomBetween, type ShardId } from '../../src/base/index.js';
 import { connectClient, type RingraftClient } from '../../src/client/direct/index.js';
 import type { EventSink, Pages, WatchAnswer, WatchEvent } from '../../src/node/watch/index.js';
-import { decodePlace, type Place } from '../../src/node/watch/token.js';
+import { decodePlace, type Place } from '../../src/node/watch/resume-token.js';
 import { arcAt, ringHash } from '../../src/protocol/ring/index.js';
 import {
   type ClusterMap,

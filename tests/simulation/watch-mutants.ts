@@ -1,8 +1,8 @@
 /** Mistakes that watches could have, and others' have had, switched on by name; see `mutants.ts`. */
 
 import { WatchedCopies } from '../../src/node/leaderless/watching/watched-copies.js';
-import { CatchingUp } from '../../src/node/watch/catching-up.js';
-import { Standing } from '../../src/node/watch/standing.js';
+import { Backfill } from '../../src/node/watch/backfill.js';
+import { Cursor } from '../../src/node/watch/cursor.js';
 import { KeyWriter } from '../../src/storage/state-machine/commands/key-writer.js';
 import { type Change, ChangeRing, StateMachine } from '../../src/storage/state-machine/index.js';
 import type { ShardState } from '../../src/storage/state-machine/shards/shard-state.js';
@@ -15,11 +15,11 @@ export function replace<T>(prototype: object, name: string, make: (before: T) =>
 
 /** The token is that of the end while there is more to tell (etcd#15220). */
 function progressBeforeEvents(): void {
-  replace<(this: Standing, isCaughtUp: boolean) => unknown>(
-    Standing.prototype,
+  replace<(this: Cursor, isCaughtUp: boolean) => unknown>(
+    Cursor.prototype,
     'told',
     (told) =>
-      function (this: Standing, isCaughtUp) {
+      function (this: Cursor, isCaughtUp) {
         if (this.reading !== undefined) this.since = [...this.reading.targets];
         this.reading = undefined;
         return told.call(this, isCaughtUp);
@@ -37,11 +37,11 @@ function deletionAtTheEdge(): void {
 
 /** What changed while everything was read is taken for told. */
 function tokenFromTheScansEnd(): void {
-  replace<(this: { readonly standing: Standing }) => Promise<boolean>>(
-    CatchingUp.prototype,
+  replace<(this: { readonly standing: Cursor }) => Promise<boolean>>(
+    Backfill.prototype,
     'readKeys',
     (readKeys) =>
-      async function (this: { readonly standing: Standing }) {
+      async function (this: { readonly standing: Cursor }) {
         const isWhole = await readKeys.call(this);
         const { standing } = this;
         const { shards, since } = standing;

@@ -5,8 +5,8 @@ import type { BusMessage } from '../../protocol/transport/index.js';
 import type { PublicRequestName } from '../../protocol/wire/index.js';
 import type { Watches } from '../watch/index.js';
 import type { Answer, Form } from './answer.js';
-import type { Beats } from './beats.js';
 import type { Fields } from './fields.js';
+import type { Keepalives } from './keepalives.js';
 import type { LongRequest } from './long-request.js';
 import type { RangeReads } from './range-reads.js';
 import type { RawShape } from './raw-request.js';
@@ -17,7 +17,7 @@ export type Serving = {
   readonly clock: Clock;
   readonly maxPayloadBytes: number;
   readonly watches: Pick<Watches, 'ask'>;
-  readonly beats: Beats;
+  readonly beats: Keepalives;
   readonly ranges: RangeReads;
 };
 

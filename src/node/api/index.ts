@@ -1,5 +1,5 @@
 export { usualLimits, waitingLimits } from './admission.js';
-export { Desk } from './desk.js';
+export { Responder } from './responder.js';
 export { type Service, type ServiceOptions, startService } from './service.js';
 export type { EndpointStatistics } from './statistics.js';
 export { streamNamesSubject, warnOfStreams } from './streams.js';

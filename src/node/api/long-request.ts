@@ -7,8 +7,8 @@ import type { TraceParent } from '../../protocol/wire/index.js';
 import type { Asker } from '../watch/index.js';
 import type { Ticket } from './admission.js';
 import type { Answer, Form } from './answer.js';
-import type { HeldBeat } from './beats.js';
 import type { Endpoint } from './endpoint.js';
+import type { HeldKeepalive } from './keepalives.js';
 import type { EndpointCounter } from './statistics.js';
 
 export type Served = { readonly endpoint: Endpoint; readonly counter: EndpointCounter; readonly subjectRoot: string };
@@ -24,7 +24,7 @@ export type Received = {
 };
 
 export class LongRequest implements Asker<Answer> {
-  private beat: HeldBeat | undefined;
+  private beat: HeldKeepalive | undefined;
 
   constructor(
     private readonly received: Received,
@@ -33,7 +33,7 @@ export class LongRequest implements Asker<Answer> {
   ) {}
 
   /** Nodes say that they have it, until it is answered. */
-  hold(beat: HeldBeat): void {
+  hold(beat: HeldKeepalive): void {
     this.beat = beat;
   }
 

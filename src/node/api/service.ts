@@ -32,15 +32,15 @@ import {
 import type { Watches } from '../watch/index.js';
 import { Admission, type AdmissionLimits, type Ticket, usualLimits, waitingLimits } from './admission.js';
 import { type Answer, errorAnswer, type Form } from './answer.js';
-import { Beats } from './beats.js';
-import { Desk } from './desk.js';
 import { serveDiscovery } from './discovery.js';
 import type { Endpoint, Serving } from './endpoint.js';
 import { endpoints } from './endpoints.js';
+import { Keepalives } from './keepalives.js';
 import { LongRequest, type Received, type Served } from './long-request.js';
 import { NamedRequests } from './named-requests.js';
 import { RangeReads } from './range-reads.js';
 import { fieldsOf, formOf, prefixOf, type Target, targetOf } from './request.js';
+import { Responder } from './responder.js';
 import { EndpointCounter, type EndpointStatistics } from './statistics.js';
 import type { Tracer } from './traces.js';
 
@@ -67,7 +67,7 @@ export type Service = {
   /** By endpoint, since the start. */
   readonly statistics: readonly EndpointStatistics[];
   /** For whoever serves strangers on this node under other subjects. */
-  readonly desk: Desk;
+  readonly desk: Responder;
   readonly ranges: Pick<RangeReads, 'counters'>;
 };
 
@@ -83,12 +83,12 @@ class KvService implements Service {
   private readonly nodeId: NodeId;
   private readonly tracer: Tracer | undefined;
   private readonly served: readonly Served[];
-  readonly desk: Desk;
+  readonly desk: Responder;
   readonly ranges: RangeReads;
   /** For those that wait. */
   private readonly waitingRoom: Admission;
   private readonly watches: ServiceOptions['watches'];
-  private readonly beats: Beats;
+  private readonly beats: Keepalives;
   private readonly named: NamedRequests;
   private readonly subscriptions: BusSubscription[] = [];
   private underWay = 0;
@@ -104,11 +104,11 @@ class KvService implements Service {
     this.nodeId = nodeId;
     this.tracer = options.tracer;
     this.clock = options.clock ?? systemClock;
-    this.desk = new Desk(bus, { prefix, clock: this.clock, limits: options.limits });
+    this.desk = new Responder(bus, { prefix, clock: this.clock, limits: options.limits });
     this.ranges = new RangeReads(this.clock, options.limits ?? usualLimits);
     this.waitingRoom = new Admission(options.waitingLimits ?? waitingLimits);
     this.watches = options.watches;
-    this.beats = new Beats(bus, this.clock, nodeId, (subject) => this.desk.mayAnswer(subject));
+    this.beats = new Keepalives(bus, this.clock, nodeId, (subject) => this.desk.mayAnswer(subject));
     this.served = endpoints.map((endpoint) => {
       const subjectRoot = `${prefix}.${endpoint.name}.`;
       const queue = endpoint.isForOne ? '' : queueGroup;

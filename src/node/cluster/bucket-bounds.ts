@@ -6,7 +6,7 @@ import {
   type MapBucket,
   policyOf,
 } from '../../protocol/wire/index.js';
-import { bad } from './orders.js';
+import { bad } from './admin-commands.js';
 
 /** All that the bucket has of them from now on. `known`: the bucket, where there is one. */
 export function boundsAsked(wish: BucketWish, known?: MapBucket): Partial<BucketSettings> {

@@ -21,7 +21,7 @@ import {
 } from '../../protocol/wire/index.js';
 import type { NodeMetadata } from '../../storage/state-machine/index.js';
 import { arcOf, type DirectoryLevel, Host, type HostOptions, type HostParts, LocalMap } from '../multiraft/index.js';
-import { type Beginning, decideBeginning } from './founding.js';
+import { type Beginning, decideBeginning } from './bootstrap.js';
 import { checkConfiguration } from './founding-map.js';
 import { enterOrRefuse, exclusionOf, GenerationCheck, type GenerationParts, mayBeRecovered } from './generations.js';
 import { joinCluster, type Standing } from './joining.js';

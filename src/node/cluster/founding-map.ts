@@ -22,8 +22,8 @@ import {
   type RaftTimings,
   wholeBucket,
 } from '../../protocol/wire/index.js';
-import { featureOfBucket } from './bucket-orders.js';
-import { settingsAsked } from './bucket-wishes.js';
+import { featureOfBucket } from './bucket-commands.js';
+import { settingsAsked } from './bucket-settings.js';
 
 export type FoundingInput = {
   readonly cluster: string;

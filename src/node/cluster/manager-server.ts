@@ -33,17 +33,17 @@ import {
   slowDiskWords,
 } from '../../protocol/wire/index.js';
 import type { DirectoryLevel, Host } from '../multiraft/index.js';
+import * as orders from './admin-commands.js';
 import { BackupRecord } from './backup-record.js';
-import * as bucketOrders from './bucket-orders.js';
+import { allHaveBegun } from './bootstrap.js';
+import * as bucketOrders from './bucket-commands.js';
 import { FeatureLevels } from './feature-levels.js';
-import { allHaveBegun } from './founding.js';
-import * as indexOrders from './index-orders.js';
+import * as indexOrders from './index-commands.js';
 import { Manager } from './manager.js';
 import { parseManagerRequest, type ReceivedRequest } from './manager-requests.js';
 import type { ChangeDraft } from './map-keeper.js';
 import { mapOverflow } from './map-room.js';
 import type { NodeWatch } from './node-watch.js';
-import * as orders from './orders.js';
 import { holdsNothing } from './planning.js';
 import { checkNoMirror, split } from './splits.js';
 import { clusterView } from './views.js';

@@ -18,8 +18,8 @@ import {
   type ShardReport,
   splittingShards,
 } from '../../protocol/wire/index.js';
+import { bad, shardOf } from './admin-commands.js';
 import { type ChangeDraft, shardsPerChange } from './map-keeper.js';
-import { bad, shardOf } from './orders.js';
 import { isMoving } from './planning.js';
 import type { Loads } from './shard-loads.js';
 

@@ -25,9 +25,9 @@ import {
 import type { NodeMetadata } from '../../storage/state-machine/index.js';
 import { decodeSavedMap, type Origin } from '../cluster/index.js';
 import type { Member } from './members.js';
+import { retryUntilAvailable } from './retry.js';
 import { type Mark, SiblingMarks } from './sibling-marks.js';
 import { whenDiskLetsUs } from './start-room.js';
-import { untilThere } from './until-there.js';
 
 const askEveryMs = 500;
 
@@ -151,7 +151,7 @@ export class Sibling {
       }
     };
     const isFinal = (error: unknown): boolean => isRingraftError(error, 'CONFIG');
-    return untilThere(ask, {
+    return retryUntilAvailable(ask, {
       clock,
       logger,
       stopping,

@@ -11,14 +11,14 @@ import { isRingraftError, type Logger } from '../../base/index.js';
 import type { RingraftClient } from '../../client/direct/index.js';
 import type { Bus, BusMessage, BusSubscription } from '../../protocol/transport/index.js';
 import { queueGroup } from '../../protocol/wire/index.js';
-import type { Desk } from '../api/index.js';
+import type { Responder } from '../api/index.js';
 import type { Answer } from './answers.js';
 import { type Asking, answerTo, errorAnswer, isRead } from './requests.js';
 
 export type JetStreamOptions = {
   readonly domain: string;
   /** Requests have the same places here as under the public subjects. */
-  readonly desk: Desk;
+  readonly desk: Responder;
   readonly logger: Logger;
 };
 
@@ -36,7 +36,7 @@ const narrowestForm = 'clients that ask directly (allow_direct) need the least r
 class JetStreamService implements JetStreamDoor {
   private readonly root: string;
   private readonly asking: Asking;
-  private readonly desk: Desk;
+  private readonly desk: Responder;
   private readonly subscription: BusSubscription;
   private readonly underWay = new Set<Promise<void>>();
 

@@ -2,13 +2,13 @@
 import { isRingraftError, type RingraftError, type ShardId } from '../../base/index.js';
 import type { RingraftClient } from '../../client/direct/index.js';
 import type { MapBucket } from '../../protocol/wire/index.js';
-import { Audiences, type AudiencesParts } from './audiences.js';
 import { BucketFeed, type BucketFeedParts } from './bucket-feed.js';
+import type { Identity } from './resume-token.js';
 import type { FoundValue, SharedValues } from './shared-values.js';
-import type { Identity } from './token.js';
+import { WatcherGroups, type WatcherGroupsParts } from './watcher-groups.js';
 
 export type BucketWatchParts = Omit<BucketFeedParts, 'onChanges' | 'onGap' | 'onLost' | 'bucketId'> &
-  Pick<AudiencesParts, 'onWoken'> & {
+  Pick<WatcherGroupsParts, 'onWoken'> & {
     readonly client: Pick<RingraftClient, 'getMany'>;
     readonly bucket: MapBucket;
     readonly values: SharedValues;
@@ -16,7 +16,7 @@ export type BucketWatchParts = Omit<BucketFeedParts, 'onChanges' | 'onGap' | 'on
 
 export class BucketWatch {
   readonly feed: BucketFeed;
-  readonly audiences: Audiences;
+  readonly audiences: WatcherGroups;
   /** Revisions recur in another history, which has another `BucketWatch`. */
   private readonly number: number;
   /** Requests that need it, beside those that wait. */
@@ -29,7 +29,7 @@ export class BucketWatch {
 
   constructor(private readonly parts: BucketWatchParts) {
     this.number = parts.values.newReader();
-    this.audiences = new Audiences(parts);
+    this.audiences = new WatcherGroups(parts);
     this.usedMs = parts.clock.nowMs();
     this.feed = new BucketFeed({
       ...parts,

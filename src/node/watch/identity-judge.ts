@@ -11,8 +11,8 @@ import {
   type ResetReason,
   removedBucketsOf,
 } from '../../protocol/wire/index.js';
-import type { WatchQuestion } from './standing.js';
-import { headOf, type Identity } from './token.js';
+import type { WatchQuestion } from './cursor.js';
+import { headOf, type Identity } from './resume-token.js';
 
 export type Presented = Pick<WatchQuestion, 'bucket' | 'selection'> & { readonly since: string };
 

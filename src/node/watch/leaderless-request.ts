@@ -25,11 +25,11 @@ import {
   writeContext,
 } from '../leaderless/index.js';
 import type { ShardAt } from './bucket-watch.js';
+import type { AnsweredQuestion, WatchAnswer, WatchEvent } from './cursor.js';
 import type { Listener } from './listeners.js';
 import { minHoldMs } from './patience.js';
 import { backfillKind } from './read-turns.js';
-import type { AnsweredQuestion, WatchAnswer, WatchEvent } from './standing.js';
-import { leaderlessVersion, partsOfToken, withIdentity } from './token.js';
+import { leaderlessVersion, partsOfToken, withIdentity } from './resume-token.js';
 
 const retryMs = 50;
 /** Changes of shards that have no copy here are asked for. */

@@ -1,6 +1,6 @@
 /** Who listens for changes of a bucket's keys, from before he looks at them: so none comes unnoticed in between. */
 import { type Clock, isRingraftError, type RingraftError } from '../../base/index.js';
-import { type Selection, Waiting } from './waiting.js';
+import { PrefixIndex, type Selection } from './prefix-index.js';
 
 export class Listener {
   private isStirred = false;
@@ -40,7 +40,7 @@ export class Listener {
 }
 
 export class Listeners {
-  private readonly buckets = new Map<number, Waiting<Listener>>();
+  private readonly buckets = new Map<number, PrefixIndex<Listener>>();
 
   constructor(private readonly clock: Clock) {}
 
@@ -58,7 +58,7 @@ export class Listeners {
   /** For as long as `use` takes. */
   async during<T>(bucketId: number, selection: Selection, use: (listener: Listener) => Promise<T>): Promise<T> {
     const listener = new Listener(this.clock);
-    const listening = this.buckets.get(bucketId) ?? new Waiting<Listener>();
+    const listening = this.buckets.get(bucketId) ?? new PrefixIndex<Listener>();
     this.buckets.set(bucketId, listening);
     listening.add(selection, listener);
     try {

@@ -10,7 +10,7 @@
  * 3. A turn ends when the response has left the node. Otherwise pages would be made faster than they leave, and be refused.
  */
 import { type Clock, RingraftError, type WorkLimits, WorkQueue, type WorkTurn } from '../../base/index.js';
-import type { Selection } from './waiting.js';
+import type { Selection } from './prefix-index.js';
 
 const shared = { maxWaiting: 20_000, maxWaitMs: 3000, maxTurnMs: 1000, maxSharedTurnMs: 100 };
 

@@ -3,7 +3,7 @@
  * (`change-server.ts`). So what was known of the whole is known of each half.
  */
 import type { ShardId } from '../../base/index.js';
-import { type Claim, claimsOf, type Place, type Revisions } from './token.js';
+import { type Claim, claimsOf, type Place, type Revisions } from './resume-token.js';
 
 export type PlaceNow = {
   /** undefined: it says nothing about these shards. */

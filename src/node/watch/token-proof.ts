@@ -9,7 +9,7 @@
  */
 import { type Clock, RingraftError, type Timer } from '../../base/index.js';
 import type { BucketFeed, ShardFeed } from './bucket-feed.js';
-import type { Claim, Revisions } from './token.js';
+import type { Claim, Revisions } from './resume-token.js';
 
 /** `ahead`: the feed does not know the revision. `differs`: the failover log has another number for it, or none any more. */
 export type ClaimVerdict = 'proven' | 'ahead' | 'differs';

@@ -11,11 +11,11 @@
 import { append, RingraftError, type Timer } from '../../base/index.js';
 import { KeyChange, type ShardChange, type ShardChanges } from '../../protocol/wire/index.js';
 import type { Change } from '../../storage/state-machine/index.js';
+import { Backfill } from './backfill.js';
 import { changeOf, type ShardFeed } from './bucket-feed.js';
 import { isPassing } from './bucket-watch.js';
-import { CatchingUp } from './catching-up.js';
-import { Standing, type StandingQuestion, type WatchAnswer, type WatchRequestParts } from './standing.js';
-import { isSelected } from './waiting.js';
+import { Cursor, type StandingQuestion, type WatchAnswer, type WatchRequestParts } from './cursor.js';
+import { isSelected } from './prefix-index.js';
 
 /** Somebody who has something to hear is not kept waiting for the sign that it is all. */
 const signPatienceMs = 50;
@@ -38,8 +38,8 @@ type Next = 'look again' | 'wait';
 type Fate = 'told' | 'no room' | 'later';
 
 export class WatchRequest {
-  private readonly standing: Standing;
-  private readonly catchingUp: CatchingUp;
+  private readonly standing: Cursor;
+  private readonly catchingUp: Backfill;
   /** Places of shards whose leaders have not said yet how far the answer has to be. */
   private unreached: readonly number[] = [];
   private reaching: Promise<void> | undefined;
@@ -54,8 +54,8 @@ export class WatchRequest {
   private patientUntilMs = 0;
 
   constructor(parts: WatchRequestParts, question: StandingQuestion) {
-    this.standing = new Standing(parts, question);
-    this.catchingUp = new CatchingUp(this.standing);
+    this.standing = new Cursor(parts, question);
+    this.catchingUp = new Backfill(this.standing);
   }
 
   /** undefined: the watcher waits. */

@@ -14,19 +14,19 @@ import {
 import type { RingraftClient } from '../../client/direct/index.js';
 import type { ClusterMap, MapBucket, ResetReason } from '../../protocol/wire/index.js';
 import { isLeaderless, type LeaderlessBucket, type WatchedCopies } from '../leaderless/index.js';
-import { type Asker, Audience, type Woken } from './audiences.js';
 import { BucketWatch, isPassing, type ShardAt } from './bucket-watch.js';
 import { ChangeQuestions, type ChangeQuestionsParts } from './change-questions.js';
+import type { AnsweredQuestion, WatchAnswer, WatchQuestion, WatchRequestParts } from './cursor.js';
 import { IdentityJudge, identityIn } from './identity-judge.js';
 import { LeaderlessRequest } from './leaderless-request.js';
 import { Leaders, type ShardHomes } from './leaders.js';
 import { Listeners } from './listeners.js';
 import { backfillKind, ReadQueues, ReadTurns } from './read-turns.js';
 import { RecentChanges } from './recent-changes.js';
+import { selectionOf } from './resume-token.js';
 import { SharedValues } from './shared-values.js';
-import type { AnsweredQuestion, WatchAnswer, WatchQuestion, WatchRequestParts } from './standing.js';
-import { selectionOf } from './token.js';
 import { WatchRequest } from './watch-request.js';
+import { type Asker, WatcherGroup, type Woken } from './watcher-groups.js';
 
 /** Recent changes of all watched buckets share the memory of at most so many. */
 const maxRecentShares = 4;
@@ -186,7 +186,7 @@ export class Watches {
     const { clock } = this.parts;
     const endsMs = clock.nowMs() + timeoutMs;
     const { since, isFresh, isFromNow, isStrict, hasBeat } = question;
-    const audience = new Audience(selection, pages, [{ endsMs, asker: asker as Asker }]);
+    const audience = new WatcherGroup(selection, pages, [{ endsMs, asker: asker as Asker }]);
     const asked = { since, isFresh, isFromNow, isStrict, foreign, hasBeat };
     const parts = this.partsOf(bucket);
     const turns = new ReadTurns(this.reads, endsMs);
@@ -201,7 +201,7 @@ export class Watches {
   /** One who asks, or all of an audience that has waited. */
   private async serve(
     parts: WatchRequestParts,
-    audience: Audience,
+    audience: WatcherGroup,
     asked: Pick<
       AnsweredQuestion,
       'since' | 'timeoutMs' | 'isFresh' | 'isFromNow' | 'isStrict' | 'foreign' | 'hasBeat' | 'turns'
@@ -302,7 +302,7 @@ export class Watches {
       ask: (node, request) => this.questions.ask(node, { ...request, shardCount: shards.length }),
     };
     const leaders = this.leaders;
-    const onWoken = (audience: Audience, woken: Woken): void => {
+    const onWoken = (audience: WatcherGroup, woken: Woken): void => {
       // Whose time ends first has the answer in time, and with him all.
       const endsMs = lowest(audience.waiters.map((waiter) => waiter.endsMs));
       const timeoutMs = Math.max(0, endsMs - clock.nowMs());

@@ -130,7 +130,7 @@ export const featureCases: LimitCases = {
     },
   },
   'indexes of a cluster': {
-    file: 'tests/unit/node/cluster/index-orders.test.ts',
+    file: 'tests/unit/node/cluster/index-commands.test.ts',
     title: 'a cluster has at most 500 indexes',
   },
   'path of an index': {
@@ -230,15 +230,18 @@ export const featureCases: LimitCases = {
       p.t.equal(await p.done(p.subject('contains', 'k'), Buffer.from('m1'), { 'Kv-Timeout': `${patienceMs}` }), 'true');
     },
   },
-  buckets: { file: 'tests/unit/node/cluster/bucket-orders.test.ts', title: '1000 buckets at a time' },
-  'buckets ever created': { file: 'tests/unit/node/cluster/bucket-orders.test.ts', title: 'and 65,534 in a life' },
+  buckets: { file: 'tests/unit/node/cluster/bucket-commands.test.ts', title: '1000 buckets at a time' },
+  'buckets ever created': { file: 'tests/unit/node/cluster/bucket-commands.test.ts', title: 'and 65,534 in a life' },
   shards: {
     async run(p) {
       const set = { minShards: p.stated(4096) + 1 };
       await p.refused('BAD_REQUEST', /4096/, () => p.node.client.manage({ op: 'settings', set }));
     },
   },
-  nodes: { file: 'tests/unit/node/cluster/orders.test.ts', title: 'no more nodes than its failure detector can watch' },
+  nodes: {
+    file: 'tests/unit/node/cluster/admin-commands.test.ts',
+    title: 'no more nodes than its failure detector can watch',
+  },
   'name of a bucket, index or node': {
     async run(p) {
       const { client } = p.node;

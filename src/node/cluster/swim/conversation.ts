@@ -7,7 +7,7 @@ import type { Clock, Logger, NodeId } from '../../../base/index.js';
 import type { BusMessage } from '../../../protocol/transport/index.js';
 import type { GossipCounters } from './counters.js';
 import type { Courier } from './courier.js';
-import type { Exchange } from './exchange.js';
+import type { GossipExchange } from './exchange.js';
 import type { Members } from './members.js';
 import { decodeMessage, type GossipMessage } from './message.js';
 import type { OwnRecord } from './own-record.js';
@@ -25,7 +25,7 @@ export type ConversationParts = {
   readonly courier: Courier;
   readonly prober: Prober;
   readonly members: Members;
-  readonly exchange: Exchange;
+  readonly exchange: GossipExchange;
   readonly periods: Periods;
   readonly counters: GossipCounters;
 };

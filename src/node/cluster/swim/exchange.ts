@@ -14,7 +14,7 @@ const helloEveryPeriods = 4;
 /** About so many answer a hello with all they know. */
 const helloAnswers = 4;
 
-export class Exchange {
+export class GossipExchange {
   private nextMs = 0;
   private lastPeriod = -1;
   /** Somebody has told all it knows. */

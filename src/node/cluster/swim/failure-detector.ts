@@ -11,7 +11,7 @@ import { gossipAllSubject, gossipSubject, type NodeFacts } from '../../../protoc
 import { Conversation, type MapEpochListener } from './conversation.js';
 import { countBusy, type GossipCounters, noCounts } from './counters.js';
 import { Courier } from './courier.js';
-import { Exchange } from './exchange.js';
+import { GossipExchange } from './exchange.js';
 import { type Member, type MemberListener, Members } from './members.js';
 import { type FailureDetectorOptions, type Settings, settingsOf } from './options.js';
 import { OwnRecord } from './own-record.js';
@@ -49,7 +49,7 @@ export class FailureDetector {
     const courier = new Courier(bus, random, settings, roster, own, counters);
     this.inbox = bus.newInbox();
     const prober = new Prober(random, settings, roster, courier, this.inbox, counters);
-    const exchange = new Exchange(random, settings.syncMs, roster, courier, counters);
+    const exchange = new GossipExchange(random, settings.syncMs, roster, courier, counters);
     const shared = { ...parts, settings, own, roster, courier, prober, exchange, counters };
     const members = new Members(shared);
     const periods = new Periods({ ...shared, members });

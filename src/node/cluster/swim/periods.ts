@@ -11,7 +11,7 @@ import type { Bus } from '../../../protocol/transport/index.js';
 import { fraction } from './choice.js';
 import { countBusy, type GossipCounters } from './counters.js';
 import type { Courier } from './courier.js';
-import type { Exchange } from './exchange.js';
+import type { GossipExchange } from './exchange.js';
 import type { Members } from './members.js';
 import { defaultSuspicionMs, type Settings, suspicionTimeoutMs } from './options.js';
 import { OwnLink } from './own-link.js';
@@ -31,7 +31,7 @@ export type PeriodsParts = {
   readonly courier: Courier;
   readonly prober: Prober;
   readonly members: Members;
-  readonly exchange: Exchange;
+  readonly exchange: GossipExchange;
   readonly counters: GossipCounters;
 };
 

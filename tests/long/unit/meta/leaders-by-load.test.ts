@@ -4,10 +4,10 @@
  */
 import test from '#ava';
 import { levelFor, type NodeId, seededRandom, silentLogger } from '../../../../src/base/index.js';
+import * as orders from '../../../../src/node/cluster/admin-commands.js';
 import { leaderOf } from '../../../../src/node/cluster/leader-choice.js';
 import { reportEveryMs } from '../../../../src/node/cluster/load-reporter.js';
 import { Manager } from '../../../../src/node/cluster/manager.js';
-import * as orders from '../../../../src/node/cluster/orders.js';
 import { initHash } from '../../../../src/protocol/ring/index.js';
 import type { ClusterMap, ClusterSettings, MapChange } from '../../../../src/protocol/wire/index.js';
 import { VirtualClock, wallStartMs } from '../../../support/virtual-clock.js';

@@ -8,7 +8,7 @@ import { Diverged, Follower, type MirroredChange, type MirroredPage } from '../.
 import { findLockKeys } from '../../../../src/client/mirror/lock-keys.js';
 import { decodeProgress, encodeProgress, noProgress, type Progress } from '../../../../src/client/mirror/progress.js';
 import { askForResync } from '../../../../src/client/mirror/resync.js';
-import { encodePlace, greatestRevision, withoutLineage } from '../../../../src/node/watch/token.js';
+import { encodePlace, greatestRevision, withoutLineage } from '../../../../src/node/watch/resume-token.js';
 
 class Target {
   readonly shards = 1;

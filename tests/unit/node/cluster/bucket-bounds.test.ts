@@ -1,7 +1,7 @@
 /** Goal: orders give buckets bounds and policies, and refuse what cannot go together. Method: orders to a map. */
 import test from '#ava';
 import { levelFor, nodeId } from '../../../../src/base/index.js';
-import { configureBucket, createBucket } from '../../../../src/node/cluster/bucket-orders.js';
+import { configureBucket, createBucket } from '../../../../src/node/cluster/bucket-commands.js';
 import { foundingMap } from '../../../../src/node/cluster/index.js';
 import { parseManagerRequest } from '../../../../src/node/cluster/manager-requests.js';
 import { initHash } from '../../../../src/protocol/ring/index.js';

@@ -1,10 +1,10 @@
 /** Goal: orders about replicas, hosts and regions do what they say or say why not, and a status tells what a loss would cost. */
 import test from '#ava';
 import { isRingraftError, levelFor, nodeId, systemShardId } from '../../../../src/base/index.js';
+import * as orders from '../../../../src/node/cluster/admin-commands.js';
 import { checkConfiguration, foundingMap } from '../../../../src/node/cluster/founding-map.js';
 import { applyChange } from '../../../../src/node/cluster/map-changes.js';
 import type { ChangeDraft } from '../../../../src/node/cluster/map-keeper.js';
-import * as orders from '../../../../src/node/cluster/orders.js';
 import { homesOf, plannedShards, redirected } from '../../../../src/node/cluster/planning.js';
 import { initHash } from '../../../../src/protocol/ring/index.js';
 import type { BucketWish, ClusterMap, MapNode } from '../../../../src/protocol/wire/index.js';

@@ -4,9 +4,9 @@
  */
 import test from '#ava';
 import { nodeId, silentLogger } from '../../../../src/base/index.js';
+import { drain, recommission } from '../../../../src/node/cluster/admin-commands.js';
 import { foundingMap } from '../../../../src/node/cluster/founding-map.js';
 import { Manager } from '../../../../src/node/cluster/manager.js';
-import { drain, recommission } from '../../../../src/node/cluster/orders.js';
 import { allShards } from '../../../../src/node/multiraft/index.js';
 import { initHash } from '../../../../src/protocol/ring/index.js';
 import { usualSettings, usualTimings } from '../../../support/maps.js';

@@ -1,16 +1,16 @@
 /** Goal: a cluster map that orders have filled stays readable, and the cluster can still replace a node and free space in it. */
 import test from '#ava';
 import { newestFeatureLevel } from '../../../../src/base/index.js';
+import { drain, join, settings } from '../../../../src/node/cluster/admin-commands.js';
 import {
   configureBucket,
   createBucket,
   removeBucket,
   renameBucket,
-} from '../../../../src/node/cluster/bucket-orders.js';
+} from '../../../../src/node/cluster/bucket-commands.js';
 import { applyChange } from '../../../../src/node/cluster/map-changes.js';
 import type { ChangeDraft } from '../../../../src/node/cluster/map-keeper.js';
 import { mapOverflow } from '../../../../src/node/cluster/map-room.js';
-import { drain, join, settings } from '../../../../src/node/cluster/orders.js';
 import { type ClusterMap, maxKeptBranches } from '../../../../src/protocol/wire/index.js';
 import { aMap, n1, n2, n3 } from './fake-system.js';
 

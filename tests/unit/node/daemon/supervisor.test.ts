@@ -2,7 +2,7 @@
 import test from '#ava';
 import { nodeId, silentLogger } from '../../../../src/base/index.js';
 import type { Member } from '../../../../src/node/daemon/index.js';
-import { pagesOfSeveral } from '../../../../src/node/daemon/several.js';
+import { multiProcessPages } from '../../../../src/node/daemon/multi-process.js';
 import { type ChildEvents, Supervisor } from '../../../../src/node/daemon/supervisor.js';
 import { VirtualClock } from '../../../support/virtual-clock.js';
 
@@ -92,7 +92,7 @@ test('who has left is stopped for good, and who is silent makes the whole unread
   child('p3').onEnd(0);
   await clock.advance(60_000);
   t.deepEqual(since(), ['SIGTERM p3']);
-  const page = pagesOfSeveral(supervisor, 'test')['/readyz']();
+  const page = multiProcessPages(supervisor, 'test')['/readyz']();
   child('p1').onWord({ type: 'status', status: { shards: [], counters: {} } as never });
   t.deepEqual(await clock.until(page), { status: 503, text: 'p2: it is not serving' });
 });

@@ -3,7 +3,7 @@
  * change ring is deleted before the node can read it. Method: two shards in memory; the node learns of the put, but not yet of the delete.
  */
 import test from '#ava';
-import { decodePlace } from '../../../../src/node/watch/token.js';
+import { decodePlace } from '../../../../src/node/watch/resume-token.js';
 import { Shards } from './two-shards.js';
 
 test('a watcher has not caught up between the put of a long value that it never got and its delete', async (t) => {

@@ -5,11 +5,11 @@
 import test from '#ava';
 import { type BucketId, newestFeatureLevel, nodeId, RingraftError, type ShardId } from '../../../../src/base/index.js';
 import type { ScanOptions } from '../../../../src/client/direct/index.js';
-import { Audience, Audiences } from '../../../../src/node/watch/audiences.js';
 import { Watches } from '../../../../src/node/watch/index.js';
 import { maxRecordsAPage, ReadQueues, ReadTurns, readLimits } from '../../../../src/node/watch/read-turns.js';
+import { joinedTokens } from '../../../../src/node/watch/resume-token.js';
 import { maxKeptBytes, SharedValues } from '../../../../src/node/watch/shared-values.js';
-import { joinedTokens } from '../../../../src/node/watch/token.js';
+import { WatcherGroup, WatcherGroups } from '../../../../src/node/watch/watcher-groups.js';
 import { initHash } from '../../../../src/protocol/ring/index.js';
 import {
   type ChangesAnswer,
@@ -375,12 +375,12 @@ test('values that were read for watchers are shared, and kept within a bound', a
 test('a watcher joins the others of its key without copying them', (t) => {
   const clock = new VirtualClock();
   const lists = new Set<unknown>();
-  const audiences = new Audiences({ clock, onWoken: () => {} });
-  const { waiting } = audiences as unknown as { waiting: { all: ReadonlySet<Audience> } };
+  const audiences = new WatcherGroups({ clock, onWoken: () => {} });
+  const { waiting } = audiences as unknown as { waiting: { all: ReadonlySet<WatcherGroup> } };
   const pages = pagesOf(1);
   const asker = { answer: () => {}, fail: () => {} };
   for (let at = 0; at < 100; at++) {
-    audiences.add(new Audience({ prefix: small, isExact: true }, pages, [{ endsMs: 1000, asker }]));
+    audiences.add(new WatcherGroup({ prefix: small, isExact: true }, pages, [{ endsMs: 1000, asker }]));
     for (const { waiters } of waiting.all) lists.add(waiters);
   }
   t.deepEqual([audiences.size, lists.size], [100, 1]);

@@ -8,7 +8,7 @@ import { drawIdentities } from '../../../../src/node/cluster/identities.js';
 import { applyChange } from '../../../../src/node/cluster/map-changes.js';
 import { SpanOpener } from '../../../../src/node/multiraft/groups/span-opener.js';
 import { joinedTokens, Watches } from '../../../../src/node/watch/index.js';
-import { claimsOf, decodePlace, encodePlace, type Place } from '../../../../src/node/watch/token.js';
+import { claimsOf, decodePlace, encodePlace, type Place } from '../../../../src/node/watch/resume-token.js';
 import {
   type ChangesAnswer,
   type ChangesRequest,

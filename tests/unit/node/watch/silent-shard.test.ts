@@ -3,7 +3,7 @@
  * how far its leader is. Method: the watches of a node, which leads two shards in memory and then one.
  */
 import test from '#ava';
-import { decodePlace, encodePlace, type Place } from '../../../../src/node/watch/token.js';
+import { decodePlace, encodePlace, type Place } from '../../../../src/node/watch/resume-token.js';
 import { readTimeoutMs, Shards } from './two-shards.js';
 
 test('a value that cannot be read at the moment holds up nothing of other shards, and is told later', async (t) => {

@@ -1,8 +1,8 @@
 /** Goal: a token from before a split says of each half what it said of the whole, and nothing that it cannot know. */
 import test from '#ava';
 import type { ShardId } from '../../../../src/base/index.js';
+import type { Place } from '../../../../src/node/watch/resume-token.js';
 import { afterSplits } from '../../../../src/node/watch/split-places.js';
-import type { Place } from '../../../../src/node/watch/token.js';
 
 /** Founded with 1 and 2; 1 was split into 3, and again into 4. */
 const shards = [1, 4, 3, 2] as ShardId[];

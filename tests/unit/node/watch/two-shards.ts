@@ -1,5 +1,6 @@
 /** The watches of one node over two shards in memory, whose changes and failures a test controls. */
 import { type BucketId, newestFeatureLevel, nodeId, RingraftError, type ShardId } from '../../../../src/base/index.js';
+import type { WatchQuestion } from '../../../../src/node/watch/cursor.js';
 import {
   type EventSink,
   type Pages,
@@ -7,7 +8,6 @@ import {
   type WatchEvent,
   Watches,
 } from '../../../../src/node/watch/index.js';
-import type { WatchQuestion } from '../../../../src/node/watch/standing.js';
 import {
   type ChangesAnswer,
   type ChangesRequest,

@@ -3,7 +3,10 @@
 export type Running = { stop(): Promise<void> };
 
 /** Resolves once it was told to stop and has done so in good order. `begin` is given what ends a life for the next one. */
-export async function live(begin: (again: () => void) => Promise<Running>, stopping: AbortSignal): Promise<void> {
+export async function runRestartLoop(
+  begin: (again: () => void) => Promise<Running>,
+  stopping: AbortSignal,
+): Promise<void> {
   while (!stopping.aborted) {
     let end = (): void => {};
     const ended = new Promise<void>((resolve) => {

@@ -1,7 +1,7 @@
 /** Goal: a cluster is founded once. Method: inquiries over a bus on a virtual clock, among nodes that answer as a test says. */
 import test from '#ava';
 import { isRingraftError, type NodeId, silentLogger } from '../../../../src/base/index.js';
-import { type Beginning, decideBeginning, type FoundingParts } from '../../../../src/node/cluster/founding.js';
+import { type Beginning, type BootstrapParts, decideBeginning } from '../../../../src/node/cluster/bootstrap.js';
 import { checkConfiguration, foundingMap } from '../../../../src/node/cluster/founding-map.js';
 import { initHash } from '../../../../src/protocol/ring/index.js';
 import { adminSubject, type ClusterMap, type FoundingState, mapSubject } from '../../../../src/protocol/wire/index.js';
@@ -20,7 +20,7 @@ class Place {
 
   constructor(readonly nodes: readonly NodeId[]) {}
 
-  ask(node: NodeId, reached: FoundingParts['reached'] = 'none', hasData = false): Promise<Beginning> {
+  ask(node: NodeId, reached: BootstrapParts['reached'] = 'none', hasData = false): Promise<Beginning> {
     const { clock, bus, nodes, stopping } = this;
     const founding = foundingOf(nodes);
     return decideBeginning({

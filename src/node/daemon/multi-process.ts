@@ -8,7 +8,7 @@ import { reasonsNotReady, unready, well } from './node-pages.js';
 import { type ChildWord, memberVariable, type ParentWord } from './parent-link.js';
 import { type Child, type ChildEvents, Supervisor } from './supervisor.js';
 
-export type SeveralParts = {
+export type MultiProcessParts = {
   readonly logger: Logger;
   readonly cluster: string;
   readonly stopping: AbortSignal;
@@ -16,13 +16,13 @@ export type SeveralParts = {
 };
 
 /** Resolves with the exit code of the whole. */
-export async function runSeveral(
+export async function runMultiProcess(
   members: readonly Member[],
-  { logger, cluster, stopping, openPages }: SeveralParts,
+  { logger, cluster, stopping, openPages }: MultiProcessParts,
 ): Promise<number> {
   const startChild = (member: Member, events: ChildEvents): Child => forkChild(member, events, logger);
   const supervisor = new Supervisor({ clock: systemClock, logger, startChild }, members);
-  await openPages(pagesOfSeveral(supervisor, cluster));
+  await openPages(multiProcessPages(supervisor, cluster));
   if (stopping.aborted) supervisor.stop();
   stopping.addEventListener('abort', () => supervisor.stop());
   process.on('exit', () => supervisor.kill());
@@ -48,7 +48,7 @@ function forkChild(member: Member, { onWord, onEnd }: ChildEvents, logger: Logge
   };
 }
 
-export const pagesOfSeveral = (supervisor: Pick<Supervisor, 'isStopping' | 'sightings'>, cluster: string) => ({
+export const multiProcessPages = (supervisor: Pick<Supervisor, 'isStopping' | 'sightings'>, cluster: string) => ({
   '/metrics': async (): Promise<Page> => {
     const sightings = await supervisor.sightings();
     const statuses = sightings.flatMap(({ status }) => status ?? []);

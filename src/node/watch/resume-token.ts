@@ -13,7 +13,7 @@
  */
 import { crc32 } from 'node:zlib';
 import { highest, RingraftError } from '../../base/index.js';
-import type { Selection } from './waiting.js';
+import type { Selection } from './prefix-index.js';
 
 const version = 1;
 /** The first byte of a token that has clocks instead of revisions. */

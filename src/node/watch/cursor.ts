@@ -14,17 +14,17 @@ import {
   type ShardChanges,
 } from '../../protocol/wire/index.js';
 import type { Change } from '../../storage/state-machine/index.js';
-import type { Woken } from './audiences.js';
 import type { ShardFeed } from './bucket-feed.js';
 import type { BucketWatch, ShardAt } from './bucket-watch.js';
 import type { ChangeQuestions } from './change-questions.js';
 import type { Leaders } from './leaders.js';
 import { Patience } from './patience.js';
+import type { Selection } from './prefix-index.js';
 import type { ReadTurns } from './read-turns.js';
+import { decodePlace, encodePlace, hasIdentity, type Identity, newestOf, type Reading } from './resume-token.js';
 import { afterSplits } from './split-places.js';
-import { decodePlace, encodePlace, hasIdentity, type Identity, newestOf, type Reading } from './token.js';
 import { TokenProof } from './token-proof.js';
-import type { Selection } from './waiting.js';
+import type { Woken } from './watcher-groups.js';
 
 export type WatchEvent = {
   readonly op: ChangeWord;
@@ -128,7 +128,7 @@ const retryMs = 50;
 /** Of one leader's response to one watcher. */
 const maxChangeBytes = 256 * 1024;
 
-export class Standing {
+export class Cursor {
   readonly shards: readonly ShardFeed[];
   readonly patience: Patience;
   /** By the place of a shard among these: see `Place`. */

@@ -1,8 +1,8 @@
 /** Goal: an order about an index does what it says, and a wrong one is refused with a code and words that say why. */
 import test from '#ava';
 import { bucketId, levelFor } from '../../../../src/base/index.js';
-import { configureBucket } from '../../../../src/node/cluster/bucket-orders.js';
-import { createIndex, dropIndex, setUnique } from '../../../../src/node/cluster/index-orders.js';
+import { configureBucket } from '../../../../src/node/cluster/bucket-commands.js';
+import { createIndex, dropIndex, setUnique } from '../../../../src/node/cluster/index-commands.js';
 import { applyChange } from '../../../../src/node/cluster/map-changes.js';
 import type { ChangeDraft } from '../../../../src/node/cluster/map-keeper.js';
 import { type ClusterMap, maxIndexes, maxIndexesOfCluster } from '../../../../src/protocol/wire/index.js';

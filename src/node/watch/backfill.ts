@@ -13,11 +13,11 @@ import { KeyChange, type ShardChange } from '../../protocol/wire/index.js';
 import type { Change } from '../../storage/state-machine/index.js';
 import { changeOf, type ShardFeed } from './bucket-feed.js';
 import { isPassing } from './bucket-watch.js';
+import type { Cursor } from './cursor.js';
+import { isSelected } from './prefix-index.js';
 import { backfillKind, minReadMs } from './read-turns.js';
+import type { Reading } from './resume-token.js';
 import type { FoundValue } from './shared-values.js';
-import type { Standing } from './standing.js';
-import type { Reading } from './token.js';
-import { isSelected } from './waiting.js';
 
 /** One page of the client's scan: it fetches none ahead that the response would have no room for. */
 const keysAScan = 5000;
@@ -31,12 +31,12 @@ const removalsAnAnswer = 1000;
 const maxValuesATime = 64;
 const valueBytesATime = 256 * 1024;
 
-export class CatchingUp {
+export class Backfill {
   private places: ReadonlyMap<number, number> | undefined;
   private valuesATime = 1;
   private largestValueBytes = 1;
 
-  constructor(private readonly standing: Standing) {}
+  constructor(private readonly standing: Cursor) {}
 
   /** Everything there is, or what has changed since then, from now on. False: a shard has no leader in time. */
   async begin(): Promise<boolean> {

@@ -13,9 +13,9 @@ import {
   removedBucketsOf,
   wholeBucket,
 } from '../../protocol/wire/index.js';
-import { bucketOf } from './bucket-orders.js';
+import { bad } from './admin-commands.js';
+import { bucketOf } from './bucket-commands.js';
 import type { ChangeDraft } from './map-keeper.js';
-import { bad } from './orders.js';
 
 type IndexOrder<Op extends string> = Extract<ManagerRequest, { readonly op: Op }>;
 

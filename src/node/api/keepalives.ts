@@ -12,12 +12,12 @@ import { badRequest, quoted } from './fields.js';
 const everyMs = 500;
 
 /** One subject, for all requests that name it. */
-export class HeldBeat {
+export class HeldKeepalive {
   waiting = 0;
 
   constructor(
     readonly subject: string,
-    private readonly all: Map<string, HeldBeat>,
+    private readonly all: Map<string, HeldKeepalive>,
   ) {}
 
   release(): void {
@@ -25,8 +25,8 @@ export class HeldBeat {
   }
 }
 
-export class Beats {
-  private readonly held = new Map<string, HeldBeat>();
+export class Keepalives {
+  private readonly held = new Map<string, HeldKeepalive>();
   private isBeating = false;
   private readonly echoes: string;
   private readonly subscription: BusSubscription;
@@ -47,11 +47,11 @@ export class Beats {
   }
 
   /** Until what it gives is released. Throws BAD_REQUEST for a subject of the cluster's own. */
-  hold(subject: string): HeldBeat {
+  hold(subject: string): HeldKeepalive {
     if (!this.mayAnswer(subject)) throw badRequest(`no beat goes to ${quoted(subject)}`);
     let held = this.held.get(subject);
     if (held === undefined) {
-      held = new HeldBeat(subject, this.held);
+      held = new HeldKeepalive(subject, this.held);
       this.held.set(subject, held);
     }
     held.waiting++;

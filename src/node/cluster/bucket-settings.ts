@@ -1,7 +1,7 @@
 /** From what an order or a configuration says of a bucket to its settings. What cannot go together is refused. Pure. */
 import type { BucketSettings, BucketWish, MapBucket, Merging } from '../../protocol/wire/index.js';
+import { bad } from './admin-commands.js';
 import { boundsAsked } from './bucket-bounds.js';
-import { bad } from './orders.js';
 
 /** What only leaderless buckets have. */
 const ofMerging = ['merge', 'writeQuorum', 'readQuorum', 'strict'] as const;

@@ -15,7 +15,7 @@ export type Asking = {
 };
 
 /** Says why it waits, and each time that the reason is another one. undefined: told to stop before, at once. */
-export async function untilThere<T>(
+export async function retryUntilAvailable<T>(
   ask: () => Promise<T>,
   { clock, logger, what, isFinal, stopping, pauseMs = usualPauseMs }: Asking,
 ): Promise<T | undefined> {

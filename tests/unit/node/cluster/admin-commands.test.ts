@@ -1,9 +1,9 @@
 /** Goal: an order does what it says, once however often it is given, and a wrong one is refused with a code that says why. */
 import test from '#ava';
 import { isRingraftError, type NodeId, newestFeatureLevel, systemShardId } from '../../../../src/base/index.js';
+import * as orders from '../../../../src/node/cluster/admin-commands.js';
 import { applyChange } from '../../../../src/node/cluster/map-changes.js';
 import type { ChangeDraft } from '../../../../src/node/cluster/map-keeper.js';
-import * as orders from '../../../../src/node/cluster/orders.js';
 import { homesOf } from '../../../../src/node/cluster/planning.js';
 import type { ClusterMap, ClusterSettings, MapNode } from '../../../../src/protocol/wire/index.js';
 import { aMapNode, usualSettings } from '../../../support/maps.js';

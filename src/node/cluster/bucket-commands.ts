@@ -14,9 +14,9 @@ import {
   settingsOfBucket,
   wholeBucket,
 } from '../../protocol/wire/index.js';
-import { settingsAsked } from './bucket-wishes.js';
+import { bad } from './admin-commands.js';
+import { settingsAsked } from './bucket-settings.js';
 import type { ChangeDraft } from './map-keeper.js';
-import { bad } from './orders.js';
 
 type BucketOrder<Op extends string> = Extract<ManagerRequest, { readonly op: Op }>;
 

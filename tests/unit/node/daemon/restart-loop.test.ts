@@ -1,6 +1,6 @@
 /** Goal: a node begins anew as often as it wants to, and ends when it is told to, wherever it is. */
 import test from '#ava';
-import { live } from '../../../../src/node/daemon/index.js';
+import { runRestartLoop } from '../../../../src/node/daemon/index.js';
 
 const turn = (): Promise<void> => new Promise((resolve) => setImmediate(resolve));
 
@@ -8,7 +8,7 @@ test('a life ends in good order before the next one begins', async (t) => {
   const events: string[] = [];
   const stopping = new AbortController();
   const ends: (() => void)[] = [];
-  const over = live(async (again) => {
+  const over = runRestartLoop(async (again) => {
     const life = ends.push(again);
     events.push(`begin ${life}`);
     return {
@@ -34,7 +34,7 @@ test('told to stop while it begins, a node ends once it has begun; while it ends
     const stopping = new AbortController();
     let lives = 0;
     let ended = 0;
-    await live(async (again) => {
+    await runRestartLoop(async (again) => {
       lives++;
       if (isBeginning) stopping.abort();
       else again();
@@ -50,6 +50,6 @@ test('told to stop while it begins, a node ends once it has begun; while it ends
 });
 
 test('a node that cannot begin says so', async (t) => {
-  const failing = live(() => Promise.reject(new Error('no')), new AbortController().signal);
+  const failing = runRestartLoop(() => Promise.reject(new Error('no')), new AbortController().signal);
   await t.throwsAsync(failing, { message: 'no' });
 });

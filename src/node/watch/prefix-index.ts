@@ -17,7 +17,7 @@ function allOf<Watch>(some: Some<Watch> | undefined): Iterable<Watch> {
   return some instanceof Set ? some : [some];
 }
 
-export class Waiting<Watch> {
+export class PrefixIndex<Watch> {
   private readonly exact: ByName<Watch> = new Map();
   /** By the length of the prefix. */
   private readonly prefixes = new Map<number, ByName<Watch>>();

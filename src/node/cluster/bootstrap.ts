@@ -35,7 +35,7 @@ const sayEveryMs = 10_000;
 
 export type Beginning = { readonly map: ClusterMap; readonly mayFound: boolean };
 
-export type FoundingParts = {
+export type BootstrapParts = {
   readonly bus: Bus;
   readonly clock: Clock;
   readonly logger: Logger;
@@ -50,7 +50,7 @@ export type FoundingParts = {
 };
 
 /** Resolves once it is certain what to begin with; waits for as long as it takes. Rejects with CLOSED when told to stop. */
-export async function decideBeginning(parts: FoundingParts): Promise<Beginning> {
+export async function decideBeginning(parts: BootstrapParts): Promise<Beginning> {
   const { reached, founding } = parts;
   if (reached !== 'none') return { map: founding, mayFound: reached === 'begun' };
   const inquiry = new Inquiry(parts);
@@ -69,7 +69,7 @@ class Inquiry {
   /** Nobody serves a map, or whoever does has none yet. */
   private isMapMissing = false;
 
-  constructor(private readonly parts: FoundingParts) {
+  constructor(private readonly parts: BootstrapParts) {
     const { bus, founding, nodeId } = parts;
     this.states = new FoundingStates(bus, founding, nodeId);
     this.inbox = bus.newInbox();
@@ -138,7 +138,7 @@ class Inquiry {
   }
 }
 
-export type RollCallParts = Omit<FoundingParts, 'reached'> & {
+export type RollCallParts = Omit<BootstrapParts, 'reached'> & {
   /** False: nobody waits for the answer any more. */
   readonly goesOn: () => boolean;
 };

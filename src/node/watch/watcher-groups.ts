@@ -9,8 +9,8 @@
 import { append, type Clock, type RingraftError, type Timer } from '../../base/index.js';
 import type { Change } from '../../storage/state-machine/index.js';
 import type { ShardFeed } from './bucket-feed.js';
-import type { Pages } from './standing.js';
-import { type Selection, Waiting } from './waiting.js';
+import type { Pages } from './cursor.js';
+import { PrefixIndex, type Selection } from './prefix-index.js';
 
 /** By shard: up to which revision they know everything. Of the others it is up to where the feed does. */
 export type Woken = ReadonlyMap<ShardFeed, number>;
@@ -28,7 +28,7 @@ export type Waiter = { readonly endsMs: number; readonly asker: Asker };
 /** Whose time is over is told so much later at most: nobody has a timer of his own. */
 const lookEveryMs = 100;
 
-export class Audience {
+export class WatcherGroup {
   woken: Map<ShardFeed, number> | undefined;
   private readonly prefix: string;
   private readonly isExact: boolean;
@@ -56,20 +56,20 @@ function earliestOf(waiters: readonly Waiter[]): number {
 
 const nothing: Woken = new Map();
 
-export type AudiencesParts = {
+export type WatcherGroupsParts = {
   readonly clock: Clock;
   /** They wait no more: there is something to tell them, or their time is over. */
-  readonly onWoken: (audience: Audience, woken: Woken) => void;
+  readonly onWoken: (audience: WatcherGroup, woken: Woken) => void;
 };
 
-export class Audiences {
-  private readonly waiting = new Waiting<Audience>();
+export class WatcherGroups {
+  private readonly waiting = new PrefixIndex<WatcherGroup>();
   private timer: Timer | undefined;
   /** When the timer looks who has waited for long enough. */
   private lookMs = Number.POSITIVE_INFINITY;
   private lookedMs = Number.NEGATIVE_INFINITY;
 
-  constructor(private readonly parts: AudiencesParts) {}
+  constructor(private readonly parts: WatcherGroupsParts) {}
 
   /** Requests. */
   get size(): number {
@@ -79,15 +79,15 @@ export class Audiences {
   }
 
   /** All of them know everything that the feed knows. */
-  add(audience: Audience): void {
+  add(audience: WatcherGroup): void {
     const { selection, pages, waiters } = audience;
     if (waiters.length === 0) return;
-    let joined: Audience | undefined;
+    let joined: WatcherGroup | undefined;
     for (const other of this.waiting.at(selection)) {
       if (other.pages === pages && other.woken === undefined) joined = other;
     }
     if (joined === undefined) {
-      joined = new Audience(selection, pages, [...waiters]);
+      joined = new WatcherGroup(selection, pages, [...waiters]);
       this.waiting.add(selection, joined);
     } else append(joined.waiters, waiters);
     this.lookBy(earliestOf(waiters));
@@ -112,7 +112,7 @@ export class Audiences {
     const nowMs = Math.max(this.parts.clock.nowMs(), this.lookMs);
     this.lookedMs = nowMs;
     this.rest();
-    const over: Audience[] = [];
+    const over: WatcherGroup[] = [];
     let nextMs = Number.POSITIVE_INFINITY;
     for (const audience of this.waiting.all) {
       const { waiters, pages } = audience;
@@ -124,7 +124,7 @@ export class Audiences {
       const { selection } = audience;
       const left = waiters.filter((waiter) => waiter.endsMs > nowMs);
       const ended = waiters.filter((waiter) => waiter.endsMs <= nowMs);
-      over.push(new Audience(selection, pages, ended));
+      over.push(new WatcherGroup(selection, pages, ended));
       audience.waiters = left;
       if (left.length === 0) this.waiting.remove(selection, audience);
       else nextMs = Math.min(nextMs, earliestOf(left));
@@ -143,13 +143,13 @@ export class Audiences {
     for (const audience of this.waiting.all) this.wake(audience, shard, known);
   }
 
-  private wake(audience: Audience, shard: ShardFeed, known: number): void {
+  private wake(audience: WatcherGroup, shard: ShardFeed, known: number): void {
     const woken = audience.woken ?? this.wakeSoon(audience);
     if (!woken.has(shard)) woken.set(shard, known);
   }
 
   /** Other shards may have changes for them that came in the same message. */
-  private wakeSoon(audience: Audience): Map<ShardFeed, number> {
+  private wakeSoon(audience: WatcherGroup): Map<ShardFeed, number> {
     const woken = new Map<ShardFeed, number>();
     audience.woken = woken;
     void Promise.resolve().then(() => {
@@ -170,7 +170,7 @@ export class Audiences {
     }
   }
 
-  private remove(audience: Audience): void {
+  private remove(audience: WatcherGroup): void {
     this.waiting.remove(audience.selection, audience);
     if (this.waiting.all.size === 0) this.rest();
   }

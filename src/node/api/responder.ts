@@ -9,7 +9,7 @@ import { Admission, type AdmissionLimits, usualLimits } from './admission.js';
 import { type Answer, headerBytes } from './answer.js';
 import { RefusalCounts } from './refusal-counts.js';
 
-export type DeskOptions = {
+export type ResponderOptions = {
   /** First token or tokens of the public subjects. */
   readonly prefix: string;
   readonly clock: Clock;
@@ -18,7 +18,7 @@ export type DeskOptions = {
 
 const tooMuchWaits = new RingraftError('BUSY', 'too much waits to be sent from this node');
 
-export class Desk {
+export class Responder {
   readonly admission: Admission;
   readonly refusals = new RefusalCounts();
   private readonly largeAnswers: LargeAnswers;
@@ -26,7 +26,7 @@ export class Desk {
 
   constructor(
     private readonly bus: Bus,
-    { prefix, clock, limits = usualLimits }: DeskOptions,
+    { prefix, clock, limits = usualLimits }: ResponderOptions,
   ) {
     this.admission = new Admission(limits);
     this.largeAnswers = new LargeAnswers(bus, clock, undefined, holding(limits.maxBytes));

@@ -1,7 +1,7 @@
 /** Goal: nobody is told that a node has his request unless it does, and hears of what happens. */
 import test from '#ava';
 import { nodeId } from '../../../../src/base/index.js';
-import { Beats } from '../../../../src/node/api/beats.js';
+import { Keepalives } from '../../../../src/node/api/keepalives.js';
 import { LocalBus } from '../../../support/local-bus.js';
 import { VirtualClock } from '../../../support/virtual-clock.js';
 
@@ -10,7 +10,7 @@ function start() {
   const bus = new LocalBus(clock);
   const heard: string[] = [];
   bus.subscribe('client', 'listener', ({ payload }) => void heard.push(payload.toString()));
-  return { clock, bus, heard, beats: new Beats(bus, clock, nodeId('n1'), (subject) => subject !== 'own') };
+  return { clock, bus, heard, beats: new Keepalives(bus, clock, nodeId('n1'), (subject) => subject !== 'own') };
 }
 
 test('one message for all requests that name a subject, for as long as there are any', async (t) => {

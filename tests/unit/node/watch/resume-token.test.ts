@@ -1,6 +1,6 @@
 /** What a watcher carries from one node to the next comes back whole; anything else is refused with a word about it. */
 import test from '#ava';
-import { decodePlace, encodePlace, type Place, selectionOf } from '../../../../src/node/watch/token.js';
+import { decodePlace, encodePlace, type Place, selectionOf } from '../../../../src/node/watch/resume-token.js';
 import { fc } from '../../../support/fast-check.js';
 
 const revision = fc.oneof(fc.nat(1000), fc.integer({ min: 0, max: 2 ** 48 }));

@@ -1,6 +1,6 @@
 /** Of any number of watches those are found that a key is for, and no others. */
 import test from '#ava';
-import { isSelected, Waiting } from '../../../../src/node/watch/waiting.js';
+import { isSelected, PrefixIndex } from '../../../../src/node/watch/prefix-index.js';
 import { fc } from '../../../support/fast-check.js';
 
 const letters = fc.string({ unit: fc.constantFrom('a', 'b', 'ä'), maxLength: 4 });
@@ -9,7 +9,7 @@ const selection = fc.record({ prefix: letters, isExact: fc.boolean() });
 test('a key finds every watch that it is for, also after others have gone', (t) => {
   let found = 0;
   const property = fc.property(fc.array(selection, { maxLength: 30 }), fc.array(letters), (selections, keys) => {
-    const waiting = new Waiting<number>();
+    const waiting = new PrefixIndex<number>();
     const all = selections.map(({ prefix, isExact }) => ({ prefix: Buffer.from(prefix), isExact }));
     for (const [at, one] of all.entries()) waiting.add(one, at);
     for (const [at, one] of all.entries()) if (at % 3 === 0) waiting.remove(one, at);

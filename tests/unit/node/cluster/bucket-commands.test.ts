@@ -6,7 +6,7 @@ import {
   createBucket,
   removeBucket,
   renameBucket,
-} from '../../../../src/node/cluster/bucket-orders.js';
+} from '../../../../src/node/cluster/bucket-commands.js';
 import { applyChange } from '../../../../src/node/cluster/map-changes.js';
 import type { ChangeDraft } from '../../../../src/node/cluster/map-keeper.js';
 import type { BucketWish, ClusterMap, MapBucket } from '../../../../src/protocol/wire/index.js';

@@ -2,8 +2,8 @@
 import type { BusMessage } from '../../protocol/transport/index.js';
 import { encodePublicRequest, isReadKind, type PublicKeyAnswer } from '../../protocol/wire/index.js';
 import { decodeAnswer, errorOf, senseless } from './answers.js';
-import { type Asked, mayRepeat, requestOf } from './asked.js';
 import { type Place, protobufHeaders } from './key-question.js';
+import { type KeyRequest, mayRepeat, requestOf } from './key-request.js';
 import type { Outgoing, Question } from './question.js';
 
 /** A node counts so many operations of a batch for one request. */
@@ -12,7 +12,7 @@ const operationsPerRequest = 4;
 export const batchSubject = ({ prefix, bucket }: Place): string => `${prefix}.batch.${bucket}`;
 
 /** A refusal is about the last attempt alone. Only a CONFLICT is certain to be the recorded outcome. */
-function afterUncertainAttempt({ operation }: Asked, result: PublicKeyAnswer): PublicKeyAnswer {
+function afterUncertainAttempt({ operation }: KeyRequest, result: PublicKeyAnswer): PublicKeyAnswer {
   const { error } = result;
   if (!error || error.code === 'CONFLICT' || isReadKind(operation.kind)) return result;
   return { ...result, error: { ...error, happened: 'unknown' } };
@@ -26,7 +26,7 @@ export class BatchQuestion implements Question<readonly PublicKeyAnswer[]> {
 
   constructor(
     private readonly place: Place,
-    private readonly all: readonly Asked[],
+    private readonly all: readonly KeyRequest[],
   ) {
     const writes = all.filter(({ operation }) => !isReadKind(operation.kind));
     this.isWrite = writes.length > 0;
@@ -56,7 +56,9 @@ export class BatchQuestion implements Question<readonly PublicKeyAnswer[]> {
     if (results?.length !== this.all.length) {
       throw senseless(subject, `${results?.length ?? 0} results for ${this.all.length} operations`, this.isWrite);
     }
-    return isUncertain ? results.map((result, at) => afterUncertainAttempt(this.all[at] as Asked, result)) : results;
+    return isUncertain
+      ? results.map((result, at) => afterUncertainAttempt(this.all[at] as KeyRequest, result))
+      : results;
   }
 
   tryOtherForm(): boolean {

@@ -8,12 +8,12 @@
  */
 import { mapKey } from '../../base/index.js';
 import type { KeyClient } from '../direct/index.js';
-import { AskingAgain, type AskingParts } from './asking-again.js';
 import type { Forms } from './forms.js';
 import { NodeChoice } from './node-choice.js';
+import { Retry, type RetryParts } from './retry.js';
 import { type ChangePage, type Watched, type WatchedChange, WatchQuestion } from './watch-question.js';
 
-export type ChangeReaderParts = AskingParts & {
+export type ChangeReaderParts = RetryParts & {
   readonly forms: Forms;
   /** First tokens of the public subjects. */
   readonly prefix: () => Promise<string>;
@@ -49,7 +49,7 @@ export class ChangeReader {
   private wake: () => void = () => {};
   /** Keys whose value was read by itself, and then was newer than the change that told of it. */
   private readonly ahead = new Map<string, number>();
-  private readonly asking: AskingAgain;
+  private readonly asking: Retry;
   private readonly choice: NodeChoice;
 
   constructor(
@@ -57,7 +57,7 @@ export class ChangeReader {
     private readonly watched: Watched,
     public since: string | undefined,
   ) {
-    this.asking = new AskingAgain(parts);
+    this.asking = new Retry(parts);
     this.choice = new NodeChoice(parts);
   }
 

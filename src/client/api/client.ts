@@ -37,13 +37,13 @@ import {
   writeOperation,
   wrongBatchOperation,
 } from '../direct/index.js';
-import type { Asked } from './asked.js';
 import { checkBucketName } from './bucket-name.js';
 import type { Exchange } from './exchange.js';
 import { type FindingParts, findNumber, findPages } from './finding.js';
 import type { Forms } from './forms.js';
-import { Groups } from './groups.js';
+import { RequestGroups } from './groups.js';
 import { KeyQuestion, type Place } from './key-question.js';
+import type { KeyRequest } from './key-request.js';
 import { scanPages } from './pages.js';
 import { TransactionQuestion } from './transaction-question.js';
 
@@ -105,7 +105,7 @@ export class RequestsClient extends ManyMethods implements KeyClient {
   }
 
   /** Throws BAD_REQUEST or TOO_LARGE for what is wrong with it. */
-  private asked(method: Method<unknown>, key: Key, value: Key, options: ReadOptions & WriteOptions): Asked {
+  private asked(method: Method<unknown>, key: Key, value: Key, options: ReadOptions & WriteOptions): KeyRequest {
     const { kind, isRead, tellsOldValue } = method;
     const { maxPayloadBytes } = this.parts.bus;
     if (isRead) checkReadNumbers(options);
@@ -125,12 +125,12 @@ export class RequestsClient extends ManyMethods implements KeyClient {
   private groups<T>(
     bucket: string,
     count: number,
-    make: (at: number) => Asked,
-    convert: ConstructorParameters<typeof Groups<T>>[3],
+    make: (at: number) => KeyRequest,
+    convert: ConstructorParameters<typeof RequestGroups<T>>[3],
   ): Promise<Settled<T>[]> {
     const { bus, exchange, timeoutMs } = this.parts;
     exchange.checkOpen();
-    return new Groups<T>({ bus, exchange, place: this.placeOf(bucket), timeoutMs }, count, make, convert).run();
+    return new RequestGroups<T>({ bus, exchange, place: this.placeOf(bucket), timeoutMs }, count, make, convert).run();
   }
 
   protected askMany<T>(
@@ -139,12 +139,12 @@ export class RequestsClient extends ManyMethods implements KeyClient {
     { count, keyAt, valueAt }: ManyKeys,
     options: ReadOptions | WriteOptions,
   ): Promise<Settled<T>[]> {
-    const make = (at: number): Asked => this.asked(method, keyAt(at), valueAt(at), options);
+    const make = (at: number): KeyRequest => this.asked(method, keyAt(at), valueAt(at), options);
     return this.groups(bucket, count, make, method.convert);
   }
 
   protected async askBatch(bucket: string, operations: readonly BatchOperation[]): Promise<Settled<BatchResult>[]> {
-    const make = (at: number): Asked => {
+    const make = (at: number): KeyRequest => {
       const operation = operations[at] as BatchOperation;
       const wrong = wrongBatchOperation(operation);
       if (wrong !== undefined) throw wrong;

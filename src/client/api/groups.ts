@@ -10,10 +10,10 @@ import type { Bus } from '../../protocol/transport/index.js';
 import { isReadKind, maxPublicBatch, type OperationResult, type PublicError } from '../../protocol/wire/index.js';
 import { isGone, type Settled } from '../direct/index.js';
 import { resultOf } from './answers.js';
-import { type Asked, bytesOf, mayRepeat } from './asked.js';
 import { BatchQuestion } from './batch-question.js';
 import type { Exchange } from './exchange.js';
 import { KeyQuestion, type Place } from './key-question.js';
+import { bytesOf, type KeyRequest, mayRepeat } from './key-request.js';
 
 /** Of one call, under way at once. */
 const maxGroups = 3;
@@ -21,7 +21,7 @@ const maxGroups = 3;
 const surroundingBytes = 1024;
 const outcomeBytes = 256;
 
-export type GroupsParts = {
+export type RequestGroupsParts = {
   readonly bus: Bus;
   readonly exchange: Exchange;
   readonly place: Place;
@@ -30,18 +30,18 @@ export type GroupsParts = {
 };
 
 /** What is asked at one place of the list. Throws what is wrong with it. */
-type Make = (at: number) => Asked;
-type Member = { readonly at: number; readonly asked: Asked };
+type Make = (at: number) => KeyRequest;
+type Member = { readonly at: number; readonly asked: KeyRequest };
 
-const tellsValue = ({ name, operation }: Asked): boolean => isReadKind(operation.kind) || name === 'getdel';
+const tellsValue = ({ name, operation }: KeyRequest): boolean => isReadKind(operation.kind) || name === 'getdel';
 
 /** A write that was done is asked for again only under its request id. */
-const mayAskAgain = (asked: Asked, { happened }: PublicError): boolean =>
+const mayAskAgain = (asked: KeyRequest, { happened }: PublicError): boolean =>
   tellsValue(asked) && (happened !== 'unknown' || mayRepeat(asked));
 
 const asError = (error: unknown): Error => (error instanceof Error ? error : new Error(String(error)));
 
-export class Groups<T> {
+export class RequestGroups<T> {
   private readonly outcomes: Settled<T>[];
   /** For values that found no room. */
   private readonly again: Member[] = [];
@@ -50,7 +50,7 @@ export class Groups<T> {
   private maxSize = maxPublicBatch;
 
   constructor(
-    private readonly parts: GroupsParts,
+    private readonly parts: RequestGroupsParts,
     private readonly count: number,
     private readonly make: Make,
     private readonly convert: (result: OperationResult, at: number) => T,
@@ -118,7 +118,7 @@ export class Groups<T> {
     return undefined;
   }
 
-  private timeOf({ options }: Asked): number {
+  private timeOf({ options }: KeyRequest): number {
     return options.timeoutMs ?? this.parts.timeoutMs;
   }
 

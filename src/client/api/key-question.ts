@@ -11,8 +11,8 @@ import {
   type OperationResult,
 } from '../../protocol/wire/index.js';
 import { answerIn, decodeAnswer, resultOf, senseless } from './answers.js';
-import { type Asked, bodyOf, headersOf, mayRepeat, requestOf, unfitForKeyForm } from './asked.js';
 import { FormChoice, type Forms } from './forms.js';
+import { bodyOf, headersOf, type KeyRequest, mayRepeat, requestOf, unfitForKeyForm } from './key-request.js';
 import type { Outgoing, Question } from './question.js';
 
 export const protobufHeaders = { [contentTypeHeader]: 'application/protobuf' } as const;
@@ -43,7 +43,7 @@ export class KeyQuestion<T> implements Question<T> {
 
   constructor(
     private readonly place: Place,
-    private readonly asked: Asked,
+    private readonly asked: KeyRequest,
     private readonly convert: (result: OperationResult) => T,
   ) {
     const { prefix, bucket, forms } = place;

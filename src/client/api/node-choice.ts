@@ -5,9 +5,9 @@
  * Invariant: of the responses to one request only one is used, so its token covers exactly the changes that were handed out.
  */
 import { isRingraftError, pauseUnlessAborted, RingraftError, randomBetween, type Timer } from '../../base/index.js';
-import type { AskingParts } from './asking-again.js';
-import { doubtMs } from './nodes-there.js';
-import { probeTimeoutMs, type WaitingQuestion } from './waiting-requests.js';
+import { doubtMs } from './live-nodes.js';
+import { probeTimeoutMs, type WaitingQuestion } from './long-polls.js';
+import type { RetryParts } from './retry.js';
 import type { ChangePage } from './watch-question.js';
 
 const maxProbedNodes = 5;
@@ -31,9 +31,9 @@ export class NodeChoice {
   private hadChanges = false;
   private isCaughtUp = false;
 
-  constructor(private readonly parts: AskingParts) {}
+  constructor(private readonly parts: RetryParts) {}
 
-  /** As `WaitingRequests.ask`. */
+  /** As `LongPolls.ask`. */
   async ask(question: NewQuestion, signal: AbortSignal, timeoutMs: number | undefined): Promise<ChangePage> {
     try {
       const page = await (this.givenUp > 0 ? this.search(question, signal) : this.askOne(question, signal, timeoutMs));

@@ -4,9 +4,9 @@
  * Invariant: `since` is the token of the last answer that was handed out; what failed is asked again with it.
  */
 import { emptyBytes } from '../../base/index.js';
-import { AskingAgain } from './asking-again.js';
 import type { ChangeReaderParts } from './change-reader.js';
 import { NodeChoice } from './node-choice.js';
+import { Retry } from './retry.js';
 import { type ChangePage, WatchQuestion } from './watch-question.js';
 
 export type SitePage = ChangePage & {
@@ -19,7 +19,7 @@ const waitMs = 2000;
 
 export class SiteReader {
   private readonly control = new AbortController();
-  private readonly asking: AskingAgain;
+  private readonly asking: Retry;
   private readonly choice: NodeChoice;
 
   constructor(
@@ -29,7 +29,7 @@ export class SiteReader {
     /** Every node here has had what was told up to this token. */
     private readonly settled: () => string | undefined,
   ) {
-    this.asking = new AskingAgain(parts);
+    this.asking = new Retry(parts);
     this.choice = new NodeChoice(parts);
   }
 

@@ -7,8 +7,8 @@ import { checkBucketName } from './bucket-name.js';
 import { ChangeReader } from './change-reader.js';
 import { DescribeQuestion } from './describe-question.js';
 import { Forms } from './forms.js';
+import { LongPolls } from './long-polls.js';
 import { SiteReader } from './site-reader.js';
-import { WaitingRequests } from './waiting-requests.js';
 import type { Watched } from './watch-question.js';
 
 export type WatcherParts = {
@@ -27,7 +27,7 @@ const describeTimeoutMs = 4000;
 
 export class Watcher {
   private readonly forms = new Forms();
-  private waiting: WaitingRequests | undefined;
+  private waiting: LongPolls | undefined;
   private found: Promise<string> | undefined;
   private isClosed = false;
 
@@ -74,8 +74,8 @@ export class Watcher {
     }
   }
 
-  private requests(): WaitingRequests {
-    this.waiting ??= new WaitingRequests({ ...this.parts, prefix: this.prefix }, () => this.forms.forget());
+  private requests(): LongPolls {
+    this.waiting ??= new LongPolls({ ...this.parts, prefix: this.prefix }, () => this.forms.forget());
     if (this.isClosed) this.waiting.close();
     return this.waiting;
   }

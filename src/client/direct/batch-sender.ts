@@ -7,8 +7,8 @@
 import type { RingraftError } from '../../base/index.js';
 import type { Bus } from '../../protocol/transport/index.js';
 import type { Operation } from '../../protocol/wire/index.js';
+import type { BatchRouter } from './batch-router.js';
 import type { NodeLink } from './node-link.js';
-import type { NodePost } from './node-post.js';
 import type { PendingOperation } from './pending-operation.js';
 import type { SequenceWindow } from './sequence-window.js';
 
@@ -57,7 +57,7 @@ export class BatchSender {
 
   constructor(
     private readonly bus: Pick<Bus, 'maxPayloadBytes'>,
-    private readonly post: NodePost,
+    private readonly post: BatchRouter,
     private readonly sequences: SequenceWindow,
     /** Called for an attempt that was not sent, because it exceeds a message even alone. */
     private readonly onTooLarge: (requestId: number, error: RingraftError) => void,

@@ -26,9 +26,8 @@ import { BucketFinds } from './bucket-finds.js';
 import { BucketNames, isGone, mapFreshMs, optionsIn } from './bucket-names.js';
 import { BucketScans } from './bucket-scans.js';
 import { newClientId } from './client-id.js';
-import { Ending } from './ending.js';
+import { LevelWait, prepareForLevel, wantsNewerMap } from './feature-gates.js';
 import type { Inbox } from './inbox.js';
-import { LevelWait, prepareForLevel, wantsNewerMap } from './level-needs.js';
 import type { ManyKeys } from './many-methods.js';
 import type { MapSource } from './map-source.js';
 import { mergingOperation, onlyLeaderless } from './merging.js';
@@ -44,11 +43,12 @@ import { isPlain, Reads } from './reads.js';
 import { ReplicaReads, replicaToken } from './replica-reads.js';
 import type { RoutingTable } from './routing-table.js';
 import { SeenIndexes } from './seen-indexes.js';
+import { Shutdown } from './shutdown.js';
 import { SingleSink } from './sinks.js';
 import { nameTrace, type TraceSource } from './trace-source.js';
 import { type BoundSteps, bindSteps } from './transactions/bound-steps.js';
 import { Coordinator } from './transactions/coordinator.js';
-import { HomeDoor } from './transactions/home-door.js';
+import { PrimaryClient } from './transactions/primary-client.js';
 import { Transactions } from './transactions/transactions.js';
 import type { TransactionOptions, TransactionRequest, TransactionResult } from './transactions/types.js';
 import type {
@@ -105,8 +105,8 @@ export class Client extends AdministeredClient implements RingraftClient {
   private readonly transactions: Transactions;
   private steps: BoundSteps;
   /** For the node of this process. */
-  readonly homeDoor: HomeDoor;
-  private readonly ending: Ending;
+  readonly homeDoor: PrimaryClient;
+  private readonly ending: Shutdown;
 
   constructor(
     private readonly parts: ClientParts,
@@ -154,9 +154,9 @@ export class Client extends AdministeredClient implements RingraftClient {
       lookingFor: (operation, deadlineMs) => this.steps.unique.write(operation, deadlineMs),
     });
     const submit = levels.onceKnown('transactions', lead);
-    this.homeDoor = new HomeDoor(submit, new Coordinator({ clock, random, routes, submit, newIdentity }));
+    this.homeDoor = new PrimaryClient(submit, new Coordinator({ clock, random, routes, submit, newIdentity }));
     const endings = () => this.steps.coordinator.endings;
-    this.ending = new Ending({ clock, endings, stop: () => this.stop(), bus: options.ownsBus ? bus : undefined });
+    this.ending = new Shutdown({ clock, endings, stop: () => this.stop(), bus: options.ownsBus ? bus : undefined });
     this.scans = new BucketScans({
       ...parts,
       ...{ cluster, buckets: this.buckets, timeoutMs, checkOpen, presence },

@@ -7,7 +7,7 @@
  */
 import { supports } from '../../base/index.js';
 import { levelOf, maxToldBytes, type Operation, OperationKind } from '../../protocol/wire/index.js';
-import { type LevelWait, lacksLevel } from './level-needs.js';
+import { type LevelWait, lacksLevel } from './feature-gates.js';
 import type { RoutingTable } from './routing-table.js';
 
 export type OldValuesParts = {

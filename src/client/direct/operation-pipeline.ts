@@ -14,10 +14,10 @@ import type { Bus, BusMessage, LocalChannel } from '../../protocol/transport/ind
 import { decodeResultBatch, type OperationResult, okCode, type ResultBatch } from '../../protocol/wire/index.js';
 import { AnyNode } from './any-node.js';
 import { Attempts } from './attempts.js';
+import { BatchRouter } from './batch-router.js';
 import { BatchSender } from './batch-sender.js';
 import { LiveList } from './live-list.js';
 import { type NodeLink, silentMs } from './node-link.js';
-import { NodePost } from './node-post.js';
 import {
   errorOfAge,
   errorOfDeadline,
@@ -91,7 +91,7 @@ export class OperationPipeline {
       for (const [half, whole] of halves) parts.seen.note(half, parts.seen.at(whole));
     };
     this.anyNode = new AnyNode(parts.routes, parts.door?.nodeId, parts.node);
-    const post = new NodePost(parts, (link, batch) => {
+    const post = new BatchRouter(parts, (link, batch) => {
       if (this.closed) return;
       link.hear(parts.clock.nowMs());
       this.onResults(batch, link.lastHeardMs);

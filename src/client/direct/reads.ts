@@ -7,7 +7,7 @@
  */
 import { type Clock, isRingraftError, RingraftError } from '../../base/index.js';
 import { ConsistencyLevel, type Operation, type OperationResult } from '../../protocol/wire/index.js';
-import { prepareForLevel } from './level-needs.js';
+import { prepareForLevel } from './feature-gates.js';
 import { errorOfLostHistory } from './outcome.js';
 import type { ReplicaReads } from './replica-reads.js';
 import type { RoutingTable } from './routing-table.js';

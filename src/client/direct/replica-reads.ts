@@ -19,11 +19,11 @@ import {
   okCode,
   type ResultBatch,
 } from '../../protocol/wire/index.js';
+import { BatchRouter } from './batch-router.js';
 import { inBatches } from './batch-sender.js';
 import { type Listed, LiveList } from './live-list.js';
-import { Nearness } from './nearness.js';
+import { NodeLatency } from './node-latency.js';
 import type { NodeLink } from './node-link.js';
-import { NodePost } from './node-post.js';
 import { NumberedTable } from './numbered-table.js';
 import { errorOfLostHistory } from './outcome.js';
 import { judge } from './quorum-proof.js';
@@ -105,15 +105,15 @@ export class ReplicaReads {
   private readonly asked = new NumberedTable<Question>();
   private outgoing = new Map<NodeLink, Operation[]>();
   private toSend: Question[] = [];
-  private readonly post: NodePost;
+  private readonly post: BatchRouter;
   private readonly pacing: SendPacing;
-  private readonly nearness = new Nearness();
+  private readonly nearness = new NodeLatency();
   private sweepScheduled = false;
   private turns = 0;
   private closed = false;
 
   constructor(private readonly parts: ReplicaReadsParts) {
-    this.post = new NodePost(parts, (_, batch) => this.onResults(batch));
+    this.post = new BatchRouter(parts, (_, batch) => this.onResults(batch));
     const load = () => ({ toSend: this.toSend.length, inFlight: this.asked.size });
     this.pacing = new SendPacing(parts.clock, load, () => this.flush());
   }

@@ -41,10 +41,10 @@ import {
 import { decodeOtherSite, type OtherSite, settledWord } from './other-sites.js';
 import { type Remote, RemoteBucket } from './remote-bucket.js';
 import { RuleKeeper } from './rules.js';
-import { Said } from './said.js';
 import { SiteFollower, type SitePage } from './site-follower.js';
-import { SiteForgetting } from './site-forgetting.js';
+import { SiteTombstoneCollector } from './site-tombstone-collector.js';
 import { SourceMonitor } from './source-monitor.js';
+import { StatusReporter } from './status-reporter.js';
 
 export type MirrorKeeperParts = {
   readonly clock: Clock;
@@ -63,7 +63,7 @@ export type MirrorKeeperParts = {
   readonly tokens: Pick<Required<FollowerParts>, 'joined' | 'greatestRevision'> & {
     readonly withoutLineage: (token: string) => string;
   };
-  /** Of leaderless buckets that two sites write: see `SiteForgettingParts`. undefined: this node serves none. */
+  /** Of leaderless buckets that two sites write: see `SiteTombstoneCollectorParts`. undefined: this node serves none. */
   readonly sites: {
     settled(signal: AbortSignal): Promise<SiteEvents | undefined>;
     hasSeen(token: string, bucket: MapBucket, events: SiteEvents): boolean;
@@ -87,7 +87,7 @@ type Settled = () => string | undefined;
 type Connection = {
   readonly remote: Remote;
   readonly monitor: SourceMonitor;
-  readonly said: Said;
+  readonly said: StatusReporter;
   readonly signal: AbortSignal;
 };
 
@@ -102,7 +102,7 @@ export class MirrorKeeper {
     BucketId,
     { readonly control: AbortController; readonly end: Promise<void>; readonly task: string }
   >();
-  private readonly statuses = new Set<Said>();
+  private readonly statuses = new Set<StatusReporter>();
   private readonly stopping = new AbortController();
   private timer: { cancel(): void } | undefined;
 
@@ -156,13 +156,13 @@ export class MirrorKeeper {
     ]);
   }
 
-  private forgettingOf(bucket: MapBucket): SiteForgetting<SiteEvents> {
+  private forgettingOf(bucket: MapBucket): SiteTombstoneCollector<SiteEvents> {
     const { clock, client, sites } = this.parts;
     const other = async (): Promise<OtherSite | undefined> => {
       const found = await client.get(mirrorsBucket, otherKeyOf(bucket));
       return found && decodeOtherSite(found.value);
     };
-    return new SiteForgetting({
+    return new SiteTombstoneCollector({
       clock,
       place: () => this.placeOf(bucket),
       other: isMirror(bucket) ? other : undefined,
@@ -181,7 +181,7 @@ export class MirrorKeeper {
   private async follow(bucket: MirroredBucket, settled: Settled, signal: AbortSignal): Promise<void> {
     const { clock, logger } = this.parts;
     logger.info({ bucket: bucket.name, from: bucket.mirror.from }, 'follows a bucket of another cluster');
-    const said = new Said({ ...this.parts, clock: this.parts.clusterClock }, bucket);
+    const said = new StatusReporter({ ...this.parts, clock: this.parts.clusterClock }, bucket);
     this.statuses.add(said);
     while (!signal.aborted) {
       try {
@@ -196,7 +196,7 @@ export class MirrorKeeper {
     this.statuses.delete(said);
   }
 
-  private report(bucket: MirroredBucket, said: Said, error: unknown): Promise<void> {
+  private report(bucket: MirroredBucket, said: StatusReporter, error: unknown): Promise<void> {
     const isDiverged = error instanceof Diverged;
     const problem = isDiverged ? divergedWords(bucket) : messageOf(error);
     if (problem !== said.summary.problem) {
@@ -211,7 +211,12 @@ export class MirrorKeeper {
     return new ClusterTarget({ clock: clusterClock, client, bucket, map: map() });
   }
 
-  private async followOnce(bucket: MirroredBucket, said: Said, settled: Settled, ended: AbortSignal): Promise<void> {
+  private async followOnce(
+    bucket: MirroredBucket,
+    said: StatusReporter,
+    settled: Settled,
+    ended: AbortSignal,
+  ): Promise<void> {
     const { clusterClock: clock, client, map } = this.parts;
     said.resume((await askStatus(client, bucket))?.wholeMs ?? 0);
     // Before the connection is made: the divergence is what the operator must see, also while the source is away.

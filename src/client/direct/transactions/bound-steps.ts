@@ -4,7 +4,7 @@
  */
 import type { Clock, Random } from '../../../base/index.js';
 import type { BucketScans } from '../bucket-scans.js';
-import type { LevelWait } from '../level-needs.js';
+import type { LevelWait } from '../feature-gates.js';
 import type { MapSource } from '../map-source.js';
 import { errorOfLostHistory } from '../outcome.js';
 import type { RoutingTable } from '../routing-table.js';

@@ -18,7 +18,7 @@ import {
   TransactionStatus,
 } from '../../../protocol/wire/index.js';
 import { type BucketNames, isGone } from '../bucket-names.js';
-import { type LevelWait, lacksLevel } from '../level-needs.js';
+import { type LevelWait, lacksLevel } from '../feature-gates.js';
 import { identityOf, readOperation } from '../operation-builder.js';
 import { transactionOptions } from '../options-taken.js';
 import type { RoutingTable } from '../routing-table.js';

@@ -18,7 +18,7 @@ const patienceMs = 250;
 /** After the first answer: the others have had as long. */
 const othersMs = 20;
 
-export type NodesThereParts = {
+export type LiveNodesParts = {
   readonly bus: Bus;
   readonly clock: Clock;
   readonly random: Random;
@@ -26,14 +26,14 @@ export type NodesThereParts = {
   readonly prefix: () => Promise<string>;
 };
 
-export class NodesThere {
+export class LiveNodes {
   private nodes: readonly string[] = [];
   private doubtUntilMs = Number.NEGATIVE_INFINITY;
   private askedMs = Number.NEGATIVE_INFINITY;
   private asking: Promise<void> | undefined;
   private isRefused = false;
 
-  constructor(private readonly parts: NodesThereParts) {}
+  constructor(private readonly parts: LiveNodesParts) {}
 
   /** One that has answered lately; undefined: any node will do, as far as is known, or none can be named. */
   one(): string | undefined {

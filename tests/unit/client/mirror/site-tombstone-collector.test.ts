@@ -4,7 +4,7 @@
  */
 import test from '#ava';
 import type { OtherSite } from '../../../../src/client/mirror/other-sites.js';
-import { SiteForgetting } from '../../../../src/client/mirror/site-forgetting.js';
+import { SiteTombstoneCollector } from '../../../../src/client/mirror/site-tombstone-collector.js';
 import { VirtualClock } from '../../../support/virtual-clock.js';
 
 type Events = { readonly upTo: number };
@@ -13,7 +13,7 @@ function keeper(hasOther = true) {
   const clock = new VirtualClock();
   const forgotten: number[] = [];
   const state = { events: 1, other: undefined as OtherSite | undefined, place: 'a' };
-  const forgetting = new SiteForgetting<Events>({
+  const forgetting = new SiteTombstoneCollector<Events>({
     clock,
     place: async () => state.place,
     other: hasOther ? async () => state.other : undefined,

@@ -12,7 +12,7 @@ import { pagePatienceMs } from './site-follower.js';
 /** What was there at some moment. */
 type Events<T> = { readonly events: T; readonly atMs: number; sinceMs: number | undefined };
 
-export type SiteForgettingParts<T> = {
+export type SiteTombstoneCollectorParts<T> = {
   readonly clock: Clock;
   /** Up to where all of the other site is here. */
   readonly place: () => Promise<string | undefined>;
@@ -26,12 +26,12 @@ export type SiteForgettingParts<T> = {
 
 const everyMs = 30_000;
 
-export class SiteForgetting<T> {
+export class SiteTombstoneCollector<T> {
   /** Every node here has had what the other site told up to this token. */
   settled: string | undefined;
   private waiting: Events<T> | undefined;
 
-  constructor(private readonly parts: SiteForgettingParts<T>) {}
+  constructor(private readonly parts: SiteTombstoneCollectorParts<T>) {}
 
   async run(signal: AbortSignal): Promise<void> {
     const { clock } = this.parts;

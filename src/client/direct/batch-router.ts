@@ -5,7 +5,7 @@ import { encodeOperationBatch, type Operation, type ResultBatch } from '../../pr
 import type { NodeLink } from './node-link.js';
 import type { RoutingTable } from './routing-table.js';
 
-export type NodePostParts = {
+export type BatchRouterParts = {
   readonly bus: Bus;
   readonly clock: Clock;
   /** latin1 of 8 random bytes. */
@@ -15,12 +15,12 @@ export type NodePostParts = {
   readonly door: LocalChannel | undefined;
 };
 
-export class NodePost {
+export class BatchRouter {
   /** To the node of this process, once anything was sent there. */
   private near: NodeLink | undefined;
 
   constructor(
-    private readonly parts: NodePostParts,
+    private readonly parts: BatchRouterParts,
     /** Told what the node of this process answers; other nodes answer with messages. */
     private readonly onResults: (link: NodeLink, batch: ResultBatch) => void,
   ) {}

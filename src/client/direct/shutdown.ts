@@ -6,7 +6,7 @@ import type { Coordinator } from './transactions/coordinator.js';
 /** Shards see to it themselves where it takes longer. */
 const maxFinishMs = 300;
 
-export type EndingParts = {
+export type ShutdownParts = {
   readonly clock: Clock;
   readonly endings: () => Coordinator['endings'];
   /** What is under way ends, and nothing new begins. */
@@ -15,11 +15,11 @@ export type EndingParts = {
   readonly bus: Bus | undefined;
 };
 
-export class Ending {
+export class Shutdown {
   private closing: Promise<void> | undefined;
   private isFinishing = false;
 
-  constructor(private readonly parts: EndingParts) {}
+  constructor(private readonly parts: ShutdownParts) {}
 
   /** Throws CLOSED once the client is. */
   readonly checkOpen = (): void => {

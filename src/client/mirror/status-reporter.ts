@@ -7,7 +7,7 @@ import { encodeStatus } from './status.js';
 
 const sayEveryMs = 1000;
 
-export type SaidParts = {
+export type StatusReporterParts = {
   readonly clock: Clock;
   readonly client: Pick<RingraftClient, 'put'>;
   readonly nodeId: string;
@@ -21,13 +21,13 @@ type Saying = {
   readonly isDiverged?: true;
 };
 
-export class Said {
+export class StatusReporter {
   private saying: Saying = { wholeMs: 0, isCopying: false, changes: 0 };
   private confirmed = 0;
   private timer: { cancel(): void } | undefined;
 
   constructor(
-    private readonly parts: SaidParts,
+    private readonly parts: StatusReporterParts,
     private readonly bucket: Pick<MapBucket, 'id' | 'name'>,
   ) {}
 

@@ -7,27 +7,27 @@ import {
   type RingraftError,
   randomBetween,
 } from '../../base/index.js';
+import type { LongPolls } from './long-polls.js';
 import { isPassing } from './times.js';
-import type { WaitingRequests } from './waiting-requests.js';
 
 const firstPauseMs = 50;
 const maxPauseMs = 1000;
 /** Failures in a row: with their pauses that is a second. */
 const worthTelling = 5;
 
-export type AskingParts = {
+export type RetryParts = {
   readonly clock: Clock;
   readonly random: Random;
-  readonly waiting: WaitingRequests;
+  readonly waiting: LongPolls;
   /** Called when it has come to nothing several times in a row. */
   readonly onFailing?: (error: RingraftError) => void;
 };
 
-export class AskingAgain {
+export class Retry {
   /** In a row. */
   failures = 0;
 
-  constructor(private readonly parts: AskingParts) {}
+  constructor(private readonly parts: RetryParts) {}
 
   /** Rejects with what does not pass, and once the signal is aborted or nothing is asked any more. */
   async untilAnswered<Answer>(signal: AbortSignal, ask: () => Promise<Answer>): Promise<Answer> {

@@ -1,14 +1,17 @@
 /** Goal: a mirror that fails does not say that it follows. */
 import test from '#ava';
 import type { BucketId } from '../../../../src/base/index.js';
-import { Said } from '../../../../src/client/mirror/said.js';
+import { StatusReporter } from '../../../../src/client/mirror/status-reporter.js';
 import { VirtualClock } from '../../../support/virtual-clock.js';
 
 test('a problem stands until a page has come again', async (t) => {
   const clock = new VirtualClock();
   const problems: unknown[] = [];
   const put = async (_bucket: string, _key: string, status: string) => void problems.push(JSON.parse(status).problem);
-  const said = new Said({ clock, nodeId: 'n1', client: { put } as never }, { id: 2 as BucketId, name: 'orders' });
+  const said = new StatusReporter(
+    { clock, nodeId: 'n1', client: { put } as never },
+    { id: 2 as BucketId, name: 'orders' },
+  );
   const page = { wholeMs: 5, isCopying: false, changes: 1 };
   said.note(page);
   await said.fail('paris is gone');

@@ -21,7 +21,7 @@ type Distance = {
   probe: number | undefined;
 };
 
-export class Nearness {
+export class NodeLatency {
   private readonly distances = new Map<NodeLink, Distance>();
   /** By request id; one a node at most. */
   private readonly probes = new Map<number, { readonly link: NodeLink; readonly sentMs: number }>();

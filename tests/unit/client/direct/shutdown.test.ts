@@ -1,7 +1,7 @@
 /** Goal: a client that is closed tells other shards first what its transactions came to, and does not wait for those that nobody reaches. */
 import test from '#ava';
 import { isRingraftError } from '../../../../src/base/index.js';
-import { Ending } from '../../../../src/client/direct/ending.js';
+import { Shutdown } from '../../../../src/client/direct/shutdown.js';
 import { VirtualClock } from '../../../support/virtual-clock.js';
 
 function start(...endings: readonly Promise<void>[]) {
@@ -15,7 +15,7 @@ function start(...endings: readonly Promise<void>[]) {
       return !isRingraftError(error, 'CLOSED');
     }
   };
-  const ending = new Ending({
+  const ending = new Shutdown({
     clock,
     endings: () => new Set(endings),
     stop: () => void seen.push(`stopped at ${clock.nowMs()}`),

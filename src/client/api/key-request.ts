@@ -17,7 +17,7 @@ import {
 import type { Key, ReadOptions, WriteOptions } from '../direct/index.js';
 import { changesBody, publicChanges } from './changes.js';
 
-export type Asked = {
+export type KeyRequest = {
   readonly name: OperationName;
   readonly operation: Operation;
   readonly options: ReadOptions & WriteOptions;
@@ -30,7 +30,11 @@ const takenBy = (name: OperationName): OperationDescription['takes'] =>
 const bytesOfKey = (key: Key): Buffer => (typeof key === 'string' ? Buffer.from(key) : asBuffer(key));
 
 /** As a field of a protobuf body. */
-export function requestOf({ name, operation, options }: Asked, isRead: boolean, timeoutMs: number): PublicKeyRequest {
+export function requestOf(
+  { name, operation, options }: KeyRequest,
+  isRead: boolean,
+  timeoutMs: number,
+): PublicKeyRequest {
   const { key, value } = operation;
   const takes = takenBy(name);
   const request: PublicKeyRequest = { key, timeoutMs };
@@ -71,11 +75,11 @@ export function requestOf({ name, operation, options }: Asked, isRead: boolean, 
 }
 
 /** Whether it does no harm that both of two attempts take effect. */
-export const mayRepeat = ({ operation: { kind }, options }: Asked): boolean =>
+export const mayRepeat = ({ operation: { kind }, options }: KeyRequest): boolean =>
   isReadKind(kind) || isLeaseKind(kind) || options.requestId !== undefined;
 
 /** About what it takes of a message. */
-export function bytesOf({ operation, options }: Asked): number {
+export function bytesOf({ operation, options }: KeyRequest): number {
   const { key, value, expectedValue } = operation;
   // A change names its operation in words there.
   const valueBytes = operation.kind === OperationKind.Edit ? 2 * value.length : value.length;
@@ -93,7 +97,7 @@ function unfitKey(key: Buffer, subject: string): string | undefined {
 }
 
 /** Why the form with the key in the subject cannot carry the operation; undefined: it can. */
-export function unfitForKeyForm({ operation, options }: Asked, subject: string): string | undefined {
+export function unfitForKeyForm({ operation, options }: KeyRequest, subject: string): string | undefined {
   if (operation.condition === ConditionKind.Value) return 'ifValue does not fit there';
   const { requestId } = options;
   if (requestId !== undefined && !fitsHeader(requestId)) {
@@ -102,7 +106,7 @@ export function unfitForKeyForm({ operation, options }: Asked, subject: string):
   return unfitKey(operation.key, subject);
 }
 
-export function headersOf({ operation, options }: Asked, isRead: boolean, timeoutMs: number): BusHeaders {
+export function headersOf({ operation, options }: KeyRequest, isRead: boolean, timeoutMs: number): BusHeaders {
   const headers: Record<string, string> = { [requestHeaders.timeoutMs]: String(timeoutMs) };
   const set = (name: keyof typeof requestHeaders, value: string | number | boolean | null | undefined): void => {
     if (value !== undefined && value !== null) headers[requestHeaders[name]] = String(value);
@@ -134,7 +138,7 @@ export function headersOf({ operation, options }: Asked, isRead: boolean, timeou
 }
 
 /** The body where the key stands in the subject: what the operation takes beside it. */
-export function bodyOf({ name, operation }: Asked): Buffer {
+export function bodyOf({ name, operation }: KeyRequest): Buffer {
   const takes = takenBy(name);
   if (takes === 'changes') return changesBody(operation.value);
   return takes === undefined ? emptyBytes : operation.value;

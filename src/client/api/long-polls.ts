@@ -10,7 +10,7 @@ import { append, type Clock, RingraftError, type Timer } from '../../base/index.
 import type { Bus, BusMessage, BusSubscription } from '../../protocol/transport/index.js';
 import { streamIn } from '../direct/index.js';
 import { Cohort } from './cohort.js';
-import { NodesThere, type NodesThereParts } from './nodes-there.js';
+import { LiveNodes, type LiveNodesParts } from './live-nodes.js';
 import type { Outgoing } from './question.js';
 
 /** What is asked, in whatever form. */
@@ -80,12 +80,12 @@ const minSpokenMs = 1200;
 export const probeTimeoutMs = 1000;
 const beatToken = 'b';
 
-export class WaitingRequests {
+export class LongPolls {
   private readonly root: string;
   private readonly subscription: BusSubscription;
   private readonly attempts = new Map<number, Attempt>();
   private readonly requests = new Set<Request>();
-  readonly nodes: NodesThere;
+  readonly nodes: LiveNodes;
   private readonly cohorts = new Map<string, Cohort<Attempt>>();
   private newest: Cohort<Attempt> | undefined;
   private lastNumber = 0;
@@ -100,11 +100,11 @@ export class WaitingRequests {
   private readonly bus: Bus;
   private readonly clock: Clock;
 
-  constructor(parts: NodesThereParts, onConnected: () => void) {
+  constructor(parts: LiveNodesParts, onConnected: () => void) {
     const { bus, clock } = parts;
     this.bus = bus;
     this.clock = clock;
-    this.nodes = new NodesThere(parts);
+    this.nodes = new LiveNodes(parts);
     this.root = bus.newInbox();
     const subject = `${this.root}.*`;
     bus.onError((lane, error) => {

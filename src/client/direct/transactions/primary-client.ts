@@ -8,7 +8,7 @@ import type { Submit } from './steps.js';
 /** Somebody waits for it. */
 const askMs = 1000;
 
-export class HomeDoor {
+export class PrimaryClient {
   constructor(
     private readonly submit: Submit,
     private readonly coordinator: Pick<Coordinator, 'finish' | 'settle'>,

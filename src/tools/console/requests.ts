@@ -2,23 +2,23 @@
 import type { IncomingMessage, ServerResponse } from 'node:http';
 import { readFields, sendJson } from './bodies.js';
 import { createBucket, decommission, drain, lead, recommission, removeBucket } from './cluster-orders.js';
+import type { ClusterPoller } from './cluster-poller.js';
 import { checkedOrder, checkedQuery } from './fields.js';
 import { tellKeyChanges } from './key-changes.js';
 import { changeMerging, deleteKey, putBack, putKey } from './key-orders.js';
 import { sendFile, sendKeys, sendValue, sendVersions } from './keys.js';
-import type { Lookout } from './lookout.js';
 import type { Orders, Queries } from './messages/requests.js';
 import type { ConsoleParts } from './parts.js';
 import { EventStream } from './streams.js';
 
-type Parts = ConsoleParts & { readonly lookout: Lookout };
+type Parts = ConsoleParts & { readonly lookout: ClusterPoller };
 type Reads = {
   readonly [Path in keyof Queries]: (parts: Parts, query: Queries[Path], response: ServerResponse) => Promise<void>;
 };
 type Writes = { readonly [Path in keyof Orders]: (parts: Parts, fields: Orders[Path]) => Promise<object> };
 
 /** The figures there are, then each look at the cluster. A page that is late misses some. */
-async function tellLooks(lookout: Lookout, stream: EventStream): Promise<void> {
+async function tellLooks(lookout: ClusterPoller, stream: EventStream): Promise<void> {
   stream.tell('samples', lookout.samples);
   const stop = lookout.listen((look) => {
     if (!stream.isLate) stream.tell('look', look);

@@ -6,7 +6,7 @@ import type { AddressInfo } from 'node:net';
 import { RingraftError } from '../../base/index.js';
 import { type Admitted, admit } from './admission.js';
 import { sendError, sendJson } from './bodies.js';
-import { Lookout } from './lookout.js';
+import { ClusterPoller } from './cluster-poller.js';
 import { readPageFiles } from './page-files.js';
 import type { ConsoleParts } from './parts.js';
 import { answerOrder, answerQuery, isOrder, isQuery } from './requests.js';
@@ -53,7 +53,7 @@ async function listen(server: ReturnType<typeof createServer>, port: number): Pr
 export async function startConsole(parts: ConsoleParts, port: number): Promise<RunningConsole> {
   const pages = readPageFiles();
   const token = randomBytes(24).toString('base64url');
-  const lookout = new Lookout(parts);
+  const lookout = new ClusterPoller(parts);
   const over = new AbortController();
 
   async function answer({ path, query }: Admitted, request: IncomingMessage, response: ServerResponse): Promise<void> {

@@ -1,9 +1,9 @@
 export { Account, type Balance, balanceText, type Outcomes } from './account.js';
-export { Aside } from './aside.js';
 export { DistinctKeys } from './distinct-keys.js';
 export { type ExportFormat, type ExportOptions, exportFormats, headingOf, recordText } from './export-text.js';
 export { hasForeignEnding, namedFormat } from './file-name.js';
 export { type ImportFormat, type ImportOptions, importFormats, openRecords, refuseTextOptions } from './formats.js';
+export { type Stored, storeRecords, withoutKey } from './importer.js';
 export { expiriesIn } from './member-expiries.js';
 export { type MergedKind, mergedKinds } from './merged-values.js';
 export {
@@ -15,7 +15,7 @@ export {
   type Opened,
   type Parsed,
 } from './record.js';
+export { RejectsFile } from './rejects-file.js';
 export { chosen, leftOutReasons, whole } from './selection.js';
-export { type Stored, storeRecords, withoutKey } from './store.js';
 export { type Quoting, quotings } from './table-rows.js';
 export { type Output, openWholeFile } from './whole-file.js';

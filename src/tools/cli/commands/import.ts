@@ -10,7 +10,6 @@ import { parseSource, uniqueValuesOf } from '../../../protocol/indexes/index.js'
 import { isKeptUnique, type MapBucket } from '../../../protocol/wire/index.js';
 import {
   Account,
-  Aside,
   type Balance,
   balanceText,
   chosen,
@@ -29,6 +28,7 @@ import {
   type Parsed,
   type Quoting,
   quotings,
+  RejectsFile,
   refuseTextOptions,
   type Stored,
   storeRecords,
@@ -92,7 +92,7 @@ type Told = {
 type Work = Told & {
   readonly opened: Opened;
   readonly records: Groups;
-  readonly aside: Aside | undefined;
+  readonly aside: RejectsFile | undefined;
   /** Is given the key of every write. */
   readonly keys: DistinctKeys;
 };
@@ -187,7 +187,8 @@ async function importAll(
     addPrefix: optionalKey(context, args, 'addPrefix'),
   };
   const asidePath = optionalText(args, 'skipErrors');
-  const aside = asidePath === undefined ? undefined : await Aside.open(asidePath, optionalText(args, 'file'), opened);
+  const aside =
+    asidePath === undefined ? undefined : await RejectsFile.open(asidePath, optionalText(args, 'file'), opened);
   const keys = await DistinctKeys.create();
   let code: number | undefined;
   try {

@@ -2,13 +2,13 @@
 import { gzipSync } from 'node:zlib';
 import test from '#ava';
 import { type ImportOptions, openRecords } from '../../../../src/tools/import-export/formats.js';
+import { storeRecords } from '../../../../src/tools/import-export/importer.js';
 import {
   type ImportedRecord,
   isBad,
   maxSourceLength,
   type Parsed,
 } from '../../../../src/tools/import-export/record.js';
-import { storeRecords } from '../../../../src/tools/import-export/store.js';
 import { maxCells, rowAt } from '../../../../src/tools/import-export/table-rows.js';
 import { FakeClient, kvctl } from '../../../support/fake-client.js';
 

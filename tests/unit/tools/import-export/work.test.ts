@@ -6,8 +6,8 @@ import { join } from 'node:path';
 import { gunzipSync } from 'node:zlib';
 import test from '#ava';
 import { RingraftError } from '../../../../src/base/index.js';
+import { storeRecords } from '../../../../src/tools/import-export/importer.js';
 import { inGroups } from '../../../../src/tools/import-export/record.js';
-import { storeRecords } from '../../../../src/tools/import-export/store.js';
 import { FakeClient, kvctl } from '../../../support/fake-client.js';
 
 const directory = mkdtempSync(join(tmpdir(), 'ringraft-transfer-'));

@@ -17,7 +17,7 @@ export type Ending = {
   readonly isIdle: boolean;
 };
 
-export class Aside {
+export class RejectsFile {
   count = 0;
   private readonly reasons: string[] = [];
   private readonly file: WriteStream;
@@ -39,9 +39,9 @@ export class Aside {
     this.closed = new Promise((resolve) => this.file.once('close', resolve));
   }
 
-  static async open(path: string, inputPath: string | undefined, source: Opened): Promise<Aside> {
+  static async open(path: string, inputPath: string | undefined, source: Opened): Promise<RejectsFile> {
     const existing = await ExistingFile.at(path);
-    return new Aside(path, existing, (await existing?.isSameAs(inputPath)) === true, source);
+    return new RejectsFile(path, existing, (await existing?.isSameAs(inputPath)) === true, source);
   }
 
   readonly take = ({ source, error }: BadRecord): void => {

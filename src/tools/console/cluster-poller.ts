@@ -21,7 +21,7 @@ const shownChanges = 8;
 /** They are measured over half a minute. */
 const busyEveryMs = 10_000;
 
-export type LookoutParts = {
+export type ClusterPollerParts = {
   readonly client: RingraftClient;
   readonly clock: Clock;
   readonly words: Words;
@@ -46,7 +46,7 @@ type Seen = {
   readonly counted: Counted;
 };
 
-export class Lookout {
+export class ClusterPoller {
   private readonly kept: Sample[] = [];
   private readonly listeners = new Set<(look: Look) => void>();
   private last: Look | undefined;
@@ -58,7 +58,7 @@ export class Lookout {
   private busy: BusyKeys = { keys: [], advice: [] };
   private busyAskedMs = Number.NEGATIVE_INFINITY;
 
-  constructor(private readonly parts: LookoutParts) {}
+  constructor(private readonly parts: ClusterPollerParts) {}
 
   /** The newest last. */
   get samples(): readonly Sample[] {

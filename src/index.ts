@@ -1,6 +1,6 @@
 /**
- * The library: what a program gets that imports `ringraft`, or `ringraft-client`, which is this alone. What is exported here is
- * promised to programs elsewhere, so it is named: the folders export more, for each other.
+ * The public API of the `ringraft` and `ringraft-client` packages. Every export here is a compatibility promise, so
+ * each is listed by name. The folders' own index files export more, for internal use only.
  */
 export {
   ConflictError,

@@ -1,4 +1,7 @@
-/** A broken invariant of ours: never an operating condition. It stops the node; nothing catches it to go on. */
+/**
+ * A violated internal invariant: a bug, never an operating condition. It stops the node, and no code catches it to
+ * continue.
+ */
 export class AssertionError extends Error {
   override readonly name = 'AssertionError';
 }

@@ -1,24 +1,24 @@
 /**
- * Long work beside the operations of users: it does a little at a time and rests in between, so that whoever waits for an
- * answer waits for one slice of it at most, and so that the processor has time for others.
+ * Throttles long background work. The work runs in short slices with pauses between them, so a user operation waits for
+ * one slice at most and the processor stays available.
  */
 import { type Clock, pause } from './clock.js';
 
-/** A slice that took less goes on at once. */
+/** There is no pause until the work has run for this long. */
 const minSliceMs = 1;
-/** Rests so many times as long as it worked: a quarter of the time is its own. */
+/** The pause as a multiple of the time worked, which gives the work a quarter of the time. */
 const restTimes = 3;
-/** Of work that can wait, while others have something to do. */
+/** The multiple that applies while there is foreground demand. */
 const yieldingRestTimes = 9;
-/** A slice that waited for the disk is no reason to rest for long. */
+/** Caps the normal pause, since a long slice has probably waited for the disk rather than used the processor. */
 const maxRestMs = 20;
 
-/** Of one piece of work, which begins here. Call `rest` after each slice of it. */
+/** Paces one background job, which starts at construction. Call `rest` after each slice of work. */
 export class BackgroundWork {
   private resumedMs: number;
   private lastDemand: number;
 
-  /** `demand`: a count that rises with what others do. While it does, the work rests for longer. */
+  /** `demand` returns a counter of foreground operations. The pauses are longer while it rises. */
   constructor(
     private readonly clock: Clock,
     private readonly demand: () => number = () => 0,

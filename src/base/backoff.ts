@@ -1,4 +1,6 @@
-/** Rests between the tries of who stands in somebody's way: random, up to a time that doubles, so that the same do not meet again. */
+/**
+ * Exponential backoff with full jitter for retries after contention, so that the same contenders do not collide again.
+ */
 import { type Clock, pause } from './clock.js';
 import { type Random, randomBetween } from './random.js';
 
@@ -6,7 +8,7 @@ const firstMs = 4;
 const maxMs = 200;
 
 export class Backoff {
-  /** Of the next one. */
+  /** The upper limit of the next pause. */
   longestMs = firstMs;
 
   constructor(

@@ -8,7 +8,7 @@ export const emptyBytes: Buffer = Buffer.alloc(0);
 export const asBuffer = (bytes: Uint8Array): Buffer =>
   Buffer.isBuffer(bytes) ? bytes : Buffer.from(bytes.buffer, bytes.byteOffset, bytes.byteLength);
 
-/** Bytes as a string with one character a byte: a key for `Map`, never for a person. */
+/** Returns a string with one character per byte, for use as a `Map` key. It is not for display. */
 export const mapKey = (bytes: Buffer): string => bytes.toString('latin1');
 
 /** The smallest key greater than this one. */
@@ -30,6 +30,6 @@ export function prefixEnd(prefix: Uint8Array): Buffer | undefined {
   return undefined;
 }
 
-/** One after the other; a single piece is not copied. */
+/** Concatenates the pieces. A single piece is not copied. */
 export const joined = (pieces: readonly Buffer[]): Buffer =>
   pieces.length === 1 ? (pieces[0] as Buffer) : Buffer.concat(pieces);

@@ -6,18 +6,21 @@ export type Timer = { cancel(): void };
 export type Clock = {
   /** Monotonic milliseconds since some fixed point; may carry a fraction. For durations and leases. */
   nowMs(): number;
-  /** Wall clock, milliseconds since 1970, whole. Only for time stamps that stand in log entries and for people. */
+  /** Wall-clock time in whole milliseconds since 1970. Use it only for timestamps in log entries and for display. */
   wallMs(): number;
   /** Calls `action` once after at least `delayMs`. */
   after(delayMs: number, action: () => void): Timer;
-  /** Calls `action` once this turn's input has been taken, before the next turn's: where a turn's work is batched. */
+  /**
+   * Calls `action` after the I/O callbacks of this event loop turn and before those of the next. Used to batch a turn's
+   * work.
+   */
   defer(action: () => void): void;
 };
 
-/** About 24.8 days: what is longer Node.js takes for 1 ms. */
+/** The longest delay of `setTimeout`, about 24.8 days. Node.js treats a longer delay as 1 ms. */
 export const maxTimerMs = 2 ** 31 - 1;
 
-/** Several timers, one after another. Infinity is for ever. */
+/** Chains timers for a delay above `maxTimerMs`. A delay of Infinity never fires. */
 function afterLong(delayMs: number, action: () => void): Timer {
   const dueMs = performance.now() + delayMs;
   let handle: NodeJS.Timeout;
@@ -46,7 +49,7 @@ export const systemClock: Clock = {
 export const pause = (clock: Clock, delayMs: number): Promise<void> =>
   new Promise((resolve) => clock.after(delayMs, resolve));
 
-/** The same, or as soon as the signal is aborted. */
+/** Resolves after at least `delayMs`, or as soon as the signal is aborted. */
 export function pauseUnlessAborted(clock: Clock, delayMs: number, signal: AbortSignal): Promise<void> {
   if (signal.aborted) return Promise.resolve();
   return new Promise((resolve) => {

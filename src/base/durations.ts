@@ -1,6 +1,6 @@
-/** Durations as people write them. */
+/** Parses and formats human-readable durations. */
 
-/** Milliseconds in one of each. */
+/** Milliseconds per unit. */
 export const durationUnits: Readonly<Record<string, number>> = {
   ms: 1,
   s: 1000,
@@ -10,7 +10,7 @@ export const durationUnits: Readonly<Record<string, number>> = {
   w: 604_800_000,
 };
 
-/** Longer names of the units, as people know them from elsewhere. */
+/** The accepted spellings of each unit. */
 const unitNames: readonly (readonly [unit: string, names: RegExp])[] = [
   ['ms', /^(ms|msecs?|millis|milliseconds?)$/],
   ['s', /^(s|secs?|seconds?)$/],
@@ -22,13 +22,16 @@ const unitNames: readonly (readonly [unit: string, names: RegExp])[] = [
 
 const part = /(\d+(?:\.\d+)?) *([a-z]+) */iy;
 
-/** `90s`, `1h30m`, `2 weeks`: milliseconds, not rounded. undefined: it is none, or has no unit. */
+/**
+ * Parses `90s`, `1h30m` or `2 weeks` to unrounded milliseconds. Returns undefined if the text is invalid or lacks a
+ * unit.
+ */
 export function durationOf(text: string): number | undefined {
   let sum = 0;
   part.lastIndex = 0;
   while (part.lastIndex < text.length) {
     const [, number, name = ''] = part.exec(text) ?? [];
-    // A single letter is what it is: M may be months.
+    // A single letter is case-sensitive, because M could mean months.
     const written = name.length === 1 ? name : name.toLowerCase();
     const unit = unitNames.find(([, names]) => names.test(written))?.[0];
     if (unit === undefined) return undefined;
@@ -37,10 +40,12 @@ export function durationOf(text: string): number | undefined {
   return text === '' ? undefined : sum;
 }
 
-/** The time to live of a JetStream message: a duration as Go writes it, or whole seconds. undefined: it is neither. */
+/**
+ * Parses the TTL of a JetStream message, which is a Go duration or whole seconds. Returns undefined if it is neither.
+ */
 export const messageTtlOf = (text: string): number | undefined => durationOf(/^\d+$/.test(text) ? `${text}s` : text);
 
-/** Exactly, in the largest unit that holds it whole: `1m`, `90s`, `1500ms`. */
+/** Formats exactly, in the largest unit that divides the duration: `1m`, `90s`, `1500ms`. */
 export function formatDuration(ms: number): string {
   const unit = ['d', 'h', 'm', 's'].find((name) => ms > 0 && ms % (durationUnits[name] as number) === 0) ?? 'ms';
   return `${ms / (durationUnits[unit] as number)}${unit}`;

@@ -1,9 +1,9 @@
-/** The engines that keep a node's state, and by which files each is known to those who open none. */
+/** The storage engines, and how to recognize each by its files without opening the database. */
 
 export const engineTypes = ['rocksdb', 'classic-level'] as const;
 export type EngineType = (typeof engineTypes)[number];
 
-/** Which engine the files of a directory are of; undefined: of none. */
+/** Returns the engine that wrote a directory with these file names, or undefined if it holds no database. */
 export function engineOfFiles(names: readonly string[]): EngineType | undefined {
   if (!names.includes('CURRENT')) return undefined;
   return names.some((name) => name === 'IDENTITY' || name.startsWith('OPTIONS-')) ? 'rocksdb' : 'classic-level';

@@ -1,6 +1,6 @@
 /**
- * Operating errors: things that go wrong while every line of ours is right. One class, a stable `code`, and always
- * the answer to the question a caller has to ask: did it happen?
+ * Operating errors: failures that can occur without a bug. There is one class, with a stable `code` and a `happened`
+ * field that reports whether the operation may have taken effect.
  *
  * Each code has a row in docs/errors.md; a test compares the two.
  */
@@ -31,7 +31,7 @@ export const errorCodes = [
 
 export type ErrorCode = (typeof errorCodes)[number];
 
-/** `no`: it certainly did not and will not take effect. `unknown`: it may have, or may yet. */
+/** `no`: the operation did not and will not take effect. `unknown`: it may have taken effect, or still may. */
 export type Happened = 'no' | 'unknown';
 
 export type ErrorDetails = {
@@ -41,9 +41,12 @@ export type ErrorDetails = {
   readonly fields?: Readonly<Record<string, unknown>>;
 };
 
-/** What `fields` may tell, by code. Each is there where it is known. */
+/** The contents of `fields` for each error code. A field is present only if its value is known. */
 type KnownFields = {
-  /** The revision found; 0: the key is not there. Of a leaderless bucket, which has none: what was found, as the next write names it. */
+  /**
+   * `revision` is the key's current revision, or 0 if the key does not exist. Leaderless buckets have no revisions and
+   * report the current causal `context` instead, for use in the next write.
+   */
   readonly CONFLICT: { readonly revision?: number; readonly context?: string };
   readonly TOO_LARGE: { readonly bytes?: number; readonly limitBytes?: number; readonly index?: string };
   readonly NOT_UNIQUE: { readonly index?: string };
@@ -62,7 +65,7 @@ type KnownFields = {
 };
 export type FieldsOf<Code extends ErrorCode> = Code extends keyof KnownFields ? KnownFields[Code] : object;
 
-/** What may be otherwise a moment later. */
+/** The codes of transient errors. */
 const passing: ReadonlySet<ErrorCode> = new Set([
   ...(['NO_LEADER', 'NOT_LEADER', 'NO_QUORUM', 'TIMEOUT', 'BUSY', 'WRONG_SHARD'] as const),
   ...(['DISK_FULL', 'CORRUPT', 'UNREACHABLE', 'TOO_STALE'] as const),
@@ -82,8 +85,8 @@ export class RingraftError extends Error {
   }
 
   /**
-   * May I try again? True: the same call can succeed later, and nothing happens twice. A write that had a request id may also be
-   * repeated where this is false because `happened` is `unknown`.
+   * Whether a retry is safe and useful: the same call can succeed later, and nothing is applied twice. A write with a
+   * request id may also be retried when this is false because `happened` is `unknown`.
    */
   get mayRetry(): boolean {
     return this.happened === 'no' && passing.has(this.code);
@@ -94,7 +97,7 @@ export class RingraftError extends Error {
 export class ConflictError extends RingraftError {
   declare readonly code: 'CONFLICT';
 
-  /** `revision`: the one found; 0: the key is not there. */
+  /** `revision` is the key's current revision, or 0 if the key does not exist. */
   constructor(
     message: string,
     readonly revision: number,

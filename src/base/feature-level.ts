@@ -1,6 +1,8 @@
 /**
- * The feature gate. The feature level of a cluster says which records, commands and messages its nodes may write: those that
- * every node reads (docs/data-format.md). The cluster map has the level in force. A log entry names the level whose rules apply it.
+ * The feature gate, which is what makes a rolling upgrade possible. A cluster's feature level determines which records,
+ * commands and messages its nodes may write: only those that every node can read (docs/data-format.md). Old and new
+ * versions can therefore run side by side, and the level rises only when all nodes support it. The cluster map holds
+ * the level in force. Each log entry names the level whose rules apply to it.
  *
  * Invariants:
  * 1. Code asks `supports` for a feature by name. Only this file compares a level with the number of a feature.
@@ -10,17 +12,20 @@
 
 /** The rules of the first release. A map or a log entry that names no level has this one. */
 export const firstFeatureLevel = 1;
-/** The greatest level that this version speaks. */
+/** The highest level that this version supports. */
 export const newestFeatureLevel = 15;
-/** Makes a kvd support a lower level than that. Released versions ignore it, whereas they refuse an unknown flag or `KVD_` variable. */
+/**
+ * The environment variable that lowers the highest level a kvd supports. Released versions ignore it, whereas they
+ * refuse an unknown flag or `KVD_` variable.
+ */
 export const maxLevelVariable = 'RINGRAFT_MAX_LEVEL';
 
-/** The level that brings each feature. */
+/** The level that introduces each feature. */
 export const featureLevels = {
   /** Log entries and the position of a shard name their level. */
   levelInRecords: 2,
   valueChecksums: 2,
-  /** The outcomes of requests are kept on disk, and forgotten by age alone. */
+  /** The outcomes of requests are stored on disk, and are discarded only by age. */
   durableOutcomes: 2,
   /** Removed buckets are remembered as ranges of ids. */
   bucketIdRanges: 3,
@@ -57,9 +62,9 @@ export const featureLevels = {
   valueFiles: 14,
   /** A transaction can limit the size that the values it reads have in JSON. */
   jsonLimits: 15,
-  /** The history of the cluster map keeps the ids of orders. */
+  /** The history of the cluster map keeps the ids of admin commands. */
   orderIds: 15,
-  /** A full bucket with history takes a write that leaves the key, with its versions, no larger. */
+  /** A full bucket with history accepts a write that does not increase the size of the key with its versions. */
   exactQuotas: 15,
   /** A shard records that a write with a request id was too large for its bucket. */
   recordedRefusals: 15,
@@ -67,7 +72,10 @@ export const featureLevels = {
   requestKinds: 15,
   /** The record of a leased key names its bucket and key, and older records are migrated. */
   leaseRecords: 15,
-  /** The leases of a bucket that was replaced stay until they end, and keep their locks from the bucket that took its name. */
+  /**
+   * The leases of a replaced bucket remain until they end. Until then, their locks cannot be acquired in the bucket
+   * that took over its name.
+   */
   orphanedLeases: 15,
   /** The cluster and its buckets have identities, and each shard keeps a failover log. */
   lineage: 15,
@@ -91,7 +99,10 @@ export const featureLevels = {
   checkedIndexes: 15,
   /** The ordered index has the size of each value, and the revision and expiry time of a large one. */
   valueHeads: 15,
-  /** The head of a leaderless object says until when its key is visible, and a read that returns no value gets outlines from other nodes. */
+  /**
+   * The head of a leaderless object records until when its key is visible, and a read that returns no value gets
+   * outlines from other nodes.
+   */
   objectHeads: 15,
 } as const;
 
@@ -100,5 +111,5 @@ export type Feature = keyof typeof featureLevels;
 /** Whether a cluster, a shard or a data directory at `level` may use the feature. */
 export const supports = (level: number, feature: Feature): boolean => level >= featureLevels[feature];
 
-/** The level that brings the feature, for a message or a new map. To decide something, ask `supports`. */
+/** The level that introduces the feature, for a message or a new map. To make a decision, use `supports`. */
 export const levelFor = (feature: Feature): number => featureLevels[feature];

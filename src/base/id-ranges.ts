@@ -1,13 +1,16 @@
-/** A set of whole numbers that lie close together: it takes as much room as it has gaps, however many they are. Never changed. */
+/**
+ * An immutable set of integers, stored as ranges. Its memory use depends on the number of gaps, not on the number of
+ * members.
+ */
 import { assert } from './assert.js';
 
-/** Both ends belong to it. */
+/** Both ends are inclusive. */
 export type IdRange = readonly [first: number, last: number];
 
 export class IdRanges<Id extends number> implements Iterable<Id> {
   readonly size: number;
 
-  /** In order, with a gap between one and the next. */
+  /** The ranges must be sorted, and neither overlap nor touch. */
   constructor(readonly ranges: readonly IdRange[] = []) {
     let size = 0;
     let last = Number.NEGATIVE_INFINITY;
@@ -23,7 +26,10 @@ export class IdRanges<Id extends number> implements Iterable<Id> {
     return new IdRanges(joined(Array.from(ids, (id): IdRange => [id, id])));
   }
 
-  /** Of the first range that does not end before the id. Asked for each command, so without a function for each step. */
+  /**
+   * Returns the index of the first range that does not end before `id`. This runs for every command, so the binary
+   * search is inline and uses no callback.
+   */
   private placeOf(id: number): number {
     const { ranges } = this;
     let low = 0;
@@ -49,7 +55,9 @@ export class IdRanges<Id extends number> implements Iterable<Id> {
     return new IdRanges(joined([...this.ranges, ...others.ranges]));
   }
 
-  /** Those that the other has not, in order; costs no more than there are ranges and such ids. */
+  /**
+   * Returns the ids that `other` lacks, in order. The cost depends only on the number of ranges and of returned ids.
+   */
   without(other: IdRanges<Id>): readonly Id[] {
     const missing: Id[] = [];
     for (const [first, last] of this.ranges) {
@@ -67,7 +75,7 @@ export class IdRanges<Id extends number> implements Iterable<Id> {
   }
 }
 
-/** In order and apart, whatever they were. */
+/** Sorts the ranges and merges those that overlap or touch. */
 function joined(ranges: readonly IdRange[]): readonly IdRange[] {
   const apart: [first: number, last: number][] = [];
   for (const [first, last] of [...ranges].sort((one, other) => one[0] - other[0])) {

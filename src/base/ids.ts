@@ -1,11 +1,11 @@
 /**
- * Identifiers, and the words that every folder keeps to (docs/architecture.md has more):
+ * Identifier types, and the terms that all folders use (docs/architecture.md has more):
  *
  * - **node**: one `kvd` process, named by its `NodeId` (`n1`), which is also a NATS subject token.
  * - **shard**: one Raft group and the arc of the ring it owns, numbered by its `ShardId` (u16 range).
- * - **replica**: one member of a shard's group, numbered by its `ReplicaId`. A replica id is unique in its
- *   shard and is never used again, not even when the same node comes back.
- * - **bucket**: a named key space; `BucketId` (u16) stands in every stored key.
+ * - **replica**: one member of a shard's group, numbered by its `ReplicaId`. A replica id is unique in its shard and is
+ *   never reused, even if the same node returns.
+ * - **bucket**: a named key space. Its `BucketId` (u16) is part of every stored key.
  */
 declare const brand: unique symbol;
 type Brand<T, Name extends string> = T & { readonly [brand]: Name };
@@ -15,7 +15,7 @@ export type ShardId = Brand<number, 'ShardId'>;
 export type ReplicaId = Brand<number, 'ReplicaId'>;
 export type BucketId = Brand<number, 'BucketId'>;
 
-/** The absent replica: "voted for nobody", "no leader known". Real replica ids start at 1. */
+/** Stands for "no vote cast" or "no leader known". Real replica ids start at 1. */
 export const noReplica = 0 as ReplicaId;
 
 const nodeIdPattern = /^[a-z0-9][a-z0-9_-]{0,62}$/;
@@ -36,12 +36,12 @@ const integerId = (value: number, max: number, what: string): number => {
 };
 
 export const shardId = (value: number): ShardId => integerId(value, 0xffff, 'shard id') as ShardId;
-/** The shard that keeps the cluster map; shards with data are numbered from 1. */
+/** The shard that stores the cluster map. Data shards are numbered from 1. */
 export const systemShardId = 0 as ShardId;
-/** The bucket of the system shard; buckets of users are numbered from 1. */
+/** The bucket of the system shard. User buckets are numbered from 1. */
 export const systemBucketId = 0 as BucketId;
 export const replicaId = (value: number): ReplicaId => integerId(value, 0xffff_ffff, 'replica id') as ReplicaId;
-/** Ids of founding replicas are small; drawn ones never meet them. */
+/** Replicas created at bootstrap have small ids. Random ids start here, so the two never collide. */
 const minDrawnId = 0x1_0000;
 export const drawReplicaId = (random: { nextU32(): number }): ReplicaId =>
   (minDrawnId + (random.nextU32() % (0xffff_ffff - minDrawnId))) as ReplicaId;

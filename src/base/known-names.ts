@@ -1,6 +1,6 @@
-/** Names that people type, and the ones they meant. */
+/** "Did you mean" suggestions for mistyped names. */
 
-/** Edits from one word to the other, two letters that changed places being one; for suggestions. */
+/** The edit distance between two words. Swapping two adjacent letters counts as one edit. */
 function distance(a: string, b: string): number {
   let before: readonly number[] = [];
   let previous: readonly number[] = Array.from({ length: b.length + 1 }, (_, at) => at);
@@ -21,7 +21,8 @@ function distance(a: string, b: string): number {
 /** The known word closest to `word`, if it is close. */
 export function closest(word: string, known: readonly string[]): string | undefined {
   const maxEdits = Math.max(1, Math.floor(word.length / 3));
-  // A name in a file can have megabytes, and the distance costs the product of two lengths.
+  // Filter by length first: a name from a file can be megabytes long, and the distance costs the product of both
+  // lengths.
   const near = known.filter(({ length }) => Math.abs(length - word.length) <= maxEdits);
   const ranked = near.map((candidate) => ({ candidate, edits: distance(word, candidate) }));
   ranked.sort((a, b) => a.edits - b.edits);
@@ -29,22 +30,22 @@ export function closest(word: string, known: readonly string[]): string | undefi
   return best !== undefined && best.edits <= maxEdits ? best.candidate : undefined;
 }
 
-/** Shorter words stand in too many others. */
+/** A shorter word is a substring of too many names to give a useful suggestion. */
 const minPartLength = 3;
 const longestShownName = 80;
 
-/** The known name that was meant: a close one, else one that `word` is a part of, as `ttl` is of `ttlMs`. */
+/** Guesses the intended name: a close one, or else one that contains `word`, as `ttlMs` contains `ttl`. */
 function meant(word: string, known: readonly string[]): string | undefined {
   const lower = word.toLowerCase();
   const isPart = (name: string): boolean => lower.length >= minPartLength && name.toLowerCase().includes(lower);
   return known.find((name) => name.toLowerCase() === lower) ?? closest(word, known) ?? known.find(isPart);
 }
 
-/** What a stranger wrote, in a message: never all of it. */
+/** Truncates and quotes an untrusted name for use in a message. */
 const shown = (name: string): string =>
   /^[\w.-]+$/.test(name) && name.length <= longestShownName ? name : JSON.stringify(name.slice(0, longestShownName));
 
-/** `unknown option ttl; did you mean ttlMs (milliseconds)?`, or what is known where nothing is near. */
+/** Returns `unknown option ttl; did you mean ttlMs (milliseconds)?`, or lists the known names if none is close. */
 export function unknownName(kind: string, name: string, known: readonly string[]): string {
   const guess = meant(name, known);
   const hint = guess === undefined ? `known here: ${known.join(', ')}` : `did you mean ${guess}${unitOf(guess)}?`;

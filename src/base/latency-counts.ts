@@ -1,12 +1,18 @@
 /**
- * How many things took how long. Bounds double from a quarter of a millisecond to 16 s, so to note one costs next to nothing, and counts of
- * several nodes or times can be added.
+ * A latency histogram. Its fixed bounds double from 0.25 ms to 16 s, so recording a sample is very cheap, and
+ * histograms of different nodes or periods can be added.
  */
 
-/** `counts[i]`: how many took at most `latencyBoundsMs[i]`, and more than the bound before; the last one, those that took longer than all. */
+/**
+ * `counts[i]` is the number of samples above the previous bound and at most `latencyBoundsMs[i]`. The last element
+ * counts the samples above all bounds.
+ */
 export type LatencyFigures = { readonly counts: readonly number[]; readonly sumMs: number };
 
-/** A point in time as a small integer, which takes no memory of its own. Begins again every 37 hours: only differences mean something. */
+/**
+ * A timestamp as a small integer, which needs no heap allocation. It wraps every 37 hours, so only differences are
+ * meaningful.
+ */
 export type Moment = number;
 
 const momentsPerMs = 16;
@@ -21,7 +27,7 @@ export const latencyBoundsMs: readonly number[] = Array.from(
 
 export const momentOf = (nowMs: number): Moment => (nowMs * momentsPerMs) | 0;
 
-/** A clock that goes back makes nothing take less than no time. */
+/** Never negative, even if the clock goes backwards. */
 const between = (since: Moment, until: Moment): number => Math.max(0, (until - since) | 0);
 
 export const msBetween = (since: Moment, until: Moment): number => between(since, until) / momentsPerMs;

@@ -1,13 +1,16 @@
-/** What calls do that take any number of arguments, for lists of any length: as arguments some 100,000 items fill the stack. */
+/**
+ * Replacements for `Math.max(...list)`, `Math.min(...list)` and `push(...list)`, which overflow the stack at about
+ * 100,000 items.
+ */
 
-/** At least `least`. */
+/** Returns the maximum of `numbers` and `least`. */
 export function highest(numbers: Iterable<number>, least = Number.NEGATIVE_INFINITY): number {
   let found = least;
   for (const number of numbers) found = Math.max(found, number);
   return found;
 }
 
-/** At most `most`. */
+/** Returns the minimum of `numbers` and `most`. */
 export function lowest(numbers: Iterable<number>, most = Number.POSITIVE_INFINITY): number {
   let found = most;
   for (const number of numbers) found = Math.min(found, number);

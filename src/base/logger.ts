@@ -1,4 +1,4 @@
-/** Structured logging as a port: facts first, then what happened, in words that do not change. */
+/** Structured logging as a port. Variable data goes in `fields`, and `message` is constant text. */
 export type LogMethod = (fields: Readonly<Record<string, unknown>>, message: string) => void;
 
 export type Logger = {

@@ -1,4 +1,7 @@
-/** Where the first element is for which `isBelow` is false; `sorted` has those for which it is true in front. */
+/**
+ * Binary search: returns the index of the first element for which `isBelow` is false. All elements for which it is true
+ * must come first.
+ */
 export function lowerBound<Element>(sorted: readonly Element[], isBelow: (element: Element) => boolean): number {
   let low = 0;
   let high = sorted.length;

@@ -1,2 +1,2 @@
-/** Whether an error of the file system says that there is no such file or directory. */
+/** Whether a file system error means "no such file or directory". */
 export const isMissing = (error: unknown): boolean => (error as NodeJS.ErrnoException).code === 'ENOENT';

@@ -1,10 +1,10 @@
-/** Addresses of NATS servers as people write them: `nats://user:password@host:4222`, `tls://host`, `host:4222`, `token@host`. */
+/** Parses NATS server addresses: `nats://user:password@host:4222`, `tls://host`, `host:4222`, `token@host`. */
 
 export type NatsAddress = {
   /** A name or an IP address, without brackets. */
   readonly host: string;
   readonly port: number;
-  /** For people, logs and process lists: as written, without user, password and token. */
+  /** The address without user, password and token. It is safe for output, logs and process lists. */
   readonly shown: string;
   readonly user?: string;
   readonly password?: string;
@@ -13,7 +13,7 @@ export type NatsAddress = {
 
 const usualPort = 4222;
 
-/** What is no percent encoding stands for itself. */
+/** Decodes percent encoding. Text that is not validly encoded is taken literally. */
 function decoded(text: string): string {
   try {
     return decodeURIComponent(text);
@@ -36,7 +36,7 @@ function placeIn(text: string): Pick<NatsAddress, 'host' | 'port'> {
 
 export function parseNatsAddress(text: string): NatsAddress {
   const [, scheme = '', rest = ''] = /^(\s*[a-z]+:\/\/)?(.*)$/is.exec(text) ?? [];
-  // A password may hold an @ of its own.
+  // The password may itself contain an @.
   const at = rest.lastIndexOf('@');
   const place = rest.slice(at + 1).trim();
   return {
@@ -46,6 +46,6 @@ export function parseNatsAddress(text: string): NatsAddress {
   };
 }
 
-/** Several addresses for people, without what is secret in them. */
+/** Formats addresses for display, without their credentials. */
 export const shownAddresses = (servers: readonly string[]): string =>
   servers.map((server) => parseNatsAddress(server).shown).join(', ');

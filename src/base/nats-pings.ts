@@ -1,9 +1,13 @@
 /**
- * How fast nats-server gives up a silent connection. Until it drops a silent route, it sends a share of all plain requests into it.
- * These are top-level settings, which also apply to clients: releases before 2.10.10 refuse them inside `cluster`.
+ * The ping settings that determine how fast nats-server drops a silent connection. Until it drops a silent route, it
+ * sends a share of all plain requests into it. These are top-level settings, which also apply to clients: releases
+ * before 2.10.10 refuse them inside `cluster`.
  */
 
-/** For every server configuration that kvctl writes. A shorter interval can interrupt the handshake of a distant client. */
+/**
+ * Part of every server configuration that kvctl writes. A shorter interval can interrupt the handshake of a distant
+ * client.
+ */
 export const pingSettings = `# Drop a silent route or client after 10 s. With the defaults, requests are lost for minutes in a partition.
 ping_interval: "2s"
 ping_max: 4

@@ -6,16 +6,16 @@ import { RingraftError } from './errors.js';
 import { unknownName } from './known-names.js';
 
 export type OptionKind<Value = unknown> = {
-  /** What the value has to be, in words. */
+  /** The expected type in words, for error messages. */
   readonly is: string;
   readonly accepts: (value: unknown) => boolean;
-  /** Where only some words are accepted. */
+  /** The accepted values, if the option is an enumeration. */
   readonly words?: readonly string[];
-  /** The value may hold a password, and stands in no message. */
+  /** The value may contain a password, so no message includes it. */
   readonly isSecret?: boolean;
   /** Why the option is refused, whatever its value. */
   readonly refusal?: string;
-  /** Let through and never suggested: to leave it out promises nothing less. */
+  /** The option is accepted but ignored, and never suggested. Ignoring it weakens no guarantee. */
   readonly isUnused?: boolean;
   /** Never set. It carries the type of the value for `OptionsOf`. */
   readonly type?: Value;
@@ -42,13 +42,13 @@ export type OptionsOf<Description, Key = never, Value = never> = {
   readonly [Name in keyof Description]?: TypeOfKind<Description[Name], Key, Value> | undefined;
 };
 
-/** The same without an explicit `undefined`, for types that are also read, not only passed. */
+/** Like `OptionsOf`, but without an explicit `undefined`, for types that are also read, not only passed. */
 export type ExactOptionsOf<Description, Key = never, Value = never> = {
   readonly [Name in keyof Description]?: TypeOfKind<Description[Name], Key, Value>;
 };
 
 export type KnownOptions = {
-  /** Stands in messages: "unknown option", "unknown field". */
+  /** The noun for messages, as in "unknown option" or "unknown field". */
   readonly noun: string;
   readonly kinds: ReadonlyMap<string, OptionKind>;
 };
@@ -112,8 +112,8 @@ export const orNull = <Value>(kind: OptionKind<Value>): OptionKind<Value> => ({
 });
 
 /**
- * The first mistake in `options`; undefined: there is none. What is undefined counts as absent. Hot: it runs for every
- * operation that has options, and allocates nothing while they are right.
+ * Returns an error for the first mistake in `options`, or undefined if there is none. An undefined value counts as
+ * absent. This runs for every operation that has options, so it allocates nothing when they are valid.
  */
 export function wrongOption(options: unknown, known: KnownOptions): RingraftError | undefined {
   if (!isRecord(options)) {
@@ -125,18 +125,21 @@ export function wrongOption(options: unknown, known: KnownOptions): RingraftErro
     if (value === undefined) continue;
     const kind = kinds.get(name);
     if (kind?.accepts(value)) continue;
-    // Some libraries give all objects further members.
+    // Some libraries add enumerable properties to `Object.prototype`.
     if (kind === undefined && name in Object.prototype) continue;
     return new RingraftError('BAD_REQUEST', mistakeIn(name, value, known), { fields: { [known.noun]: name } });
   }
   return undefined;
 }
 
-/** The options as properties of the object itself, so that spreading it loses none: a caller's object may inherit options, or have getters. */
+/**
+ * Returns the options as own properties, so that spreading loses none: a caller's object may inherit options or have
+ * getters.
+ */
 export const ownOptions = <Options>(options: Options): Options =>
   options != null && !isPlain(options) && isRecord(options) ? (flattened(options) as Options) : options;
 
-/** `ownOptions`, checked: throws BAD_REQUEST for the first mistake. */
+/** Like `ownOptions`, but throws BAD_REQUEST for the first mistake. */
 export function checkedOptions<Options extends object>(options: Options, known: KnownOptions): Options {
   const own = ownOptions(options);
   const wrong = wrongOption(own, known);
@@ -168,7 +171,10 @@ const isPlain = (value: object): boolean => Object.getPrototypeOf(value) === Obj
 /** The name of a value's built-in class: `Object` also for instances of a program's own classes. */
 const tagOf = (value: object): string => Object.prototype.toString.call(value).slice('[object '.length, -1);
 
-/** An object whose properties are its content. A `Map`, a `Date` or a promise would pass for an empty one. */
+/**
+ * Whether the value is an object whose properties are its content. A `Map`, a `Date` or a promise is not, and would
+ * otherwise look like an empty object.
+ */
 export function isRecord(value: unknown): value is Readonly<Record<string, unknown>> {
   if (typeof value !== 'object' || value === null) return false;
   return isPlain(value) || ['Object', 'Module'].includes(tagOf(value));
@@ -177,7 +183,7 @@ export function isRecord(value: unknown): value is Readonly<Record<string, unkno
 function flattened(options: Readonly<Record<string, unknown>>): object {
   const names = new Set<string>();
   for (const name in options) names.add(name);
-  // Getters of a class are not enumerable. The last prototype of the chain is that of all objects.
+  // Class getters are not enumerable, so walk the prototype chain, up to but excluding `Object.prototype`.
   for (let from: object = options; Object.getPrototypeOf(from) !== null; from = Object.getPrototypeOf(from)) {
     for (const [name, { get }] of Object.entries(Object.getOwnPropertyDescriptors(from))) {
       if (get !== undefined) names.add(name);
@@ -200,7 +206,7 @@ function mistakeIn(name: string, value: unknown, { noun, kinds }: KnownOptions):
 
 const longestShownText = 40;
 
-/** A value of a wrong type, in a message. */
+/** Describes a value of the wrong type for an error message. */
 export function described(value: unknown): string {
   if (typeof value === 'string') return `the text ${JSON.stringify(value.slice(0, longestShownText))}`;
   if (Array.isArray(value)) return 'a list';

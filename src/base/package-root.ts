@@ -4,8 +4,8 @@ import { fileURLToPath } from 'node:url';
 import { assert } from './assert.js';
 
 /**
- * The directory of this package, found from the running file upwards: the nearest that has a package.json. The same code
- * lies at other depths when it runs as it was compiled (`dist/src/...`) and bundled (`dist/bin`).
+ * Returns the directory of this package: the nearest ancestor of the running file that has a package.json. The depth
+ * differs between compiled code (`dist/src/...`) and bundled code (`dist/bin`).
  */
 export function packageRoot(): string {
   let directory = dirname(fileURLToPath(import.meta.url));

@@ -10,7 +10,7 @@ export type Random = {
 export const randomBetween = (random: Random, min: number, max: number): number =>
   min + Math.floor((random.nextU32() / 0x1_0000_0000) * (max - min + 1));
 
-/** 8 random bytes: whoever has such a name has it alone. */
+/** Returns 8 random bytes, for use as a unique id. */
 export function randomId(random: Random): Buffer {
   const bytes = Buffer.alloc(8);
   bytes.writeUInt32BE(random.nextU32(), 0);
@@ -34,7 +34,7 @@ export function seededRandom(seed: number): Random {
 const pool = new Uint32Array(1024);
 let used = pool.length;
 
-/** The machine's own randomness, fetched a pool at a time. */
+/** The operating system's random source, read in batches. */
 export const systemRandom: Random = {
   nextU32() {
     if (used === pool.length) {

@@ -2,7 +2,7 @@
 
 const backslash = 0x5c;
 
-/** The index behind the string that begins at `start`. */
+/** Returns the index just after the JSON string that begins at `start`. */
 function endOfString(json: string, start: number): number {
   for (let end = json.indexOf('"', start + 1); ; end = json.indexOf('"', end + 1)) {
     let before = end - 1;

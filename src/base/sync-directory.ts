@@ -1,6 +1,6 @@
 import { open } from 'node:fs/promises';
 
-/** Makes durable which names are in a directory: a file's own sync says nothing of its name. */
+/** Makes the entries of a directory durable. An fsync of a file does not persist its name. */
 export async function syncDirectory(path: string): Promise<void> {
   const directory = await open(path, 'r');
   try {

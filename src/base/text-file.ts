@@ -1,4 +1,4 @@
-/** Text files that people wrote, whatever their editor puts before the first letter. */
+/** Reads user-edited text files, which may begin with a byte-order mark. */
 import { readFileSync } from 'node:fs';
 
 const byteOrderMarks: readonly (readonly [bytes: Buffer, encoding: string])[] = [
@@ -7,11 +7,11 @@ const byteOrderMarks: readonly (readonly [bytes: Buffer, encoding: string])[] = 
   [Buffer.of(0xfe, 0xff), 'utf-16be'],
 ];
 
-/** What a byte-order mark says, if there is one. */
+/** Returns the encoding that a leading byte-order mark indicates, if there is one. */
 export const markedEncoding = (head: Buffer): string | undefined =>
   byteOrderMarks.find(([bytes]) => head.subarray(0, bytes.length).equals(bytes))?.[1];
 
-/** Its text without a byte-order mark. */
+/** Returns the text of the file without its byte-order mark. */
 export function readTextFile(path: string): string {
   const bytes = readFileSync(path);
   return new TextDecoder(markedEncoding(bytes)).decode(bytes);

@@ -1,20 +1,20 @@
 /**
- * So many bytes a second and no more, for all who take from it together, in the order they ask.
+ * A token bucket that limits the combined byte rate of its callers and serves them in FIFO order.
  *
  * Invariants:
- * 1. In any stretch of time no more is given out than the rate allows for it, but for a burst of `burstMs` and the last
- *    portion: whoever is first in line gets its portion as soon as nothing is owed, and the others wait until it is paid.
- * 2. There is one timer at most, and none while nobody waits.
+ * 1. In any interval, the bytes granted exceed the rate by at most a burst of `burstMs` plus the last grant. The first
+ *    waiter proceeds as soon as the level is not negative, and later waiters wait until its debt is repaid.
+ * 2. There is at most one timer, and none while no caller waits.
  */
 import type { Clock, Timer } from './clock.js';
 
-/** What a bucket nobody took from is worth. */
+/** The capacity of the bucket, in milliseconds at the configured rate. */
 const burstMs = 50;
 
 type Waiter = { readonly bytes: number; readonly proceed: () => void };
 
 export class TokenBucket {
-  /** Below zero: owed. */
+  /** The available tokens, in bytes. A negative level is debt. */
   private level: number;
   private filledMs: number;
   private readonly waiting: Waiter[] = [];
@@ -29,7 +29,7 @@ export class TokenBucket {
     this.filledMs = clock.nowMs();
   }
 
-  /** Resolves once so many bytes may go. */
+  /** Resolves when the caller may transfer `bytes`. */
   take(bytes: number): Promise<void> {
     if (this.isClosed) return Promise.resolve();
     return new Promise((resolve) => {
@@ -38,13 +38,13 @@ export class TokenBucket {
     });
   }
 
-  /** So many bytes go without having waited: whoever comes next waits for them as well. */
+  /** Accounts for bytes that were transferred without waiting. Later callers wait for them. */
   charge(bytes: number): void {
     this.fill();
     this.level -= bytes;
   }
 
-  /** Holds at once, for those who wait as well. */
+  /** Takes effect immediately, also for callers that already wait. */
   setRate(bytesPerSecond: number): void {
     if (bytesPerSecond === this.bytesPerSecond) return;
     this.fill();
@@ -53,7 +53,7 @@ export class TokenBucket {
     this.serve();
   }
 
-  /** Everybody may go: nothing is limited any more. */
+  /** Releases all waiters and stops limiting. */
   close(): void {
     this.isClosed = true;
     this.timer?.cancel();

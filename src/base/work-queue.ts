@@ -1,22 +1,25 @@
 /**
- * Admission control for reads that cost more than a point operation: pages of scans, counts, finds, histories and backfills.
- * A few jobs run at a time, a bounded number wait in arrival order, and the rest are refused with BUSY.
+ * Admission control for reads that cost more than a point operation: pages of scans, counts, finds, histories and
+ * backfills. A few jobs run at a time, a bounded number wait in arrival order, and the rest are refused with BUSY. A
+ * job's time in a slot is called a turn.
  *
  * Invariants:
  * 1. A job is either run or refused, once. It is never started after its deadline.
- * 2. At most `maxRunning` turns are open, or `maxRunningShort` while there is no backlog, and at most `maxWaiting` jobs wait, none much longer than `maxWaitMs`.
- * 3. While jobs wait and point operations arrive, a slot rests after each turn, so a backlog cannot take the whole processor.
- * 4. There is no timer while no job waits and no slot rests.
+ * 2. At most `maxRunning` turns are open, or `maxRunningShort` while there is no backlog. At most `maxWaiting` jobs
+ *    wait, none much longer than `maxWaitMs`.
+ * 3. While jobs wait and point operations arrive, a slot pauses after each turn, so a backlog cannot take the whole
+ *    processor.
+ * 4. There is no timer while no job waits and no slot pauses.
  */
 import type { Clock, Timer } from './clock.js';
 import { RingraftError } from './errors.js';
 
 export type WorkLimits = {
   readonly maxRunning: number;
-  /** So many may run if the further ones are short and no job waits. Absent: `maxRunning`. */
+  /** The higher concurrency limit for short jobs, which applies while no job waits. Defaults to `maxRunning`. */
   readonly maxRunningShort?: number;
   readonly maxWaiting: number;
-  /** A job that has waited this long is refused, so that its caller hears BUSY instead of nothing. */
+  /** A job that has waited this long is refused, so that its caller gets BUSY instead of a timeout. */
   readonly maxWaitMs: number;
   /** The length of a turn while no other job waits. */
   readonly maxTurnMs: number;
@@ -38,14 +41,17 @@ export type WorkTurn = {
   readonly isSpent: boolean;
   /** Other jobs wait for their turn. */
   readonly isShared: boolean;
-  /** Frees the slot. Further calls do nothing. `workMs`: about how long the job worked, if it spent its turn mostly waiting for other nodes. */
+  /**
+   * Frees the slot. Further calls do nothing. A job that mostly waited for other nodes passes its approximate working
+   * time as `workMs`.
+   */
   end(workMs?: number): void;
 };
 
 export type QueuedJob = {
   /** When the caller stops waiting, on the scale of `Clock.nowMs`; Infinity if unknown. */
   readonly deadlineMs: number;
-  /** It costs about as much as a batch of point reads. */
+  /** The job costs about as much as a batch of point reads. */
   readonly isShort?: boolean;
   /** May be called before `add` returns. Must end the turn, whatever happens. */
   run(turn: WorkTurn): void;
@@ -56,16 +62,16 @@ export type QueuedJob = {
 type Waiting = { readonly job: QueuedJob; readonly sinceMs: number };
 
 const sweepMs = 50;
-/** Of the time, what all turns together take while slots rest. */
+/** The share of time that all turns together take while slots pause. */
 const workShare = 1 / 4;
 /** Point operations count as arriving for this long after the last one. */
 const demandMs = 1000;
-/** A turn that waited for the disk is no reason to rest for long. */
+/** Caps the pause, since a long turn has probably waited for the disk rather than used the processor. */
 const maxRestMs = 20;
 
 export class WorkQueue {
   private waiting: Waiting[] = [];
-  /** Slots that run a job or rest. */
+  /** The number of slots that are running a job or pausing. */
   private taken = 0;
   private isStarting = false;
   private sweeper: Timer | undefined;
@@ -112,7 +118,7 @@ export class WorkQueue {
     }
   }
 
-  /** For a node that stops: every waiting job gets BUSY, and its caller asks elsewhere. */
+  /** Called when the node stops. Every waiting job gets BUSY, so its caller tries another node. */
   refuseWaiting(): void {
     for (const { job } of this.waiting.splice(0)) this.refuse(job);
     this.startWaiting();

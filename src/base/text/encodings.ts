@@ -1,11 +1,11 @@
-/** Bytes as people write them: text, hexadecimal digits, base64. */
+/** The encodings in which users can write bytes. */
 import { RingraftError } from '../index.js';
 
 export const encodings = ['utf8', 'hex', 'base64'] as const;
 
 export type Encoding = (typeof encodings)[number];
 
-/** Text to bytes; BAD_REQUEST where the text is not in that encoding. */
+/** Decodes text to bytes. Throws BAD_REQUEST if the text is not valid in that encoding. */
 export function decodeText(text: string, encoding: Encoding, what: string): Buffer {
   const bytes = Buffer.from(text, encoding);
   const isValid =

@@ -1,11 +1,11 @@
-/** Lists of names in a sentence. */
+/** Formats lists of names for use in a sentence. */
 
 const maxNamed = 8;
 
-/** `1, 2, 3`; of many the first: `1, 2, 3, ...`. */
+/** Returns `1, 2, 3`. A long list is truncated: `1, 2, 3, ...`. */
 export const shortList = (names: readonly (string | number)[]): string =>
   `${names.slice(0, maxNamed).join(', ')}${names.length > maxNamed ? ', ...' : ''}`;
 
-/** `n1, n2 and n3`. */
+/** Returns `n1, n2 and n3`. */
 export const listed = (names: readonly string[]): string =>
   names.length < 2 ? names.join('') : `${names.slice(0, -1).join(', ')} and ${names.at(-1)}`;

@@ -1,7 +1,7 @@
-/** What people say of a node: its id, its zone, its weight. */
+/** Parses the node attributes that users type: id, zone and weight. */
 import { isNodeId, type NodeId, RingraftError } from '../index.js';
 
-/** As in a configuration. */
+/** The same limit as in the configuration schema. */
 const maxWeight = 1000;
 
 export function parseWeight(text: string, what: string): number {
@@ -19,7 +19,7 @@ export function parseNodeId(text: string, what: string): NodeId {
   throw new RingraftError('BAD_REQUEST', `${what}: ${JSON.stringify(text)} is no node id: ${rule}`);
 }
 
-/** Zones are named like nodes, and so are hosts and regions. */
+/** Zone, host and region names follow the same rule as node ids. */
 export function parseZone(text: string, what: string, kind: 'zone' | 'host' | 'region' = 'zone'): string {
   if (isNodeId(text)) return text;
   throw new RingraftError('BAD_REQUEST', `${what}: ${JSON.stringify(text)} is no name of a ${kind}`);

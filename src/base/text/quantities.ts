@@ -1,7 +1,9 @@
-/** Durations and counts as people write and read them. */
+/** Parses and formats human-readable durations and counts. */
 import { durationOf, RingraftError } from '../index.js';
 
-/** `500ms`, `90s`, `1h30m`, `30d`, `1w`; a bare number is seconds. Milliseconds, at least `minMs`. */
+/**
+ * Parses `500ms`, `90s`, `1h30m`, `30d` or `1w` to milliseconds. A bare number is seconds. Refuses less than `minMs`.
+ */
 export function parseDuration(text: string, minMs = 1): number {
   const given = text.trim();
   const ms = durationOf(/^\d+(\.\d+)?$/.test(given) ? `${given}s` : given);
@@ -29,7 +31,7 @@ function wholeNumber(digits: string, text: string, what: string, min: number): n
   return value;
 }
 
-/** `80 ms`, `3.2 s`, `12 m`, `5 h`, `3 d`: how long something is ago. */
+/** Formats an elapsed time: `80 ms`, `3.2 s`, `12 m`, `5 h`, `3 d`. */
 export function formatAge(ms: number): string {
   if (ms < 1000) return `${Math.max(0, Math.round(ms))} ms`;
   if (ms < 60_000) return `${(ms / 1000).toFixed(1)} s`;
@@ -42,5 +44,5 @@ export const formatCount = (value: number): string => Math.round(value).toLocale
 /** `1 replica`, `3 replicas`. */
 export const counted = (count: number, one: string): string => `${formatCount(count)} ${one}${count === 1 ? '' : 's'}`;
 
-/** `12.5 %` of 0.125. */
+/** Formats 0.125 as `12.5 %`. */
 export const percent = (part: number): string => `${(100 * part).toFixed(1)} %`;

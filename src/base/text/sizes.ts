@@ -1,4 +1,4 @@
-/** Sizes as people write and read them. A unit with `i` is a power of 1024, and any other a power of 1000. */
+/** Parses and formats human-readable sizes. A unit with `i` is a power of 1024, and any other a power of 1000. */
 import { RingraftError } from '../index.js';
 
 const prefixes = 'kMGTP';
@@ -27,7 +27,7 @@ export function parseSize(text: string): number {
   return bytes;
 }
 
-/** Bytes a second: a size, with or without `/s`. */
+/** Parses a rate in bytes per second: a size, with or without `/s`. */
 export const parseByteRate = (text: string): number => parseSize(text.replace(/\/s\s*$/i, ''));
 
 /** From the largest to the smallest. */
@@ -38,13 +38,13 @@ const units = [...prefixes]
   ])
   .reverse();
 
-/** Exactly, in the largest unit that holds it whole; `parseSize` gives the same back. */
+/** Formats exactly, in the largest unit that divides the size. `parseSize` is the inverse. */
 export function formatSize(bytes: number): string {
   const unit = units.find((one) => bytes > 0 && bytes % one.bytes === 0);
   return unit === undefined ? `${bytes}B` : `${bytes / unit.bytes}${unit.name}`;
 }
 
-/** `12.3 MB`. */
+/** Formats a rounded size, such as `12.3 MB`. */
 export function formatBytes(bytes: number): string {
   const names = ['B', 'kB', 'MB', 'GB', 'TB'];
   let at = 0;

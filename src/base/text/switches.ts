@@ -1,7 +1,7 @@
-/** What is on or off. */
+/** Parses on/off values. */
 import { RingraftError } from '../index.js';
 
-/** on, off and what else people type for them; undefined: it is neither. */
+/** Accepts `on`, `off` and their usual synonyms. Returns undefined for any other text. */
 export function switchIn(text: string): boolean | undefined {
   const word = text.trim().toLowerCase();
   if (['on', 'true', 'yes', '1'].includes(word)) return true;

@@ -1,4 +1,4 @@
-/** Points in time as people and programs write them. A date or time that does not exist is refused, never rolled over. */
+/** Parses and formats timestamps. A date or time that does not exist is refused, never rolled over. */
 import { RingraftError } from '../index.js';
 
 const minuteMs = 60_000;
@@ -28,7 +28,7 @@ export function formatTime(wallMs: number): string {
 
 /** A date, `T` or a blank, hours and minutes, and optionally seconds with a fraction, and a zone. */
 const dateAndTime = /^(\d{4}-\d\d-\d\d)(T| +)(\d\d:\d\d)(?::(\d\d)(?:[.,](\d+))?)? *(.*)$/i;
-/** Go prints the name of the zone behind its offset. */
+/** Go prints the name of the zone after its offset. */
 const numericZone = /^([+-])([01]\d|2[0-3])(?::?([0-5]\d))?(?: [A-Z]{3,5})?$/;
 /** Milliseconds since 1970, as in JSON output, or seconds, as `date +%s` prints them. */
 const epochTime = /^@?(?:(\d{13})|(\d{10}))$/;
@@ -37,12 +37,13 @@ const dayAndHour = /^20\d\d(0[1-9]|1[0-2])(0[1-9]|[12]\d|3[01])([01]\d|2[0-3])$/
 /** The id of a backup: a time with dashes for its colons. */
 const timeInName = /^(\d{4}-\d\d-\d\dT\d\d)-(\d\d)-(\d\dZ)$/;
 
-/** The time on a clock as if it were UTC. undefined: there is no such day or time. */
+/** Converts a clock reading to milliseconds as if it were UTC. Returns undefined if there is no such day or time. */
 function clockMsOf(day: string, time: string, fraction: string): number | undefined {
   const dayStartMs = Date.parse(`${day}T00:00:00Z`);
-  // `Date.parse` takes the days up to 31 in every month.
+  // `Date.parse` accepts days up to 31 in every month.
   if (Number.isNaN(dayStartMs) || !new Date(dayStartMs).toISOString().startsWith(day)) return undefined;
-  // It takes 24:00 for the end of the day, as ISO 8601 does, and refuses all else that is out of range.
+  // `Date.parse` accepts 24:00 as the end of the day, as ISO 8601 does, and refuses every other time that is out of
+  // range.
   const clockMs = Date.parse(`${day}T${time}.${fraction.padEnd(3, '0').slice(0, 3)}Z`);
   return Number.isNaN(clockMs) ? undefined : clockMs;
 }

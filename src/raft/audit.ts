@@ -1,8 +1,9 @@
 /**
- * Finds messages that contradict what this replica has stored. Raft assumes that no member forgets a synced write, so none of them
- * arrives unless a disk was rolled back, here or on another member.
+ * Detects a rolled-back disk from messages that contradict this replica's stored state. Raft assumes that no member
+ * loses a synced write, so such a message arrives only if a disk was rolled back, here or on another member.
  *
- * Invariant: a message that shows a contradiction changes nothing, and the replica takes no message while the contradiction stands.
+ * Invariant: a message that reveals a contradiction changes no state, and the replica accepts no message while the
+ * contradiction is set.
  */
 import { noReplica } from '../base/index.js';
 import type { RaftReplica } from './replica.js';
@@ -10,13 +11,13 @@ import type { AppendRequest, Contradiction, HeartbeatRequest, Message } from './
 
 export class Audit {
   contradiction: Contradiction | undefined;
-  /** The leader of `acknowledgedTerm` has this replica's acknowledgement of the log up to this index. */
+  /** This replica has acknowledged the log up to this index to the leader of `acknowledgedTerm`. */
   private acknowledgedIndex = 0;
   private acknowledgedTerm = 0;
 
   constructor(private readonly replica: RaftReplica) {}
 
-  /** Whether the message may be processed. Hot. */
+  /** Whether the message may be processed. This is a hot path. */
   admits(message: Message): boolean {
     if (this.contradiction !== undefined) return false;
     if (message.term < this.replica.standing.currentTerm) return true;
@@ -26,7 +27,9 @@ export class Audit {
     return this.contradiction === undefined;
   }
 
-  /** Goes on in a term after that of the contradiction. The next leader knows nothing of earlier acknowledgements. */
+  /**
+   * Clears the contradiction and resumes in a later term. The next leader does not rely on earlier acknowledgements.
+   */
   leaveTerm(): void {
     const term = Math.max(this.contradiction?.term ?? 0, this.replica.standing.currentTerm);
     this.contradiction = undefined;
@@ -39,7 +42,10 @@ export class Audit {
     this.note('twoLeaders', term, `two leaders in term ${term}: ${leaderOfTerm} and ${from}`);
   }
 
-  /** A heartbeat's commit index is at most what this replica has acknowledged in that term, and both were durable before it did. */
+  /**
+   * A heartbeat's commit index never exceeds what this replica acknowledged in that term, and the entries and the term
+   * were durable before the acknowledgement.
+   */
   private checkHeartbeat(message: HeartbeatRequest): void {
     const { log, standing } = this.replica;
     const { commitIndex, term } = message;
@@ -63,7 +69,8 @@ export class Audit {
       this.note('forgotten', term, `it acknowledged entry ${prevIndex}, and its log has another entry there`);
       return;
     }
-    // A leader has every committed entry (Raft §5.4). Of a compacted entry it is known only that its term is not later.
+    // A leader has every committed entry (Raft §5.4). For a compacted entry, all that is known is that its term is at
+    // most the snapshot's.
     const index = Math.min(prevIndex + entries.length, log.committed);
     const leadersTerm = index === prevIndex ? prevTerm : (entries[index - prevIndex - 1]?.term as number);
     const ownTerm = log.term(index);

@@ -1,19 +1,20 @@
 /**
- * Membership: who votes, who listens, and the steps from one configuration to the next (thesis §4.3, joint consensus).
+ * Group membership: voters and learners, their encoding, and the transitions between configurations (joint consensus,
+ * thesis §4.3).
  */
 import { type ReplicaId, RingraftError } from '../base/index.js';
 import type { Configuration, MembershipTarget } from './types.js';
 
-/** Version 1 has no nodes and is still read; 3 is written where there is an epoch, else 2. */
+/** Version 1 has no node names and is only read. Version 3 is written if there is an epoch, otherwise version 2. */
 const versionWithoutNodes = 1;
 const versionWithoutEpoch = 2;
 const versionWithEpoch = 3;
 const epochBytes = 6;
 
-/** They do not change, and are written again and again. */
+/** Caches encodings, since configurations are immutable and are written often. */
 const encodedOf = new WeakMap<Configuration, Buffer>();
 
-/** The bytes of `writeConfiguration`, made once: they are for reading only. */
+/** The cached result of `writeConfiguration`. Callers must not modify it. */
 export function encodeConfiguration(configuration: Configuration): Buffer {
   const known = encodedOf.get(configuration);
   if (known !== undefined) return known;
@@ -23,8 +24,8 @@ export function encodeConfiguration(configuration: Configuration): Buffer {
 }
 
 /**
- * Version byte, then four lists, each a u16 count and u32 replica ids, big-endian; then a u16 count of nodes: u32
- * replica id, u8 length, name; then the epoch as u48.
+ * The format, big-endian: a version byte; four lists, each a u16 count and u32 replica ids; a u16 count of nodes, each
+ * a u32 replica id, a u8 length and the name; and in version 3 the epoch as u48.
  */
 function writeConfiguration(configuration: Configuration): Buffer {
   const lists = [configuration.voters, configuration.outgoing, configuration.learners, configuration.learnersNext];
@@ -96,7 +97,7 @@ export const isJoint = (configuration: Configuration): boolean => configuration.
 export const isVoter = (configuration: Configuration, id: ReplicaId): boolean =>
   configuration.voters.includes(id) || configuration.outgoing.includes(id);
 
-/** Everyone who gets entries, each once. */
+/** All replicas that receive entries, without duplicates. */
 export const members = (configuration: Configuration): readonly ReplicaId[] => [
   ...new Set([
     ...configuration.voters,
@@ -106,7 +107,7 @@ export const members = (configuration: Configuration): readonly ReplicaId[] => [
   ]),
 ];
 
-/** The nodes of the members of `configuration`, from what is known of them. */
+/** Returns `configuration` with the node name of each member, taken from `known` or else from `added`. */
 function withNodes(
   configuration: Configuration,
   known: Readonly<Record<number, string>> | undefined,
@@ -122,8 +123,9 @@ function withNodes(
 }
 
 /**
- * The first step from `current` (not joint) to the target: at once final when the voters stay the same, else joint.
- * undefined when the target makes no sense: no voter, or someone both voter and learner, or twice.
+ * Returns the next configuration on the way from `current` (not joint) to the target: the final one if the voters stay
+ * the same, otherwise a joint one. Returns undefined for an invalid target: one without voters, or with an id that is 0
+ * or listed twice.
  */
 export function enterConfiguration(current: Configuration, target: MembershipTarget): Configuration | undefined {
   const all = [...target.voters, ...target.learners];
@@ -148,7 +150,7 @@ export function enterConfiguration(current: Configuration, target: MembershipTar
   return withNodes(next, current.nodes, target.nodes);
 }
 
-/** The final configuration of a joint one. */
+/** Returns the final configuration that follows a joint one. */
 export const leaveConfiguration = (joint: Configuration): Configuration =>
   withNodes(
     {

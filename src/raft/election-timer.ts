@@ -1,29 +1,29 @@
 /**
- * When a replica stands for election, and until when it gives no vote.
+ * The election timer and the vote hold: when a replica campaigns, and until when it refuses to vote.
  *
- * Invariant: until `holdUntilMs` this replica helps nobody depose the leader it last heard: that leader's lease rests on it
- * (thesis §6.4.1). `dueMs` is never earlier.
+ * Invariant: until `holdUntilMs` this replica helps no candidate to replace the leader it last heard from, because that
+ * leader's lease depends on it (thesis §6.4.1). `dueMs` is never earlier than that.
  */
 import { noReplica, randomBetween } from '../base/index.js';
 import type { RaftReplica } from './replica.js';
 
 const never = Number.POSITIVE_INFINITY;
-/** How much later than we another replica may have heard the leader, as a rule. */
+/** Allows for another replica having heard from the leader slightly later than this one. */
 export const holdMarginMs = 15;
-/** How far apart followers that learn of a dead leader at the same moment begin, at most. */
+/** The maximum jitter between the campaigns of followers that learn of a dead leader at the same time. */
 const earlySpreadMs = 40;
 
 export class ElectionTimer {
   dueMs = never;
-  /** Until then no vote and no pre-vote: a leader may hold a lease on our silence. */
+  /** The replica grants no vote or pre-vote until this time, because a leader's lease may depend on that. */
   private holdUntilMs: number;
-  /** The leader is known to be gone: elections follow quickly until one is heard again. */
+  /** There is known to be no leader, so elections use short timeouts until a leader is heard from. */
   private isEarly = true;
-  /** For how long others go first, before that has begun. */
+  /** How long this replica lets other replicas campaign first. It is 0 once that period has started. */
   private yieldMs: number;
-  /** Until then others go first, unless a leader is heard. */
+  /** This replica does not campaign before this time. Hearing from a leader cancels the delay. */
   private yieldUntilMs = Number.NEGATIVE_INFINITY;
-  /** How often this replica stood in vain since it last heard a leader. */
+  /** The number of failed candidacies since this replica last heard from a leader. */
   private candidacies = 0;
 
   constructor(
@@ -32,8 +32,9 @@ export class ElectionTimer {
   ) {
     const { clock, standing, log, options, id, isSoleVoter } = replica;
     this.yieldMs = yieldMs;
-    // Before a restart this replica may have promised a leader its silence, even one of a term that did not reach the
-    // disk (heartbeats are answered at once). Only a sole voter that never had another leader promised nothing.
+    // Before a restart this replica may have promised a leader to withhold its vote, even in a term that never reached
+    // the disk (heartbeats are answered without a sync). Only a sole voter that never had another leader has promised
+    // nothing.
     const isNew = standing.currentTerm === 0 && log.lastIndex === 0;
     const promisedNothing = isSoleVoter && (isNew || standing.votedFor === id);
     this.holdUntilMs = promisedNothing ? clock.nowMs : clock.nowMs + options.voteHoldMs;
@@ -41,7 +42,7 @@ export class ElectionTimer {
     else this.reset();
   }
 
-  /** While a leader may count on our silence, nobody gets a vote (thesis §4.2.3). */
+  /** Whether votes are refused because a leader's lease may depend on this replica (thesis §4.2.3). */
   get withholdsVotes(): boolean {
     const { standing, clock } = this.replica;
     return standing.role === 'leader' || clock.nowMs < this.holdUntilMs;
@@ -54,7 +55,8 @@ export class ElectionTimer {
       this.dueMs = clock.nowMs + randomBetween(random, electionTimeoutMs, 2 * electionTimeoutMs - 1);
       return;
     }
-    // A candidacy takes writes on several disks: on slow ones it must not be overtaken by the next one for ever.
+    // Back off exponentially. An election needs writes on several disks, and on slow disks each attempt could otherwise
+    // be preempted by the next.
     const grownMs = Math.min((voteHoldMs / 4) * 2 ** this.candidacies, electionTimeoutMs);
     const patienceMs = this.candidacies === 0 ? 0 : grownMs;
     const dueMs = this.earliestMs(Math.floor(voteHoldMs / 2)) + patienceMs;
@@ -62,15 +64,18 @@ export class ElectionTimer {
   }
 
   /**
-   * When to stand once no leader is expected to be there. Asking before the others' hold has run out is asking in vain,
-   * and theirs ends a little after ours where they heard the leader a little later.
+   * Returns when to campaign once the leader is presumed gone. A vote request is futile before the other replicas' vote
+   * hold expires, which may be slightly later than this replica's.
    */
   private earliestMs(spreadMs: number): number {
     const { clock, random } = this.replica;
     return Math.max(clock.nowMs, this.holdUntilMs) + holdMarginMs + randomBetween(random, 0, spreadMs);
   }
 
-  /** Time begins to pass: it may have taken long from when the first of a node's replicas was read to when all take part. */
+  /**
+   * Starts the `yieldMs` period at the first tick rather than at construction, because a node may take long to load all
+   * its replicas.
+   */
   begin(): void {
     if (this.yieldMs === 0 || this.replica.isSoleVoter) return;
     this.yieldUntilMs = this.replica.clock.nowMs + this.yieldMs;
@@ -82,13 +87,15 @@ export class ElectionTimer {
     this.candidacies++;
   }
 
-  /** This replica has given its vote: whoever got it needs time to win and to say so before another one asks. */
+  /**
+   * Called after granting a vote. Gives the candidate time to win and announce itself before this replica campaigns.
+   */
   waitForWinner(): void {
     this.candidacies = Math.max(this.candidacies, 1);
     this.reset();
   }
 
-  /** A word from the leader: it may count on our silence from now on. */
+  /** Called for a message from the leader. Renews the vote hold and restarts the timer. */
   hearLeader(): void {
     const { clock, options } = this.replica;
     this.isEarly = false;
@@ -99,37 +106,42 @@ export class ElectionTimer {
     this.reset();
   }
 
-  /** This replica leads. */
   winElection(): void {
     this.dueMs = never;
     this.isEarly = false;
     this.candidacies = 0;
   }
 
-  /** This replica led. In vain: it could not commit anything, and the group is still without a leader. */
+  /**
+   * `wasInVain` means that this leader committed nothing, so the group still lacks a working leader and the next
+   * election is early.
+   */
   endLeadership(wasInVain: boolean): void {
     this.isEarly = wasInVain;
   }
 
   /**
-   * NATS said that nobody listens where the leader was. It may be a partition between NATS servers instead, with the
-   * leader alive beside its clients: the election begins only when its lease has certainly run out.
+   * Called when NATS reports no responders on the leader's node. The cause may be a partition between NATS servers,
+   * with the leader still serving its clients, so the election starts only after its lease has certainly expired.
    */
   loseLeader(): void {
     const { role, leader } = this.replica.standing;
     if (role !== 'follower' || leader === noReplica) return;
-    // Said again with every message that finds nobody: the date stands.
+    // Every undeliverable message repeats the report. Keep the time that is already set.
     if (this.isEarly) return;
     this.isEarly = true;
     this.dueMs = Math.min(this.dueMs, this.earliestMs(earlySpreadMs));
   }
 
-  /** The group goes quiet: nobody stands. */
+  /** Stops the timer when the group quiesces. */
   stop(): void {
     this.dueMs = never;
   }
 
-  /** The quiet ended. The promise to the leader holds as if it had last been heard at `leaderHeardMs`. */
+  /**
+   * Restarts the timer after quiescence. The vote hold applies as if the leader had last been heard from at
+   * `leaderHeardMs`.
+   */
   resume(leaderHeardMs: number): void {
     this.holdUntilMs = Math.max(this.holdUntilMs, leaderHeardMs + this.replica.options.voteHoldMs);
     this.reset();

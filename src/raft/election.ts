@@ -1,4 +1,4 @@
-/** Elections: pre-vote, votes, and who asks for them (Raft §5.2, thesis §3.10, §9.6). */
+/** Leader election with pre-vote (Raft §5.2; thesis §3.10, §9.6). */
 import { assertNever, noReplica, type ReplicaId } from '../base/index.js';
 import { isVoter, members } from './configuration.js';
 import { quorumVotes } from './quorum.js';
@@ -6,7 +6,7 @@ import type { RaftReplica } from './replica.js';
 import type { TimeoutNow, VoteRequest, VoteResponse } from './types.js';
 
 export class Election {
-  /** Candidate: answers so far, its own among them. */
+  /** The votes that this candidate has received so far, including its own. */
   private votes = new Map<ReplicaId, boolean>();
 
   constructor(private readonly replica: RaftReplica) {}
@@ -21,10 +21,13 @@ export class Election {
     return !log.isConfigurationCommitted && isVoter(log.configurationAt(log.configurationIndex - 1), id);
   }
 
-  /** Begins an election: a pre-vote, or at once the real one when the leader itself asked for it. */
+  /**
+   * Starts a pre-vote or a real election. `transfer` is a real election that the leader requested, and skips the
+   * pre-vote.
+   */
   campaign(kind: 'preVote' | 'vote' | 'transfer'): void {
     const { id, configuration, log, standing, electionTimer, outbox } = this.replica;
-    // While a snapshot is being installed there is no state to lead with.
+    // A replica that is installing a snapshot has no usable state, so it must not lead.
     if (!this.mayCampaign || log.installingIndex > 0) {
       electionTimer.reset();
       return;
@@ -50,7 +53,7 @@ export class Election {
         lastTerm: log.lastTerm,
         leadershipTransfer: kind === 'transfer',
       };
-      // A candidacy is a vote for oneself: it leaves once that is durable (docs/pitfalls.md 2).
+      // A candidate votes for itself, so its requests are sent only once that vote is durable (docs/pitfalls.md 2).
       if (preVote) outbox.send(request);
       else outbox.sendAfterPersist(request);
     }
@@ -75,10 +78,10 @@ export class Election {
     }
   }
 
-  /** The message's term is ours, or it is a pre-vote for a later one. */
+  /** Requires that the message is of the current term, or is a pre-vote for a later one. */
   onVoteRequest(message: VoteRequest): void {
     const { id, log, standing, electionTimer, outbox } = this.replica;
-    // Here in the candidate's term already, by another way than its request, with a promise still to keep.
+    // Another message may have moved this replica into the candidate's term while the vote hold still applies.
     const isHeld = electionTimer.withholdsVotes && !message.leadershipTransfer;
     const mayVote = message.preVote
       ? message.term > standing.currentTerm
@@ -89,7 +92,8 @@ export class Election {
       standing.voteFor(message.from);
       electionTimer.waitForWinner();
     }
-    // Two that ask at the same moment would both go on, and split the votes: one of them waits for the next date.
+    // Two simultaneous pre-candidates would both proceed and split the vote. The one with the lower id waits for its
+    // next timeout.
     if (granted && message.preVote && standing.role === 'preCandidate' && message.from > id) {
       this.replica.becomeFollower(standing.currentTerm, noReplica);
     }

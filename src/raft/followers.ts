@@ -1,4 +1,7 @@
-/** What a leader knows of every other member of its group, learners too. On the other replicas there is nothing here. */
+/**
+ * The leader's replication progress for every other member of its group, including learners. It is empty on other
+ * replicas.
+ */
 import type { ReplicaId } from '../base/index.js';
 import { members } from './configuration.js';
 import { Progress } from './progress.js';
@@ -7,7 +10,7 @@ import type { RaftReplica } from './replica.js';
 
 export class Followers {
   private progress = new Map<ReplicaId, Progress>();
-  /** When the members were last given the benefit of the doubt. */
+  /** When all members were last assumed to be active without having responded. */
   private assumedMs = Number.NEGATIVE_INFINITY;
 
   constructor(private readonly replica: RaftReplica) {}
@@ -20,7 +23,7 @@ export class Followers {
     return this.progress.get(id);
   }
 
-  /** A leadership begins: nothing is known yet. */
+  /** Resets all progress when this replica becomes leader. */
   begin(): void {
     this.clear();
     this.followConfiguration();
@@ -30,7 +33,7 @@ export class Followers {
     this.progress = new Map();
   }
 
-  /** They are those of the configuration in force. */
+  /** Adds and removes followers to match the current configuration. */
   followConfiguration(): void {
     this.assumedMs = this.replica.clock.nowMs;
     const { id: own, configuration, log, options } = this.replica;
@@ -44,22 +47,25 @@ export class Followers {
     }
   }
 
-  /** Up to where a member is known to hold the log. A leader counts itself once its own copy is durable (docs/pitfalls.md 9, 10). */
+  /**
+   * The last index that a member is known to hold. The leader counts only its own durable entries (docs/pitfalls.md 9,
+   * 10).
+   */
   readonly matchIndexOf = (id: ReplicaId): number =>
     id === this.replica.id ? this.replica.log.persisted : (this.progress.get(id)?.matchIndex ?? 0);
 
-  /** The newest heartbeat round that a member answered. */
+  /** The latest heartbeat round that a member has acknowledged. */
   readonly roundAckedBy = (id: ReplicaId): number =>
     id === this.replica.id ? this.replica.heartbeats.round : (this.progress.get(id)?.roundAcked ?? 0);
 
-  /** Who answered since the last check of the quorum; a new time begins. */
+  /** Returns which members responded since the last quorum check, and starts a new period. */
   takeActivity(): ReadonlyMap<ReplicaId, boolean> {
     const active = new Map<ReplicaId, boolean>([[this.replica.id, true]]);
     for (const [id, progress] of this.progress) active.set(id, progress.takeActivity());
     return active;
   }
 
-  /** They have the benefit of the doubt until the next check of the quorum. */
+  /** Treats all members as active until the next quorum check. */
   assumeActive(): void {
     this.assumedMs = this.replica.clock.nowMs;
     for (const progress of this.progress.values()) progress.noteActive();
@@ -97,7 +103,7 @@ export class Followers {
     if (progress === undefined) return false;
     const { clock, heartbeats, options, quiet } = this.replica;
     if (quiet.isQuiet || progress.roundAcked >= heartbeats.round - 1) return true;
-    // Under many reads a round follows the other, and more than two of them are on their way.
+    // Under heavy read load, rounds follow each other so closely that more than two are in flight.
     return clock.nowMs - progress.answeredMs <= 2 * options.heartbeatIntervalMs;
   }
 }

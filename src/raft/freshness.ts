@@ -1,35 +1,37 @@
 /**
- * How old a follower's data can be, by its own clock alone: neither the leader's clock nor the time a message was under
- * way is trusted.
+ * Bounds the staleness of a follower's data using only the follower's own clock. It trusts neither the leader's clock
+ * nor the network delay.
  *
- * A heartbeat round names the last round that the leader has had this replica's answer to. So it began after that answer
- * left, at a moment this replica knows. Once the leader says that a majority answered the round as well, it did lead when
- * the round began, and nobody had a newer commit index than its own (thesis §6.4): whoever has applied that index has data that
- * were current at that moment.
+ * A heartbeat names the latest round for which the leader has this follower's response. The new round therefore began
+ * after that response was sent, at a time that the follower knows. When the leader later reports that a majority
+ * acknowledged the new round, it was still leader when the round began, and no replica had a higher commit index
+ * (thesis §6.4). A follower that has applied that index has data that was current at that time.
  *
- * Invariants: 1. `answers`, `rounds` and `points` ascend in every field. 2. Nothing of another term is used.
+ * Invariants:
+ * 1. `answers`, `rounds` and `points` ascend in every field.
+ * 2. No information from another term is used.
  */
 
-/** A round began after `sinceMs`, with this commit index. */
+/** A heartbeat round that began after `sinceMs`, and the leader's commit index at its start. */
 type Round = { readonly round: number; readonly sinceMs: number; readonly commitIndex: number };
 type Answer = { readonly round: number; readonly sentMs: number };
 
-/** What a heartbeat says beside its round; 0: nothing known. */
+/** The staleness information in a heartbeat. 0 means unknown. */
 export type RoundFacts = {
   readonly round: number;
-  /** The newest round of which the leader has this replica's answer. */
+  /** The latest round for which the leader has this replica's response. */
   readonly answeredRound: number;
-  /** The newest round that a majority answered. */
+  /** The latest round that a majority has acknowledged. */
   readonly confirmedRound: number;
-  /** Of the leader, as soon as it has committed an entry of its term. */
+  /** The leader's commit index, sent once it has committed an entry of its term. */
   readonly leaderCommitIndex: number;
 };
 
 const maxKept = 64;
-/** How long a replica that was asked how old its data are expects to be asked again. */
+/** After a staleness query, the replica expects further ones for this long. */
 const interestMs = 1000;
 
-/** Removes the first of the list, as long as they are old. */
+/** Removes leading elements while `isOld` holds. */
 function forget<One>(list: One[], isOld: (one: One) => boolean): void {
   let count = 0;
   while (count < list.length && isOld(list[count] as One)) count++;
@@ -42,10 +44,10 @@ export class Freshness {
   private rounds: Round[] = [];
   /** Confirmed rounds whose commit index is not known to be applied yet, and the last one that is. */
   private points: Round[] = [];
-  /** When this replica was last asked how old its data are. */
+  /** The time of the last staleness query. */
   private askedMs = Number.NEGATIVE_INFINITY;
 
-  /** Everything known is void: the clock jumped, or another term began. */
+  /** Discards everything, because the clock jumped or a new term began. */
   reset(term: number): void {
     this.term = term;
     this.answers = [];
@@ -53,18 +55,21 @@ export class Freshness {
     this.points = [];
   }
 
-  /** A heartbeat with facts came, and is answered now. Nobody will ask about less than what is applied. */
+  /**
+   * Records a heartbeat with staleness information, whose response is sent at `nowMs`. Later queries never ask about an
+   * index below `appliedIndex`.
+   */
   onHeartbeat(term: number, facts: RoundFacts, nowMs: number, appliedIndex: number): void {
     const { round, answeredRound, confirmedRound, leaderCommitIndex } = facts;
     if (term !== this.term) this.reset(term);
-    // An answer to an earlier round left earlier: the moment is as true, and less close.
+    // A response to an earlier round was sent earlier, so its time is a valid but looser bound.
     const answered = this.answers.findLast((answer) => answer.round <= answeredRound);
     const isNew = round > (this.rounds.at(-1)?.round ?? 0);
     if (answered !== undefined && isNew) {
       this.rounds.push({ round, sinceMs: answered.sentMs, commitIndex: leaderCommitIndex });
     }
     if (answered !== undefined) forget(this.answers, (answer) => answer.round < answered.round);
-    // Of a round that comes again only the first answer counts: it may be the one that the leader has.
+    // For a duplicated round only the first response counts, since that may be the one the leader received.
     if (round > (this.answers.at(-1)?.round ?? 0)) this.answers.push({ round, sentMs: nowMs });
     if (this.answers.length > maxKept) this.answers.shift();
     const confirmed = this.rounds.findLast((known) => known.round <= confirmedRound);
@@ -79,7 +84,9 @@ export class Freshness {
     if (this.points.length > maxKept) this.points.shift();
   }
 
-  /** How old data can be that reach to `appliedIndex`, in milliseconds; undefined: nobody knows. */
+  /**
+   * Returns the maximum staleness in milliseconds of data applied up to `appliedIndex`, or undefined if it is unknown.
+   */
   ageMs(appliedIndex: number, nowMs: number): number | undefined {
     this.askedMs = nowMs;
     const newest = this.points.findLastIndex(({ commitIndex }) => commitIndex <= appliedIndex);

@@ -1,8 +1,9 @@
 /**
- * Heartbeats, and what their answers vouch for: reads, leases, the age of data (Raft §5.2; thesis §6.4).
+ * Heartbeat rounds. Their responses confirm leadership for ReadIndex reads, the leader lease and staleness bounds (Raft
+ * §5.2; thesis §6.4).
  *
- * A follower hears of a commit with the next append or heartbeat, not by a message of its own. With the usual times that is 100 ms
- * later at most, 135 in a group that is written to often. Nothing that is promised depends on it.
+ * A follower learns of a commit from the next append or heartbeat, not from a separate message. With the default timing
+ * that is at most 100 ms later, or 135 ms in a frequently written group. No guarantee depends on this delay.
  */
 import { holdMarginMs } from './election-timer.js';
 import { quorumReached } from './quorum.js';
@@ -10,34 +11,37 @@ import type { RaftReplica } from './replica.js';
 import type { HeartbeatRequest, HeartbeatResponse } from './types.js';
 
 const never = Number.POSITIVE_INFINITY;
-/** One after another, however much is written. */
+/** The maximum number of consecutive heartbeats skipped, however heavy the write load. */
 const maxBeatsLeftOut = 7;
-/** One after another without word from every member that it took entries. */
+/** The maximum number of consecutive heartbeats skipped although not every member has acknowledged new entries. */
 const maxSilentBeatsLeftOut = 1;
-/** What the newest interval counts for in the share of those in which entries were made. */
+/** The weight of the latest interval in the moving average `writtenShare`. */
 const newestWeight = 1 / 8;
-/** In a group with entries in so many of the intervals the next one will follow soon. */
+/** A group with new entries in at least this share of intervals can expect the next append soon. */
 const oftenShare = 1 / 4;
 
 export class Heartbeats {
-  /** Rounds begun in this life; never repeats. */
+  /** The number of the latest round. It never repeats within this incarnation of the replica. */
   round = 0;
   dueMs = never;
-  /** A round is to begin with the next output. */
+  /** The next `Ready` should start a round. */
   isWanted = false;
-  /** Left out one after another. */
+  /** The number of consecutive heartbeats skipped. */
   private leftOut = 0;
-  /** The same since every member took entries between two of them. */
+  /**
+   * The number of heartbeats skipped since the last round, or the last interval in which every member acknowledged
+   * entries.
+   */
   private silentLeftOut = 0;
-  /** Share of the last intervals between heartbeats in which entries were made, a moving average. */
+  /** A moving average of the share of heartbeat intervals in which entries were appended. */
   private writtenShare = 0;
   private lastIndexAtBeat = 0;
-  /** When followers are told again what their data's age rests on. */
+  /** When the next heartbeat with staleness information (`RoundFacts`) is due. */
   private factsDueMs = Number.NEGATIVE_INFINITY;
 
   constructor(private readonly replica: RaftReplica) {}
 
-  /** A leadership begins. */
+  /** Called when this replica becomes leader. */
   begin(): void {
     const { clock, log } = this.replica;
     this.leftOut = 0;
@@ -48,24 +52,24 @@ export class Heartbeats {
     this.factsDueMs = Number.NEGATIVE_INFINITY;
   }
 
-  /** The leadership is over. */
+  /** Called when this replica steps down. */
   stop(): void {
     this.dueMs = never;
     this.isWanted = false;
   }
 
-  /** The group goes quiet. */
+  /** Called when the group quiesces. */
   pause(): void {
     this.dueMs = never;
   }
 
-  /** The quiet ended. */
+  /** Called when the group wakes from quiescence. */
   resume(): void {
     this.dueMs = this.replica.clock.nowMs;
     this.isWanted = true;
   }
 
-  /** A heartbeat is due: begins a round with the next output, or leaves it out. */
+  /** Called when a heartbeat is due. Requests a round in the next `Ready`, or skips it. */
   beat(): void {
     const { lastIndex } = this.replica.log;
     const isWritten = lastIndex > this.lastIndexAtBeat;
@@ -79,7 +83,7 @@ export class Heartbeats {
     }
   }
 
-  /** All groups of a node beat at the same moments, so that their heartbeats share envelopes. */
+  /** Aligned to the interval, so that all groups of a node send heartbeats at the same time and share envelopes. */
   private get nextMs(): number {
     const { clock, options } = this.replica;
     const interval = options.heartbeatIntervalMs;
@@ -92,11 +96,15 @@ export class Heartbeats {
   }
 
   /**
-   * Whether this beat can be spared. Appends that every member took since the last one did its work: they keep the members'
-   * promises alive, prove this leadership and tell of commits. In a group that is written to often the next append comes
-   * soon enough to do it as well, unless somebody waits: reads, whoever relies on the lease, and replicas that are asked
-   * how old their data are, which they learn from heartbeats alone. And no member is left without a word for as long as its
-   * promise lasts: what it took may have been sent long before it said so.
+   * Whether this heartbeat can be skipped.
+   *
+   * Appends that every member acknowledged since the last heartbeat serve the same purpose: they renew the vote holds,
+   * confirm leadership and carry the commit index. In a frequently written group the next append comes soon enough to
+   * do so too, unless the lease is in use. A heartbeat is never skipped while reads wait, or while a follower gets
+   * staleness queries, which only heartbeats can answer.
+   *
+   * No member goes without a message for as long as its vote hold. That is measured from the send time, because an
+   * acknowledgement may arrive much later.
    */
   private isNeedless(): boolean {
     const { followers, lease, options, proposals, reads, transfer } = this.replica;
@@ -117,7 +125,7 @@ export class Heartbeats {
     return true;
   }
 
-  /** Begins a round to everyone. */
+  /** Starts a round by sending a heartbeat to every member. */
   broadcast(): void {
     const { clock, configuration, followers, id, lease, log, options, outbox, proposals, quiet, standing } =
       this.replica;
@@ -128,7 +136,7 @@ export class Heartbeats {
     const quiesce = quiet.mayBegin;
     this.round++;
     lease.noteSent(this.round, clock.nowMs);
-    // Rounds for reads follow each other closely: now and then is enough to tell how old data can be.
+    // Rounds for reads follow each other closely, and only some of them need to carry staleness information.
     const tellsFacts = clock.nowMs >= this.factsDueMs && proposals.hasCommittedInTerm;
     if (tellsFacts) this.factsDueMs = clock.nowMs + options.heartbeatIntervalMs / 2;
     const confirmedRound = tellsFacts ? quorumReached(configuration, followers.roundAckedBy) : 0;
@@ -152,7 +160,7 @@ export class Heartbeats {
     if (followers.all.size === 0) this.confirmRounds();
   }
 
-  /** Releases the reads, and starts the lease, that the answers so far vouch for. */
+  /** Releases the reads and renews the lease for the rounds that a quorum has acknowledged. */
   confirmRounds(): void {
     const { configuration, followers, lease, reads } = this.replica;
     const round = quorumReached(configuration, followers.roundAckedBy);
@@ -163,7 +171,8 @@ export class Heartbeats {
   onRequest(message: HeartbeatRequest): void {
     this.replica.hearLeader(message.from);
     const { clock, freshness, id, log, outbox, quiet, standing } = this.replica;
-    // The leader sends no more than it knows this log to hold. Only an entry of its term shows that this is still that log.
+    // The leader caps the commit index at what it knows this log to hold. Only an entry of its term proves that this is
+    // still the same log.
     if (log.lastTerm === message.term) log.commitTo(message.commitIndex);
     const { round, answeredRound = 0, confirmedRound = 0, leaderCommitIndex = 0 } = message;
     if (leaderCommitIndex > 0) {

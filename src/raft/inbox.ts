@@ -1,9 +1,9 @@
-/** What a message does to a replica: first its term, then, where they are of the same term, what it says. */
+/** Handles an incoming Raft message: first applies the term rules, then dispatches by type. */
 import { noReplica } from '../base/index.js';
 import type { RaftReplica } from './replica.js';
 import type { Message } from './types.js';
 
-/** `message` is for this replica. */
+/** Requires that `message` is addressed to this replica. */
 export function receive(replica: RaftReplica, message: Message): void {
   const { currentTerm } = replica.standing;
   if (message.term > currentTerm) {
@@ -15,11 +15,11 @@ export function receive(replica: RaftReplica, message: Message): void {
   }
 }
 
-/** Whether to go on with a message of a later term, after following it into that term where that is right. */
+/** Steps down to the message's higher term where the rules require it. Returns whether to process the message. */
 function acceptHigherTerm(replica: RaftReplica, message: Message): boolean {
   switch (message.type) {
     case 'VoteRequest': {
-      // While a leader may count on our silence, nobody makes us leave its term either (thesis §4.2.3).
+      // During the vote hold, a vote request does not raise the term either (thesis §4.2.3).
       if (replica.electionTimer.withholdsVotes && !message.leadershipTransfer) return false;
       if (!message.preVote) replica.becomeFollower(message.term, noReplica);
       return true;
@@ -38,7 +38,10 @@ function acceptHigherTerm(replica: RaftReplica, message: Message): boolean {
   }
 }
 
-/** A sender that is behind must learn so, or it (or we) could be stuck for ever: raft-rs#84 (docs/pitfalls.md 6). */
+/**
+ * Reports the current term to a stale sender. Otherwise the sender or this replica could be stuck forever: raft-rs#84
+ * (docs/pitfalls.md 6).
+ */
 function answerLowerTerm({ id, outbox, standing }: RaftReplica, message: Message): void {
   const answer = { from: id, to: message.from, term: standing.currentTerm };
   if (message.type === 'AppendRequest' || message.type === 'HeartbeatRequest' || message.type === 'SnapshotRequest') {

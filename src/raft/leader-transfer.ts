@@ -1,4 +1,4 @@
-/** A leader hands its leadership to a member of its choice (thesis §3.10). */
+/** Leadership transfer: the leader hands over to a chosen voter (thesis §3.10). */
 import { noReplica, type ReplicaId } from '../base/index.js';
 import { isJoint } from './configuration.js';
 import type { RaftReplica } from './replica.js';
@@ -9,7 +9,7 @@ export type TransferAnswer = 'started' | 'notLeader' | 'notVoter' | 'alreadyLead
 
 export class LeaderTransfer {
   target: ReplicaId = noReplica;
-  /** Then it has come to nothing. */
+  /** When the transfer times out. */
   dueMs = never;
 
   constructor(private readonly replica: RaftReplica) {}
@@ -25,7 +25,8 @@ export class LeaderTransfer {
     const progress = followers.get(to);
     if (progress === undefined || !configuration.voters.includes(to)) return 'notVoter';
     if (this.target === to) return 'started';
-    // Leaving the joint state appends an entry; whoever voted for the target before it came would refuse after.
+    // Leaving the joint configuration appends an entry, and a voter that receives it before the target does would
+    // refuse to vote for the target.
     if (isJoint(configuration) || !log.isConfigurationCommitted) return 'changeInFlight';
     this.target = to;
     this.dueMs = clock.nowMs + options.electionTimeoutMs;
@@ -35,20 +36,23 @@ export class LeaderTransfer {
     return 'started';
   }
 
-  /** A member took entries: the target may hold the whole log now. */
+  /** Called when a member acknowledges entries. The target may now have the whole log. */
   onAccepted(from: ReplicaId, matchIndex: number): void {
     const { standing, log } = this.replica;
     if (standing.role === 'leader' && this.target === from && matchIndex === log.lastIndex) this.announceTo(from);
   }
 
-  /** From here on the target may depose us at any later time: no more leases in this term (docs/pitfalls.md 28). */
+  /**
+   * Sends TimeoutNow. The target may act on it at any later time, so leases are forbidden for the rest of the term
+   * (docs/pitfalls.md 28).
+   */
   announceTo(to: ReplicaId): void {
     const { id, lease, outbox, standing } = this.replica;
     lease.forbid();
     outbox.send({ type: 'TimeoutNow', from: id, to, term: standing.currentTerm });
   }
 
-  /** It came to nothing, or this leadership is over. */
+  /** Called when the transfer times out or this replica steps down. */
   end(): void {
     this.target = noReplica;
     this.dueMs = never;

@@ -1,29 +1,31 @@
 /**
- * A leader's lease: for how long it may answer reads without asking anyone (thesis §6.4.1).
+ * The leader lease: the period in which the leader may serve reads without contacting a quorum (thesis §6.4.1).
  *
- * Invariant: a lease starts at the send time of the newest round a quorum answered, or when an entry was made that a quorum
- * holds: nobody can have it from an earlier time. What began before the lease was revoked never starts one; a transfer that was
- * announced to its target forbids leases for the rest of the term, since the target may act on it at any later time
- * (docs/pitfalls.md 28).
+ * Invariants:
+ * 1. A lease starts at the send time of the latest round that a quorum acknowledged, or at the creation time of an
+ *    entry that a quorum holds. No follower can have received either any earlier.
+ * 2. A round or entry from before a revocation never starts a lease.
+ * 3. Sending TimeoutNow forbids leases for the rest of the term, since the target may act on it at any later time
+ *    (docs/pitfalls.md 28).
  */
 import type { RaftReplica } from './replica.js';
 
 type SentRound = { readonly round: number; readonly sentMs: number };
 
 const never = Number.NEGATIVE_INFINITY;
-/** How long a replica that was asked to answer under its lease expects to be asked again. */
+/** After a lease read, the leader expects further ones for this long. */
 const interestMs = 1000;
 
 export class Lease {
   private sent: SentRound[] = [];
-  /** The newest round that may not start a lease. */
+  /** Rounds up to this one may not start a lease. */
   private revokedRound = 0;
   private startMs = never;
   private isForbidden = false;
-  /** An entry of this leadership that is not committed yet, and when it was made; 0: none. */
+  /** The index of an uncommitted entry of this term, or 0 if none is tracked. `entryMs` is when it was created. */
   private entry = 0;
   private entryMs = 0;
-  /** When this leader was last asked to answer under its lease. */
+  /** The time of the last attempted lease read. */
   private askedMs = never;
 
   constructor(private readonly replica: RaftReplica) {}
@@ -32,21 +34,24 @@ export class Lease {
     this.sent.push({ round, sentMs });
   }
 
-  /** A new entry of this leadership. One is followed at a time. */
+  /** Records a new entry of this term. Only one entry is tracked at a time. */
   noteEntry(index: number, nowMs: number): void {
     if (this.entry > 0) return;
     this.entry = index;
     this.entryMs = nowMs;
   }
 
-  /** A quorum holds the log up to `index`: who holds an entry heard this leader after it was made. */
+  /**
+   * A quorum holds the log up to `index`. A follower that holds an entry has heard from this leader since the entry was
+   * created.
+   */
   confirmEntry(index: number): void {
     if (this.entry === 0 || index < this.entry) return;
     this.startMs = Math.max(this.startMs, this.entryMs);
     this.entry = 0;
   }
 
-  /** A quorum has answered every round up to `round`. */
+  /** A quorum has acknowledged every round up to `round`. */
   confirmRound(round: number): void {
     let known = 0;
     for (; known < this.sent.length; known++) {
@@ -57,19 +62,19 @@ export class Lease {
     if (known > 0) this.sent.splice(0, known);
   }
 
-  /** No round begun so far, and no entry made so far, may start a lease any more. */
+  /** Ends the lease. No existing round or entry can start a new one. */
   revoke(): void {
     this.revokedRound = this.replica.heartbeats.round;
     this.entry = 0;
     this.startMs = never;
   }
 
-  /** Not in this term any more. */
+  /** Forbids leases for the rest of this term. */
   forbid(): void {
     this.isForbidden = true;
   }
 
-  /** A leadership begins, or ends. */
+  /** Called when this replica becomes leader or steps down. */
   reset(): void {
     this.sent = [];
     this.revokedRound = 0;
@@ -78,7 +83,7 @@ export class Lease {
     this.isForbidden = false;
   }
 
-  /** Whether it holds at this reading of the host's clock. */
+  /** Whether the lease is valid at this reading of the host's clock. */
   isValid(hostNowMs: number): boolean {
     const { clock, isSoleVoter, proposals, transfer } = this.replica;
     if (!proposals.hasCommittedInTerm || transfer.isUnderWay || clock.hasFallenTo(hostNowMs)) return false;
@@ -89,7 +94,7 @@ export class Lease {
     return !this.isForbidden && nowMs >= this.startMs && nowMs < this.startMs + this.replica.options.leaseMs;
   }
 
-  /** A read is there to be answered under the lease: it is kept alive for those that follow. Whether it holds. */
+  /** Like `isValid`, but also records that a read wants the lease, so that heartbeats keep renewing it. */
   ask(hostNowMs: number): boolean {
     this.askedMs = this.replica.clock.at(hostNowMs);
     return this.isValid(hostNowMs);

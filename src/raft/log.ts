@@ -1,26 +1,27 @@
 /**
- * The log as the core sees it: entries after a snapshot, in memory, with four marks.
+ * The in-memory Raft log: the entries after the snapshot, and the committed, applied, persisted and handed-out indexes.
  *
  * Invariants:
- * 1. snapshot.index <= applied <= committed <= last index; `committed` and `applied` never fall. While a snapshot is
- *    being installed (`installingIndex`), `applied` and `persisted` may lie before it.
- * 2. persisted <= handedOut <= last index: what is durable here, and what was handed to the host to be made so.
- * 3. Nothing at or below `committed` is ever replaced.
- * 4. `configurations` holds every configuration entry of the log and, first, the snapshot's; ascending by index. The last
- *    of them is `configuration`.
- * 5. The oldest entries may be packed (`PackedEntries`): all of them applied and durable here. `entries` are those after them.
+ * 1. snapshot.index <= applied <= committed <= last index, and `committed` and `applied` never decrease. While a
+ *    snapshot is being installed (`installingIndex`), `applied` and `persisted` may be below its index.
+ * 2. persisted <= handedOut <= last index.
+ * 3. No entry at or below `committed` is ever replaced.
+ * 4. `configurations` holds the snapshot's configuration and then every configuration entry of the log, ascending by
+ *    index. The last of them is `configuration`.
+ * 5. The oldest entries may be packed (`PackedEntries`), and all of those are applied and durable. `entries` holds the
+ *    rest.
  */
 import { assert } from '../base/index.js';
 import { decodeConfiguration } from './configuration.js';
 import { PackedEntries } from './packed-entries.js';
 import { type Configuration, type Entry, EntryType, type RaftInitialState, type SnapshotMetadata } from './types.js';
 
-/** What an entry costs in memory beside its data; rough. */
+/** The approximate memory overhead of an entry, excluding its data. */
 const entryOverheadBytes = 96;
 
 /**
- * Entries the host was given to write. `intactTo`: the last of them that was not replaced since; what became durable
- * beyond it is no longer part of this log.
+ * A batch of entries handed to the host for writing. `intactTo` is the last of them that has not been replaced since.
+ * What the batch wrote beyond that is no longer part of this log.
  */
 type Write = { readonly lastIndex: number; readonly lastTerm: number; intactTo: number };
 
@@ -31,7 +32,7 @@ type ConfigurationAt = { readonly index: number; readonly configuration: Configu
 export class RaftLog {
   readonly packed = new PackedEntries();
   private entries: Entry[];
-  /** Of all entries that are here. */
+  /** The total data size of all entries in the log, packed or not. */
   private heldBytes: number;
   private snapshot: SnapshotMetadata;
   private configurations: ConfigurationAt[];
@@ -39,15 +40,15 @@ export class RaftLog {
   configuration: Configuration;
   committed: number;
   applied: number;
-  /** Durable here, entries and snapshot. */
+  /** The last index that is durable on this node, as an entry or in a snapshot. */
   persisted: number;
-  /** Handed to the host to be made durable. */
+  /** The last index handed to the host for writing. */
   handedOut: number;
-  /** Committed entries handed to the host to be applied. */
+  /** The last index handed to the host for applying. */
   handedToApply: number;
-  /** Index of the snapshot the host was given to install and that is not durable yet; 0: none. */
+  /** The index of the snapshot that the host is installing and that is not durable yet, or 0 if there is none. */
   installingIndex = 0;
-  /** Writes under way, in the order they were handed out. */
+  /** The writes in flight, in the order they were handed out. */
   private writes: Write[] = [];
 
   constructor(initial: RaftInitialState) {
@@ -67,7 +68,7 @@ export class RaftLog {
     assert(this.committed <= this.lastIndex, 'a committed entry is in the log');
   }
 
-  /** First index whose entry is here. */
+  /** The first index that has not been compacted. */
   get firstIndex(): number {
     return this.snapshot.index + 1;
   }
@@ -76,7 +77,7 @@ export class RaftLog {
     return this.packedTo + this.entries.length;
   }
 
-  /** The last index that is packed, or forgotten. */
+  /** The last index that is packed or compacted. */
   private get packedTo(): number {
     return this.snapshot.index + this.packed.count;
   }
@@ -102,7 +103,6 @@ export class RaftLog {
     return this.newestConfiguration.index;
   }
 
-  /** Whether the configuration in force is committed. */
   get isConfigurationCommitted(): boolean {
     return this.configurationIndex <= this.committed;
   }
@@ -116,7 +116,7 @@ export class RaftLog {
     return (this.configurations[0] as ConfigurationAt).configuration;
   }
 
-  /** A snapshot of an applied index, by reference. */
+  /** The metadata of a snapshot at an applied index. */
   snapshotAt(index: number): SnapshotMetadata {
     const term = this.term(index);
     assert(term !== undefined && index <= this.applied, 'a snapshot is of an applied index that is still known');
@@ -127,7 +127,7 @@ export class RaftLog {
     return this.snapshot;
   }
 
-  /** Entries of [from, to], as many as fit `maxBytes` of data, at least one. */
+  /** Returns the entries of [from, to] that fit in `maxBytes` of data, but at least one. */
   slice(from: number, to: number, maxBytes: number): readonly Entry[] {
     let bytes = 0;
     let end = from;
@@ -151,7 +151,7 @@ export class RaftLog {
     this.noteConfiguration(entry);
   }
 
-  /** Forgets the entries from `index` on: they conflict with the leader's (Raft §5.3). */
+  /** Deletes the entries from `index` on, because they conflict with the leader's (Raft §5.3). */
   truncateFrom(index: number): void {
     assert(index > this.committed, 'a committed entry is never replaced');
     this.heldBytes -= this.dataBytes(index, this.lastIndex);
@@ -163,7 +163,10 @@ export class RaftLog {
     this.configuration = this.newestConfiguration.configuration;
   }
 
-  /** Takes a leader's entries after a point where the logs agree: skips what is here already, replaces conflicts. */
+  /**
+   * Appends the leader's entries after a point where the logs match. Skips entries that are already present and
+   * replaces conflicting ones.
+   */
   merge(entries: readonly Entry[]): void {
     for (let at = 0; at < entries.length; at++) {
       const entry = entries[at] as Entry;
@@ -174,7 +177,7 @@ export class RaftLog {
     }
   }
 
-  /** A log with this last entry is at least as up to date as ours (Raft §5.4.1). */
+  /** Whether a log with this last entry is at least as up to date as this one (Raft §5.4.1). */
   isUpToDate(lastIndex: number, lastTerm: number): boolean {
     return lastTerm > this.lastTerm || (lastTerm === this.lastTerm && lastIndex >= this.lastIndex);
   }
@@ -186,7 +189,7 @@ export class RaftLog {
     return true;
   }
 
-  /** Everything here is replaced by a snapshot. */
+  /** Replaces the whole log with a snapshot. */
   restore(snapshot: SnapshotMetadata): void {
     assert(snapshot.index > this.committed, 'a snapshot never takes back a commit');
     this.persisted = Math.min(this.persisted, this.committed);
@@ -211,7 +214,7 @@ export class RaftLog {
     if (index >= this.installingIndex) this.installingIndex = 0;
   }
 
-  /** Hands out the entries that are to be made durable. */
+  /** Hands out the entries that the host has to persist. */
   takeUnwritten(): readonly Entry[] {
     if (this.handedOut >= this.lastIndex) return noEntries;
     const entries = this.slice(this.handedOut + 1, this.lastIndex, Number.POSITIVE_INFINITY);
@@ -221,10 +224,12 @@ export class RaftLog {
   }
 
   /**
-   * The write that ended with (index, term) is durable, and every earlier one. (index, term) alone does not name a
-   * state of the disk: the same entry may have been written, replaced, and be on its way again, with the replacement
-   * still to reach the disk first (docs/pitfalls.md 12). So each write is known by its place in the order, and for what
-   * it wrote and was since replaced it stands for nothing. Whether `persisted` rose.
+   * Records that the write ending with (index, term) is durable, and every earlier write too. Returns whether
+   * `persisted` advanced.
+   *
+   * (index, term) alone does not identify a state of the disk: the same entry may have been written, replaced and
+   * handed out again, with the replacement still to reach the disk in between (docs/pitfalls.md 12). Writes are
+   * therefore matched in order, and a write does not count for entries that were replaced since.
    */
   writtenTo(index: number, term: number): boolean {
     let known = this.persisted;
@@ -240,7 +245,7 @@ export class RaftLog {
     return false;
   }
 
-  /** Hands out what may be applied: committed, and durable here. */
+  /** Hands out the entries that can be applied: those that are committed and locally durable. */
   takeApplicable(): readonly Entry[] {
     const last = this.applicableIndex;
     if (this.handedToApply >= last) return noEntries;
@@ -258,7 +263,7 @@ export class RaftLog {
     this.applied = Math.max(this.applied, index);
   }
 
-  /** Sum of the data of the entries of [from, to]. */
+  /** The total data size of the entries of [from, to]. */
   dataBytes(from: number, to: number): number {
     let bytes = 0;
     for (let index = from; index <= to; index++) bytes += this.dataBytesAt(index);
@@ -272,8 +277,8 @@ export class RaftLog {
   }
 
   /**
-   * Keeps the entries up to `index` as bytes; they are in the log as before. For those that
-   * nobody is likely to ask for: what is read of them is copied.
+   * Moves the entries up to `index` into `packed`. They remain in the log, but reading them makes a copy, so this is
+   * for entries that are unlikely to be needed.
    */
   pack(index: number): void {
     assert(index <= this.applied && index <= this.persisted, 'only what is applied and durable is packed');
@@ -282,7 +287,7 @@ export class RaftLog {
     if (count > 0) this.entries = this.entries.slice(count);
   }
 
-  /** Forgets the entries up to `index`. */
+  /** Discards the entries up to `index`. */
   compact(index: number): void {
     if (index <= this.snapshot.index) return;
     assert(index <= this.applied && index <= this.persisted, 'only what is applied and durable is forgotten');
@@ -298,7 +303,7 @@ export class RaftLog {
     this.snapshot = snapshot;
   }
 
-  /** The first index such that the entries from it on hold at most `maxBytes`, with what they cost beside their data. */
+  /** Returns the first index from which the entries take at most `maxBytes`, including their overhead. */
   indexForTrailingBytes(maxBytes: number): number {
     let index = this.firstIndex;
     let bytes = this.heldBytes + entryOverheadBytes * (this.lastIndex - index + 1);

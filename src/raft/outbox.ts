@@ -1,12 +1,12 @@
-/** Messages on their way out, in the order they were made, until the host takes them with `Ready`. */
+/** Outgoing messages in creation order, held until the host takes them in a `Ready`. */
 import type { Message } from './types.js';
 
 const noMessages: readonly Message[] = [];
 
 export class Outbox {
-  /** They may leave at any time. */
+  /** Messages that may be sent at any time. */
   private atOnce: Message[] = [];
-  /** They tell of what must be durable before they leave. */
+  /** Messages that may be sent only once the state they report is durable. */
   private afterPersist: Message[] = [];
 
   get isEmpty(): boolean {
@@ -21,17 +21,17 @@ export class Outbox {
     this.afterPersist.push(message);
   }
 
-  /** The newest of those that wait for the disk. */
+  /** The latest message that waits for the disk. */
   get newestAfterPersist(): Message | undefined {
     return this.afterPersist[this.afterPersist.length - 1];
   }
 
-  /** `message` says all that the newest of those that wait for the disk says. */
+  /** Requires that `message` subsumes the message it replaces. */
   replaceNewestAfterPersist(message: Message): void {
     this.afterPersist[this.afterPersist.length - 1] = message;
   }
 
-  /** What is handed out is the host's; most of it is empty most of the time, and stays. */
+  /** The host owns the returned array. The queue is usually empty, and then nothing is allocated. */
   takeMessages(): readonly Message[] {
     if (this.atOnce.length === 0) return noMessages;
     const messages = this.atOnce;

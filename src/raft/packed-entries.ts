@@ -1,13 +1,13 @@
 /**
- * Entries that are applied and kept for members that are behind, as bytes in one ring of memory.
+ * A ring buffer of applied entries, which are kept for lagging followers.
  *
- * As objects they would be kept just long enough to reach the old part of V8's heap, each with a buffer that counts there: with a
- * few MB of log kept, a whole collection began every other second under load. Here they are copied once, and what they came in
- * is free at once.
+ * As objects, the entries would live just long enough to be promoted to V8's old generation, each with a buffer that
+ * counts against it. With a few MB of retained log, that triggers a full collection about every two seconds under load.
+ * Here each entry is copied once, and the buffer it arrived in can be freed immediately.
  *
  *   record = term:f64, length:u32, type:u8, data
  *
- * Invariant: an entry's bytes leave this as a copy alone, for the memory is used again.
+ * Invariant: an entry's bytes are only ever returned as a copy, because the memory is reused.
  */
 import { assert } from '../base/index.js';
 import type { Entry, EntryType } from './types.js';
@@ -17,11 +17,11 @@ const minPlaces = 16;
 
 export class PackedEntries {
   private bytes: Buffer = Buffer.alloc(0);
-  /** Where the records begin, in a ring too: its length is a power of two. */
+  /** The start offset of each record. This is also a ring, and its length is a power of two. */
   private places = new Uint32Array(minPlaces);
-  /** Of `places`: the oldest. */
+  /** The slot of the oldest record in `places`. */
   private first = 0;
-  /** Where the newest record ends. */
+  /** The end offset of the newest record. */
   private end = 0;
   private recordBytes = 0;
   private entryCount = 0;
@@ -30,17 +30,17 @@ export class PackedEntries {
     return this.entryCount;
   }
 
-  /** Of all entries, without what surrounds them. */
+  /** The total data size of all entries, without the record headers. */
   get dataBytes(): number {
     return this.recordBytes - headBytes * this.entryCount;
   }
 
-  /** Of memory, in use or not. */
+  /** The allocated size in bytes. */
   get capacity(): number {
     return this.bytes.length;
   }
 
-  /** Of `places`, for the entry that is the `at`th, or will be. */
+  /** The slot in `places` of the entry at position `at`, which need not exist yet. */
   private slotOf(at: number): number {
     return (this.first + at) & (this.places.length - 1);
   }
@@ -50,7 +50,7 @@ export class PackedEntries {
     return this.places[this.slotOf(at)] as number;
   }
 
-  /** Of the entry that is the `at`th, from 0. */
+  /** The term of the entry at position `at`, where 0 is the oldest. */
   term(at: number): number {
     return this.bytes.readDoubleLE(this.placeOf(at));
   }
@@ -59,7 +59,7 @@ export class PackedEntries {
     return this.bytes.readUInt32LE(this.placeOf(at) + 8);
   }
 
-  /** The entry that is the `at`th; its index is the caller's to know. */
+  /** Returns a copy of the entry at position `at`. Log indexes are not stored, so the caller supplies `index`. */
   entry(at: number, index: number): Entry {
     const { bytes } = this;
     const place = this.placeOf(at);
@@ -69,7 +69,7 @@ export class PackedEntries {
     return { term: bytes.readDoubleLE(place), index, type: bytes[place + 12] as EntryType, data };
   }
 
-  /** A copy of it is the newest now. */
+  /** Appends a copy of the entry. */
   push({ term, type, data }: Entry): void {
     const size = headBytes + data.length;
     const place = this.roomFor(size);
@@ -85,13 +85,16 @@ export class PackedEntries {
     this.end = place + size;
   }
 
-  /** Where a record of so many bytes goes: behind the newest, or at the beginning again. */
+  /**
+   * Returns the offset for a record of `size` bytes: after the newest record, or 0 if the ring wraps. Grows the buffer
+   * if necessary.
+   */
   private roomFor(size: number): number {
     if (this.entryCount === 0) this.end = 0;
     const { end, bytes } = this;
     const start = this.entryCount === 0 ? 0 : this.placeOf(0);
     const isWrapped = end < start;
-    // Where the ring is wrapped a byte stays free: full, it would look as if it were not.
+    // A wrapped ring keeps one byte free. If it were full, it would look as if it had not wrapped.
     if (end + size <= (isWrapped ? start - 1 : bytes.length)) return end;
     if (!isWrapped && size < start) return 0;
     this.grow(size);
@@ -118,7 +121,7 @@ export class PackedEntries {
     this.first = 0;
   }
 
-  /** Forgets the oldest. */
+  /** Discards the `count` oldest entries. */
   dropFirst(count: number): void {
     assert(count <= this.entryCount, 'only what is packed is forgotten');
     for (let at = 0; at < count; at++) this.recordBytes -= headBytes + this.dataBytesOf(at);

@@ -1,35 +1,35 @@
 /**
- * What a leader knows of one follower.
+ * The leader's replication state for one follower.
  *
- * Invariants: matchIndex < nextIndex. In `probe` at most one append is unanswered; in `replicate` at most
- * `maxInflight`; in `snapshot` none is sent.
+ * Invariants: matchIndex < nextIndex. In `probe` at most one append is in flight, in `replicate` at most `maxInflight`,
+ * and in `snapshot` none is sent.
  */
 export type ProgressState = 'probe' | 'replicate' | 'snapshot';
 
 export class Progress {
   state: ProgressState = 'probe';
   matchIndex = 0;
-  /** Last indexes of the appends in flight, ascending (replicate). */
+  /** In `replicate`: the last index of each append in flight, ascending. */
   private inflight: number[] = [];
-  /** An append is unanswered (probe). */
+  /** In `probe`: an append is in flight. */
   private probeSent = false;
-  /** Of the snapshot that was last sent to it, or asked for. */
+  /** The index of the snapshot last sent to the follower, or requested for it from the host. */
   private snapshotIndex = 0;
-  /** A snapshot is on its way to it, is being installed there, or was and it is yet to be sent all that followed meanwhile. */
+  /** The follower is receiving or installing a snapshot, or has not yet been sent all the entries that follow it. */
   isRestoring = false;
-  /** The newest heartbeat round answered. */
+  /** The latest heartbeat round that the follower acknowledged. */
   roundAcked = 0;
-  /** When it last answered anything. */
+  /** The time of the follower's last response of any kind. */
   answeredMs = Number.NEGATIVE_INFINITY;
-  /** It answered since the last check of the quorum, or has the benefit of the doubt until the next one. */
+  /** The follower has responded since the last quorum check, or is assumed active until the next one. */
   private recentlyActive = false;
-  /** It had answered when the quorum was last checked. */
+  /** The value of `recentlyActive` at the last quorum check. */
   private wasActive = false;
-  /** When it was last sent an append or a heartbeat, by which it hears that there is a leader. */
+  /** When the follower was last sent an append or a heartbeat. Either one tells it that there is a leader. */
   sentMs = Number.NEGATIVE_INFINITY;
-  /** It took entries, and said so, since the last heartbeat was due. */
+  /** The follower has acknowledged new entries since the last heartbeat was due. */
   hasAccepted = false;
-  /** It is asked how old its data are. */
+  /** The follower gets staleness queries, so it needs every heartbeat. */
   asksAge = false;
   /** An append may have been lost: send one, even if empty. */
   isSuspect = false;
@@ -39,7 +39,7 @@ export class Progress {
     private readonly maxInflight: number,
   ) {}
 
-  /** It answered lately: since the last check of the quorum or in the time before that. */
+  /** The follower responded in the current or the previous quorum check period. */
   get isActive(): boolean {
     return this.recentlyActive || this.wasActive;
   }
@@ -53,7 +53,7 @@ export class Progress {
     this.recentlyActive = true;
   }
 
-  /** The quorum is checked: a new time begins. Whether it answered in the one that ends. */
+  /** Starts a new quorum check period. Returns whether the follower was active in the one that ends. */
   takeActivity(): boolean {
     this.wasActive = this.recentlyActive;
     this.recentlyActive = false;
@@ -87,25 +87,26 @@ export class Progress {
     this.isRestoring = false;
   }
 
-  /** The snapshot that goes to it is of this index, or of a later one. */
+  /** Records that a snapshot at this index or a later one is being sent. */
   snapshotBegun(index: number): void {
     this.snapshotIndex = index;
     this.isRestoring = true;
   }
 
-  /** What it holds, or will hold once its snapshot is installed. */
+  /** The last index that the follower holds, or will hold once its snapshot is installed. */
   get restoredTo(): number {
     return Math.max(this.matchIndex, this.snapshotIndex);
   }
 
-  /** Its snapshot has arrived as a whole, and it has not said yet that it is installed. */
+  /** The follower has received the whole snapshot but has not yet reported it installed. */
   get isInstalling(): boolean {
     return this.isRestoring && this.state === 'probe' && this.matchIndex < this.snapshotIndex;
   }
 
   /**
-   * The snapshot's bytes arrived, or did not. When they did the follower's own answer says where it stands; should
-   * that be lost, probing begins after the snapshot and not before it, where only another snapshot would help.
+   * Called when the snapshot transfer succeeds or fails. After success, the follower's own response reports its
+   * position. In case that is lost, probing starts after the snapshot, since probing before it would only lead to
+   * another snapshot.
    */
   snapshotEnded(ok: boolean): void {
     this.becomeProbe();
@@ -115,7 +116,7 @@ export class Progress {
     this.probeSent = true;
   }
 
-  /** An append up to `lastIndex` was sent; without entries it only asks whether the logs agree. */
+  /** Records an append up to `lastIndex`. An append without entries only checks whether the logs match. */
   sentAppend(lastIndex: number, hasEntries: boolean, nowMs: number): void {
     this.isSuspect = false;
     this.sentMs = nowMs;
@@ -131,12 +132,15 @@ export class Progress {
     this.sentMs = nowMs;
   }
 
-  /** A heartbeat was due: from here on counts what it takes before the next one. */
+  /** Starts a new heartbeat interval. */
   beginInterval(): void {
     this.hasAccepted = false;
   }
 
-  /** It answered a heartbeat. An append may have been lost: the next one, empty if need be, finds out. */
+  /**
+   * Records a heartbeat response and unpauses appends. An append may have been lost, which the next one detects, even
+   * if it is empty.
+   */
   answeredHeartbeat(round: number, asksAge: boolean): void {
     this.roundAcked = Math.max(this.roundAcked, round);
     this.asksAge = asksAge;
@@ -144,17 +148,17 @@ export class Progress {
     this.freeFirst();
   }
 
-  /** It answers, and does not have all that was sent to it. */
+  /** Called when the follower responds but has not acknowledged the whole log. */
   suspect(): void {
     this.isSuspect = true;
   }
 
-  /** It has been sent all that followed its snapshot. */
+  /** Called when the follower has been sent all the entries that follow its snapshot. */
   endRestoring(): void {
     this.isRestoring = false;
   }
 
-  /** Nobody listens where it is. Whether that ends what it was being sent. */
+  /** Called when the follower's node is unreachable. Returns whether that interrupted replication. */
   becomeUnreachable(): boolean {
     if (this.state === 'probe') this.isRestoring = false;
     if (this.state !== 'replicate') return false;
@@ -162,7 +166,7 @@ export class Progress {
     return true;
   }
 
-  /** The follower's log matches up to `index`; whether that is news. */
+  /** Records that the follower's log matches up to `index`. Returns whether `matchIndex` advanced. */
   accepted(index: number): boolean {
     let freed = 0;
     while (freed < this.inflight.length && (this.inflight[freed] as number) <= index) freed++;
@@ -176,8 +180,8 @@ export class Progress {
   }
 
   /**
-   * The follower refused an append after `rejected`; `hint` is the last index that may still match. Whether it is about
-   * the append we wait for: an answer to an older one says nothing (Raft §5.3).
+   * Records that the follower rejected an append after index `rejected`. `hint` is the last index that may still match.
+   * Returns false for a stale rejection of an older append, which is ignored (Raft §5.3).
    */
   refused(rejected: number, hint: number): boolean {
     if (this.state === 'replicate') {
@@ -192,7 +196,7 @@ export class Progress {
     return true;
   }
 
-  /** One place in a full window, so that a lost append does not block for ever. */
+  /** Frees one slot of a full window, so that a lost append does not block replication forever. */
   private freeFirst(): void {
     if (this.inflight.length >= this.maxInflight) this.inflight.shift();
   }

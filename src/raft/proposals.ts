@@ -1,9 +1,10 @@
 /**
- * A leader's own entries, from when they are made until a quorum holds them (Raft §5.3, §5.4.2; thesis §4.3).
+ * The leader's own entries, from proposal to commit (Raft §5.3, §5.4.2; thesis §4.3).
  *
  * Invariants:
  * 1. A leader never overwrites or deletes entries of its own log (leader append-only).
- * 2. Only an entry of its own term does it commit by counting; what came before commits together with that (Figure 8).
+ * 2. A leader commits only entries of its own term by counting replicas. Earlier entries commit together with them
+ *    (Figure 8).
  */
 import { assert, noReplica, type ReplicaId } from '../base/index.js';
 import { encodeConfiguration, enterConfiguration, isJoint, isVoter, leaveConfiguration } from './configuration.js';
@@ -18,20 +19,20 @@ export type ConfigurationRefusal = ProposalRefusal | 'changeInFlight' | 'noCommi
 const noData = Buffer.alloc(0);
 
 export class Proposals {
-  /** The index of the first entry of this leadership. */
+  /** The index of the first entry of this leader's term. */
   private termStartIndex = 0;
   private uncommittedBytes = 0;
 
   constructor(private readonly replica: RaftReplica) {}
 
-  /** A leadership begins, with an entry of its own: what came before commits only together with it. */
+  /** A new leader appends a no-op entry, because entries of earlier terms commit only together with one of its own. */
   begin(): void {
     this.uncommittedBytes = 0;
     this.termStartIndex = this.replica.log.lastIndex + 1;
     this.append(EntryType.NoOp, noData);
   }
 
-  /** Whether this replica leads and knows what is committed. */
+  /** Whether this replica is leader and has committed an entry of its term, so that its commit index is current. */
   get hasCommittedInTerm(): boolean {
     const { standing, log } = this.replica;
     return standing.role === 'leader' && log.committed >= this.termStartIndex;
@@ -57,7 +58,7 @@ export class Proposals {
     const { options, standing, transfer } = this.replica;
     if (standing.role !== 'leader') return 'notLeader';
     if (transfer.isUnderWay) return 'transferring';
-    // A single entry always fits, or it never would.
+    // An entry is always accepted if nothing is uncommitted. Otherwise one above the limit would be refused forever.
     if (this.uncommittedBytes > 0 && this.uncommittedBytes + bytes > options.maxUncommittedBytes) return 'busy';
     return undefined;
   }
@@ -92,13 +93,17 @@ export class Proposals {
     if (log.isConfigurationCommitted && this.hasCommittedInTerm) this.followCommittedConfiguration();
   }
 
-  /** A committed joint configuration is left; a leader outside the final one goes (thesis §4.3). */
+  /**
+   * Leaves a committed joint configuration. A leader that is not a voter in the final configuration steps down (thesis
+   * §4.3).
+   */
   private followCommittedConfiguration(): void {
     const { id, configuration, standing, transfer } = this.replica;
     if (isJoint(configuration)) {
       this.append(EntryType.Configuration, encodeConfiguration(leaveConfiguration(configuration)));
     } else if (!isVoter(configuration, id)) {
-      // Nobody is left without a leader for longer than it takes to elect the best of them (thesis §4.2.2).
+      // Hand over to the most up-to-date voter, so that the group need not wait for an election timeout (thesis
+      // §4.2.2).
       transfer.announceTo(this.mostAdvancedVoter());
       this.replica.becomeFollower(standing.currentTerm, noReplica);
     }

@@ -1,30 +1,30 @@
 /**
- * Groups in which nothing happens are quiet: no heartbeats and no timers, until something happens.
+ * Quiescence: an idle group sends no heartbeats and runs no timers until something wakes it.
  *
- * Invariant: no lease outlives the beginning of the quiet.
+ * Invariant: the leader lease ends when the group quiesces.
  */
 import { isJoint } from './configuration.js';
 import type { RaftReplica } from './replica.js';
 
 export class Quiescence {
-  /** Nothing happens here, and nothing is expected to: no timers run. */
+  /** The group is quiescent, and no timers run. */
   isQuiet = false;
-  /** Leader: when it was last asked for anything. */
+  /** On the leader: the time of the last request or wake-up. */
   private activeAtMs: number;
 
   constructor(private readonly replica: RaftReplica) {
     this.activeAtMs = replica.clock.nowMs;
   }
 
-  /** Something was asked of this leader. */
+  /** Called for each request to this leader. */
   noteActivity(): void {
     this.activeAtMs = this.replica.clock.nowMs;
     this.wake();
   }
 
   /**
-   * Whether this leader may go quiet: nothing was asked for a while, nothing is under way, and every member holds the
-   * whole log and answered lately.
+   * Whether this leader may quiesce: there was no request for a while, nothing is in flight, and every member has the
+   * whole log and responded recently.
    */
   get mayBegin(): boolean {
     const { clock, configuration, followers, heartbeats, log, options, reads, transfer } = this.replica;
@@ -34,13 +34,13 @@ export class Quiescence {
     if (log.committed < log.lastIndex || log.applied < log.lastIndex) return false;
     for (const progress of followers.all.values()) {
       if (progress.state !== 'replicate' || progress.matchIndex < log.lastIndex) return false;
-      // Answers to the last two rounds: who is slow to answer is not known to be there.
+      // A member that acknowledged neither of the last two rounds may be down.
       if (progress.roundAcked < heartbeats.round - 1) return false;
     }
     return true;
   }
 
-  /** Goes quiet: a leader once it has told the others, a follower once it was told. */
+  /** Quiesces. The leader does so after notifying the followers, and a follower when it is notified. */
   begin(): void {
     const { electionTimer, followers, heartbeats, lease, quorumCheck } = this.replica;
     this.isQuiet = true;
@@ -48,18 +48,18 @@ export class Quiescence {
     heartbeats.pause();
     quorumCheck.stop();
     lease.revoke();
-    // They were there when it began, and nobody will ask them again before it ends.
+    // All members were up at this point, and they are not contacted again until the group wakes.
     followers.assumeActive();
   }
 
-  /** A word from a leader, or a change of role: the timers are set by whoever knows of it. */
+  /** Ends quiescence on a message from the leader or a role change. The caller restarts the timers. */
   end(): void {
     this.isQuiet = false;
   }
 
   /**
-   * Ends the quiet. A follower keeps its promise to the leader as if it had last heard it at `leaderHeardMs` (of the
-   * host's clock): the leader's node was heard then, which is all a quiet group knows of its leader.
+   * Ends quiescence and restarts the timers. `leaderHeardMs` (host clock) is when the leader's node was last heard
+   * from, which is all that a quiescent group knows about its leader. A follower's vote hold runs from that time.
    */
   wake(leaderHeardMs = Number.NEGATIVE_INFINITY): void {
     if (!this.isQuiet) return;

@@ -1,4 +1,7 @@
-/** A leader that has not heard from a quorum for an election timeout may have been replaced: it goes. */
+/**
+ * CheckQuorum: a leader that has not heard from a quorum for an election timeout may have been replaced, so it steps
+ * down.
+ */
 import { noReplica } from '../base/index.js';
 import { quorumVotes } from './quorum.js';
 import type { RaftReplica } from './replica.js';
@@ -10,7 +13,7 @@ export class QuorumCheck {
 
   constructor(private readonly replica: RaftReplica) {}
 
-  /** A time begins in which a quorum must answer. */
+  /** Starts a period in which a quorum must respond. */
   begin(): void {
     const { clock, options } = this.replica;
     this.dueMs = clock.nowMs + options.electionTimeoutMs;
@@ -20,7 +23,7 @@ export class QuorumCheck {
     this.dueMs = never;
   }
 
-  /** It is due. */
+  /** Called when the period ends. */
   check(): void {
     const { replica } = this;
     const active = replica.followers.takeActivity();

@@ -1,4 +1,4 @@
-/** Majorities of a configuration; of both halves while it is joint (thesis §4.3). Pure. */
+/** Quorum arithmetic, as pure functions. A joint configuration needs a majority of both halves (thesis §4.3). */
 import type { ReplicaId } from '../base/index.js';
 import type { Configuration } from './types.js';
 
@@ -6,7 +6,9 @@ export type VoteResult = 'won' | 'lost' | 'pending';
 
 const majority = (count: number): number => Math.floor(count / 2) + 1;
 
-/** The greatest number that a majority of `voters` has reached. An empty half puts no bound: Infinity. */
+/**
+ * Returns the highest value that a majority of `voters` has reached. An empty half imposes no limit and gives Infinity.
+ */
 function majorityReached(voters: readonly ReplicaId[], reached: (id: ReplicaId) => number): number {
   if (voters.length === 0) return Number.POSITIVE_INFINITY;
   // Voters are few and this runs for every acknowledgement: counting beats sorting, and allocates nothing.

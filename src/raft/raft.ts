@@ -1,15 +1,15 @@
 /**
- * The consensus core of one replica: a pure state machine after Ongaro's Raft, with pre-vote, check-quorum, leader
- * leases, ReadIndex, leadership transfer and joint consensus. No I/O, no clock, no randomness of its own, no promises:
- * the same inputs give the same outputs.
+ * The consensus core of one replica: a pure state machine that implements Ongaro's Raft, with pre-vote, CheckQuorum,
+ * leader leases, ReadIndex, leadership transfer and joint consensus. It has no I/O, clock, randomness or promises of
+ * its own, so the same inputs give the same outputs.
  *
  * The caller's duties:
- * 1. Call `step` for every message, `tick` no later than `nextDeadlineMs`; pass the node's monotonic clock with both.
- * 2. While `hasReady()`, take `ready()` and do with it what `Ready` says, in order; batches may overlap.
- * 3. Tell it what became durable (`persisted`, `snapshotPersisted`) and what was applied (`applied`).
- * 4. Move the bytes of snapshots beside it; step a SnapshotRequest only once they are staged.
- * 5. An assertion that fails means this replica's state cannot be trusted: stop the node.
- * 6. After `step`, look at `contradiction`: a replica that has one takes no more messages.
+ * 1. Call `step` for every message, and `tick` no later than `nextDeadlineMs`. Pass the node's monotonic clock to both.
+ * 2. While `hasReady()`, take `ready()` and process it as `Ready` describes, in order. Batches may overlap.
+ * 3. Report what became durable (`persisted`, `snapshotPersisted`) and what was applied (`applied`).
+ * 4. Transfer snapshot data outside the core, and step a SnapshotRequest only once its data is staged.
+ * 5. Stop the node if an assertion fails, because this replica's state can no longer be trusted.
+ * 6. Check `contradiction` after `step`. A replica that has one accepts no more messages.
  */
 import type { Random, ReplicaId } from '../base/index.js';
 import { receive } from './inbox.js';
@@ -34,7 +34,7 @@ import type {
 
 export type { ConfigurationRefusal, ProposalRefusal, Proposed } from './proposals.js';
 
-/** `isActive`: it answered lately. */
+/** `isActive` means that the member responded recently. */
 export type MemberProgress = Pick<Readonly<Progress>, 'state' | 'matchIndex' | 'isActive'>;
 
 export class Raft {
@@ -64,7 +64,7 @@ export class Raft {
     return this.replica.log.committed;
   }
 
-  /** Whether others hold, and have committed, what is not durable here yet. */
+  /** Whether the group has committed entries that are not yet durable on this node. */
   get isAheadOfItsLog(): boolean {
     return this.replica.log.committed > this.replica.log.persisted;
   }
@@ -86,17 +86,18 @@ export class Raft {
     return this.replica.configuration;
   }
 
-  /** Where in the log the configuration in force stands; that of a snapshot at or before the snapshot's index. */
+  /**
+   * The log index of the configuration in force. If that came from a snapshot, its entry is at or before this index.
+   */
   get configurationIndex(): number {
     return this.replica.log.configurationIndex;
   }
 
-  /** Whether the configuration in force is committed. */
   get isConfigurationCommitted(): boolean {
     return this.replica.log.isConfigurationCommitted;
   }
 
-  /** The entries of [from, to], which must be in the log: for checks and diagnosis. */
+  /** The entries of [from, to], which must be in the log. For checks and diagnosis. */
   entries(from: number, to: number): readonly Entry[] {
     return this.replica.log.slice(from, to, Number.POSITIVE_INFINITY);
   }
@@ -106,7 +107,7 @@ export class Raft {
     return this.replica.nextDeadlineMs;
   }
 
-  /** Time has passed. Does nothing before `nextDeadlineMs`. */
+  /** Advances time and fires the timers that are due. Does nothing before `nextDeadlineMs`. */
   tick(nowMs: number): void {
     const { replica } = this;
     replica.advanceClock(nowMs);
@@ -119,17 +120,20 @@ export class Raft {
     const { clock, heartbeats, quorumCheck, transfer } = this.replica;
     if (clock.nowMs >= transfer.dueMs) transfer.end();
     if (clock.nowMs >= quorumCheck.dueMs) quorumCheck.check();
-    // The check of the quorum may have ended this leadership; then there is nothing left to beat.
+    // The quorum check may have made this replica step down.
     if (this.isLeader && clock.nowMs >= heartbeats.dueMs) heartbeats.beat();
   }
 
-  /** A message for this replica. `leaderHeardMs`: when its leader's node was last heard, for a quiet group. */
+  /**
+   * Processes a message. A quiescent group needs `leaderHeardMs`, the time when the leader's node was last heard from.
+   */
   step(message: Message, nowMs: number, leaderHeardMs?: number): void {
     const { replica } = this;
     replica.advanceClock(nowMs);
-    // A replica id is never used again: whatever is for another one is for the past (docs/pitfalls.md 23).
+    // Replica ids are never reused, so a message for another id was meant for an earlier replica (docs/pitfalls.md 23).
     if (message.to !== replica.id || !replica.audit.admits(message)) return;
-    // The answer to a leader's last word before the quiet is the one message that does not end it.
+    // Every message wakes a quiescent group except a heartbeat response, since the heartbeat that quiesces the group is
+    // answered too.
     if (message.type !== 'HeartbeatResponse') replica.quiet.wake(leaderHeardMs);
     receive(replica, message);
   }
@@ -139,7 +143,7 @@ export class Raft {
     return this.replica.audit.contradiction;
   }
 
-  /** Goes on after a contradiction, in a later term. */
+  /** Resumes after a contradiction, in a later term. */
   leaveTerm(): void {
     this.replica.audit.leaveTerm();
   }
@@ -149,12 +153,15 @@ export class Raft {
     return this.replica.proposals.propose(data);
   }
 
-  /** Changes the membership (thesis §4.3): joint where voters change; the joint state is left by itself. */
+  /**
+   * Proposes a membership change (thesis §4.3). A change of voters goes through a joint configuration, which is left
+   * automatically.
+   */
   proposeConfiguration(target: MembershipTarget): Proposed | ConfigurationRefusal {
     return this.replica.proposals.proposeConfiguration(target);
   }
 
-  /** Asks for a linearizable read (thesis §6.4); answered in `readStates`, or in `droppedReads`. */
+  /** Requests a linearizable read by ReadIndex (thesis §6.4). The result appears in `readStates` or `droppedReads`. */
   readIndex(context: unknown): 'queued' | 'notLeader' {
     if (!this.isLeader) return 'notLeader';
     this.replica.quiet.noteActivity();
@@ -162,18 +169,18 @@ export class Raft {
     return 'queued';
   }
 
-  /** Takes back every read that was not answered: the replica is given up. */
+  /** Removes and returns every pending read. Called when the host abandons the replica. */
   takeReads(): readonly unknown[] {
     this.replica.lease.revoke();
     return this.replica.reads.takeAll();
   }
 
-  /** Whether this leader may serve reads at `leaseReadIndex` without asking anyone (thesis §6.4.1). */
+  /** Whether this leader may serve reads at `leaseReadIndex` without contacting a quorum (thesis §6.4.1). */
   leaseValid(nowMs: number): boolean {
     return this.replica.lease.isValid(nowMs);
   }
 
-  /** The same for a read that is there to be served; the lease is kept alive for those that follow it. */
+  /** Like `leaseValid`, for an actual read. It also keeps the lease renewed for later reads. */
   askLease(nowMs: number): boolean {
     return this.replica.lease.ask(nowMs);
   }
@@ -182,28 +189,28 @@ export class Raft {
     return this.replica.log.committed;
   }
 
-  /** The lease is void until a heartbeat round that begins after this. */
+  /** Revokes the lease. Only a heartbeat round or an entry that begins after this call can start a new one. */
   voidLease(): void {
     this.replica.lease.revoke();
   }
 
   /**
-   * How old data can be that reach to what is applied, in milliseconds; undefined: nobody knows (there is no leader in
-   * reach, the group is quiet, or this replica lags). 0 on a leader under lease.
+   * The maximum staleness of the applied data in milliseconds, which is 0 on a leader with a valid lease. Returns
+   * undefined if it is unknown: no leader is reachable, the group is quiescent, or this replica lags.
    */
   dataAgeMs(nowMs: number): number | undefined {
     const { clock, freshness, lease, log } = this.replica;
     if (!this.isLeader) return freshness.ageMs(log.applied, clock.at(nowMs));
-    // Such an answer rests on the lease as much as a read under it.
+    // Reporting 0 depends on the lease just as a lease read does.
     return lease.ask(nowMs) && log.applied >= log.committed ? 0 : undefined;
   }
 
-  /** A snapshot was accepted that is not installed yet: what is applied ends before the log begins. */
+  /** A snapshot was accepted but is not installed yet, so the applied state ends before the log begins. */
   get isRestoring(): boolean {
     return this.replica.log.applied + 1 < this.replica.log.firstIndex;
   }
 
-  /** Entries that are not applied yet, committed or not. Not while `isRestoring`. */
+  /** The entries that are not applied yet, committed or not. Must not be called while `isRestoring`. */
   get unapplied(): readonly Entry[] {
     const { applied, lastIndex } = this.replica.log;
     return applied < lastIndex ? this.entries(applied + 1, lastIndex) : [];
@@ -213,7 +220,7 @@ export class Raft {
     return this.replica.quiet.isQuiet;
   }
 
-  /** A quiet group has reason to look around: something happened to a node that holds one of its members. */
+  /** Wakes a quiescent group, because something happened to a node that hosts one of its members. */
   wake(nowMs: number, leaderHeardMs?: number): void {
     this.replica.advanceClock(nowMs);
     this.replica.quiet.wake(leaderHeardMs);
@@ -225,25 +232,30 @@ export class Raft {
     return this.replica.transfer.begin(to);
   }
 
-  /** Nobody listens on the leader's node: an election follows as soon as its lease has certainly run out. */
+  /** Reports that the leader's node is unreachable. An election follows as soon as its lease has certainly expired. */
   leaderUnreachable(nowMs: number): void {
     this.replica.advanceClock(nowMs);
     this.replica.quiet.wake();
     this.replica.electionTimer.loseLeader();
   }
 
-  /** Nobody listens on a follower's node. A quiet group would not find out when it is there again: it wakes. */
+  /**
+   * Reports that a follower's node is unreachable. A quiescent group wakes, since it would not notice the node's
+   * return.
+   */
   reportUnreachable(replica: ReplicaId, nowMs: number): void {
     if (this.replica.followers.get(replica)?.becomeUnreachable() === true) this.wake(nowMs);
   }
 
-  /** The snapshot that goes to a follower is of this index, or of a later one: the log after it will be needed. */
+  /**
+   * Reports that a follower is being sent a snapshot at this index or a later one, so the log after it will be needed.
+   */
   snapshotBegun(replica: ReplicaId, index: number): void {
     const progress = this.replica.followers.get(replica);
     if (progress?.state === 'snapshot') progress.snapshotBegun(index);
   }
 
-  /** The bytes of a snapshot were delivered and accepted, or were not. */
+  /** Reports whether a snapshot's data was delivered and accepted. */
   reportSnapshot(replica: ReplicaId, ok: boolean): void {
     const progress = this.replica.followers.get(replica);
     if (progress?.state !== 'snapshot') return;
@@ -270,7 +282,7 @@ export class Raft {
     );
   }
 
-  /** Takes everything there is to do. */
+  /** Takes all pending work. */
   ready(): Ready {
     const { log, outbox, reads, replication, standing } = this.replica;
     this.sendWhatIsWanted();
@@ -292,7 +304,10 @@ export class Raft {
     };
   }
 
-  /** A leader's heartbeats and appends are made here, so that what came since the last time shares them. */
+  /**
+   * The leader builds heartbeats and appends only here, so that all reads and proposals since the last `Ready` share
+   * them.
+   */
   private sendWhatIsWanted(): void {
     const { heartbeats, replication } = this.replica;
     if (!this.isLeader) return;
@@ -309,8 +324,8 @@ export class Raft {
   }
 
   /**
-   * A batch is durable, and every earlier one: (index, term) of the last of its entries. Call it once for each batch
-   * that had entries, in order. What was replaced since stays unconfirmed (docs/pitfalls.md 12).
+   * Reports that a batch and all earlier ones are durable. The arguments identify its last entry. Call it once for each
+   * batch that had entries, in order. Entries that were replaced since stay unconfirmed (docs/pitfalls.md 12).
    */
   persisted(lastIndex: number, lastTerm: number): void {
     const { log, proposals, replication } = this.replica;
@@ -319,7 +334,7 @@ export class Raft {
     if (replication.isHeldBack) replication.wantAppends();
   }
 
-  /** The snapshot of a batch was installed and is durable: the state machine stands at `index`. */
+  /** Reports that the snapshot of a batch is installed and durable, so the state machine is at `index`. */
   snapshotPersisted(index: number): void {
     this.replica.log.installed(index);
   }
@@ -329,22 +344,25 @@ export class Raft {
     this.replica.log.appliedTo(index);
   }
 
-  /** Forgets the entries up to `index`, which must be applied. */
+  /** Discards the entries up to `index`, which must be applied. */
   compact(index: number): void {
     this.replica.log.compact(index);
   }
 
-  /** Keeps the entries up to `index`, which must be applied, as bytes: nobody is likely to ask for them. */
+  /**
+   * Stores the entries up to `index`, which must be applied, in packed form. Use it for entries that are unlikely to be
+   * read.
+   */
   pack(index: number): void {
     this.replica.log.pack(index);
   }
 
-  /** A snapshot of an applied index that is still in the log, by reference. */
+  /** The metadata of a snapshot at an applied index that is still in the log. */
   takeSnapshotMetadata(index: number): SnapshotMetadata {
     return this.replica.log.snapshotAt(index);
   }
 
-  /** The term of an entry; undefined when it is not known (any more). */
+  /** The term of an entry, or undefined if it is not (or no longer) known. */
   term(index: number): number | undefined {
     return this.replica.log.term(index);
   }
@@ -355,31 +373,35 @@ export class Raft {
   }
 
   /**
-   * Up to here the log is held by every member that a snapshot brings up, or will be once it is installed: what follows is all that
-   * they need. Infinity: there is none.
+   * The lowest index that the members being restored from a snapshot hold, or will hold after installing it. They need
+   * only the log after it. Infinity if no member is being restored.
    */
   get restoredTo(): number {
     return this.replica.followers.restoredTo;
   }
 
-  /** Every other member is known to hold the log up to here: a leader knows, for the others it is Infinity. */
+  /** On the leader: the index up to which every other member is known to hold the log. Infinity on other replicas. */
   get heldByAll(): number {
     return this.replica.followers.heldByAll;
   }
 
-  /** What a leader knows of one member; undefined on others, and of itself. */
+  /** The leader's progress record for a member. Undefined on other replicas, and for the leader itself. */
   progressOf(replica: ReplicaId): MemberProgress | undefined {
     return this.replica.followers.get(replica);
   }
 
-  /** Leader: whether the member answered one of the last two heartbeats, or anything in the time of two, so that it may be asked to lead. */
+  /**
+   * On the leader: whether the member acknowledged one of the last two heartbeats, or responded within two heartbeat
+   * intervals. Such a member is a suitable target for a leadership transfer.
+   */
   isResponsive(replica: ReplicaId): boolean {
     return this.replica.followers.isResponsive(replica);
   }
 
   /**
-   * Leader: whether a quorum was heard within the last election timeout. If not, another replica may lead already, although this one steps down
-   * up to two timeouts later. A quiet group exchanges no messages, so there only the silence of each member's node counts.
+   * On the leader: whether a quorum was heard from within the last election timeout. If not, another replica may
+   * already lead, although this one steps down up to two timeouts later. A quiescent group exchanges no messages, so
+   * there only the silence of each member's node counts.
    */
   hearsQuorum(nodeSilenceMs: (replica: ReplicaId) => number): boolean {
     return this.replica.followers.hearsQuorum(nodeSilenceMs);

@@ -1,8 +1,8 @@
 /**
- * Linearizable reads without log entries (thesis §6.4).
+ * ReadIndex: linearizable reads without log entries (thesis §6.4).
  *
- * Invariant: every batch of reads has a heartbeat round of its own, begun after they came; only answers to that round or a
- * later one release them (docs/pitfalls.md 27).
+ * Invariant: every batch of reads has its own heartbeat round, started after the reads arrived. Only responses to that
+ * round or a later one release them (docs/pitfalls.md 27).
  */
 import { append } from '../base/index.js';
 import type { ReadState } from './types.js';
@@ -14,16 +14,16 @@ const nothing: readonly never[] = [];
 export class ReadIndexQueue {
   private arrived: unknown[] = [];
   private rounds: Round[] = [];
-  /** Vouched for, until the host takes them. */
+  /** Confirmed reads that the host has not taken yet. */
   private answered: ReadState[] = [];
-  /** They will never be answered. */
+  /** Reads that will never be confirmed. */
   private dropped: unknown[] = [];
 
   add(context: unknown): void {
     this.arrived.push(context);
   }
 
-  /** Whether any read has not been answered. */
+  /** Whether any read still waits for confirmation. */
   get isWaiting(): boolean {
     return this.arrived.length > 0 || this.rounds.length > 0;
   }
@@ -37,13 +37,13 @@ export class ReadIndexQueue {
     return this.answered.length > 0 || this.dropped.length > 0;
   }
 
-  /** The reads that came since the last round are vouched for by this one. */
+  /** Assigns the reads that arrived since the last round to this round. */
   begin(round: number, commitIndex: number): void {
     this.rounds.push({ round, index: commitIndex, contexts: this.arrived });
     this.arrived = [];
   }
 
-  /** A quorum has answered every round up to `round`: that releases the reads of these. */
+  /** Releases the reads of all rounds up to `round`, which a quorum has acknowledged. */
   confirm(round: number): void {
     let released = 0;
     for (; released < this.rounds.length; released++) {
@@ -54,7 +54,7 @@ export class ReadIndexQueue {
     if (released > 0) this.rounds.splice(0, released);
   }
 
-  /** A leadership begins, or ends: what waits will never be answered. */
+  /** Drops all waiting reads. Called when this replica becomes leader or steps down. */
   drop(): void {
     for (const { contexts } of this.rounds) append(this.dropped, contexts);
     append(this.dropped, this.arrived);
@@ -76,7 +76,7 @@ export class ReadIndexQueue {
     return dropped;
   }
 
-  /** Takes back every read that the host has not had an answer to. */
+  /** Removes and returns every read whose result the host has not taken. */
   takeAll(): readonly unknown[] {
     const contexts: unknown[] = this.takeAnswered().map(({ context }) => context);
     this.drop();

@@ -1,7 +1,8 @@
 /**
- * One replica: its parts, and the steps that change several of them at once, the changes of its role.
+ * One Raft replica: its components, and the role changes that affect several of them at once.
  *
- * Every part alone assigns its fields. The others read them and call its methods: `Readonly` has the compiler see to that.
+ * Each component alone assigns its own fields. Other components only read them and call its methods, which `Readonly`
+ * enforces.
  */
 import { assert, type Random, type ReplicaId } from '../base/index.js';
 import { Audit } from './audit.js';
@@ -38,7 +39,7 @@ export class RaftReplica {
   readonly freshness: Readonly<Freshness> = new Freshness();
   readonly quiet: Readonly<Quiescence>;
 
-  // What only a leader uses.
+  // The following components are mainly for the leader.
   readonly followers: Readonly<Followers> = new Followers(this);
   readonly proposals: Readonly<Proposals> = new Proposals(this);
   readonly heartbeats: Readonly<Heartbeats> = new Heartbeats(this);
@@ -76,8 +77,8 @@ export class RaftReplica {
   }
 
   /**
-   * Takes the host's time. How much time a jump back of its clock hides nobody knows, so no lease and no age of data
-   * outlives it (docs/pitfalls.md 29). Promises only get longer.
+   * Advances to the host's time. If that clock jumps backwards, the real elapsed time is unknown, so the lease and the
+   * staleness bounds are discarded (docs/pitfalls.md 29). Vote holds only get longer, which is safe.
    */
   advanceClock(hostNowMs: number): void {
     if (!this.clock.advance(hostNowMs)) return;
@@ -91,17 +92,17 @@ export class RaftReplica {
     return clock.onHost(Math.min(electionTimer.dueMs, heartbeats.dueMs, quorumCheck.dueMs, transfer.dueMs));
   }
 
-  /** A word from the leader of this term. */
+  /** Called for a message from the leader of the current term. */
   hearLeader(from: ReplicaId): void {
     this.standing.hearLeader(from);
     this.quiet.end();
     this.electionTimer.hearLeader();
   }
 
-  /** `leader`: of that term, if it is known. */
+  /** `leader` is the leader of that term, or `noReplica` if it is unknown. */
   becomeFollower(term: number, leader: ReplicaId): void {
     const wasLeader = this.standing.role === 'leader';
-    // A leader that could not commit anything was elected in vain: the group is still without one.
+    // If a leader steps down without having committed anything, the group still lacks a working leader.
     const wasInVain = !this.proposals.hasCommittedInTerm;
     this.standing.follow(term, leader);
     if (wasLeader) this.endLeadership(wasInVain);

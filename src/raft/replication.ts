@@ -1,4 +1,4 @@
-/** Log replication and snapshots, from both sides (Raft §5.3, §7; thesis §10.2). */
+/** Log replication and snapshot installation, on both leader and follower (Raft §5.3, §7; thesis §10.2). */
 import { noReplica, type ReplicaId } from '../base/index.js';
 import type { RaftLog } from './log.js';
 import type { Progress } from './progress.js';
@@ -8,8 +8,8 @@ import type { AppendRequest, AppendResponse, Entry, SnapshotMetadata, SnapshotRe
 const noEntries: readonly Entry[] = [];
 
 /**
- * The last index at or below `index` whose term is at most `term`: where two logs may still agree (Raft §5.3). One
- * answer skips a whole term. Where the log was compacted nothing is known, and the search ends.
+ * Returns the last index at or below `index` whose term is at most `term`, which is where two logs may still match
+ * (Raft §5.3). This lets one rejection skip a whole term. The search stops at the compacted part of the log.
  */
 function lastPossibleMatch(log: Readonly<RaftLog>, index: number, term: number): number {
   let at = Math.min(index, log.lastIndex);
@@ -18,11 +18,11 @@ function lastPossibleMatch(log: Readonly<RaftLog>, index: number, term: number):
 }
 
 export class Replication {
-  /** Leader: some follower may be sent something. */
+  /** On the leader: there may be something to send to a follower. */
   areAppendsWanted = false;
-  /** Sole voter: appends wait for its first durable entry of the term. */
+  /** On a sole voter: appends are held back until its first entry of the term is durable. */
   isHeldBack = false;
-  /** Follower: a snapshot that it was sent, until the host takes it. */
+  /** On a follower: a received snapshot that the host has not taken yet. */
   restored: SnapshotMetadata | undefined;
 
   constructor(private readonly replica: RaftReplica) {}
@@ -31,16 +31,17 @@ export class Replication {
     this.areAppendsWanted = true;
   }
 
-  /** Nothing is sent: this replica does not lead, or all was. */
+  /** Cancels the pending appends. */
   stop(): void {
     this.areAppendsWanted = false;
   }
 
-  /** Sends every follower what it may be sent; entries of several proposals share a message. */
+  /** Sends each follower as much as flow control allows. Entries of several proposals share a message. */
   sendAppends(): void {
     this.areAppendsWanted = false;
     const { isSoleVoter, log, standing } = this.replica;
-    // A sole voter leads before its term is durable. After a crash it would give the same term to other entries than a learner has.
+    // A sole voter leads before its term is durable. After a crash it could reuse the term for entries that differ from
+    // those a learner already has.
     this.isHeldBack = isSoleVoter && log.term(log.persisted) !== standing.currentTerm;
     if (this.isHeldBack) return;
     for (const [to, progress] of this.replica.followers.all) {
@@ -48,7 +49,7 @@ export class Replication {
     }
   }
 
-  /** One append, or a snapshot where the entries are gone; whether more may follow. */
+  /** Sends one append, or a snapshot if the entries have been compacted. Returns whether more may follow. */
   private sendAppend(to: ReplicaId, progress: Readonly<Progress>): boolean {
     const { clock, id, log, options, outbox, standing } = this.replica;
     const prevIndex = progress.nextIndex - 1;
@@ -57,7 +58,7 @@ export class Replication {
       this.sendSnapshot(to, progress);
       return false;
     }
-    // Installing takes time, in which a follower answers nothing: it is asked for no more than whether it is done.
+    // A follower does not respond while it installs a snapshot, so it gets only empty probes until it is done.
     const hasEntries = progress.nextIndex <= log.lastIndex && !progress.isInstalling;
     if (!hasEntries && !progress.isSuspect && progress.state !== 'probe') return false;
     const entries = hasEntries ? log.slice(progress.nextIndex, log.lastIndex, options.maxAppendBytes) : noEntries;
@@ -115,12 +116,12 @@ export class Replication {
     const { log, outbox } = this.replica;
     const { from, prevIndex, prevTerm, entries } = message;
     if (prevIndex < log.committed) {
-      // Old or twice: what is committed here needs no check, and must not be touched (docs/pitfalls.md 11).
+      // A stale or duplicate append. Committed entries need no check and must not be touched (docs/pitfalls.md 11).
       this.acknowledge(from, log.committed);
       return;
     }
     if (log.term(prevIndex) !== prevTerm) {
-      // What is committed here the leader has as well.
+      // The leader has every committed entry, so the logs match at least that far.
       const hint = Math.max(lastPossibleMatch(log, prevIndex, prevTerm), log.committed);
       outbox.sendAfterPersist(this.appendResponse(from, prevIndex, true, hint, log.term(hint) ?? 0));
       return;
@@ -156,7 +157,7 @@ export class Replication {
     const { outbox, standing } = this.replica;
     const last = outbox.newestAfterPersist;
     if (last?.type === 'AppendResponse' && !last.rejected && last.to === to && last.term === standing.currentTerm) {
-      // Only the highest acknowledgement of one batch is worth a message.
+      // Send only the highest acknowledgement of a batch.
       outbox.replaceNewestAfterPersist(this.appendResponse(to, Math.max(index, last.index), false, 0, 0));
     } else {
       outbox.sendAfterPersist(this.appendResponse(to, index, false, 0, 0));

@@ -1,9 +1,9 @@
 /**
- * Where a replica stands in its group: its term, its vote, its role, and who leads.
+ * A replica's term, vote and role, and the leader it knows.
  *
- * Invariants, asserted as they may change:
- * 1. `currentTerm` never falls; `votedFor` is set at most once a term (Raft §5.2).
- * 2. One leader a term: `Audit` keeps out the messages of a second one (Figure 3, election safety).
+ * Invariants, asserted at each change:
+ * 1. `currentTerm` never decreases, and `votedFor` is set at most once per term (Raft §5.2).
+ * 2. There is at most one leader per term (Figure 3, election safety). `Audit` keeps out the messages of a second one.
  */
 import { assert, noReplica, type ReplicaId } from '../base/index.js';
 import type { HardState, Role } from './types.js';
@@ -13,9 +13,9 @@ export class RoleState {
   votedFor: ReplicaId;
   role: Role = 'follower';
   leader: ReplicaId = noReplica;
-  /** Whoever was seen to lead `currentTerm`, also after contact was lost. */
+  /** The replica that was seen to lead `currentTerm`. Unlike `leader`, it stays set after contact is lost. */
   leaderOfTerm: ReplicaId = noReplica;
-  /** What the host was last given to write. */
+  /** The term and vote last handed to the host for writing. */
   private handedTerm: number;
   private handedVote: ReplicaId;
 
@@ -29,7 +29,7 @@ export class RoleState {
     this.handedVote = votedFor;
   }
 
-  /** `leader`: of that term, if it is known. */
+  /** `leader` is the leader of that term, or `noReplica` if it is unknown. */
   follow(term: number, leader: ReplicaId): void {
     assert(term >= this.currentTerm, 'the term never falls');
     if (term > this.currentTerm) this.enterTerm(term, noReplica);
@@ -43,7 +43,7 @@ export class RoleState {
     this.leaderOfTerm = noReplica;
   }
 
-  /** A word from the leader of this term. */
+  /** Called for a message from the leader of the current term. */
   hearLeader(from: ReplicaId): void {
     assert(
       this.leaderOfTerm === noReplica || this.leaderOfTerm === from,
@@ -59,13 +59,13 @@ export class RoleState {
     this.votedFor = candidate;
   }
 
-  /** Asks whether it would be elected, in the term that it has. */
+  /** A pre-candidate keeps its term while it finds out whether it could be elected. */
   becomePreCandidate(): void {
     this.role = 'preCandidate';
     this.leader = noReplica;
   }
 
-  /** A new term of our own, with our own vote in it. */
+  /** Starts a new term and votes for this replica. */
   becomeCandidate(): void {
     this.role = 'candidate';
     this.leader = noReplica;
@@ -80,12 +80,12 @@ export class RoleState {
     this.leaderOfTerm = this.id;
   }
 
-  /** Whether term or vote are others than the host was given to write. */
+  /** Whether the term or vote changed since they were last handed to the host. */
   get isUnwritten(): boolean {
     return this.handedTerm !== this.currentTerm || this.handedVote !== this.votedFor;
   }
 
-  /** Hands out term and vote, to be made durable. */
+  /** Hands out the term and vote for the host to persist. */
   takeHardState(commitIndex: number): HardState {
     const { currentTerm, votedFor } = this;
     this.handedTerm = currentTerm;

@@ -1,4 +1,4 @@
-/** What a replica tells of itself, for people and for those who move leaders. */
+/** A replica's status report, for operators and for leader balancing. */
 import type { RaftReplica } from './replica.js';
 import type { RaftStatus } from './types.js';
 

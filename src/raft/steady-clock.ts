@@ -1,12 +1,12 @@
 /**
- * A replica's time: the host's clock, made never to fall. A clock that jumps back goes on from where it stood, so that
- * timers still run out.
+ * A monotonic view of the host's clock. If the host's clock jumps backwards, this one continues from its last value, so
+ * timers still expire.
  */
 export class SteadyClock {
   /** The time of the latest input. */
   nowMs: number;
   private hostNowMs: number;
-  /** What the host's clock has jumped back so far. */
+  /** The sum of all backward jumps of the host's clock. */
   private offsetMs = 0;
 
   constructor(hostNowMs: number) {
@@ -14,7 +14,10 @@ export class SteadyClock {
     this.hostNowMs = hostNowMs;
   }
 
-  /** Takes the host's time. Whether its clock jumped back: how much time that hides nobody knows. */
+  /**
+   * Advances to the host's time. Returns whether that clock jumped backwards, in which case the real elapsed time is
+   * unknown.
+   */
   advance(hostNowMs: number): boolean {
     const hasJumpedBack = hostNowMs < this.hostNowMs;
     if (hasJumpedBack) this.offsetMs += this.hostNowMs - hostNowMs;
@@ -23,17 +26,17 @@ export class SteadyClock {
     return hasJumpedBack;
   }
 
-  /** Whether the host's clock has fallen since the latest input. */
+  /** Whether the host's clock has gone backwards since the latest input. */
   hasFallenTo(hostNowMs: number): boolean {
     return hostNowMs < this.hostNowMs;
   }
 
-  /** Our time at a reading of the host's clock. */
+  /** Converts host time to this clock's time. */
   at(hostMs: number): number {
     return hostMs + this.offsetMs;
   }
 
-  /** What the host's clock shows at a time of ours. */
+  /** Converts this clock's time to host time. */
   onHost(ms: number): number {
     return ms - this.offsetMs;
   }

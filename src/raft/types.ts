@@ -1,26 +1,24 @@
-/**
- * What goes into the consensus core and what comes out of it. Plain data; see `raft.ts` for the caller's duties.
- */
+/** The inputs and outputs of the consensus core, as plain data. See `raft.ts` for the caller's duties. */
 import type { ReplicaId } from '../base/index.js';
 
-/** Values stand in the log on disk: never change them. */
+/** These values are stored in the log on disk. Never change them. */
 export const EntryType = { Normal: 0, NoOp: 1, Configuration: 2 } as const;
 export type EntryType = (typeof EntryType)[keyof typeof EntryType];
 
 export type Entry = {
   readonly term: number;
-  /** First entry of a log is 1. */
+  /** Log indexes start at 1. */
   readonly index: number;
   readonly type: EntryType;
   readonly data: Buffer;
 };
 
-/** What must be on disk before any message that follows from it leaves (Raft Figure 2, "persistent state"). */
+/** The state that must be durable before any message that depends on it is sent (Raft Figure 2, "persistent state"). */
 export type HardState = {
   readonly currentTerm: number;
-  /** `noReplica` when this term's vote is still to give. */
+  /** `noReplica` if the replica has not voted in this term. */
   readonly votedFor: ReplicaId;
-  /** Written along with what must be written, never a reason to write by itself. */
+  /** Written together with other state. A change of it alone never causes a write. */
   readonly commitIndex: number;
 };
 
@@ -33,22 +31,25 @@ export type Configuration = {
   readonly outgoing: readonly ReplicaId[];
   readonly learners: readonly ReplicaId[];
   readonly learnersNext: readonly ReplicaId[];
-  /** The node each member lives on: carried along for the host, never looked at here. */
+  /** The node that hosts each member. The core only carries it for the host. */
   readonly nodes?: Readonly<Record<number, string>>;
-  /** How new the plan is that it follows (absent: 0): carried along for the host, never looked at here. */
+  /**
+   * The epoch of the placement plan that this configuration follows, 0 if absent. The core only carries it for the
+   * host.
+   */
   readonly epoch?: number;
 };
 
-/** What a change of the membership asks for. `nodes` says where members live that are new. */
+/** The goal of a membership change. `nodes` gives the nodes of new members. */
 export type MembershipTarget = {
   readonly voters: readonly ReplicaId[];
   readonly learners: readonly ReplicaId[];
   readonly nodes?: Readonly<Record<number, string>>;
-  /** Absent: as before. */
+  /** If absent, the epoch stays unchanged. */
   readonly epoch?: number;
 };
 
-/** A snapshot by reference: the bytes travel beside the core. `configuration` is the one in force at `index`. */
+/** Describes a snapshot, whose data is transferred outside the core. `configuration` is the one in force at `index`. */
 export type SnapshotMetadata = {
   readonly index: number;
   readonly term: number;
@@ -78,20 +79,22 @@ export type AppendResponse = Common & {
 export type HeartbeatRequest = Common & {
   readonly type: 'HeartbeatRequest';
   readonly commitIndex: number;
-  /** The heartbeat round; a fresh number each, so that an answer proves leadership after the round began. */
+  /** The heartbeat round. Each round has a new number, so a response proves leadership after the round began. */
   readonly round: number;
-  /** What tells a follower how old its data can be; see `Freshness`. Absent: 0, from a node of an earlier version. */
+  /**
+   * These three fields let a follower bound its staleness; see `Freshness`. Older versions omit them, which means 0.
+   */
   readonly answeredRound?: number;
   readonly confirmedRound?: number;
   readonly leaderCommitIndex?: number;
-  /** The leader has nothing to say until something happens: whoever holds its whole log may go quiet as well. */
+  /** The leader is quiescing. A follower that has its whole log may quiesce too. */
   readonly quiesce?: boolean;
 };
 
 export type HeartbeatResponse = Common & {
   readonly type: 'HeartbeatResponse';
   readonly round: number;
-  /** It is asked how old its data are, and needs every heartbeat for that. */
+  /** The follower gets staleness queries, so it needs every heartbeat. */
   readonly asksAge: boolean;
 };
 
@@ -100,7 +103,7 @@ export type VoteRequest = Common & {
   readonly preVote: boolean;
   readonly lastIndex: number;
   readonly lastTerm: number;
-  /** Set by a leader's own transfer: voters that still hear the leader may answer (thesis §3.10). */
+  /** Set for an election that the leader requested: voters may grant it despite their vote hold (thesis §3.10). */
   readonly leadershipTransfer: boolean;
 };
 
@@ -110,7 +113,7 @@ export type VoteResponse = Common & {
   readonly granted: boolean;
 };
 
-/** Sent once the snapshot's bytes are staged at the receiver; until then the host moves them. */
+/** Delivered to the receiver's core only after the host has transferred and staged the snapshot's data. */
 export type SnapshotRequest = Common & { readonly type: 'SnapshotRequest'; readonly snapshot: SnapshotMetadata };
 
 export type TimeoutNow = Common & { readonly type: 'TimeoutNow' };
@@ -128,7 +131,7 @@ export type Message =
 export type MessageType = Message['type'];
 
 /**
- * What a message has shown that cannot be while every member keeps its synced writes. `forgotten`: this replica has lost what it
+ * An observation that is impossible unless some member lost synced writes. `forgotten`: this replica has lost what it
  * acknowledged. `leaderLacksCommitted` and `twoLeaders`: other members have lost entries or votes.
  */
 export type Contradiction = {
@@ -157,7 +160,7 @@ export type ReadState = { readonly context: unknown; readonly index: number };
  * 5. Apply `committedEntries` in order, then call `applied(index)`. They are durable here already.
  */
 export type Ready = {
-  /** Set when term or vote are others than before. */
+  /** Set if the term or vote changed. */
   readonly hardState: HardState | undefined;
   /** At most the index of the last of the entries, when there are any. */
   readonly commitIndex: number;
@@ -186,7 +189,7 @@ export type RaftStatus = {
   readonly persistedIndex: number;
   readonly configuration: Configuration;
   readonly transferringTo: ReplicaId;
-  /** On a leader: what it knows of the others. */
+  /** On a leader: the progress of the other members. */
   readonly progress: readonly {
     readonly replicaId: ReplicaId;
     readonly matchIndex: number;
@@ -203,21 +206,24 @@ export type RaftOptions = {
   readonly electionTimeoutMs: number;
   readonly heartbeatIntervalMs: number;
   /**
-   * How long after hearing from a leader a replica withholds its vote and pre-vote, whatever it is told. Also how
-   * long it waits for an early election after the leader was reported unreachable.
+   * The vote hold: how long after hearing from a leader a replica refuses votes and pre-votes, even if the leader is
+   * reported unreachable. An early election after such a report also waits for it to expire.
    */
   readonly voteHoldMs: number;
-  /** Leader lease, from when a round or an entry began that a quorum answered; less than voteHoldMs by the drift bound. */
+  /**
+   * The length of the leader lease, from the start of a round or entry that a quorum acknowledged. It is less than
+   * `voteHoldMs` by the clock drift bound.
+   */
   readonly leaseMs: number;
   /** Largest sum of entry data in one AppendRequest; at least one entry is always sent. */
   readonly maxAppendBytes: number;
-  /** AppendRequests in flight to one follower before it must answer. */
+  /** The maximum number of unacknowledged AppendRequests to one follower. */
   readonly maxInflightAppends: number;
-  /** Sum of the data of entries proposed and not yet committed; beyond it `propose` is refused. */
+  /** The maximum total data size of uncommitted entries. Beyond it, `propose` is refused. */
   readonly maxUncommittedBytes: number;
   /**
-   * A group in which nothing was asked for so long, and whose members all hold the whole log, goes quiet: no heartbeats
-   * and no timers, until something happens or the host `wake`s it. Never when absent.
+   * A group quiesces after this long without requests, if all members have the whole log. It then has no heartbeats or
+   * timers until there is activity or the host calls `wake`. If absent, the group never quiesces.
    */
   readonly quiesceAfterMs?: number;
 };
@@ -225,12 +231,15 @@ export type RaftOptions = {
 /** What a replica knows when it starts, read from the log by the host. */
 export type RaftInitialState = {
   readonly hardState: HardState;
-  /** The log begins after this; index 0 and the first configuration for a new group. */
+  /** The log begins after this snapshot. A new group has index 0 and its initial configuration. */
   readonly snapshot: SnapshotMetadata;
   /** The entries after `snapshot.index`, without gaps, all durable. */
   readonly entries: readonly Entry[];
-  /** Already in the state machine; at least `snapshot.index`, at most `hardState.commitIndex`. */
+  /** The last index in the state machine: at least `snapshot.index`, at most `hardState.commitIndex`. */
   readonly appliedIndex: number;
-  /** So long after its first tick it leaves elections to others: whoever should lead goes first. Not at all when absent. */
+  /**
+   * The replica does not campaign for this long after its first tick, so that the preferred leader goes first. Defaults
+   * to 0.
+   */
   readonly yieldMs?: number;
 };

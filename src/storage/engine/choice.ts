@@ -1,21 +1,27 @@
-/** Which engine keeps the state in a directory: the one that has written it, else the one asked for, else what this machine has. */
+/**
+ * Chooses the storage engine for a directory: the configured one, else the one that wrote the directory, else the best
+ * one that loads.
+ */
 import { readdir } from 'node:fs/promises';
 import { type EngineType, engineOfFiles, RingraftError } from '../../base/index.js';
 import { rocksdbLoadFailure } from './rocks-binding.js';
 
-/** Which engine has written a directory; undefined: none. Neither tells the other's files from damaged ones of its own. */
+/**
+ * The engine that wrote a directory, or undefined if none has. Each engine would mistake the other's files for damaged
+ * files of its own.
+ */
 export const writtenBy = async (path: string): Promise<EngineType | undefined> =>
   engineOfFiles(await readdir(path).catch((): string[] => []));
 
 export type EngineChoice = {
   readonly type: EngineType;
-  /** Why it is not RocksDB, which it would be otherwise. */
+  /** Why RocksDB does not load, when classic-level was chosen as the fallback. */
   readonly lack?: string | undefined;
 };
 
 /**
- * `asked`: what the configuration says, if it does. `paths`: the directories of one state; all of them are of one engine. CONFIG when
- * it has to be RocksDB, and that does not load.
+ * `asked` is the configured engine, if any. `paths` are the directories of one node's state, which all use the same
+ * engine. Rejects with CONFIG when RocksDB is required and does not load.
  */
 export async function chooseEngine(asked: EngineType | undefined, paths: readonly string[]): Promise<EngineChoice> {
   const writers = await Promise.all(paths.map(writtenBy));

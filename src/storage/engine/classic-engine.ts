@@ -1,4 +1,7 @@
-/** LevelDB under the engine port, for machines without a RocksDB binding. The only file that imports `classic-level`. */
+/**
+ * The LevelDB adapter of the engine port, for machines without a RocksDB binding. The only file that imports
+ * `classic-level`.
+ */
 import { join } from 'node:path';
 import type { ClassicLevel } from 'classic-level';
 import { asBuffer, RingraftError } from '../../base/index.js';
@@ -21,7 +24,7 @@ type LevelIterator = ReturnType<Level['iterator']>;
 
 const usualMemory: EngineMemory = { blockCacheBytes: 32 * 1024 * 1024, writeBufferBytes: 16 * 1024 * 1024 };
 
-/** Makes any key longer than keys may be. */
+/** A suffix that makes any key longer than the maximum key length, so that no stored key equals the result. */
 const keyNobodyHas = Buffer.alloc(66_000);
 
 class ClassicBatch implements EngineBatch {
@@ -46,9 +49,10 @@ class ClassicBatch implements EngineBatch {
   }
 
   /**
-   * Always synced. When its table in memory is full LevelDB goes on in a new log and closes the old one unsynced (`MakeRoomForWrite` in
-   * db_impl.cc); a sync is of the new one alone, and recovery reads every log to the end of what is whole there, then the next one. So
-   * what is not durable before the next batch is written can be missing while that one is there (contract 3).
+   * Always syncs. When its memtable is full, LevelDB starts a new log and closes the old one without syncing it
+   * (`MakeRoomForWrite` in db_impl.cc). A sync covers only the new log, and recovery reads the intact part of each log
+   * and then continues with the next. An unsynced batch could therefore be lost while a later one survives, which would
+   * break rule 3 of the engine contract.
    */
   write(_sync: boolean, callback: (error: Error | undefined) => void): void {
     this.batch.write({ sync: true }).then(
@@ -105,7 +109,7 @@ class ClassicEngine implements Engine {
   }
 
   async open(): Promise<void> {
-    // Only now: most nodes have the other engine.
+    // Imported lazily, because most nodes use RocksDB.
     const { ClassicLevel } = await import('classic-level');
     const level: Level = new ClassicLevel(this.path, {
       keyEncoding: 'buffer',
@@ -113,7 +117,7 @@ class ClassicEngine implements Engine {
       cacheSize: this.memory.blockCacheBytes,
       writeBufferSize: this.memory.writeBufferBytes,
     });
-    // It would open by itself on the next turn, and tell of that here.
+    // The database also opens itself on the next turn of the event loop, and would emit a failure as an `error` event.
     level.on('error', () => {});
     try {
       await level.open();
@@ -153,14 +157,15 @@ class ClassicEngine implements Engine {
       bytes: Number(bytes),
       beginsWith: ({ userKey, sequence, type }) =>
         (keys as string).startsWith(`'${escaped(userKey)}' @ ${sequence} : ${type} .. '`),
-      // What is escaped there cannot be told from what looks like it.
+      // In LevelDB's listing an escaped byte is indistinguishable from literal text that looks like an escape.
       keys: undefined,
     }));
   }
 
   /**
-   * What is in memory goes to the lowest level that has nothing of its range above it (`PickLevelForMemTableOutput` in version_set.cc),
-   * marks of deleted keys and all, and that level is not compacted. So once more, with something that lies above it.
+   * LevelDB flushes the memtable, tombstones included, to the lowest level above which nothing overlaps its range
+   * (`PickLevelForMemTableOutput` in version_set.cc), and does not compact that level. So this writes two keys that
+   * land above it, and compacts again.
    */
   async compactRange(gte: Buffer, lt: Buffer): Promise<void> {
     const compact = (): Promise<void> => this.level.compactRange(gte, lt, { keyEncoding: 'buffer' });
@@ -177,10 +182,10 @@ class ClassicEngine implements Engine {
   }
 }
 
-/** Number, bytes, first and last key of a file: ` 5:8123['k0' @ 1 : 1 .. 'k99' @ 100 : 1]`. */
+/** Matches the number, size, first key and last key of a table file: ` 5:8123['k0' @ 1 : 1 .. 'k99' @ 100 : 1]`. */
 const tableLine = /^ (\d+):(\d+)\[('.*)\]$/gm;
 
-/** As LevelDB shows a key. */
+/** Escapes a key the way LevelDB prints it. */
 const escaped = (key: Buffer): string =>
   key.toString('latin1').replace(/[^ -~]/g, (byte) => `\\x${byte.charCodeAt(0).toString(16).padStart(2, '0')}`);
 

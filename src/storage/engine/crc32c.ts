@@ -1,4 +1,4 @@
-/** CRC-32C (Castagnoli), which the engines' files carry; Node has only the other one. */
+/** CRC-32C (Castagnoli), the checksum of the engines' table files. Node provides only CRC-32. */
 
 const polynomial = 0x82f63b78;
 

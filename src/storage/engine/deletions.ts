@@ -1,25 +1,32 @@
 /**
- * Where keys were deleted. Both engines keep a mark for each until its range is compacted, and whoever looks for the next key walks
- * over the marks, also over those behind the end of what he asked for. A sample tells where they are many.
+ * Samples deleted keys to find ranges with many tombstones. Both engines keep a tombstone for each deleted key until
+ * its range is compacted, and an iterator must step over them to reach the next key, even over those past the end of
+ * its range.
  */
 
-/** One deletion of so many is noted. Primes: what is deleted in turns, as data and index are, is met in all its kinds. */
+/**
+ * Sampling intervals, in deletions. They are prime, so that kinds of keys that are deleted alternately (data and index)
+ * are all sampled.
+ */
 const steps = [17, 37, 79, 163, 331, 673, 1361, 2729, 5471, 10_949];
 const maxSamples = 2048;
-/** Says well enough where a key is. */
+/** A prefix of this length locates a key precisely enough. */
 const maxSampleBytes = 64;
 
-/** A deleted key, or its beginning, which stands for so many. */
+/** A deleted key, or its prefix, that represents `count` deletions. */
 export type DeletionSample = { readonly key: Buffer; readonly count: number };
 
 export class Deletions {
   private samples: DeletionSample[] = [];
   private step = 0;
   private untilNext = steps[0] as number;
-  /** About how many there were since `take`. */
+  /** The approximate number of deletions since the last `take`. */
   count = 0;
 
-  /** Of a deletion that is not written yet: the sample, if it is to be one, for `add`. */
+  /**
+   * Counts a deletion that is not written yet. If it is sampled, returns the sample, to be passed to `add` after the
+   * write.
+   */
   sample(key: Buffer): DeletionSample | undefined {
     if (--this.untilNext > 0) return undefined;
     const count = steps[this.step] as number;
@@ -35,7 +42,7 @@ export class Deletions {
     while (this.samples.length > maxSamples) this.thinOut();
   }
 
-  /** Every other sample stands for its neighbour too, and fewer are taken. */
+  /** Merges neighbouring samples in pairs, and lowers the sampling rate. */
   private thinOut(): void {
     const { samples } = this;
     samples.sort(inOrder);
@@ -48,12 +55,12 @@ export class Deletions {
     this.step = Math.min(this.step + 1, steps.length - 1);
   }
 
-  /** In order of keys. */
+  /** The samples in key order. */
   get noted(): readonly DeletionSample[] {
     return this.samples.sort(inOrder);
   }
 
-  /** The same, and forgets them. */
+  /** Returns the samples in key order, and resets the sampler. */
   take(): readonly DeletionSample[] {
     const taken = this.noted;
     this.samples = [];

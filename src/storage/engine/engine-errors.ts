@@ -1,7 +1,10 @@
-/** What errors of the engines mean: only damage is to be told as such, since who hears of it replaces the data. */
+/**
+ * Classifies engine errors. Only real damage may be reported as CORRUPT, because the caller reacts by replacing the
+ * data.
+ */
 import { type ErrorCode, isRingraftError, messageOf, RingraftError } from '../../base/index.js';
 
-/** As RocksDB and LevelDB put it. The first that fits. */
+/** Patterns of RocksDB's and LevelDB's error messages. The first match wins. */
 const kinds: readonly (readonly [RegExp, ErrorCode, string])[] = [
   [/permission denied|read-only file system|operation not permitted/i, 'DENIED', 'may not be opened'],
   [/LOCK: (resource temporarily|no locks|already held)/i, 'LOCKED', 'is in use by another process'],
@@ -9,7 +12,7 @@ const kinds: readonly (readonly [RegExp, ErrorCode, string])[] = [
   [/corruption|no such file|input\/output error/i, 'CORRUPT', 'is damaged'],
 ];
 
-/** Whether something was not written because the disk, or what its user may take of it, is full. */
+/** Whether a write failed because the disk is full or the user's disk quota is exhausted. */
 export function isWantOfRoom(error: unknown): boolean {
   for (let at = error; at instanceof Error; at = at.cause) {
     if (isRingraftError(at, 'DISK_FULL') || ('code' in at && (at.code === 'ENOSPC' || at.code === 'EDQUOT')))
@@ -19,13 +22,13 @@ export function isWantOfRoom(error: unknown): boolean {
   return false;
 }
 
-/** Whether it is the engine's word for files that do not read; that of another part of the node is none. */
+/** Whether the engine itself reports unreadable files. Similar errors from other parts of the node do not count. */
 export function isEngineDamage(error: unknown): boolean {
   const text = messageOf(error);
   return /^(Corruption|IO error): /.test(text) && kinds.find(([pattern]) => pattern.test(text))?.[1] === 'CORRUPT';
 }
 
-/** LOCKED, DENIED, DISK_FULL; CORRUPT for damage; CLOSED where it cannot be told what it is. */
+/** Maps a failure to open to LOCKED, DENIED, DISK_FULL or CORRUPT, and to CLOSED if the cause is unknown. */
 export function openError(path: string, cause: unknown): RingraftError {
   const text = messageOf(cause);
   const [, code, what] = kinds.find(([pattern]) => pattern.test(text)) ?? [

@@ -1,6 +1,7 @@
 /**
- * A part of an engine as an engine of its own: keys that begin with one byte. What is written to it and to the rest goes into batches of
- * the same engine, so its promises are those of that one. Opening, closing and files are for whoever has the whole.
+ * A key namespace of an engine, exposed as an engine of its own: all keys that begin with one tag byte. Its batches are
+ * batches of the underlying engine, so it has the same guarantees. The owner of the underlying engine opens and closes
+ * it and manages its files.
  */
 import type { Engine, EngineBatch, EngineIterator, EnginePair, EngineRange, ValuesApart } from './engine.js';
 

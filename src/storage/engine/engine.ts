@@ -1,17 +1,19 @@
 /**
- * The ordered key-value port under the state machine: what Ringraft needs of an LSM tree and no more.
+ * The storage engine port: the ordered key-value interface under the state machine. It is the part of an LSM tree that
+ * Ringraft needs.
  *
  * Contract (tests/conformance/engine.test.ts runs it against every adapter):
- * 1. Keys order as unsigned bytes. `put` and `delete` copy what they are given: it may be changed as soon as they return.
- *    Empty values are allowed; empty keys are not, nor such of 66,000 bytes or more.
- * 2. A batch is atomic: after a crash all of it is there or none.
- * 3. With `sync` the batch and every batch before it are durable when the callback runs. Without, they survive the
- *    death of the process; the death of the machine may take them, the last ones first. What is there after any crash is a prefix
- *    of the batches: a shard's position would else tell of changes that are missing, and nobody would apply them again.
- * 4. Batches written one after another become visible in that order.
- * 5. An iterator sees the state at its creation (creation is synchronous), whatever is written later.
- * 6. Callbacks run on a later turn, never before the call returns.
- * 7. An engine on disk fails a batch or an iterator that outlives `close`: the callback gets an error, and nothing is written.
+ * 1. Keys are ordered as unsigned bytes. `put` and `delete` copy their arguments, so the caller may change them
+ *    afterwards. Values may be empty. Keys must not be empty, and must be shorter than 66,000 bytes.
+ * 2. A batch is atomic: after a crash it is present completely or not at all.
+ * 3. With `sync`, the batch and every earlier batch are durable when the callback runs. Without it, they survive a
+ *    process crash, but a machine crash may lose the latest ones. What survives any crash is a prefix of the batches.
+ *    Otherwise a shard's applied position would cover missing changes, and they would never be applied again.
+ * 4. Batches that are written one after another become visible in that order.
+ * 5. An iterator sees a snapshot of the state at its creation, which is synchronous.
+ * 6. Callbacks run on a later turn of the event loop, never before the call returns.
+ * 7. An on-disk engine fails a batch or an iterator that outlives `close`: the callback gets an error, and nothing is
+ *    written.
  */
 import type { Deletions } from './deletions.js';
 import type { StoredKey } from './table-file.js';
@@ -21,9 +23,9 @@ export type EngineCallback<T> = (error: Error | undefined, result: T) => void;
 export type EngineBatch = {
   put(key: Buffer, value: Buffer): void;
   delete(key: Buffer): void;
-  /** How many puts and deletes it holds. */
+  /** The number of puts and deletes in the batch. */
   readonly size: number;
-  /** Writes it; the batch must not be used afterwards. */
+  /** Writes the batch, which must not be used afterwards. */
   write(sync: boolean, callback: (error: Error | undefined) => void): void;
 };
 
@@ -32,33 +34,36 @@ export type EngineRange = {
   /** Exclusive end. */
   readonly lt: Buffer;
   readonly reverse?: boolean;
-  /** Only keys: values come back empty. */
+  /** If set, values are returned empty. */
   readonly keysOnly?: boolean;
-  /** About how many bytes are worth reading ahead; a hint. */
+  /** A hint of how many bytes are worth reading ahead. */
   readonly readAheadBytes?: number;
 };
 
 export type EnginePair = readonly [key: Buffer, value: Buffer];
 
 export type EngineIterator = {
-  /** The next pairs, at most `count`, at least one unless the range is exhausted (then an empty array). */
+  /** Returns up to `count` further pairs. The result is empty only when the range is exhausted. */
   next(count: number, callback: EngineCallback<readonly EnginePair[]>): void;
-  /** Goes on at this key of the range, forwards, in the state that the iterator sees. Nothing is under way; the disk may be read meanwhile. */
+  /**
+   * Moves forward to this key of the range, within the iterator's snapshot. No `next` may be in flight. The call may
+   * read from disk.
+   */
   seek(key: Buffer): void;
   close(callback?: () => void): void;
 };
 
-/** A file the engine keeps data in, as its own notes have it. It never changes, until the engine removes it. */
+/** A table file (SSTable) as the engine's manifest describes it. The file is immutable until the engine removes it. */
 export type EngineTable = {
   readonly path: string;
   readonly bytes: number;
   /** Whether the file begins with this key. */
   readonly beginsWith: (key: StoredKey) => boolean;
-  /** Its first and its last key; undefined where the engine does not tell them for certain. */
+  /** The first and last key of the file. Undefined if the engine does not report them unambiguously. */
   readonly keys: KeyRange | undefined;
 };
 
-/** Both ends belong to it. */
+/** Both ends are inclusive. */
 export type KeyRange = { readonly gte: Buffer; readonly lte: Buffer };
 
 export type ValueFileFigures = {
@@ -66,33 +71,42 @@ export type ValueFileFigures = {
   readonly bytes: number;
   /** An estimate. */
   readonly liveBytes: number;
-  /** Since the start, with those that were moved. */
+  /** Bytes written since the engine was opened, including moved values. */
   readonly writtenBytes: number;
-  /** Out of files whose space was taken back. */
+  /** Bytes moved out of files that were garbage collected. */
   readonly movedBytes: number;
 };
 
-/** Values that an engine keeps in files beside its tree (`src/storage/value-files`). */
+/** Access to the value files in which an engine keeps large values outside its LSM tree (`src/storage/value-files`). */
 export type ValuesApart = {
-  /** For people: which files are missing or cut short. To be asked before anything is written. */
+  /** Describes, for the operator, the files that are missing or truncated. Must be called before any write. */
   check(): Promise<readonly string[]>;
-  /** Fails where `getMany` would for the tree's sake, and reads no file. What it gives are no values. */
+  /**
+   * Like `getMany`, but reads only the tree and no value file, to find out whether the tree is readable. The results
+   * may be pointers.
+   */
   probe(keys: readonly Buffer[], callback: EngineCallback<readonly (Buffer | undefined)[]>): void;
   /**
-   * From now on the space of replaced and deleted values is taken back. Until then the engine writes only what it is given. To be
-   * called again when the disk has become short of room.
+   * Starts garbage collection of replaced and deleted values. Until then the engine makes no writes of its own. Call it
+   * again when free space becomes low.
    */
   startReclaiming(): void;
-  /** Rough bytes of the values of a range. */
+  /** The approximate size of the live values of a key range. */
   liveBytesIn(gte: Buffer, lt: Buffer): number;
   hasFiles(): boolean;
   largestFileBytes(): number;
-  /** Whether a write, also one of the reclaimer, found the disk full: the engine takes no more until it is reopened. */
+  /**
+   * Whether a write, including one by the reclaimer, found the disk full. The engine then accepts no writes until it is
+   * reopened.
+   */
   hasRunOutOfSpace(): boolean;
   figures(): ValueFileFigures;
 };
 
-/** Lets a look-up leave out a value that is larger than `maxBytes`. It gives undefined for it, after calling `onSkipped` with about its size. */
+/**
+ * Lets a lookup skip values larger than `maxBytes`. For such a value it calls `onSkipped` with the approximate size,
+ * and returns undefined.
+ */
 export type Skipping = { readonly maxBytes: number; readonly onSkipped: (at: number, bytes: number) => void };
 
 export type Engine = {
@@ -101,11 +115,14 @@ export type Engine = {
   /** Lets everything in flight finish, then closes. */
   close(): Promise<void>;
   /**
-   * After a write found the disk full: waits up to `maxMs` for the engine to finish what it retries in the background. False: it has not,
-   * and `close` might never return. Absent: the engine retries nothing.
+   * After a write found the disk full, waits up to `maxMs` for the engine's background retries to succeed. Resolves to
+   * false if they have not, in which case `close` might never return. Absent if the engine does not retry.
    */
   readonly recover?: (maxMs: number) => Promise<boolean>;
-  /** Values in the keys' order, undefined where there is none. Only values in value files are skipped: the tree tells no sizes. */
+  /**
+   * Returns the values in the order of `keys`, with undefined for a missing key. `skipping` applies only to values in
+   * value files, because the tree does not report sizes.
+   */
   getMany(
     keys: readonly Buffer[],
     callback: EngineCallback<readonly (Buffer | undefined)[]>,
@@ -113,20 +130,20 @@ export type Engine = {
   ): void;
   batch(): EngineBatch;
   iterate(range: EngineRange): EngineIterator;
-  /** Of now; what is listed may be gone a moment later. */
+  /** The current table files. A compaction may remove a listed file at any moment. */
   tables(): readonly EngineTable[];
-  /** Where keys were deleted; absent: that costs nobody anything. */
+  /** Samples of deleted keys. Absent if deletions leave no tombstones in this engine. */
   readonly deletions?: Deletions;
-  /** Absent: all values are in the tree. */
+  /** The value files. Absent if all values are in the tree. */
   readonly apart?: ValuesApart;
   /**
-   * Gives back the space of a range, and takes away what deleted keys have left there. RocksDB may do the latter a moment after the next
-   * batch and the end of an iterator that follows it.
+   * Compacts a range, which frees its space and drops its tombstones. RocksDB may drop the tombstones only shortly
+   * after another batch was written and an iterator was closed after that.
    */
   compactRange(gte: Buffer, lt: Buffer): Promise<void>;
-  /** Rough bytes on disk of a range of the tree; undefined where the engine cannot tell. */
+  /** The approximate size on disk of a range of the tree. Undefined if the engine cannot estimate it. */
   approximateBytes(gte: Buffer, lt: Buffer): Promise<number | undefined>;
 };
 
-/** What an engine keeps in memory. It has two write buffers while one of them becomes a file. */
+/** The memory budget of an engine. It holds two write buffers (memtables) while one is being flushed. */
 export type EngineMemory = { readonly blockCacheBytes: number; readonly writeBufferBytes: number };

@@ -2,7 +2,10 @@
 declare module 'level-rocksdb' {
   type Callback<T> = (error: (Error & { code?: string; cause?: Error }) | null | undefined, result: T) => void;
 
-  /** What the layer above calls, which allows one write a batch; the binding under it does not mind. */
+  /**
+   * The binding's own methods. The public wrapper allows only one write per batch, whereas the binding lets a batch be
+   * reused.
+   */
   export type RocksChainedBatch = {
     _put(key: Buffer, value: Buffer): void;
     _del(key: Buffer): void;
@@ -11,9 +14,12 @@ declare module 'level-rocksdb' {
   };
 
   export type RocksIterator = {
-    /** What was read ahead, from the back: key, value, key, value... A conformance test needs it to be there. */
+    /**
+     * The read-ahead buffer, consumed from the end: key, value, key, value... A conformance test checks that this field
+     * exists.
+     */
     readonly cache: Buffer[] | null;
-    /** Nothing follows what was read ahead. */
+    /** Whether the read-ahead buffer holds the last pairs of the range. */
     readonly finished: boolean;
     next(callback: (error: Error | null | undefined, key?: Buffer, value?: Buffer) => void): void;
     seek(target: Buffer): void;
@@ -23,11 +29,11 @@ declare module 'level-rocksdb' {
   export type RocksLevel = {
     open(callback: (error?: (Error & { cause?: Error }) | null) => void): void;
     close(callback: (error?: Error | null) => void): void;
-    /** encoding-down, and under it the binding. */
+    /** The `encoding-down` layer, which wraps the native binding. */
     readonly db: { readonly db: RocksBinding };
   };
 
-  /** Keys and values are what they are: Buffers go in, Buffers come out. */
+  /** The native binding. It does no encoding: keys and values are Buffers. */
   export type RocksBinding = {
     getMany(keys: Buffer[], callback: Callback<(Buffer | undefined)[]>): void;
     batch(): RocksChainedBatch;

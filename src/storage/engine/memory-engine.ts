@@ -1,7 +1,7 @@
 /**
- * The engine port in memory: for tests and the simulator, where a crash must lose exactly what a real machine may lose.
- *
- * A sorted array of keys beside a map: inserting moves the tail, which is quick up to some 100,000 keys.
+ * An in-memory adapter of the engine port for tests and the simulator, where a crash must lose exactly what a real
+ * machine may lose. It is a sorted array of keys plus a map. An insert shifts the tail of the array, which is fast up
+ * to about 100,000 keys.
  */
 import { lowerBound } from '../../base/index.js';
 import type { Engine, EngineBatch, EngineCallback, EngineIterator, EnginePair, EngineRange } from './engine.js';
@@ -26,29 +26,32 @@ function mutate(table: Table, { key, value }: Mutation): void {
 }
 
 export type MemoryEngine = Engine & {
-  /** The machine stops: batches that no synced one followed are lost, from some point on. `keep` of them survive. */
+  /**
+   * Simulates a machine crash. Of the batches written since the last synced one, the first `keep` survive and the rest
+   * are lost.
+   */
   crash(keep?: number): void;
   /** Every pair, in order. */
   dump(): readonly EnginePair[];
   /**
-   * A bit of a key's value flips on the disk. As in RocksDB, iterators show it so, and who asks for the key is told that it does not
-   * read, until it is written again. False: there is no such value on the disk.
+   * Flips a bit of a key's value on the simulated disk. As in RocksDB, iterators return the damaged value, and lookups
+   * of the key fail until it is overwritten. Returns false if no such value is on disk.
    */
   flipBit(key: Buffer, bit: number): boolean;
-  /** Whether a flipped bit is there still. */
+  /** Whether any value still has a flipped bit. */
   readonly isDamaged: boolean;
-  /** What has flipped is as it was written, also for iterators that are open: they read the same disk. */
+  /** Restores all flipped bits, also for open iterators, which read the same simulated disk. */
   mend(): void;
 };
 
-/** `defer` runs callbacks later: `setImmediate`, or a simulator's. */
+/** `defer` schedules callbacks: `setImmediate`, or the simulator's equivalent. */
 export function memoryEngine(defer: (action: () => void) => void = setImmediate): MemoryEngine {
   let table: Table = { keys: [], values: new Map() };
   let durable: Table = { keys: [], values: new Map() };
   let unsynced: (readonly Mutation[])[] = [];
-  /** What was written, by values of which a bit has flipped. */
+  /** Maps each value with a flipped bit to the original. */
   const damaged = new WeakMap<Buffer, Buffer>();
-  /** Of the process: what one has gathered is gone with it. */
+  /** The incarnation of the simulated process. A batch created by an earlier incarnation is never written. */
   let life = 0;
 
   const settle = (batches: readonly (readonly Mutation[])[]): void => {

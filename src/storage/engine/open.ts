@@ -1,10 +1,10 @@
-/** From the name of an engine to its adapter. */
+/** Maps an engine type to its adapter. */
 import { assertNever, type EngineType } from '../../base/index.js';
 import { classicEngine } from './classic-engine.js';
 import type { Engine, EngineMemory } from './engine.js';
 import { rocksEngine } from './rocks-engine.js';
 
-/** The adapter the configuration asks for, not yet open. */
+/** Creates the adapter for an engine type. The caller opens it. */
 export function openEngine(type: EngineType, path: string, memory?: EngineMemory): Engine {
   switch (type) {
     case 'rocksdb':

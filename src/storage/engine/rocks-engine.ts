@@ -1,6 +1,7 @@
 /**
- * RocksDB under the engine port. The only file that imports `level-rocksdb`, which opens and closes the database; batches, reads
- * and iterators go to the binding under it: the layers between encode keys that are bytes already, one by one.
+ * The RocksDB adapter of the engine port. It uses `level-rocksdb` only to open and close the database. Batches, reads
+ * and iterators go straight to the native binding, because the layers in between would encode every key although it is
+ * already a Buffer.
  */
 import { mkdir, statfs } from 'node:fs/promises';
 import { join } from 'node:path';
@@ -23,18 +24,18 @@ import { loadRocksdb } from './rocks-binding.js';
 
 const usualMemory: EngineMemory = { blockCacheBytes: 8 * 1024 * 1024, writeBufferBytes: 16 * 1024 * 1024 };
 
-/** A batch that took more gives its memory back when it is collected. */
+/** A larger batch is not reused, so that garbage collection frees its memory. */
 const maxKeptBytes = 2 * 1024 * 1024;
 const maxSpares = 2;
 
 const recoveryPauseMs = 100;
 const maxRecoveryMs = 20_000;
-/** Nothing has it. */
+/** A key that is never stored. */
 const noKey = Buffer.of(0);
 
 /**
- * What batches are written in. The binding frees one when V8 collects it, and V8 knows nothing of its size: hundreds of megabytes
- * would wait for that. So they are used again, with the memory that they have.
+ * A pool of native write batches. The binding frees a batch only when V8 collects it, and V8 does not know its size, so
+ * hundreds of megabytes would pile up. Batches are therefore reused, together with their memory.
  */
 class BatchMemory {
   private readonly spares: RocksChainedBatch[] = [];
@@ -69,7 +70,7 @@ class RocksBatch implements EngineBatch {
     this.batch = memory.take();
   }
 
-  /** It may be another's once it is written. */
+  /** The native batch. After the write it returns to the pool, and another `RocksBatch` may own it. */
   private get open(): RocksChainedBatch {
     assert(this.batch !== undefined, 'a batch is not used after it was written');
     return this.batch;
@@ -92,9 +93,10 @@ class RocksBatch implements EngineBatch {
   }
 
   /**
-   * Always synced. RocksDB syncs all its logs with one, but what was not synced of an older log can be missing while a newer one is
-   * there, and recovery goes on past the gap: the binding turns `paranoid_checks` off, and then `RecoverLogFiles` (db_impl_open.cc) is
-   * not told of damage, at which `kPointInTimeRecovery` would stop (contract 3).
+   * Always syncs. A sync covers all of RocksDB's logs, but after a crash the unsynced tail of an older log can be
+   * missing while a newer log exists, and recovery continues past the gap. The reason is that the binding turns
+   * `paranoid_checks` off, so `RecoverLogFiles` (db_impl_open.cc) never sees the damage at which `kPointInTimeRecovery`
+   * would stop. That would break rule 3 of the engine contract.
    */
   write(_sync: boolean, callback: (error: Error | undefined) => void): void {
     const batch = this.open;
@@ -131,7 +133,7 @@ class RocksRangeIterator implements EngineIterator {
         if (key === undefined) return callback(undefined, pairs);
         this.add(pairs, key, value);
         this.takeReadAhead(pairs, count);
-        // The first that is read comes alone.
+        // The binding's first read returns a single pair, without read-ahead.
         if (pairs.length > 1 || count === 1 || this.iterator.finished) callback(undefined, pairs);
         else step();
       });
@@ -139,7 +141,7 @@ class RocksRangeIterator implements EngineIterator {
     step();
   }
 
-  /** What is in memory already; asked for one by one, each would take a turn of its own. */
+  /** Drains the read-ahead buffer directly. Through `next`, each pair would cost a turn of the event loop. */
   private takeReadAhead(pairs: EnginePair[], count: number): void {
     const { cache } = this.iterator;
     while (cache !== null && cache.length > 0 && pairs.length < count) {
@@ -180,7 +182,7 @@ class RocksEngine implements Engine {
   }
 
   async open(): Promise<void> {
-    // Only now: not every machine has a build of it.
+    // Loaded lazily, because not every machine has a build of RocksDB.
     const { default: levelRocksdb } = await loadRocksdb();
     await mkdir(this.path, { recursive: true });
     this.level = await new Promise((resolve, reject) => {
@@ -212,7 +214,10 @@ class RocksEngine implements Engine {
     await new Promise<void>((resolve, reject) => level.close((error) => (error ? reject(error) : resolve())));
   }
 
-  /** Without the space for a table there is nothing to wait for. */
+  /**
+   * Waits for RocksDB's background recovery, unless the disk has no space for a table file, in which case it cannot
+   * succeed.
+   */
   private async untilRecovered(): Promise<void> {
     const { bavail, bsize } = await statfs(this.path);
     if (bavail * bsize >= this.memory.writeBufferBytes) await this.recover(maxRecoveryMs);
@@ -273,8 +278,9 @@ class RocksEngine implements Engine {
   }
 
   /**
-   * A file that has nothing below it is moved down as it is, marks of deleted keys and all. RocksDB finds it once something was written
-   * later and a snapshot is released (`ComputeBottommostFilesMarkedForCompaction` in version_set.cc), as at the end of each iterator.
+   * RocksDB moves a file that overlaps nothing below it down a level unchanged, tombstones included. It compacts that
+   * file only after a later write and the release of a snapshot, as when an iterator is closed
+   * (`ComputeBottommostFilesMarkedForCompaction` in version_set.cc).
    */
   compactRange(gte: Buffer, lt: Buffer): Promise<void> {
     return new Promise((resolve, reject) => {
@@ -289,7 +295,10 @@ class RocksEngine implements Engine {
   }
 }
 
-/** Number, bytes, sequence numbers, first and last key of a file: ` 8:8914[1 .. 500]['6B30' seq:1, type:1 .. '6B39' seq:100, type:1](0)`. */
+/**
+ * Matches the number, size, sequence numbers, first key and last key of a table file:
+ *   8:8914[1 .. 500]['6B30' seq:1, type:1 .. '6B39' seq:100, type:1](0)
+ */
 const tableLine =
   /^ (\d+):(\d+)\[\d+ \.\. \d+\]\[('([0-9A-F]*)' seq:\d+, type:\d+) \.\. '([0-9A-F]*)' seq:\d+, type:\d+\]/gm;
 

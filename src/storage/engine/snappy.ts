@@ -1,12 +1,15 @@
-/** Google's Snappy, as far as reading needs it (format_description.txt of that project): the engines compress blocks with it. */
+/**
+ * A decoder for Google's Snappy format (format_description.txt of that project), with which the engines compress their
+ * blocks.
+ */
 
 const literalTag = 0;
-/** Longer literals say their length in as many bytes as they are above this. */
+/** A longer literal stores its length after the tag: the tag values 60 to 63 mean a length field of 1 to 4 bytes. */
 const maxShortLiteral = 60;
 
 type Copy = { readonly length: number; readonly distance: number; readonly next: number };
 
-/** The element at `at`, which is no literal. */
+/** Decodes the copy element at `at`. */
 function copyAt(bytes: Buffer, at: number): Copy {
   const tag = bytes[at] as number;
   const byte = (offset: number): number => bytes[at + offset] ?? 0;
@@ -24,7 +27,7 @@ function copyAt(bytes: Buffer, at: number): Copy {
   }
 }
 
-/** Where the literal's bytes are that `at` begins. */
+/** Locates the bytes of the literal element at `at`. */
 function literalAt(bytes: Buffer, at: number): { readonly from: number; readonly length: number } {
   const short = (bytes[at] as number) >> 2;
   if (short < maxShortLiteral) return { from: at + 1, length: short + 1 };
@@ -34,8 +37,8 @@ function literalAt(bytes: Buffer, at: number): { readonly from: number; readonly
 }
 
 /**
- * What was compressed, or its first bytes: with `most` so many, or as many as `bytes` tell that are cut short. undefined: this is not
- * Snappy.
+ * Decompresses a block. With `most`, returns at most that many bytes, and accepts truncated input, of which it decodes
+ * what it can. Returns undefined if the input is not valid Snappy.
  */
 export function decompress(bytes: Buffer, most?: number): Buffer | undefined {
   let total = 0;
@@ -46,7 +49,7 @@ export function decompress(bytes: Buffer, most?: number): Buffer | undefined {
     total += (byte & 0x7f) * shift;
     if (byte < 0x80) break;
   }
-  // No element makes more of a byte than this: a damaged length must not fill the memory.
+  // No element expands by more than this factor. The check keeps a damaged length from exhausting memory.
   if (most === undefined && total > 64 * bytes.length) return undefined;
   const found = Buffer.allocUnsafe(Math.min(total, most ?? total));
   let filled = 0;
@@ -62,7 +65,7 @@ export function decompress(bytes: Buffer, most?: number): Buffer | undefined {
     at = next;
     if (at > bytes.length) continue;
     if (distance === 0 || distance > filled) return undefined;
-    // Byte by byte: what is copied may reach into itself.
+    // Copies byte by byte, because source and destination may overlap.
     const end = Math.min(filled + length, found.length);
     for (; filled < end; filled++) found[filled] = found[filled - distance] as number;
   }

@@ -1,8 +1,8 @@
 /**
- * Compares an engine's files with what it has noted of them.
+ * Verifies an engine's table files against its manifest.
  *
- * Neither engine does so: a file that is missing, cut short or another one is noticed by whoever reads it, if at all. And their
- * iterators pass over a block that was zeroed as if it were empty.
+ * Neither engine does this itself: a missing, truncated or swapped file is noticed only when it is read, if at all.
+ * Their iterators also skip a zeroed block as if it were empty.
  */
 
 import { stat } from 'node:fs/promises';
@@ -12,13 +12,16 @@ import type { Engine, EngineTable, KeyRange } from './engine.js';
 import { firstKeyIn, gapsIn } from './table-file.js';
 
 type Wrong = {
-  /** For people. */
+  /** A description for the operator. */
   readonly what: string;
-  /** Nothing in the file is to be believed; else what matches its checksums is. */
+  /** Whether the whole file is untrustworthy. If not, blocks that match their checksums can be trusted. */
   readonly isWhole: boolean;
 };
 
-/** A look at the size of a file and its first bytes, and at the rest where these are odd; undefined: it is the one the engine has noted. */
+/**
+ * Checks the size and the first key of a file, and reads the rest only if the first key is wrong. Undefined if nothing
+ * is wrong.
+ */
 async function wrongIn({ path, bytes, beginsWith }: EngineTable): Promise<Wrong | undefined> {
   const name = basename(path);
   try {
@@ -35,11 +38,11 @@ async function wrongIn({ path, bytes, beginsWith }: EngineTable): Promise<Wrong 
   }
 }
 
-/** Whether it is still the engine's: it may have been compacted away meanwhile. */
+/** Whether the engine still lists the file. A compaction may have removed it meanwhile. */
 const isListed = (engine: Engine, table: EngineTable): boolean =>
   engine.tables().some(({ path }) => path === table.path);
 
-/** For people, what is wrong with which file. */
+/** Describes, for the operator, each table file that does not match the manifest. */
 export async function wrongTables(engine: Engine): Promise<readonly string[]> {
   const wrong: string[] = [];
   for (const table of engine.tables()) {
@@ -63,13 +66,13 @@ async function unreadableIn(engine: Engine, table: EngineTable): Promise<readonl
 }
 
 /**
- * Between which keys the engine's files do not read. Reads all of them. Keys outside these ranges are what was written; within
- * them some may be missing, or old.
+ * Reads all table files and returns the key ranges that are unreadable. Keys outside these ranges are intact. Keys
+ * inside them may be missing or stale.
  */
 export async function unreadableRanges(engine: Engine, goesOn: () => void): Promise<readonly KeyRange[]> {
   const ranges: KeyRange[] = [];
   const seen = new Set<string>();
-  // A compaction makes new files of old ones meanwhile.
+  // Lists the files again each time, because compactions replace them meanwhile.
   for (;;) {
     goesOn();
     const table = engine.tables().find(({ path }) => !seen.has(path));

@@ -1,12 +1,13 @@
 /**
- * The engines' table files, read without the engines (leveldb/doc/table_format.md; RocksDB's differ in the footer and the index).
+ * Reads the engines' table files (SSTables) directly. See leveldb/doc/table_format.md; RocksDB's format differs in the
+ * footer and the index.
  *
  *   table   = block* footer
- *   block   = entries restarts type:u8 crc:u32        type 0 as it is, 1 Snappy; a masked CRC-32C over all before it
- *   footer  = [checksum:u8] metaindex index padding [version:u32] magic:u64        in brackets: RocksDB alone
+ *   block   = entries restarts type:u8 crc:u32        type 0 uncompressed, 1 Snappy; a masked CRC-32C over all before it
+ *   footer  = [checksum:u8] metaindex index padding [version:u32] magic:u64        in brackets: RocksDB only
  *
- * The first entry of every block has its key whole. Keys end with eight bytes of the engine's: a sequence number and a type.
- * Numbers are little-endian.
+ * The first entry of every block stores its full key. The engine appends eight bytes to each key: a sequence number and
+ * a type. Numbers are little-endian.
  */
 import { type FileHandle, open } from 'node:fs/promises';
 import { crc32c } from './crc32c.js';
@@ -17,11 +18,11 @@ const rocksMagic = 0x88e241b785f4cff7n;
 const levelFooterBytes = 48;
 const rocksFooterBytes = 53;
 const crc32cType = 1;
-/** From here on an entry of RocksDB's index has no length of its value. */
+/** From this format version on, an entry of RocksDB's index omits the length of its value. */
 const versionWithShortIndex = 4;
 const trailerBytes = 5;
 const keySuffixBytes = 8;
-/** Holds the longest key there is, and the lengths before it. */
+/** Enough bytes for the longest key and the lengths that precede it. */
 const headBytes = 8192;
 const readAheadBytes = 1024 * 1024;
 
@@ -29,7 +30,7 @@ type Block = { readonly offset: number; readonly bytes: number };
 
 export type StoredKey = { readonly userKey: Buffer; readonly sequence: bigint; readonly type: number };
 
-/** Reads numbers of seven bits a byte, one after the other; NaN where there is none. */
+/** Reads consecutive varints. `next` returns NaN where there is no valid one. */
 class Numbers {
   constructor(
     private readonly bytes: Buffer,
@@ -48,7 +49,7 @@ class Numbers {
   }
 }
 
-/** Of the first entry of a block, of which the beginning is enough. */
+/** Returns the key of the first entry of a block. A prefix of the block is enough. */
 function firstKeyOf(block: Buffer): StoredKey | undefined {
   const numbers = new Numbers(block, 0);
   const [shared, length] = [numbers.next(), numbers.next()];
@@ -63,14 +64,18 @@ function firstKeyOf(block: Buffer): StoredKey | undefined {
   };
 }
 
-/** The key a table begins with, by its first bytes alone; undefined where they are no table's. Rejects as the file system does. */
+/**
+ * Reads the first key of a table from the head of the file. Undefined if the head is not that of a table. Rejects on
+ * file system errors.
+ */
 export async function firstKeyIn(path: string): Promise<StoredKey | undefined> {
   const file = await open(path, 'r');
   try {
     const head = Buffer.alloc(headBytes);
     const { bytesRead } = await file.read(head, 0, headBytes, 0);
     const bytes = head.subarray(0, bytesRead);
-    // A block as it is begins with how much its first key shares with the one before; a compressed one with its length.
+    // An uncompressed block begins with 0, the shared prefix length of its first key. A compressed block begins with
+    // its length.
     const block = bytes[0] === 0 ? bytes : decompress(bytes, headBytes);
     return block === undefined ? undefined : firstKeyOf(block);
   } finally {
@@ -78,10 +83,10 @@ export async function firstKeyIn(path: string): Promise<StoredKey | undefined> {
   }
 }
 
-/** Keys from `after` to `before`; an undefined end: from the table's first, to its last. */
+/** The key range from `after` to `before`. An undefined bound means the start or the end of the table. */
 export type Gap = { readonly after: Buffer | undefined; readonly before: Buffer | undefined };
 
-/** Between which keys blocks of the table do not match their checksums. Rejects as the file system does. */
+/** Returns the key ranges of the blocks that fail their checksums. Rejects on file system errors. */
 export async function gapsIn(path: string): Promise<readonly Gap[]> {
   const file = await open(path, 'r');
   try {
@@ -106,7 +111,8 @@ async function gapsAmong(table: TableReader, blocks: readonly Block[]): Promise<
     }
     if (isOpen) gaps.push({ after: last, before: first });
     isOpen = false;
-    // Of the last whole block before a gap the first key, not the last: the engine reads on behind a range into what follows.
+    // A gap starts at the first key of the intact block before it, not at the last, because the engine reads ahead past
+    // the end of a range.
     last = Buffer.from(first);
   }
   if (isOpen) gaps.push({ after: last, before: undefined });
@@ -122,7 +128,7 @@ class TableReader {
     private readonly sizeBytes: number,
   ) {}
 
-  /** undefined: footer or index do not read. */
+  /** Returns undefined if the footer or the index is unreadable. */
   async dataBlocks(): Promise<readonly Block[] | undefined> {
     const footer = await this.bytesAt(Math.max(0, this.sizeBytes - rocksFooterBytes), rocksFooterBytes);
     if (footer.length < rocksFooterBytes) return undefined;
@@ -138,7 +144,10 @@ class TableReader {
     return index === undefined ? undefined : blocksIn(index, isShort);
   }
 
-  /** A block's entries, `most` bytes of them; undefined unless they match their checksum. */
+  /**
+   * Returns the entries of a block, of which at most `most` bytes are decompressed. Undefined if the block fails its
+   * checksum.
+   */
   async read({ offset, bytes }: Block, most?: number): Promise<Buffer | undefined> {
     if (!(offset + bytes + trailerBytes <= this.sizeBytes)) return undefined;
     const block = await this.bytesAt(offset, bytes + trailerBytes);
@@ -159,10 +168,10 @@ class TableReader {
   }
 }
 
-/** As the engines store checksums, which may be of bytes that hold checksums. */
+/** The engines mask stored checksums, because the checksummed bytes may themselves contain checksums. */
 const masked = (crc: number): number => (((crc >>> 15) | (crc << 17)) + 0xa282ead8) >>> 0;
 
-/** Every entry of an index has its key whole, and says where a block is. */
+/** Parses an index block. Each entry stores its full key and the location of one data block. */
 function blocksIn(index: Buffer, isShort: boolean): readonly Block[] | undefined {
   if (index.length < 4) return undefined;
   const end = index.length - 4 - 4 * index.readUInt32LE(index.length - 4);

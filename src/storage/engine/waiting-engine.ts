@@ -1,11 +1,15 @@
 /**
- * An engine that does not meet the end of its disk: a batch waits until there is room for it. Reads never wait.
+ * An engine wrapper that keeps the engine from hitting a full disk: a batch waits until there is free space for it.
+ * Reads never wait.
  *
- * Where it meets the end all the same, since somebody else was faster, its log may end in half a record, and what is written behind that
- * would be lost at the next start. So nothing is written to it any more until it is opened anew; reads go on.
+ * If a write hits a full disk anyway, because another writer took the space first, the engine's log may end in a
+ * partial record, and anything written after it would be lost at the next start. So all writes stop until the engine is
+ * reopened. Reads continue.
  *
- * Invariants: 1. Batches reach the engine one after another, in the order of their `write`: none is behind one that failed. 2. One that
- * waits has not failed: nobody hears of it until it is written, or the engine is let go.
+ * Invariants:
+ * 1. Batches reach the engine one at a time, in the order of their `write` calls. None is written after one that
+ *    failed.
+ * 2. A waiting batch has not failed: its callback runs only when it is written, or after `letGo`.
  */
 import { type Clock, RingraftError } from '../../base/index.js';
 import type { Deletions } from './deletions.js';
@@ -17,7 +21,7 @@ type Waiting = { readonly bytes: number; readonly write: (callback: Callback) =>
 
 /** Provides disk space for one write at a time when little or nothing is free. */
 export type SpaceLender = {
-  /** As last measured. */
+  /** Whether this many bytes can be lent, by the last measurement of free space. */
   canLend(bytes: number): boolean;
   /**
    * Runs a write that adds about `bytes` to the disk, and removes `freedBytes` from it. Rejects with ENOSPC, without running it, when
@@ -26,10 +30,10 @@ export type SpaceLender = {
   lend<T>(bytes: number, write: () => Promise<T>, freedBytes?: number): Promise<T>;
 };
 
-/** Lengths and a type in the engine's log. */
+/** The bytes that the engine's log adds to each put or delete: lengths and a type. */
 const mutationOverheadBytes = 8;
 
-/** Counts the bytes that it will take on the disk. */
+/** A batch that estimates how many bytes it will take on disk. */
 class SizedBatch implements EngineBatch {
   private bytes = 0;
 
@@ -43,7 +47,7 @@ class SizedBatch implements EngineBatch {
   }
 
   put(key: Buffer, value: Buffer): void {
-    // The key of a value in a value file is written there too.
+    // The key counts twice, because a value file stores it too.
     this.bytes += 2 * key.length + value.length + mutationOverheadBytes;
     this.batch.put(key, value);
   }
@@ -62,20 +66,23 @@ export class WaitingEngine implements Engine {
   readonly name: string;
   readonly deletions?: Deletions;
   readonly apart?: ValuesApart;
-  /** It has met the end of the disk: to be opened anew once there is room. */
+  /** Whether a write hit a full disk. The engine must be reopened once there is free space. */
   isBroken = false;
-  /** Nothing waits any more: what finds no room fails with DISK_FULL. */
+  /** Whether waiting has ended: a batch for which there is no space now fails with DISK_FULL. */
   isLetGo = false;
   private readonly waiting: Waiting[] = [];
   private isWriting = false;
-  /** The lender failed, and not for lack of space. The engine knows nothing of that batch, so later ones are failed here. */
+  /**
+   * An error of the lender other than lack of space. The engine never saw that batch, so this wrapper fails all later
+   * ones.
+   */
   private failure: Error | undefined;
 
   constructor(
     private readonly engine: Engine,
     private readonly clock: Pick<Clock, 'defer'>,
     private readonly hasRoom: () => boolean,
-    /** Asked while `hasRoom` is false. */
+    /** Used while `hasRoom` returns false. */
     private readonly lender?: SpaceLender,
   ) {
     this.name = engine.name;
@@ -92,7 +99,7 @@ export class WaitingEngine implements Engine {
     this.goOn();
   };
 
-  /** There may be room now. */
+  /** Tries to write the next waiting batch. Call it when space may have been freed. */
   goOn(): void {
     const next = this.waiting[0];
     if (next === undefined || this.isWriting) return;
@@ -129,7 +136,7 @@ export class WaitingEngine implements Engine {
     this.goOn();
   }
 
-  /** The node stops, or begins anew. */
+  /** Stops waiting for space, because the node is stopping or restarting. */
   letGo(): void {
     this.isLetGo = true;
     this.goOn();
@@ -138,7 +145,7 @@ export class WaitingEngine implements Engine {
   private giveUp(): void {
     const waiting = this.waiting.splice(0);
     if (waiting.length === 0) return;
-    // On a later turn, as every callback of an engine.
+    // Deferred, like every engine callback.
     this.clock.defer(() => {
       for (const { callback } of waiting)
         callback(this.failure ?? new RingraftError('DISK_FULL', 'the disk has no room for the state'));

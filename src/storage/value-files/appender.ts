@@ -1,9 +1,10 @@
 /**
- * Writes chunks to the end of a value file, and begins another one when that is full. One call at a time.
+ * Appends chunks to a value file, and starts a new file when it is full. Calls must not overlap.
  *
  * Invariants:
- * 1. Values are durable before a pointer to them is in a batch.
- * 2. A file is written in one life of the process, and no more after a write to it has failed: what is torn is its end, where nothing points.
+ * 1. Values are durable before a pointer to them is put into a batch.
+ * 2. A file is written by only one incarnation of the process, and never after a write to it has failed. So only its
+ *    tail can be torn, and no pointer refers to that.
  */
 import type { EngineBatch } from '../engine/index.js';
 import type { DiskFile } from '../wal/index.js';
@@ -14,7 +15,7 @@ import type { OpenFiles } from './open-files.js';
 import type { ValueLimits } from './options.js';
 
 const filesWanted = 32;
-/** They tell what is live in a file to within 6 % of it, and in 32 files to within 1 %. */
+/** This many samples estimate the live share of one file to within 6 %, and of 32 files to within 1 %. */
 const samplesOfFile = 64;
 
 type Current = {
@@ -22,11 +23,14 @@ type Current = {
   readonly handle: DiskFile;
   readonly maxBytes: number;
   readonly samples: Sample[];
-  /** How many stretches have their sample. */
+  /** The file is divided into `samplesOfFile` equal ranges. This is the number of ranges that have been sampled. */
   stretches: number;
 };
 
-/** Somewhere in its stretch, so that no rhythm of the writer meets that of the samples. The first value is always one. */
+/**
+ * Picks a pseudo-random offset in the next range, so that periodic writes cannot bias the samples. The first value is
+ * always sampled.
+ */
 function nextSampleOffset({ file, maxBytes, stretches }: Current): number {
   const within = stretches === 0 ? 0 : (Math.imul(stretches + 97 * file.number, 0x9e3779b1) >>> 0) / 2 ** 32;
   return ((stretches + within) * maxBytes) / samplesOfFile;
@@ -88,16 +92,16 @@ export class Appender {
     return this.current;
   }
 
-  /** Nothing more is written to the file at hand. */
+  /** Closes the current file. The next append starts a new one. */
   async end(): Promise<void> {
     const { current } = this;
     this.current = undefined;
-    // What was written is durable.
+    // A failure to close is harmless, because all writes are already durable.
     await current?.handle.close().catch(() => {});
   }
 }
 
-/** A small buffer keeps the whole pool that it was cut from. */
+/** Copies a key out of Node's buffer pool, because a small pooled buffer keeps its whole slab alive. */
 function ownCopy(key: Buffer): Buffer {
   const copy = Buffer.allocUnsafeSlow(key.length);
   key.copy(copy);

@@ -1,4 +1,7 @@
-/** Values that go into a file together, while they gather. Their bytes are copied into blocks that are used again: V8 has nothing to collect. */
+/**
+ * A chunk: the values that are written to a value file together. Their bytes are copied into pooled blocks to avoid
+ * garbage collection.
+ */
 import type { Pointer } from './format.js';
 
 const blocksOfSlice = 8;
@@ -7,7 +10,7 @@ const maxSpareBlocks = 2 * blocksOfSlice;
 export class BlockPool {
   private readonly spares: Buffer[] = [];
 
-  /** `sliceBytes`: what a chunk usually has at most. */
+  /** `sliceBytes` is the usual maximum size of a chunk. */
   constructor(private readonly sliceBytes: number) {}
 
   take(): Buffer {
@@ -21,19 +24,19 @@ export class BlockPool {
 
 export type ChunkValue = Pick<Pointer, 'isCompressed' | 'bytes' | 'seal'> & {
   readonly key: Buffer;
-  /** Nothing is to point to it: its key was written again. */
+  /** Whether the same batch later overwrote or deleted the key. No pointer is written for such a value. */
   isReplaced: boolean;
 };
 
 export class Chunk {
   readonly values: ChunkValue[] = [];
   private readonly blocks: Buffer[] = [];
-  /** Of the last block. */
+  /** The bytes used in the last block. */
   private usedBytes = 0;
 
   constructor(private readonly pool: BlockPool) {}
 
-  /** Copies both. `stored`: the value as the file is to have it. */
+  /** Copies the key and the value. `stored` is the value as it is written to the file, possibly compressed. */
   add(key: Buffer, stored: Buffer, isCompressed: boolean, seal: number): ChunkValue {
     for (let at = 0; at < stored.length; ) {
       let block = this.blocks.at(-1);
@@ -57,7 +60,7 @@ export class Chunk {
     return blocks.map((block, at) => (at === blocks.length - 1 ? block.subarray(0, usedBytes) : block));
   }
 
-  /** The pieces are not needed any more. */
+  /** Returns the blocks to the pool. The pieces must not be used afterwards. */
   release(): void {
     for (const block of this.blocks.splice(0)) this.pool.giveBack(block);
   }

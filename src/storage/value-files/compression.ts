@@ -1,20 +1,20 @@
-/** Snappy for single values, as the engines have it for their blocks. The only file that imports `snappy`. */
+/** Snappy compression of single values, as the engines use it for their blocks. The only file that imports `snappy`. */
 import { decompress } from '../engine/index.js';
 
 export type Compression = {
-  /** undefined: nothing is compressed here. */
+  /** Undefined if this machine cannot compress. */
   readonly compress: ((value: Buffer) => Buffer) | undefined;
-  /** undefined: these bytes are not Snappy. */
+  /** Returns undefined if the bytes are not valid Snappy. */
   readonly decompress: (bytes: Buffer) => Buffer | undefined;
 };
 
-/** Where the library has no build for the machine. */
+/** The decompress-only fallback for machines on which the native library does not load. */
 export const readingAlone: Compression = { compress: undefined, decompress: (bytes) => decompress(bytes) };
 
-/** No element of Snappy makes more of a byte: a damaged length must not fill the memory. */
+/** No Snappy element expands by more than this factor. The limit keeps a damaged length from exhausting memory. */
 const maxGrowth = 64;
 
-/** What a Snappy block says that it holds. */
+/** The uncompressed length that a Snappy block declares. */
 export function claimedBytes(bytes: Buffer): number {
   let total = 0;
   for (const [at, byte] of bytes.subarray(0, 5).entries()) {
@@ -27,7 +27,7 @@ export function claimedBytes(bytes: Buffer): number {
 export async function loadCompression(): Promise<Compression> {
   const snappy = await import('snappy').catch(() => undefined);
   if (snappy === undefined) return readingAlone;
-  // Otherwise V8 knows nothing of the memory that a result holds.
+  // Without this option, V8 does not account for the memory of a result.
   const options = { copyOutputData: true };
   return {
     compress: (value) => snappy.compressSync(value, options),
@@ -44,11 +44,14 @@ export async function loadCompression(): Promise<Compression> {
 
 const probedStretches = 4;
 const stretchBytes = 32;
-/** Of the 128 bytes that are probed some 100 differ in noise, and fewer than 60 in text. */
+/** The 128 probed bytes have about 100 distinct values in random data, and fewer than 60 in text. */
 const minDistinctInNoise = 80;
 const seen = new Uint8Array(256);
 
-/** Whether an attempt to compress it would be in vain, by a look at a few of its bytes: it is encrypted, or compressed already. */
+/**
+ * Guesses from a few bytes whether a value is incompressible, for example because it is encrypted or already
+ * compressed.
+ */
 export function looksLikeNoise(value: Buffer): boolean {
   seen.fill(0);
   let distinct = 0;

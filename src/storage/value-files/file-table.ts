@@ -1,38 +1,39 @@
 /**
- * Which value files there are, about how much of each is live, and who may still read one.
+ * Tracks the value files, the estimated live bytes of each, and the readers that may still use them.
  *
- * Invariant: a file that the tree has let go of is removed only when every reader has ended that saw the tree before.
+ * Invariant: a file that the tree no longer refers to is removed only after every reader that saw the earlier tree has
+ * finished.
  */
 import { emptyBytes, type Logger, messageOf } from '../../base/index.js';
 import type { OpenFiles } from './open-files.js';
 
-/** Of a key: enough to tell in which range it is. */
+/** The length of a key prefix that is enough to tell which range the key is in. */
 export const keyStartBytes = 8;
 
 export type KnownFile = {
   readonly number: number;
   readonly isOfThisLife: boolean;
   bytes: number;
-  /** As the last survey estimated it; what was written since counts as live. */
+  /** The estimate of the last survey. Bytes written since then count as live. */
   liveBytes: number;
-  /** The starts of the keys of its live samples, one after another, each as often as its weight says. */
+  /** The concatenated key prefixes of the file's live samples, each repeated as often as its weight. */
   liveKeyStarts: Buffer;
-  /** An attempt to take its space back has failed, and is not made again before. */
+  /** After a failed attempt to reclaim the file, the time before which it is not tried again. */
   restsUntilMs: number;
 };
 
-/** A look-up or an iterator. */
+/** A lookup or an iterator. */
 export type Reader = { readonly maxFile: number };
 
 export class FileTable {
   readonly files = new Map<number, KnownFile>();
-  /** Of all in `files`. */
+  /** The total size of `files`. */
   bytes = 0;
-  /** Rises with what is written to files. */
+  /** The bytes appended to files since the engine was opened. */
   appendedBytes = 0;
   private lastNumber = 0;
   private readonly readers = new Set<Reader>();
-  /** Files that the tree has let go of, with those who may read them still. */
+  /** Files that the tree no longer refers to, each with the readers that may still use it. */
   private readonly leaving = new Map<KnownFile, Set<Reader>>();
   private readonly removals = new Set<Promise<void>>();
 
@@ -53,14 +54,14 @@ export class FileTable {
     return largest;
   }
 
-  /** With those that only wait for their readers. */
+  /** Includes the files whose removal waits for readers. */
   get bytesOnDisk(): number {
     let { bytes } = this;
     for (const file of this.leaving.keys()) bytes += file.bytes;
     return bytes;
   }
 
-  /** One that was found at the start, or a new one. */
+  /** Registers a file that was found at startup or, without an argument, a new one. */
   add(found?: { readonly number: number; readonly bytes: number }): KnownFile {
     const { number = this.lastNumber + 1, bytes = 0 } = found ?? {};
     const isOfThisLife = found === undefined;
@@ -79,7 +80,10 @@ export class FileTable {
     if (file.isOfThisLife) this.appendedBytes += more;
   }
 
-  /** `isOfNow`: it sees the tree as it is now, and so no file that is begun later. */
+  /**
+   * Registers a reader. `isOfNow` means that it reads a snapshot of the current tree, and so never uses a file that is
+   * created later.
+   */
   beginReading(isOfNow: boolean): Reader {
     const reader = { maxFile: isOfNow ? this.lastNumber : Number.POSITIVE_INFINITY };
     this.readers.add(reader);
@@ -92,7 +96,10 @@ export class FileTable {
     for (const [file, readers] of this.leaving) if (readers.delete(reader) && readers.size === 0) this.remove(file);
   }
 
-  /** Nothing in the tree points into it, and that is durable. */
+  /**
+   * Removes a file once its readers have finished. The tree must have no pointer into it, and that state must be
+   * durable.
+   */
   letGo(file: KnownFile): void {
     this.files.delete(file.number);
     this.bytes -= file.bytes;
@@ -121,14 +128,14 @@ export class FileTable {
     await Promise.all(this.removals);
   }
 
-  /** Nobody reads any more. */
+  /** Removes the files that were waiting for readers. All reads must have ended. */
   async close(): Promise<void> {
     this.readers.clear();
     for (const file of this.leaving.keys()) this.remove(file);
     await this.untilRemoved();
   }
 
-  /** About how much of what is live has keys from `gte` to before `lt`. */
+  /** Estimates the live bytes of the keys in [`gte`, `lt`). */
   liveBytesIn(gte: Buffer, lt: Buffer): number {
     const [from, to] = [startOf(gte), startOf(lt)];
     let bytes = 0;

@@ -1,6 +1,6 @@
 /**
- * The bytes of value files, and of what the tree holds of them (docs/data-format.md). Numbers are big-endian. These constants are on
- * disk: changing one loses data.
+ * The byte format of value files, and of their pointers and records in the tree (docs/data-format.md). Numbers are
+ * big-endian. These constants are on disk: changing one loses data.
  *
  *   file        = chunk*
  *   chunk       = "VALS" crc:u32 directory bytes:u32 value bytes:u32 directory value*     crc over the two lengths and the directory
@@ -14,13 +14,15 @@ export type Pointer = {
   readonly isCompressed: boolean;
   readonly file: number;
   readonly offset: number;
-  /** In the file. */
+  /** The size in the file, after compression. */
   readonly bytes: number;
-  /** The last four bytes of the value, which are its checksum: no other value passes for it. */
+  /**
+   * The last four bytes of the value, which are its checksum. They keep another value from being mistaken for this one.
+   */
   readonly seal: number;
 };
 
-/** No value that stands in the tree itself begins with one of these. */
+/** The first byte of a pointer. No value that is stored inline in the tree begins with either. */
 const plainKind = 0x80;
 const compressedKind = 0x81;
 const pointerBytes = 17;
@@ -37,7 +39,7 @@ export function encodePointer({ isCompressed, file, offset, bytes, seal }: Point
   return encoded;
 }
 
-/** undefined: it is none. */
+/** Returns undefined if the bytes are not a pointer. */
 export function decodePointer(encoded: Buffer | undefined): Pointer | undefined {
   if (encoded?.length !== pointerBytes || (encoded[0] !== plainKind && encoded[0] !== compressedKind)) return undefined;
   return {
@@ -49,14 +51,14 @@ export function decodePointer(encoded: Buffer | undefined): Pointer | undefined 
   };
 }
 
-/** A value where it lies in a file. */
+/** The key of a value, and its location in a file. */
 export type Placed = { readonly key: Buffer; readonly offset: number; readonly bytes: number };
 
 const chunkMagic = 0x56414c53;
 export const chunkHeadBytes = 16;
 const entryHeadBytes = 8;
 
-/** All that stands before the values of a chunk. */
+/** Encodes the header and the directory, which precede the values of a chunk. */
 export function encodeChunkHead(values: readonly Pick<Placed, 'key' | 'bytes'>[]): Buffer {
   const directoryBytes = values.reduce((sum, { key }) => sum + entryHeadBytes + key.length, 0);
   const head = Buffer.allocUnsafe(chunkHeadBytes + directoryBytes);
@@ -74,13 +76,16 @@ export function encodeChunkHead(values: readonly Pick<Placed, 'key' | 'bytes'>[]
   return head;
 }
 
-/** Of the head and the directory of the chunk that begins with these bytes; undefined: none does. */
+/**
+ * The size of the header and directory of the chunk that begins with these bytes. Undefined if they do not begin a
+ * chunk.
+ */
 export const headBytesOf = (start: Buffer): number | undefined =>
   start.length < chunkHeadBytes || start.readUInt32BE(0) !== chunkMagic
     ? undefined
     : chunkHeadBytes + start.readUInt32BE(8);
 
-/** The values of the chunk at this offset; undefined: its head is not as it was written. */
+/** Lists the values of the chunk at `chunkOffset`. Undefined if its header or directory is damaged. */
 export function decodeChunkHead(head: Buffer, chunkOffset: number): readonly Placed[] | undefined {
   if (head.length !== headBytesOf(head) || crc32(head.subarray(8)) !== head.readUInt32BE(4)) return undefined;
   const values: Placed[] = [];
@@ -95,10 +100,13 @@ export function decodeChunkHead(head: Buffer, chunkOffset: number): readonly Pla
   return values;
 }
 
-/** A value that stands for `weight` equal stretches of its file: while it is live, they are taken to be. */
+/**
+ * A sampled value that represents `weight` equal ranges of its file. Those ranges count as live while the value is
+ * live.
+ */
 export type Sample = { readonly key: Buffer; readonly offset: number; readonly weight: number };
 
-/** `bytes`: how far the tree may point into the file. */
+/** The tree's record of a value file. No pointer refers to an offset beyond `bytes`. */
 export type FileRecord = { readonly bytes: number; readonly samples: readonly Sample[] };
 
 const recordTag = 0x76;
@@ -130,7 +138,7 @@ export function encodeFileRecord({ bytes, samples }: FileRecord): Buffer {
   return record;
 }
 
-/** undefined: it is none. */
+/** Returns undefined if the bytes are not a valid file record. */
 export function decodeFileRecord(record: Buffer | undefined): FileRecord | undefined {
   if (record === undefined || record.length < recordHeadBytes || record[0] !== recordVersion) return undefined;
   const samples: Sample[] = [];

@@ -1,10 +1,10 @@
 /**
- * Empties a value file: what is live in it is written to another one, and the tree lets go of it.
+ * Garbage collection of one value file: copies its live values to another file, and removes it from the tree.
  *
  * Invariants:
- * 1. Every value of the file is looked up before the file goes: no estimate decides that.
- * 2. A pointer is replaced only in the turn of the line in which it was seen to be there still: no write of a user is undone.
- * 3. Bytes move as they are. Damage stays what it is, for the reader to find.
+ * 1. Every value of the file is looked up before the file is removed. Estimates never decide that.
+ * 2. A pointer is checked and replaced within one turn of the write queue (`WriteLine`), so no user write is undone.
+ * 3. Bytes are copied unchanged. A damaged value stays damaged, for a reader to detect.
  */
 import { append, isMissing, RingraftError } from '../../base/index.js';
 import type { Appender } from './appender.js';
@@ -16,10 +16,10 @@ import type { ValueFileParts } from './options.js';
 import { livePointers, pagesIn, writeDurably } from './tree-reads.js';
 import type { WriteLine } from './write-line.js';
 
-/** Has the whole head of most chunks. */
+/** Enough for the header and directory of most chunks. */
 const firstReadBytes = 16 * 1024;
 const maxValuesOfSlice = 512;
-/** A directory entry and a pointer. */
+/** The fixed size of a directory entry plus a pointer, rounded up. */
 const entryOverheadBytes = 32;
 
 export type MoverParts = ValueFileParts & {
@@ -27,13 +27,13 @@ export type MoverParts = ValueFileParts & {
   readonly files: OpenFiles;
   readonly pool: BlockPool;
   readonly line: WriteLine;
-  /** Of what users write. */
+  /** Appends the values of user writes. */
   readonly fresh: Appender;
-  /** Of what has outlived a file: it is likely to stay, and has files of its own. */
+  /** Appends moved values. They have outlived a file and are likely to stay live, so they get separate files. */
   readonly lasting: Appender;
 };
 
-/** Between two slices. Rejects when the work is to end. */
+/** Pauses between two slices. Rejects when the work must stop. */
 type Rest = () => Promise<void>;
 
 export class Mover {
@@ -42,10 +42,13 @@ export class Mover {
 
   constructor(private readonly parts: MoverParts) {}
 
-  /** Where it rejects the file stays, and some of its values may have moved. */
+  /**
+   * Moves the live values out of a file, and removes it. On failure the file stays, and some of its values may have
+   * moved.
+   */
   async empty(file: KnownFile, rest: Rest): Promise<void> {
     const { tree, table, line, fresh, lasting } = this.parts;
-    // After this turn all that points into the file is in the tree.
+    // After this turn of the write queue, every pointer into the file is in the tree.
     await line.take(async () => {
       for (const appender of [fresh, lasting]) if (appender.isWriting(file)) await appender.end();
     });
@@ -64,7 +67,7 @@ export class Mover {
     const remove = async (): Promise<void> => {
       const batch = tree.batch();
       batch.delete(recordKey(file.number));
-      // With it every batch before is durable, and so is the end of each value that was found dead.
+      // The sync makes all earlier batches durable, including those that replaced or deleted the values found dead.
       await line.take(() => writeDurably(batch));
       table.letGo(file);
       await table.untilRemoved();
@@ -77,7 +80,7 @@ export class Mover {
     return lender !== undefined && isShortOfRoom() ? lender.lend(bytes, write, freedBytes) : write();
   }
 
-  /** Gives back what it keeps between files. */
+  /** Frees the read buffer that is kept between files. */
   pause(): void {
     this.memory = undefined;
   }
@@ -88,7 +91,7 @@ export class Mover {
     return slice.length === maxValuesOfSlice || next.offset + next.bytes - first.offset > this.parts.limits.sliceBytes;
   }
 
-  /** In the order of the file; all that are live, and others. */
+  /** Yields values in file order. All live values are included, and dead ones may be. */
   private async *valuesIn(file: KnownFile, rest: Rest): AsyncGenerator<readonly Placed[]> {
     for (let offset = 0; offset < file.bytes; ) {
       const values = await this.chunkAt(file, offset);
@@ -102,7 +105,7 @@ export class Mover {
     }
   }
 
-  /** undefined: its head is torn or damaged. */
+  /** Returns undefined if the chunk's header or directory is torn or damaged. */
   private async chunkAt({ number, bytes }: KnownFile, offset: number): Promise<readonly Placed[] | undefined> {
     const { files } = this.parts;
     const start = await files.read(number, offset, Math.min(firstReadBytes, bytes - offset)).catch(() => undefined);
@@ -112,7 +115,7 @@ export class Mover {
     return decodeChunkHead(head, offset);
   }
 
-  /** The slow way to what is live in a file from an offset on: it reads the whole tree. */
+  /** The slow fallback: scans the whole tree for pointers into the file at or after `minOffset`. */
   private async searchTree({ number }: KnownFile, minOffset: number, rest: Rest): Promise<readonly Placed[]> {
     const { tree, rules } = this.parts;
     const found: Placed[] = [];
@@ -143,10 +146,10 @@ export class Mover {
     await this.withSpace(neededBytes, () => this.copy(file, live, bytes, first.offset));
   }
 
-  /** `bytes` are those of the file from `offset` on. */
+  /** `bytes` is the content of the file from `offset` on. */
   private async copy(file: KnownFile, live: readonly Placed[], bytes: Buffer, offset: number): Promise<void> {
     const { tree, line, pool, lasting } = this.parts;
-    // Only a write of the tree that fails concerns those behind in the line.
+    // Only a failed write to the tree may fail the write queue. Other errors are thrown after the turn.
     let failure: unknown;
     await line.take(async () => {
       const batch = tree.batch();
@@ -170,7 +173,7 @@ export class Mover {
     if (failure !== undefined) throw failure;
   }
 
-  /** Holds until the next call. */
+  /** The result is valid until the next call. */
   private async read({ number }: KnownFile, offset: number, length: number): Promise<Buffer> {
     const { files, limits } = this.parts;
     this.memory ??= Buffer.allocUnsafeSlow(limits.sliceBytes);

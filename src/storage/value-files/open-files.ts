@@ -1,4 +1,4 @@
-/** The value files of a directory on the disk. Those that were used last stay open. */
+/** Access to the value files of a directory, with an LRU cache of open file handles. */
 import { join } from 'node:path';
 import { isMissing } from '../../base/index.js';
 import type { Disk, DiskFile } from '../wal/index.js';
@@ -9,7 +9,7 @@ const maxOpenFiles = 256;
 type Opened = { readonly opening: Promise<DiskFile>; users: number };
 
 export class OpenFiles {
-  /** The one that was used longest ago first. */
+  /** In LRU order, least recently used first. */
   private readonly opened = new Map<number, Opened>();
 
   constructor(
@@ -29,13 +29,13 @@ export class OpenFiles {
     return names.flatMap((name) => fileOfName(name) ?? []);
   }
 
-  /** An empty one, for the caller to write and to close. */
+  /** Creates an empty file, which the caller writes and closes. */
   async create(file: number): Promise<DiskFile> {
     await this.disk.makeDirectory(this.directory);
     return this.disk.create(this.pathOf(file), 0);
   }
 
-  /** As `DiskFile.read`. */
+  /** See `DiskFile.read`. */
   read(file: number, offset: number, bytes: number, into?: Buffer): Promise<Buffer> {
     return this.use(file, (handle) => handle.read(offset, bytes, into));
   }
@@ -53,7 +53,7 @@ export class OpenFiles {
     try {
       return await work(await one.opening);
     } catch (error) {
-      // It is opened anew for whoever asks next.
+      // Drops the handle, so that the next use reopens the file.
       if (opened.get(file) === one) opened.delete(file);
       throw error;
     } finally {
@@ -70,7 +70,7 @@ export class OpenFiles {
     }
   }
 
-  /** At once, or when those are done who read it now. */
+  /** Closes the handle now, or when its current readers have finished. */
   private async close(file: number): Promise<void> {
     const one = this.opened.get(file);
     this.opened.delete(file);
@@ -87,5 +87,5 @@ export class OpenFiles {
   }
 }
 
-/** Nothing was written through it. */
+/** Errors are ignored, because the handle was only used for reading. */
 const closeQuietly = ({ opening }: Opened): Promise<void> => opening.then((handle) => handle.close()).catch(() => {});

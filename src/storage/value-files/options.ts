@@ -1,32 +1,42 @@
-/** What an engine with value files is given. */
+/** The options and dependencies of an engine with value files. */
 import type { Clock, Logger } from '../../base/index.js';
 import type { Engine, EngineRange, SpaceLender } from '../engine/index.js';
 import type { Disk } from '../wal/index.js';
 import type { Compression } from './compression.js';
 
-/** What the user of the engine knows of its keys and values. */
+/** What the engine's user guarantees about its keys and values. */
 export type ValueRules = {
-  /** All keys whose values may lie in files. None of their values begins with the byte 0x80 or 0x81. */
+  /**
+   * The key ranges whose values may be stored in value files. None of their values begins with the byte 0x80 or 0x81.
+   */
   readonly ranges: readonly EngineRange[];
   /** Whether the key is in one of the ranges. */
   readonly isInRanges: (key: Buffer) => boolean;
-  /** Whether the value ends with a checksum that its readers compare: the files have none for values. */
+  /**
+   * Whether the value ends with a checksum that its readers verify. Value files add no checksum of their own to values.
+   */
   readonly hasChecksum: (value: Buffer) => boolean;
 };
 
 export type ValueLimits = {
   /** Smaller values stay in the tree. */
   readonly minValueBytes: number;
-  /** The same of values that compress. The tree compresses blocks of this size, and several values compress better than one. */
+  /**
+   * Smaller compressible values stay in the tree. It compresses blocks of this size, and several values compress better
+   * than one.
+   */
   readonly minCompressibleBytes: number;
-  /** A file has a 32nd of all, within these. */
+  /** The bounds of the target file size, which is 1/32 of the total size of all files. */
   readonly minFileBytes: number;
   readonly maxFileBytes: number;
-  /** Files may have so much together, however little is live. To move values about in less costs more than the tree would. */
+  /**
+   * The total file size that is allowed however little is live. Below it, moving values would cost more than keeping
+   * them in the tree.
+   */
   readonly slackBytes: number;
-  /** Of a file, read and moved at a time. */
+  /** How many bytes of a file are read and moved at a time. */
   readonly sliceBytes: number;
-  /** Between two looks at what is live, while little is written. */
+  /** The minimum pause between two surveys of live data while little is written. */
   readonly minSurveyRestMs: number;
 };
 
@@ -45,21 +55,21 @@ export const usualValueLimits: ValueLimits = {
 export type ValueFileParts = {
   readonly tree: Engine;
   readonly disk: Disk;
-  /** Made when the first value is written. */
+  /** Created when the first value is written. */
   readonly directory: string;
   readonly clock: Clock;
   readonly logger: Logger;
   readonly rules: ValueRules;
   readonly limits: ValueLimits;
   readonly compression: Compression;
-  /** False: all that is written stays in the tree, where older versions read it. */
+  /** While this returns false, all values are written to the tree, where older versions can read them. */
   readonly maySeparate: () => boolean;
-  /** Whether the disk takes so many bytes more. */
+  /** Whether the disk has this much free space. */
   readonly hasRoomFor: (bytes: number) => boolean;
   /** Whether the disk is full, or nearly. */
   readonly isShortOfRoom: () => boolean;
-  /** Whether writes of users are refused for lack of space. Absent: never. */
+  /** Whether user writes are refused for lack of space. If absent, they never are. */
   readonly isFull?: () => boolean;
-  /** Provides the space for the reclaimer's writes. Absent: they use what is free. */
+  /** Provides the space for the reclaimer's writes. If absent, they use whatever is free. */
   readonly lender?: Pick<SpaceLender, 'lend'>;
 };

@@ -1,8 +1,10 @@
 /**
- * Decides when the space of which value file is taken back. A put does not read what it replaces, so nobody counts garbage as it is
- * made: a survey looks up the samples of each file, and so estimates what is live in it.
+ * Schedules the garbage collection of value files. A put does not read the value that it replaces, so garbage is not
+ * counted when it is created. Instead, a survey looks up the sampled values of each file to estimate its live bytes.
  *
- * Invariants: 1. One thing is done at a time. 2. Nothing is done, and no timer runs, while nothing changes.
+ * Invariants:
+ * 1. Only one survey or collection runs at a time.
+ * 2. No work is done and no timer runs while nothing changes.
  */
 import { BackgroundWork, messageOf, type Timer } from '../../base/index.js';
 import { isWantOfRoom } from '../engine/index.js';
@@ -11,21 +13,33 @@ import { decodeFileRecord, nameOfFile, recordKey, type Sample } from './format.j
 import type { Mover, MoverParts } from './mover.js';
 import { livePointers, lookUp } from './tree-reads.js';
 
-/** Of the files to what is live in them. Below the 1.5 that is promised: the work takes its time, and estimates err. */
+/**
+ * The space amplification (file bytes per live byte) at which collection starts. It is below the promised 1.5, because
+ * collection takes time and estimates are inexact.
+ */
 const maxSpaceRatio = 1.4;
-/** The same where the disk is nearly full. It costs: to free a byte up to ten are written. */
+/** The threshold while the disk is nearly full. It is expensive: freeing one byte writes up to ten. */
 const tightSpaceRatio = 1.1;
-/** The same while writes are refused. Nothing else gets the node going again, so nearly any garbage is worth the work. */
+/**
+ * The threshold while writes are refused. Only collection gets the node going again, so nearly any garbage is worth the
+ * work.
+ */
 const fullSpaceRatio = 1.02;
-/** From here on the work does not rest, and writers of large values wait for it. */
+/** Above this ratio, collection runs without pauses, and writers of large values wait for it. */
 const urgentSpaceRatio = 1.43;
-/** Of all files: so much may be written before a survey. */
+/** A survey is due once this share of the total file size has been written since the last one. */
 const maxUnsurveyedShare = 0.1;
-/** Otherwise it waits so many times as long as the last one took. */
+/** Otherwise the pause between surveys is this multiple of the last survey's duration. */
 const surveyRestTimes = 20;
-/** The same where the disk is full, or nearly: deletes free nothing before a survey, and one stall can make a survey long. */
+/**
+ * The multiple while the disk is full or nearly full. Deletes free nothing before a survey, and one stall can make a
+ * survey long.
+ */
 const tightSurveyRestTimes = 1;
-/** Of a survey. Each look-up takes a thread of four, and readers and the log need theirs. */
+/**
+ * The files that a survey examines concurrently. Each lookup takes one of the pool's four threads, which reads and the
+ * log need too.
+ */
 const filesAtOnce = 2;
 const restAfterFailureMs = 60_000;
 const restWithoutSpaceMs = 1000;
@@ -38,9 +52,12 @@ export class Reclaimer {
   private state: 'new' | 'started' | 'stopped' = 'new';
   private timer: Timer | undefined;
   private running: Promise<void> | undefined;
-  /** Since the last survey began. */
+  /** Whether anything has changed since the last survey began. */
   private hasChanged = true;
-  /** As the last survey found it. What was written since may have replaced as much. Before the first one nothing counts as garbage. */
+  /**
+   * The total live bytes at the last survey. Later writes are not added, since they may have replaced as much. Before
+   * the first survey nothing counts as garbage.
+   */
   private liveBytes = Number.POSITIVE_INFINITY;
   private surveyDueAtBytes = 0;
   private surveyEndedMs = Number.NEGATIVE_INFINITY;
@@ -65,7 +82,7 @@ export class Reclaimer {
     await this.running;
   }
 
-  /** A batch is in the tree that may have replaced or deleted values in files. */
+  /** Called after a batch was written that may have replaced or deleted values in files. */
   noteChange(): void {
     this.hasChanged = true;
     this.schedule();
@@ -88,7 +105,7 @@ export class Reclaimer {
     }
   }
 
-  /** By users. */
+  /** The bytes appended by user writes, without moved values. */
   private get writtenBytes(): number {
     return this.table.appendedBytes - this.mover.movedBytes;
   }
@@ -109,7 +126,7 @@ export class Reclaimer {
     if (this.state !== 'started' || this.running !== undefined || !this.hasChanged) return;
     if (this.table.files.size === 0 || this.parts.line.failure !== undefined) return;
     if (!this.isSurveyDue && !(this.isOver(maxSpaceRatio) && this.worstFile() !== undefined)) {
-      // The disk may become short of space meanwhile.
+      // The delay is capped, because free space may become low meanwhile.
       this.timer ??= clock.after(Math.min(this.surveyDueMs - clock.nowMs(), limits.minSurveyRestMs), () => {
         this.timer = undefined;
         this.schedule();
@@ -143,10 +160,10 @@ export class Reclaimer {
         const fields = { file: nameOfFile(file.number), error: messageOf(error) };
         logger.warn(fields, 'the space of a value file is not taken back for now');
       });
-      // What has moved is in no survey yet.
+      // No survey covers the moved values yet.
       this.hasChanged = true;
     }
-    // Those that rest are tried again, also where nothing changes.
+    // Files that are backing off must be retried even if nothing changes.
     const nowMs = clock.nowMs();
     if ([...this.table.files.values()].some(({ restsUntilMs }) => restsUntilMs > nowMs)) this.hasChanged = true;
     if (!this.hasChanged) this.mover.pause();
@@ -163,7 +180,10 @@ export class Reclaimer {
     return isShortOfRoom() ? tightSpaceRatio : maxSpaceRatio;
   }
 
-  /** undefined: none is worth the work. A file where nothing is live always is, unless it is still written. */
+  /**
+   * The file with the lowest live share, or undefined if none is worth collecting. A file without live values always
+   * is, unless it is still being written.
+   */
   private worstFile(): KnownFile | undefined {
     const { clock, fresh, lasting, hasRoomFor } = this.parts;
     const nowMs = clock.nowMs();
@@ -176,7 +196,7 @@ export class Reclaimer {
         ? liveShare(file) * ratio < 1
         : file.liveBytes === 0 && !fresh.isWriting(file) && !lasting.isWriting(file);
       if (!isWorthIt || file.restsUntilMs > nowMs) continue;
-      // One that does not fit is looked at again later.
+      // A file whose live values do not fit on the disk is considered again later.
       if (file.liveBytes > 0 && !hasRoomFor(file.liveBytes)) this.hasChanged = true;
       else if (worst === undefined || liveShare(file) < liveShare(worst)) worst = file;
     }
@@ -191,7 +211,7 @@ export class Reclaimer {
     const { writtenBytes } = this;
     const files = [...table.files.values()];
     for (let at = 0; at < files.length && this.state === 'started'; at += filesAtOnce) {
-      // Who reads what does not read tells of it. The estimate stays as it was.
+      // On a read error the old estimate stays. A user read of the damaged data will report it.
       await Promise.allSettled(files.slice(at, at + filesAtOnce).map((file) => this.estimate(file)));
     }
     this.surveyEndedMs = clock.nowMs();
@@ -212,7 +232,7 @@ export class Reclaimer {
       for (let left = weight; left > 0; left--, at += keyStartBytes) key.copy(starts, at, 0, keyStartBytes);
     }
     file.liveKeyStarts = starts;
-    // What was written to it a moment ago is live, and not in its record yet.
+    // Bytes that were just appended are live, but not in the file's record yet.
     const newBytes = file.isOfThisLife ? Math.max(0, file.bytes - bytes) : 0;
     file.liveBytes = Math.round((bytes * weightOf(live)) / Math.max(1, weightOf(samples))) + newBytes;
   }

@@ -1,6 +1,7 @@
 /**
- * An engine that keeps large values beside its tree, after WiscKey (Lu et al., FAST 2016). A value is written to the end of a file, and
- * the tree holds where it is: compactions move 17 bytes of it. Those who use the engine see values as ever, and its whole contract holds.
+ * Key-value separation, after WiscKey (Lu et al., FAST 2016): an engine wrapper that keeps large values outside the LSM
+ * tree. A value is appended to a value file and the tree stores a pointer, so compactions move only 17 bytes for it.
+ * Callers see ordinary values, and the whole engine contract holds.
  */
 import { messageOf } from '../../base/index.js';
 import { type Deletions, type Engine, type EngineBatch, isWantOfRoom, type ValuesApart } from '../engine/index.js';
@@ -17,7 +18,7 @@ import { type Gathered, ValueBatch } from './value-batch.js';
 import { ValueReads } from './value-reads.js';
 import { WriteLine } from './write-line.js';
 
-/** It is opened once. */
+/** An instance can be opened only once. */
 export class SeparatingEngine implements Engine {
   readonly name: string;
   readonly deletions?: Deletions;
@@ -58,7 +59,7 @@ export class SeparatingEngine implements Engine {
     };
   }
 
-  /** Reads nothing of the tree, which may be damaged. */
+  /** Does not read from the tree, which may be damaged. */
   async open(): Promise<void> {
     const { tree, files, table } = this.parts;
     await tree.open();
@@ -70,11 +71,14 @@ export class SeparatingEngine implements Engine {
     }
   }
 
-  /** A file without a record is as any other: the tree has let go of it, or never heard of it, and the reclaimer finds that out. */
+  /**
+   * A file without a record is not a problem. The tree has dropped it or never referred to it, and the reclaimer will
+   * find that out.
+   */
   private async check(): Promise<readonly string[]> {
     const { tree, table } = this.parts;
     const problems: string[] = [];
-    // An iterator may pass over a block that is damaged, and a look-up does not.
+    // Each record is looked up, because an iterator may silently skip a damaged block.
     for (const number of new Set([...table.files.keys(), ...(await this.recordedFiles())])) {
       const name = nameOfFile(number);
       const [record] = await lookUp(tree, [recordKey(number)]).catch((error: unknown) => {
@@ -86,13 +90,13 @@ export class SeparatingEngine implements Engine {
       const file = table.files.get(number);
       if (file === undefined) problems.push(`${name} is missing`);
       else if (file.bytes < bytes) problems.push(`${name} has ${file.bytes} bytes instead of ${bytes}`);
-      // Nothing points behind that, where a write may be torn.
+      // No pointer refers to anything beyond the recorded size, where a write may be torn.
       table.resize(file ?? table.add({ number, bytes }), bytes);
     }
     return problems;
   }
 
-  /** As far as the tree reads. */
+  /** The numbers of the files that have a record, as far as the tree is readable. */
   private async recordedFiles(): Promise<readonly number[]> {
     const numbers: number[] = [];
     try {
@@ -100,7 +104,7 @@ export class SeparatingEngine implements Engine {
         for (const [key] of pairs) numbers.push(fileOfRecordKey(key) ?? 0);
       }
     } catch {
-      // Whoever reads a value of a missing file finds it missing.
+      // A missing file is still detected when one of its values is read.
     }
     return numbers;
   }
@@ -108,7 +112,7 @@ export class SeparatingEngine implements Engine {
   async close(): Promise<void> {
     const { tree, files, table, line, fresh, lasting } = this.parts;
     await this.reclaimer.stop();
-    // Who wrote what failed has been told.
+    // Waits for queued writes. A failure was already reported to its writer.
     await line.take(() => Promise.resolve()).catch(() => {});
     await Promise.all([fresh.end(), lasting.end()]);
     try {

@@ -1,4 +1,4 @@
-/** The tree as it is, with its pointers, for those who wait by promises. */
+/** Promise-based helpers that access the raw tree, without resolving pointers. */
 import type { Engine, EngineBatch, EnginePair, EngineRange } from '../engine/index.js';
 import { decodePointer, type Placed, type Pointer } from './format.js';
 
@@ -10,7 +10,7 @@ export const lookUp = (tree: Engine, keys: readonly Buffer[]): Promise<readonly 
 export const writeDurably = (batch: EngineBatch): Promise<void> =>
   new Promise((resolve, reject) => batch.write(true, (error) => (error ? reject(error) : resolve())));
 
-/** For each of these values of a file its pointer; undefined: the tree points to it no more. */
+/** Returns the pointer to each of these values of a file, or undefined where the tree no longer points to the value. */
 export async function livePointers(
   tree: Engine,
   file: number,

@@ -1,4 +1,4 @@
-/** A batch that keeps large values apart, for a value file, and passes all else on to a batch of the tree. */
+/** A batch that collects large values for a value file, and passes everything else to a batch of the tree. */
 import { mapKey } from '../../base/index.js';
 import type { EngineBatch } from '../engine/index.js';
 import { type BlockPool, Chunk, type ChunkValue } from './chunk.js';
@@ -6,14 +6,14 @@ import { looksLikeNoise } from './compression.js';
 import { sealOf } from './format.js';
 import type { ValueFileParts } from './options.js';
 
-/** What saves less is not worth the time of its readers. */
+/** Compression that saves less is not worth the time to decompress. */
 const maxCompressedShare = 7 / 8;
 
 export type Gathered = {
   readonly inTree: EngineBatch;
-  /** undefined: no value is apart. */
+  /** The values for a value file. Undefined if there are none. */
   readonly chunk: Chunk | undefined;
-  /** Whether it may replace or delete a value in a file. */
+  /** Whether the batch may replace or delete a value in a file. */
   readonly mayMakeGarbage: boolean;
 };
 
@@ -21,7 +21,10 @@ type Callback = (error: Error | undefined) => void;
 
 export class ValueBatch implements EngineBatch {
   private readonly inTree: EngineBatch;
-  /** With its values by their keys: pointers come last into the batch, and must not undo what followed their values. */
+  /**
+   * The values for a value file, indexed by key. Their pointers are added to the batch last, and must not undo later
+   * changes of the same keys.
+   */
   private apart: { readonly chunk: Chunk; readonly byKey: Map<string, ChunkValue> } | undefined;
   private mayMakeGarbage = false;
 
@@ -47,7 +50,7 @@ export class ValueBatch implements EngineBatch {
     this.inTree.delete(key);
   }
 
-  /** Whether the key's values may lie in files. */
+  /** Notes a change of the key, and returns whether its values may be stored in value files. */
   private noteChange(key: Buffer): boolean {
     if (!this.parts.rules.isInRanges(key)) return false;
     this.mayMakeGarbage = true;
@@ -56,7 +59,7 @@ export class ValueBatch implements EngineBatch {
     return true;
   }
 
-  /** False: it is better in the tree. */
+  /** Returns false if the value should stay in the tree. */
   private putApart(key: Buffer, value: Buffer): boolean {
     const { rules, limits, compression, maySeparate } = this.parts;
     if (!rules.hasChecksum(value) || !maySeparate()) return false;

@@ -1,8 +1,8 @@
 /**
- * Puts values in the place of the pointers that the tree gives.
+ * Resolves the pointers that the tree returns to their values.
  *
- * Damage shows as it does in the tree. A look-up fails. An iterator shows something that is no value, here the pointer, and goes on:
- * it reads ahead of its user, into ranges that are none of his business.
+ * Damage appears as it does in the tree. A lookup fails. An iterator returns an invalid value (the pointer itself) and
+ * continues, because it reads ahead into ranges that its caller may never use.
  */
 import { isMissing, messageOf } from '../../base/index.js';
 import type { EngineCallback, EngineIterator, EnginePair, EngineRange, Skipping } from '../engine/index.js';
@@ -12,11 +12,11 @@ import { decodePointer, nameOfFile, type Pointer, sealOf } from './format.js';
 import type { OpenFiles } from './open-files.js';
 import type { ValueFileParts } from './options.js';
 
-/** An iterator reads about so much of files for one call. */
+/** The approximate bytes that an iterator reads from value files per call. */
 const pageBytes = 256 * 1024;
-/** What a compressed value is taken to grow by. */
+/** The assumed compression ratio of a compressed value. */
 const usualGrowth = 4;
-/** No value is so large: the pointer is damaged. */
+/** No value is larger, so a pointer with a larger size is damaged. */
 const maxValueBytes = 256 * 1024 * 1024;
 
 const isDamage = (error: unknown): boolean => isMissing(error) || (error as NodeJS.ErrnoException).code === 'EIO';
@@ -37,7 +37,10 @@ export class ValueReads {
     return pointer !== undefined && this.parts.rules.isInRanges(key) ? pointer : undefined;
   }
 
-  /** undefined: the file does not have it as it was written. A number: about the size of a value that is larger than `maxBytes`. */
+  /**
+   * Returns the value, or its approximate size if it is larger than `maxBytes`, or undefined if it is missing or
+   * damaged.
+   */
   private async read({ file, offset, bytes, isCompressed, seal }: Pointer, maxBytes: number): Promise<Read> {
     if (bytes > maxValueBytes) return undefined;
     if (bytes > maxBytes) return bytes * (isCompressed ? usualGrowth : 1);
@@ -54,7 +57,7 @@ export class ValueReads {
     }
   }
 
-  /** Calls back once all reads have ended, also where one has failed. */
+  /** Calls back once all reads have ended, even if one has failed. */
   private readAll(
     pointers: readonly (Pointer | undefined)[],
     maxBytes: number,
@@ -109,7 +112,7 @@ export class ValueReads {
     const iterator = this.parts.tree.iterate(range);
     if (range.keysOnly === true) return iterator;
     const reader = this.table.beginReading(true);
-    /** What the tree has given, and was too much for one call. */
+    /** Pairs that the tree returned but that did not fit into the last page. */
     let held: readonly EnginePair[] = [];
     const give = (pairs: readonly EnginePair[], count: number, callback: EngineCallback<readonly EnginePair[]>) => {
       const pointers = this.pointersOfPage(pairs, count);
@@ -139,7 +142,7 @@ export class ValueReads {
     };
   }
 
-  /** One for each of the first pairs, as many as make a page. */
+  /** Returns the pointer, if any, of each leading pair that fits into one page. */
   private pointersOfPage(pairs: readonly EnginePair[], count: number): readonly (Pointer | undefined)[] {
     const pointers: (Pointer | undefined)[] = [];
     let bytes = 0;

@@ -1,7 +1,9 @@
 /**
- * Whoever writes to the tree, in one line: batches of users in their order, and between them what moves values.
+ * The queue that serializes all writes to the tree: user batches in their order, interleaved with the mover's writes.
  *
- * Invariants: 1. One writes at a time, and the tree does not change otherwise. 2. Nothing is written behind a batch that failed.
+ * Invariants:
+ * 1. Only one write runs at a time, and the tree changes in no other way.
+ * 2. Nothing is written after a batch that failed.
  */
 import type { Clock } from '../../base/index.js';
 
@@ -20,7 +22,7 @@ export class WriteLine {
     this.goOn();
   }
 
-  /** The same for work that says how it ended by a promise. */
+  /** The promise-based form of `join`. */
   take(write: () => Promise<void>): Promise<void> {
     return new Promise((resolve, reject) =>
       this.join(

@@ -1,8 +1,9 @@
 /**
- * The bytes of a batch while it gathers: its records one after another in one stretch of memory, so that a batch of many groups
- * is one piece to write and its headers are no objects. Only data that are large stay where they are, a piece of their own.
+ * Serializes a log batch as records are appended. The records go into one buffer, so that a batch of many groups is a
+ * single piece to write and headers allocate no objects. Large payloads are not copied: each becomes a piece of its
+ * own.
  *
- * Invariant: the pieces of a taken batch do not change until it is given back with `release`.
+ * Invariant: the pieces of a taken batch do not change until it is passed to `release`.
  */
 import { crc32 } from 'node:zlib';
 import type { ShardId } from '../../base/index.js';
@@ -15,18 +16,20 @@ import {
   writeU53,
 } from './record.js';
 
-/** Data from this size on are not copied. */
+/** Payloads of at least this size are not copied. */
 const largeBytes = 16 * 1024;
 const usualBytes = 64 * 1024;
-/** A batch that needed more gives its memory back to the system. */
+/** A larger buffer is not reused, so that its memory is freed. */
 const maxKeptBytes = 1024 * 1024;
-/** The length of the record that begins, for its checksum: a view of it where it stands would be one more object a record. */
+/**
+ * Scratch space for checksumming a record's length. A view into the batch would allocate one more object per record.
+ */
 const lengthBytes = Buffer.alloc(4);
 
 export type TakenBatch = {
   /** Header and records, in order. */
   readonly pieces: readonly Buffer[];
-  /** Of all pieces. */
+  /** The total size of the pieces. */
   readonly bytes: number;
   readonly records: number;
   readonly memory: Buffer;
@@ -35,27 +38,29 @@ export type TakenBatch = {
 export class BatchWriter {
   private memory: Buffer = Buffer.allocUnsafeSlow(usualBytes);
   private spare: Buffer | undefined;
-  /** Where the next byte goes, and where the piece begins that it belongs to. */
+  /** The offsets of the next byte and of the start of the current piece. */
   private at = batchHeaderBytes;
   private pieceStart = 0;
   private pieces: Buffer[] = [];
   private batchBytes = 0;
   private batchRecords = 0;
-  /** The header of the batch is at the beginning of this. */
+  /** The buffer that begins with the batch header. */
   private first = this.memory;
-  /** The record being written: where its header is, and from where on its checksum is still to be counted. */
+  /**
+   * The record being written: the location of its header, and the offset from which its checksum is not computed yet.
+   */
   private header = this.memory;
   private headerAt = 0;
   private crcFrom = 0;
   private crc = 0;
   private seed: number;
 
-  /** `number`: of the batch that gathers. */
+  /** `number` is the number of the batch being built. */
   constructor(public number: number) {
     this.seed = recordSeed(number);
   }
 
-  /** Of the records so far, without the header of the batch. */
+  /** The size of the records so far, without the batch header. */
   get bytes(): number {
     return this.batchBytes;
   }
@@ -91,7 +96,7 @@ export class BatchWriter {
     this.at = this.memory.writeUInt32BE(value, this.at);
   }
 
-  /** Eight bytes. */
+  /** Writes eight bytes. */
   u53(value: number): void {
     this.reserve(8);
     this.at = writeU53(this.memory, value, this.at);
@@ -114,7 +119,7 @@ export class BatchWriter {
     this.header.writeUInt32BE(this.crc, this.headerAt + 4);
   }
 
-  /** Everything gathered, as a batch; nothing is left, and what gathers now is the next one. */
+  /** Returns the finished batch, and starts the next one. */
   take(): TakenBatch {
     writeBatchHeader(this.first, { number: this.number, bytes: this.batchBytes, records: this.batchRecords });
     this.pieces.push(this.memory.subarray(this.pieceStart, this.at));
@@ -123,7 +128,8 @@ export class BatchWriter {
     this.memory = this.spare ?? Buffer.allocUnsafeSlow(usualBytes);
     this.spare = undefined;
     this.first = this.memory;
-    // What the last record began in may be many megabytes, and the next record may be long in coming.
+    // Drops the reference to the old buffer, which may be many megabytes, because the next record may not come for a
+    // long time.
     this.header = this.memory;
     this.pieces = [];
     this.pieceStart = 0;
@@ -134,14 +140,14 @@ export class BatchWriter {
     return { pieces, bytes, records, memory };
   }
 
-  /** The pieces of this batch are not needed any more. */
+  /** Recycles the buffer of a batch whose pieces are no longer needed. */
   release({ memory }: TakenBatch): void {
     if (memory.length <= maxKeptBytes) this.spare = memory;
   }
 
-  /** Counts what was written since into the record's checksum. */
+  /** Adds the bytes written since the last call to the record's checksum. */
   private count(): void {
-    // Node's crc32 of nothing is 0, whatever it should go on from.
+    // Node's crc32 returns 0 for empty input, whatever the initial value is.
     if (this.at > this.crcFrom) this.crc = crc32(this.memory.subarray(this.crcFrom, this.at), this.crc);
     this.crcFrom = this.at;
   }
@@ -152,7 +158,7 @@ export class BatchWriter {
     this.pieceStart = this.at;
   }
 
-  /** Room for so many bytes. Pieces that are finished stay where they are. */
+  /** Makes sure that `bytes` more bytes fit into the buffer. Finished pieces do not move. */
   private reserve(bytes: number): void {
     if (this.at + bytes <= this.memory.length) return;
     const { memory: old, pieceStart } = this;
@@ -160,7 +166,7 @@ export class BatchWriter {
     const memory = Buffer.allocUnsafeSlow(Math.max(2 * old.length, begun + bytes));
     old.copy(memory, 0, pieceStart, this.at);
     this.memory = memory;
-    // What lies in the piece that moved has moved with it.
+    // Headers inside the moved piece have moved with it.
     if (this.first === old && pieceStart === 0) this.first = memory;
     if (this.header === old && this.headerAt >= pieceStart) {
       this.header = memory;

@@ -5,28 +5,32 @@
 export type DiskFile = {
   readonly path: string;
   /**
-   * Writes the chunks one after another at `position` and makes them durable before `callback(undefined)`.
-   * One call at a time per file. The chunks must not change until then.
+   * Writes the chunks consecutively at `position`, and makes them durable before calling back. Only one call per file
+   * may be in flight, and the chunks must not change until it completes.
    */
   writeDurably(chunks: readonly Buffer[], position: number, callback: (error: Error | undefined) => void): void;
-  /** Fewer bytes than asked only at the end of the file. `into`: memory that the result may be a part of. */
+  /**
+   * Returns fewer than `length` bytes only at the end of the file. If `into` is given, the result may be a view of it.
+   */
   read(position: number, length: number, into?: Buffer): Promise<Buffer>;
   sizeBytes(): Promise<number>;
-  /** Cuts the file to `sizeBytes` and makes that durable. */
+  /** Truncates the file durably. */
   truncate(sizeBytes: number): Promise<void>;
   close(): Promise<void>;
 };
 
 export type Disk = {
-  /** Creates the directory and its parents; durable, names included. */
+  /** Creates the directory and its parents durably, including their directory entries. */
   makeDirectory(path: string): Promise<void>;
   /** Names in the directory, sorted. */
   list(path: string): Promise<readonly string[]>;
-  /** A new file of `sizeBytes` zero bytes, allocated; durable, name included. Fails when it exists. */
+  /**
+   * Creates a preallocated file of `sizeBytes` zeros durably, including its directory entry. Fails if the file exists.
+   */
   create(path: string, sizeBytes: number): Promise<DiskFile>;
   open(path: string): Promise<DiskFile>;
-  /** Durable. */
+  /** Renames durably. */
   rename(from: string, to: string): Promise<void>;
-  /** Durable; no error when it is gone already. */
+  /** Removes durably. A missing file is not an error. */
   remove(path: string): Promise<void>;
 };

@@ -1,8 +1,9 @@
 /**
- * Which segments each group still needs.
+ * Tracks which log segments each Raft group still needs.
  *
- * Invariant: a group needs the segment of its newest base, of its newest hard state, and of every record that holds an
- * entry after its base. What is not written yet counts as in the current segment.
+ * Invariant: a group needs the segments of its newest base record (Group, Snapshot or Release), of its newest hard
+ * state, and of every record that holds an entry after its base. Records that are not written yet count as being in the
+ * current segment.
  */
 import { assert, noReplica, type ReplicaId, type ShardId } from '../../base/index.js';
 import type { Entry, HardState, SnapshotMetadata } from '../../raft/index.js';
@@ -13,7 +14,7 @@ type Extent = { segment: number; readonly first: number; last: number };
 
 type GroupState = {
   replicaId: ReplicaId;
-  /** Its commit index is the highest known, which may have come with entries since. */
+  /** Its commit index is the highest one known, which may come from a later Entries record. */
   hardState: { -readonly [Field in keyof HardState]: HardState[Field] };
   baseIndex: number;
   baseSegment: number;
@@ -21,7 +22,7 @@ type GroupState = {
   extents: Extent[];
 };
 
-/** Not written yet. */
+/** The segment number of a record that is not written yet. */
 const unwritten = Number.POSITIVE_INFINITY;
 const noHardState: HardState = { currentTerm: 0, votedFor: noReplica, commitIndex: 0 };
 
@@ -31,7 +32,8 @@ export class GroupIndex {
 
   constructor(recovered: ReadonlyMap<ShardId, RecoveredGroup>, oldestNeeded: ReadonlyMap<ShardId, number>) {
     for (const [shardId, group] of recovered) {
-      // Where exactly each record was is not kept: its oldest segment stands for all, until the group is released.
+      // Recovery does not keep the segment of each record, so the group's oldest segment stands for all of them until
+      // it is released.
       const segment = oldestNeeded.get(shardId) ?? 0;
       const last = group.entries[group.entries.length - 1]?.index;
       this.groups.set(shardId, {
@@ -64,7 +66,7 @@ export class GroupIndex {
     this.touched.add(group);
   }
 
-  /** Gives the highest commit index known, which may be this one. */
+  /** Returns the highest commit index known, including `commitIndex`. */
   noteEntries(shardId: ShardId, entries: readonly Entry[], commitIndex: number): number {
     const group = this.of(shardId);
     const first = (entries[0] as Entry).index;
@@ -119,7 +121,7 @@ export class GroupIndex {
     if (group !== undefined) this.touched.delete(group);
   }
 
-  /** Everything noted since the last call is being written to this segment. */
+  /** Assigns this segment to all records noted since the last call, which are being written to it. */
   flushed(segment: number): void {
     for (const group of this.touched) {
       if (group.baseSegment === unwritten) group.baseSegment = segment;

@@ -1,12 +1,14 @@
 /**
- * The write-ahead log of a node: one file at a time, one write at a time, all groups together.
+ * The write-ahead log (WAL) of a node, shared by all its Raft groups. It appends to one segment file, one write at a
+ * time.
  *
  * Invariants:
- * 1. Batches have consecutive numbers; one batch is one write and one sync, and lies in one segment.
- * 2. At most one write is under way; what is appended meanwhile is the next batch (group commit).
+ * 1. Batches have consecutive numbers. A batch is one write and one sync, and lies in one segment.
+ * 2. At most one write is in flight. Records appended meanwhile form the next batch (group commit).
  * 3. A callback runs after its batch is durable, in the order of `commit` calls.
- * 4. After a failed write nothing is written ever again (poison): whether it is on disk is unknowable (docs/pitfalls.md 34).
- * 5. A segment goes only when no group needs a record in it.
+ * 4. A failed write poisons the log, and nothing is written afterwards: whether it reached the disk is unknowable
+ *    (docs/pitfalls.md 34).
+ * 5. A segment is removed only when no group needs a record in it.
  */
 import {
   assert,
@@ -39,7 +41,7 @@ import type { RecoveredGroup, Wal, WalOptions, WalStatistics } from './types.js'
 type Callback = (error: Error | undefined) => void;
 
 const fullRetryMs = 1000;
-/** The next segment is made once the current one is this full. */
+/** The next segment is preallocated once this share of the current one is used. */
 const prepareAtShare = 0.5;
 
 class SegmentedWal implements Wal {
@@ -55,7 +57,7 @@ class SegmentedWal implements Wal {
   private preparing = false;
   /** Set while the disk is known to be full. */
   private retry: Timer | undefined;
-  /** Segments may have come free: to be looked at once the next batch is durable. */
+  /** Whether to look for segments that are no longer needed once the next batch is durable. */
   private collectDue = false;
   private nextSequence: number;
   private poison: Error | undefined;
@@ -101,7 +103,7 @@ class SegmentedWal implements Wal {
     return this.syncTimes.figures;
   }
 
-  /** What gathers for the next batch. */
+  /** The batch being built. */
   private get batch(): BatchWriter {
     assert(!this.closed, 'the log is open');
     return this.gathering;
@@ -130,11 +132,11 @@ class SegmentedWal implements Wal {
   }
 
   release(shardId: ShardId, snapshot: SnapshotMetadata): void {
-    // What was let go does not come back: with an earlier base the entries in between would be missing.
+    // The base never moves back: the entries between an earlier base and the current one are gone.
     if (snapshot.index < this.index.of(shardId).baseIndex) return;
     this.index.noteRelease(shardId, snapshot);
     writeBase(this.batch, shardId, RecordType.Release, this.index.of(shardId).replicaId, snapshot);
-    // With these two in the newest segment the group needs nothing older but its entries.
+    // With its base and hard state in the newest segment, the group needs older segments only for their entries.
     writeHardState(this.batch, shardId, this.index.of(shardId).hardState);
   }
 
@@ -161,7 +163,7 @@ class SegmentedWal implements Wal {
     this.write();
   }
 
-  /** Writes what has gathered, unless a write is under way or there is no room yet. */
+  /** Writes the pending batch, unless a write is in flight or the disk is full. */
   private write(): void {
     if (this.writing || this.poison !== undefined || this.full) return;
     if (this.callbacks.length === 0) {
@@ -182,7 +184,8 @@ class SegmentedWal implements Wal {
     }
     const batch = this.gathering.take();
     this.index.flushed(this.current.sequence);
-    // What is needed once this batch is durable; later appends, not yet durable, must not let anything go.
+    // The oldest segment needed once this batch is durable. Computed now, because later appends are not durable and
+    // must not free a segment.
     const oldest = this.collectDue ? this.index.oldestOfAll(this.current.sequence) : undefined;
     this.collectDue = false;
     this.writing = true;
@@ -227,12 +230,13 @@ class SegmentedWal implements Wal {
     this.idle?.();
   }
 
-  /** Goes on in the next segment, which must have room for `bytes`. */
+  /** Switches to the next segment, which must be able to hold `bytes`. */
   private roll(bytes: number): void {
     const { next } = this;
     if (next === undefined || next.sizeBytes < segmentHeaderBytes + bytes) {
       if (next !== undefined && !this.preparing) {
-        // Too small for this one batch: made anew, with room for what comes meanwhile. Else a busy log would never write again.
+        // The next segment is too small for this batch. It is recreated with spare capacity for records that arrive
+        // meanwhile, or a busy log would never write again.
         this.next = undefined;
         this.nextSequence = next.sequence;
         this.preparing = true;
@@ -262,11 +266,11 @@ class SegmentedWal implements Wal {
 
   private noteFull(isFull: boolean): void {
     this.full = isFull;
-    // It stays set while there are tries: between two of them `full` says nothing.
+    // `fullSinceMs` stays set across retries, whereas `full` is reset for each one.
     if (isFull) this.fullSinceMs ??= this.options.clock.nowMs();
   }
 
-  /** Makes the next segment, ahead of its use where possible. Waits for room on a full disk. */
+  /** Creates the next segment, ahead of its use where possible. On a full disk it retries until there is space. */
   private prepare(bytes: number): void {
     if (this.preparing || this.next !== undefined || this.retry !== undefined) return;
     if (this.closed || this.poison !== undefined) return;
@@ -292,7 +296,7 @@ class SegmentedWal implements Wal {
           this.fail(error, []);
           return;
         }
-        // Nothing was acknowledged that is not on disk: it can wait until there is room.
+        // Everything acknowledged is on disk, so it is safe to wait for free space.
         this.noteFull(this.callbacks.length > 0 && !this.writing);
         this.retry = this.options.clock.after(fullRetryMs, () => {
           this.retry = undefined;
@@ -304,7 +308,7 @@ class SegmentedWal implements Wal {
     );
   }
 
-  /** Lets the segments before `oldest` go. */
+  /** Removes the segments before `oldest`. */
   private collect(oldest: number): void {
     if (this.segments.isCollecting) this.collectDue = true;
     else void this.segments.collect(oldest);
@@ -325,7 +329,7 @@ class SegmentedWal implements Wal {
   }
 }
 
-/** Opens the log of a directory, or begins one. Appends go to a fresh segment. */
+/** Opens the log in a directory, or creates one. Appends go to a new segment. */
 export async function openWal(disk: Disk, options: WalOptions): Promise<Wal & { readonly notes: readonly string[] }> {
   const found = await recover(disk, options.directory);
   const current = await newSegment(disk, options, found.nextSequence, segmentHeaderBytes);

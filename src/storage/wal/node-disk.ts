@@ -8,10 +8,13 @@ import { ReadPlacement } from './read-placement.js';
 import { WritePlacement } from './write-placement.js';
 
 const zeroChunkBytes = 1024 * 1024;
-/** Beyond this many pieces one copy is cheaper than the system call's bookkeeping. */
+/** With more pieces than this, copying them into one buffer is cheaper than `writev`. */
 const maxPieces = 64;
 
-/** Absent: in the pool. */
+/**
+ * Decide which I/O runs on the event loop's thread. Without a placement, that kind of I/O always runs in the thread
+ * pool.
+ */
 type Placements = { readonly writes?: WritePlacement; readonly reads?: ReadPlacement };
 
 class NodeDiskFile implements DiskFile {
@@ -31,7 +34,7 @@ class NodeDiskFile implements DiskFile {
       else callback(undefined);
     };
     if (this.placements.writes?.isHere(total, performance.now()) === true) {
-      // After what this turn sends has left: others write it to their disks meanwhile.
+      // Writes after this turn's messages are sent, so that the other replicas write to their disks in parallel.
       setImmediate(() => this.writeHere(pieces, position, done));
     } else if (pieces.length === 1) {
       write(this.handle.fd, pieces[0] as Buffer, 0, total, position, done);
@@ -82,7 +85,7 @@ class NodeDiskFile implements DiskFile {
     return bytes.subarray(0, filled);
   }
 
-  /** Gives how many bytes it has read. */
+  /** Reads synchronously if the placement allows it. Returns the number of bytes read. */
   private readHere(into: Buffer, length: number, position: number): number {
     const { reads } = this.placements;
     const beganMs = performance.now();
@@ -113,7 +116,7 @@ async function fillWithZeros(path: string, sizeBytes: number): Promise<void> {
   try {
     const zeros = Buffer.alloc(Math.min(zeroChunkBytes, sizeBytes));
     for (let at = 0; at < sizeBytes; ) {
-      // The last write before the disk is full may be a short one, and no error: the next one is.
+      // The write that fills the disk may be short without failing. The next one fails.
       at += (await file.write(zeros, 0, Math.min(zeros.length, sizeBytes - at), at)).bytesWritten;
     }
     await file.sync();
@@ -123,8 +126,8 @@ async function fillWithZeros(path: string, sizeBytes: number): Promise<void> {
 }
 
 /**
- * Value files grow, so a write syncs the file system's journal as well: it is never made on the thread of the event loop. They are read
- * often, and in small pieces.
+ * Value files grow, so each write also syncs the file system's journal and must never run on the event loop's thread.
+ * Their reads are frequent and small, and may run there.
  */
 export function nodeDisk(use: 'log' | 'values' = 'log'): Disk {
   const placements = use === 'log' ? { writes: new WritePlacement() } : { reads: new ReadPlacement() };
@@ -138,7 +141,7 @@ export function nodeDisk(use: 'log' | 'values' = 'log'): Disk {
     },
     async create(path, sizeBytes) {
       try {
-        // Real zeros, so that later writes change no metadata and their sync is one disk write.
+        // Writes real zeros, so that later writes change no metadata and their sync is one disk write.
         await fillWithZeros(path, sizeBytes);
       } catch (error) {
         if ((error as NodeJS.ErrnoException).code !== 'EEXIST') await rm(path, { force: true });

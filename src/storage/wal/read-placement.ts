@@ -1,14 +1,17 @@
 /**
- * Where a small read happens: on the thread of the event loop while the system has the bytes in memory, else in Node's pool of threads.
- * To hand a read to the pool costs several times what the read does. Node has no read that gives up where it would wait, so what decides
- * is how long the last ones took.
+ * Decides where a small read runs: on the event loop's thread while the data is in the page cache, otherwise in Node's
+ * thread pool.
  *
- * Invariant: reads from the disk itself hold up the event loop a few times in a while that doubles up to a minute.
+ * Handing a read to the pool costs several times as much as a cached read. Node has no non-blocking file read, so the
+ * decision is based on how long recent reads took.
+ *
+ * Invariant: reads that go to the disk block the event loop only a few times per backoff period, which doubles up to a
+ * minute.
  */
 const maxBytesHere = 128 * 1024;
-/** One that takes longer has waited for the disk, or for a core. */
+/** A slower read has waited for the disk or for a core. */
 const maxQuickMs = 0.15;
-/** One read that takes so long is enough to leave them to the pool. */
+/** A single read this slow moves reads to the pool. */
 const stallMs = 50;
 const readsWatched = 64;
 const maxSlowReads = 4;
@@ -25,7 +28,7 @@ export class ReadPlacement {
     return bytes <= maxBytesHere && nowMs >= this.pausedUntilMs;
   }
 
-  /** A read on this thread has ended. */
+  /** Records the duration of a read on the event loop's thread. */
   note(beganMs: number, endedMs: number): void {
     const tookMs = endedMs - beganMs;
     if (tookMs > maxQuickMs) this.slowReads++;

@@ -6,8 +6,9 @@
  *   record  = length:u32 crc:u32 shard:u32 type:u8 payload                length is of payload; crc is over the batch's number
  *                                                                         and the rest
  *
- * A segment may be a file that was one before: what stands in it behind its batches has numbers below `from`, and no record of it
- * passes for one of a later batch, wherever a write was torn. Version 1 has no `from`, and no number in the checksum of a record.
+ * A segment may be a recycled file. The stale batches after its own have numbers below `from`. A record's checksum
+ * includes the batch number, so a stale record cannot pass for a new one, wherever a write was torn. Version 1 has no
+ * `from`, and no batch number in a record's checksum.
  *
  * These constants are on disk: changing one loses data.
  */
@@ -33,13 +34,13 @@ const batchMagic = 0x42544348;
 const entryHeaderBytes = 13;
 const entriesHeadBytes = 20;
 const hardStateBytes = 20;
-/** Of Group, Snapshot and Release, before the configuration. */
+/** The payload of a Group, Snapshot or Release record, without its configuration. */
 const baseBytes = 20;
 
 export const RecordType = { Group: 1, Entries: 2, HardState: 3, Snapshot: 4, Release: 5, Tombstone: 6 } as const;
 export type RecordType = (typeof RecordType)[keyof typeof RecordType];
 
-/** Numbers up to 2^53 as eight bytes. Returns where they end. */
+/** Writes a number up to 2^53 as eight bytes. Returns the offset after them. */
 export function writeU53(bytes: Buffer, value: number, at: number): number {
   bytes.writeUInt32BE(Math.floor(value / 0x1_0000_0000), at);
   return bytes.writeUInt32BE(value % 0x1_0000_0000, at + 4);
@@ -50,11 +51,11 @@ const readU53 = (bytes: Buffer, at: number): number =>
 
 export type SegmentHeader = {
   readonly sequence: number;
-  /** Batches with lower numbers are of an earlier use of the file; 0: it is its first. */
+  /** Batches with lower numbers are left over from an earlier use of the file. 0 if the file was never recycled. */
   readonly from: number;
-  /** Where the first batch begins. */
+  /** The size of the header, and so the offset of the first batch. */
   readonly bytes: number;
-  /** The checksum of a record begins with the number of its batch. */
+  /** Whether record checksums are seeded with the batch number. */
   readonly isNumbered: boolean;
 };
 
@@ -67,7 +68,7 @@ export function encodeSegmentHeader(sequence: number, from = 0): Buffer {
   return bytes;
 }
 
-/** undefined when these bytes do not begin a segment. */
+/** Returns undefined if the bytes do not begin with a valid segment header. */
 export function decodeSegmentHeader(bytes: Buffer): SegmentHeader | undefined {
   if (bytes.length < segmentHeaderBytes) return undefined;
   const magic = bytes.subarray(0, 8);
@@ -81,7 +82,7 @@ export function decodeSegmentHeader(bytes: Buffer): SegmentHeader | undefined {
 
 const numberBytes = Buffer.alloc(8);
 
-/** What the checksum of a record goes on from. */
+/** The initial value of the record checksums of a batch. */
 export function recordSeed(batchNumber: number): number {
   writeU53(numberBytes, batchNumber, 0);
   return crc32(numberBytes);
@@ -89,7 +90,7 @@ export function recordSeed(batchNumber: number): number {
 
 export type BatchHeader = { readonly number: number; readonly bytes: number; readonly records: number };
 
-/** At the beginning of `bytes`. */
+/** Writes the batch header at offset 0 of `header`. */
 export function writeBatchHeader(header: Buffer, { number, bytes, records }: BatchHeader): void {
   header.writeUInt32BE(batchMagic, 0);
   writeU53(header, number, 8);
@@ -98,14 +99,14 @@ export function writeBatchHeader(header: Buffer, { number, bytes, records }: Bat
   header.writeUInt32BE(crc32(header.subarray(8, batchHeaderBytes)), 4);
 }
 
-/** undefined when no valid batch begins at `at`. */
+/** Returns undefined if no valid batch header is at `at`. */
 export function decodeBatchHeader(bytes: Buffer, at: number): BatchHeader | undefined {
   if (at + batchHeaderBytes > bytes.length || bytes.readUInt32BE(at) !== batchMagic) return undefined;
   if (crc32(bytes.subarray(at + 8, at + batchHeaderBytes)) !== bytes.readUInt32BE(at + 4)) return undefined;
   return { number: readU53(bytes, at + 8), bytes: bytes.readUInt32BE(at + 16), records: bytes.readUInt32BE(at + 20) };
 }
 
-/** Group, Snapshot and Release: who the replica is and where its log begins. */
+/** Writes a base record (Group, Snapshot or Release): the replica's id and the position at which its log begins. */
 export function writeBase(
   batch: BatchWriter,
   shardId: ShardId,
@@ -122,7 +123,10 @@ export function writeBase(
   batch.end();
 }
 
-/** first index, count, the commit index known; then per entry term, type, length, data. Entries have no gaps. */
+/**
+ * The payload is the first index, the count and the known commit index, then term, type, length and data of each entry.
+ * The entries are consecutive.
+ */
 export function writeEntries(
   batch: BatchWriter,
   shardId: ShardId,
@@ -173,7 +177,10 @@ export type DecodedRecord =
   | { readonly type: 'HardState'; readonly shardId: ShardId; readonly hardState: HardState }
   | { readonly type: 'Tombstone'; readonly shardId: ShardId };
 
-/** The record at `at` and where the next one begins; undefined when there is no whole, valid record. `seed`: see `recordSeed`. */
+/**
+ * Decodes the record at `at`, and returns it with the offset of the next one. Undefined if it is incomplete or invalid.
+ * `seed` comes from `recordSeed`.
+ */
 export function decodeRecord(
   bytes: Buffer,
   at: number,

@@ -1,4 +1,7 @@
-/** Opens what a log directory holds: reads every segment in order, judges tails and gaps, cuts what was never acknowledged. */
+/**
+ * Crash recovery of the log: reads every segment in order, classifies tails and gaps, and truncates a torn,
+ * unacknowledged write.
+ */
 import { join } from 'node:path';
 import { RingraftError, type ShardId } from '../../base/index.js';
 import type { Disk } from './disk.js';
@@ -13,7 +16,7 @@ const hexadecimal = (sequence: number): string => sequence.toString(16).padStart
 export const segmentPath = (directory: string, sequence: number): string =>
   join(directory, `wal-${hexadecimal(sequence)}.log`);
 
-/** What a segment is called that nobody needs, until it is another one. */
+/** The path of a segment file that is no longer needed and waits to be recycled. */
 export const sparePath = (directory: string, sequence: number): string =>
   join(directory, `spare-${hexadecimal(sequence)}.log`);
 
@@ -21,21 +24,21 @@ export type RecoveredSegment = {
   readonly sequence: number;
   readonly path: string;
   readonly bytes: number;
-  /** It does not read to its end: kept for people once no group needs it. */
+  /** Whether part of the segment is unreadable. Such a file is kept for inspection once no group needs it. */
   readonly isDamaged: boolean;
 };
 
 export type Recovered = {
   readonly groups: ReadonlyMap<ShardId, RecoveredGroup>;
-  /** What does not read, if anything. */
+  /** Describes the unreadable part of the log, if any. */
   readonly damage: string | undefined;
-  /** That hold records; ascending. */
+  /** The segments in use, in ascending order. */
   readonly segments: readonly RecoveredSegment[];
   readonly nextSequence: number;
   readonly nextBatch: number;
-  /** What was found and done, for people. */
+  /** What recovery found and did, for the operator. */
   readonly notes: readonly string[];
-  /** The segment the oldest record each group needs is in, by shard. */
+  /** For each shard, the segment of the oldest record that its group needs. */
   readonly oldestNeeded: ReadonlyMap<ShardId, number>;
 };
 
@@ -62,8 +65,8 @@ export async function recover(disk: Disk, directory: string): Promise<Recovered>
     batch = scan.batches[scan.batches.length - 1]?.number ?? batch;
     scanned.push({ sequence, path, scan });
   }
-  // A segment made ahead of its use holds nothing yet. One before others was passed over: the first write after a start
-  // was too large for it. It stays, since numbers have no gaps.
+  // A preallocated segment at the end holds nothing yet. An empty segment before used ones was skipped, because the
+  // first write after a start was too large for it. It is kept, since segment numbers must have no gaps.
   const isUnused = ({ scan }: Scanned): boolean =>
     scan.batches.length === 0 && (scan.headerReadable ? scan.tail === 'clean' : scan.tail === 'torn');
   const usedCount = scanned.findLastIndex((segment) => !isUnused(segment)) + 1;
@@ -86,7 +89,8 @@ export async function recover(disk: Disk, directory: string): Promise<Recovered>
     }
     const isLast = at === used.length - 1;
     if (scan.tail === 'torn' && isLast && scan.batches.length === 0) {
-      // Cut, it would hold nothing, be deleted by the next start and leave a gap in the numbers.
+      // If only truncated, the segment would be empty, and the next start would delete it and leave a gap in the
+      // numbers.
       notes.push(`deleted ${path}, which holds one unfinished write`);
       await disk.remove(path);
       used.pop();
@@ -111,7 +115,7 @@ export async function recover(disk: Disk, directory: string): Promise<Recovered>
     groups: replay.result(),
     damage: replay.damage,
     segments: kept,
-    // An unused segment's number is free again: numbers have no gaps.
+    // The number of an unused segment is used again, so that the numbers have no gaps.
     nextSequence: (used[used.length - 1]?.sequence ?? 0) + 1,
     nextBatch: (batch ?? 0) + 1,
     notes,

@@ -1,11 +1,12 @@
 /**
- * What the records of a log add up to, group by group, in the order they were written.
+ * Replays log records in write order to rebuild the state of each Raft group.
  *
  * Invariants:
- * 1. A record replaces what it contradicts: entries replace a suffix, a base (Group, Snapshot, Release) a prefix.
- * 2. Segments are deleted from the front only, so entries may come before the base they build on; whether it all fits
- *    together is judged at the end.
- * 3. After damage a group is whole again only once a Group or Snapshot record, which forgets the past, came after it.
+ * 1. A record replaces what it contradicts: entries replace a suffix, and a base (Group, Snapshot, Release) replaces a
+ *    prefix.
+ * 2. Segments are deleted only from the front, so entries may appear before their base. Consistency is checked at the
+ *    end.
+ * 3. After damage, a group counts as intact again only if a later Group or Snapshot record discards its history.
  */
 import { assertNever, noReplica, type ReplicaId, type ShardId } from '../../base/index.js';
 import type { Entry, HardState, SnapshotMetadata } from '../../raft/index.js';
@@ -15,7 +16,7 @@ import type { RecoveredGroup } from './types.js';
 type GroupReplay = {
   replicaId: ReplicaId;
   snapshot: SnapshotMetadata | undefined;
-  /** Its commit index is the highest that any record speaks of. */
+  /** Its commit index is the highest one in any record. */
   hardState: HardState;
   entries: Entry[];
   damage: string | undefined;
@@ -23,13 +24,13 @@ type GroupReplay = {
 
 const noHardState: HardState = { currentTerm: 0, votedFor: noReplica, commitIndex: 0 };
 
-/** What a base stands for is committed. */
+/** The highest index known to be committed. Everything that a base covers is committed. */
 const knownCommitOf = ({ hardState, snapshot }: GroupReplay): number =>
   Math.max(hardState.commitIndex, snapshot?.index ?? 0);
 
 export class Replay {
   private readonly groups = new Map<ShardId, GroupReplay>();
-  /** What damage a group that is seen for the first time after it must assume. */
+  /** The first damage found. It also applies to groups that first appear after it. */
   damage: string | undefined;
 
   private group(shardId: ShardId): GroupReplay {
@@ -56,7 +57,7 @@ export class Replay {
         this.base(group, record);
         break;
       case 'Snapshot':
-        // All of it, whatever the log held: what can be read of the past must not decide what is kept of it. A hard state
+        // Discards all earlier state, so that the result does not depend on how much of it was readable. A hard state
         // follows in the same batch.
         Object.assign(group, { hardState: noHardState, entries: [], damage: undefined });
         this.base(group, record);
@@ -89,7 +90,7 @@ export class Replay {
     group.entries = kept < 0 ? [] : group.entries.slice(kept);
   }
 
-  /** A commit index comes with either kind of record, and never falls. */
+  /** Both Entries and HardState records carry a commit index. It never decreases. */
   private hardState(group: GroupReplay, hardState: HardState, commitIndex: number): void {
     group.hardState = commitIndex > hardState.commitIndex ? { ...hardState, commitIndex } : hardState;
   }
@@ -98,7 +99,7 @@ export class Replay {
     const first = entries[0]?.index ?? 0;
     const known = group.entries;
     const start = known[0]?.index ?? first;
-    // Beyond the end: what is between was in a deleted segment, or is missing; the end will tell.
+    // After a gap, the entries in between were in a deleted segment or are lost. `result` decides which.
     if (first > start + known.length || first < start) known.length = 0;
     else known.length = first - start;
     for (const entry of entries) known.push(entry);
@@ -106,7 +107,7 @@ export class Replay {
     if (first <= base) group.entries = known.filter((entry) => entry.index > base);
   }
 
-  /** Records are missing or unreadable here. */
+  /** Notes that records are missing or unreadable at this point of the log. */
   damaged(what: string): void {
     this.damage ??= what;
     for (const group of this.groups.values()) group.damage ??= what;

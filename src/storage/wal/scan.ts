@@ -1,8 +1,8 @@
 /**
- * Reads a segment back and judges what does not read (docs/data-format.md; "Protocol-Aware Recovery", FAST'18).
+ * Reads a segment and tells a torn write from corruption (docs/data-format.md; "Protocol-Aware Recovery", FAST'18).
  *
- * Only one write is ever under way, so at most the last batch of the log can be torn: it was never acknowledged. A
- * batch that does not read, with a later one after it, is damage.
+ * Only one write is ever in flight, so only the last batch of the log can be torn, and that batch was never
+ * acknowledged. An unreadable batch that is followed by a later one is damage.
  */
 import {
   batchHeaderBytes,
@@ -17,13 +17,13 @@ import {
 
 export type SegmentScan = {
   readonly batches: readonly { readonly number: number; readonly records: readonly DecodedRecord[] }[];
-  /** Where the last readable batch ends. */
+  /** The offset at which the last readable batch ends. */
   readonly validEnd: number;
-  /** Something follows that does not read. */
+  /** What follows the last readable batch: nothing, a torn write, or damage. */
   readonly tail: 'clean' | 'torn' | 'damaged';
-  /** Batches between the segment before and this one are nowhere: they were in bytes that do not read. */
+  /** Whether batches between the previous segment and this one are missing, because they were in unreadable bytes. */
   readonly followsGap: boolean;
-  /** The segment's own header does not read: nothing in it can be trusted to be in place. */
+  /** Whether the segment header is valid. If it is not, nothing in the file can be trusted to belong here. */
   readonly headerReadable: boolean;
 };
 
@@ -46,7 +46,7 @@ function readBatch(bytes: Buffer, at: number, { from: minNumber, isNumbered }: S
   return records.length === header.records ? { number: header.number, records, next } : undefined;
 }
 
-/** The highest number in a batch header that stands after `from`; 0: there is none. */
+/** The highest batch number in any valid header from offset `from` on, or 0 if there is none. */
 function newestBatch(bytes: Buffer, from: number): number {
   let newest = 0;
   const magic = Buffer.from('BTCH', 'latin1');
@@ -57,16 +57,19 @@ function newestBatch(bytes: Buffer, from: number): number {
   return newest;
 }
 
-/** What stands behind the last batch that reads, and is not zeros, where the one that follows would be number `torn`. */
+/**
+ * Classifies non-zero bytes after the last readable batch. `newest` is the highest batch number found in them, and
+ * `torn` is the number that the next batch would have.
+ */
 function judgeTail(newest: number, torn: number, { from }: SegmentHeader): SegmentScan['tail'] {
   if (newest > torn) return 'damaged';
-  // Where the file was in use before there is something behind the end, whatever happened to the last write.
+  // A recycled file always has stale bytes after its last batch, so they do not indicate a torn write.
   return from > 0 && newest < torn ? 'clean' : 'torn';
 }
 
 const zeros = Buffer.alloc(64 * 1024);
 
-/** Preallocated segments are mostly zeros: compared piece by piece, natively. */
+/** Preallocated segments are mostly zeros, so this compares large pieces in native code. */
 function isZero(bytes: Buffer): boolean {
   for (let at = 0; at < bytes.length; at += zeros.length) {
     const piece = bytes.subarray(at, at + zeros.length);
@@ -76,14 +79,14 @@ function isZero(bytes: Buffer): boolean {
 }
 
 /**
- * `previousNumber` is the number of the last batch that was read before this segment. Numbers rise by one, but what
- * follows damage is read on: only that tells which replicas were begun anew since.
+ * `previousNumber` is the number of the last batch read before this segment. Batch numbers are consecutive, but a
+ * segment after a gap is still read: only its records show which replicas were recreated since the damage.
  */
 export function scanSegment(bytes: Buffer, sequence: number, previousNumber: number | undefined): SegmentScan {
   const header = decodeSegmentHeader(bytes);
   const headerReadable = header?.sequence === sequence;
   if (header === undefined || !headerReadable) {
-    // No batch was ever written: the segment was being made.
+    // If the rest is all zeros, the crash happened while the segment was being created, before any batch.
     const isEmpty = isZero(bytes.subarray(segmentHeaderBytes));
     return { batches: [], validEnd: 0, tail: isEmpty ? 'torn' : 'damaged', followsGap: false, headerReadable };
   }
@@ -94,7 +97,7 @@ export function scanSegment(bytes: Buffer, sequence: number, previousNumber: num
   const followsGap = batch !== undefined && last !== undefined && batch.number > last + 1;
   while (batch !== undefined) {
     const isNext = last === undefined || batch.number === last + 1 || (batches.length === 0 && followsGap);
-    // Whole and out of place: no unfinished write looks like that.
+    // An intact batch with the wrong number cannot be a torn write.
     if (!isNext) return { batches, validEnd: at, tail: 'damaged', followsGap, headerReadable };
     batches.push(batch);
     last = batch.number;
@@ -102,7 +105,7 @@ export function scanSegment(bytes: Buffer, sequence: number, previousNumber: num
     batch = readBatch(bytes, at, header);
   }
   if (isZero(bytes.subarray(at))) return { batches, validEnd: at, tail: 'clean', followsGap, headerReadable };
-  // The batch that does not read would have the next number; one after that proves that it was complete once.
+  // The unreadable batch would have the next number. A batch with a higher number proves that it was once complete.
   const torn = last === undefined ? Math.max(header.from, decodeBatchHeader(bytes, at)?.number ?? 0) : last + 1;
   return { batches, validEnd: at, tail: judgeTail(newestBatch(bytes, at), torn, header), followsGap, headerReadable };
 }

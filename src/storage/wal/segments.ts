@@ -1,11 +1,11 @@
 /**
- * The files of the log: new ones are made, and those that no group needs any more go.
+ * Manages the segment files of the log: creates new ones, and removes those that no group needs any more.
  *
  * Invariants:
- * 1. Segments go one after another from the front: a gap would look like damage.
- * 2. The file of a segment that goes may become another segment: to make a new one is as much to write as what is logged in it, and
- *    the disk makes everybody wait for that.
- * 3. A segment that does not read is kept, under another name.
+ * 1. Segments are removed in order, from the front, because a gap would look like damage.
+ * 2. The file of a removed segment may be recycled. Zero-filling a new one writes as many bytes as the log itself, and
+ *    stalls other I/O.
+ * 3. A damaged segment is kept under another name.
  */
 import type { Disk, DiskFile } from './disk.js';
 import { encodeSegmentHeader } from './record.js';
@@ -19,16 +19,19 @@ export type Segment = {
   readonly sizeBytes: number;
 };
 
-/** Files that wait to be segments again. */
+/** The maximum number of files kept for recycling. */
 const maxSpares = 4;
-/** Of a new segment while free space is low: enough for thousands of deletes. */
+/** The size of a new segment while free space is low. It is enough for thousands of deletes. */
 const smallSegmentBytes = 512 * 1024;
 
 export class Segments {
-  /** By number, ascending; the current one and the next are among them. */
+  /** Segment sizes by sequence number, in ascending order, including the current and the next segment. */
   private readonly sizes = new Map<number, number>();
   private readonly damaged = new Set<number>();
-  /** Segments whose files are as long as they should be and of this life: what stands in them has numbers below those to come. */
+  /**
+   * Segments that may be recycled. They have the standard size and were created by this process, so their batch numbers
+   * are below all future ones.
+   */
   private readonly reusable = new Set<number>();
   private readonly spares: string[] = [];
   private collecting = false;
@@ -58,19 +61,19 @@ export class Segments {
     return this.collecting;
   }
 
-  /** It is one of the log's from now on. */
+  /** Registers a segment as part of the log. */
   add({ sequence, sizeBytes }: Segment): void {
     this.sizes.set(sequence, sizeBytes);
     if (sizeBytes === this.options.segmentBytes) this.reusable.add(sequence);
   }
 
-  /** Nothing more is written to it: it holds so many bytes. */
+  /** Closes a finished segment that holds `bytes` bytes. */
   end({ sequence, file }: Segment, bytes: number): void {
     this.sizes.set(sequence, bytes);
     void file.close().catch(() => {});
   }
 
-  /** Batches from number `from` on are going to be in it. */
+  /** Creates or recycles a segment that will hold batches numbered `from` and higher. */
   async make(sequence: number, minBytes: number, from: number): Promise<Segment> {
     const { disk } = this;
     const { directory, segmentBytes } = this.options;
@@ -80,21 +83,21 @@ export class Segments {
       try {
         return await reuseSegment(disk, directory, spare, { sequence, sizeBytes, from });
       } catch {
-        // It holds nothing that matters.
+        // A spare file holds no live data.
         await disk.remove(spare);
       }
     }
     return newSegment(disk, this.options, sequence, minBytes);
   }
 
-  /** Lets those before `oldest` go. Not to be called while it is under way. */
+  /** Removes or recycles the segments before `oldest`. Calls must not overlap. */
   async collect(oldest: number): Promise<void> {
     this.collecting = true;
     try {
       for (const sequence of [...this.sizes.keys()]) {
         if (sequence >= oldest) break;
         const path = segmentPath(this.options.directory, sequence);
-        // Evidence is not deleted, but it must not stand in the way of the next start either.
+        // A damaged segment is kept as evidence, but renamed so that the next start ignores it.
         if (this.damaged.has(sequence)) await this.disk.rename(path, `${path}.damaged`);
         else if (this.reusable.has(sequence) && this.spares.length < maxSpares) await this.keepSpare(sequence, path);
         else await this.disk.remove(path);
@@ -102,7 +105,7 @@ export class Segments {
         this.reusable.delete(sequence);
       }
     } catch {
-      // What stays behind holds nothing that matters; the next time it is tried again.
+      // The remaining segments hold no live data. The next collection tries again.
     }
     this.collecting = false;
   }
@@ -127,14 +130,17 @@ export function newSegment(disk: Disk, options: WalOptions, sequence: number, mi
 
 async function createSegment(disk: Disk, directory: string, sequence: number, sizeBytes: number): Promise<Segment> {
   const path = segmentPath(directory, sequence);
-  // What a failed attempt left behind.
+  // A failed attempt may have left a file behind.
   await disk.remove(path);
   const file = await disk.create(path, sizeBytes);
   await writeHeader(file, encodeSegmentHeader(sequence));
   return { sequence, path, file, sizeBytes };
 }
 
-/** Batches from number `from` on are going to be in it. It has its header before it has its name: it is never damage. */
+/**
+ * Recycles a spare file for batches numbered `from` and higher. The header is written before the rename, so a crash
+ * never looks like damage.
+ */
 async function reuseSegment(
   disk: Disk,
   directory: string,

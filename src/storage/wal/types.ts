@@ -1,18 +1,20 @@
 import type { Clock, LatencyFigures, ReplicaId, ShardId } from '../../base/index.js';
 import type { Entry, HardState, SnapshotMetadata } from '../../raft/index.js';
 
-/** What the log holds of one group when it is opened. */
+/** The state of one Raft group, as recovered when the log is opened. */
 export type RecoveredGroup = {
   readonly shardId: ShardId;
   readonly replicaId: ReplicaId;
   readonly hardState: HardState;
-  /** The log begins after this (index 0 and the first configuration for a group that never took a snapshot). */
+  /**
+   * The log begins after this position. For a group without a snapshot it is index 0 with the initial configuration.
+   */
   readonly snapshot: SnapshotMetadata;
   /** The entries after `snapshot.index` that were not released yet, without gaps. */
   readonly entries: readonly Entry[];
   /**
-   * Set when records of this group may be lost in the middle of the log: it must neither vote nor acknowledge nor
-   * lead until it is rebuilt from its leader. Says what was found, for people.
+   * Set when records of this group may be lost in the middle of the log. The replica must not vote, acknowledge or lead
+   * until it is rebuilt from its leader. The text describes the damage for the operator.
    */
   readonly damage: string | undefined;
 };
@@ -22,11 +24,11 @@ export type WalOptions = {
   /** Size of one preallocated segment. */
   readonly segmentBytes: number;
   readonly clock: Clock;
-  /** Absent: new segments have their full size, and take what is free. */
+  /** If absent, new segments always have their full size, regardless of free space. */
   readonly space?: SegmentSpace;
 };
 
-/** Where the disk space of new segments comes from. */
+/** Provides the disk space for new segments. */
 export type SegmentSpace = {
   /** Whether a segment of this size leaves enough free space for the engine. */
   hasSpare(bytes: number): Promise<boolean>;
@@ -40,60 +42,69 @@ export type WalStatistics = {
   readonly bytesWritten: number;
   readonly records: number;
   readonly syncs: number;
-  /** What the disk has taken for them, all together. */
+  /** The total time spent in synced writes. */
   readonly writingMs: number;
 };
 
 /**
- * The node's log, shared by its groups. Appends gather in memory; `commit` asks for everything appended so far to be
- * made durable by one write and sync. While one is in flight, later appends gather behind it (group commit).
+ * The node's write-ahead log, shared by its Raft groups. Appends are buffered in memory, and `commit` makes everything
+ * appended so far durable with one write and sync. While a write is in flight, later appends accumulate for the next
+ * one (group commit).
  *
- * A failed write or sync poisons the log: every pending and later commit fails with the same error and nothing is
- * ever retried (the node stops). The exception is a full disk noticed *before* a write (no room for the next segment):
- * `commit` then waits, `isFull` says so, and it goes on once there is room.
+ * A failed write or sync poisons the log: every pending and later commit fails with the same error, nothing is retried,
+ * and the node stops. The exception is a full disk that is noticed *before* a write, when the next segment cannot be
+ * created. Then `isFull` is true, and `commit` waits until there is free space.
  */
 export type Wal = {
-  /** Of synced writes, since the log was opened. */
+  /** The latencies of synced writes since the log was opened. */
   readonly syncLatencies: LatencyFigures;
   readonly recovered: ReadonlyMap<ShardId, RecoveredGroup>;
-  /** Some of the log does not read: a group that is not in `recovered` may have been in it. Says what was found. */
+  /** Describes unreadable parts of the log, if any. A group that is absent from `recovered` may have been in them. */
   readonly damage: string | undefined;
-  /** The number of the last batch that is durable; 0: there is none. It goes on counting after a restart. */
+  /** The number of the last durable batch, or 0 if there is none. Numbering continues across restarts. */
   readonly durableBatch: number;
   /** A new group, or a new incarnation of one: its log is empty after `snapshot`. */
   appendGroup(shardId: ShardId, replicaId: ReplicaId, snapshot: SnapshotMetadata): void;
   /**
-   * Replaces whatever the group's log holds from `entries[0].index` on. The data must not change afterwards. `commitIndex`
-   * goes with them: at most the index of the last one; left out: nothing new.
+   * Replaces the group's log from `entries[0].index` on. The entries' data must not change afterwards. `commitIndex` is
+   * stored with them and must not exceed the last entry's index. If it is omitted, the stored commit index stays the
+   * same.
    */
   appendEntries(shardId: ShardId, entries: readonly Entry[], commitIndex?: number): void;
   appendHardState(shardId: ShardId, hardState: HardState): void;
-  /** The log is empty after `snapshot`: every entry is forgotten. To keep those after a snapshot, `release`. */
+  /**
+   * Resets the group's log to `snapshot` and discards all its entries. To keep the entries after a snapshot, use
+   * `release`.
+   */
   appendSnapshot(shardId: ShardId, snapshot: SnapshotMetadata): void;
-  /** A record that changes nothing, for a write that shows how long the disk takes. */
+  /** Appends a record that changes nothing, to probe the disk's latency. */
   appendNothing(shardId: ShardId): void;
   /** The replica is gone from this node; its records may be dropped. */
   appendTombstone(shardId: ShardId): void;
   /** `callback` runs once everything appended before this call is durable, in the order of calls. */
   commit(callback: (error: Error | undefined) => void): void;
   /**
-   * The group no longer needs the entries up to `snapshot.index`: they are applied and durable in the engine.
-   * Written with the next commit; lets old segments go. Does nothing when more was released before.
+   * Declares that the group no longer needs the entries up to `snapshot.index`, because they are applied and durable in
+   * the engine. The record is written with the next commit, and lets old segments be removed. Does nothing if a higher
+   * index was already released.
    */
   release(shardId: ShardId, snapshot: SnapshotMetadata): void;
   /**
-   * How many segments back the oldest record lies that this group still needs; 0: in the current one. A quiet group
-   * that pins old segments is to be released up to what it has applied.
+   * How many segments before the current one the group's oldest needed record is. An idle group that pins old segments
+   * should be released up to its applied index.
    */
   segmentsBehind(shardId: ShardId): number;
-  /** Monotonic time since when a write has been under way; undefined when none is. For a watchdog. */
+  /** The monotonic time at which the write in flight began, for the watchdog. Undefined if there is none. */
   readonly writingSinceMs: number | undefined;
   readonly isFull: boolean;
-  /** Monotonic time since when something waits for room on the disk; undefined when nothing does. */
+  /** The monotonic time since which a commit has been waiting for free space. Undefined if none is waiting. */
   readonly fullSinceMs: number | undefined;
-  /** Half a segment waits for room. It all becomes one batch in one file: much more might never find any. */
+  /**
+   * Whether half a segment of records is waiting for free space. They all become one batch in one file, so a much
+   * larger backlog might never fit.
+   */
   readonly isOverrun: boolean;
   readonly statistics: WalStatistics;
-  /** Makes what was appended durable, then closes. */
+  /** Makes all appended records durable, then closes the log. */
   close(): Promise<void>;
 };

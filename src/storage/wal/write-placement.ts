@@ -1,21 +1,20 @@
 /**
- * Where a write of the log happens: on the thread of the event loop, or in Node's pool of threads.
+ * Decides where a log write runs: on the event loop's thread, or in Node's thread pool.
  *
- * To hand a write to the pool and to hear of its end are two switches between threads, and on a machine that is busy each waits
- * for a core: a sync that takes 0.06 ms becomes one of 2 ms. A fast disk is done long before that. A slow one must not hold up
- * the event loop, so what decides is how long the writes made here took: the shortest of some, since that is what the disk takes
- * when nothing else is in the way.
+ * A write in the pool costs two thread switches, and on a busy machine each waits for a core: a sync of 0.06 ms becomes
+ * one of 2 ms. A fast disk finishes long before that. A slow disk must not block the event loop, so the decision is
+ * based on the shortest of several recent synchronous writes, which is the disk's latency without interference.
  *
- * What it costs: a disk that hangs at that very moment holds up the whole node. To the others it is as if it had been stopped, and
- * they elect other leaders.
+ * The cost: a disk that hangs during a synchronous write blocks the whole node. The other nodes see it as stopped, and
+ * elect new leaders.
  *
- * Invariant: a disk that is not fast holds up the event loop for a few writes in a while that doubles up to a minute.
+ * Invariant: a slow disk blocks the event loop for only a few writes per backoff period, which doubles up to a minute.
  */
-/** A disk is fast when its shortest write of some takes no longer. */
+/** A disk counts as fast when the shortest of several writes takes at most this long. */
 const fastMs = 0.25;
-/** One write that takes so long is enough to leave it to the pool. */
+/** A single write this slow moves writes to the pool. */
 const stallMs = 50;
-/** More takes its time on any disk. */
+/** Larger writes are slow on any disk. */
 const maxBytesHere = 64 * 1024;
 const writesTried = 4;
 const writesWatched = 32;
@@ -28,12 +27,12 @@ export class WritePlacement {
   private shortestMs = Number.POSITIVE_INFINITY;
   private writesLeft = writesTried;
 
-  /** Whether a write of so many bytes that begins now is made on this thread. */
+  /** Whether a write of this size should run on the event loop's thread now. */
   isHere(bytes: number, nowMs: number): boolean {
     return bytes <= maxBytesHere && nowMs >= this.pausedUntilMs;
   }
 
-  /** A write on this thread has ended. */
+  /** Records the duration of a write on the event loop's thread. */
   note(beganMs: number, endedMs: number): void {
     const tookMs = endedMs - beganMs;
     this.shortestMs = Math.min(this.shortestMs, tookMs);

@@ -8,23 +8,23 @@ export { ringraft as messages } from './generated/messages.js';
 export * from './wire-reader.js';
 export * from './wire-writer.js';
 
-/** For a message's `decode`: keeps what the schema does not know in `$unknowns`, instead of passing over it. */
+/** A reader that makes `decode` keep unknown fields in `$unknowns` instead of skipping them. */
 export function strictReader(payload: Uint8Array): protobuf.Reader {
   const reader = protobuf.Reader.create(payload);
   reader.discardUnknown = false;
   return reader;
 }
 
-/** For messages of others, written and read field by field. */
+/** For the protocols of other systems, whose messages are written and read field by field. */
 export const { Reader, Writer } = protobuf;
 
-/** Most messages fit; one that does not makes it larger, up to what NATS carries. */
+/** The initial size of the shared writer's buffer. A larger message grows it, up to the maximum NATS payload. */
 const usualMessageBytes = 64 * 1024;
 const maxKeptBytes = 4 * 1024 * 1024;
 
 /**
- * One writer for all messages: a new one each time begins with a few bytes and copies what it has again and again as it
- * grows. Nothing that writes a message comes back here before it has finished.
+ * One writer is shared by all messages, because a new writer starts small and copies its contents each time it grows.
+ * This is safe because no encoder re-enters `encoded`.
  */
 let kept: protobuf.Writer | undefined;
 
@@ -34,10 +34,10 @@ function newWriter(): protobuf.Writer {
   return writer;
 }
 
-/** The bytes of what `write` writes, in a buffer of their own. */
+/** Returns what `write` writes, in a new buffer. */
 export function encoded(write: (writer: protobuf.Writer) => unknown): Buffer {
   const writer = kept ?? newWriter();
-  // Whatever is thrown on the way, a writer that was left in the middle is not used again.
+  // If `write` throws, the half-used writer is not reused.
   kept = undefined;
   write(writer);
   const bytes = writer.finish() as Buffer;

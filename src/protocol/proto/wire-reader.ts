@@ -1,21 +1,22 @@
 /**
- * Protobuf read by hand, for the messages every operation passes through. It takes and refuses the same bytes as
- * protobufjs, and finds the same in them: an unknown field, and a known one of another wire type, is passed over; of a
- * field that comes twice the last counts.
+ * The protobuf reader for the messages on the hot path. It accepts and refuses the same input as protobufjs, with the
+ * same result: unknown fields and known fields of another wire type are skipped, and the last occurrence of a field
+ * wins.
  *
  * Invariants:
- * 1. Nothing is read at or after `end`, which `enter` and `leave` set to the end of the message that is being read.
- * 2. All that is thrown is BAD_REQUEST.
+ * 1. Nothing is read at or after `end`, which `enter` and `leave` set to the end of the current message.
+ * 2. The only error thrown is BAD_REQUEST.
  *
- * Bytes are views of the input. Numbers are doubles: those above 2^53 are rounded, and whoever stores them checks.
+ * Bytes are views of the input. Numbers are doubles, so those above 2^53 are rounded; code that stores them must check
+ * the range.
  */
 import { emptyBytes, messageOf, RingraftError } from '../../base/index.js';
 
 const twoTo32 = 2 ** 32;
-/** How deep messages and groups of unknown fields may lie in one another; protobuf's own limit. */
+/** The maximum nesting depth of messages and of groups in unknown fields. It is protobuf's own limit. */
 const maxDepth = 100;
 
-/** Below so many characters one by one is faster; all that are not ASCII go to the decoder. */
+/** ASCII text below this length is faster to decode character by character. Other text goes to the `TextDecoder`. */
 const shortText = 64;
 const strictText = new TextDecoder('utf-8', { fatal: true, ignoreBOM: true });
 
@@ -25,7 +26,7 @@ export class WireReader {
   private at = 0;
   private end: number;
 
-  /** `what` is what the bytes should be, for the refusal. */
+  /** `what` names the expected message in error messages. */
   constructor(
     private readonly bytes: Buffer,
     private readonly what: string,
@@ -33,12 +34,12 @@ export class WireReader {
     this.end = bytes.length;
   }
 
-  /** Whether the message that is being read has more fields. */
+  /** Whether the current message has more fields. */
   get hasMore(): boolean {
     return this.at < this.end;
   }
 
-  /** Begins a message in this one; its result is for `leave`. */
+  /** Enters a nested message. Pass the result to `leave`. */
   enter(): number {
     const length = this.length();
     const outer = this.end;
@@ -46,7 +47,7 @@ export class WireReader {
     return outer;
   }
 
-  /** After the last field of the inner message. */
+  /** Returns to the outer message after the last field of the nested one. */
   leave(outer: number): void {
     this.end = outer;
   }
@@ -91,14 +92,14 @@ export class WireReader {
     return length === 0 ? emptyBytes : this.bytes.subarray(at, at + length);
   }
 
-  /** One character a byte. */
+  /** Reads bytes as a string with one character per byte. */
   latin1(): string {
     const length = this.length();
     const at = this.skipBytes(length);
     return this.bytes.toString('latin1', at, at + length);
   }
 
-  /** UTF-8; anything else is refused. */
+  /** Reads UTF-8 text, and refuses invalid UTF-8. */
   text(): string {
     const length = this.length();
     const at = this.skipBytes(length);
@@ -119,7 +120,7 @@ export class WireReader {
     }
   }
 
-  /** The numbers of a repeated field, one or packed, into `list`. */
+  /** Appends the numbers of a repeated field, packed or not, to `list`. */
   uint32s(tag: number, list: number[]): void {
     if ((tag & 7) === WireType.Varint) {
       list.push(this.uint32());
@@ -130,13 +131,13 @@ export class WireReader {
     this.leave(outer);
   }
 
-  /** Passes over a field nobody here knows; `depth` is that of the message it stands in, the outermost's being 0. */
+  /** Skips an unknown field. `depth` is the nesting depth of its message, 0 for the outermost. */
   skip(tag: number, depth: number): void {
     if (depth > maxDepth) this.refuse('it is nested too deeply');
     if (tag >>> 3 === 0) this.refuse('a field has the number 0');
     switch (tag & 7) {
       case WireType.Varint:
-        // Of any length.
+        // A skipped varint may have any length.
         while (this.next() > 127);
         break;
       case WireType.Fixed64:
@@ -172,7 +173,7 @@ export class WireReader {
     return this.bytes[this.at++] as number;
   }
 
-  /** Where they begin. */
+  /** Advances by `length` bytes, and returns the offset of the first. */
   private skipBytes(length: number): number {
     const { at } = this;
     if (at + length > this.end) this.refuse('it ends too early');
@@ -180,7 +181,7 @@ export class WireReader {
     return at;
   }
 
-  /** Of something whose bytes all lie before the end. */
+  /** Reads a length prefix, and checks that so many bytes remain in the message. */
   private length(): number {
     const byte = this.firstByte();
     const length = byte < 128 ? byte : this.short(7, 'length');
@@ -188,7 +189,10 @@ export class WireReader {
     return length;
   }
 
-  /** A number of one byte, as most are; 128: it is longer, or there is none, and nothing was read. */
+  /**
+   * The fast path for one-byte varints. Returns 128 without consuming anything if the varint is longer or the message
+   * has ended.
+   */
   private firstByte(): number {
     const { at } = this;
     if (at >= this.end) return 128;
@@ -198,7 +202,7 @@ export class WireReader {
     return byte;
   }
 
-  /** A number of at most five bytes, of which the last is at most `last`. */
+  /** Reads a varint of at most five bytes, whose fifth byte may not exceed `last`. */
   private short(last: number, what: string): number {
     let value = 0;
     for (let shift = 0; shift < 28; shift += 7) {
@@ -211,7 +215,7 @@ export class WireReader {
     return (value | (byte << 28)) >>> 0;
   }
 
-  /** The low half of a number. */
+  /** Reads a varint, and returns its low 32 bits. */
   private longUint32(): number {
     let value = 0;
     for (let count = 0; count < 10; count++) {
@@ -235,7 +239,7 @@ export class WireReader {
     if (middle < 128) return low + high * twoTo32;
     for (let shift = 3; shift < 38; shift += 7) {
       const byte = this.next();
-      // Of the tenth byte one bit is in the number.
+      // Only one bit of the tenth byte belongs to the number.
       high |= (byte & 127) << shift;
       if (byte < 128) return low + (high >>> 0) * twoTo32;
     }

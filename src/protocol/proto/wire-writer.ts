@@ -1,21 +1,21 @@
 /**
- * Protobuf written by hand, for the messages every operation passes through: first the size, then one buffer, each byte
- * once. What it writes is what protobufjs writes for the same message; but of half a surrogate pair, which is no text, it
- * makes U+FFFD, where protobufjs writes bytes that it refuses itself.
+ * The protobuf writer for the messages on the hot path. The caller computes the size first, so that each byte is
+ * written once, into one buffer. The output equals that of protobufjs, with one exception: a lone surrogate becomes
+ * U+FFFD, where protobufjs writes bytes that it cannot read back.
  *
  * Invariants:
- * 1. A field that has its default is left out, by the function that says its size and by the one that writes it.
- * 2. A message fills the buffer that was made for it, to the byte (`finish`).
+ * 1. A field with its default value is omitted, both by its size function and by its write method.
+ * 2. A message fills its buffer exactly; `finish` asserts that.
  *
- * Numbers are doubles: up to 2^53 as they are, no objects of two halves. Tags are `number << 3 | wire type`, below 2^14.
+ * Numbers are doubles, exact up to 2^53, not `Long` objects. Tags are `number << 3 | wire type`, below 2^14.
  */
 import { assert } from '../../base/index.js';
 
 const twoTo32 = 2 ** 32;
 
-/** Bytes of a number, which may be any `uint64`; a negative one is written as the two's complement of 64 bits. */
+/** The length of a `uint64` as a varint. A negative number is written as its 64-bit two's complement. */
 export const varintBytes = (value: number): number =>
-  // Seven bits a byte: (6 + bits) / 7, as a product that is right up to 32 bits.
+  // A byte holds seven bits. This computes (6 + bits) / 7 by a multiplication that is exact up to 32 bits.
   value >= 0 && value < twoTo32 ? (352 - 9 * Math.clz32(value | 1)) >>> 6 : longVarintBytes(value);
 
 function longVarintBytes(value: number): number {
@@ -27,12 +27,12 @@ function longVarintBytes(value: number): number {
   return value < 2 ** 63 ? 9 : 10;
 }
 
-/** The following are of fields with numbers up to 15, whose tags have one byte. */
+/** The following size functions assume a one-byte tag, which fields numbered up to 15 have. */
 export const numberFieldBytes = (value: number): number => (value ? 1 + varintBytes(value) : 0);
 
 export const flagFieldBytes = (value: boolean): number => (value ? 2 : 0);
 
-/** Of a field that is there, with or without anything in it. */
+/** The size of a length-delimited field that is written even if it is empty. */
 export const lengthFieldBytes = (length: number): number => 1 + varintBytes(length) + length;
 
 export const bytesFieldBytes = ({ length }: Uint8Array): number => (length > 0 ? lengthFieldBytes(length) : 0);
@@ -57,18 +57,21 @@ export class WireWriter {
   private pieceStart = 0;
   private pieces: Buffer[] | undefined;
 
-  /** `bytes` is as large as the message will be, without what stays apart: data of `minApartBytes` or more, in `dataField`. */
+  /**
+   * `bytes` must have the size of the message, minus the data that `dataField` does not copy: that of `minApartBytes`
+   * or more.
+   */
   constructor(
     private readonly bytes: Buffer,
     private readonly minApartBytes = 2 ** 30 - 1,
   ) {}
 
-  /** What was written so far, in order. */
+  /** The output so far, as consecutive buffers. */
   get writtenPieces(): Buffer[] {
     return [...(this.pieces ?? []), this.bytes.subarray(this.pieceStart, this.at)];
   }
 
-  /** As `bytesField`; large data are not copied, and are a piece of their own. */
+  /** Like `bytesField`, but large data becomes a piece of its own instead of being copied. */
   dataField(tag: number, value: Buffer): void {
     if (value.length < this.minApartBytes) {
       this.bytesField(tag, value);
@@ -80,7 +83,7 @@ export class WireWriter {
     this.pieceStart = this.at;
   }
 
-  /** The message. */
+  /** Returns the buffer, which must be full. */
   finish(): Buffer {
     assert(this.at === this.bytes.length, 'a message is as large as it was said to be');
     return this.bytes;
@@ -125,7 +128,7 @@ export class WireWriter {
     this.varint(1);
   }
 
-  /** What comes before a field's `length` bytes. */
+  /** Writes the tag and the length prefix of a length-delimited field. */
   lengthField(tag: number, length: number): void {
     this.varint(tag);
     this.varint(length);
@@ -137,7 +140,7 @@ export class WireWriter {
     this.append(value);
   }
 
-  /** Behind their length. */
+  /** Writes the contents of a field after `lengthField`. */
   append(value: Uint8Array): void {
     this.bytes.set(value, this.at);
     this.at += value.length;
@@ -149,7 +152,7 @@ export class WireWriter {
     this.at += this.bytes.write(text, this.at, 'utf8');
   }
 
-  /** One character a byte. Client ids: eight characters are written faster one by one than by Node. */
+  /** Writes one byte per character. For client ids of eight characters, a loop is faster than `Buffer.write`. */
   latin1Field(tag: number, text: string): void {
     const { length } = text;
     if (length === 0) return;
@@ -163,7 +166,7 @@ export class WireWriter {
     if (!Object.is(value, 0)) this.presentDoubleField(tag, value);
   }
 
-  /** Of a field that is there or not, whatever it holds. */
+  /** Writes an `optional double` that is present, even if it is 0. */
   presentDoubleField(tag: number, value: number): void {
     this.varint(tag);
     this.at = this.bytes.writeDoubleLE(value, this.at);

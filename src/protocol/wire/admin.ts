@@ -1,4 +1,4 @@
-/** Administration of one node: JSON request and answer on `adminSubject`. */
+/** The admin API of a single node: JSON requests and responses on `adminSubject`. */
 
 import type { ErrorCode, Happened, LatencyFigures, NodeId, ReplicaId, ShardId } from '../../base/index.js';
 import type { BackupAnswer, BackupRequest } from './backups.js';
@@ -13,28 +13,28 @@ import type { FollowedMirror, InspectedSource } from './mirror-sources.js';
 import type { RecoveryAnswer, RecoveryRequest } from './recovery.js';
 import type { NodeTraffic } from './traffic.js';
 
-/** What a leader knows of one other member. */
+/** The leader's view of one follower's replication progress. */
 export type FollowerStatus = {
   readonly replicaId: ReplicaId;
   readonly state: 'probe' | 'replicate' | 'snapshot';
   readonly matchIndex: number;
   readonly nextIndex: number;
-  /** It answered lately. In a quiet shard nobody is asked. */
+  /** Whether the follower has responded recently. The leader of a quiescent shard sends nothing to respond to. */
   readonly isActive: boolean;
 };
 
-/** What is told only when one shard is asked for. */
+/** Details that a node reports only when the request names a single shard. */
 export type ShardDetail = {
-  /** 0: nobody, in this term. */
+  /** 0: the replica has not voted in this term. */
   readonly votedFor: ReplicaId;
   readonly persistedIndex: number;
   /** `outgoing` is empty unless the configuration is joint. */
   readonly voters: readonly ReplicaId[];
   readonly outgoing: readonly ReplicaId[];
   readonly learners: readonly ReplicaId[];
-  /** Where members live, by replica id. */
+  /** The node of each member, by replica id. */
   readonly nodes: Readonly<Record<string, NodeId>>;
-  /** The replica that leadership is being handed to; 0: none. */
+  /** The target of a leadership transfer in progress; 0: none. */
   readonly transferringTo: ReplicaId;
   /** Empty unless this replica leads. */
   readonly followers: readonly FollowerStatus[];
@@ -43,8 +43,10 @@ export type ShardDetail = {
 export type ShardStatus = {
   readonly shardId: ShardId;
   readonly replicaId: ReplicaId;
-  /** `learner`: does not vote, or not yet in every half of a joint configuration. `damaged`: waits to be replaced; or `damage` says
-   * why a leader ought to be. */
+  /**
+   * `learner`: the replica does not vote, or does not yet vote in both halves of a joint configuration. `damaged`: it
+   * is waiting to be replaced. A leader that should be replaced keeps its role, and `damage` gives the reason.
+   */
   readonly role: 'follower' | 'preCandidate' | 'candidate' | 'leader' | 'learner' | 'damaged';
   readonly leaderNode: NodeId | null;
   readonly term: number;
@@ -52,43 +54,46 @@ export type ShardStatus = {
   readonly lastIndex: number;
   readonly commitIndex: number;
   readonly appliedIndex: number;
-  /** On a leader: entries the furthest behind follower still lacks. Elsewhere null. */
+  /** On a leader, the number of entries that the slowest follower lacks. null on other replicas. */
   readonly lagEntries: number | null;
   readonly damage: string | null;
-  /** Neither heartbeats nor timers until something happens. Absent: an older node, which does not tell. */
+  /** Whether the shard is quiescent: it runs no heartbeats or timers until it has work. Older nodes omit it. */
   readonly isQuiet?: boolean;
-  /** On a leader: replicas on nodes that say nothing. Absent: none, or an older node, which does not tell. */
+  /** On a leader, the number of replicas on unresponsive nodes. Absent if there are none, and from older nodes. */
   readonly silentReplicas?: number;
-  /** On a leader: its replicas do not hold the same. Absent: they do, or nobody has looked. */
+  /** Set on a leader whose replicas have diverged. Absent if they are equal or have not been compared. */
   readonly difference?: Pick<ReplicaDifference, 'sides' | 'isDecided'>;
   readonly detail?: ShardDetail;
 };
 
-/** What a node knows of the link from another node to itself. */
+/** The state of the inbound link from another node. */
 export type PeerStatus = {
   readonly nodeId: NodeId;
-  /** null: never, in this life of the node. */
+  /** null: nothing was received from the peer since this node started. */
   readonly heardAgoMs: number | null;
-  /** Nothing came for an election timeout. */
+  /** Whether nothing was received from the peer for an election timeout. */
   readonly isSilent: boolean;
 };
 
-/** `full`: writes are refused, to keep the reserve. `nearlyFull`: there is less than twice the reserve. */
+/**
+ * The state of free disk space. `full`: writes are refused to protect the reserve. `nearlyFull`: less than twice the
+ * reserve is free.
+ */
 export type RoomState = 'roomy' | 'nearlyFull' | 'full';
 
-/** Of reads with their level; without one: of writes. */
+/** Latencies of reads at one consistency level or, without `level`, of writes. */
 export type OperationLatencies = LatencyFigures & {
   readonly bucketKind: 'raft' | 'leaderless';
   readonly level?: (typeof bucketLevels)[number];
 };
 
-/** Since the start. */
+/** Latencies since the node started. */
 export type NodeLatencies = {
-  /** From the message that brought an operation to its answer. */
+  /** Measured from the arrival of an operation's message to its response. */
   readonly operations: readonly OperationLatencies[];
-  /** Synced writes of the log. */
+  /** Durations of synced writes to the write-ahead log. */
   readonly logSyncs: LatencyFigures;
-  /** How late the node came to what was due: it does one thing at a time. */
+  /** Event loop lag: how late the node ran work that was due. */
   readonly eventLoop: LatencyFigures;
 };
 
@@ -108,54 +113,59 @@ export type NodeStatus = {
     readonly syncs: number;
     readonly isFull: boolean;
   };
-  /** Absent: an older node, which does not tell. */
+  /** Older nodes omit it. */
   readonly diskSpeed?: ComparedDiskSpeed;
-  /** Of the file system that the data are on. Absent: not known, or an older node, which does not tell. */
+  /** Free space on the data directory's file system. Absent if it is unknown, and from older nodes. */
   readonly disk?: { readonly state: RoomState; readonly freeBytes: number; readonly reserveBytes: number };
-  /** What keeps the state on disk: rocksdb or classic-level. Absent: an older node, which does not tell. */
+  /** The storage engine: rocksdb or classic-level. Older nodes omit it. */
   readonly engine?: string;
   readonly memory: { readonly residentBytes: number; readonly heapBytes: number };
-  /** Absent: an older node, which does not tell. */
+  /** Older nodes omit it. */
   readonly uptimeMs?: number;
-  /** Every other node of the cluster. Absent: an older node, which does not tell. */
+  /** Every other node of the cluster. Older nodes omit it. */
   readonly peers?: readonly PeerStatus[];
-  /** Of each index that the node keeps: how much of its shards it has, from 0 to 1. Absent: an older node, which does not tell. */
+  /** The build progress of each secondary index over this node's shards, from 0 to 1. Older nodes omit it. */
   readonly indexes?: readonly {
     readonly id: number;
     readonly part: number;
-    /** Writes that bring in a value of another key are refused in all of its shards here. */
+    /** Whether all shards on this node refuse writes that would duplicate the indexed value of another key. */
     readonly isUnique?: boolean;
   }[];
-  /** The mirrors whose sources the node follows. Absent: there are none, or the node is an older one. */
+  /** The mirrors whose sources this node follows. Absent if there are none, and from older nodes. */
   readonly mirrors?: readonly FollowedMirror[];
-  /** Absent: the node needs no certificate and no login that expires, or is an older one. */
+  /** Absent if the node uses no certificate or login that expires, and from older nodes. */
   readonly credentials?: Credentials;
-  /** null: none is recorded. Absent: the node has no replica of the system shard, or the feature level is below 15. */
+  /**
+   * null: no backup is recorded. Absent: the node has no replica of the system shard, or the feature level is below 15.
+   */
   readonly lastBackup?: LastBackup | null;
-  /** Of each bucket that has a bound. Absent: none has. */
+  /** The usage of each bucket that has a quota. Absent if no bucket has one. */
   readonly buckets?: readonly BucketUse[];
-  /** Absent: an older node, which does not tell. */
+  /** Older nodes omit it. */
   readonly latencies?: NodeLatencies;
-  /** Monotonic counters since the start, by name. */
+  /** Monotonic counters since the node started, by name. */
   readonly counters: Readonly<Record<string, number>>;
 };
 
 export type AdminRequest =
-  /** With `shardId` that shard alone, in detail; an older node tells of all, without detail. */
+  /** With `shardId`, reports only that shard, in detail. An older node reports all shards, without detail. */
   | { readonly op: 'status'; readonly shardId?: number }
   | { readonly op: 'transferLeader'; readonly shardId: number; readonly to: string }
-  /** A node's replica of a shard cannot go on: take in a new one there, under this id (asked of the leader). */
+  /**
+   * Sent to the leader when a node's replica cannot continue: adds a new replica with this id on that node in its
+   * place.
+   */
   | {
       readonly op: 'replaceReplica';
       readonly shardId: number;
       readonly nodeId: string;
       readonly newReplicaId: number;
-      /** The greatest feature level that the node speaks; absent: the first. */
+      /** The highest feature level that the node supports; absent: the first level. */
       readonly level?: number;
     }
   /**
-   * The shard's leader asks a node to begin a replica, and says who its members are by the configuration at
-   * `configurationIndex` of its log: a replica the node has and that is none of them is of the past.
+   * The shard's leader requests that a node start a replica. `members` is the configuration at `configurationIndex` of
+   * the leader's log. If the node has a replica that is not among them, that replica is obsolete.
    */
   | {
       readonly op: 'hostReplica';
@@ -164,22 +174,27 @@ export type AdminRequest =
       readonly configurationIndex: number;
       readonly members: readonly number[];
     }
-  /** The node's copy of the cluster map. */
+  /** Returns the node's copy of the cluster map. */
   | { readonly op: 'map' }
-  /** How far a founding node came with its first start; asked before a cluster is founded. */
+  /** Returns how far a bootstrap node has come with its first start. Sent before a cluster is bootstrapped. */
   | { readonly op: 'founding' }
   /**
-   * Which feature levels the node speaks; asked by the manager. `prepare`: the next records may be of this level, so mark the
-   * data directory for it, durably, before the answer. An older node knows no such operation: it speaks the first.
+   * The manager requests the feature levels that the node supports, for a rolling upgrade. With `prepare`, the next
+   * records may be of that level, so the node durably marks its data directory for it before it responds. An older node
+   * does not know this operation, which means that it supports only the first level.
    */
   | { readonly op: 'featureLevel'; readonly prepare?: number }
-  /** Give up this node's replica of a shard and begin a new one from the leader. */
+  /** Discards this node's replica of a shard and builds a new one from the leader. */
   | { readonly op: 'rebuildReplica'; readonly shardId: number }
-  /** What the replica here holds after an entry of its log that wanted a digest; asked by the shard's leader. `isWhole`: all of it. */
+  /**
+   * The shard's leader requests this replica's digest as of the `Digest` entry at `index`. `isWhole`: all hashes, not
+   * only the root.
+   */
   | { readonly op: 'digest'; readonly shardId: number; readonly index: number; readonly isWhole?: boolean }
   /**
-   * The shard's leader says that this replica differed from a majority of the others after that entry. `mayGo`: all of these are there,
-   * sound and equal at this moment, so it is to be replaced; said again while that is so.
+   * The shard's leader reports that this replica differed from a majority of replicas after the entry at `index`.
+   * `mayGo`: all of that majority are reachable, healthy and equal right now, so this replica is to be replaced. The
+   * leader repeats the message while that holds.
    */
   | {
       readonly op: 'outvoted';
@@ -189,23 +204,24 @@ export type AdminRequest =
       readonly mayGo: boolean;
     }
   /**
-   * How the replicas of the shards that are led here compare, and leaderless copies. `order`: of these, compare the replicas anew;
-   * `leaderlessOrder`: the leaderless copies.
+   * Returns the results of replica comparisons, for the shards that this node leads and for leaderless replicas.
+   * `order` lists shards whose Raft replicas are to be compared again, and `leaderlessOrder` those whose leaderless
+   * replicas are.
    */
   | { readonly op: 'comparisons'; readonly order?: readonly number[]; readonly leaderlessOrder?: readonly number[] }
-  /** The leases of a bucket in the shards that are led here. `after`: the `last` of the previous page. */
+  /** Lists a bucket's leases in the shards that this node leads. `after` is the `last` of the previous page. */
   | { readonly op: 'leases'; readonly bucket: number; readonly after?: LeasePosition }
-  /** The description of a bucket in another cluster, which a mirror is to follow. An older node knows no such operation. */
+  /** Describes a bucket of another cluster that a mirror is to follow. Older nodes do not know this operation. */
   | { readonly op: 'inspectSource'; readonly from: string; readonly bucket: string }
   | BackupRequest
   | RecoveryRequest
-  /** Prometheus text. */
+  /** Returns metrics in the Prometheus text format. */
   | { readonly op: 'metrics' }
-  /** Busy keys, slow operations. An older node knows no such operation. */
+  /** Returns hot keys and slow operations. Older nodes do not know this operation. */
   | { readonly op: 'traffic' };
 
 export type ListedLease = {
-  /** Base64. */
+  /** The lease's name in base64. */
   readonly name: string;
   readonly revision: number;
   readonly leftMs: number;
@@ -213,26 +229,26 @@ export type ListedLease = {
   readonly keyCount: number;
 };
 
-/** `more`: the node has others, which found no room. */
+/** One page of leases. `more`: the node has further leases that did not fit. */
 export type ListedLeases = {
   readonly leases: readonly ListedLease[];
   readonly more: boolean;
-  /** With `more`: where the page ended. A node of release 0.2 has no further pages. */
+  /** With `more`, the position where the page ended. A node of release 0.2 returns no further pages. */
   readonly last?: LeasePosition;
 };
 
 export type LeasePosition = { readonly shard: number; readonly revision: number };
 
 /**
- * `new`: it has nothing. `founding`: it has begun with the founding replicas, and does not know that the cluster ever
- * worked. `established`: the cluster exists.
+ * A node's bootstrap progress. `new`: it has no data. `founding`: it has started the initial replicas, but has not seen
+ * the cluster work. `established`: the cluster exists.
  */
 export type FoundingState = 'new' | 'founding' | 'established';
 
 export type NodeLevel = {
-  /** The greatest feature level that the node speaks. */
+  /** The highest feature level that the node supports. */
   readonly level: number;
-  /** What its data directory is marked for. */
+  /** The feature level that its data directory is marked for. */
   readonly prepared: number;
 };
 
@@ -241,7 +257,10 @@ export type ErrorBody = { readonly code: ErrorCode; readonly message: string; re
 export type AdminAnswer =
   | { readonly status: NodeStatus }
   | { readonly done: true }
-  /** The replica is a member, and that is committed. `level`: what its directory must be marked for; absent: the first. */
+  /**
+   * The replica's membership is committed. `level`: the feature level that its data directory must be marked for;
+   * absent: the first level.
+   */
   | { readonly member: number; readonly level?: number }
   | { readonly metrics: string }
   | { readonly traffic: NodeTraffic }

@@ -1,23 +1,23 @@
-/** What is published of a change in a bucket that announces its changes (docs/api.md): that it happened, without the value. */
+/** The change notification that a bucket with `announce` publishes (docs/api.md). It does not contain the value. */
 import { isUtf8 } from 'node:buffer';
 import type { ChangeWord } from './key-change.js';
 import { unfitForSubject } from './public-api.js';
 
 export type Announcement = { readonly subject: string; readonly payload: Buffer };
 
-/** NATS lets 4096 bytes be in the first line of a message, or what its `max_control_line` says. */
+/** NATS limits the control line of a message to `max_control_line`, 4096 bytes by default. */
 const maxSubjectKeyBytes = 900;
-/** Characters that some clients stop at, and tokens that mean other subjects. */
+/** Matches control characters, at which some clients stop, and wildcard tokens. */
 // biome-ignore lint/suspicious/noControlCharactersInRegex: they are what is looked for
 const mistakable = /[\u0000-\u001f\u007f]|(?:^|\.)[*>](?:\.|$)/;
 
-/** The key as the last part of a subject that says it, and nothing else; undefined: there is none. */
+/** The key as an unambiguous subject suffix; undefined if it cannot be one. */
 function subjectPart(key: Buffer, text: string): string | undefined {
   const isFit = key.length <= maxSubjectKeyBytes && unfitForSubject(text) === undefined && !mistakable.test(text);
   return isFit ? text : undefined;
 }
 
-/** `root`: see `announcementRoot`. A key that fits no subject stands in the body alone. */
+/** `root` comes from `announcementRoot`. A key that does not fit into a subject appears only in the body. */
 export function announcementOf(
   root: string,
   bucket: string,

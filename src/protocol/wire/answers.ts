@@ -1,4 +1,4 @@
-/** JSON answers of nodes: errors in their one shape, and never more than a message carries. */
+/** JSON responses of nodes: errors have one common shape, and no response exceeds the maximum message size. */
 import type { RingraftError } from '../../base/index.js';
 import type { ErrorBody } from './admin.js';
 
@@ -7,8 +7,8 @@ export const errorAnswer = ({ code, message, happened }: RingraftError): { reado
 });
 
 /**
- * An answer that no message can carry (thousands of shards) must not go unanswered, nor stop the node: TOO_LARGE instead.
- * `remedy`: what to do about it, for people.
+ * Encodes a response, or TOO_LARGE if it exceeds the maximum payload (with thousands of shards, say). An oversized
+ * response must neither stop the node nor leave the request unanswered. `remedy` is advice for the operator.
  */
 export function encodeAnswer(answer: object, maxPayloadBytes: number, remedy: string): Buffer {
   const bytes = Buffer.from(JSON.stringify(answer));

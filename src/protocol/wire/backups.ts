@@ -1,16 +1,17 @@
 /**
- * How a backup has all shards as they were at one moment, as nodes and whoever takes the backup speak of it (docs/protocol.md, "Backups").
- * Every leader holds its writes; then each puts a barrier into its log, and goes on.
+ * The messages of a point-in-time consistent backup across all shards (docs/protocol.md, "Backups"). Every leader
+ * pauses its writes; then each appends a write barrier to its log and resumes. A "cut" is that point in time, and a
+ * "copy" is a replica's checkpoint at the barrier.
  */
 import { emptyBytes, type NodeId, type ShardId } from '../../base/index.js';
 import { decodeVersions, encodeVersions, type Version } from './versions.js';
 
-/** In the log: this replica keeps a copy of the shard as it is after the entry. */
+/** A log record that makes the named replica keep a checkpoint of the shard as of this entry. */
 export type Barrier = {
-  /** A name that nobody else gives: of all barriers of one moment. */
+  /** The unique name of the cut, shared by all of its barriers. */
   readonly cut: string;
   readonly replicaId: number;
-  /** Cuts that no backup will build on any more. Absent: none. */
+  /** Cuts that no incremental backup will use as its base any more. Absent: none. */
   readonly over?: readonly string[];
 };
 
@@ -18,73 +19,83 @@ export const encodeBarrier = (barrier: Barrier): Buffer => Buffer.from(JSON.stri
 export const decodeBarrier = (bytes: Buffer): Barrier => JSON.parse(bytes.toString()) as Barrier;
 
 /**
- * What a copy is told in, each a list of lines of JSON: transactions that had keys, or were decided; keys; keys of transactions that were
- * decided elsewhere, as these leave them; leases with the keys that hang on them; keys that may not be among the others any more.
+ * The parts in which a checkpoint is read, each as JSON lines:
+ * - `transactions`: transactions that held locks or were decided.
+ * - `keys`: the keys.
+ * - `settled`: keys locked by transactions that another shard decided, with the decision applied.
+ * - `leases`: leases and their attached keys.
+ * - `gone`: keys that may no longer be in the other parts.
  */
 export const copyParts = ['transactions', 'keys', 'settled', 'leases', 'gone'] as const;
 export type CopyPart = (typeof copyParts)[number];
 
-/** A transaction that was decided for, by its attempt in base64, and which branch is carried out. */
+/** A committed transaction: its attempt id in base64, and the branch that is executed. */
 export type DecidedAttempt = readonly [attempt: string, branch: number];
 
 export type BackupRequest =
-  /** Hold the writes of all shards that are led here, for so long at most. */
+  /** Pauses the writes of all shards that this node leads, for at most `forMs`. */
   | { readonly op: 'hold'; readonly cut: string; readonly forMs: number }
-  /** Put the barriers into the logs of these shards, and let them all go on. A node that should keep the copy may be named. */
+  /**
+   * Appends barriers to the logs of these shards, and resumes all writes. `nodeId` names a node that should keep the
+   * checkpoint.
+   */
   | {
       readonly op: 'cut';
       readonly cut: string;
       readonly shards: readonly { readonly shardId: number; readonly term: number; readonly nodeId?: string }[];
       readonly over?: readonly string[];
     }
-  /** What copies of this moment the node has. `base`: an earlier moment, which a backup is to build on. */
+  /** Lists the node's checkpoints of this cut. `base` is the earlier cut on which an incremental backup builds. */
   | { readonly op: 'copies'; readonly cut: string; readonly base?: string }
   | {
       readonly op: 'copyPart';
       readonly cut: string;
       readonly shardId: number;
       readonly part: string;
-      /** Where the last answer ended; absent: from the beginning. */
+      /** Where the previous response ended; absent: start at the beginning. */
       readonly after?: string;
-      /** Of those that have keys of the shard. */
+      /** The decisions of the transactions that hold locks in this shard. */
       readonly decided?: readonly DecidedAttempt[];
-      /** What was written after this revision alone; but all of the buckets in `whole`. */
+      /**
+       * Returns only what was written after this revision, except for the buckets in `whole`, which are returned in
+       * full.
+       */
       readonly since?: number;
       readonly whole?: readonly number[];
-      /** Keys and leases of these alone; absent: of all that the shard holds. */
+      /** Returns only the keys and leases of these buckets; absent: of all buckets. */
       readonly buckets?: readonly number[];
     }
-  /** Keys of a leaderless bucket, merged from the copies of all nodes. Any node tells. */
+  /** Reads the keys of a leaderless bucket, merged from the replicas on all nodes. Any node can respond. */
   | { readonly op: 'mergedKeys'; readonly bucket: number; readonly after?: string }
-  /** Nobody needs the copies any more. */
+  /** Releases the checkpoints of this cut. */
   | { readonly op: 'letGo'; readonly cut: string };
 
 export type HeldShard = { readonly shardId: ShardId; readonly term: number };
-/** Where the barrier stands in the log, and who keeps the copy. */
+/** The log index of a shard's barrier, and the node that keeps the checkpoint. */
 export type CutShard = HeldShard & { readonly index: number; readonly nodeId: NodeId };
 
 export type CopyFacts = HeldShard & {
   readonly index: number;
-  /** The greatest that the shard had given. */
+  /** The highest revision that the shard had assigned. */
   readonly revision: number;
-  /** Of the shard, when the barrier was applied. */
+  /** The shard's log time when the barrier was applied. */
   readonly timeMs: number;
-  /** Past its last position on the ring; absent: it was never split. */
+  /** The exclusive end of the shard's arc on the ring; absent: the shard was never split. */
   readonly arcEnd?: number;
-  /** About what its keys take; absent: not known. */
+  /** The approximate size of the shard's keys; absent: unknown. */
   readonly bytes?: number;
-  /** The greatest that it had given at the `base` that was asked about. Absent: not all is known that has changed since. */
+  /** The shard's highest revision at the requested `base`. Absent: the changes since then are not fully known. */
   readonly since?: number;
 };
 
-/** What stands before the lines. */
+/** The header that precedes the JSON lines of one piece of a checkpoint. */
 export type CopyPieceHead = {
   readonly records: number;
-  /** Where the next one begins; absent: there is none. */
+  /** Where the next piece begins; absent: this is the last piece. */
   readonly next?: string;
-  /** Of merged keys: nodes that did not answer. Absent: all did. */
+  /** For `mergedKeys`, the nodes that did not respond. Absent: all responded. */
   readonly silent?: readonly string[];
-  /** The lines are packed with gzip: they would not have fitted. */
+  /** The lines are compressed with gzip, because they would not have fitted otherwise. */
   readonly isPacked?: boolean;
 };
 
@@ -97,11 +108,11 @@ export type BackupAnswer =
 
 const lineEnd = 0x0a;
 
-/** An answer with lines: its head as JSON, then they. */
+/** Encodes a response with lines: the header as one line of JSON, then the lines. */
 export const encodeCopyPiece = (piece: CopyPieceHead, lines: Buffer): Buffer =>
   Buffer.concat([Buffer.from(`${JSON.stringify({ piece })}\n`), lines]);
 
-/** undefined: it is another answer. */
+/** Returns undefined if the payload is another kind of response. */
 export function decodeCopyPiece(
   payload: Buffer,
 ): { readonly piece: CopyPieceHead; readonly lines: Buffer } | undefined {
@@ -111,22 +122,22 @@ export function decodeCopyPiece(
   return { piece, lines: payload.subarray(end + 1) };
 }
 
-/** A key as a backup has it. */
+/** A key as it is stored in a backup. */
 export type RestoredKey = {
   readonly key: Buffer;
-  /** With what it held last, the newest first. None: nothing becomes of the key. */
+  /** The key's versions, newest first, including its last value. Empty: the key is left untouched. */
   readonly versions: readonly Version[];
-  /** From here on its shard gives greater revisions than this one alone. */
+  /** After the restore, the key's shard assigns only revisions above this one. */
   readonly floor: number;
-  /** Milliseconds since 1970; 0: it stays. */
+  /** Milliseconds since 1970; 0: the key never expires. */
   readonly expiresAtMs: number;
-  /** The name of a lease that is there. */
+  /** The name of an existing lease that the key is attached to. */
   readonly lease?: Buffer;
 };
 
 const expiryBytes = 6;
 
-/** As the value of an operation, and of its command in the log; both have the floor as their revision. */
+/** Encodes the value of a `Restore` operation and of its log command. Both carry the floor in `expectedRevision`. */
 export function encodeRestored({ versions, expiresAtMs }: Pick<RestoredKey, 'versions' | 'expiresAtMs'>): Buffer {
   if (versions.length === 0) return emptyBytes;
   const expiry = Buffer.alloc(expiryBytes);
@@ -134,7 +145,7 @@ export function encodeRestored({ versions, expiresAtMs }: Pick<RestoredKey, 'ver
   return Buffer.concat([expiry, encodeVersions({ versions, more: false })]);
 }
 
-/** Of one with versions. Values are views. Throws BAD_REQUEST. */
+/** Decodes a value that has at least one version. Values are views of the input. Throws BAD_REQUEST. */
 export const decodeRestored = (value: Buffer): Pick<RestoredKey, 'versions' | 'expiresAtMs'> => ({
   expiresAtMs: value.readUIntBE(0, expiryBytes),
   versions: decodeVersions(value.subarray(expiryBytes)).versions,

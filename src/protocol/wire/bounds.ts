@@ -1,14 +1,17 @@
-/** Buckets that hold no more than so many bytes, and the policies by which they let go (docs/caches.md). */
+/** Bucket quotas in bytes, and the eviction policies that enforce them (docs/caches.md). */
 import type { BucketId } from '../../base/index.js';
 import type { Command } from './operations.js';
 
 export const evictionPolicies = ['lru', 'lfu', 'fifo', 's3fifo', 'tinylfu'] as const;
 export type EvictionPolicy = (typeof evictionPolicies)[number];
 
-/** The best of them in `npm run measure -- evictions`. */
+/** The default policy, which does best in `npm run measure -- evictions`. */
 export const usualPolicy: EvictionPolicy = 's3fifo';
 
-/** What orders may say. The map has the policy that `auto` stood for, so that every node goes by the same. */
+/**
+ * The policy names that admin commands accept. The map stores the policy that `auto` resolved to, so that all nodes use
+ * the same one.
+ */
 export const policyWords = [...evictionPolicies, 'auto', 'none'] as const;
 export type PolicyWord = (typeof policyWords)[number];
 
@@ -17,20 +20,20 @@ export function policyOf(word: PolicyWord | undefined): EvictionPolicy | undefin
   return word === 'auto' ? usualPolicy : word;
 }
 
-/** What a bucket with a bound holds in the shards that one node leads, as far as they are counted. */
+/** The usage of a bucket with a quota, over the shards that one node leads and has counted so far. */
 export type BucketUse = {
   readonly id: BucketId;
   readonly bytes: number;
   readonly keys: number;
-  /** The part of the ring that these shards have, from 0 to 1. */
+  /** The fraction of the ring that these shards cover, from 0 to 1. */
   readonly part: number;
-  /** Of the one among them that has used most of its share: how much of that. */
+  /** The largest fraction of its share of the quota that any of these shards has used. */
   readonly fullest: number;
 };
 
 const idBytes = 2;
 
-/** As `Command.fullBuckets` has them. */
+/** Encodes bucket ids for `Command.fullBuckets`. */
 export function encodeFullBuckets(ids: readonly BucketId[]): Buffer {
   const bytes = Buffer.allocUnsafe(idBytes * ids.length);
   for (const [at, id] of ids.entries()) bytes.writeUInt16BE(id, idBytes * at);
@@ -43,7 +46,7 @@ export function noteFullBuckets(command: Pick<Command, 'fullBuckets'>, ids: Buff
   else delete command.fullBuckets;
 }
 
-/** Whether the leader found no room in the bucket for what the command may add. */
+/** Whether the leader found the bucket too full for the bytes that the command may add. */
 export function isFullFor({ fullBuckets }: Pick<Command, 'fullBuckets'>, bucketId: BucketId): boolean {
   if (fullBuckets === undefined) return false;
   for (let at = 0; at + idBytes <= fullBuckets.length; at += idBytes) {

@@ -1,6 +1,7 @@
 /**
- * Buckets as the cluster map has them. The id of a removed bucket stands in keys that may still lie on some disk, so no other bucket
- * ever gets it; its name is free. The map remembers it by its id alone, and up to feature level 2 as a marked bucket.
+ * Buckets in the cluster map. The id of a removed bucket is never reused, because keys with that id may still be on
+ * some disk; its name can be reused. The map remembers only the id of a removed bucket. Up to feature level 2 it keeps
+ * the whole entry, marked `isRemoved`.
  */
 import { type BucketId, firstFeatureLevel, type IdRange, IdRanges, RingraftError, supports } from '../../base/index.js';
 import type { EvictionPolicy, PolicyWord } from './bounds.js';
@@ -9,59 +10,79 @@ import type { Mirroring } from './mirrors.js';
 export const bucketModes = ['consistent', 'available', 'leaderless'] as const;
 export type BucketMode = (typeof bucketModes)[number];
 
-/** What becomes of values of a leaderless bucket that were written without knowing of one another. */
+/**
+ * How a leaderless bucket resolves concurrent writes: it keeps siblings, lets the last write win (`newest`), or merges
+ * a CRDT.
+ */
 export const mergeKinds = ['siblings', 'newest', 'counter', 'set', 'flag', 'map'] as const;
 export type MergeKind = (typeof mergeKinds)[number];
 
-/** Of a leaderless bucket. */
+/** The settings of a leaderless bucket. */
 export type Merging = {
   readonly kind: MergeKind;
-  /** Nodes that are to have a write before it is answered, and that are to answer a read. */
+  /** The number of nodes that must acknowledge a write (W), and that must respond to a read (R). */
   readonly writeQuorum: number;
   readonly readQuorum: number;
-  /** Writes are refused, and reads as well, where fewer of the key's own replicas than that can be reached. */
+  /** Strict quorum: reads and writes are refused if fewer of the key's own replicas than the quorum are reachable. */
   readonly isStrict: boolean;
-  /** Epoch of the first map that has the bucket: who was here before knows that nothing of it is missing. */
+  /**
+   * The epoch of the first map that has the bucket. A replica that is older than that knows that it has missed none of
+   * the bucket's data.
+   */
   readonly since?: number;
-  /** Epoch of the first map in which another site wrote the bucket as well. It stays, also where that is over. Absent: none ever did. */
+  /**
+   * The epoch of the first map in which another site also wrote to the bucket. It remains after the sharing ends.
+   * Absent: never shared.
+   */
   readonly sharedSince?: number;
 };
 
 export const bucketLevels = ['linearizable', 'lease', 'quorum', 'one'] as const;
 export type BucketLevel = (typeof bucketLevels)[number];
 
-/** What can be changed while the bucket is in use; but one without leaders stays so, and so does its kind of merging. */
+/**
+ * The settings that can change while the bucket is in use. A leaderless bucket stays leaderless, and keeps its merge
+ * kind.
+ */
 export type BucketSettings = {
   readonly mode: BucketMode;
-  /** Of reads that ask for none. */
+  /** The consistency level of reads that specify none. */
   readonly defaultLevel: BucketLevel;
-  /** Of values that are written without a time to live; 0: they stay. */
+  /** The TTL of values that are written without one; 0: they never expire. */
   readonly ttlMs: number;
-  /** 0: the node's limit. The lesser of the two counts. */
+  /** The lower of this and the node's limit applies; 0: only the node's limit. */
   readonly maxValueBytes: number;
-  /** Fraction of a node's cache of values that is the bucket's own; 0: it shares the common one. */
+  /** The fraction of a node's value cache that is reserved for the bucket; 0: it uses the shared cache. */
   readonly cacheShare: number;
-  /** By which values leave that part of the cache. Absent: as they leave the common one. */
+  /** The eviction policy of the reserved cache. Absent: that of the shared cache. */
   readonly cacheEvict?: EvictionPolicy;
-  /** What its keys, values and versions may take together. Absent: there is no bound. Never of a leaderless bucket, or of a mirror. */
+  /**
+   * The quota for keys, values and versions together. Absent: no quota. Leaderless buckets and mirrors never have one.
+   */
   readonly maxBytes?: number;
-  /** By which keys go where it is full. Absent: writes that add are refused then. */
+  /** The policy that evicts keys when the quota is reached. Absent: writes that add bytes are refused instead. */
   readonly evict?: EvictionPolicy;
-  /** How many versions of a value are kept, the newest included. Absent: that alone. Never of a leaderless bucket. */
+  /**
+   * The number of versions kept per key, including the newest. Absent: only the newest. Never set on a leaderless
+   * bucket.
+   */
   readonly history?: number;
-  /** Each change is published (`announcements.ts`). Absent where none is. */
+  /** Whether each change is published (`announcements.ts`). Absent instead of false. */
   readonly announce?: boolean;
-  /** Of a leaderless bucket, and there alone. */
+  /** Present if and only if the bucket is leaderless. */
   readonly merging?: Merging;
-  /** It follows another bucket. */
+  /** Present if the bucket is a mirror of another bucket. */
   readonly mirror?: Mirroring;
 };
 
-/** What an order or a configuration says of a bucket. The rest is as it was, or as usual. */
+/**
+ * The bucket settings given in an admin command or a configuration. Omitted settings keep their current or default
+ * values.
+ */
 export type BucketWish = Partial<Omit<BucketSettings, 'merging' | 'mirror' | 'evict' | 'cacheEvict'>> & {
   readonly evict?: PolicyWord;
   readonly cacheEvict?: PolicyWord;
-  /** null: it follows nobody any more. */
+  /** null: the bucket stops being a mirror. */
   readonly mirror?: Mirroring | null;
   readonly merge?: MergeKind;
   readonly writeQuorum?: number;
@@ -70,18 +91,19 @@ export type BucketWish = Partial<Omit<BucketSettings, 'merging' | 'mirror' | 'ev
 };
 
 export const maxIndexes = 16;
-/** Its map must fit into one message. */
+/** The limit exists because the cluster map must fit into one message. */
 export const maxIndexesOfCluster = 500;
 
 export type BucketIndex = {
   readonly name: string;
-  /** What it is over: `parseSource`. */
+  /** What is indexed, in the syntax of `parseSource`. */
   readonly on: string;
-  /** Epoch of the first map that has it: no other index has the same. */
+  /** The epoch of the first map that has the index, which makes it unique. */
   readonly id: number;
   /**
-   * Absent: several keys may have a value. `building`: they may until all keys are in the index. `checking`: from now on none gets that of another
-   * one, and whether some had the same before is being looked at. `kept`: every value is that of one key.
+   * The state of the uniqueness constraint; absent: there is none. `building`: duplicates are allowed until all keys
+   * are indexed. `checking`: new duplicates are refused while existing keys are checked for duplicates. `kept`: every
+   * value belongs to one key.
    */
   readonly unique?: 'building' | 'checking' | 'kept';
 };
@@ -90,19 +112,19 @@ export type MapBucket = BucketSettings & {
   readonly id: BucketId;
   readonly name: string;
   readonly isRemoved: boolean;
-  /** In the order of their names. Absent where there are none; never of a leaderless bucket. */
+  /** Secondary indexes, sorted by name. Absent if there are none. A leaderless bucket never has any. */
   readonly indexes?: readonly BucketIndex[];
-  /** The last buckets that had this name and were replaced, the newest first. Their leases may still be held. */
+  /** The most recent buckets that had this name and were replaced, newest first. Their leases may still be held. */
   readonly replaces?: readonly BucketId[];
 };
 
 /** Ten years. */
 export const maxTtlMs = 10 * 366 * 24 * 3_600_000;
-/** Of a value in any bucket: what a message takes. */
+/** The maximum value size in any bucket, chosen to fit into one message. */
 export const maxBucketValueBytes = 900_000;
-/** Buckets of a cluster, marked ones included: its map must fit into one message. */
+/** The maximum number of buckets in the map, including those marked as removed. The map must fit into one message. */
 export const maxBuckets = 1000;
-/** In its life: an id is never used again. */
+/** The maximum number of buckets over a cluster's lifetime, because ids are never reused. */
 export const maxBucketsEver = 0xfffe;
 
 export const usualBucket: BucketSettings = {
@@ -115,7 +137,10 @@ export const usualBucket: BucketSettings = {
 
 type Bounds = Pick<BucketSettings, 'cacheEvict' | 'maxBytes' | 'evict'>;
 
-/** Those that it has. A policy is none without what it is for. */
+/**
+ * The quota and eviction settings that are set. A policy is dropped if the bucket lacks the quota or cache share that
+ * it applies to.
+ */
 export const boundsOfBucket = ({
   cacheShare,
   cacheEvict,
@@ -127,7 +152,7 @@ export const boundsOfBucket = ({
   ...(maxBytes && evict ? { evict } : {}),
 });
 
-/** A bucket as an earlier version or a configuration has it: what it does not say is as usual. */
+/** Fills in the defaults of a bucket from a configuration or from an earlier version. */
 export const wholeBucket = (bucket: Pick<MapBucket, 'id' | 'name'> & Partial<MapBucket>): MapBucket => ({
   id: bucket.id,
   name: bucket.name,
@@ -146,7 +171,7 @@ export const wholeBucket = (bucket: Pick<MapBucket, 'id' | 'name'> & Partial<Map
   isRemoved: bucket.isRemoved ?? false,
 });
 
-/** A map as it came from a disk or from another node, perhaps of an earlier version. */
+/** Fills in the bucket defaults of a map from disk or from another node, which an earlier version may have written. */
 export const withWholeBuckets = <Map extends { readonly buckets: readonly MapBucket[] }>(map: Map): Map => ({
   ...map,
   buckets: map.buckets.map(wholeBucket),
@@ -158,14 +183,14 @@ type WithBuckets = {
   readonly removedBuckets?: readonly IdRange[];
 };
 
-/** Every bucket that was ever removed. */
+/** The ids of all buckets that were ever removed. */
 export function removedBucketsOf({ buckets, removedBuckets = [] }: WithBuckets): IdRanges<BucketId> {
   const removed = new IdRanges<BucketId>(removedBuckets);
   const marked = buckets.filter(({ isRemoved }) => isRemoved).map(({ id }) => id);
   return marked.length === 0 ? removed : removed.and(IdRanges.of(marked));
 }
 
-/** The map in the form of its feature level. */
+/** Replaces the entries of removed buckets with id ranges, if the map's feature level supports that. */
 export function withoutMarks<Map extends WithBuckets>(map: Map): Map {
   const { level = firstFeatureLevel, buckets } = map;
   if (!supports(level, 'bucketIdRanges') || !buckets.some(({ isRemoved }) => isRemoved)) return map;
@@ -197,7 +222,7 @@ export const settingsOfBucket = ({
   ...(mirror === undefined ? {} : { mirror }),
 });
 
-/** The bucket that has this name now. */
+/** The bucket that currently has this name. */
 export const liveBucket = (buckets: readonly MapBucket[], name: string): MapBucket | undefined =>
   buckets.find((bucket) => bucket.name === name && !bucket.isRemoved);
 

@@ -1,6 +1,6 @@
 /**
- * What changed in shards, as nodes tell each other (docs/protocol.md). Decoders throw BAD_REQUEST for bytes that are no such message.
- * Bytes in what they give are views of the input.
+ * The change feed between nodes, which serves watches (docs/protocol.md). Decoders throw BAD_REQUEST for malformed
+ * input. Decoded bytes are views of the input.
  */
 import { messages } from '../proto/index.js';
 import type { KeyChange } from './key-change.js';
@@ -11,25 +11,36 @@ export const updatesOnlyHeader = 'Ringraft-Updates-Only';
 
 export type ChangesRequest = {
   shards: number[];
-  /** In the order of `shards`, one more than the revision up to which all is known. 0: the newest is asked for, and no changes. */
+  /** For each of `shards`, the last known revision plus one. 0 requests only the newest revision, without changes. */
   since: number[];
   waitMs: number;
-  /** Every shard is to be in the answer, with what was applied when its leader had itself confirmed. */
+  /**
+   * Requests a linearizable response: it has every shard, with all that was applied when the leader confirmed its
+   * leadership.
+   */
   isFresh: boolean;
-  /** Of one shard: keys that went, as far back as they are kept. */
+  /** For a single shard: requests the removed keys, as far back as they are recorded. */
   removals: boolean;
-  /** Others are passed over. */
+  /** Changes in other buckets are skipped. */
   bucketId: number;
-  /** Of one shard: keys that are still there though their time is over, which no read shows. */
+  /** For a single shard: requests the keys that have expired but are still stored. No read returns these. */
   isOver: boolean;
-  /** In the map of whoever asks: it says where the shards lie. 0 or absent: not told. */
+  /** The number of shards in the requester's map, which determines their arcs. 0 or absent: not given. */
   shardCount?: number;
-  /** Only keys that begin with it are wanted, or with `isExact` that one key. A node of release 0.2 sends the others as well. */
+  /**
+   * Requests only keys with this prefix or, with `isExact`, only this key. A node of release 0.2 sends other keys too.
+   */
   prefix?: Buffer;
   isExact?: boolean;
-  /** Of the changes in the response, which has one at least. 0 or absent: as many as fit into a message. */
+  /**
+   * The size limit of the changes in the response; one change is always allowed. 0 or absent: as many as fit into a
+   * message.
+   */
   maxBytes?: number;
-  /** In the order of `shards`, the number that the asker's failover log has for the revision that is known. Absent or empty: no log is wanted. */
+  /**
+   * For each of `shards`, the number that the requester's failover log has for the last known revision. Absent or
+   * empty: no log is requested.
+   */
   failoverNumbers?: number[];
 };
 
@@ -39,7 +50,7 @@ export type ShardChange = {
   bucketId: number;
   key: Buffer;
   value: Buffer;
-  /** There is a value, and it is not here. */
+  /** The key has a value, but it was left out. */
   lacksValue: boolean;
   expiresAtMs: number;
   /** The put attached the key to a lease. */
@@ -48,21 +59,21 @@ export type ShardChange = {
 
 export type ShardChanges = {
   shard: number;
-  /** Everything up to here is told. */
+  /** All changes up to this revision are reported. */
   revision: number;
-  /** What came between is not known any more. */
+  /** The changes since the requested revision are no longer available. */
   isForgotten: boolean;
   changes: ShardChange[];
-  /** The answer had no room for the changes after `revision`. */
+  /** The changes after `revision` did not fit into the response. */
   hasMore?: boolean;
-  /** Absent or empty: the shard's newest revision has the number that the asker named. */
+  /** Absent or empty: the shard's newest revision has the failover number that the requester sent. */
   failoverLog?: Buffer;
 };
 
 export type ChangesAnswer = {
   shards: ShardChanges[];
   notLed: number[];
-  /** In the order of `notLed`; empty: nobody knows. */
+  /** The leader of each shard in `notLed`; an empty string if it is unknown. */
   leaders: string[];
 };
 

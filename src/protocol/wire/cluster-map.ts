@@ -1,14 +1,16 @@
 /**
- * The cluster map as nodes hand it to each other and to clients (JSON: rare, and people read it). The system shard keeps
- * it; every node and client has a copy, and of two copies of one history the one of the greater epoch is right.
+ * The cluster map as it is sent to nodes and clients. It is JSON, because it is sent rarely and operators read it. The
+ * system shard stores it, and every node and client has a copy. Of two copies from the same history, the one with the
+ * higher epoch is authoritative.
  */
 import { firstFeatureLevel, type IdRange, type NodeId, type ReplicaId, type ShardId } from '../../base/index.js';
 import type { MapBucket } from './buckets.js';
 import type { MapLineage } from './lineage.js';
 
 /**
- * `up`: gets replicas. `draining`: its replicas are being moved away. `drained`: holds none, and gets none. `down`: it
- * was gone for `downAfterMs`, and others take over what it held; `up` again once it is back.
+ * `up`: the node receives replicas. `draining`: its replicas are being moved away. `drained`: it holds none and
+ * receives none. `down`: it was unreachable for `downAfterMs`, and other nodes take over its replicas; it becomes `up`
+ * when it returns.
  */
 export type NodeCondition = 'up' | 'draining' | 'drained' | 'down';
 
@@ -17,71 +19,85 @@ export type MapNode = {
   readonly zone: string;
   readonly weight: number;
   readonly condition: NodeCondition;
-  /** The machine that it shares with other nodes; absent: it has one of its own. */
+  /** The machine that the node shares with other nodes; absent: it has its own machine. */
   readonly host?: string;
-  /** The data centre that its zone is in; absent: the cluster has one only. Regions count once every node names one. */
+  /**
+   * The data centre of the node's zone; absent: the cluster has only one. Regions take effect once every node names
+   * one.
+   */
   readonly region?: string;
 };
 export type MapReplica = { readonly nodeId: NodeId };
 export type MapShard = {
   readonly id: ShardId;
-  /** First position of its arc of the ring [0, 2^32). */
+  /** The first position of the shard's arc on the ring [0, 2^32). */
   readonly arcStart: number;
-  /** Past its last position; 2^32 for the last arc. */
+  /** The exclusive end of the arc; 2^32 for the last arc. */
   readonly arcEnd: number;
-  /** Where its replicas should be; the first one should lead. */
+  /** The desired placement of the replicas. The first is the preferred leader. */
   readonly replicas: readonly MapReplica[];
-  /** Nodes that still may hold a replica, until those above are all in place. Nearly always empty. */
+  /** Nodes that may still hold a replica until all of `replicas` are in place. Almost always empty. */
   readonly leaving: readonly NodeId[];
-  /** So many of its replicas are on their way and take the place of none: `replication` has risen. Absent: none. */
+  /**
+   * The number of replicas that are being added without replacing another, because `replication` was raised. Absent:
+   * none.
+   */
   readonly adding?: number;
-  /** The first replica was chosen by load, in place of this one; absent: it was not. From feature level 13 on. */
+  /** If the preferred leader was chosen by load, the node that it displaced. From feature level 13. */
   readonly evenLeader?: NodeId;
-  /** Epoch of the map in which this entry got its present form. */
+  /** The epoch of the map in which this entry last changed. */
   readonly epoch: number;
-  /** It was the upper half of the shard `from`, up to the map before that of `epoch`. Absent: the cluster was founded with it. */
+  /**
+   * The shard was split off as the upper half of shard `from`, in the map of `epoch`. Absent: it has existed since
+   * bootstrap.
+   */
   readonly split?: { readonly from: ShardId; readonly epoch: number };
-  /** It has had no leader yet: the log of the other half may not have the split. */
+  /** The new shard has had no leader yet, so the log of the lower half may not contain the split. */
   readonly isSplitting?: true;
-  /** A forced recovery went on with this replica alone. From feature level 15 on. */
+  /** A forced recovery continued with only this replica. From feature level 15. */
   readonly forced?: ForcedReplica;
-  /** A forced recovery found no replica of it. Its keys are unavailable, and it is neither moved nor split. */
+  /** A forced recovery found no replica of the shard. Its keys are unavailable, and it is neither moved nor split. */
   readonly isLost?: true;
 };
 
-/** Replicas of the shard that are on their way, or are to be dropped. */
+/** The number of the shard's replicas that are being added, moved or dropped. */
 export const movesOfShard = ({ leaving, adding = 0 }: MapShard): number => leaving.length + adding;
 
 /** Whether the shard's leader has yet to report its replicas in place. */
 export const isMoving = (shard: MapShard): boolean => movesOfShard(shard) > 0;
 
-/** What can be changed while the cluster runs. */
+/** The settings that can change while the cluster runs. */
 export type ClusterSettings = {
-  /** A node that is gone for so long is replaced. */
+  /** A node that is unreachable for this long is replaced. */
   readonly downAfterMs: number;
-  /** Replicas that are moved at the same time. */
+  /** The maximum number of concurrent replica moves. */
   readonly maxMoves: number;
-  /** What one node sends of snapshots, at most. */
+  /** The rate limit for the snapshots that one node sends. */
   readonly snapshotBytesPerSecond: number;
-  /** Zones that leaders should be in, the most wanted first; empty: anywhere. */
+  /** The preferred zones for leaders, best first; empty: no preference. */
   readonly leaderZones: readonly string[];
-  /** The same of regions, which go before zones. Absent: anywhere. */
+  /** The preferred regions for leaders, which take precedence over zones. Absent: no preference. */
   readonly leaderRegions?: readonly string[];
-  /** False: replicas leave nodes that go, but are not moved for the sake of balance. */
+  /** If false, replicas are still moved off departing nodes, but not to improve balance. */
   readonly rebalance: boolean;
-  /** As it was last ordered; the map's `replication` follows it. Absent: as the cluster was founded. */
+  /**
+   * The replication factor that was last requested; the map's `replication` follows it. Absent: unchanged since
+   * bootstrap.
+   */
   readonly replication?: number;
-  /** False: leaders are spread by their number alone. Absent: true. */
+  /** If false, leaders are balanced by count only, not by load. Absent: true. */
   readonly leadersByLoad?: boolean;
-  /** The feature level stays at this one, though all nodes speak greater ones. 0 or absent: it rises. */
+  /** Pins the feature level, even if all nodes support a higher one. 0 or absent: the level rises automatically. */
   readonly level?: number;
-  /** The widest shard is split until there are so many. */
+  /** The widest shard is split repeatedly until the cluster has this many shards. */
   readonly minShards?: number;
-  /** Shards that stay hot or large are split. Absent: none is. */
+  /** Whether shards that stay hot or large are split automatically. Absent: false. */
   readonly autoSplit?: boolean;
 };
 
-/** What all nodes must agree in, or leases would outlive the promises they rest on. */
+/**
+ * Timings that must be equal on all nodes. Otherwise a leader lease could outlast the followers' promise not to vote.
+ */
 export type RaftTimings = {
   readonly electionTimeoutMs: number;
   readonly heartbeatIntervalMs: number;
@@ -89,42 +105,48 @@ export type RaftTimings = {
   readonly leaseMs: number;
 };
 
-/** The maps from this epoch on, up to the next branch, were made by the manager that drew the mark (`map-branches.ts`). */
+/**
+ * The maps from this epoch up to the next branch were made by the manager that chose this random mark
+ * (`map-branches.ts`).
+ */
 export type MapBranch = readonly [firstEpoch: number, mark: number];
 
 export type ClusterMap = {
   readonly cluster: string;
-  /** 0: as the founding nodes have it from their configuration, before the system shard keeps it. */
+  /** 0: the map that the bootstrap nodes derive from their configuration, before the system shard stores it. */
   readonly epoch: number;
-  /** Replicas a shard should have. */
+  /** The replication factor. */
   readonly replication: number;
-  /** The feature level in force; absent: the first. It never falls. */
+  /** The active feature level; absent: the first level. It never decreases. */
   readonly level?: number;
   readonly raft: RaftTimings;
-  /** The shard that keeps this map; it has no part of the ring. */
+  /** The shard that stores this map. It owns no part of the ring. */
   readonly system: MapShard;
   readonly nodes: readonly MapNode[];
-  /** In order of their arcs. */
+  /** Sorted by arc. */
   readonly shards: readonly MapShard[];
-  /** In order of their ids; up to feature level 2 with the removed ones, which are marked. */
+  /** Sorted by id. Up to feature level 2 it includes removed buckets, marked `isRemoved`. */
   readonly buckets: readonly MapBucket[];
-  /** From feature level 3 on: ids of removed buckets; absent: none. */
+  /** The ids of removed buckets; absent: none. From feature level 3. */
   readonly removedBuckets?: readonly IdRange[];
-  /** From feature level 15 on. */
+  /** The identities of the cluster and its buckets. From feature level 15. */
   readonly lineage?: MapLineage;
-  /** From feature level 15 on: the last ones, oldest first. */
+  /** The most recent branches of the map's history, oldest first. From feature level 15. */
   readonly branches?: readonly MapBranch[];
   /** Absent: the cluster was never recovered by force. */
   readonly recovery?: MapRecovery;
-  /** Only in a node's saved copy: a recovery to this generation went on without the node, which never starts with this data again. */
+  /**
+   * Only in a node's saved copy: the recovery to this generation excluded the node, which never starts with this data
+   * again.
+   */
   readonly supersededBy?: number;
   readonly settings: ClusterSettings;
 };
 
-/** The feature level in force. */
+/** The active feature level. */
 export const levelOf = ({ level = firstFeatureLevel }: Pick<ClusterMap, 'level'>): number => level;
 
-/** The latest recovery of a cluster. */
+/** The latest forced recovery of a cluster. */
 export type MapRecovery = {
   /** How many recoveries the cluster has had. */
   readonly generation: number;
@@ -135,22 +157,24 @@ export type MapRecovery = {
   readonly survivors: readonly NodeId[];
   /** The nodes that any recovery has removed. */
   readonly lost: readonly NodeId[];
-  /** Forced shards give revisions above this one. */
+  /** Force-recovered shards assign revisions above this one. */
   readonly revision: number;
-  /** The number of shards in the map that the recovery made. Splits into greater ids were lost with the old map. */
+  /**
+   * The number of shards in the map that the recovery made. Splits into higher shard ids were lost with the old map.
+   */
   readonly shardCount: number;
-  /** No lock is granted before this wall time. 0: the operator has released them. */
+  /** No lock is granted before this wall-clock time. 0: the operator has lifted that restriction. */
   readonly locksHeldUntilMs: number;
 };
 
-/** The replica that a recovery made the sole voter of its shard. Every other replica with a smaller term is given up. */
+/** The replica that a recovery made the sole voter of its shard. Every other replica with a lower term is discarded. */
 export type ForcedReplica = {
   readonly nodeId: NodeId;
   readonly replicaId: ReplicaId;
   readonly term: number;
   /** The node is to create the replica, without data. Removed once the shard has had a leader. */
   readonly isEmpty?: true;
-  /** The node is to create the replica from the state of one that it had given up. */
+  /** The node is to create the replica from the remaining state of a replica that it had discarded. */
   readonly isFromState?: true;
 };
 
@@ -166,8 +190,8 @@ export const locksHeldWords =
   'no lock is granted or renewed after a forced recovery, for 24 hours or until `kvctl cluster recover --release-locks`';
 
 /**
- * Orders recoveries. Two can have one generation: if the only node that got the first one is lost too, the others start from the same map again.
- * The second one has then removed more nodes.
+ * The sort key of recoveries. Two can have the same generation: if the only node that received the first one is lost
+ * too, the other nodes start from the same map again. The second recovery has then removed more nodes.
  */
 export type RecoveryRank = readonly [generation: number, lostNodes: number, atMs: number];
 
@@ -181,7 +205,7 @@ export const isLowerRank = (one: RecoveryRank, other: RecoveryRank): boolean =>
 export const isSuperseded = (map: ClusterMap, by: ClusterMap): boolean =>
   isLowerRank(rankOf(map), rankOf(by)) && (map.lineage === undefined || map.lineage.cluster === by.lineage?.cluster);
 
-/** A map with what the answering node knows of leaders at the moment: `leaders[i]` leads `shards[i]`; null: unknown. */
+/** A map with the current leaders as the responding node knows them: `leaders[i]` leads `shards[i]`; null: unknown. */
 export type ClusterMapAnswer = { readonly map: ClusterMap; readonly leaders: readonly (NodeId | null)[] };
 
 /** Why the map changed. */
@@ -204,29 +228,29 @@ export type ChangeKind =
   | 'bucketRemoved';
 
 /**
- * One step from a map to the next: what of it is new. Kept as the history of the cluster, and sent to every node. A
- * change of kind `founded` begins from an empty map.
+ * The delta from one map to the next. Deltas are stored as the cluster's history and sent to every node. A change of
+ * kind `founded` (bootstrap) starts from an empty map.
  */
 export type MapChange = {
-  /** Of the map after it; the map before had `epoch - 1`. */
+  /** The epoch of the resulting map. The previous map had `epoch - 1`. */
   readonly epoch: number;
-  /** Wall clock of the manager. */
+  /** The time on the manager's wall clock. */
   readonly atMs: number;
   readonly kind: ChangeKind;
-  /** For people. */
+  /** A human-readable description. */
   readonly summary: string;
   readonly nodes?: readonly MapNode[];
   readonly removedNodes?: readonly NodeId[];
-  /** The system shard among them has id 0. */
+  /** The changed shards. The system shard has id 0. */
   readonly shards?: readonly MapShard[];
   readonly settings?: ClusterSettings;
   readonly level?: number;
   readonly buckets?: readonly MapBucket[];
-  /** The cluster's identity, and those of the buckets that had none. From feature level 15 on. */
+  /** The identities of the cluster and of the buckets that had none. From feature level 15. */
   readonly identities?: Omit<MapLineage, 'removed'>;
-  /** The change begins a branch with this mark. From feature level 15 on. */
+  /** The change begins a branch with this mark. From feature level 15. */
   readonly branchMark?: number;
   readonly recovery?: MapRecovery;
-  /** Of the order that made the change. Stored and announced from feature level 15 on. */
+  /** The idempotency key of the admin command that made the change. Stored and announced from feature level 15. */
   readonly orderId?: string;
 };

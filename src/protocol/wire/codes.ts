@@ -1,6 +1,6 @@
 import type { ErrorCode } from '../../base/index.js';
 
-/** Numbers of the error codes on the wire; 0 is "ok". For ever: add, never reuse. */
+/** The wire numbers of the error codes; 0 means success. Add new numbers, and never change or reuse one. */
 const numbers: Readonly<Record<ErrorCode, number>> = {
   NOT_FOUND: 1,
   CONFLICT: 2,
@@ -33,7 +33,7 @@ const byNumber = new Map<number, ErrorCode>(
 const bucketFullWords =
   "the bucket is full in the key's shard (delete or purge keys, revoke leases, or see --max-bytes and --evict of kvctl bucket config)";
 
-/** Why a write could not be done with what its key holds; undefined: its code says it. */
+/** The message for a write that the state machine refused; undefined if the code needs no explanation. */
 export function refusalWords(code: number): string | undefined {
   if (code === numbers.BUCKET_FULL) return bucketFullWords;
   if (code === numbers.BAD_REQUEST) return 'the value is not a whole number, or would be none within 2^53';
@@ -42,5 +42,5 @@ export function refusalWords(code: number): string | undefined {
 
 export const okCode = 0;
 export const codeNumber = (code: ErrorCode): number => numbers[code];
-/** undefined for 0 and for numbers of a newer version. */
+/** Returns undefined for 0 and for numbers that a newer version added. */
 export const codeOf = (number: number): ErrorCode | undefined => byNumber.get(number);

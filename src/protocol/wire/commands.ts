@@ -1,8 +1,11 @@
-/** Mutations that no client asked for: a node's own. */
+/** Commands that a node proposes itself, without a client request. */
 import { type BucketId, emptyBytes } from '../../base/index.js';
 import { type Command, type CommandKind, ConditionKind } from './operations.js';
 
-/** Without a condition, and of no session: whoever sends it bears that it may be applied twice. */
+/**
+ * A command with no condition and no session. It is not deduplicated, so the proposer must tolerate it being applied
+ * twice.
+ */
 export const ownCommand = (
   kind: CommandKind,
   bucketId: BucketId,

@@ -1,54 +1,63 @@
-/** What comes of comparing the replicas of a shard, and what they tell each other for it (docs/protocol.md). */
+/** The messages and results of comparing a shard's replicas by Merkle tree, to detect divergence (docs/protocol.md). */
 import type { BucketId, NodeId, ReplicaId, ShardId } from '../../base/index.js';
 
-/** A hash, as 16 hexadecimal digits: JSON has no such numbers. */
+/** A 64-bit hash as 16 hexadecimal digits, because JSON numbers cannot hold it. */
 export type HashText = string;
 
 /**
- * What a replica holds after one entry of its log. `pending`: it will know. `missed`: it has none of that entry, and gets none. `damaged`:
- * its state does not read.
+ * A replica's digest as of one log entry. `pending`: it is not computed yet. `missed`: the replica has no digest for
+ * that entry and will not get one. `damaged`: the replica's state is unreadable.
  */
 export type DigestAnswer = {
   readonly replicaId: ReplicaId;
   readonly state: 'ready' | 'pending' | 'missed' | 'damaged';
-  /** Of all that it holds; of one that is ready. */
+  /** The Merkle root of the replica's whole state. Present if `state` is `ready`. */
   readonly root?: HashText;
-  /** Where asked for: what the hash tree has beside its root, in base64, and the hashes of the buckets that hold anything. */
+  /** On request: the leaves of the Merkle tree in base64, and the hash of each non-empty bucket. */
   readonly leaves?: string;
   readonly buckets?: readonly (readonly [id: BucketId, hash: HashText])[];
 };
 
 export type ReplicaDifference = {
-  /** Nodes whose replicas hold the same, the most of them first. */
+  /** The nodes, grouped by equal replica contents, the largest group first. */
   readonly sides: readonly (readonly NodeId[])[];
-  /** Whether the first of these are a majority of the shard's replicas: the others are replaced. If not nothing is. */
+  /**
+   * Whether the first group is a majority of the shard's replicas. If so, the other replicas are replaced; otherwise
+   * none is.
+   */
   readonly isDecided: boolean;
   readonly buckets: readonly BucketId[];
-  /** Where on the ring, as `[start, end)`; the first of them. */
+  /** The first few ring ranges that differ, as `[start, end)`. */
   readonly arcs: readonly (readonly [start: number, end: number])[];
 };
 
-/** Told by the node that leads the shard; of leaderless copies, by the one that compared them. */
+/**
+ * The result of a comparison, reported by the shard's leader or, for leaderless replicas, by the node that compared
+ * them.
+ */
 export type ShardComparison = {
   readonly shardId: ShardId;
-  /** The entry of its log after which its replicas were compared. Leaderless copies have no such log: when that began, in ms since 1970. */
+  /**
+   * The log index at which the replicas were compared. For leaderless replicas, which have no such log, the start time
+   * in ms since 1970.
+   */
   readonly index: number;
-  /** How long ago they were so. */
+  /** The age of the compared state. */
   readonly agoMs: number;
   /** Nodes whose replicas could not be compared. Absent: none. */
   readonly missing?: readonly NodeId[];
-  /** Absent: all that were compared hold the same. */
+  /** Absent if all compared replicas are equal. */
   readonly difference?: ReplicaDifference;
 };
 
 export type ShardComparisons = {
   readonly comparisons: readonly ShardComparison[];
-  /** Those that are being compared, or are to be as ordered. */
+  /** The shards whose comparison is running, or was requested and is queued. */
   readonly underWay: readonly ShardId[];
 };
 
-/** Of the shards that a node leads. */
+/** The comparisons of the shards that a node leads. */
 export type NodeComparisons = ShardComparisons & {
-  /** Of the shards whose leaderless copies this node compares. Absent: an older node, which does not tell. */
+  /** The comparisons of leaderless replicas that this node runs. Older nodes omit it. */
   readonly leaderless?: ShardComparisons;
 };

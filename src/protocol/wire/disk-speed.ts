@@ -1,19 +1,21 @@
-/** How long the disks of nodes take for a synced write of the log, as nodes tell each other and people. */
+/** Slow disk detection: the latency of synced log writes, as nodes report it to each other and to operators. */
 
 export type DiskSpeed = {
-  /** The usual time of the last seconds in which the node wrote; null: it has not written for long enough. */
+  /**
+   * The typical latency over the last seconds in which the node wrote; null: it has not yet written for long enough.
+   */
   readonly writeMs: number | null;
-  /** Much longer than the others take, so that the node does not lead; or it was so a short time ago. */
+  /** The disk is, or recently was, much slower than those of the other nodes, so the node does not lead. */
   readonly isSlow: boolean;
 };
 
-/** With what the others take as far as the node knows; null: nobody has said it. */
+/** `othersWriteMs` is the latency of the other nodes as this node knows it; null: none has reported it. */
 export type ComparedDiskSpeed = DiskSpeed & { readonly othersWriteMs: number | null };
 
-/** Below this no disk is called slow. */
+/** A disk with a latency below this is never considered slow. */
 const minSlowMs = 100;
 
-/** Of a slow one. */
+/** Describes a slow disk for the operator. */
 export function slowDiskWords(node: string, { writeMs, othersWriteMs }: ComparedDiskSpeed): string {
   const others = othersWriteMs === null ? '' : `, the others' ${othersWriteMs} ms`;
   const times = `its disk takes ${writeMs ?? 'unknown'} ms a write${others}`;

@@ -1,6 +1,7 @@
 /**
- * The value of an `Edit`: many changes to one set or map, which a node applies as one write (docs/data-format.md). Counts come before
- * what they count, so that a node refuses an oversized edit before it allocates memory for it.
+ * The value of an `Edit` operation: many changes to one set or map, which a node applies as one write
+ * (docs/data-format.md). Each count precedes its items, so that a node can refuse an oversized edit before it allocates
+ * memory for it.
  */
 import { emptyBytes, isRingraftError, RingraftError } from '../../base/index.js';
 import { maxTtlMs } from './buckets.js';
@@ -33,7 +34,7 @@ const valueCounts: ReadonlyMap<number, number | undefined> = new Map([
 ]);
 
 const incrementsFlag = 1;
-/** In the kind of a part. */
+/** Set in the kind byte of a part if a TTL follows. */
 const ttlFlag = 0x80;
 const lengthBytes = 4;
 const ttlBytes = 6;
@@ -41,8 +42,8 @@ const ttlBytes = 6;
 const maxRepeatedBytes = 4096;
 
 /**
- * Whether a client may send the encoded edit to another node after a silence. An increment would count twice. A member that two nodes
- * added takes its space twice, so a large edit could overfill its key.
+ * Whether a client may retry the encoded edit on another node when it gets no response. An increment would count twice.
+ * A member that two nodes added takes its space twice, so a large edit could overfill its key.
  */
 export const isEditRepeatable = (encoded: Buffer): boolean =>
   encoded[0] !== incrementsFlag && encoded.length <= maxRepeatedBytes;
@@ -86,7 +87,7 @@ export function encodeEdit(parts: readonly EditPart[]): Buffer {
 
 const malformed = (): RingraftError => new RingraftError('BAD_REQUEST', 'the changes of the edit are malformed');
 
-/** Fields and values are views. Throws BAD_REQUEST or TOO_LARGE. */
+/** Fields and values are views of the input. Throws BAD_REQUEST or TOO_LARGE. */
 export function decodeEdit(bytes: Buffer): readonly EditPart[] {
   let at = 1;
   const skip = (length: number): number => {

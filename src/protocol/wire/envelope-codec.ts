@@ -1,8 +1,9 @@
 /**
- * Envelopes between nodes: consensus messages of many groups in one payload. Entry data are views of the input.
+ * Envelopes carry the Raft messages of many groups from one node to another in one payload. Decoded entry data are
+ * views of the input.
  *
- * Invariant: an envelope ends with the checksum of everything before it. Consensus is proven for messages that are lost, never
- * for messages that say something else than was sent, and a client library has mixed two streams of bytes before.
+ * Invariant: an envelope ends with a checksum of all preceding bytes. Raft tolerates lost messages but not corrupted
+ * ones, and a client library can corrupt them by interleaving two byte streams.
  */
 import { crc32 } from 'node:zlib';
 import { joined, type NodeId, RingraftError, type ShardId } from '../../base/index.js';
@@ -12,9 +13,9 @@ import { RaftMessageFields } from './raft-message-fields.js';
 
 export type EnvelopeItem = { readonly shardId: ShardId; readonly message: Message };
 
-/** As it is sent now and then; an older node never does. */
+/** The sender's disk speed. Only some envelopes carry it, and those of older nodes never do. */
 export type DiskNews = {
-  /** 0: not known. */
+  /** 0: unknown. */
   readonly diskWriteMs: number;
   readonly diskState: number;
 };
@@ -22,7 +23,7 @@ export type DiskNews = {
 export const DiskState = { Untold: 0, Well: 1, Slow: 2 } as const;
 const noDiskNews: DiskNews = { diskWriteMs: 0, diskState: DiskState.Untold };
 
-/** They show that a disk was rolled back: see raft.proto. 0: not told. */
+/** Counters that reveal a disk that was rolled back (see raft.proto). 0: not sent. */
 export type LogMarks = { readonly logMark: number; readonly heardLogMark: number; readonly earlierLogMark: number };
 const noLogMarks: LogMarks = { logMark: 0, heardLogMark: 0, earlierLogMark: 0 };
 
@@ -30,16 +31,16 @@ export type Envelope = DiskNews &
   LogMarks & {
     readonly fromNode: NodeId;
     readonly fromIncarnation: number;
-    /** 0: the sender does not know it yet. */
+    /** 0: the sender does not know the receiver's incarnation yet. */
     readonly toIncarnation: number;
     readonly items: readonly EnvelopeItem[];
   };
 
-/** Field tags and numbers of one message, and of one entry in it; upper bounds. */
+/** Upper bounds for the tags and numeric fields of one message, and of one entry in it. */
 const messageOverheadBytes = 96;
 const entryOverheadBytes = 24;
 
-/** An upper bound of what an item adds to an envelope. */
+/** An upper bound for the bytes that an item adds to an envelope. */
 export function envelopeItemBytes({ message }: EnvelopeItem): number {
   if (message.type !== 'AppendRequest') return messageOverheadBytes;
   let bytes = messageOverheadBytes;
@@ -47,7 +48,7 @@ export function envelopeItemBytes({ message }: EnvelopeItem): number {
   return bytes;
 }
 
-/** Entries from this size on are not copied into an envelope. */
+/** Entry data of at least this size are not copied into the envelope's buffer. */
 const minApartBytes = 4096;
 
 function apartBytesOf(message: Message): number {
@@ -59,7 +60,9 @@ function apartBytesOf(message: Message): number {
 
 export const encodeEnvelope = (...all: Parameters<typeof envelopePieces>): Buffer => joined(envelopePieces(...all));
 
-/** The bytes of an envelope, one piece after the other. The data of large entries are pieces of their own. */
+/**
+ * Encodes an envelope as consecutive buffers. The data of each large entry is a buffer of its own, which avoids a copy.
+ */
 export function envelopePieces(
   fromNode: NodeId,
   fromIncarnation: number,
@@ -100,7 +103,7 @@ export function envelopePieces(
   return pieces.length === 1 ? [own] : writer.writtenPieces;
 }
 
-/** The field's tag and the value, as protobuf writes a `fixed32`. */
+/** The checksum is protobuf field 15, a `fixed32`. */
 const checksumTag = (15 << 3) | 5;
 const checksumBytes = 4;
 
@@ -110,7 +113,7 @@ function isWhole(payload: Buffer): boolean {
   return payload.readUInt32LE(end) === crc32(payload.subarray(0, end));
 }
 
-/** Throws BAD_REQUEST for bytes that are no envelope, or a damaged one; skips messages of types it does not know. */
+/** Throws BAD_REQUEST for a malformed or corrupted envelope. Skips messages of unknown types. */
 export function decodeEnvelope(payload: Buffer): Envelope {
   if (!isWhole(payload)) throw new RingraftError('BAD_REQUEST', 'not an envelope: the checksum does not match');
   const reader = new WireReader(payload, 'envelope');

@@ -2,7 +2,10 @@
 
 export const expiryWarningMs = 30 * 86_400_000;
 
-/** `server`: a NATS server's certificate or an intermediate that it sends. `ca`: a trusted one. `login`: a user JWT. */
+/**
+ * `server`: a NATS server's certificate, or an intermediate that it sends. `ca`: a trusted CA certificate. `login`: a
+ * user JWT.
+ */
 export type CredentialKind = 'server' | 'ca' | 'client' | 'login';
 
 export type Expiry = {
@@ -12,7 +15,7 @@ export type Expiry = {
   /** The subject of the certificate, or the name of the user. */
   readonly subject: string;
   readonly expiresAtMs: number;
-  /** By the clock of the process that reports it. Negative once it has expired. */
+  /** The time until expiry, by the clock of the reporting process. Negative once it has expired. */
   readonly leftMs: number;
 };
 
@@ -33,7 +36,7 @@ const nouns: Readonly<Record<CredentialKind, string>> = {
   login: 'login',
 };
 
-/** Has no relative time, so that it stays the same in a log. */
+/** The text contains no relative time, so repeated log lines are identical. */
 export function expiryWords({ kind, source, subject, expiresAtMs, leftMs }: Expiry): string {
   const place = kind === 'server' ? `of the NATS server ${source}` : `in ${source}`;
   const time = new Date(expiresAtMs).toISOString().replace('.000', '');

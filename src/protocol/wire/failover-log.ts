@@ -1,23 +1,24 @@
 /**
- * The failover log of a shard, as in Couchbase's DCP: under which leadership each revision was given. A span is the revisions of one
- * leadership, and has the random number that the leader drew. Raft terms would not do, because they recur after a rollback.
+ * The failover log of a shard, as in Couchbase's DCP. It records the leadership under which each revision was assigned.
+ * A span is the revisions of one leadership, and has a random number that the leader chose. Raft terms cannot serve as
+ * these numbers, because they recur after a rollback.
  *
  *   log = (first revision:u48 number:u32)*      the oldest span first
  *
  * Invariants:
- * 1. First revisions rise. Only the newest span may be without revisions, so leaderships that write nothing push no span out.
- * 2. Two histories that gave a revision under the same number are equal up to that revision.
+ * 1. First revisions increase. Only the newest span may be empty, so leaderships that write nothing push no span out.
+ * 2. Two histories that assigned a revision under the same number are equal up to that revision.
  */
 import { RingraftError } from '../../base/index.js';
 
-/** Spans that a shard keeps. */
+/** The maximum number of spans that a shard keeps. */
 export const maxSpans = 256;
 const revisionBytes = 6;
 const spanBytes = revisionBytes + 4;
 
-/** Never changed. */
+/** Instances are immutable. */
 export class FailoverLog {
-  /** Revisions from before the first number was drawn have the number 0. */
+  /** Revisions from before the first span have the number 0. */
   static readonly initial = new FailoverLog(Buffer.alloc(spanBytes));
 
   private constructor(readonly bytes: Buffer) {}
@@ -32,7 +33,7 @@ export class FailoverLog {
     return new FailoverLog(own);
   }
 
-  /** The number under which the revision was given, or the next ones will be. undefined: its span is no longer kept. */
+  /** The number of the span that contains the revision, or will contain it. undefined: that span is no longer kept. */
   numberAt(revision: number): number | undefined {
     // Every history begins with revision 0.
     if (revision === 0) return 0;
@@ -42,7 +43,10 @@ export class FailoverLog {
     return undefined;
   }
 
-  /** The log once a leadership has begun to write; `revision` is the newest that was given before. */
+  /**
+   * Returns the log with a new span, for a leader that begins to write. `revision` is the newest revision before that
+   * span.
+   */
   opened(number: number, revision: number): FailoverLog {
     const { bytes } = this;
     const isNewestEmpty = bytes.readUIntBE(bytes.length - spanBytes, revisionBytes) > revision;

@@ -1,10 +1,14 @@
 /**
- * Errors of the store as JetStream's clients know them: by the number `err_code`, and by the description, which people read. Several
- * clients show nothing else. Numbers that come with a fixed sentence in nats-server keep it, since some clients compare it.
+ * Maps the store's errors to JetStream API errors. Clients recognise these by `err_code`, and several show only the
+ * description. Where nats-server has a fixed description for a number, that text is kept, because some clients compare
+ * it.
  */
 import type { ErrorCode, RingraftError } from '../../base/index.js';
 
-/** `code`: in the manner of HTTP's. 503 is never given: clients take it for a server without JetStream, and drop the description. */
+/**
+ * `code` is an HTTP-style status. It is never 503: clients take that to mean a server without JetStream, and drop the
+ * description.
+ */
 export type JetStreamError = {
   readonly code: number;
   readonly err_code: number;
@@ -13,7 +17,7 @@ export type JetStreamError = {
   readonly happened?: string;
 };
 
-/** Of what may be otherwise a moment later: JetStream's number for a system that is not available. */
+/** The status for transient errors: JetStream's number for "system temporarily unavailable". */
 const passing = [500, 10008] as const;
 const numbers: Partial<Readonly<Record<ErrorCode, readonly [code: number, errCode: number]>>> = {
   BAD_REQUEST: [400, 10003],
@@ -21,7 +25,7 @@ const numbers: Partial<Readonly<Record<ErrorCode, readonly [code: number, errCod
   DENIED: [400, 10003],
 };
 
-/** A condition that does not hold and a bucket that is not there have the sentences by which clients know them. */
+/** A failed condition and a missing bucket get the exact descriptions by which clients recognise them. */
 export function jetStreamErrorOf({ code, message, happened, fields }: RingraftError): JetStreamError {
   if (code === 'CONFLICT') {
     return { code: 400, err_code: 10071, description: `wrong last sequence: ${fields.revision ?? 0}`, happened };

@@ -1,8 +1,8 @@
-/** What can become of a key. Numbers are on the wire and on disk: never change them. */
+/** The kinds of change to a key. The numbers are on the wire and on disk: never change them. */
 export const KeyChange = { Put: 1, Delete: 2, Expire: 3 } as const;
 export type KeyChange = (typeof KeyChange)[keyof typeof KeyChange];
 
-/** As users are told. */
+/** The names of the changes in the public API. */
 export const changeWords = {
   [KeyChange.Put]: 'put',
   [KeyChange.Delete]: 'del',
@@ -10,6 +10,6 @@ export const changeWords = {
 } as const satisfies Readonly<Record<KeyChange, string>>;
 export type ChangeWord = (typeof changeWords)[KeyChange];
 
-/** undefined: it is none of the words. */
+/** Returns undefined if `word` is not the name of a change. */
 export const changeOfWord = (word: unknown): KeyChange | undefined =>
   Object.values(KeyChange).find((change) => changeWords[change] === word);

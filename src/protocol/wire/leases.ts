@@ -1,17 +1,20 @@
-/** Leases as clients, nodes and the log speak of them, as bytes and as protobuf (src/protocol/proto/kv.proto). */
+/** The encodings of leases that clients, nodes and the log share (src/protocol/proto/kv.proto). */
 import { emptyBytes, messageOf, RingraftError } from '../../base/index.js';
 import { encoded, messages } from '../proto/index.js';
 
 export const minLeaseTtlMs = 1000;
-/** Who is gone for longer holds nothing that others wait for. */
+/** The maximum lease TTL. It bounds how long a crashed client can block other clients before its lease expires. */
 export const maxLeaseTtlMs = 86_400_000;
 
-/** Begins the message of a BUSY that lasts until a lease of a replaced bucket ends. A client reports it at once, and does not retry. */
+/**
+ * The start of the message of a BUSY error that lasts until a lease of a replaced bucket ends. A client reports it at
+ * once, and does not retry.
+ */
 export const heldLeaseWords = 'nothing was written: the bucket was replaced while lease';
 
 export type LeaseReference = {
   readonly name: Buffer;
-  /** Of its grant. 0: whichever lease has the name. */
+  /** The revision of the lease's grant. 0: any lease with this name. */
   readonly revision: number;
 };
 
@@ -30,10 +33,10 @@ export function noteLease(message: { lease?: Buffer }, lease: Buffer): void {
   else delete message.lease;
 }
 
-/** Whether bytes can name a lease at all. */
+/** Whether the bytes are long enough to be an encoded lease reference. */
 export const isLeaseReference = ({ length }: Buffer): boolean => length > revisionBytes;
 
-/** The name is a view. */
+/** The name is a view of the input. */
 export const decodeLease = (bytes: Buffer): LeaseReference => ({
   name: bytes.subarray(revisionBytes),
   revision: bytes.readUIntBE(0, revisionBytes),
@@ -41,9 +44,9 @@ export const decodeLease = (bytes: Buffer): LeaseReference => ({
 
 export type LeaseFacts = {
   readonly ttlMs: number;
-  /** How long it has if nobody renews it. */
+  /** The time until the lease expires unless it is renewed. */
   readonly leftMs: number;
-  /** What hangs on it, as far as a message has room. */
+  /** The attached keys, as many as fit into a message. */
   readonly keys: readonly Buffer[];
   readonly keyCount: number;
 };
@@ -51,7 +54,7 @@ export type LeaseFacts = {
 export const encodeLeaseFacts = (facts: LeaseFacts): Buffer =>
   encoded((writer) => messages.LeaseFacts.encode({ ...facts, keys: [...facts.keys] }, writer));
 
-/** Keys are views. Throws BAD_REQUEST. */
+/** Keys are views of the input. Throws BAD_REQUEST. */
 export function decodeLeaseFacts(bytes: Buffer): LeaseFacts {
   try {
     const { ttlMs, leftMs, keys, keyCount } = messages.LeaseFacts.decode(bytes);

@@ -1,35 +1,53 @@
-/** Lineage as it appears on the wire: why a watch is reset, how a watcher asks for tokens that name their history, and identities (docs/api.md). */
+/**
+ * Lineage on the wire (docs/api.md): the reasons for a watch reset, the header that requests resume tokens which name
+ * their history, and the identities of clusters and buckets.
+ */
 
 /**
- * `expired`: the token is of this history, but too old. `replaced`: this cluster removed the token's bucket. `diverged`: the token is of
- * another cluster or history, or the opposite cannot be proven.
+ * `expired`: the resume token is from this history, but too old. `replaced`: this cluster removed the token's bucket.
+ * `diverged`: the token is from another cluster or history, or the node cannot prove otherwise.
  */
 export const resetReasons = ['expired', 'replaced', 'diverged'] as const;
 export type ResetReason = (typeof resetReasons)[number];
 
-/** undefined: the node gave no reason. A reason of a later version proves nothing here, so it counts as `diverged`. */
+/**
+ * Returns undefined if the node gave no reason. An unknown reason from a later version proves nothing, so it counts as
+ * `diverged`.
+ */
 export function resetReasonOf(word: unknown): ResetReason | undefined {
   if (typeof word !== 'string' || word === '') return undefined;
   return resetReasons.find((reason) => reason === word) ?? 'diverged';
 }
 
-/** Means the same as the field `lineage`, in every form of request. Release 0.2 ignores it, whereas it refuses an unknown field or `Kv-` header. */
+/**
+ * Equivalent to the field `lineage`, in every request format. Release 0.2 ignores this header, whereas it refuses an
+ * unknown field or `Kv-` header.
+ */
 export const lineageHeader = 'Ringraft-Lineage';
 
-/** A value of that header. Like `true`, and the node responds only once every shard has judged the token. */
+/**
+ * A value of `lineageHeader`. It acts like `true`, and the node responds only after every shard has validated the
+ * token.
+ */
 export const strictLineage = 'strict';
 
-/** Of a token in a header. All headers have 8192 bytes at most, and the others of a request need some. */
+/**
+ * The maximum length of a resume token in a header. All headers together are limited to 8192 bytes, and the other
+ * headers need some of them.
+ */
 export const maxTokenInHeader = 7592;
 
 /** The identities in the cluster map. Each is 64 random bits, as 16 hexadecimal digits. */
 export type MapLineage = {
   readonly cluster: string;
-  /** By the id of each bucket. */
+  /** The identity of each bucket, by bucket id. */
   readonly buckets: Readonly<Record<number, string>>;
-  /** Of the buckets that were removed last, the oldest first. */
+  /** The identities of the most recently removed buckets, oldest first. */
   readonly removed: readonly string[];
 };
 
-/** A token of a bucket that was removed before these counts as `diverged`. */
+/**
+ * The number of removed buckets whose identities are kept. A token of a bucket that was removed earlier counts as
+ * `diverged`.
+ */
 export const maxRemovedIdentities = 256;

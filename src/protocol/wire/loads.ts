@@ -1,17 +1,17 @@
-/** How much nodes and shards have to do: what nodes tell the manager, and what it makes of that. */
+/** The load reports that nodes send to the manager, and the view of node and shard load that it derives from them. */
 import type { NodeId, ShardId } from '../../base/index.js';
 
-/** Operations that only the shard's leader could answer. Estimated from a part of them. */
+/** Counts of the operations that only the shard's leader could serve, estimated from a sample. */
 export type ShardWork = {
   readonly shardId: ShardId;
   readonly reads: number;
   readonly writes: number;
-  /** The ring position that was asked for most: that of one key, or of all keys with one tag. */
+  /** The most requested ring position, which belongs to one key or to all keys with one hash tag. */
   readonly hottestPosition: number;
   readonly hottestOperations: number;
 };
 
-/** What the engine's files have of an arc. */
+/** The size of a shard's arc in the storage engine's files. */
 export type ShardSize = {
   readonly shardId: ShardId;
   readonly arcStart: number;
@@ -19,46 +19,51 @@ export type ShardSize = {
   readonly bytes: number;
 };
 
-/** What a node did in the last `periodMs`. Reports add up, so one that is too large for a message is sent as several. */
+/**
+ * A node's work in the last `periodMs`. Reports are additive, so one that is too large for a message is sent as
+ * several.
+ */
 export type LoadReport = {
   readonly periodMs: number;
-  /** All that it answered, also as a follower and in leaderless buckets. */
+  /** All operations that the node served, including those as a follower and in leaderless buckets. */
   readonly operations: number;
-  /** Of all threads of the process. */
+  /** The CPU time of all threads of the process. */
   readonly processorMs: number;
   readonly shards: readonly ShardWork[];
-  /** Of some of the shards that it leads; of others the next time. */
+  /** The sizes of some of the shards that the node leads. Later reports cover the rest. */
   readonly sizes: readonly ShardSize[];
 };
 
 export type ShardLoad = {
   readonly shardId: ShardId;
-  /** Reads and writes that its leader answered. */
+  /** The reads and writes that the shard's leader served. */
   readonly operationsPerSecond: number;
   readonly writesPerSecond: number;
-  /** Of its operations, those of its hottest key or tag, from 0 to 1. No split spreads these. */
+  /**
+   * The fraction of the operations that went to the hottest key or hash tag, from 0 to 1. A split cannot spread these.
+   */
   readonly hottestShare: number;
-  /** On the leader's disk, about; null: not told yet. */
+  /** The approximate size on the leader's disk; null: not reported yet. */
   readonly bytes: number | null;
 };
 
 export type NodeLoad = {
   readonly node: NodeId;
   readonly operationsPerSecond: number;
-  /** 1: one core, all the time. */
+  /** CPU usage, where 1 is one fully used core. */
   readonly processorShare: number;
 };
 
 export type LoadView = {
-  /** The figures are means over this time. */
+  /** The metrics are averages over this window. */
   readonly windowMs: number;
-  /** False: the manager has not listened for that long, and the figures are too low. */
+  /** False if the manager has collected reports for less than the window, so that the metrics are too low. */
   readonly isComplete: boolean;
   readonly nodes: readonly NodeLoad[];
-  /** The busiest first; only so many that the view fits into a message. */
+  /** The busiest shards first, as many as fit into a message. */
   readonly shards: readonly ShardLoad[];
 };
 
-/** A node with less of both does not report, and counts as idle. */
+/** A node that is below both thresholds sends no report, and counts as idle. */
 export const minReportedPerSecond = 100;
 export const minReportedProcessorShare = 0.1;

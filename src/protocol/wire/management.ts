@@ -1,7 +1,7 @@
 /**
- * Questions and orders to the allocation manager: JSON request and answer on `managerSubject`, where only the leader of
- * the system shard listens. Every order may be repeated: what is done already is answered as done. Orders about buckets
- * need an `orderId` for that.
+ * Queries and admin commands for the allocation manager: JSON requests and responses on `managerSubject`, to which only
+ * the leader of the system shard subscribes. Every command is idempotent: if it was already done, it succeeds again.
+ * Bucket commands need an `orderId` for that.
  */
 import type { NodeId, ShardId } from '../../base/index.js';
 import type { ErrorBody } from './admin.js';
@@ -10,25 +10,27 @@ import type { ClusterMap, ClusterSettings, MapChange, NodeCondition } from './cl
 import type { FinishedBackup } from './last-backup.js';
 import type { LoadReport, LoadView } from './loads.js';
 
-/** What the failure detector of the answering node says. `unknown`: never heard of. */
+/**
+ * A node's state according to the responding node's failure detector. `unknown`: nothing was ever received about it.
+ */
 export type Liveness = 'alive' | 'suspect' | 'dead' | 'left' | 'unknown';
 
-/** What a node tells the others about itself. */
+/** What a node gossips about itself. */
 export type NodeFacts = {
   readonly version: string;
   readonly zone: string;
   readonly weight: number;
-  /** Replicas it holds, the system shard's included. */
+  /** The number of replicas on the node, including the system shard's. */
   readonly groups: number;
   readonly leaders: number;
-  /** null: not known. */
+  /** null: unknown. */
   readonly diskFreeBytes: number | null;
   readonly diskUsedBytes: number | null;
-  /** Absent: there is room, or an older node, which does not tell. */
+  /** Absent if there is enough free space, and from older nodes. */
   readonly diskRoom?: 'nearlyFull' | 'full';
-  /** Of shards' leaderless data; absent: none. */
+  /** The number of shards for which the node has leaderless data; absent: none. */
   readonly leaderlessCopies?: number;
-  /** Shards it leads whose replicas do not hold the same; absent: none is known. */
+  /** The number of shards that the node leads whose replicas have diverged; absent: none is known. */
   readonly differingShards?: number;
   readonly mapEpoch: number;
   readonly startedAtMs: number;
@@ -40,46 +42,50 @@ export type NodeView = {
   readonly weight: number;
   readonly condition: NodeCondition;
   readonly liveness: Liveness;
-  /** null: never. */
+  /** null: nothing was ever received from the node. */
   readonly lastHeardAgoMs: number | null;
-  /** Replicas the map places there, the system shard's included. */
+  /** The number of replicas that the map places on the node, including the system shard's. */
   readonly replicas: number;
-  /** Replicas it is still to hand over to others. */
+  /** The number of replicas that the node has yet to hand over to other nodes. */
   readonly leaving: number;
-  /** Shards it should lead. */
+  /** The number of shards whose preferred leader it is. */
   readonly preferredLeaders: number;
-  /** undefined: never heard of. */
+  /** Absent if nothing was ever received from the node. */
   readonly facts?: NodeFacts;
 };
 
 /**
- * `waiting`: the new node has been asked to begin a replica. `copying`: the replica catches up. `swapping`: the group
- * changes its voters. `cleaning`: done, but for the data on the old node.
+ * The phases of a replica move. `waiting`: the new node was requested to start a replica. `copying`: the replica is
+ * catching up. `swapping`: the group is changing its voters. `cleaning`: only the data on the old node remains to be
+ * deleted.
  */
 export type MovePhase = 'waiting' | 'copying' | 'swapping' | 'cleaning';
 
 export type MoveView = {
   readonly shardId: ShardId;
-  /** Empty: a replica more than before. */
+  /** The nodes that give up their replica. Empty: the move adds a replica. */
   readonly from: readonly NodeId[];
   /** Nodes that have no voting replica yet. */
   readonly to: readonly NodeId[];
   readonly phase: MovePhase;
-  /** Since the move began; a new manager counts from its own beginning. */
+  /** The time since the move began, or since this manager took over if that is later. */
   readonly ageMs: number;
-  /** Log entries the new replica has, and should have; null until the shard's leader has told. */
+  /**
+   * The last log index that the new replica has, and the one that it must reach; null until the shard's leader has
+   * reported.
+   */
   readonly progress: { readonly matchIndex: number; readonly lastIndex: number } | null;
 };
 
-/** The feature level, and why it is no greater. */
+/** The progress of a rolling upgrade: the feature level, and what keeps it from rising. */
 export type LevelView = {
-  /** In force. */
+  /** The active level. */
   readonly current: number;
-  /** The greatest that the manager speaks. */
+  /** The highest level that the manager supports. */
   readonly highest: number;
-  /** It stays at this level by order; null: nothing holds it. */
+  /** The level at which an operator has pinned the cluster; null: it is not pinned. */
   readonly heldAt: number | null;
-  /** Nodes that do not speak `highest`, with what they speak; null: the node does not answer. */
+  /** The nodes that do not support `highest`, with the level that each supports; null: the node does not respond. */
   readonly behind: readonly { readonly node: NodeId; readonly level: number | null }[];
 };
 
@@ -87,49 +93,51 @@ export type ClusterView = {
   readonly epoch: number;
   readonly manager: NodeId;
   readonly nodes: readonly NodeView[];
-  /** Under way now. */
+  /** The moves in progress. */
   readonly moves: readonly MoveView[];
-  /** Replicas that are still to be moved after those. */
+  /** The number of moves that are queued behind those. */
   readonly waitingMoves: number;
-  /** Shards with a replica on a node that is gone or going, and no move for it possible; why, for people. */
+  /** Human-readable reasons why replicas on dead or departing nodes cannot be moved. */
   readonly problems: readonly string[];
   readonly settings: ClusterSettings;
-  /** Replicas a shard should have. Absent: the manager is of a version in which that cannot change. */
+  /** The replication factor. Absent if the manager is of a version that cannot change it. */
   readonly replication?: number;
-  /** Absent: the manager is of the first release. */
+  /** Absent if the manager is of the first release. */
   readonly level?: LevelView;
   /** Absent below feature level 13. */
   readonly load?: LoadView;
 };
 
-/** What the leader of a shard tells the manager, every second while the shard is not as the map wants it. */
+/**
+ * The report that a shard's leader sends to the manager every second while the shard's membership differs from the map.
+ */
 export type ShardReport = {
   readonly shardId: ShardId;
-  /** Of the map's entry of the shard that this is about. */
+  /** The epoch of the shard's map entry that the report refers to. */
   readonly epoch: number;
   readonly term: number;
   readonly phase: 'waiting' | 'copying' | 'swapping' | 'settled';
   /** Nodes that should have a voting replica and have none. */
   readonly missing: readonly NodeId[];
-  /** Of the new replica; 0 while there is none. */
+  /** The match index of the new replica; 0 while there is none. */
   readonly matchIndex: number;
   readonly lastIndex: number;
 };
 
 export type ManagerRequest =
-  /** From nodes only. */
+  /** Sent only by nodes. */
   | { readonly op: 'report'; readonly node: string; readonly shards: readonly ShardReport[] }
-  /** From nodes only, from feature level 13 on. */
+  /** Sent only by nodes, from feature level 13. */
   | ({ readonly op: 'load'; readonly node: string } & LoadReport)
-  /** From feature level 15 on. It does not change the map. */
+  /** Records a finished backup without changing the map. From feature level 15. */
   | ({ readonly op: 'recordBackup' } & FinishedBackup)
   | { readonly op: 'view' }
-  /** Ends the time after a forced recovery in which no lock is granted. */
+  /** Ends the period after a forced recovery in which no lock is granted. */
   | { readonly op: 'releaseLocks' }
   | { readonly op: 'map' }
-  /** Newest first; `before`: only changes of lesser epochs. */
+  /** Returns map changes, newest first. With `before`, only those of lower epochs. */
   | { readonly op: 'history'; readonly limit: number; readonly before?: number }
-  /** A node that is not in the map asks to be taken in; one that is, is answered with the map. */
+  /** Adds a node to the map. A node that is already in the map gets the map as its response. */
   | {
       readonly op: 'join';
       readonly node: {
@@ -138,20 +146,20 @@ export type ManagerRequest =
         readonly weight: number;
         readonly host?: string;
         readonly region?: string;
-        /** The greatest feature level that it speaks; absent: the first. */
+        /** The highest feature level that the node supports; absent: the first level. */
         readonly level?: number;
       };
     }
-  /** BAD_REQUEST when too few nodes would be left for the replicas. */
+  /** Fails with BAD_REQUEST if too few nodes would remain for the replicas. */
   | { readonly op: 'drain'; readonly node: string }
-  /** A drained or draining node is `up` again. */
+  /** Returns a drained or draining node to `up`. */
   | { readonly op: 'recommission'; readonly node: string }
   /**
-   * Takes a node that holds nothing out of the map for good; a node that holds something is drained first, and removed
-   * by a later request (BUSY until then). `force`: it will not come back, do not wait for `downAfterMs`.
+   * Permanently removes an empty node from the map. A node that holds data is drained first, and a later request
+   * removes it (BUSY until then). `force`: the node will not return, so the manager does not wait for `downAfterMs`.
    */
   | { readonly op: 'decommission'; readonly node: string; readonly force?: boolean }
-  /** An empty `host` or `region` takes the node's away. */
+  /** An empty `host` or `region` clears that attribute. */
   | {
       readonly op: 'setNode';
       readonly node: string;
@@ -162,29 +170,32 @@ export type ManagerRequest =
     }
   | { readonly op: 'move'; readonly shard: number; readonly from: string; readonly to: string }
   | { readonly op: 'cancelMove'; readonly shard: number }
-  /** From feature level 13 on. `at`: the first position of the new half; asked again with the same one, it is done once. */
+  /**
+   * Splits a shard; `at` is the first position of the new half. A repeat with the same `at` splits only once. From
+   * feature level 13.
+   */
   | { readonly op: 'split'; readonly shard: number; readonly at: number }
   | { readonly op: 'settings'; readonly set: Partial<ClusterSettings> }
-  /** CONFLICT when there is one of that name. What is not said is as usual. */
+  /** Fails with CONFLICT if the name is taken. Omitted settings get their defaults. */
   | ({ readonly op: 'createBucket'; readonly name: string } & BucketWish)
   | ({ readonly op: 'configureBucket'; readonly name: string } & BucketWish)
   /**
-   * From feature level 10 on. CONFLICT when there is a bucket of the new name; with `replace` that one goes, with all it holds, in the same
-   * moment.
+   * Fails with CONFLICT if the new name is taken. With `replace`, the bucket of that name and its data are removed in
+   * the same atomic change. From feature level 10.
    */
   | { readonly op: 'renameBucket'; readonly name: string; readonly to: string; readonly replace?: boolean }
-  /** With all it holds, for good. */
+  /** Permanently removes the bucket and its data. */
   | { readonly op: 'removeBucket'; readonly name: string }
-  /** From feature level 7 on. CONFLICT when the bucket has one of that name over something else. */
+  /** Fails with CONFLICT if the bucket has an index of that name with another definition. From feature level 7. */
   | {
       readonly op: 'createIndex';
       readonly name: string;
       readonly index: string;
       readonly on: string;
-      /** A value is to be that of one key: `setUnique` says when. */
+      /** The index is to be unique. `setUnique` starts the enforcement. */
       readonly unique?: boolean;
     }
-  /** As in `BucketIndex`; `none`: several keys may have a value. */
+  /** Sets the state of `BucketIndex.unique`; `none` removes the constraint. */
   | {
       readonly op: 'setUnique';
       readonly name: string;
@@ -205,15 +216,18 @@ const bucketOrders = [
 
 export type BucketOrder = Extract<ManagerRequest, { readonly op: (typeof bucketOrders)[number] }>;
 
-/** Such an order may have an `orderId` beside its fields. If the id is in the history of the map, the order gets its first response. */
+/**
+ * Whether the command accepts an `orderId`, an idempotency key. If the map's history has that id, the manager repeats
+ * its first response.
+ */
 export const takesOrderId = (op: string): boolean => bucketOrders.some((order) => order === op);
 
 export type ManagerAnswer =
   | { readonly view: ClusterView }
   | { readonly map: ClusterMap }
   | { readonly changes: readonly MapChange[] }
-  /** `epoch` of the map in which the order stands. */
+  /** `epoch` is that of the map in which the command has taken effect. */
   | { readonly done: true; readonly epoch: number }
-  /** Of an order about a bucket: as it is now, or was before it was removed. */
+  /** The response to a bucket command has the bucket as it is now, or as it was before its removal. */
   | { readonly done: true; readonly epoch: number; readonly bucket: MapBucket }
   | { readonly error: ErrorBody };

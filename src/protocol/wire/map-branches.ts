@@ -1,19 +1,20 @@
 /**
- * Which history a cluster map belongs to (docs/protocol.md, "Maps of another history"). Epochs and bucket ids recur when a cluster is
- * founded anew or rolled back. So the first change of each manager begins a branch with a random mark, and the map lists the last branches.
+ * Identifies the history that a cluster map belongs to (docs/protocol.md, "Maps of another history"). Epochs and bucket
+ * ids recur when a cluster is bootstrapped again or rolled back. So the first change of each manager begins a branch
+ * with a random mark, and the map lists the most recent branches.
  *
  * Invariant: two maps that have the same mark at an epoch were the same map up to that epoch.
  */
 import type { ClusterMap, MapBranch } from './cluster-map.js';
 
 export const maxKeptBranches = 64;
-/** A node that lags by more cannot check a request, and refuses it. */
+/** The number of branches that a request carries. A node that lags by more cannot check the request, and refuses it. */
 const maxSentBranches = 3;
 const branchBytes = 8;
-/** The maps before the first branch. */
+/** The implicit branch of the maps before the first marked one. */
 const unmarked: MapBranch = [0, 0];
 
-/** A map, as far as its history goes. The branches are the newest ones, oldest first. */
+/** The part of a map that identifies its history: its epoch and its most recent branches, oldest first. */
 export type MapHistory = { readonly epoch: number; readonly branches: readonly MapBranch[] };
 
 export const withBranch = (branches: readonly MapBranch[] | undefined, branch: MapBranch): readonly MapBranch[] =>
@@ -35,7 +36,7 @@ export function compareHistories(one: MapHistory, other: MapHistory): 'related' 
   return mark === otherMark ? 'related' : 'forked';
 }
 
-/** What a request carries of the map by which it names buckets and shards. */
+/** Encodes the branches that a request carries, to identify the map that its bucket and shard ids refer to. */
 export function encodeBranches(map: ClusterMap): Buffer {
   const sent = historyOf(map).branches.slice(-maxSentBranches);
   const bytes = Buffer.alloc(sent.length * branchBytes);

@@ -1,4 +1,7 @@
-/** What is said of leaderless buckets beside what every operation has, as protobuf (src/protocol/proto/kv.proto). Rare where buckets have leaders. */
+/**
+ * The extra fields of operations and results on leaderless buckets, as protobuf (src/protocol/proto/kv.proto). Buckets
+ * with leaders rarely use them.
+ */
 import { emptyBytes } from '../../base/index.js';
 import {
   bytesFieldBytes,
@@ -11,32 +14,35 @@ import {
 } from '../proto/index.js';
 import { decode } from './message-codec.js';
 
-/** What an operation on a leaderless bucket may say beside the rest. */
+/** The extra fields of an operation on a leaderless bucket. */
 export type MergeRequest = {
-  /** Of a map: the field that is meant; empty: the value itself. */
+  /** The field of a map that the operation addresses; empty: the whole value. */
   readonly field: Buffer;
   /**
-   * What the writer had seen, as an answer told it: that is replaced, and nothing else. undefined: what the node that takes the write
-   * knows.
+   * The causal context from an earlier response. The write replaces exactly the values that it covers. undefined: the
+   * coordinating node's own context.
    */
   readonly context: Buffer | undefined;
-  /** Nodes that are to have a write, or to answer a read; 0: as many as the bucket says. */
+  /** The number of nodes that must acknowledge the write or respond to the read; 0: the bucket's setting. */
   readonly quorum: number;
-  /** Whether fewer, or others than the key's replicas, will not do. undefined: as the bucket says. */
+  /**
+   * Whether the quorum must be met in full by the key's own replicas, without fallback replicas. undefined: the
+   * bucket's setting.
+   */
   readonly isStrict: boolean | undefined;
 };
 
-/** What an answer of a leaderless bucket says beside the rest. */
+/** The extra fields of a result from a leaderless bucket. */
 export type MergeFacts = {
-  /** What was seen: to be given with the write that follows from it. */
+  /** The causal context of the result. A client passes it with a write that depends on the result. */
   readonly context: Buffer;
-  /** Several values that stand side by side, the first of which is the answer's `value`; or all members of a set. */
+  /** The siblings if there are several, of which the first is the result's `value`; or all members of a set. */
   readonly values: readonly Buffer[];
-  /** Nodes that have the write, or that answered the read. */
+  /** The number of nodes that acknowledged the write or responded to the read. */
   readonly copies: number;
-  /** Fewer of the key's replicas than were asked for took part. */
+  /** Fewer of the key's own replicas took part than the quorum requires. */
   readonly isQuorumMissed: boolean;
-  /** Every acknowledged write of a strict bucket shows in this read. */
+  /** The read and write quorums overlap: this read reflects every acknowledged write of a strict bucket. */
   readonly isOverlapping: boolean;
 };
 
@@ -49,7 +55,7 @@ export const plainMergeRequest: MergeRequest = {
 
 const unreadable = 'what goes with the operation does not read';
 
-/** Empty for a plain one. */
+/** A request with only default values is encoded as no bytes. */
 export function encodeMergeRequest({ field, context, quorum, isStrict }: MergeRequest): Buffer {
   if (field.length === 0 && context === undefined && quorum === 0 && isStrict === undefined) return emptyBytes;
   const fields = {
@@ -91,7 +97,7 @@ export function encodeMergeFacts({ context, values, copies, isQuorumMissed, isOv
   return writer.finish();
 }
 
-/** undefined: the answer is of another kind of bucket. Throws BAD_REQUEST. */
+/** Returns undefined if the result is not from a leaderless bucket. Throws BAD_REQUEST. */
 export function decodeMergeFacts(bytes: Buffer): MergeFacts | undefined {
   if (bytes.length === 0) return undefined;
   const { context, values, copies, isQuorumMissed, isOverlapping } = decode(messages.MergeFacts, bytes, unreadable);

@@ -1,4 +1,4 @@
-/** Protobuf messages to bytes and back, by the generated code. */
+/** Encodes and decodes messages with the code that protobufjs generates. */
 import { messageOf, RingraftError } from '../../base/index.js';
 import { encoded, type Reader, type Writer } from '../proto/index.js';
 
@@ -8,15 +8,17 @@ type Codec<Message> = Decoder<Message> & {
 };
 
 /**
- * For messages whose fields are named as those of the domain type are: the generated code speaks of the same shapes with weaker types.
- * Absent fields have their defaults on the prototype, so what was decoded is used as it is, without a copy.
+ * Casts a protobufjs codec to a domain type with the same field names; protobufjs declares the same shape with weaker
+ * types. Absent fields get their defaults from the prototype, so a decoded message is used without a copy.
  */
 export const codec = <Message>(generated: unknown): Codec<Message> => generated as Codec<Message>;
 
 export const encode = <Message>(kind: Codec<Message>, message: Message): Buffer =>
   encoded((writer) => kind.encode(message, writer));
 
-/** Bytes in the message are views. Throws BAD_REQUEST, which begins with the complaint, for bytes that are no such message. */
+/**
+ * Decoded bytes are views of the input. Malformed input throws BAD_REQUEST with a message that begins with `complaint`.
+ */
 export function decode<Message>(
   kind: Decoder<Message>,
   payload: Uint8Array | InstanceType<typeof Reader>,

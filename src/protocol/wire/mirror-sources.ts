@@ -1,6 +1,6 @@
 /**
- * What a cluster reports about a bucket to its mirrors, and what a mirror stores of that report (docs/protocol.md, "Between sites").
- * The decoders accept reports of later versions: they leave out what this version does not know.
+ * What a cluster reports about a bucket to its mirrors, and what a mirror stores of that report (docs/protocol.md,
+ * "Between sites"). The decoders accept reports from later versions, and drop what this version does not know.
  */
 import { policyOf, policyWords } from './bounds.js';
 import { type BucketSettings, bucketLevels, bucketModes, type MapBucket } from './buckets.js';
@@ -14,7 +14,7 @@ type RuleName = 'mode' | 'defaultLevel' | 'ttlMs' | 'maxValueBytes' | 'maxBytes'
 /** The settings and indexes that a promoted mirror takes over. A setting is absent where it has its default. */
 export type BucketRules = Partial<Pick<BucketSettings, RuleName>> & { readonly indexes: readonly IndexRule[] };
 
-/** A bucket name in a cluster, whichever address leads there. */
+/** Identifies a bucket by cluster identity and name, independently of the network address that leads to it. */
 export type BucketAddress = {
   /** The identity of the cluster. */
   readonly cluster: string;
@@ -23,44 +23,51 @@ export type BucketAddress = {
 
 /** What a mirror last found at the address that it follows. */
 export type SourceLink = {
-  /** Its source, then the source of that one, and so on. */
+  /** The chain of sources: the mirror's source, then that bucket's source, and so on. */
   readonly upstream: readonly BucketAddress[];
   /** Whether the source bucket existed. */
   readonly exists: boolean;
-  /** By the wall clock of the mirror's cluster. */
+  /** When the source was seen, by the wall clock of the mirror's cluster. */
   readonly seenMs: number;
 };
 
 export type SourceDescription = {
   /** The identity of the cluster. Absent below feature level 15, where some nodes may not flag leased keys either. */
   readonly cluster?: string;
-  /** By the wall clock of that cluster. */
+  /** The current time on the source cluster's wall clock. */
   readonly nowMs: number;
   /** Absent: there is no such bucket. */
   readonly rules?: BucketRules;
-  /** Absent: the bucket is no mirror. `link` is absent until it has reached its own source. */
+  /** Absent: the bucket is not a mirror. `link` is absent until the bucket has reached its own source. */
   readonly follows?: { readonly from: string; readonly link?: SourceLink };
 };
 
 /** What the node that follows a mirror's source reports in its status. */
 export type FollowedMirror = {
   readonly bucket: string;
-  /** The mirror has stopped until an operator decides. */
+  /** The mirror has diverged from its source, and is stopped until an operator intervenes. */
   readonly isDiverged: boolean;
-  /** null: it never had all of its source. */
+  /** The replication lag; null: the mirror has never caught up with its source. */
   readonly behindMs: number | null;
   readonly problem?: string;
 };
 
-/** `source` null: it is of release 0.2, or could not be reached, for which `problem` gives the reason. */
+/**
+ * `source` is null if the source cluster runs release 0.2, or if it was unreachable; `problem` then gives the reason.
+ */
 export type InspectedSource = { readonly source: SourceDescription | null; readonly problem?: string };
 
-/** A longer chain of mirrors is cut off, and a cycle through it goes unnoticed. */
+/**
+ * The maximum recorded length of a chain of mirrors. A longer chain is truncated, and a cycle through it goes
+ * undetected.
+ */
 export const maxUpstream = 16;
 
 type BucketName = Pick<MapBucket, 'id' | 'name'>;
 
-/** The prefix of a mirror's keys in `mirrorsBucket`. The id tells it from an earlier bucket of the same name. */
+/**
+ * The prefix of a mirror's keys in `mirrorsBucket`. The id distinguishes it from an earlier bucket of the same name.
+ */
 export const notesPrefixOf = ({ id, name }: BucketName): string => `${name}.${id}`;
 
 /** A leaderless bucket can be given another source, so the key names the source. */
@@ -124,11 +131,14 @@ export function decodeDescription(found: unknown): SourceDescription | undefined
   };
 }
 
-/** The record under `rulesKeyOf`. */
+/** The record that is stored under `rulesKeyOf`. */
 export type NotedRules = {
-  /** Those of the source, when it last had the history that the mirror follows. */
+  /** The source's rules, as of the last time that it had the history that the mirror follows. */
   readonly source: BucketRules | undefined;
-  /** Those whose history and indexes the mirror was last given. What the source drops from them, the mirror drops. */
+  /**
+   * The rules whose history and indexes were last applied to the mirror. If the source drops one of these, the mirror
+   * drops it too.
+   */
   readonly adopted: BucketRules | undefined;
 };
 
@@ -137,7 +147,7 @@ export function decodeNotedRules(found: unknown): NotedRules {
   return { source: decodeRules(source), adopted: decodeRules(adopted) };
 }
 
-/** undefined: there are no bytes, or they are no JSON. */
+/** Returns undefined if the record is missing or is not JSON. */
 export function jsonOfNote(note: { readonly value: Buffer } | undefined): unknown {
   try {
     return note && JSON.parse(note.value.toString());

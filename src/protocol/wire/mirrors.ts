@@ -1,14 +1,16 @@
-/** Buckets that follow a bucket of another cluster (docs/mirrors.md). */
+/** Mirrors: buckets that replicate a bucket of another cluster (docs/mirrors.md). */
 
-/** A key of such a bucket as the other site has it, in the form in which nodes keep it. */
+/** A key of a leaderless bucket with its state at the other site, in the nodes' storage format. */
 export type TakenKey = { readonly key: Buffer; readonly value: Buffer };
 
-/** How far each mirror is stands here, in keys that share a shard with the data that they speak of. */
+/**
+ * The bucket that stores each mirror's progress. Each progress key is in the same shard as the data that it describes.
+ */
 export const mirrorsBucket = 'ringraft-mirrors';
 
-/** What a bucket follows. One with leaders takes no other writes then. */
+/** The source of a mirror. A mirror with leaders accepts no other writes. */
 export type Mirroring = {
-  /** A name among the `remotes` of the nodes' configurations, or addresses of NATS servers. */
+  /** The name of one of the `remotes` in the nodes' configuration, or addresses of NATS servers. */
   readonly from: string;
   readonly bucket: string;
 };

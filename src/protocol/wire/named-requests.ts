@@ -1,19 +1,22 @@
 /**
- * Public requests that one named node executes once, however many copies the client sends (docs/api.md, "During a partition").
- * The subjects are the ordinary ones, so NATS checks the ordinary permissions.
+ * At-most-once public requests: one named node executes the request once, however many duplicates the client sends
+ * (docs/api.md, "During a partition"). They use the ordinary subjects, so NATS checks the ordinary permissions.
  */
 
-/** The payload of a `$SRV.PING` whose responses are to have a `PassOffer` in the field `offer`. */
+/** The payload of a `$SRV.PING` that requests a `PassOffer` in the field `offer` of each response. */
 export const passRequest = 'pass';
 
-/** `<pass> <receipt subject>`. The receipt subject identifies the request, and gets a new pass when the node has taken it. */
+/**
+ * The header's value is `<pass> <receipt subject>`. The receipt subject identifies the request, and receives a new pass
+ * when the node has accepted it.
+ */
 export const onceHeader = 'Kv-Once';
 
 export type PassOffer = {
-  /** First token or tokens of the public subjects. Several clusters may respond. */
+  /** The cluster's prefix of the public subjects. It is needed because several clusters may respond. */
   readonly prefix: string;
   /** The number of nodes in the cluster. */
   readonly nodes: number;
-  /** Absent until every node understands `onceHeader`: an older node would execute each copy. */
+  /** Absent until every node understands `onceHeader`, because an older node would execute every duplicate. */
   readonly pass?: string;
 };

@@ -1,15 +1,20 @@
 /**
- * Operations as the client and the nodes speak of them, and mutations as they stand in the log. Hot: plain objects of
- * one shape each, so every field is always present.
+ * The operations that clients send to nodes, and the commands in the Raft log. These objects are on the hot path, so
+ * each type has one shape, with all required fields always present.
  */
 import type { BucketId } from '../../base/index.js';
 
-/** Numbers are on the wire and on disk: never change them. */
+/** The numbers are on the wire and on disk: never change them. */
 /**
- * `Purge`: the key goes with all its versions. `ExpireLeased`: a key goes whose lease is over. `DropBucket`: the bucket was removed, the
- * shard forgets what it holds of it. `Digest`: changes nothing; the replicas are compared as they are after it. `UniqueFields`: see `unique.ts`.
- * `Barrier`: changes nothing; a backup has the shard as it is after it. `Restore`: see `backups.ts`.
- * `Evict`: a key goes to make room in its bucket. `Refuse`: changes nothing; its outcome, TOO_LARGE, is recorded under its request id.
+ * The kinds of command in the log. The less obvious ones:
+ * - `Purge` removes a key with all its versions.
+ * - `Evict` removes a key to keep its bucket within the quota.
+ * - `Refuse` changes nothing. It records the outcome TOO_LARGE under the request id.
+ * - `ExpireLeased` removes a key whose lease has ended.
+ * - `DropBucket` deletes the shard's data of a removed bucket.
+ * - `Digest` changes nothing. The replicas are compared as of this entry.
+ * - `Barrier` changes nothing. A backup captures the shard as of this entry.
+ * - `UniqueFields` and `Restore`: see `unique.ts` and `backups.ts`.
  */
 export const CommandKind = {
   Put: 1,
@@ -40,8 +45,9 @@ export const ConditionKind = { None: 0, Absent: 1, Revision: 2, Value: 3 } as co
 export type ConditionKind = (typeof ConditionKind)[keyof typeof ConditionKind];
 
 /**
- * From `Add` to `Disable` they are of leaderless buckets alone, whose values merge. So is `TakeOver`: its value is what another site has of the
- * key, as nodes keep it. So is `Edit`: see `edits.ts`. `Refuse` is never sent: a leader puts it in place of a write.
+ * The kinds of operation. `Add` to `Disable` (CRDT operations), `Edit` (see `edits.ts`) and `TakeOver` exist only on
+ * leaderless buckets. The value of `TakeOver` is the key's state at another site, in the nodes' storage format.
+ * `Refuse` is never sent: a leader substitutes it for a write.
  */
 export const OperationKind = {
   Get: 1,
@@ -71,11 +77,14 @@ export const OperationKind = {
 } as const;
 export type OperationKind = (typeof OperationKind)[keyof typeof OperationKind];
 
-/** Of a lease that there is: whoever leads its shard answers, since it knows when the lease ends. Repeated, they do no harm. */
+/**
+ * Whether the operation addresses an existing lease. The shard's leader serves these, because it tracks lease expiry.
+ * They are idempotent.
+ */
 export const isLeaseKind = (kind: OperationKind): boolean =>
   kind >= OperationKind.RenewLease && kind <= OperationKind.ShowLease;
 
-/** Whether it changes nothing. */
+/** Whether the operation is read-only. */
 export const isReadKind = (kind: OperationKind): boolean =>
   kind === OperationKind.ShowLease ||
   kind === OperationKind.Get ||
@@ -87,51 +96,57 @@ export const isReadKind = (kind: OperationKind): boolean =>
 export const ConsistencyLevel = { Default: 0, Linearizable: 1, Lease: 2, Quorum: 3, One: 4 } as const;
 export type ConsistencyLevel = (typeof ConsistencyLevel)[keyof typeof ConsistencyLevel];
 
-/** With the newest one. */
+/** The maximum number of versions per key, including the newest. */
 export const maxKeptVersions = 64;
 
-/** How long such a value may be for one message to carry its answer: room is left for everything else in it. */
+/** The maximum size of a previous value that a response can return. It leaves space for the rest of the message. */
 export const maxToldBytes = (maxPayloadBytes: number): number => maxPayloadBytes - 1024;
 
-/** One mutation in the log. */
+/** One mutation in the Raft log. */
 export type Command = {
   kind: CommandKind;
   bucketId: BucketId;
   key: Buffer;
-  /** Of an increment: the amount, as decimal text. */
+  /** For an increment, the amount as decimal text. */
   value: Buffer;
   condition: ConditionKind;
   expectedRevision: number;
   expectedValue: Buffer;
   /** Milliseconds since 1970; 0: never. */
   expiresAtMs: number;
-  /** Position in `CommandBatch.sessions` plus one; 0: none. */
+  /** The index in `CommandBatch.sessions` plus one; 0: no session. */
   session: number;
   sequence: number;
-  /** What a value may grow to; 0 where it cannot grow. */
+  /** The maximum size that the value may grow to; 0 if the command cannot grow it. */
   maxValueBytes: number;
-  /** Its outcome has the value that it replaced or removed; with a longer one it does nothing. 0: the outcome has none. */
+  /**
+   * If not 0, the outcome includes the replaced or removed value, and the command does nothing if that value is longer
+   * than this.
+   */
   maxOldValueBytes: number;
-  /** How many versions of the value the key keeps, the one that comes of this included; 0 or 1: that alone. */
+  /** The number of versions that the key keeps, including the one that this command writes; 0 or 1: only that one. */
   maxVersions: number;
-  /** Of a reclaim: for how long the versions stay of a key that is gone; 0: until it is purged. */
+  /** For `Reclaim`, how long the versions of a removed key are kept; 0: until the key is purged. */
   versionsTtlMs: number;
-  /** Of a put: the lease that the key hangs on, as `leases.ts` writes it. Absent otherwise: few have one, and the others pay nothing. */
+  /**
+   * For a put, the lease to attach the key to (`encodeLease`). It is absent otherwise, so that the many commands
+   * without a lease do not pay for it.
+   */
   lease?: Buffer;
-  /** Buckets that it may add no bytes to, as `bounds.ts` writes them. Absent: there is none. */
+  /** The buckets to which the command may not add bytes (`encodeFullBuckets`). Absent: none. */
   fullBuckets?: Buffer;
 };
 
-/** `clientId` is the map key (latin1) of the client's 8 random bytes. */
+/** `clientId` is the client's 8 random bytes as a latin1 string, which can serve as a `Map` key. */
 export type SessionReference = { clientId: string; ackedBelow: number };
 
 export type CommandBatch = {
   timeStampMs: number;
-  /** Whose rules apply it; 0: those of the first release. */
+  /** The feature level whose rules apply to the batch; 0: the rules of the first release. */
   featureLevel: number;
   sessions: SessionReference[];
   commands: Command[];
-  /** Of a decoded batch that opens a span of the failover log; see `withFailoverNumber`. */
+  /** Set in a decoded batch that opens a span of the failover log; see `withFailoverNumber`. */
   failoverNumber?: number;
 };
 
@@ -140,29 +155,29 @@ export type Operation = {
   kind: OperationKind;
   bucketId: BucketId;
   key: Buffer;
-  /** Of an increment: the amount, as decimal text. */
+  /** For an increment, the amount as decimal text. */
   value: Buffer;
   condition: ConditionKind;
   expectedRevision: number;
   expectedValue: Buffer;
-  /** 0: none; of a touch: for ever. */
+  /** 0: no TTL is given. For a touch, 0 removes the key's expiry. */
   ttlMs: number;
   level: ConsistencyLevel;
-  /** 0 for reads, and for writes that need no protection against being applied twice. */
+  /** The write's sequence number in its session. 0 for reads, and for writes that need no deduplication. */
   sequence: number;
-  /** 8 bytes: whose sequence it is; empty: the batch's client's. */
+  /** The 8-byte id of the session that `sequence` belongs to; empty: the batch's `clientId`. */
   clientId: Buffer;
-  /** Level `one`: what the replica must have applied. */
+  /** For level `one`, the log index that the replica must have applied. */
   atLeastIndex: number;
-  /** Level `one`: what the data may be old; 0: any age. */
+  /** For level `one`, the maximum staleness of the data; 0: no limit. */
   maxStalenessMs: number;
-  /** Of a write with an identity of its own: as in `Command`. */
+  /** As in `Command`. Only for a write with its own `clientId`. */
   maxOldValueBytes: number;
-  /** On a leaderless bucket: see `MergeRequest`. Empty: nothing beside the rest. */
+  /** On a leaderless bucket, an encoded `MergeRequest`. Empty: the defaults. */
   merging: Buffer;
   /** As in `Command`. */
   lease?: Buffer;
-  /** The caller's step of a trace, as `traces.ts` writes it. Absent: he is in none. */
+  /** The caller's trace context (`encodeTrace`). Absent: the call is not traced. */
   trace?: Buffer;
 };
 
@@ -171,16 +186,19 @@ export type OperationBatch = {
   ackedBelow: number;
   mapEpoch: number;
   operations: Operation[];
-  /** By the node's wall clock: writes to leaderless buckets that come later were given up, and are refused. 0 or absent: none. */
+  /**
+   * A deadline on the node's wall clock. Leaderless writes that arrive later are refused, because the client has
+   * abandoned them. 0 or absent: none.
+   */
   notAfterMs?: number;
-  /** Of the client's map, as `map-branches.ts` writes them. Absent or empty: not told. */
+  /** The branches of the client's map (`encodeBranches`). Absent or empty: not given. */
   mapBranches?: Buffer;
 };
 
-/** What a replica says for a quorum read. */
+/** The state that a replica reports for a quorum read. */
 export type ReplicaFacts = {
   readonly replicaId: number;
-  /** Newest entry of its log that touches the key and is not applied yet; 0: none. */
+  /** The index of the newest unapplied entry in its log that touches the key; 0: none. */
   readonly touchedIndex: number;
   /** The newest configuration in its log. */
   readonly voters: readonly number[];
@@ -189,7 +207,7 @@ export type ReplicaFacts = {
 
 export type OperationResult = {
   requestId: number;
-  /** 0: ok; else `codeNumber(...)` of an error code. */
+  /** 0 for success; otherwise the `codeNumber` of an error code. */
   code: number;
   value: Buffer;
   revision: number;
@@ -199,42 +217,45 @@ export type OperationResult = {
   maybeStale: boolean;
   leaderHint: string;
   message: string;
-  /** What an increment came to, or the bytes a value has after an append. */
+  /** The result of an increment, or the length of the value after an append. */
   number: number;
-  /** Milliseconds since 1970; 0: the key has no time to live. */
+  /** Milliseconds since 1970; 0: the key has no TTL. */
   expiresAtMs: number;
-  /** What the replica has applied, all of which shows in the value; and how old that can be. */
+  /** The replica's applied index, all of which the value reflects. `ageMs` is the maximum staleness of that state. */
   appliedIndex: number;
   ageMs: number;
-  /** Level `quorum` alone. */
+  /** Set only for level `quorum`. */
   replica: ReplicaFacts | null;
-  /** What the value shows may be newer than `appliedIndex`, up to here; 0: it is not. */
+  /** The value may also reflect entries after `appliedIndex`, up to this index; 0: it does not. */
   shownIndex: number;
-  /** Of a leaderless bucket: see `MergeFacts`. Empty: of another one. */
+  /** From a leaderless bucket, encoded `MergeFacts`. Otherwise empty. */
   merged: Buffer;
 };
 
 export type ResultBatch = {
   results: OperationResult[];
-  /** Of the answering node's cluster map. */
+  /** The epoch of the responding node's cluster map. */
   mapEpoch: number;
-  /** That node's wall clock, with answers of leaderless buckets. 0 or absent: not told. */
+  /** The responding node's wall clock, sent with results from leaderless buckets. 0 or absent: not given. */
   wallMs?: number;
 };
 
-/** What is asked of an index of users: places in its order stand for keys in the request and its pages. */
+/**
+ * A query of a secondary index. In the scan request and its pages, positions in the index's order take the place of
+ * keys.
+ */
 export type IndexQuery = {
   indexId: number;
-  /** All places that are asked for; the request says which part of them the page is of. */
+  /** The range of the whole query. The request's own `gte` and `lt` select the part for this page. */
   gte: Buffer;
   lt: Buffer;
-  /** Of the keys; empty: all. */
+  /** Matches only keys with this prefix; empty: all keys. */
   prefix: Buffer;
-  /** How many there are, instead of them. */
+  /** Requests the number of matches instead of the matches. */
   counts: boolean;
-  /** A key that has several of the places comes with each, and not with the first alone. */
+  /** Returns a key once for each of its matching positions, not only for the first. */
   everyPlace?: boolean;
-  /** Only the places of these entries are wanted: without values or revisions, and of expired keys too. */
+  /** Requests only the positions of these index entries, without values or revisions, and including expired keys. */
   entries?: readonly Buffer[];
 };
 
@@ -249,24 +270,27 @@ export type ScanRequest = {
   level: ConsistencyLevel;
   shards: number[];
   maxBytes: number;
-  /** Of the client's map; 0: not told. */
+  /** The epoch of the client's map; 0: not given. */
   mapEpoch: number;
-  /** In the client's map: it says where the shards lie that are asked for. 0 or absent: not told. */
+  /** The number of shards in the client's map, which determines the arcs of `shards`. 0 or absent: not given. */
   shardCount?: number;
   /** As in `OperationBatch`. */
   mapBranches?: Buffer;
-  /** Keys whose time is over are asked for, too. */
+  /** Includes keys that have expired but are still stored. */
   withOver: boolean;
   withMemberExpiries?: boolean;
-  /** How long the sender waits for the page. 0 or absent: not told. */
+  /** How long the sender waits for the page. 0 or absent: not given. */
   timeoutMs?: number;
   query?: IndexQuery | null;
 };
 
-/** Asks the leader of shards how far a replica has to be for reads that came before. */
+/**
+ * A ReadIndex request (Raft thesis §6.4) to the leader of these shards: the index that a follower must apply before it
+ * serves the reads that it has already received.
+ */
 export type ReadIndexRequest = { shards: number[] };
 
-/** Of those shards that the node leads; `indexes` in the order of `shards`. */
+/** The requested shards that the node leads, and the read index of each. */
 export type ReadIndexAnswer = { shards: number[]; indexes: number[] };
 
 export type ScanPair = {
@@ -275,13 +299,13 @@ export type ScanPair = {
   revision: number;
   /** Milliseconds since 1970; 0: never. */
   expiresAtMs: number;
-  /** Of a leaderless bucket: the other values, where several stand side by side. */
+  /** In a leaderless bucket, the other siblings if the key has several. */
   beside?: { readonly values: readonly Buffer[] } | null;
-  /** The lease that the key is attached to, as `leases.ts` writes it. */
+  /** The lease that the key is attached to (`encodeLease`). */
   lease?: Buffer | null;
   /** `MemberExpiries` as JSON, if the request asks for them. */
   memberExpiries?: string | null;
-  /** Keys up to this place that are counted. */
+  /** In a count, the number of keys counted up to this position. */
   count?: number;
 };
 
@@ -292,6 +316,6 @@ export type ScanPage = {
   more: boolean;
   resumeAfter: Buffer;
   notLed: number[];
-  /** Nodes of earlier versions do not say when pairs expire. */
+  /** Whether the pairs have `expiresAtMs`. Nodes of earlier versions do not send it. */
   tellsExpiry: boolean;
 };

@@ -1,8 +1,14 @@
-/** What both ends of the public API have to agree on (docs/api.md): names of headers, and what fits into a subject or a header. */
+/**
+ * What clients and nodes of the NATS API must agree on (docs/api.md): the header names, and which text fits into a
+ * subject or a header.
+ */
 
 export const contentTypeHeader = 'Content-Type';
 
-/** Fields that have a header where the key stands in the subject. Bytes may also come in base64, under the same name with `-B64`. */
+/**
+ * The header of each field, for requests with the key in the subject. Bytes may also be sent in base64, with `-B64`
+ * appended to the name.
+ */
 export const requestHeaders = {
   expectedRevision: 'Kv-Expected-Revision',
   ttlMs: 'Kv-Ttl',
@@ -35,7 +41,7 @@ export const requestHeaders = {
   rank: 'Kv-Rank',
 } as const;
 
-/** Which node is to answer, where all of them hear the request. In each form. */
+/** Names the node that is to respond to a request that all nodes receive. It works in every request format. */
 export const nodeHeader = 'Kv-Node';
 
 export const answerHeaders = {
@@ -52,38 +58,43 @@ export const answerHeaders = {
   keyCount: 'Kv-Key-Count',
 } as const;
 
-/** Beside those, of a leaderless bucket. */
+/** The additional response headers of a leaderless bucket. */
 export const mergedHeaders = {
   context: 'Kv-Context',
   copies: 'Kv-Copies',
   quorum: 'Kv-Quorum',
   overlap: 'Kv-Overlap',
-  /** How many values stand side by side, where there are several. */
+  /** The number of siblings, if there are several. */
   siblings: 'Kv-Siblings',
 } as const;
 
 export const errorHeaders = { error: 'Nats-Service-Error', errorCode: 'Nats-Service-Error-Code' } as const;
 
-/** With NOT_FOUND: the bucket is there, the key is not. Clients tell the two apart by it. */
+/** The NOT_FOUND message for a missing key. Clients use it to distinguish a missing key from a missing bucket. */
 export const missingKeyMessage = 'no such key';
-/** The same of a lease. */
+/** The NOT_FOUND message for a missing lease. */
 export const missingLeaseMessage = 'no such lease';
-/** With NOT_FOUND, at the beginning of the sentence: so is the key, perhaps, and that version of its value is not. */
+/** The start of the NOT_FOUND message for a missing version. The key itself may exist. */
 export const missingVersionMessage = 'no value of revision';
 
-/** Operations of one batch. */
+/** The maximum number of operations in one batch. */
 export const maxPublicBatch = 1000;
 
-/** What a byte that is no UTF-8 becomes on its way: several keys would become one. */
+/** Invalid UTF-8 is replaced by this character in transit, which would make different keys equal. */
 const lostBytes = '\ufffd';
 const unfit = /[\t\n\r \ufffd]|(?:^|\.)(?:\.|$)/;
 
-/** Why a key or a prefix cannot be the last part of a subject: NATS drops blanks and takes an empty token for a mistake. */
+/**
+ * Why a key or prefix cannot be the suffix of a subject; undefined if it can. NATS drops whitespace and treats an empty
+ * token as an error.
+ */
 export function unfitForSubject(text: string): string | undefined {
   if (!unfit.test(text)) return undefined;
   if (text.includes(lostBytes)) return 'bytes that are not UTF-8';
   return /\s/.test(text) ? 'blanks' : 'an empty token';
 }
 
-/** Whether a text comes back unchanged when a client puts it into a header: many drop blanks at its ends, of whatever kind. */
+/**
+ * Whether the text survives a round trip through a header. Many clients trim every kind of whitespace from its ends.
+ */
 export const fitsHeader = (text: string): boolean => text === text.trim() && !/[\p{Cc}\ufffd]/u.test(text);

@@ -1,14 +1,15 @@
 /**
- * JSON requests are checked field by field before anything is done: they come from anybody who may publish there. Orders to the manager
- * refuse fields that nobody knows, since a misspelt one would make another order. What nodes ask each other passes over them, so that
- * versions can run side by side.
+ * Validation of JSON requests. Every field is checked before anything is done, because any client that may publish on
+ * the subject can send one. Admin commands to the manager refuse unknown fields, because a misspelt field would change
+ * the command's meaning. Requests between nodes ignore unknown fields, so that versions can be mixed during a rolling
+ * upgrade.
  */
 import { RingraftError } from '../../base/index.js';
 
 export type Check = (value: unknown) => boolean;
 export type Fields = Readonly<Record<string, unknown>>;
 export type FieldCheck = { readonly what: string; readonly check: Check; readonly optional?: true };
-/** What each operation takes. */
+/** The fields that each operation accepts. */
 export type OperationChecks = Readonly<Record<string, Readonly<Record<string, FieldCheck>>>>;
 
 export const isText: Check = (value) => typeof value === 'string';
@@ -31,9 +32,9 @@ export const optional = (what: string, check: Check): FieldCheck => ({ what, che
 const bad = (message: string): RingraftError => new RingraftError('BAD_REQUEST', message);
 
 /**
- * The request in a payload: its `op` is one of `operations`, its fields are as they say. Fields nobody knows are refused
- * where `isStrict` says so: a misspelt one must not turn into an order without it. Among nodes of different versions they
- * are passed over. Throws BAD_REQUEST with what is wrong, for a person.
+ * Parses a request whose `op` is one of `operations` and whose fields pass that operation's checks. Unknown fields are
+ * refused if `isStrict` returns true, so that a command never runs without a field that was misspelt. Otherwise they
+ * are ignored, which nodes of different versions need. Throws BAD_REQUEST with a human-readable reason.
  */
 export function parseRequest(
   payload: Buffer,

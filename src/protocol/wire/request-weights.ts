@@ -1,6 +1,9 @@
-/** For how many requests on one key a client counts those that read many, so that it keeps few of them in flight. */
+/**
+ * The weights of multi-key requests, in single-key requests. A client uses them to keep few expensive requests in
+ * flight.
+ */
 
-/** It asks every node, and may look at many keys. */
+/** A scan goes to every node, and may read many keys. */
 export const scanWeight = (limit: number): number => 16 + Math.ceil(limit / 50);
-/** It looks at all of them. */
+/** A count reads all keys of its range. */
 export const countWeight = 256;

@@ -1,4 +1,7 @@
-/** Scans, and the read indexes they need, as protobuf. Bytes are views of the input; decoders throw BAD_REQUEST. */
+/**
+ * The protobuf codecs of scans and of ReadIndex requests. Decoded bytes are views of the input; decoders throw
+ * BAD_REQUEST.
+ */
 import { messages } from '../proto/index.js';
 import { codec, decode, encode } from './message-codec.js';
 import type { ReadIndexAnswer, ReadIndexRequest, ScanPage, ScanRequest } from './operations.js';

@@ -1,6 +1,6 @@
 /**
- * The public API's protobuf bodies. Requests come out with only the fields that were sent, and say whether they held
- * anything this version does not know; answers are plain objects with the fields' names.
+ * The protobuf bodies of the NATS API. A decoded request has only the fields that were sent, and records whether it had
+ * unknown fields. Responses are plain objects with the schema's field names.
  */
 import { encoded, messages, strictReader } from '../proto/index.js';
 import { decode } from './message-codec.js';
@@ -24,11 +24,11 @@ const answers = {
 export type PublicRequestName = keyof typeof requests;
 export type PublicAnswerName = keyof typeof answers;
 
-/** Throws BAD_REQUEST for bytes that are no such message. */
+/** Throws BAD_REQUEST for malformed input. */
 export const decodePublicRequest = (name: PublicRequestName, payload: Buffer): object =>
   decode<object>(requests[name], strictReader(payload), `the body is no ${name}`);
 
-/** Whether the message, itself and not what it contains, had fields of another version or of another type. */
+/** Whether the message had fields with an unknown number or a wrong wire type. Nested messages are not examined. */
 export const hasUnknownFields = (message: object): boolean =>
   ((message as { readonly $unknowns?: readonly unknown[] }).$unknowns?.length ?? 0) > 0;
 
@@ -55,10 +55,10 @@ export type PublicKeyAnswer = messages.IKvAnswer;
 export type PublicScanRequest = messages.IKvScanRequest;
 export type PublicError = messages.IKvError;
 
-/** The other way round, for those who ask. */
+/** Encodes a request on the client side. */
 export const encodePublicRequest = <Name extends PublicRequestName>(name: Name, fields: Requests[Name]): Buffer =>
   encoded((writer) => requests[name].encode(fields as never, writer));
 
-/** Throws BAD_REQUEST for bytes that are no such message. Bytes in it are views; what a later version adds is passed over. */
+/** Throws BAD_REQUEST for malformed input. Decoded bytes are views of the input, and unknown fields are skipped. */
 export const decodePublicAnswer = <Name extends PublicAnswerName>(name: Name, payload: Buffer): Answers[Name] =>
   decode<Answers[Name]>(answers[name], payload, `the answer is no ${name}`);

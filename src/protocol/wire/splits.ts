@@ -1,23 +1,23 @@
 /**
- * Shards that were split. The lower half keeps its id, the upper half gets the next free one, and none is ever joined again. So the number
- * of shards says where each of them lay at any time.
+ * Shard splits. The lower half keeps the shard's id, the upper half gets the next free id, and shards are never merged.
+ * So the number of shards at any time determines the arc that each shard had then.
  */
 import { levelFor, RingraftError, type ShardId, supports } from '../../base/index.js';
 import { type ClusterMap, levelOf, type MapShard } from './cluster-map.js';
 
 export const maxShardCount = 4096;
 
-/** In the log of a shard: from this position on its arc belongs to another one. */
+/** A record in a shard's log: from position `at` on, its arc belongs to the shard `into`. */
 export type SplitOrder = { readonly at: number; readonly into: ShardId };
 
 export const encodeSplitOrder = ({ at, into }: SplitOrder): Buffer => Buffer.from(JSON.stringify({ at, into }));
 export const decodeSplitOrder = (bytes: Buffer): SplitOrder => JSON.parse(bytes.toString()) as SplitOrder;
 
-/** Whether there was such a shard when the cluster had so many. */
+/** Whether the shard existed when the cluster had `shardCount` shards. */
 export const isAmong = ({ id, split }: Pick<MapShard, 'id' | 'split'>, shardCount: number): boolean =>
   split === undefined || id <= shardCount;
 
-/** The shards with the arcs that they had when there were so many, in the order of the ring. */
+/** The shards and their arcs when the cluster had `shardCount` shards, in ring order. */
 export function shardsAtCount({ shards }: Pick<ClusterMap, 'shards'>, shardCount: number): readonly MapShard[] {
   if (shards.every((shard) => isAmong(shard, shardCount))) return shards;
   const joined: MapShard[] = [];
@@ -28,21 +28,24 @@ export function shardsAtCount({ shards }: Pick<ClusterMap, 'shards'>, shardCount
   return joined;
 }
 
-/** With the arcs that the cluster was founded with. Copies of leaderless buckets and the notes of mirrors go by these for ever. */
+/** The shards and their arcs at bootstrap. Leaderless replicas and the progress records of mirrors always use these. */
 export const foundingShards = (map: Pick<ClusterMap, 'shards'>): readonly MapShard[] => shardsAtCount(map, 0);
 
-/** In the map of that epoch. */
+/** The number of shards in the map of that epoch. */
 export const shardCountAt = ({ shards }: Pick<ClusterMap, 'shards'>, epoch: number): number =>
   shards.filter(({ split }) => split === undefined || split.epoch <= epoch).length;
 
-/** Both halves of every split that is under way. */
+/** Both halves of every split in progress. */
 export const splittingShards = ({ shards }: Pick<ClusterMap, 'shards'>): ReadonlySet<ShardId> =>
   new Set(shards.flatMap(({ id, split, isSplitting }) => (isSplitting && split !== undefined ? [id, split.from] : [])));
 
-/** Where a shard is split unless somebody says otherwise. */
+/** The default position at which a shard is split. */
 export const middleOf = ({ arcStart, arcEnd }: MapShard): number => arcStart + Math.floor((arcEnd - arcStart) / 2);
 
-/** No shard is split while there is one: it notes how far it is shard by shard, and compares revisions within each. */
+/**
+ * Finds a mirror with leaders. No shard is split while one exists, because it records its progress and compares
+ * revisions per shard.
+ */
 export const mirrorWithLeaders = ({ buckets }: ClusterMap) =>
   buckets.find(({ mirror, merging }) => mirror !== undefined && merging === undefined);
 

@@ -1,9 +1,9 @@
 /**
- * Which trace a request is part of (https://www.w3.org/TR/trace-context): what somebody does who wants to see all steps of one call, over
- * several programs.
+ * W3C Trace Context (https://www.w3.org/TR/trace-context): identifies the distributed trace that a request belongs to,
+ * so that one call can be followed across programs.
  */
 
-/** What called us, in hexadecimal digits. */
+/** The caller's trace id and span id, in hexadecimal. */
 export type TraceParent = { readonly traceId: string; readonly spanId: string };
 
 const pattern = /^[0-9a-f]{2}-([0-9a-f]{32})-([0-9a-f]{16})-([0-9a-f]{2})(?:-|$)/;
@@ -12,7 +12,7 @@ const nothing = /^0+$/;
 const traceIdBytes = 16;
 const traceBytes = 24;
 
-/** From a `traceparent`. undefined: there is no trace, or one that nobody keeps. */
+/** Parses a `traceparent` header. Returns undefined if there is no valid trace, or if it is not sampled. */
 export function traceParentIn(text: string | undefined): TraceParent | undefined {
   if (text === undefined) return undefined;
   const [, traceId = '', spanId = '', flags = '0'] = pattern.exec(text) ?? [];
@@ -22,7 +22,7 @@ export function traceParentIn(text: string | undefined): TraceParent | undefined
 
 export const encodeTrace = ({ traceId, spanId }: TraceParent): Buffer => Buffer.from(traceId + spanId, 'hex');
 
-/** undefined: it is none that we know. */
+/** Returns undefined for an unknown format. */
 export function decodeTrace(bytes: Buffer): TraceParent | undefined {
   if (bytes.length !== traceBytes) return undefined;
   return { traceId: bytes.toString('hex', 0, traceIdBytes), spanId: bytes.toString('hex', traceIdBytes) };

@@ -1,11 +1,11 @@
-/** What a node tells of single keys and operations: `kvctl hot` and `kvctl slow`. */
+/** The hot keys and slow operations that a node reports for `kvctl hot` and `kvctl slow`. */
 
-/** What is known of a key from a part of all operations. */
+/** The traffic of one key, estimated from a sample of the operations. */
 export type KeyTraffic = {
   readonly bucketId: number;
-  /** In base64. */
+  /** The key in base64. */
   readonly key: string;
-  /** Absent: an older node, which does not tell. */
+  /** Older nodes omit it. */
   readonly shardId?: number;
   readonly readsPerSecond: number;
   readonly writesPerSecond: number;
@@ -17,55 +17,61 @@ export type ShardTraffic = {
   readonly writesPerSecond: number;
 };
 
-/** Where the time of an operation went, in milliseconds and in this order. Those that it had no part in are absent. */
+/**
+ * The phases of an operation's latency, in order and in milliseconds. Phases that an operation did not go through are
+ * absent.
+ */
 export const operationSteps = [
-  /** A transaction had the key. */
+  /** The operation waited for a transaction's lock on the key. */
   'lockedMs',
-  /** A write waited in the node for its place in the log, */
+  /** A write waited in the node to be appended to the log. */
   'queuedMs',
-  /** was written to the log of that node, and synced, */
+  /** The write was written to the node's log and synced. */
   'loggedMs',
-  /** waited for a majority to have it, */
+  /** The write waited for a majority to store it. */
   'majorityMs',
-  /** and changed the state. */
+  /** The write was applied to the state machine. */
   'appliedMs',
-  /** A read waited until its node knew that it still led, */
+  /** A read waited for the node to confirm its leadership. */
   'leaderMs',
-  /** until the state was as new, */
+  /** The read waited for the state machine to reach the read index. */
   'stateMs',
-  /** and for the value. */
+  /** The read waited for the value. */
   'valueMs',
-  /** The answer waited to leave. */
+  /** The response waited to be sent. */
   'answerMs',
 ] as const;
 
 export type OperationStep = (typeof operationSteps)[number];
 
 export type SlowOperation = {
-  /** When it was answered, since 1970. */
+  /** The time of the response, in milliseconds since 1970. */
   readonly atMs: number;
-  /** `OperationKind`. */
+  /** An `OperationKind`. */
   readonly kind: number;
   readonly bucketId: number;
-  /** In base64. */
+  /** The key in base64. */
   readonly key: string;
   readonly shardId: number;
-  /** From its arrival until the answer left. */
+  /** The time from the operation's arrival until its response was sent. */
   readonly tookMs: number;
-  /** Of that, until a write was an entry of the log, or a read was known to show the newest. Absent: it did not get there, or has no such steps. */
+  /**
+   * The part of `tookMs` until a write was in the log, or a read was known to be current. Absent if the operation did
+   * not get that far, or has no such phase.
+   */
   readonly waitedMs?: number;
-  /** Together they are `tookMs`. Absent: it has no such steps, or an older node tells of it. */
+  /** The phases, which add up to `tookMs`. Absent if the operation has no such phases, and from older nodes. */
   readonly steps?: Readonly<Partial<Record<OperationStep, number>>>;
 };
 
 export type NodeTraffic = {
-  /** Over which time traffic was measured; 0: not yet. */
+  /** The length of the measurement window; 0: nothing is measured yet. */
   readonly seconds: number;
-  /** The busiest first. */
+  /** The busiest keys first. */
   readonly keys: readonly KeyTraffic[];
-  /** All keys with a `{tag}` together, in whichever bucket: `key` is the tag. Absent: an older node, which does not tell. */
+  /** The traffic of all keys with one `{tag}`, across buckets; `key` is the tag. Older nodes omit it. */
   readonly tags?: readonly KeyTraffic[];
   readonly shards: readonly ShardTraffic[];
-  /** Of the last hour, the slowest first. */
+  /** The slow operations of the last hour, slowest first. */
   readonly slow: readonly SlowOperation[];
 };

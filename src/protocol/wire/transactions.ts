@@ -1,17 +1,18 @@
 /**
- * Transactions as nodes, and whoever coordinates them, speak of them (docs/protocol.md, "Transactions"), and the records that shards keep
- * of them. Decoders throw BAD_REQUEST for bytes that are no such record. Bytes in what they give are views of the input.
+ * The messages of transactions and their two-phase commit (docs/protocol.md, "Transactions"), and the lock and decision
+ * records that shards store. `home` is a key in the primary shard, which decides the transaction. Decoders throw
+ * BAD_REQUEST for malformed input. Decoded bytes are views of the input.
  */
 import { type BucketId, mapKey } from '../../base/index.js';
 import { messages } from '../proto/index.js';
 import { codec, decode, encode } from './message-codec.js';
 import type { OperationKind } from './operations.js';
 
-/** Numbers are on the wire and on disk: never change them. */
+/** The numbers are on the wire and on disk: never change them. */
 export const StepKind = { Transact: 1, Prepare: 2, Decide: 3, Finish: 4, Abort: 5, Forget: 6 } as const;
 export type StepKind = (typeof StepKind)[keyof typeof StepKind];
 
-/** `None`: the attempt was given up. */
+/** `None`: the attempt was aborted. */
 export const Branch = { None: 0, Then: 1, Else: 2 } as const;
 export type Branch = (typeof Branch)[keyof typeof Branch];
 
@@ -41,11 +42,11 @@ export const nameOf = ({ bucketId, key }: KeyName): string => `${bucketId} ${map
 export type Comparison = KeyName & {
   readonly part: ComparedPart;
   readonly operator: ComparisonOperator;
-  /** 0: there is no such key. */
+  /** 0: the key does not exist. */
   readonly revision: number;
-  /** Of a number as decimal text. */
+  /** The value to compare with; a number is decimal text. */
   readonly value: Buffer;
-  /** Where it does not hold neither branch is done. */
+  /** A precondition: if it fails, neither branch is executed. */
   readonly isNeeded?: boolean;
 };
 
@@ -53,32 +54,38 @@ export type TransactionOperation = KeyName & {
   readonly kind: OperationKind;
   readonly value: Buffer;
   readonly ttlMs: number;
-  /** Which operation of its branch it is, as the caller gave them. */
+  /** The operation's index in its branch, in the caller's order. */
   readonly place: number;
-  /** The leader says what a value may grow to, and how many versions are kept. */
+  /** The leader fills in the maximum size of the value and the number of versions to keep. */
   readonly maxValueBytes: number;
   readonly maxVersions: number;
-  /** No other key has any of its values that may exist once, as long as the needed comparisons hold. */
+  /**
+   * The coordinator has checked that no other key has any of this key's unique values. That holds as long as the needed
+   * comparisons hold.
+   */
   readonly isUnique?: boolean;
-  /** The indexes that `isUnique` speaks for; see `encodeIndexIds`. Empty: the coordinator does not say, as in release 0.2. */
+  /**
+   * The indexes that `isUnique` covers; see `encodeIndexIds`. Empty: the coordinator does not list them, as in release
+   * 0.2.
+   */
   readonly checkedIndexes?: Buffer;
 };
 
-/** What one operation of a transaction came to. */
+/** The result of one operation of a transaction. */
 export type OperationOutcome = {
   readonly place: number;
-  /** Why it cannot be done; 0: it can. */
+  /** The number of the error that prevents the operation; 0: it can be executed. */
   readonly code: number;
   readonly found: boolean;
   readonly value: Buffer;
-  /** 0 where the write is done by a shard that is not home. */
+  /** 0 if a shard other than the primary executes the write. */
   readonly revision: number;
   readonly expiresAtMs: number;
-  /** What an increment comes to, or the bytes a value has after an append. */
+  /** The result of an increment, or the length of the value after an append. */
   readonly number?: number;
 };
 
-/** Which fields have a meaning depends on the kind: see src/protocol/proto/kv.proto. */
+/** One step of a transaction. Which fields apply depends on `kind`: see src/protocol/proto/kv.proto. */
 export type TransactionStep = {
   readonly kind: StepKind;
   readonly attempt: Buffer;
@@ -100,7 +107,7 @@ export type TransactionStep = {
 
 export type TransactionAnswer = {
   readonly status: TransactionStatus;
-  /** Whose decision it is. */
+  /** The attempt that the decision belongs to. */
   readonly attempt: Buffer;
   readonly branch: Branch;
   readonly outcomes: readonly OperationOutcome[];
@@ -110,30 +117,30 @@ export type TransactionAnswer = {
   readonly expiresAtMs: number;
 };
 
-/** What becomes of a key. */
+/** The write that a branch will apply to a locked key. */
 export type KeyPlan = {
-  /** Else it is put. */
+  /** If false, the key is put. */
   readonly isRemoved: boolean;
   readonly value: Buffer;
   readonly expiresAtMs: number;
   readonly maxVersions: number;
 };
 
-/** What a shard keeps of a key that a transaction has locked. Without a plan the key stays as it is. */
+/** The lock record of a key in a prepared transaction. A branch without a plan leaves the key unchanged. */
 export type KeyLock = {
   readonly attempt: Buffer;
   readonly home: KeyName;
-  /** Log time of the shard. */
+  /** When the lock was taken, in the shard's log time. */
   readonly sinceMs: number;
   readonly thenPlan: KeyPlan | null;
   readonly elsePlan: KeyPlan | null;
 };
 
-/** What home keeps until every shard has done its part. */
+/** The commit record, which the primary shard keeps until every other shard has finished. */
 export type Decision = {
   readonly branch: Branch;
   readonly atMs: number;
-  /** Of other shards. */
+  /** The transaction's keys in other shards. */
   readonly keys: readonly KeyName[];
   readonly home: KeyName;
 };
@@ -146,12 +153,12 @@ export const encodeDecision = (decision: Decision): Buffer => encode(codec<Decis
 export const decodeDecision = (payload: Buffer): Decision =>
   decode(codec<Decision>(messages.Decision), payload, 'not the decision of a transaction');
 
-/** Every key that a step is about, in its own shard; some more than once. */
+/** The keys that a step touches in its own shard, possibly with duplicates. */
 export const keysOfStep = ({ kind, keys, comparisons, thenDo, elseDo }: TransactionStep): readonly KeyName[] =>
-  // Of a decision `keys` are those of other shards.
+  // In a `Decide` step, `keys` belong to other shards.
   kind === StepKind.Finish ? keys : [...comparisons, ...thenDo, ...elseDo];
 
-/** Those that are compared, read or written, each once, by `nameOf`. */
+/** The distinct keys that are compared, read or written, by `nameOf`. */
 export function keysByName({
   comparisons,
   thenDo,
@@ -162,7 +169,10 @@ export function keysByName({
   return keys;
 }
 
-/** Whether that is so of any key which a step compares, reads or writes. Hot: no list is made. */
+/**
+ * Whether `holds` is true of any key that the step compares, reads or writes. It is on the hot path, so it builds no
+ * list.
+ */
 export const isAnyKey = (
   { comparisons, thenDo, elseDo }: TransactionStep,
   holds: (name: KeyName) => boolean,

@@ -1,17 +1,17 @@
 /**
- * Values that may exist once in a bucket (docs/protocol.md, "Unique indexes"). Whoever brings one in passes the value's gate, in the same
- * transaction: a key of a bucket of its own, which no map has. Two that bring in the same value meet there.
+ * Unique indexes (docs/protocol.md, "Unique indexes"). A transaction that adds a unique value also writes the value's
+ * gate: a key in a reserved bucket that is in no map. Two transactions that add the same value conflict on that gate.
  */
 import { createHash } from 'node:crypto';
 import type { BucketId } from '../../base/index.js';
 import { type BucketIndex, type MapBucket, wholeBucket } from './buckets.js';
 
-/** Whether no key gets the value of another one any more. */
+/** Whether the index already refuses new duplicates. */
 export const isKeptUnique = ({ unique }: BucketIndex): boolean => unique === 'checking' || unique === 'kept';
 
-/** What a shard is told of a bucket, as JSON in the log. */
+/** The unique indexes of a bucket, as a shard receives them in its log, in JSON. */
 export type UniqueRule = {
-  /** Of the cluster map that says so: a shard keeps the newest. */
+  /** The epoch of the cluster map that the rule comes from. A shard keeps the newest rule. */
   readonly epoch: number;
   readonly indexes: readonly { readonly id: number; readonly on: string }[];
 };
@@ -19,13 +19,19 @@ export type UniqueRule = {
 export const encodeUniqueRule = (rule: UniqueRule): Buffer => Buffer.from(JSON.stringify(rule));
 export const decodeUniqueRule = (bytes: Buffer): UniqueRule => JSON.parse(bytes.toString()) as UniqueRule;
 
-/** The manager gives this id to no bucket. A cluster whose configuration did has no unique indexes. */
+/**
+ * The manager never assigns this id to a bucket. A cluster whose configuration did assign it cannot have unique
+ * indexes.
+ */
 export const gatesBucketId = 0xffff as BucketId;
 export const gatesBucket: MapBucket = wholeBucket({ id: gatesBucketId, name: 'gates' });
 
 const gateBytes = 2;
 
-/** Values share gates: there are 65,536, which stay for good. `entry`: as the index has the value. */
+/**
+ * The gate key of a value. Values are hashed onto 65,536 shared gates, which are never deleted. `entry` is the value as
+ * the index encodes it.
+ */
 export const gateOf = (indexId: number, entry: Buffer): Buffer =>
   createHash('sha256').update(`${indexId} `).update(entry).digest().subarray(0, gateBytes);
 

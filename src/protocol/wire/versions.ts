@@ -1,4 +1,4 @@
-/** Versions of a value as nodes tell them, as protobuf (src/protocol/proto/kv.proto). */
+/** The version history of a key as nodes return it, in protobuf (src/protocol/proto/kv.proto). */
 import { emptyBytes } from '../../base/index.js';
 import { encoded, messages } from '../proto/index.js';
 import { KeyChange } from './key-change.js';
@@ -6,25 +6,25 @@ import { decode } from './message-codec.js';
 
 export type Version = {
   readonly revision: number;
-  /** Log time of the shard; 0: the bucket kept no versions when it was written. */
+  /** The shard's log time of the write; 0: the bucket kept no history at that time. */
   readonly writtenAtMs: number;
-  /** What it came of. */
+  /** The kind of change that created the version. */
   readonly kind: KeyChange;
-  /** Empty where the key was removed. */
+  /** Empty if the change removed the key. */
   readonly value: Buffer;
 };
 
 export type Versions = {
-  /** The newest first. */
+  /** Newest first. */
   readonly versions: readonly Version[];
-  /** Older ones found no room. */
+  /** Older versions exist that did not fit. */
   readonly more: boolean;
 };
 
 export const encodeVersions = ({ versions, more }: Versions): Buffer =>
   encoded((writer) => messages.Versions.encode({ versions: [...versions], more }, writer));
 
-/** Values are views. Throws BAD_REQUEST. */
+/** Values are views of the input. Throws BAD_REQUEST. */
 export function decodeVersions(bytes: Buffer): Versions {
   const { versions, more } = decode(messages.Versions, bytes, 'the versions of a value do not read');
   return {

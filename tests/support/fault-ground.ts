@@ -2,7 +2,7 @@
 import { mkdtempSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
-import { type NodeFaults } from '../../src/protocol/node-faults/index.js';
+import type { NodeFaults } from '../../src/protocol/node-faults/index.js';
 import {
   brokerOf,
   type FaultControl,

@@ -99,6 +99,23 @@ t.test('an application of a part of the keys', async (t) => {
   await store.close();
 });
 
+t.test('an application of a part of the keys finds by its whole prefix, or is refused', async (t) => {
+  await cluster.output('bucket', 'index', 'carts', 'items', '$.items');
+  const store = await connect({ config: configOf('app-web'), timeout: '60s' });
+  t.teardown(() => store.close());
+  const carts = store.bucket('carts', { codec: json<{ items: number }>() });
+  for (const key of ['web.a1', 'web.b1', 'web.b2']) await carts.put(key, { items: 3 });
+  const where = { items: 3 };
+  const found: string[] = [];
+  for await (const { key } of carts.find(where, { prefix: 'web.b' })) found.push(key);
+  t.same(found, ['web.b1', 'web.b2']);
+  t.equal(await carts.findCount(where, { prefix: 'web.' }), 3);
+  t.equal(await carts.findCount(where, { prefix: 'web.nothing' }), 0);
+  t.equal(await carts.findRank(where, 'web.b2', { prefix: 'web.b' }), 1);
+  for (const prefix of ['web.a b', 'web..', 'web.>'])
+    await t.rejects(carts.findCount(where, { prefix }), { code: 'DENIED', message: /prefix/ }, prefix);
+});
+
 t.test('the same names for an administrator, who may do more', async (t) => {
   const store = await connect({ config: configOf('admin') });
   t.equal((await store.bucket('carts', { codec: text }).get('web.7'))?.value, 'a lamp, a chair');

@@ -52,6 +52,12 @@ class FindQuestion<T> implements Question<T> {
     const { where, prefix, rank, ...options } = this.asked;
     const conditions = JSON.stringify(where);
     const keys = asBytes(prefix);
+    const inSubject = this.form.isInSubject ? subjectPartOf(keys) : '';
+    if (inSubject === undefined && !this.form.tryOther(false)) {
+      const { bucket } = this.place;
+      const message = `this user may name keys of bucket ${bucket} only in a subject, and the prefix does not fit into one`;
+      throw new RingraftError('DENIED', message, { fields: { bucket } });
+    }
     if (!this.form.isInSubject) {
       const fields = {
         ...options,
@@ -67,7 +73,7 @@ class FindQuestion<T> implements Question<T> {
       if (value !== undefined) headers[requestHeaders[name as keyof typeof options]] = String(value);
     }
     if (rank !== undefined) headers[`${requestHeaders.rank}-B64`] = rank.toString('base64');
-    return { subject: `${this.subject}.${tokensOf(keys)}>`, payload: Buffer.from(conditions), headers };
+    return { subject: `${this.subject}.${inSubject}`, payload: Buffer.from(conditions), headers };
   }
 
   read(message: BusMessage): T {
@@ -80,6 +86,15 @@ class FindQuestion<T> implements Question<T> {
   tryOtherForm(): boolean {
     return this.form.tryOther(true);
   }
+}
+
+/** The whole prefix as the end of a subject, or undefined if it does not fit. Unlike a scan, a find has no header that narrows it. */
+function subjectPartOf(prefix: Buffer): string | undefined {
+  const tokens = tokensOf(prefix);
+  if (Buffer.byteLength(tokens) === prefix.length) return `${tokens}>`;
+  const last = prefix.subarray(Buffer.byteLength(tokens)).toString();
+  const fits = !last.includes('.') && last !== '>' && tokensOf(Buffer.concat([prefix, Buffer.from('.')])) !== tokens;
+  return fits ? tokens + last : undefined;
 }
 
 const asBytes = (key: Key | undefined): Buffer =>

@@ -1,6 +1,7 @@
 /**
- * Leaderless buckets on one node: copies of shards, requests that this node takes, and what keeps copies equal. Everything it needs is a
- * port, so that a simulation can own it.
+ * Leaderless (Dynamo-style) buckets on one node. This file connects the parts: the local replicas (`replicas/`), the
+ * CRDTs that they store (`crdt/`), the read and write coordinators (`coordinator/`), and anti-entropy
+ * (`anti-entropy/`). Every dependency is a port, so that a simulation can replace it.
  */
 import { isRingraftError, type Logger, type NodeId, type Random } from '../../base/index.js';
 import type { Bus } from '../../protocol/transport/index.js';
@@ -49,13 +50,13 @@ import { GatheredCopies } from './watching/gathered-copies.js';
 import { WatchedCopies } from './watching/watched-copies.js';
 
 export type LeaderlessParts = {
-  /** This part of the node takes the readings for it, whether or not there are leaderless buckets. */
+  /** This module polls the peers' wall clocks for it, even if there are no leaderless buckets. */
   readonly clock: ClusterTime;
   readonly random: Random;
   readonly logger: Logger;
   readonly bus: Bus;
   readonly wal: Wal;
-  /** Of its own: no Raft group writes to it. */
+  /** A separate store, which no Raft group writes to. */
   readonly store: StateMachine;
   readonly maps: Maps;
   readonly memory?: LargeObjectsParts['memory'];
@@ -71,7 +72,10 @@ export type LeaderlessOptions = {
 export type LeaderlessBucket = MapBucket & { readonly merging: Merging };
 export const isLeaderless = (bucket: MapBucket): bucket is LeaderlessBucket => bucket.merging !== undefined;
 
-/** What needs one order of all writes. */
+/**
+ * Returns the reason to refuse an operation that a leaderless bucket cannot serve, mostly because it needs a total
+ * order of writes.
+ */
 function misfitOf(
   { kind, condition, clientId, maxOldValueBytes, lease }: Operation,
   { name, mirror }: LeaderlessBucket,
@@ -88,7 +92,7 @@ function misfitOf(
   return clientId.length > 0 ? `${why} a request id could not keep one from taking effect twice` : undefined;
 }
 
-/** No client waits longer for one attempt. */
+/** No client waits longer than this for one attempt. */
 const maxWaitMs = 3200;
 
 export class Leaderless {
@@ -98,9 +102,9 @@ export class Leaderless {
   readonly copies: ReplicaSet;
   readonly comparing: ScrubScheduler;
   readonly watched: WatchedCopies;
-  /** For backups. */
+  /** Reads whole buckets for backups. */
   readonly gathered: GatheredCopies;
-  /** Of buckets that another site writes as well. */
+  /** Collects the tombstones of buckets that another site also writes. */
   readonly sites: Sites;
   private readonly reads: ReadCoordinator;
   private readonly writes: WriteCoordinator;
@@ -127,7 +131,8 @@ export class Leaderless {
     });
     const peers = new LeaderlessPeers({ bus, clock, ...options });
     const times = new HybridClock(clock);
-    // The copy was told to doubt itself where that was found. Whoever asked it asks another one.
+    // An unreadable value is not fatal. Its replica has already been marked as damaged, and the requester tries another
+    // one.
     const onFatal = (error: unknown): void => {
       if (!isUnreadable(error)) parts.onFatal(error);
     };
@@ -164,14 +169,15 @@ export class Leaderless {
     const keep =
       (hurry: Hurry): Answerer =>
       (from, question, answer) => {
-        // What was held back so long its sender may have lost since: nobody counts on it any more. 0: it is on the sender's disk.
+        // A batch that was delayed this long is rejected: its sender may have lost the writes since, and tombstone
+        // collection assumes that it never arrives. A time of 0 means that the writes are on the sender's disk.
         const sentMs = question.long();
         if (sentMs > 0 && times.ageMs(from, sentMs) > parcelPatienceMs) {
-          // Or the sender's clock was set back: then somebody waits for this.
+          // The sender may still be waiting, if the batch only seems old because its clock was set back.
           answer((writer) => writer.u8(notKept));
           return;
         }
-        // Each is kept, and all are answered for together.
+        // One response acknowledges all batches of the message.
         let open = 1;
         const finish = (): void => {
           if (--open === 0) journal.afterDurable(() => answer(() => {}), hurry);
@@ -205,7 +211,7 @@ export class Leaderless {
   }
 
   static async start(parts: LeaderlessParts, options: LeaderlessOptions): Promise<Leaderless> {
-    // What is still under way when the node stops finds the engine closed.
+    // Work that is still in flight when the node stops fails on the closed engine. That is not fatal.
     const onFatal = (error: unknown): void => {
       if (!leaderless.isStopped) parts.onFatal(error);
     };
@@ -217,7 +223,7 @@ export class Leaderless {
     return leaderless;
   }
 
-  /** Where there are such buckets their copies begin at once: the first write is not to wait for that. */
+  /** Opens the local replicas as soon as a leaderless bucket exists, so that the first write does not wait for that. */
   onMap(): void {
     const { current } = this.parts.maps;
     if (current.buckets.some((bucket) => isLeaderless(bucket) && !bucket.isRemoved)) this.copies.beginAll(current);
@@ -225,8 +231,9 @@ export class Leaderless {
   }
 
   /**
-   * The other site may have what an earlier bucket of this name held. An actor that wrote to both would be taken to have seen all of that: so
-   * nobody does.
+   * Gives every replica a new actor when a bucket is created as shared. The other site may hold data of an earlier
+   * bucket with the same name, and an actor that wrote to both buckets would seem to have seen, and replaced, its
+   * writes to the earlier one.
    */
   private noteShared(): void {
     const { shared } = this.places;
@@ -244,7 +251,7 @@ export class Leaderless {
     return Object.assign({}, ...this.counting.map(({ counters }) => counters));
   }
 
-  /** Answers once, whatever happens. `leftMs`: how long the caller waits, if it says so. */
+  /** Coordinates one operation, and calls `answer` once. `leftMs` is the caller's remaining timeout, if known. */
   take(
     operation: Operation,
     bucket: LeaderlessBucket,
@@ -283,7 +290,7 @@ export class Leaderless {
     scanCopies(parts, request, bucket, room, answer);
   }
 
-  /** Nodes that do not answer now. */
+  /** Whether the node is currently considered unreachable. */
   isAway(node: NodeId): boolean {
     return this.peers.isAway(node);
   }

@@ -1,9 +1,12 @@
-/** One cache a node for both kinds of buckets: each kind has a store, and a part of it as long as there are such buckets. */
+/**
+ * Divides a node's cache between the store of the Raft buckets and that of the leaderless buckets, according to which
+ * kinds of bucket exist.
+ */
 
 import type { MapBucket } from '../../protocol/wire/index.js';
 import type { StateMachine } from '../../storage/state-machine/index.js';
 
-/** What a kind without buckets keeps: a store needs some to work with. */
+/** The share of a store that has no buckets. Every store needs some memory to work. */
 const leastPart = 0.05;
 
 export function shareMemory(
@@ -21,6 +24,6 @@ export function shareMemory(
   leaderless?.useBuckets(sharesWithin(withoutLeader, part));
 }
 
-/** A bucket's share is of the whole. */
+/** Converts each bucket's share of the whole cache into a share of its store's part. */
 const sharesWithin = (buckets: readonly MapBucket[], part: number): readonly MapBucket[] =>
   part === 1 ? buckets : buckets.map((bucket) => ({ ...bucket, cacheShare: Math.min(1, bucket.cacheShare / part) }));

@@ -1,7 +1,9 @@
 /**
- * What every node of the cluster has of some shards, and up to which time that is all. From that follows what may be forgotten.
+ * Causal stability: collects from every node its node clock of some shards, and the time up to which that clock is
+ * final. These reports decide which tombstones can be collected (`../replicas/tombstone-rule.ts`).
  *
- * Invariant: a node that has told a time takes no parcel any more that was sent before it by somebody who may have lost it since.
+ * Invariant: once a node has reported a time, it rejects every update batch that was sent before that time and that its
+ * sender may have lost since.
  */
 import type { Clock, ShardId } from '../../../base/index.js';
 import type { ByteReader, ByteWriter } from '../crdt/bytes.js';
@@ -14,7 +16,7 @@ import type { ReplicaSet } from '../replicas/replica-set.js';
 import type { ToldOfShard } from '../replicas/tombstone-rule.js';
 
 const patienceMs = 2000;
-/** Clocks of so many fit into a message. */
+/** The node clocks of this many shards fit into one message. */
 const maxShardsTogether = 64;
 
 export type CausalStabilityParts = {
@@ -48,7 +50,10 @@ export class CausalStability {
     return { wallMs, shards: new Map(shards.map((shardId) => [shardId, of(shardId)])) };
   }
 
-  /** What each node says of each shard, this one included; undefined: one of them does not answer, or its clock is wrong. */
+  /**
+   * Returns the report of every node, this one included, for each shard. Returns undefined if a node does not respond
+   * or its wall clock is skewed.
+   */
   async ask(shards: readonly ShardId[]): Promise<ReadonlyMap<ShardId, readonly ToldOfShard[]> | undefined> {
     const { places, peers, journal, clock } = this.parts;
     const { others } = places;

@@ -1,10 +1,14 @@
 /**
- * Copies of a shard tell one another which events they have. From that follows who lacks what, which events need not be remembered any
- * more, when a copy has had everything, and when one that does not belong here may go.
+ * Anti-entropy and hinted handoff. The replicas of a shard exchange their node clocks periodically. The clocks show
+ * which replica is behind (`sync-client.ts` then fetches the difference), which dots can leave the dot-key map, and
+ * when a replica is complete.
+ *
+ * Hinted handoff uses the same exchange, with no separate store of hints. A fallback replica sends its clock to the
+ * shard's replicas, they fetch the writes that they lack, and the fallback replica is then removed.
  *
  * Invariants:
- * 1. A copy tells only what is on its disk: others let go of what it has.
- * 2. A copy that does not belong here goes only when every replica has told that it has all its events.
+ * 1. A replica reports only dots that are on its disk, because other nodes discard data on the strength of that report.
+ * 2. A fallback replica is removed only after every replica of the shard has reported all of its dots.
  */
 import { type Clock, type NodeId, type Random, randomBetween, type ShardId, type Timer } from '../../../base/index.js';
 import type { ByteReader, ByteWriter } from '../crdt/bytes.js';
@@ -20,7 +24,7 @@ import type { StoredReplica } from '../replicas/stored-replica.js';
 
 const everyMs = 500;
 const soonMs = 5;
-/** Where nothing is new: an answer may have been lost. */
+/** An unchanged clock is sent again at this interval, in case a response was lost. */
 const seldomMs = 20_000;
 const patienceMs = 400;
 
@@ -34,16 +38,16 @@ export type ClockExchangeParts = {
   readonly time: ClusterTime;
   readonly times: HybridClock;
   readonly poll: ClockPoll;
-  /** The copy here lacks something that the node has. */
+  /** Called when the local replica lacks dots that `node` has, or is damaged and needs a full sync. */
   readonly onBehind: (copy: StoredReplica, node: NodeId) => void;
 };
 
-/** What this node told another one of a copy, and when. */
+/** The change count of the clock that was last sent to a peer, and when the peer confirmed it. */
 type Told = { changes: number; atMs: number };
 
 export class ClockExchange {
   private timer: Timer | undefined;
-  /** By node, then by shard: what copies elsewhere have. */
+  /** The last node clocks received from peers, by node and shard. */
   private readonly known = new Map<NodeId, Map<ShardId, NodeClock>>();
   private readonly told = new Map<NodeId, Map<ShardId, Told>>();
 
@@ -72,7 +76,7 @@ export class ClockExchange {
     this.timer?.cancel();
   }
 
-  /** What the node's copy of the shard has, as far as it told. */
+  /** The last node clock that `node` reported for the shard. */
   clockOf(node: NodeId, shardId: ShardId): NodeClock | undefined {
     return this.known.get(node)?.get(shardId);
   }
@@ -95,7 +99,8 @@ export class ClockExchange {
 
   private isNews(node: NodeId, { shardId, copy }: StoredReplica, nowMs: number): boolean {
     const { peers, places } = this.parts;
-    // Whether it is back is found out by asking. So is whether replicas have by now what a guest has for them: they do not tell it.
+    // Only a request reveals that an unreachable node is back. A fallback replica must also poll, because the replicas
+    // do not send it their clocks unprompted.
     if (peers.isAway(node) || !places.isReplica(shardId)) return true;
     const told = this.told.get(node)?.get(shardId);
     return told === undefined || told.changes !== copy.clock.changes || nowMs - told.atMs >= seldomMs;
@@ -140,11 +145,14 @@ export class ClockExchange {
     }
   }
 
-  /** Answers with the clocks of the same shards: of those that belong here even where there is nothing yet. */
+  /**
+   * Responds with the local clocks of the same shards. A replica that belongs on this node is created first if it does
+   * not exist yet.
+   */
   private onAsked(from: NodeId, question: ByteReader, answer: (write: (writer: ByteWriter) => void) => void): void {
     const { copies, places, journal } = this.parts;
     const shards = this.hear(from, question);
-    // A poll of the wall clock does not wait for the disk.
+    // A request without shards only polls the wall clock, and need not wait for the disk.
     if (shards.length === 0) {
       answer((writer) => this.write(writer, []));
       return;
@@ -187,7 +195,10 @@ export class ClockExchange {
     return shards;
   }
 
-  /** What follows from what is known of the others. */
+  /**
+   * Acts on the peers' known clocks: ends a hinted handoff, trims the dot-key map, starts a sync, or marks the replica
+   * as complete.
+   */
   private settle(copy: StoredReplica): void {
     const { places, copies, peers, onBehind } = this.parts;
     const { shardId } = copy;
@@ -200,7 +211,7 @@ export class ClockExchange {
       if (copy.isDoubted) return;
       const haveAll = others.length > 0 && clocks.every((known) => known?.includes(clock) === true);
       if (haveAll) copies.remove(shardId);
-      // What replicas are told from now on it is not.
+      // This node is no longer a replica of the shard and misses new writes, so its data is no longer complete.
       else if (copy.isWhole) copy.adopt(new NodeClock(), false);
       return;
     }

@@ -1,4 +1,7 @@
-/** Copies that wait: replicas that are being filled, and guests that are to be given back. For how long none of them got done, too. */
+/**
+ * Metrics of the hinted handoff backlog: the fallback replicas that wait for handoff, the replicas that are still
+ * incomplete, and how long each group has made no progress.
+ */
 import type { Clock } from '../../../base/index.js';
 import type { PreferenceList } from '../nodes/preference-list.js';
 import type { StoredReplica } from '../replicas/stored-replica.js';
@@ -9,7 +12,7 @@ export type HandoffBacklogParts = {
   readonly places: Pick<PreferenceList, 'isReplica'>;
 };
 
-/** Since when a number neither fell nor was 0. */
+/** Measures how long a count has been above 0 without decreasing. */
 class Standstill {
   private last = 0;
   private sinceMs = 0;
@@ -30,7 +33,7 @@ export class HandoffBacklog {
 
   constructor(private readonly parts: HandoffBacklogParts) {}
 
-  /** Now and then: what happens between two looks counts as of the later one. */
+  /** Samples both counts. A change between two samples is dated to the later one. */
   look(): { readonly guests: number; readonly incomplete: number } {
     const { clock, copies, places } = this.parts;
     let [guests, incomplete] = [0, 0];

@@ -1,13 +1,13 @@
 /**
- * What a copy holds of a key, in eight bytes. Two copies that have the same events and other hashes are not equal. What a moment changes by
- * itself (times to live, marks of deletions) is left out.
+ * An eight-byte digest of a replica's object for one key. Two replicas with the same dots and different digests have
+ * diverged. Entries that can change with time alone (values about to expire, tombstones) are left out.
  */
 import { hash64 } from '../../../protocol/ring/index.js';
 import { isLasting } from '../coordinator/contradictions.js';
 import { type CrdtObject, encodeObject } from '../crdt/crdt-object.js';
 import { noContext } from '../crdt/version-vector.js';
 
-/** 0: nothing that counts. */
+/** Returns 0 if the object has no entry that takes part in comparisons. */
 export function hashOfObject(key: Buffer, object: CrdtObject, nowMs: number): bigint {
   const { entries, context } = object;
   const lasting = entries.filter((entry) => isLasting(entry, nowMs));

@@ -1,4 +1,4 @@
-/** Keys of a bucket in order, a stretch at a time. */
+/** Reads the keys of a bucket in order, one range at a time. */
 import { type BucketId, keyBehind } from '../../../base/index.js';
 import type { ScanPageResult, StateMachine } from '../../../storage/state-machine/index.js';
 
@@ -12,7 +12,7 @@ export type KeyRangeLimits = {
   readonly lt?: Buffer | undefined;
 };
 
-/** Keys behind `after`; that empty: from the first. */
+/** Reads one page of the keys that follow `after`. An empty `after` starts at the first key. */
 export function scanKeyRange(
   store: StateMachine,
   bucketId: BucketId,
@@ -32,7 +32,7 @@ export function scanKeyRange(
     accept,
     share: 1,
     nowMs: 0,
-    // What a key is called can be told all the same.
+    // A key can be listed even if its value is damaged.
     takesDamaged: limits.keysOnly,
   };
   return new Promise((resolve, reject) =>
@@ -40,7 +40,7 @@ export function scanKeyRange(
   );
 }
 
-/** All keys behind `after` up to `upTo`; that empty: to the end. */
+/** Lists all keys that follow `after`, up to and including `upTo`. An empty `upTo` means the end of the bucket. */
 export async function scanKeys(
   store: StateMachine,
   bucketId: BucketId,

@@ -1,9 +1,10 @@
 /**
- * Which copies of a key are damaged, by what all of them have shown, a moment after another. Pure.
+ * Decides which replicas of a key are damaged, from two successive reads of all of them. This module does no I/O.
  *
- * Copies that differ need not be damaged: a write may be on its way. But what a copy holds follows from the events that it has seen. So one that
- * has an entry, and has seen all that another one had seen when that one had the entry no more, contradicts it: one of the two is wrong. And an
- * event has written the same everywhere.
+ * Replicas that differ need not be damaged, because a write may be in flight. But the content of a replica is
+ * determined by the dots that it has seen. Suppose that B has dropped an entry, and A still holds it although A has
+ * seen every dot that B had seen then. The two contradict each other, and one is damaged. The same holds if they store
+ * different content for one dot.
  */
 import type { NodeId } from '../../../base/index.js';
 import { hasSeenAllOf, isLasting, seenBy } from '../coordinator/contradictions.js';
@@ -14,8 +15,8 @@ import { covers, noContext } from '../crdt/version-vector.js';
 import { hashOfObject } from './key-digest.js';
 
 /**
- * `open`: they differ, and may become equal by themselves. `damaged`: they will not. `odd`: copies that contradict a majority of all replicas;
- * none: there is no majority.
+ * `open`: the replicas differ, but may still converge. `damaged`: they will not converge. `odd` lists the nodes that
+ * contradict a majority of all replicas, and is empty if there is no majority.
  */
 export type KeyVerdict =
   | { readonly state: 'equal' | 'open' }
@@ -25,7 +26,10 @@ const noKey = Buffer.alloc(0);
 const nameOfEntry = ({ actor, number, kind, field, member }: Entry): string =>
   JSON.stringify([actor, number, kind, field, member]);
 
-/** What each copy shows of one entry: how it reads, `gone` where its event was seen. Whoever has not seen that is left out. */
+/**
+ * Groups the replicas by their version of one entry: its encoded form, or `gone` if the replica has seen the dot and
+ * dropped the entry. Replicas that have not seen the dot are left out.
+ */
 function showings(wanted: Entry, views: readonly CopyView[], nowMs: number): Showings {
   const found = new Map<string, CopyView[]>();
   for (const view of views) {
@@ -42,7 +46,7 @@ function showings(wanted: Entry, views: readonly CopyView[], nowMs: number): Sho
 type Showings = ReadonlyMap<string, readonly CopyView[]>;
 const gone = 'gone';
 
-/** `before`: what the same copies showed a moment ago. */
+/** `before` is the previous read of the same replicas. */
 function isContradiction(now: Showings, before: Showings): boolean {
   const texts = [...now.keys()].filter((text) => text !== gone);
   if (texts.length > 1) return true;
@@ -76,7 +80,7 @@ export function judgeKey(
   return isDamaged ? { state: 'damaged', odd: [...odd].sort() } : { state: 'open' };
 }
 
-/** Copies that have not seen yet what another one had written a while ago. */
+/** The nodes that still have not seen an entry that another replica held in the earlier read. */
 export function lateOnes(before: readonly CopyView[], now: readonly CopyView[]): readonly NodeId[] {
   const entries = before.flatMap(({ object }) => object.entries);
   const isLate = (view: CopyView): boolean => {

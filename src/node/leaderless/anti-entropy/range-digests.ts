@@ -1,7 +1,8 @@
 /**
- * What copies hold between two places of a shard, as hashes: read of the copy here, and asked of others. So that a key that differs among
- * thousands costs little, the keys of a stretch are in groups by their hash: first the sum of all is compared, then that of each group, and only
- * of groups that differ each key.
+ * Digests of a key range of a shard, computed locally or requested from peers, for the scrub. They form a three-level
+ * Merkle tree, so that one differing key among thousands is cheap to find. Keys are grouped by their hash. The scrub
+ * compares the digest of the whole range first, then that of each group, and single keys only in the groups that
+ * differ.
  */
 import {
   type BucketId,
@@ -26,35 +27,38 @@ import { hashOfObject } from './key-digest.js';
 
 const bytesPerSecond = 8 * 1024 * 1024;
 const patienceMs = 15_000;
-/** Of a key and its hash in an answer. */
+/** The minimum size of a key and its hash in a response, apart from the key's own bytes. */
 const leastItemBytes = 10;
-/** With the usual thousands of keys in a stretch their sums take as much as the keys of one of them. */
+/**
+ * With the usual thousands of keys in a range, the digests of all groups take about as much space as the keys of one
+ * group.
+ */
 const groupCount = 128;
 const allGroups: readonly number[] = Array.from({ length: groupCount }, (_, at) => at);
 const groupOf = (key: Buffer): number => ringHash(key) % groupCount;
-/** Asked for instead of a bucket by whoever only wants to know whether the copy is whole. */
+/** Sent in place of a bucket id to ask only whether the replica is complete. */
 const noBucket = 0 as BucketId;
 
 export type KeyRange = StretchQuery & { readonly shardId: ShardId; readonly bucketId: BucketId };
 
-/** By key, one character a byte. */
+/** Object digests by key. Keys are Latin-1 strings, one character per byte. */
 type Hashes = ReadonlyMap<string, bigint>;
 
-/** All sums are hashes of keys, combined by exclusive or. */
+/** Each `sum` is the XOR of the digests of the keys that it covers. */
 export type RangeDigest = {
   readonly sum: bigint;
-  /** Up to where: see `FoundStretch`. */
+  /** Where the range ends: see `FoundStretch`. */
   readonly upTo: Buffer;
-  /** By group. */
+  /** Indexed by group number. */
   readonly groups: readonly { readonly sum: bigint; readonly hashes: Hashes }[];
 };
 
-/** What another node tells: the sum alone, that of each group, or the keys of some groups. */
+/** A peer's response: the digest of the range and, if requested, that of each group or the keys of some groups. */
 export type Told = {
   readonly sum: bigint;
   readonly upTo: Buffer;
   readonly sums: readonly bigint[];
-  /** By group: of those that were asked for as many as fit into the answer, the first one at least. */
+  /** Key digests by group: as many of the requested groups as fit into the response, and at least the first. */
   readonly hashes: ReadonlyMap<number, Hashes>;
 };
 
@@ -84,7 +88,10 @@ export class RangeDigests {
     this.pace.close();
   }
 
-  /** All of it, of a node's copy: from elsewhere each key travels. undefined: it is not whole, does not read, or does not answer. */
+  /**
+   * The full digest of a range on `node`; a peer has to send every key. Returns undefined if the replica is incomplete
+   * or unreadable, or the node does not respond.
+   */
   async whole(node: NodeId, stretch: KeyRange): Promise<RangeDigest | undefined> {
     if (node === this.parts.places.nodeId) return this.own(stretch);
     const groups = allGroups.map(() => ({ sum: 0n, hashes: new Map<string, bigint>() as Hashes }));
@@ -92,7 +99,7 @@ export class RangeDigests {
     for (let left = allGroups; left.length > 0; ) {
       const told = await this.of(node, { ...stretch, upTo }, left);
       if (told === undefined || told.hashes.size === 0) return undefined;
-      // The others are asked for as far as the first ones went.
+      // The remaining groups must cover the same range as the first response.
       upTo = told.upTo;
       for (const [at, hashes] of told.hashes) groups[at] = { sum: sumOf(hashes.values()), hashes };
       left = left.filter((at) => !told.hashes.has(at));
@@ -119,13 +126,13 @@ export class RangeDigests {
       await this.pace.take(bytes);
       return { sum: sumOf(groups.map(({ sum }) => sum)), upTo, groups };
     } catch (error) {
-      // It was told to doubt itself, or is gone by now.
+      // The replica has been marked as damaged, or has been removed meanwhile.
       if (isUnreadable(error) || isRingraftError(error, 'WRONG_SHARD')) return undefined;
       throw error;
     }
   }
 
-  /** Leftovers of deleted keys go in passing. */
+  /** As a side effect, strips causal contexts that are no longer needed, such as those of deleted keys. */
   private hashOf(copy: StoredReplica, bucketId: BucketId, key: Buffer, value: Buffer, latestMs: number): bigint {
     const object = decodeObject(value);
     if (object.entries.length === 0 || object.context.size > 0)
@@ -133,7 +140,10 @@ export class RangeDigests {
     return hashOfObject(key, object, latestMs);
   }
 
-  /** The same of another node; undefined also where it does not answer. */
+  /**
+   * Requests a digest from a peer. Returns undefined if its replica is incomplete or unreadable, or it does not
+   * respond.
+   */
   of(node: NodeId, stretch: KeyRange, wish: Wish): Promise<Told | undefined> {
     const write = (writer: ByteWriter): void => {
       writer.count(stretch.shardId);
@@ -154,7 +164,7 @@ export class RangeDigests {
     );
   }
 
-  /** Whether the node is there, and its copy has all that others have. */
+  /** Whether the node responds and its replica is complete. */
   async isWhole(node: NodeId, shardId: ShardId): Promise<boolean> {
     if (node === this.parts.places.nodeId) return this.parts.copies.get(shardId)?.isWhole === true;
     const nothing = { shardId, bucketId: noBucket, after: emptyBytes, upTo: emptyBytes, maxBytes: 0 };

@@ -1,10 +1,10 @@
 /**
- * Finds copies that claim to be equal and are not: a value that changed on a disk, a key that is gone. Now and then, and on order, the first
- * replica of a shard that is there has them compared (`comparison.ts`).
+ * Schedules scrubs (`scrub.ts`), which find replicas that have equal clocks but different data, such as a corrupted
+ * value or a lost key. The first reachable replica of a shard runs the scrub, periodically and on an admin command.
  *
  * Invariants:
- * 1. A copy is filled anew only when it contradicts a majority of the shard's replicas.
- * 2. It keeps what it holds, and doubts its clock: nothing that it alone has is lost.
+ * 1. A scrub triggers a full sync of a replica only if that replica contradicts a majority of the shard's replicas.
+ * 2. That replica keeps its objects and discards only its clock, so data that no other replica has is not lost.
  */
 import {
   type Clock,
@@ -27,14 +27,20 @@ import { type Compared, Scrub } from './scrub.js';
 
 const lookEveryMs = 1000;
 const hourMs = 3_600_000;
-/** How long after the last time the copies are compared again: as it is with replicas that follow a leader. */
+/** The interval between two scrubs of a shard. It is the same as for the replicas of Raft groups. */
 const usual = { leastMs: 12 * hourMs, mostMs: 24 * hourMs };
-/** The same where this node knows of no last time. */
+/** The delay before the first scrub, when this node knows of no earlier one. */
 const soon = { leastMs: 0, mostMs: hourMs };
-/** Copies that could not be compared, or are being filled, are asked whether they can be by now: doubled each time, up to the most. */
+/**
+ * The initial interval at which skipped or resyncing replicas are asked whether they are complete. It doubles after
+ * each scrub that leaves such a replica, up to an hour.
+ */
 const askAgainMs = 2000;
 const patienceMs = 5000;
-/** What readers come upon is told once in a while, and has the shard compared no sooner than so long after the last time. */
+/**
+ * A contradiction found by reads is reported at most once per `tellAgainMs`, and triggers a scrub no sooner than
+ * `suspectMs` after the last one.
+ */
 const [tellAgainMs, suspectMs] = [60_000, 10 * 60_000];
 
 export type ScrubSchedulerParts = {
@@ -47,20 +53,23 @@ export type ScrubSchedulerParts = {
   readonly store: StateMachine;
   readonly times: HybridClock;
   readonly reads: Pick<ReadCoordinator, 'views'>;
-  /** Leaderless ones there are. */
+  /** The existing leaderless buckets. */
   readonly buckets: () => readonly MapBucket[];
   readonly onFatal: (error: unknown) => void;
 };
 
-/** A shard whose copies are compared here. */
+/** The schedule of a shard that this node scrubs. */
 type Shard = {
   dueMs: number;
   isOrdered: boolean;
-  /** When the last comparison began, by the wall clock, and when it ended. */
+  /** When the last scrub began, by the wall clock. `endedMs` is by the monotonic clock. */
   begunMs: number;
   endedMs: number;
   result: Compared | undefined;
-  /** Copies that are to be whole before it is worth while to compare again, when they are asked, and how long after the last time. */
+  /**
+   * The replicas that must be complete before another scrub is worthwhile. They are polled next at `askMs`, and then
+   * every `waitMs`.
+   */
   awaited: readonly NodeId[];
   askMs: number;
   waitMs: number;
@@ -69,7 +78,7 @@ type Shard = {
 export class ScrubScheduler {
   private readonly shards = new Map<ShardId, Shard>();
   private readonly digests: RangeDigests;
-  /** When others were told last that something is wrong with a shard. */
+  /** When a contradiction in each shard was last reported. */
   private readonly told = new Map<ShardId, number>();
   private current: ShardId | undefined;
   private timer: Timer | undefined;
@@ -101,14 +110,17 @@ export class ScrubScheduler {
     this.digests.stop();
   }
 
-  /** `leaderlessDiffering`: shards whose copies did not hold the same when this node compared them last. */
+  /** `leaderlessDiffering` counts the shards whose replicas differed in this node's last scrub. */
   get counters(): Readonly<Record<string, number>> {
     let leaderlessDiffering = 0;
     for (const { result } of this.shards.values()) if (result?.difference !== undefined) leaderlessDiffering++;
     return { ...this.totals, leaderlessDiffering };
   }
 
-  /** Those of `order` that this node compares are compared as soon as may be. */
+  /**
+   * Returns the latest results, and scrubs as soon as possible those shards of `order` that this node is responsible
+   * for.
+   */
   tell(order: readonly ShardId[]): ShardComparisons {
     this.follow();
     for (const shardId of order) {
@@ -124,7 +136,7 @@ export class ScrubScheduler {
     };
   }
 
-  /** A reader came upon copies that contradict one another. */
+  /** Called when a read has found replicas that contradict each other. */
   suspect(shardId: ShardId): void {
     const { clock } = this.parts;
     const nowMs = clock.nowMs();
@@ -152,7 +164,7 @@ export class ScrubScheduler {
     return places.replicasOf(shardId).find((node) => node === places.nodeId || !peers.isAway(node));
   }
 
-  /** The first replica that is there does it for all. Who was away for a moment alone is not taken for a new one. */
+  /** Updates the set of shards that this node scrubs: those of which it is the first reachable replica. */
   private follow(): void {
     const { places, copies, clock, random } = this.parts;
     const isFirst = (shardId: ShardId): boolean => this.firstOf(shardId) === places.nodeId;
@@ -182,13 +194,13 @@ export class ScrubScheduler {
     this.current = shardId;
     const finish = (): void => {
       this.current = undefined;
-      // The next one need not wait for its second.
+      // Starts the next scrub without waiting for the timer.
       if (!this.isStopped) this.look();
     };
     void this.compare(shardId, shard).catch(onFatal).then(finish);
   }
 
-  /** Compares again as soon as all that stood in the way are whole. */
+  /** Makes the scrub due again once all awaited replicas are complete. */
   private askAwaited(shardId: ShardId, shard: Shard, nowMs: number): void {
     const { places, peers, onFatal } = this.parts;
     shard.askMs = nowMs + shard.waitMs;
@@ -207,7 +219,7 @@ export class ScrubScheduler {
   private async compare(shardId: ShardId, shard: Shard): Promise<void> {
     const { places, clock, random, logger } = this.parts;
     shard.isOrdered = false;
-    // Should nothing come of it.
+    // The retry time, in case this scrub ends without a result.
     shard.dueMs = clock.nowMs() + hourMs;
     const begunMs = Math.max(clock.wallMs(), shard.begunMs + 1);
     const parts = { ...this.parts, digests: this.digests, isStopped: () => this.isStopped };
@@ -231,7 +243,7 @@ export class ScrubScheduler {
     }
   }
 
-  /** The copy here is not what the others are. */
+  /** Marks the local replica as damaged, because it contradicts the majority. */
   private doubt(shardId: ShardId): void {
     const copy = this.parts.copies.get(shardId);
     if (copy?.isWhole === true) copy.doubt();

@@ -1,6 +1,6 @@
 /**
- * Compares the copies of one shard, once: all go through it together, stretch by stretch, and compare hashes. Where these differ it goes on key
- * by key (`key-verdict.ts`), and looks again until it is certain.
+ * Scrub: one comparison of the replicas of a shard. It walks through the keys range by range and compares digests. Keys
+ * whose digests differ are read repeatedly from all replicas until their verdict is certain (`key-verdict.ts`).
  */
 import { type BucketId, type Clock, emptyBytes, type NodeId, pause, type ShardId } from '../../../base/index.js';
 import { ringHash } from '../../../protocol/ring/index.js';
@@ -12,16 +12,19 @@ import { hashOfObject } from './key-digest.js';
 import { judgeKey, type KeyVerdict, lateOnes } from './key-verdict.js';
 import type { KeyRange, RangeDigest, RangeDigests, Told, Wish } from './range-digests.js';
 
-/** Few questions for many keys; and none that takes long to answer. */
+/** The size of a range: large enough to need few requests, and small enough for a quick response. */
 const maxStretchBytes = 2 * 1024 * 1024;
-/** Others may have more there than the copy here: then the stretch ends earlier. */
+/**
+ * A peer may read this many times more bytes of a range than the reference. If it has even more, the range is
+ * shortened.
+ */
 const slack = 2;
-/** Keys that are looked at together: most of them turn out to be equal. */
+/** The number of differing keys that are checked together. Most of them turn out to be equal. */
 const maxSuspects = 64;
 const lookAgainMs = 400;
-/** Looks after which none of the keys has turned out to be anything. */
+/** The check gives up after this many consecutive reads that decided no key. */
 const maxVainLooks = 8;
-/** Of keys that differ for good; whoever looks for them needs no more. */
+/** The scrub stops after this many damaged keys, which is enough for a diagnosis. */
 const maxShown = 8;
 
 export type ScrubParts = {
@@ -29,27 +32,27 @@ export type ScrubParts = {
   readonly times: Pick<HybridClock, 'latestMs'>;
   readonly digests: Pick<RangeDigests, 'whole' | 'of' | 'isWhole'>;
   readonly reads: Pick<ReadCoordinator, 'views'>;
-  /** Leaderless ones there are. */
+  /** The existing leaderless buckets. */
   readonly buckets: () => readonly MapBucket[];
   readonly isStopped: () => boolean;
 };
 
 export type Compared = {
-  /** Copies that are away, not whole, or far behind. */
+  /** The replicas that could not be compared: unreachable, incomplete or far behind. */
   readonly missing: readonly NodeId[];
-  /** Copies that contradict a majority. */
+  /** The replicas that contradict a majority. */
   readonly odd: readonly NodeId[];
   readonly difference?: ReplicaDifference;
 };
 
-/** A key that differs, and what its copies showed when it was looked at first, and last. */
+/** A key whose digests differ, with the first and the latest read of its replicas. */
 type Suspect = { readonly key: ObjectKey; first: readonly CopyView[]; last: readonly CopyView[]; verdict: KeyVerdict };
 
 export class Scrub {
   private readonly missing = new Set<NodeId>();
   private readonly odd = new Set<NodeId>();
   private readonly damaged: Suspect[] = [];
-  /** The copy that the others are compared with: that of this node, unless it is not whole. */
+  /** The replica that the rest are compared with. It is the local one, unless that is incomplete. */
   private reference: NodeId;
 
   constructor(
@@ -89,13 +92,19 @@ export class Scrub {
     }
   }
 
-  /** Where the reference is wrong it says nothing of the others; and where enough is known to differ the rest need not be looked at. */
+  /**
+   * The scrub stops if the reference is damaged or missing, since it then proves nothing about the other replicas, or
+   * if enough damaged keys are known.
+   */
   private get isGoingOn(): boolean {
     const isGood = !this.odd.has(this.reference) && !this.missing.has(this.reference);
     return isGood && this.damaged.length < maxShown && !this.parts.isStopped();
   }
 
-  /** All but the reference. An odd one is filled anew, whatever else it has. */
+  /**
+   * The replicas that are still compared with the reference. A damaged one is left out, because it gets a full sync
+   * anyway.
+   */
   private get others(): readonly NodeId[] {
     return this.replicas.filter((node) => node !== this.reference && !this.missing.has(node) && !this.odd.has(node));
   }
@@ -108,7 +117,7 @@ export class Scrub {
     const stretch: KeyRange = { shardId: this.shardId, bucketId, after, upTo: emptyBytes, maxBytes: maxStretchBytes };
     const own = await digests.whole(this.reference, stretch);
     if (own === undefined) {
-      // Nobody else has compared the others either.
+      // Without the reference, no replica has been compared.
       for (const node of this.replicas) this.missing.add(node);
       return undefined;
     }
@@ -127,7 +136,7 @@ export class Scrub {
     return { differing, upTo };
   }
 
-  /** First the groups whose sums differ, then the keys in them. */
+  /** Finds the groups whose digests differ, then the differing keys in those groups. */
   private async findDiffering(
     node: NodeId,
     stretch: KeyRange,
@@ -146,7 +155,7 @@ export class Scrub {
     }
   }
 
-  /** Whoever does not answer is missing from now on. */
+  /** A node that returns no digest counts as missing for the rest of the scrub. */
   private async askAll(nodes: readonly NodeId[], stretch: KeyRange, wish: Wish): Promise<ReadonlyMap<NodeId, Told>> {
     const told = new Map<NodeId, Told>();
     const ask = async (node: NodeId): Promise<void> => {
@@ -158,7 +167,7 @@ export class Scrub {
     return told;
   }
 
-  /** Looks at the keys again and again, until each is equal or certain to be damaged, or nothing more comes of it. */
+  /** Reads the keys repeatedly until each is equal or certainly damaged, or the reads stop making progress. */
   private async judge(keys: readonly ObjectKey[]): Promise<void> {
     const { clock, isStopped } = this.parts;
     let open: Suspect[] = keys.map((key) => ({ key, first: [], last: [], verdict: { state: 'open' } }));
@@ -170,14 +179,18 @@ export class Scrub {
       open = left;
       if (open.length > 0) await pause(clock, lookAgainMs);
     }
-    // Keys that are written all the time are none of these.
+    // A replica that did not respond, or still lags, counts as missing. A key that differs only because it is written
+    // constantly blames no replica.
     for (const { first, last } of open) {
       for (const node of this.others) if (!last.some((view) => view.node === node)) this.missing.add(node);
       for (const node of lateOnes(first, last)) this.missing.add(node);
     }
   }
 
-  /** Of what these nodes show. Damage counts once it was seen twice. */
+  /**
+   * Whether the key's verdict is final, judged by the replicas on `nodes`. Damage counts only after two successive
+   * reads agree on it.
+   */
   private isSettled(suspect: Suspect, views: readonly CopyView[], nodes: readonly NodeId[]): boolean {
     const { times, buckets } = this.parts;
     const isThere = buckets().some(({ id }) => id === suspect.key.bucketId);
@@ -212,7 +225,7 @@ export class Scrub {
   }
 }
 
-/** The place that comes first; the empty one is the end. */
+/** The earlier of two range ends. An empty buffer means the end of the bucket. */
 const earlier = (one: Buffer, other: Buffer): Buffer =>
   one.length > 0 && (other.length === 0 || Buffer.compare(one, other) < 0) ? one : other;
 
@@ -223,7 +236,7 @@ function differingKeys(own: ReadonlyMap<string, bigint>, theirs: ReadonlyMap<str
 
 const arcOf = ({ key }: ObjectKey): readonly [start: number, end: number] => [ringHash(key), ringHash(key) + 1];
 
-/** Nodes whose copies show the same of a key, the most of them first. */
+/** Groups the nodes by their version of a key, the largest group first. */
 function sidesOf(views: readonly CopyView[], nowMs: number): readonly (readonly NodeId[])[] {
   const sides = new Map<bigint, NodeId[]>();
   for (const { node, object } of [...views].sort((one, other) => (one.node < other.node ? -1 : 1))) {

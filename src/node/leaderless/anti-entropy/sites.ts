@@ -1,10 +1,12 @@
 /**
- * What is said of deletions in buckets that two sites write, and when it goes. One node finds out when every node of its site has had something
- * (`settled`), and hears from the other site when that has had it as well; then all nodes here are told to forget.
+ * Tombstone collection in shared buckets, which two sites write. One node waits until every node of its site has a set
+ * of dots (`settled`), and learns when the other site has those writes too. It then tells all nodes of its site to drop
+ * the tombstones (`forget`).
  *
  * Invariants:
- * 1. Nothing is forgotten that some node of either site has not had: what it holds from before would be back. A site that is away is waited for.
- * 2. What was said anew since then stays.
+ * 1. A tombstone stays until every node of both sites has received it. Otherwise an older value on such a node would
+ *    reappear. An unreachable site delays collection.
+ * 2. A tombstone that was written or changed since then stays.
  */
 import { type BucketId, type Clock, emptyBytes, pause, pauseUnlessAborted, type ShardId } from '../../../base/index.js';
 import type { StateMachine } from '../../../storage/state-machine/index.js';
@@ -23,7 +25,7 @@ const everyMs = 20_000;
 const patienceMs = 2000;
 const pageKeys = 2000;
 const pageBytes = 512 * 1024;
-/** So that users are not kept waiting. */
+/** A pause between pages, so that the scan does not delay client requests. */
 const pageRestMs = 100;
 
 export type SitesParts = {
@@ -38,11 +40,11 @@ export type SitesParts = {
   readonly onFatal: (error: unknown) => void;
 };
 
-/** Of every shard, events that there were. */
+/** The dots of each shard at one moment. */
 export type SiteEvents = ReadonlyMap<ShardId, NodeClock>;
 
 export class Sites {
-  /** Looked through in this life: what an earlier one left is known. */
+  /** The buckets that this process has scanned, so that their tombstones from before the restart are known. */
   private readonly known = new Set<BucketId>();
   private isStopped = false;
   readonly counters = { leaderlessDeletionsForgotten: 0 };
@@ -59,8 +61,8 @@ export class Sites {
   }
 
   /**
-   * Resolves once every node has all that any of them had at the call, and none takes anything from before. Gives what that was; undefined: nobody
-   * wants to know any more.
+   * Resolves once every node has all dots that any node had at the call, and no node accepts an update batch from
+   * before the call. Returns those dots, or undefined if the wait was aborted.
    */
   async settled(signal: AbortSignal): Promise<SiteEvents | undefined> {
     const { clock, telling, shards } = this.parts;
@@ -88,7 +90,9 @@ export class Sites {
     return undefined;
   }
 
-  /** Everywhere here, what was said of deletions before this time, by the monotonic clock. */
+  /**
+   * Tells every node of this site to drop the bucket's tombstones from before `untilMs`, a time of the monotonic clock.
+   */
   forget(bucketId: BucketId, untilMs: number): void {
     const { places, peers, clock, time } = this.parts;
     if (!time.isConfirmed) return;
@@ -106,7 +110,7 @@ export class Sites {
   private forgetHere(bucketId: BucketId, beforeMs: number): void {
     const { copies, places, clock, time, onFatal } = this.parts;
     if (!places.shared.has(bucketId) || !time.isConfirmed) return;
-    // Deletions are dated by the monotonic clock, which was right even while the wall clock was not.
+    // Tombstones are dated by the monotonic clock, which stays right even while the wall clock is wrong.
     const timeMs = clock.nowMs() - (clock.wallMs() - beforeMs) - maxSkewMs;
     for (const held of copies) {
       for (const key of [...held.kept.before(bucketId, timeMs)]) {
@@ -124,7 +128,10 @@ export class Sites {
     this.lookThrough(bucketId).catch(onFatal);
   }
 
-  /** What an earlier life left, or found no room in memory. */
+  /**
+   * Scans the bucket for tombstones that memory does not list: those from before a restart, and those over the list's
+   * limit.
+   */
   private async lookThrough(bucketId: BucketId): Promise<void> {
     const { store, clock, copies, places } = this.parts;
     const limits = { keys: pageKeys, bytes: pageBytes, keysOnly: false };

@@ -1,10 +1,12 @@
 /**
- * Brings a copy what others have and it has not: the objects of the events that it lacks. Where nobody remembers which keys those were about,
- * the copy is filled: stretch by stretch it gets all that another one has.
+ * The receiving side of anti-entropy and of hinted handoff: fetches from a peer the objects of the dots that a local
+ * replica lacks. If the peer no longer knows the keys of those dots, or the local replica is damaged, a full sync (a
+ * "fill") copies all of the peer's objects, range by range.
  *
  * Invariants:
- * 1. One shard is brought up from one node at a time: two would send the same.
- * 2. A filled copy takes over the other's clock of before the first stretch, once the last one is in its log.
+ * 1. A shard syncs from one node at a time, because two nodes would send the same objects.
+ * 2. After a full sync the replica adopts the clock that the peer had before the first range, and only once the last
+ *    range is in its log.
  */
 import {
   type BucketId,
@@ -28,11 +30,11 @@ import type { StoredReplica } from '../replicas/stored-replica.js';
 import { readUpdateBatch, type UpdateBatchItem } from '../replicas/update-batch.js';
 import { scanKeys } from './key-ranges.js';
 
-/** What is on its way when a clock is told arrives by itself. */
+/** The delay before a sync starts. Writes that were in flight when the peer sent its clock arrive during it. */
 const graceMs = 300;
 const patienceMs = 5000;
 const usualObjectBytes = 512;
-/** Beyond it another fill is begun later. */
+/** The maximum number of catch-up rounds at the end of a full sync. After that, another full sync starts later. */
 const maxFinishes = 5;
 
 export type SyncClientParts = {
@@ -44,20 +46,23 @@ export type SyncClientParts = {
   readonly places: PreferenceList;
   readonly store: StateMachine;
   readonly maxBytesPerSecond: () => number;
-  /** Leaderless ones there are. */
+  /** The existing leaderless buckets. */
   readonly buckets: () => readonly MapBucket[];
-  /** What is still lacking of what the node has told. */
+  /** The last node clock that `node` reported for the shard. */
   readonly clockOf: (node: NodeId, shardId: ShardId) => NodeClock | undefined;
   readonly onFatal: (error: unknown) => void;
 };
 
 export class SyncClient {
-  /** Shards that are waited for or brought up. */
+  /** The shards whose sync is scheduled or running. */
   private readonly busy = new Set<ShardId>();
   private toFill = new Map<NodeId, Set<ShardId>>();
   private isFilling = false;
   private isStopped = false;
-  /** Drawn anew in each life: who gives objects remembers by it which of them are here. */
+  /**
+   * The last session number. It starts at random, because a peer remembers by session which objects it has sent, even
+   * across a restart of this node.
+   */
   private sessions: number;
   readonly counters = { eventsCaughtUp: 0, copyBytesReceived: 0, copiesFilled: 0 };
 
@@ -69,7 +74,7 @@ export class SyncClient {
     this.isStopped = true;
   }
 
-  /** The node has something that the copy lacks. */
+  /** Schedules a sync from `node`, which has dots that the local replica lacks. */
   begin(copy: StoredReplica, node: NodeId): void {
     const { shardId } = copy;
     if (this.busy.has(shardId) || this.isStopped) return;
@@ -89,7 +94,10 @@ export class SyncClient {
     else this.busy.delete(copy.shardId);
   }
 
-  /** Objects of all events that the clock lacks. Gives whether the node does not remember which keys some of them were about. */
+  /**
+   * Fetches the objects of all dots that `clock` lacks. Returns true if the peer no longer knows the keys of some of
+   * them.
+   */
   private async takeMissing(copy: StoredReplica, node: NodeId, clock: () => NodeClock): Promise<boolean> {
     const { shardId } = copy;
     const session = ++this.sessions;
@@ -134,13 +142,15 @@ export class SyncClient {
     );
   }
 
-  /** So that users and other nodes are not kept waiting: the cluster's setting for snapshots holds here as well. */
+  /** Throttles the sync to the cluster's snapshot rate, so that it does not delay clients and other nodes. */
   private rest(bytes: number): Promise<void> {
     const { clock, maxBytesPerSecond } = this.parts;
     return pause(clock, Math.max(1, (1000 * bytes) / maxBytesPerSecond()));
   }
 
-  /** Shards that are to be filled from one node are filled together: it reads all its keys once. */
+  /**
+   * Queues a full sync. Shards with the same source are synced together, so that the source scans its keys only once.
+   */
   private fillLater(node: NodeId, shardId: ShardId): void {
     const known = this.toFill.get(node);
     if (known === undefined) this.toFill.set(node, new Set([shardId]));
@@ -177,7 +187,8 @@ export class SyncClient {
     }
     const isWhole = await this.fillBuckets(node, filled, buckets(), done);
     for (const copy of filled) {
-      // Without it something more did not read meanwhile: that is there by now, but what others had replaced is not known any more.
+      // A cleared floor means that more damage was found during the sync. The replica no longer knows which entries its
+      // peers had replaced, so the sync does not count.
       const isCertain = isWhole && copy.copy.floor !== undefined;
       const isFilled = isCertain && (await this.finish(copy, node, clocks.get(copy.shardId) as NodeClock));
       if (isFilled) this.counters.copiesFilled++;
@@ -186,7 +197,7 @@ export class SyncClient {
     logger.info({ from: node, shards, isWhole }, 'leaderless copies are filled');
   }
 
-  /** What the other one got since the beginning has to be here as well. */
+  /** Adopts the peer's clock, after fetching the dots that the peer received during the full sync. */
   private async finish(copy: StoredReplica, node: NodeId, clock: NodeClock): Promise<boolean> {
     const both = (): NodeClock => {
       const all = copy.copy.clock.copy();
@@ -219,7 +230,10 @@ export class SyncClient {
     return true;
   }
 
-  /** Where the next stretch begins, empty: nowhere; undefined: the node is gone. */
+  /**
+   * Syncs one range. Returns the key after which the next range starts, an empty buffer at the end of the bucket, or
+   * undefined if the peer does not respond.
+   */
   private async fillStretch(
     node: NodeId,
     copies: readonly StoredReplica[],
@@ -258,7 +272,7 @@ export class SyncClient {
   }
 }
 
-/** Which keys of a fill are done. */
+/** Tracks which keys a full sync has finished. */
 class Progress {
   private readonly buckets = new Set<BucketId>();
   private current: BucketId | undefined;

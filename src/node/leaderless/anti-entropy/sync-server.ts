@@ -1,4 +1,7 @@
-/** Gives other copies what they lack: see `catching-up.ts`, whose questions are answered here. */
+/**
+ * The sending side of anti-entropy and of hinted handoff: answers the requests of `sync-client.ts` with the objects
+ * that a peer lacks.
+ */
 import { type BucketId, emptyBytes, type NodeId, type ShardId } from '../../../base/index.js';
 import type { StateMachine } from '../../../storage/state-machine/index.js';
 import type { ByteReader, ByteWriter } from '../crdt/bytes.js';
@@ -15,7 +18,7 @@ import { scanKeyRange } from './key-ranges.js';
 
 const stretchKeys = 2000;
 const maxAnswerBytes = 256 * 1024;
-/** Of one session; beyond it objects may be sent again. */
+/** The maximum number of sent keys that a session remembers. Further objects may be sent more than once. */
 const maxRemembered = 200_000;
 
 export type SyncServerParts = {
@@ -29,15 +32,15 @@ export type SyncServerParts = {
 
 type Answer = (write: (writer: ByteWriter) => void) => void;
 
-/** One copy that is being brought up. */
+/** The state of one peer's sync of one shard. */
 type Session = {
   readonly number: number;
   readonly shardId: ShardId;
-  /** Of the last question: whoever asks the next one has the answer. */
+  /** The step of the last request. A request with a higher step proves that the peer received the last response. */
   step: number;
-  /** What this one had at the beginning. */
+  /** The local node clock at the start of the session. */
   readonly clock: NodeClock;
-  /** Objects that were sent, by name: they showed all events of chunks before this one. */
+  /** The objects already sent, by key name. Each reflected all dots of the chunks before the stored index. */
   readonly sent: Map<string, number>;
 };
 
@@ -67,7 +70,7 @@ export class SyncServer {
     const copy = this.parts.copies.get(shardId);
     if (copy === undefined) return;
     const session = this.sessionOf(from, number, copy);
-    // The same question again: its answer would leave out what was in the first one, which may be lost.
+    // Ignores a duplicate request. A second response would omit the objects of the first, which may have been lost.
     if (step <= session.step) return;
     session.step = step;
     const wanted = new Map<string, Wanted>();
@@ -115,7 +118,7 @@ export class SyncServer {
     return session;
   }
 
-  /** As all are at one moment, and as many as fit into a message. */
+  /** Builds an update batch from the objects as they are at one moment, with as many as fit into a message. */
   private parcelOf(
     copy: StoredReplica,
     wanted: ReadonlyMap<string, Wanted>,
@@ -176,7 +179,7 @@ export class SyncServer {
       );
       return;
     }
-    // Before the first key is looked at: what the scan shows is of now, or newer.
+    // The clocks are taken before the scan, so that the scanned objects are at least as new as the clocks.
     const parcels = new Map(
       shards.map((shardId): [ShardId, UpdateBatch & { items: UpdateBatchItem[] }] => [
         shardId,
@@ -202,19 +205,19 @@ export class SyncServer {
   }
 }
 
-/** Events of a key that the asker lacks, and the first chunk they are in. */
+/** The dots of one key that the peer lacks, and the index of the first chunk that has one of them. */
 type Wanted = { readonly index: number; readonly events: number[] };
 
-/** `next`: the chunk from which on something is still to be sent; undefined: all of it was. */
+/** An encoded update batch. `next` is the first chunk that still has unsent objects, or undefined if all fitted. */
 type Packed = {
   readonly encoded: Buffer;
   readonly sent: readonly string[];
   readonly next: number | undefined;
-  /** Events of earlier chunks show in the objects. */
+  /** The objects reflect the dots of all chunks before this index. */
   readonly openIndex: number;
 };
 
-/** Roughly, and not too few. */
+/** A generous estimate of the encoded size. */
 const encodedBytes = ({ entries }: CrdtObject): number =>
   entries.reduce((sum, { value, field, member }) => sum + value.length + field.length + member.length + 48, 64);
 

@@ -1,7 +1,8 @@
 /**
- * Marks of deleted registers and counts go once nothing can come any more that they keep away (`copies/forgetting.ts` has the rule). Whoever has
- * marks asks every node of the cluster, now and then, what it has of the shard; without a word of one of them nothing is forgotten. What shared
- * buckets have of that is for `sites.ts`.
+ * Tombstone garbage collection. The tombstone of a register or count is removed once no write that it must suppress can
+ * still arrive (`../replicas/tombstone-rule.ts`). A node with tombstones periodically requests every node's clock of
+ * the shard, and removes nothing unless all respond. `sites.ts` collects the tombstones of buckets that two sites
+ * write.
  */
 import type { Clock, ShardId, Timer } from '../../../base/index.js';
 import { beforeAnyExpiryMs } from '../crdt/expiry.js';

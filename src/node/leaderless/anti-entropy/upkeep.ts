@@ -1,4 +1,7 @@
-/** What copies do by themselves: values that are over go, and what deleted keys left, and buckets that were removed. */
+/**
+ * Periodic maintenance of the local replicas: removes expired values, the leftover causal contexts of deleted keys, and
+ * the data of removed buckets.
+ */
 import type { Clock, ShardId, Timer } from '../../../base/index.js';
 import type { ClusterMap } from '../../../protocol/wire/index.js';
 import { removedBucketsOf } from '../../../protocol/wire/index.js';
@@ -27,7 +30,7 @@ export type UpkeepParts = {
 export class Upkeep {
   private timer: Timer | undefined;
   private after: Buffer | undefined;
-  /** Of the last map that was looked at. */
+  /** The epoch of the cluster map in the previous round. */
   private epoch = 0;
   readonly counters = { leaderlessExpired: 0 };
 
@@ -64,7 +67,10 @@ export class Upkeep {
     }, onFatal);
   }
 
-  /** Values that a majority of their replicas is not yet known to find expired stay for a later round. */
+  /**
+   * Removes expired values. A value stays for a later round until the wall clocks of a majority of its replicas are
+   * known to have passed its expiry.
+   */
   private endAll(keys: readonly ExpiredKey[]): void {
     const { places, time, poll } = this.parts;
     const upTo = new Map<ShardId, number>();
@@ -86,7 +92,7 @@ export class Upkeep {
     }
     copy.tidy({ bucketId: expired.bucketId, key: expired.key }, upToMs, (isChanged) => {
       if (isChanged) this.counters.leaderlessExpired++;
-      // Written anew since: a hint may outlive what it is of.
+      // The key has been rewritten, so this entry of the expiry index is stale.
       else store.hints.drop([expired]);
     });
   }

@@ -1,4 +1,4 @@
-/** An operation on a leaderless bucket as its node has it, and the answers to it. */
+/** A request to a leaderless bucket as its coordinator sees it, and the builders of its responses. */
 import { type BucketId, type ErrorCode, emptyBytes } from '../../../base/index.js';
 import {
   blankResult,
@@ -23,13 +23,13 @@ export type Asked = {
   readonly bucket: MapBucket & { readonly merging: Merging };
   readonly request: MergeRequest;
   readonly isStrict: boolean;
-  /** Of `TakeOver`: what the other site has. */
+  /** For `TakeOver`: the object that the other site sent. */
   readonly sent?: CrdtObject;
-  /** Of `Edit`. */
+  /** For `Edit`: the changes, grouped by field. */
   readonly edits?: readonly FieldEdit[];
-  /** When the caller stops waiting, on the scale of `Clock.nowMs`. */
+  /** When the caller stops waiting, by `Clock.nowMs`. */
   readonly deadlineMs: number;
-  /** Present once the request has its turn among those for large objects. To be called when it reaches its copy. */
+  /** Set once `LargeObjects` has admitted the request. Must be called when the request reaches its replica. */
   readonly leaveQueue?: () => void;
   readonly answer: (result: OperationResult) => void;
 };
@@ -55,12 +55,13 @@ export function refusal(
   return result;
 }
 
-/** To a write that whoever sent it has given up, and may have sent to another node. */
+/** The response to a write that the client has given up on, and may have sent to another node. */
 export const tooLate = (requestId: number): OperationResult =>
   refusal(requestId, 'BUSY', 'the write came too late, and was not done', false, nothingSeen);
 
 /**
- * To a read: nobody who answers has the shard. Another node may reach more; whoever finds none takes this for the answer, that there is nothing.
+ * The response to a read when no reachable node holds the shard. Another coordinator may reach one; a client that finds
+ * none treats the key as absent.
  */
 export function nothingInReach(requestId: number): OperationResult {
   const result = refusal(requestId, 'NO_QUORUM', 'no copy of the key can be reached', false);

@@ -1,6 +1,7 @@
 /**
- * Copies that contradict one another. What a copy holds follows from the events that it has seen. So of a copy that has an entry, and one that has
- * it no more, one is damaged where the first has seen all that the second has seen. A copy that lost a value would else have it deleted everywhere.
+ * Detects replicas that contradict each other during a read. The content of a replica is determined by the dots that it
+ * has seen. So if A holds an entry that B has dropped, and A has seen every dot that B has, one of them is damaged.
+ * Without this check, a replica that lost a value would cause its deletion everywhere.
  */
 
 import { isRenewable } from '../crdt/counts.js';
@@ -8,19 +9,25 @@ import type { CrdtObject } from '../crdt/crdt-object.js';
 import { type Entry, findEntry } from '../crdt/entry.js';
 import { beyond, covers, joined, noContext, type VersionVector } from '../crdt/version-vector.js';
 
-/** What a copy has of a key, and has seen beside the object's context; `isWhole`: a replica that has had all. */
+/**
+ * A replica's object for one key. `seen` is what the replica has seen in addition to the object's context. `isWhole` is
+ * true for a complete replica.
+ */
 export type Shown = { readonly object: CrdtObject; readonly seen: VersionVector; readonly isWhole: boolean };
 
-/** Nodes' clocks differ by less, as a rule. */
+/** The wall clocks of nodes normally differ by less than this. */
 const aboutNowMs = 60_000;
 
-/** What a moment changes by itself is left out: what is over, or soon, counts with a TTL, and marks of deletions. `nowMs`: see `HybridClock.latestMs`. */
+/**
+ * Whether the entry stays the same as time passes. Tombstones, counts with a TTL, and entries that have expired or soon
+ * will do not. For `nowMs` see `HybridClock.latestMs`.
+ */
 export const isLasting = (entry: Entry, nowMs: number): boolean =>
   !entry.isDeleted && !isRenewable(entry) && (entry.expiresAtMs === 0 || entry.expiresAtMs > nowMs + aboutNowMs);
 
 export const seenBy = ({ object, seen }: Shown): VersionVector => joined(seen, object.context);
 
-/** Whether the first has seen all that the second has. */
+/** Whether `one` has seen every dot that `other` has. */
 export const hasSeenAllOf = (one: Shown, other: Shown): boolean => beyond(seenBy(other), seenBy(one)).size === 0;
 
 function isContradicted(one: Shown, all: readonly Shown[], nowMs: number): boolean {
@@ -32,7 +39,10 @@ function isContradicted(one: Shown, all: readonly Shown[], nowMs: number): boole
   return all.some((other) => other.isWhole && other.object.entries.some(isLost) && hasSeenAllOf(other, one));
 }
 
-/** The same, but that those which are contradicted say only what they have, and not what is gone. The list itself where none is. */
+/**
+ * Clears the causal history of each contradicted replica, so that a merge uses its entries but infers no deletion from
+ * it. Returns `all` itself if there is no contradiction.
+ */
 export function believable<One extends Shown>(all: readonly One[], nowMs: number): readonly One[] {
   const doubtful = new Set(all.filter((one) => one.isWhole && isContradicted(one, all, nowMs)));
   if (doubtful.size === 0) return all;

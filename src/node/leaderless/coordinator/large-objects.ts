@@ -1,12 +1,13 @@
 /**
- * Admission for reads and writes of large objects. A request of a few bytes can cost as much as its key holds, so such requests take
- * turns, while those for small objects pass at once.
+ * Admission control for reads and writes of large objects. A request of a few bytes can cost as much as its key holds,
+ * so such requests queue for a turn, while requests for small objects pass at once.
  *
  * Invariants:
- * 1. A request is admitted before its object is decoded. A request that waits holds no value.
- * 2. Requests for one key keep their order: while one waits, later ones wait behind it, whatever the key holds by then.
- * 3. A size is known only once the object is read. So while the engine gives one large object of a bucket after the other, the
- *    bucket's keys are read from it only in a turn.
+ * 1. A request is admitted before its object is decoded. A waiting request holds no value.
+ * 2. Requests for one key keep their order: while one waits, later ones queue behind it, whatever the key holds by
+ *    then.
+ * 3. The size of an object is known only after it is read. So while the engine returns only large objects for a bucket,
+ *    a request needs a turn to read any key of that bucket from the engine.
  * 4. One pass of the event loop starts about `maxPassCost` of work, or a single request.
  */
 import { type BucketId, type Clock, WorkQueue } from '../../../base/index.js';
@@ -26,10 +27,16 @@ const costPerMs = 256 * 1024;
 
 /** A turn lasts until the response. A client tries another node after 400 ms of silence, so BUSY comes before that. */
 export const largeObjectLimits = { maxRunning: 8, maxWaiting: 2048, maxWaitMs: 300 } as const;
-/** A request whose copy is removed from this node gets no response, and must not keep its turn. */
+/**
+ * A turn ends after this time at the latest, because a request whose replica is removed from this node never gets a
+ * response.
+ */
 const maxTurnMs = 5000;
 
-/** After so many large objects in a row from the engine, and for so long, a key of their bucket that is not in memory counts as large. */
+/**
+ * After the engine has returned `minSuspectRun` large objects in a row, uncached keys of that bucket count as large for
+ * `suspectMs`.
+ */
 const minSuspectRun = 8;
 const suspectMs = 500;
 
@@ -37,7 +44,7 @@ export type LargeObjectsParts = {
   readonly clock: Clock;
   readonly store: Pick<StateMachine, 'reader' | 'pendingWriteBytes'>;
   readonly maxPendingWriteBytes: number;
-  /** Absent: the node has no bound on its memory. */
+  /** Absent if the node has no memory limit. */
   readonly memory?: { refusalOf(bytes: number, inflightBytes: number): string | undefined } | undefined;
 };
 
@@ -46,11 +53,13 @@ type Start = { readonly cost: number; readonly start: () => void };
 
 export class LargeObjects {
   private readonly queue: WorkQueue;
-  /** For each key, how many of its requests wait or have not reached their copy yet. */
+  /** For each key, the number of its requests that are queued or have not reached their replica yet. */
   private readonly queued = new Map<string, number>();
-  /** Admitted, and waiting for a pass of the event loop. */
+  /** Admitted requests that wait for a pass of the event loop. */
   private readonly starts: Start[] = [];
-  /** For each bucket, the last object from the engine if it was large, and how many large ones came in a row. */
+  /**
+   * For each bucket, the last object read from the engine if it was large, and the number of large objects in a row.
+   */
   private readonly lastLarge = new Map<
     BucketId,
     { readonly atMs: number; readonly bytes: number; readonly run: number }
@@ -71,7 +80,10 @@ export class LargeObjects {
     return { leaderlessWaiting: waiting, leaderlessRefused: refused, leaderlessDropped: dropped + this.lateRequests };
   }
 
-  /** Why a write gets BUSY. On arrival the node knew only the size of the request, but the whole object is written. */
+  /**
+   * Returns the reason to refuse a write with BUSY, if any. The check on arrival knew only the size of the request, but
+   * the whole object is written.
+   */
   delayOf({ operation, key, leaveQueue }: Asked): string | undefined {
     const { store, memory, maxPendingWriteBytes } = this.parts;
     if (store.pendingWriteBytes > maxPendingWriteBytes) return 'the store is behind with its writes';
@@ -88,8 +100,8 @@ export class LargeObjects {
   }
 
   /**
-   * False: the request goes on now. True: `retry` is called with it in its turn, or it is answered with BUSY.
-   * `stored` is the encoded object that the request has to decode, if any.
+   * Returns false if the request may proceed now. Otherwise `retry` is called in its turn, or the request is refused
+   * with BUSY. `stored` is the encoded object that the request has to decode, if any.
    */
   defers(asked: Asked, stored: Buffer | undefined, retry: Retry): boolean {
     const entries = stored === undefined ? 0 : entryCountOf(stored);
@@ -109,7 +121,10 @@ export class LargeObjects {
     return true;
   }
 
-  /** As `defers`, for an object that memory knows to be large. To read it would copy it, also for a request that is then refused. */
+  /**
+   * Like `defers`, for a cached object that is known to be large. Reading it would copy it, even for a request that is
+   * then refused.
+   */
   defersUnread(asked: Asked, retry: Retry): boolean {
     if (asked.leaveQueue !== undefined) return false;
     const bytes = this.parts.store.reader.storedBytesNow(asked.key) ?? 0;
@@ -120,7 +135,10 @@ export class LargeObjects {
     return true;
   }
 
-  /** For a request that is next at its copy: what to do in place of reading its key, if anything. Without `retry` it needs no turn. */
+  /**
+   * Called when a request is next in its replica's queue. Returns an action to run instead of reading the key, if any.
+   * Without `retry` the request needs no turn.
+   */
   insteadOfReading(asked: Asked, retry: Retry | undefined): (() => void) | undefined {
     const nowMs = this.parts.clock.nowMs();
     if (nowMs >= asked.deadlineMs) return () => this.drop(asked);
@@ -162,7 +180,7 @@ export class LargeObjects {
     });
   }
 
-  /** Returns the function that undoes it, and that may be called several times. */
+  /** Counts a queued request for the key. Returns an idempotent function that removes it from the count. */
   private noteQueued(name: string): () => void {
     this.queued.set(name, (this.queued.get(name) ?? 0) + 1);
     let hasLeft = false;

@@ -1,10 +1,10 @@
 /**
- * The request with which a node reads keys from another node's copies, and its response (docs/protocol.md).
+ * The messages with which a coordinator reads keys from a peer's replicas (docs/protocol.md).
  *
- * A read that returns no value asks for outlines. The outline of a large object is its entries with empty values, which merge as the
- * whole entries do. If the requester's digest shows that it has the same entries, the outline has none.
+ * A read that returns no value requests outlines. The outline of a large object is its entries with empty values, which
+ * merge as the full entries do. If the requester's digest shows that it has the same entries, the outline omits them.
  *
- * Invariant: an outline is never `isLasting`, so read repair gives it to no copy.
+ * Invariant: an outline is never `isLasting`, so read repair never writes it to a replica.
  */
 import { emptyBytes } from '../../../base/index.js';
 import { hash64 } from '../../../protocol/ring/index.js';
@@ -14,25 +14,28 @@ import { type CrdtObject, encodeObject, noObject, objectIn, readObject, writeObj
 import { readContext, type VersionVector, writeContext } from '../crdt/version-vector.js';
 import type { ObjectKey } from '../replicas/object-key.js';
 
-/** What a copy has of a key. */
+/** One replica's state of a key. */
 export type Found = {
   readonly object: CrdtObject;
   readonly seen: VersionVector;
-  /** A replica that has had all: that it has nothing counts. */
+  /** True for a complete replica. Only such a replica counts towards the read quorum. */
   readonly isWhole: boolean;
-  /** It is on the disk, with its events: others may be given it. What a crash may take back would be theirs alone then. */
+  /**
+   * The object and its dots are on disk, so read repair may pass it on. Otherwise a crash could undo at the source a
+   * write that other replicas then keep.
+   */
   readonly isLasting: boolean;
-  /** In a response: the entries are left out, since they are those of the requester's digest. */
+  /** In a response: the entries are omitted, because they match the requester's digest. */
   readonly isAsDigest?: boolean;
 };
 
-/** `digest` asks for an outline. It is that of the requester's own entries, or `noDigest`. */
+/** A `digest` requests an outline. It is the digest of the requester's own entries, or `noDigest`. */
 export type WantedKey = { readonly key: ObjectKey; readonly digest: bigint | undefined };
 
 const noDigest = 0n;
 const versionBytes = 1;
 
-/** Copies with the same entries may keep different contexts, so the digest leaves the context out. */
+/** Replicas with the same entries may keep different contexts, so the digest excludes the context. */
 function split(encoded: Buffer): { readonly context: VersionVector; readonly digest: bigint } {
   const reader = new ByteReader(encoded, versionBytes);
   const context = readContext(reader);
@@ -44,7 +47,10 @@ export function digestOf(own: CrdtObject | undefined): bigint {
   return encoded.length < minHeadedBytes ? noDigest : split(encoded).digest;
 }
 
-/** undefined: the object is sent whole, because it is small or has no value to leave out. */
+/**
+ * Returns undefined if the whole object is to be sent: no outline was requested, the object is small, or it has no
+ * value to omit.
+ */
 export function outlineOf(
   stored: Buffer | undefined,
   digest: bigint | undefined,
@@ -87,7 +93,10 @@ const [isThere, isWhole, isLasting, isAsDigest] = [1, 2, 4, 8];
 const flagsOf = (found: Found): number =>
   isThere | (found.isWhole ? isWhole : 0) | (found.isLasting ? isLasting : 0) | (found.isAsDigest ? isAsDigest : 0);
 
-/** As many as fit. The other node asks again for the rest; one of release 0.2 counts them as not answered. */
+/**
+ * Writes as many results as fit. The requester asks again for the rest; a node of release 0.2 treats them as
+ * unanswered.
+ */
 export function writeAllFound(writer: ByteWriter, all: readonly (Found | undefined)[], maxBytes: number): void {
   for (const found of all) {
     if (writer.length > maxBytes / 2 && found !== undefined && found.object.entries.length > 0) return;
@@ -98,7 +107,7 @@ export function writeAllFound(writer: ByteWriter, all: readonly (Found | undefin
   }
 }
 
-/** `own`: the object whose digest the request had. */
+/** `own` is the object whose digest the request carried. */
 export function readFound(reader: ByteReader, own: CrdtObject = noObject): Found | undefined {
   const flags = reader.u8();
   if (flags === 0) return undefined;

@@ -1,10 +1,13 @@
 /**
- * Reads that this node takes: its own copy and those of other replicas, as many as are asked for, merged. Whoever was behind is given what
- * it lacks.
+ * The read coordinator: quorum reads and read repair. It reads the local replica and as many other replicas as the read
+ * quorum R requires, and merges their objects. Read repair then sends the merged object to the replicas that were
+ * stale.
  *
  * Invariants:
- * 1. A guest's copy is merged, and does not count: it may have some of the key's writes and not others.
- * 2. What is merged is read together with what its copy had seen: an entry that is missing was replaced only if its event was seen.
+ * 1. The object of a fallback replica is merged but does not count towards the quorum, because it may reflect only some
+ *    of the key's writes.
+ * 2. Each object is read together with its replica's clock. A missing entry counts as replaced only if that replica has
+ *    seen its dot.
  */
 import { type Clock, emptyBytes, type NodeId, type ShardId } from '../../../base/index.js';
 import { ConsistencyLevel, type Operation, OperationKind, type OperationResult } from '../../../protocol/wire/index.js';
@@ -46,7 +49,7 @@ export type ReadCoordinatorParts = {
   readonly large: LargeObjects;
 };
 
-/** What a node's copy has of a key. */
+/** The state of a key on one node. */
 export type CopyView = Found & { readonly node: NodeId };
 
 type Reading = {
@@ -54,32 +57,35 @@ type Reading = {
   readonly shardId: ReturnType<PreferenceList['shardOf']>;
   readonly wanted: number;
   readonly done: (reading: Reading) => void;
-  /** After this no node is asked again for what found no space in its response. */
+  /** After this time, keys that did not fit into a peer's response are not requested again. */
   readonly deadlineMs: number;
-  /** Of a client's read, which waits its turn for a large object, and is dropped at its deadline. */
+  /**
+   * The client's request; undefined for an internal read. A client's read queues for a large object, and is dropped at
+   * its deadline.
+   */
   readonly asked: Asked | undefined;
-  /** The read returns no value, so other nodes send outlines of large objects. */
+  /** The read returns no value, so peers send outlines of large objects. */
   readonly wantsOutlines: boolean;
-  /** What the copy here has, once it is read. */
+  /** The local replica's object, once it has been read. */
   own: CrdtObject | undefined;
   found: CopyView[];
   open: number;
-  /** Who may be asked yet, replicas first. */
+  /** The nodes that have not been asked yet: replicas first, then fallback nodes. */
   readonly others: NodeId[];
   isDone: boolean;
 };
 
 const maxQuestionKeys = 256;
-/** For a read before a write, or for a comparison. */
+/** The timeout of an internal read: one before a write, or for a scrub. */
 const maxLookMs = 1000;
-/** Repairs under way: anti-entropy finds what is left out. */
+/** The maximum number of read repairs in flight. Anti-entropy makes up for those that are skipped. */
 const maxRepairs = 64;
 
 export class ReadCoordinator {
   private outgoing = new Map<NodeId, Reading[]>();
   private isFlushDue = false;
   private repairs = 0;
-  /** Copies of the shard contradict one another: one is damaged. */
+  /** Called when replicas of the shard contradict each other, which means that one is damaged. */
   onContradiction: (shardId: ShardId) => void = () => {};
   readonly counters = { leaderlessReads: 0, readRepairs: 0 };
 
@@ -92,7 +98,7 @@ export class ReadCoordinator {
     const { operation, bucket, request, key } = asked;
     const { requestId } = operation;
     const wrong = misfit(bucket.merging.kind, operation.kind, request.field.toString('latin1'));
-    // A read of a whole map, or of a set's members, names no field.
+    // Only `contains` is checked, because other reads may omit the field to get a whole map or set.
     if (wrong !== undefined && operation.kind === OperationKind.Contains) {
       asked.answer(refusal(requestId, wrong.code, wrong.message, false));
       return;
@@ -108,7 +114,10 @@ export class ReadCoordinator {
     this.read(key, wanted, (reading) => asked.answer(this.answerTo(asked, reading)), asked);
   }
 
-  /** Brings what `wanted` replicas have of the key into the copy here. `done` is given what the whole replicas that answered had. */
+  /**
+   * Reads the key from `wanted` replicas and merges the result into the local replica. `done` receives the responses of
+   * the complete replicas.
+   */
   look(key: ObjectKey, wanted: number, done: (replicas: readonly CopyView[]) => void): void {
     this.read(key, wanted, (reading) => {
       const { object, seen } = this.together(reading, reading.found);
@@ -120,7 +129,7 @@ export class ReadCoordinator {
     });
   }
 
-  /** What every whole replica has of the key that answers now. */
+  /** Reads the key from every complete replica that responds. */
   views(key: ObjectKey): Promise<readonly CopyView[]> {
     const replicas = this.parts.places.replicasOf(this.parts.places.shardOf(key)).length;
     return new Promise((resolve) =>
@@ -155,7 +164,8 @@ export class ReadCoordinator {
     }
     reading.open++;
     copies.with(shardId, (copy) => this.readOwn(copy, reading));
-    // Other nodes are asked while the disk is read, unless the digest of the own copy can spare them all members or fields.
+    // Peers are asked in parallel with the disk read, unless the local digest can save them from sending all members or
+    // fields.
     const kind = asked?.bucket.merging.kind;
     if (!reading.wantsOutlines || (kind !== 'set' && kind !== 'map')) this.goOn(reading);
   }
@@ -165,7 +175,7 @@ export class ReadCoordinator {
     const onStored = (stored: Buffer | undefined): void => {
       reading.open--;
       if (reading.isDone) return;
-      // In its turn the read begins anew.
+      // A deferred read starts again from the beginning when it gets its turn.
       reading.isDone = asked !== undefined && this.parts.large.defers(asked, stored, this.retry);
       if (reading.isDone) return;
       const found = this.foundIn(copy, key, stored);
@@ -191,7 +201,7 @@ export class ReadCoordinator {
     this.parts.large.drop(asked);
   }
 
-  /** At the moment when `stored` was read. */
+  /** Must be called at the moment when `stored` was read, so that the clock matches the object. */
   private foundIn(
     { copy, shardId, isWhole, isDurable }: StoredReplica,
     key: ObjectKey,
@@ -241,9 +251,9 @@ export class ReadCoordinator {
     }
   }
 
-  /** `later`: readings for the same node that are sent once these are answered. */
+  /** `later` holds further reads for the same node, which are sent after the response to these. */
   private send(node: NodeId, readings: readonly Reading[], later: readonly Reading[] = []): void {
-    /** Returns how many the response has. */
+    /** Returns the number of results in the response. */
     const take = (answer: ByteReader): number => {
       let count = 0;
       for (; count < readings.length && answer.hasMore; count++) {
@@ -277,7 +287,7 @@ export class ReadCoordinator {
     for (const reading of readings) this.goOn(reading);
   }
 
-  /** For objects that found no space in a response. They are asked for `maxKeys` at a time, one response after the other. */
+  /** Requests the objects that did not fit into a response, `maxKeys` at a time and one request after the other. */
   private askAgain(node: NodeId, readings: readonly Reading[], maxKeys: number): void {
     const nowMs = this.parts.clock.nowMs();
     const late = readings.filter(({ deadlineMs }) => nowMs >= deadlineMs);
@@ -287,7 +297,7 @@ export class ReadCoordinator {
     if (left.length > 0) this.send(node, left.slice(0, maxKeys), left.slice(maxKeys));
   }
 
-  /** Decodes only about as much as a response holds, and always the first key. */
+  /** Serves a peer's read. Decodes only about as much as one response holds, and always the first key. */
   private onAsked(question: ByteReader, answer: (write: (writer: ByteWriter) => void) => void): void {
     const { copies, places, peers } = this.parts;
     const keys = readWanted(question);
@@ -308,10 +318,10 @@ export class ReadCoordinator {
     };
     for (const [at, { key }] of keys.entries()) {
       const shardId = places.shardOf(key);
-      // A replica that nothing ever came to has a copy that is empty, and says so.
+      // Only a node that is no replica reports no state. A replica that was never written to reports an empty object.
       if (!places.isReplica(shardId) && copies.get(shardId) === undefined) finishOne();
       else {
-        // A key behind the end of the response is not read.
+        // Keys that no longer fit into the response are not read.
         const caller = { instead: () => (at < count ? undefined : finishOne) };
         copies.with(shardId, (copy) => copy.peek(key, (stored) => note(at, copy, stored), caller));
       }
@@ -344,7 +354,7 @@ export class ReadCoordinator {
       isQuorumMissed: real < reading.wanted,
       isOverlapping,
     });
-    // A flag that is off has a value, and is not there.
+    // A flag that is off has the value `false`, but does not exist.
     const isFound = kind === OperationKind.Get ? view.hasValue : view.found;
     result.found = kind === OperationKind.Contains ? isContained : isFound;
     result.value = kind === OperationKind.Get ? view.value : emptyBytes;
@@ -354,7 +364,10 @@ export class ReadCoordinator {
     return result;
   }
 
-  /** `isCertain`: no copy contradicts another one. Where one does, nothing counts as deleted because it lacks it. */
+  /**
+   * Merges the responses. `isCertain` is false if replicas contradict each other; an entry that a contradicted replica
+   * lacks then does not count as deleted.
+   */
   private together(
     { shardId }: Reading,
     found: readonly Found[],
@@ -367,15 +380,19 @@ export class ReadCoordinator {
     return { ...together(believed), isCertain: false };
   }
 
-  /** Those that come with the object, with all they did. Of a shared bucket they may be another site's, which are in no clock here. */
+  /**
+   * The dots whose effects the merged object fully reflects. A shared bucket returns none, because its dots may be the
+   * other site's, which no clock of this site tracks.
+   */
   private eventsOf(key: ObjectKey, object: CrdtObject, found: readonly Found[]): readonly number[] {
     return this.parts.places.shared.has(key.bucketId) ? [] : eventsOf(object, found);
   }
 
-  /** Gives what was put together to those that have something else. */
+  /** Read repair: sends the merged object to the complete replicas that returned a different one. */
   private repair(reading: Reading): void {
     const { key, shardId, found } = reading;
-    // What a shared bucket holds comes with an event, or nobody could say when all nodes have it.
+    // Shared buckets get no read repair. Their objects must travel with a dot, or no clock could show when all nodes
+    // have them.
     if (this.parts.places.shared.has(key.bucketId)) return;
     const lasting = found.filter(({ isLasting }) => isLasting);
     const { object, seen, isCertain } = this.together(reading, lasting);
@@ -426,11 +443,11 @@ function eventsOf({ entries }: CrdtObject, found: readonly Found[]): readonly nu
   for (const { isLasting, object } of found) {
     for (const { actor, number } of isLasting ? object.entries : []) complete.add(`${actor} ${number}`);
   }
-  // An event is listed once, however many entries it wrote.
+  // A dot is listed once, however many entries it wrote.
   return entries.flatMap(({ actor, number }) => (complete.delete(`${actor} ${number}`) ? [actor, number] : []));
 }
 
-/** What the answer speaks of: no more than that was seen. */
+/** The causal context of the response. It covers only the part of the key that the client has read. */
 function contextAskedFor(
   object: CrdtObject,
   seen: VersionVector,

@@ -1,27 +1,30 @@
-/** Counts the copies of writes that leave together, and answers each write once it has its quorum or cannot get it. */
+/**
+ * Write quorum tracking: counts the acknowledgements of writes that are replicated together, and responds to each write
+ * once it has its quorum or cannot reach it.
+ */
 import { OperationKind, type OperationResult } from '../../../protocol/wire/index.js';
 import { type Asked, okAnswer, refusal } from './asked.js';
 
-/** A write that is done here and not answered yet. */
+/** A write that has been applied locally and waits for its quorum. */
 export type Waiting = {
   readonly asked: Asked;
-  /** Of its outcome. The decoded object, which can take megabytes, is not kept. */
+  /** `wasThere` and `total` are the write's result. The decoded object, which can take megabytes, is not kept. */
   readonly wasThere: boolean;
   readonly total: number;
-  /** Of the answer. */
+  /** The causal context for the response. */
   readonly context: Buffer;
   readonly wanted: number;
-  /** It may have missed what its context names, because the read before it missed its quorum. */
+  /** The write may have missed entries that its context names, because the read before it missed its quorum. */
   readonly isPartial: boolean;
   isAnswered: boolean;
 };
 
-/** Writes of one shard that leave together. */
+/** The writes to one shard that are replicated together. */
 export class Round {
-  /** On disk: of replicas, and of guests. */
+  /** The number of replicas (`real`) and of fallback replicas (`guests`) that have the writes on disk. */
   private real = 0;
   private guests = 0;
-  /** Asked, and neither there nor given up. */
+  /** The number of acknowledgements that are still awaited. */
   open = 0;
 
   constructor(
@@ -33,7 +36,7 @@ export class Round {
     return this.writes.every(({ isAnswered }) => isAnswered);
   }
 
-  /** Whether a guest would help: to a strict write it does not count. */
+  /** Whether a fallback replica would help. It does not count for a strict write. */
   get wantsGuests(): boolean {
     return this.writes.some(({ isAnswered, asked }) => !isAnswered && !asked.isStrict);
   }
@@ -49,14 +52,14 @@ export class Round {
     this.settle(false);
   }
 
-  /** Nobody is left who could take another copy. */
+  /** Responds to the remaining writes when no further node can take them. */
   giveUp(): void {
     this.settle(true);
   }
 
   private settle(isLast: boolean): void {
     const copies = this.real + this.guests;
-    // Guests count where no replica is waited for any more.
+    // Fallback replicas count only when no acknowledgement is awaited any more.
     const counted = this.open > 0 ? this.real : copies;
     for (const write of this.writes) {
       if (write.isAnswered) continue;

@@ -1,4 +1,4 @@
-/** Pages of keys of a leaderless bucket, from the copies on this node. A page shows what this node has: possibly stale. */
+/** Scans of a leaderless bucket. A page is read from this node's replicas only, so it may be stale. */
 import { emptyBytes, type ShardId } from '../../../base/index.js';
 import type { MapBucket, Merging, ScanPage, ScanPair, ScanRequest } from '../../../protocol/wire/index.js';
 import { type PageBudget, type StateMachine, visibleUntilIn } from '../../../storage/state-machine/index.js';
@@ -19,7 +19,7 @@ export type ScansParts = {
 
 export type ScanAnswer = (error: Error | undefined, page: ScanPage) => void;
 
-/** What a message has room for, and the work that the page may do. */
+/** The limits of a page: the space in its message, and the work that it may do. */
 export type PageRoom = { readonly maxBytes: number; readonly budget: PageBudget };
 
 export function scanCopies(
@@ -29,7 +29,7 @@ export function scanCopies(
   { maxBytes, budget }: PageRoom,
   answer: ScanAnswer,
 ): void {
-  // One that is being filled would hide keys.
+  // An incomplete replica is not scanned, because it would omit keys.
   const isHere = (shardId: ShardId): boolean => places.isReplica(shardId) && copies.isComplete(shardId);
   const shards = new Set((request.shards as ShardId[]).filter(isHere));
   const page: ScanPage = {
@@ -66,7 +66,7 @@ export function scanCopies(
         const untilMs = visibleUntilIn(revision);
         if (request.keysOnly && untilMs !== undefined) {
           if (untilMs !== 0 && untilMs <= nowMs) return [];
-          // Members and fields expire one by one, and their key tells no time.
+          // Members and fields expire individually, so their key reports no expiry.
           const hasParts = merging.kind === 'set' || merging.kind === 'map';
           return [{ key, value: emptyBytes, revision: 0, expiresAtMs: hasParts ? 0 : untilMs }];
         }
@@ -78,7 +78,7 @@ export function scanCopies(
         const pair = { key, value: view.value, revision: 0, expiresAtMs };
         const expiries = request.withMemberExpiries === true ? memberExpiries(object, merging.kind, nowMs) : undefined;
         if (expiries !== undefined) return [{ ...pair, memberExpiries: JSON.stringify(expiries) }];
-        // The members of a set come as several values, too: they are in its value.
+        // `values` also lists the members of a set, but those are already in the set's value.
         const hasSiblings = merging.kind === 'siblings' && values.length > 1;
         return [hasSiblings ? { ...pair, beside: { values: values.slice(1) } } : pair];
       });

@@ -1,12 +1,15 @@
 /**
- * Writes that this node takes. It writes its own copy, sends what became of it to the other replicas at the same time, and answers once
- * enough nodes have it on disk. Where a replica is away the next node clockwise stands in.
+ * The write coordinator, with a sloppy quorum. It writes to the local replica, sends the resulting object to the other
+ * replicas in parallel, and responds once W nodes have it on disk. If too few replicas respond, the next nodes
+ * clockwise on the ring take the write as fallback replicas. Hinted handoff later moves it to the replicas
+ * (`../anti-entropy/clock-exchange.ts`).
  *
  * Invariants:
- * 1. A write is one event here, whatever becomes of its copies, and is answered once.
- * 2. Only copies on disk count; that of a guest not as one of a replica.
+ * 1. A write gets one dot and one response, whatever happens to its replication.
+ * 2. Only acknowledgements of data on disk count. A fallback replica does not count as a replica.
  * 3. A strict removal without a context first reads enough replicas to see every write that met its quorum.
- * 4. A strict write never answers `quorum: missed`. A strict removal that a short read could leave without effect is refused.
+ * 4. A strict write never responds with `quorum: missed`. A strict removal is refused if a read without a quorum could
+ *    leave it without effect.
  */
 import { type Clock, isRingraftError, levelFor, lowest, type NodeId } from '../../../base/index.js';
 import { OperationKind, type OperationResult } from '../../../protocol/wire/index.js';
@@ -49,11 +52,11 @@ export type WriteCoordinatorParts = {
   readonly large: LargeObjects;
 };
 
-/** The replicas that answered the read before a write, and how many make its quorum. */
+/** The responses to the read before a write, and the number that make its quorum. */
 type QuorumRead = { readonly views: readonly CopyView[]; readonly needed: number };
 type Begin = (copy: StoredReplica, read?: QuorumRead) => void;
 
-/** Writes that do nothing to a value that their node has not seen. */
+/** The operations that have no effect on a value that the coordinator has not seen. */
 const removals: ReadonlySet<OperationKind> = new Set([
   OperationKind.Delete,
   OperationKind.Remove,
@@ -65,17 +68,17 @@ const actsOnExisting = ({ operation, edits }: Asked): boolean =>
   edits?.some(({ kind, members }) => removals.has(kind) || [...(members?.values() ?? [])].includes(false)) ??
   removals.has(operation.kind);
 
-/** As a rule such a write need not read what its key holds. */
+/** Such a write normally need not read the key's current object. */
 const isOverwrite = ({ operation, bucket }: Asked, context: CausalContext | undefined): boolean =>
   operation.kind === OperationKind.Put && context === undefined && bucket.merging.kind !== 'map';
 
 const hasRegisters = ({ bucket: { merging } }: Asked): boolean => merging.kind === 'newest' || merging.kind === 'map';
 
-/** For a copy to write to. */
+/** How long a coordinator that is no replica waits for a local fallback replica to write to. */
 const maxWaitMs = 1000;
 
 export class WriteCoordinator {
-  /** Done since the last flush, by copy. */
+  /** The writes applied since the last flush, by replica. */
   private gathered = new Map<StoredReplica, Waiting[]>();
   readonly counters = { leaderlessWrites: 0, guestCopies: 0, quorumsMissed: 0 };
 
@@ -99,17 +102,20 @@ export class WriteCoordinator {
     const begin = this.beginning(asked, context);
     const isReplica = places.isReplica(shardId);
     const run = (copy: StoredReplica): void => {
-      // A node that is no replica asks others first, and gets only a few large objects at a time from them.
+      // A coordinator that is no replica needs no turn: it reads from peers first, which send only a few large objects
+      // at a time.
       if (isReplica && this.waitsForTurn(copy, asked, context)) return;
-      // A write replaces what its context says, or what its node knows: where that is not all here, others are asked.
+      // A write replaces what its context names or, without one, what the shard holds. If the local replica lacks some
+      // of that, peers are read first.
       const isHere =
         context === undefined ? places.isReplica(shardId) && copy.isWhole : copy.copy.knows(asked.key, context);
-      // With a clock that no peer has confirmed, only having seen the current value makes a write newer than it.
+      // While no peer has confirmed the wall clock, a write is certain to be newer than the current value only if it
+      // has read that value.
       const isBlind = !time.isConfirmed && hasRegisters(asked);
       if (isHere && !isBlind && !this.readsQuorumFirst(asked, context)) begin(copy);
       else this.lookFirst(asked, context, begin);
     };
-    // On other nodes `beginning` limits the wait.
+    // On a node that is no replica, `beginning` limits the wait.
     const caller = isReplica
       ? { instead: () => large.insteadOfReading(asked, isOverwrite(asked, context) ? undefined : this.retry) }
       : undefined;
@@ -138,12 +144,12 @@ export class WriteCoordinator {
     // A strict removal must see every write that met its quorum, however small the read quorum is.
     const isRemoval = asked.isStrict && actsOnExisting(asked);
     reads.look(asked.key, isRemoval ? Math.max(needed, overlapping) : needed, (views) =>
-      // Meanwhile the copy may have gone, and another one begun.
+      // The local replica may have been removed and created again during the read.
       copies.with(shardId, (copy) => copy.do([asked.key], () => begin(copy, { views, needed }))),
     );
   }
 
-  /** Nodes of an earlier release would not announce what an evicted tombstone had overruled. */
+  /** Gated, because nodes of an earlier release would not announce a write that an evicted tombstone had overruled. */
   protected evictsTombstones(): boolean {
     return this.parts.places.supports('tombstoneEviction');
   }
@@ -158,7 +164,7 @@ export class WriteCoordinator {
     return asked.sent === undefined && (hasRegisters(asked) || this.ttlOf(asked) > 0);
   }
 
-  /** undefined: it is none that an answer told; that is answered. */
+  /** Decodes the request's causal context. If it is invalid, refuses the request and returns undefined. */
   private contextOf({
     request,
     key,
@@ -182,7 +188,7 @@ export class WriteCoordinator {
     return request.quorum || bucket.merging.writeQuorum;
   }
 
-  /** Why nothing is to be written. */
+  /** Returns the refusal if the write must not be attempted. */
   private obstacleTo(asked: Asked): OperationResult | undefined {
     const { operation, bucket, isStrict, key } = asked;
     const { time, places, peers } = this.parts;
@@ -212,8 +218,9 @@ export class WriteCoordinator {
   }
 
   /**
-   * Carries the write out on the copy that it is given. A node that is no replica may have to let go of the last copy first, which takes long
-   * where that was large, or the disk is damaged: others need not.
+   * Returns the function that applies the write. A coordinator that is no replica may first have to finish removing its
+   * previous fallback replica, which is slow if that was large or the disk is damaged. It then responds with BUSY, so
+   * that the client can try another node.
    */
   private beginning(asked: Asked, context: CausalContext | undefined): Begin {
     const { places, clock } = this.parts;
@@ -229,12 +236,12 @@ export class WriteCoordinator {
     };
   }
 
-  /** Whether the write may miss what it is to replace, after a read that too few replicas answered. */
+  /** Whether the write may miss entries that it should replace, after a read that missed its quorum. */
   private mayMiss({ copy }: StoredReplica, asked: Asked, context: CausalContext | undefined): boolean {
     const { isStrict, key, bucket, operation } = asked;
     if (context === undefined) return this.readsQuorumFirst(asked, context);
     if (!isStrict) return !copy.knows(key, context);
-    // A refusal is only for a write that would be without effect.
+    // A strict write is refused only if it could remain without effect.
     return actsOnExisting(asked) && !copy.reaches(key, bucket.merging.kind, operation.kind, context);
   }
 
@@ -260,7 +267,7 @@ export class WriteCoordinator {
       maxBytes: this.parts.peers.maxBytes / maxSides,
       evictsTombstones: this.evictsTombstones(),
     };
-    // Only the upkeep removes expired values: it knows the clocks of the replicas.
+    // Only `Upkeep` removes expired values, because it checks the wall clocks of the replicas.
     const written =
       asked.sent !== undefined
         ? this.takeOver(copy, key, asked.sent)
@@ -290,20 +297,25 @@ export class WriteCoordinator {
     this.parts.journal.flushSoon();
   }
 
-  /** There was nothing left to remove here, but the earlier removal may not have reached a quorum. */
+  /**
+   * Replicates the key again under a new dot. There was nothing left to remove locally, but the earlier removal may not
+   * have reached a quorum.
+   */
   private repeatRemoval(copy: StoredReplica, asked: Asked, object: CrdtObject, { views }: QuorumRead): void {
     const having = views.filter((view) => view.isLasting && hasSameEntries(view.object, object));
     if (having.length >= this.wantedBy(asked)) return;
     for (const { key, events } of copy.copy.announce([asked.key])) copy.noteLeaving(key, object, events);
   }
 
-  /** What another site has of the key. */
+  /** Merges the object that the other site sent. */
   private takeOver({ copy }: StoredReplica, key: ObjectKey, sent: CrdtObject): Written {
     for (const { timeUs } of sent.entries) if (timeUs > 0) this.parts.times.see(timeUs);
     return copy.takeOver(key, sent, beforeAnyExpiryMs);
   }
 
-  /** At the end of a turn: what was written becomes part of the log, and leaves for the other replicas. */
+  /**
+   * Called at the end of an event loop turn: appends the turn's writes to the log and sends them to the other replicas.
+   */
   flush(): void {
     if (this.gathered.size === 0) return;
     const { gathered } = this;
@@ -325,7 +337,8 @@ export class WriteCoordinator {
       });
       sending.parcels = copy.takeLeaving(peers.maxBytes).map(encodeUpdateBatch);
       for (const parcel of sending.parcels) copy.log(parcel);
-      // Nothing changed here; who is there has to be asked all the same: others may have what the write was to replace.
+      // Nothing changed locally. An empty batch is sent all the same, since the response must show whether a quorum was
+      // reachable: other replicas may hold what the write was to replace.
       if (sending.parcels.length === 0) {
         sending.isEmpty = true;
         sending.parcels = [encodeUpdateBatch({ shardId, seen: noContext, items: [] })];
@@ -346,7 +359,7 @@ export class WriteCoordinator {
     else known.push(sending);
   }
 
-  /** In as few messages as hold them. */
+  /** Packs the update batches into as few messages as possible. */
   private send(node: NodeId, sendings: readonly Sending[]): void {
     const { maxBytes } = this.parts.peers;
     let message: Piece[] = [];
@@ -399,7 +412,9 @@ export class WriteCoordinator {
     if (missing === 0) round.noteCopy(this.parts.places.isReplica(shardId, node));
   }
 
-  /** Where too few have it and nobody is being asked, the next node stands in. */
+  /**
+   * Sloppy quorum: if too few nodes have the writes and no request is in flight, sends them to the next fallback node.
+   */
   private goOn(sending: Sending): void {
     const { round, shardId, tried, isEmpty } = sending;
     if (round.isDone || round.open > 0) return;
@@ -417,32 +432,35 @@ export class WriteCoordinator {
   }
 }
 
-/** All parcels of a shard on their way to one node: it has a copy once it has all of them. */
+/** The update batches of one shard in flight to one node. The node counts once it has acknowledged all of them. */
 type Delivery = {
   readonly sending: Sending;
-  /** Neither answered nor given up. */
+  /** The number of batches that have neither got a response nor timed out. */
   open: number;
-  /** Not known to be there. */
+  /** The number of batches that the node has not acknowledged. */
   missing: number;
 };
 type Piece = { readonly delivery: Delivery; readonly parcel: Buffer };
 
 const pieceOverheadBytes = 8;
-/** An object may be merged of what so many nodes took without knowing of one another, and has to fit into a message then. */
+/**
+ * A key may take this fraction of a message, so that the concurrent versions from this many sides of a partition still
+ * fit once merged.
+ */
 const maxSides = 4;
 
 type Sending = {
   readonly shardId: StoredReplica['shardId'];
   readonly round: Round;
-  /** Each fits into a message. */
+  /** Encoded update batches, each of which fits into a message. */
   parcels: readonly Buffer[];
-  /** Nothing changed: no guest need keep it. */
+  /** The writes changed nothing, so no fallback replica is needed. */
   isEmpty: boolean;
-  /** The copy here: nobody waits for the others. */
+  /** The local replica alone is the quorum, so the other replicas may delay their disk sync. */
   readonly isEnough: boolean;
-  /** When it was written, by the wall clock. */
+  /** When the writes were made, by the local wall clock. */
   readonly sinceMs: number;
-  /** Nodes that were asked, or are away. */
+  /** The nodes that were sent the writes, or skipped as unreachable. */
   readonly tried: Set<NodeId>;
 };
 

@@ -1,11 +1,14 @@
-/** Numbers and bytes one after another, for what has no schema of others: written into one buffer that grows, read as views. */
+/**
+ * The binary encoding of leaderless records and messages. The writer appends to one growing buffer, and the reader
+ * returns views of its input.
+ */
 import { emptyBytes, RingraftError } from '../../../base/index.js';
 
 const twoTo28 = 2 ** 28;
-/** An actor has 53 bits, and so has a time in microseconds. */
+/** An actor id has 53 bits, and so has a time in microseconds. */
 const longBytes = 7;
 export const hashBytes = 8;
-/** What lies above the lower 32 bits of one. */
+/** The maximum of the upper 21 bits of a 53-bit number. */
 const maxHigh = 0x1f_ffff;
 const usualBytes = 4096;
 
@@ -21,7 +24,7 @@ export class ByteWriter {
     return this.at;
   }
 
-  /** Forgets what somebody began and did not finish. */
+  /** Discards anything that a previous user left unfinished. */
   begin(): this {
     this.at = 0;
     return this;
@@ -39,7 +42,7 @@ export class ByteWriter {
     this.bytes[this.at++] = value;
   }
 
-  /** From 0 to 2^53. */
+  /** Writes an integer from 0 to 2^53 as a varint. */
   count(value: number): void {
     this.room(8);
     let left = value;
@@ -54,7 +57,7 @@ export class ByteWriter {
     this.bytes[this.at++] = left;
   }
 
-  /** The same, in seven bytes. */
+  /** Writes an integer from 0 to 2^53 in seven bytes, big-endian. */
   long(value: number): void {
     this.room(longBytes);
     const high = Math.floor(value / 0x1_0000_0000);
@@ -86,19 +89,19 @@ export class ByteWriter {
     this.at += piece.length;
   }
 
-  /** One character a byte. */
+  /** Writes the length, then one byte per character. */
   latin1(text: string): void {
     this.count(text.length);
     this.room(text.length);
     this.at += this.bytes.write(text, this.at, 'latin1');
   }
 
-  /** What was written so far, until more is. */
+  /** A view of the bytes written so far. It is valid until the next write. */
   view(): Buffer {
     return this.bytes.subarray(0, this.at);
   }
 
-  /** What was written, in a buffer of its own; the writer begins anew. */
+  /** Returns a copy of the written bytes and resets the writer. */
   finish(): Buffer {
     const written = Buffer.allocUnsafe(this.at);
     this.bytes.copy(written, 0, 0, this.at);
@@ -107,7 +110,7 @@ export class ByteWriter {
   }
 }
 
-/** Throws CORRUPT for bytes that end too early, and for numbers that none of ours are. */
+/** Throws CORRUPT for truncated input and for numbers that are out of range. */
 export class ByteReader {
   constructor(
     readonly bytes: Buffer,
@@ -122,12 +125,15 @@ export class ByteReader {
     return this.at;
   }
 
-  /** What was read from there on: a view. */
+  /** A view of the bytes read since `place`. */
   since(place: number): Buffer {
     return this.bytes.subarray(place, this.at);
   }
 
-  /** Of a number of things that take so many bytes each, at least: bytes that make no sense must not ask for all memory. */
+  /**
+   * Reads the number of items that follow, each of at least `leastBytes`. It is checked against the remaining input, so
+   * that corrupt data cannot cause a huge allocation.
+   */
   countOf(leastBytes: number): number {
     const count = this.count();
     if (count * leastBytes > this.bytes.length - this.at) this.end();
@@ -138,7 +144,7 @@ export class ByteReader {
     throw new RingraftError('CORRUPT', 'a record of a leaderless bucket ends too early');
   }
 
-  /** For whoever reads something that cannot be. */
+  /** Throws CORRUPT, for a decoder that has read an invalid value. */
   refuse(what: string): never {
     throw new RingraftError('CORRUPT', `a record of a leaderless bucket does not read: ${what}`);
   }
@@ -148,7 +154,7 @@ export class ByteReader {
     return this.bytes[this.at++] as number;
   }
 
-  /** Whether this byte is the next one. */
+  /** Consumes the next byte if it equals `byte`. */
   skipIf(byte: number): boolean {
     if (this.bytes[this.at] !== byte) return false;
     this.at++;
@@ -189,7 +195,7 @@ export class ByteReader {
     return this.bytes.readBigUInt64BE(this.at - hashBytes);
   }
 
-  /** A view. */
+  /** Reads length-prefixed bytes, as a view of the input. */
   piece(): Buffer {
     const length = this.count();
     if (length === 0) return emptyBytes;

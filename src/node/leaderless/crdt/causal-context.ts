@@ -1,7 +1,9 @@
 /**
- * The context of an answer: what whoever asked has seen of a key by it. The write that follows replaces exactly that.
+ * The causal context of a response: what the client has seen of a key. A write that passes it back replaces exactly
+ * that.
  *
- * Events are exact here: a writer knows its own write, and not what the same actor wrote before.
+ * It lists exact dots and not a version vector, because a writer has seen its own write but not the earlier writes of
+ * the same actor.
  */
 import { crc32 } from 'node:zlib';
 import { RingraftError } from '../../../base/index.js';
@@ -13,9 +15,12 @@ import { joined, type VersionVector } from './version-vector.js';
 
 export type CausalContext = {
   readonly events: NodeClock;
-  /** Of the registers that were seen, in microseconds: what is written with this knowledge is newer. 0: there was none. */
+  /**
+   * The newest timestamp of the registers seen, in microseconds, or 0. A write with this context gets a later
+   * timestamp.
+   */
   readonly newestUs: number;
-  /** As they were seen: their actors count on. */
+  /** The counts as the client saw them. Their actors may have incremented them since. */
   readonly counts: readonly Entry[];
 };
 
@@ -31,32 +36,35 @@ const countsAmong = (entries: readonly Entry[]): readonly Entry[] =>
 const isCount = ({ kind, isDeleted }: Entry): boolean => kind === EntryKind.Count && !isDeleted;
 const noCounts: readonly Entry[] = [];
 
-/** Beyond it only what the entries show is told: the context goes with every answer, and comes back with a write. */
+/**
+ * With more actors than this, a context names only the actors of the entries. It has to stay small, because it travels
+ * with every response and returns with a write.
+ */
 const maxActors = 100;
 
-/** Of whoever read the whole key. `seen`: what its copies had seen beside the object's context. */
+/** The context of a read of the whole key. `seen` is what the replicas had seen in addition to the object's context. */
 export function contextOf(object: CrdtObject, seen: VersionVector): CausalContext {
   const events = new NodeClock();
   const all = joined(seen, object.context);
   if (all.size <= maxActors) for (const [actor, number] of all) events.addUpTo(actor, number);
-  // Whoever sees an entry has seen all that its actor wrote to the key before.
+  // An entry implies all earlier writes of its actor to the key.
   for (const { actor, number } of object.entries) events.addUpTo(actor, number);
   return { events, newestUs: newestOf(object.entries), counts: countsAmong(object.entries) };
 }
 
-/** Of whoever read a part of it. */
+/** The context of a read of one field or member. */
 export function contextOfPart(entries: readonly Entry[]): CausalContext {
   const events = new NodeClock();
-  // In this order each event extends the end of the clock.
+  // In ascending order, each dot is appended at the end of the clock, which is cheap.
   for (const { actor, number } of entries.toSorted((one, other) => one.number - other.number))
     events.add(actor, number);
   return { events, newestUs: newestOf(entries), counts: countsAmong(entries) };
 }
 
-/** Of a write. `events`: actor and number of what was written. */
+/** The result of a write. `events` is its dot: actor, then number. */
 type Outcome = { readonly object: CrdtObject; readonly events: readonly number[] };
 
-/** Of a writer that gave this context, or none. */
+/** The context for the response to a write. `given` is the context that the write carried, if any. */
 export function contextAfter(given: CausalContext | undefined, { object, events }: Outcome): CausalContext {
   const all = given?.events.copy() ?? new NodeClock();
   for (let at = 0; at < events.length; at += 2) all.add(events[at] as number, events[at + 1] as number);
@@ -66,13 +74,13 @@ export function contextAfter(given: CausalContext | undefined, { object, events 
     (entry) => entry.actor === events[0] && entry.number === events[1] && isCount(entry),
   );
   if (mine.length === 0) return { events: all, newestUs, counts };
-  // An increment is told the total, so its writer has seen the whole counter.
+  // An increment returns the total, so its client has seen the whole counter.
   const fields = new Set(mine.map(({ field }) => field));
   const seen = object.entries.filter((entry) => isCount(entry) && fields.has(entry.field));
   return { events: all, newestUs, counts: [...counts.filter(({ field }) => !fields.has(field)), ...seen] };
 }
 
-/** `contextAfter`, encoded. Hot: most writes are one event that leaves one value. */
+/** The encoded `contextAfter`. It has a fast path for the common write: one dot that leaves one value. */
 export function encodeContextAfter(given: CausalContext | undefined, written: Outcome, key: ContextKey): Buffer {
   const { object, events } = written;
   const [entry] = object.entries;
@@ -84,13 +92,15 @@ export function encodeContextAfter(given: CausalContext | undefined, written: Ou
   return withChecksum(scratch.finish(), key);
 }
 
-/** Whose context it is. */
+/** The key that a context belongs to. */
 export type ContextKey = { readonly bucketId: number; readonly key: Uint8Array };
 
 const scratch = new ByteWriter();
 const checksumBytes = 4;
 
-/** Of another key it would replace what nobody has seen: `key` is in the checksum. */
+/**
+ * The checksum covers `key`, because a context applied to another key would replace values that the client never saw.
+ */
 export function encodeCausalContext({ events, newestUs, counts }: CausalContext, key: ContextKey): Buffer {
   scratch.begin().raw(noChecksum);
   scratch.count(newestUs);
@@ -113,7 +123,7 @@ const noChecksum = Buffer.alloc(checksumBytes);
 const checksumOf = (bytes: Buffer, { bucketId, key }: ContextKey): number =>
   crc32(bytes.subarray(checksumBytes), crc32(key, bucketId));
 
-/** Of whoever saw that there is nothing, of whatever key. */
+/** The empty context, which is valid for any key. */
 export const nothingSeen = Buffer.of(0);
 
 /** Throws BAD_REQUEST. */

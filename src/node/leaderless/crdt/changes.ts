@@ -1,6 +1,6 @@
 /**
- * What writes make of an object, on the node that takes them. A write is one event. It replaces what its writer had seen: what the given
- * context says, or, without one, all that this node knows.
+ * Applies a write to a CRDT object, on the coordinator. A write gets one dot. It replaces the entries that the client
+ * had seen: those in its causal context or, without one, all that this node has.
  */
 import { emptyBytes, highest } from '../../../base/index.js';
 import { type MergeKind, OperationKind } from '../../../protocol/wire/index.js';
@@ -16,51 +16,58 @@ import { covers, type VersionVector, withEvent } from './version-vector.js';
 
 export type Change = {
   readonly kind: OperationKind;
-  /** Of a map; empty: the key itself. */
+  /** The field of a map; empty for the key itself. */
   readonly field: string;
   readonly value: Buffer;
-  /** Of an `Edit`: what it does to each field. */
+  /** For `Edit`: the change to each field. */
   readonly edits?: readonly FieldEdit[] | undefined;
-  /** Of an `Edit`: the time from which the TTLs of its parts count. */
+  /** For `Edit`: the time from which the TTLs of its parts count. */
   readonly ttlStartMs?: number;
   readonly expiresAtMs: number;
-  /** What the writer had seen; undefined: all that is here. */
+  /** What the client had seen; undefined means all local entries. */
   readonly context: CausalContext | undefined;
-  /** Of all that the key holds afterwards, roughly: several sides may merge, and one message has to carry the outcome. */
+  /**
+   * The approximate size limit of the resulting object. Versions from several sides of a partition must still fit into
+   * one message once merged.
+   */
   readonly maxBytes: number;
-  /** Whether the tombstones of a map make way for the write. */
+  /** Whether the tombstones of a map may be evicted to make space for the write. */
   readonly evictsTombstones?: boolean;
 };
 
 export type Changed = {
-  /** The same as before: there was nothing to be done. */
+  /** The resulting object. It is the input object itself if the write changed nothing. */
   readonly object: CrdtObject;
-  /** Whether there was something to change. */
+  /** Whether the write found a live entry to act on. */
   readonly wasThere: boolean;
-  /** Of a counter: what it came to. */
+  /** For an increment: the counter's new value. */
   readonly total: number;
 };
 
 export type WriteEvent = { readonly actor: number; readonly number: number; readonly timeUs: number };
 
-/** Beyond it somebody has to settle them first. */
+/** The maximum number of siblings of a key. Beyond it, a client has to resolve them first. */
 export const maxSiblings = 64;
 /**
- * No clock is that wrong: the context was made up, and times have an end. What a wrong clock gave a value has to be followed, or nobody who has
- * seen it could write any more.
+ * A context whose timestamp is further ahead than this is refused as forged, because it could exhaust the range of
+ * timestamps. It is accepted if a stored entry is that new: otherwise a client that read a value stamped by a wrong
+ * clock could never overwrite it.
  */
 const maxAheadUs = 366 * 86_400e6;
 
 const { Value, Register, Count, Member, On } = EntryKind;
 
-/** What a key holds may be beyond the limits after a cut: whatever makes it less is taken. */
+/**
+ * Only these operations are checked against the size limits. A merge after a partition can exceed the limits, and
+ * writes that shrink the key must still succeed.
+ */
 const growing: ReadonlySet<OperationKind> = new Set([
   ...[OperationKind.Put, OperationKind.Increment, OperationKind.Add, OperationKind.Enable],
 ]);
 
 type Work = {
   readonly own: CrdtObject;
-  /** What the clock has: no context need say it. */
+  /** The base of the node clock. An object's context need not repeat these dots. */
   readonly known: VersionVector;
   readonly change: Change;
   readonly event: WriteEvent;
@@ -70,7 +77,7 @@ type Work = {
 
 type IsMeant = (entry: Entry, change: Change) => boolean;
 
-/** Hot: one literal, so that all entries have one shape. */
+/** Hot path: a single object literal gives all entries the same V8 shape. */
 const entryOf = ({ change, event }: Work, kind: EntryKind, more: Partial<Entry>): Entry => ({
   actor: event.actor,
   number: event.number,
@@ -85,7 +92,10 @@ const entryOf = ({ change, event }: Work, kind: EntryKind, more: Partial<Entry>)
   edge: more.edge ?? 0,
 });
 
-/** The object after the change, or why there is none. Nothing is changed in what is given. `known`: the base of the clock. */
+/**
+ * Returns the object after the change, or a refusal. The arguments are not modified. `known` is the base of the node
+ * clock.
+ */
 export function changed(
   own: CrdtObject,
   known: VersionVector,
@@ -113,7 +123,10 @@ const hasGrown = (before: CrdtObject, after: CrdtObject, edits: readonly FieldEd
 const misfitOf = ({ own, merge, change: { kind, field }, nowMs }: Work): Refusal | undefined =>
   misfit(merge, kind, field) ?? (merge === 'map' ? misfitOfField(own.entries, kind, field, nowMs) : undefined);
 
-/** Each field is changed apart from the others, so the cost is the size of the object plus that of the edit. All entries get one event. */
+/**
+ * Applies an edit field by field, so the cost is the size of the object plus that of the edit. All new entries share
+ * one dot.
+ */
 function edited(work: Work, edits: readonly FieldEdit[]): Changed | Refusal {
   const { own, change } = work;
   const told = change.context;
@@ -146,7 +159,7 @@ function edited(work: Work, edits: readonly FieldEdit[]): Changed | Refusal {
   return { object: { entries, context }, wasThere, total: 0 };
 }
 
-/** `members`: whether each is added or removed. */
+/** `members` maps each member to true to add it, or false to remove it. */
 function withMembers(work: Work, members: ReadonlyMap<string, boolean>, expiryOf: (member: string) => number): Changed {
   const { field } = work.change;
   const added: Entry[] = [];
@@ -188,11 +201,11 @@ const isLive: IsMeant = ({ isDeleted }) => !isDeleted;
 const isOfField: IsMeant = ({ isDeleted, field }, change) => !isDeleted && field === change.field;
 const isOn: IsMeant = ({ kind, field }, change) => kind === On && field === change.field;
 
-/** Replaces those of the entries in question that the writer had seen by these. */
+/** Removes the entries that `isMeant` selects and the client had seen, and inserts `added`. */
 function replacing(work: Work, isMeant: IsMeant, added: readonly Entry[]): Changed {
   const { own, known, change, nowMs } = work;
   const { context } = change;
-  // Hot: there is nothing to replace.
+  // Fast path: there is nothing to replace.
   if (own.entries.length === 0 && context === undefined && added.length === 1) {
     return { object: { entries: added, context: own.context }, wasThere: false, total: 0 };
   }
@@ -223,7 +236,10 @@ function replacing(work: Work, isMeant: IsMeant, added: readonly Entry[]): Chang
   return { object: settled({ entries, context: seen }), wasThere, total: 0 };
 }
 
-/** How much of a count was seen, and deleted: its actor may be counting on. */
+/**
+ * The tombstone of a count. It records how much of the count was deleted, because the count's actor may keep
+ * incrementing it.
+ */
 const markOf = (work: Work, entry: Entry): Entry =>
   entryOf(work, Count, {
     field: entry.field,
@@ -234,7 +250,9 @@ const markOf = (work: Work, entry: Entry): Entry =>
     edge: entry.number,
   });
 
-/** Whether something of a count that the writer had seen may be left: here, or where this node has not looked yet. */
+/**
+ * Whether part of a count that the client saw may still exist: locally, or in a write that this node has not received.
+ */
 function isLeft({ own, known }: Work, { actor, number, field }: Entry): boolean {
   const isSeen = covers(known, actor, number) || covers(own.context, actor, number);
   return (
@@ -242,12 +260,13 @@ function isLeft({ own, known }: Work, { actor, number, field }: Entry): boolean 
   );
 }
 
-/** Kinds of which one write is about all that a key holds. */
+/** The merge kinds in which every write applies to the whole key. */
 const wholeKinds: ReadonlySet<MergeKind> = new Set(['siblings', 'newest', 'flag']);
 
 /**
- * The context of the object, with what the writer had seen and this node has not: that may come yet, and was replaced. Where a write is about a
- * part of the key alone, the context may speak of other parts: what is not here stays.
+ * The object's context, extended by the dots that the client had seen and this node has not. Those entries may still
+ * arrive, and must then count as replaced. Kinds whose writes apply to part of a key are not extended, because the
+ * client's context may name other parts.
  */
 export function seenWith(
   own: CrdtObject,
@@ -259,13 +278,16 @@ export function seenWith(
   if (told === undefined || !wholeKinds.has(merge)) return seen;
   for (const [actor, first, last] of told.events.stretches()) {
     const before = Math.max(known.get(actor) ?? 0, seen.get(actor) ?? 0);
-    // Else the writer had not seen what lies between.
+    // A range after a gap is skipped, because a version vector would also cover the gap, which the client has not seen.
     if (first <= before + 1 && last > before) seen = withEvent(seen, actor, last);
   }
   return seen;
 }
 
-/** Newer than all that it takes the place of, and than all that its writer had seen, whatever this node's clock says. */
+/**
+ * Creates a last-write-wins register. Its timestamp is later than those of the registers that it replaces or that the
+ * client had seen, whatever this node's clock says.
+ */
 function registerOf(work: Work, field: string, more: Partial<Entry>): Entry {
   const { own, change, event } = work;
   let timeUs = Math.max(event.timeUs, (change.context?.newestUs ?? 0) + 1);
@@ -289,7 +311,7 @@ function remove(work: Work): Changed {
   if (merge === 'newest') return replacing(work, isLive, [registerOf(work, '', { isDeleted: true })]);
   if (merge !== 'map') return replacing(work, isLive, []);
   const isMeant = change.field === '' ? isLive : isOfField;
-  // What is older and comes later must not be back: a register is deleted by a newer one.
+  // A register is deleted by a newer tombstone, so that an older write that arrives later cannot bring it back.
   const fields = new Set<string>();
   for (const entry of own.entries) if (entry.kind === Register && isMeant(entry, change)) fields.add(entry.field);
   return replacing(
@@ -299,7 +321,7 @@ function remove(work: Work): Changed {
   );
 }
 
-/** The writer adds to what there is, whatever it has seen of it. */
+/** An increment adds to the current value and ignores the client's context. */
 function increment(work: Work): Changed | Refusal {
   const { own, change, event, merge, nowMs } = work;
   const isOfCounter = ({ kind, field }: Entry): boolean => kind === Count && field === change.field;
@@ -311,7 +333,7 @@ function increment(work: Work): Changed | Refusal {
   if (!Number.isSafeInteger(count) || !Number.isSafeInteger(total)) {
     return { code: 'BAD_REQUEST', message: `a value of kind ${merge} counts within 2^53` };
   }
-  // Without a TTL of its own an increment keeps that of the counter.
+  // An increment without a TTL keeps the counter's expiry.
   const expiresAtMs = change.expiresAtMs || highest([0, ...counts.map((one) => one.expiresAtMs)]);
   const timeUs = expiresAtMs > 0 ? event.timeUs : 0;
   const entry = entryOf(work, Count, { count, edge: mine?.edge ?? event.number, expiresAtMs, timeUs });
@@ -328,7 +350,7 @@ function increment(work: Work): Changed | Refusal {
   return { object: settled({ entries, context: own.context }), wasThere, total };
 }
 
-/** The same value, written anew. */
+/** Writes the current value again, with a new expiry. */
 function touch(work: Work): Changed | Refusal {
   const { own, merge, change, nowMs } = work;
   const { field, expiresAtMs } = change;
@@ -347,7 +369,10 @@ function touch(work: Work): Changed | Refusal {
 const isValue: IsMeant = (entry, change) =>
   isOfField(entry, change) && (entry.kind === Value || entry.kind === Register);
 
-/** What would grow without end. Expired values that wait for their removal have as much space again. */
+/**
+ * Refuses an object that exceeds the size or sibling limit. Expired values that await removal may take it to twice the
+ * size limit.
+ */
 function excessOf(object: CrdtObject, merge: MergeKind, maxBytes: number, nowMs: number): Refusal | undefined {
   const allBytes = bytesOf(object.entries);
   if (allBytes <= maxBytes && (merge !== 'siblings' || object.entries.length <= maxSiblings)) return undefined;

@@ -1,21 +1,26 @@
 /**
- * Counters: each actor counts for itself, and a count is all of its increments together. Whoever deletes a counter leaves a mark for each
- * count, which says how much of it was there: what its actor counts on meanwhile stays, and nothing else comes back with it.
+ * The counter CRDT. Each actor keeps one count, the sum of its own increments. Deleting a counter leaves a tombstone
+ * for each count that records the deleted amount. Concurrent increments thus survive, and the deleted amount does not
+ * come back with them.
  *
- * With a TTL each increment gives all counts of the counter the same new expiry, so that they end together. `timeUs` orders these renewals.
+ * With a TTL, each increment gives all counts of the counter the same new expiry, so that they expire together.
+ * `timeUs` orders these renewals.
  */
 import { type Entry, EntryKind, startOfField } from './entry.js';
 
-/** Whose count it is, as a mark has it for its member. */
+/** The count's actor, in the form that a tombstone stores in `member`. */
 export const ownerOf = ({ actor }: Entry): string => actor.toString(36);
 
 export const isCountMark = ({ kind, isDeleted }: Entry): boolean => kind === EntryKind.Count && isDeleted;
 
-/** Whether it is a count whose expiry an increment has set: copies may differ in that for the same event. */
+/**
+ * Whether the entry is a count whose expiry an increment has set. Replicas may hold different expiries for the same
+ * dot.
+ */
 export const isRenewable = ({ kind, isDeleted, timeUs }: Entry): boolean =>
   kind === EntryKind.Count && !isDeleted && timeUs > 0;
 
-/** The first count of the field that `isMeant` selects. `entries` are in order. */
+/** The first live count of the field that `isMeant` selects. `entries` must be sorted. */
 export function findCount(
   entries: readonly Entry[],
   field: string,
@@ -29,18 +34,21 @@ export function findCount(
   return undefined;
 }
 
-/** The count of which the mark says how much was deleted; undefined: it is not there. `entries` are in order. */
+/** The count that the tombstone `mark` applies to, if it exists. `entries` must be sorted. */
 export const countOf = (mark: Entry, entries: readonly Entry[]): Entry | undefined =>
   findCount(entries, mark.field, (count) => ownerOf(count) === mark.member);
 
-/** Which of the two is needless: a mark of an earlier count, or a count that was deleted whole; undefined: none. */
+/**
+ * Returns whichever is obsolete, if any: the tombstone if it belongs to an earlier count, or the count if it was
+ * deleted entirely.
+ */
 export function needlessOf(mark: Entry, count: Entry | undefined): Entry | undefined {
   if (count === undefined) return undefined;
   if (count.edge > mark.edge) return mark;
   return count.number <= mark.edge ? count : undefined;
 }
 
-/** `entries`: of one field, with their marks. */
+/** The value of a counter. `entries` are those of one field, tombstones included. */
 export function totalOf(entries: readonly Entry[]): number {
   let total = 0;
   let owners: ReadonlySet<string> | undefined;

@@ -1,18 +1,21 @@
 /**
- * What a key of a leaderless bucket holds: entries, each written by one event, and the context that says which events they replaced.
- * Sets, counters and maps are entries as plain values are; so one rule merges them all:
+ * The CRDT that a key of a leaderless bucket holds, with its merge and its encoding. An object consists of entries,
+ * each tagged with the dot of its write, and a causal context that covers the dots of replaced entries. Siblings,
+ * registers, counters, sets, flags and maps are all made of entries, so one rule merges them all:
  *
- *   an entry stays if both sides have it, or if the side that lacks it has not seen its event.
+ *   An entry survives if both sides have it, or if the side that lacks it has not seen its dot.
  *
- * Of some entries one makes a lesser one needless (`settled`), by an order that is the same on every side.
+ * Some entries also supersede lesser ones (`settled`), by an order that is the same on every replica.
  *
  * Invariants:
- * 1. Merging is commutative, associative and idempotent: whoever has merged the same objects, in any order, has the same entries.
- * 2. Entries are in the order of `compareEntries`, each there once.
- * 3. An event writes one entry a place (field, member, kind), at most. What it replaced is in the context, or was in the clock of
- *    whoever keeps the object.
- * 4. What makes others needless is replaced only by something greater: a register by a newer one, what was deleted of a count by more of it.
- *    Else one side would have dropped the lesser one for its sake, and another side would keep it.
+ * 1. Merging is commutative, associative and idempotent: replicas that have merged the same objects, in any order, have
+ *    the same entries.
+ * 2. Entries are sorted by `compareEntries`, without duplicates.
+ * 3. A write creates at most one entry per slot (field, member, kind). The dots that it replaced are in the context, or
+ *    in the clock of the replica that stores the object.
+ * 4. An entry that supersedes entries is replaced only by a greater one: a register by a newer register, a count's
+ *    tombstone by one that deletes more. Otherwise one replica would have dropped the lesser entry while another kept
+ *    it.
  */
 import { emptyBytes } from '../../../base/index.js';
 import { ByteReader, ByteWriter } from './bytes.js';
@@ -31,13 +34,13 @@ import {
 export type CrdtObject = {
   readonly entries: readonly Entry[];
   readonly context: VersionVector;
-  /** As it is stored and sent, where that is known: most objects pass through a node as they came. */
+  /** The encoded form, if known. Most objects pass through a node unchanged and need no second encoding. */
   readonly encoded?: Buffer | undefined;
 };
 
 export const noObject: CrdtObject = { entries: [], context: noContext };
 
-/** What the entry, and those before it, have no need of together: one of them, or the entry itself. */
+/** Returns the entry that is superseded when `entry` is appended to `others`, if any. It may be `entry` itself. */
 function needlessWith(entry: Entry, others: readonly Entry[]): Entry | undefined {
   const before = others[others.length - 1];
   if (before === undefined) return undefined;
@@ -45,7 +48,7 @@ function needlessWith(entry: Entry, others: readonly Entry[]): Entry | undefined
   return isCountMark(entry) ? needlessOf(entry, countOf(entry, others)) : undefined;
 }
 
-/** Without what is needless, which counts as seen. */
+/** Removes superseded entries and adds their dots to the context. */
 export function settled(object: CrdtObject): CrdtObject {
   const { entries } = object;
   if (entries.length < 2) return object;
@@ -68,8 +71,8 @@ const isSeen = ({ actor, number }: Entry, context: VersionVector, seen: VersionV
   covers(context, actor, number) || covers(seen, actor, number);
 
 /**
- * `oneSeen`, `otherSeen`: what each side has seen of this key beside its object's context: the base of its clock. Gives `one` itself where the
- * other has nothing new.
+ * The CRDT merge. `oneSeen` and `otherSeen` are the bases of the two node clocks: what each side has seen in addition
+ * to its object's context. Returns `one` itself if `other` adds nothing.
  */
 export function merged(
   one: CrdtObject,
@@ -103,12 +106,12 @@ export function merged(
   }
   const context = joined(one.context, other.context);
   if (!isNew && context === one.context) return one;
-  // What came replaced all that was here, as it does most of the time.
+  // The common case: the incoming entries replaced all local ones.
   if (isAll(entries, other.entries)) return { entries: other.entries, context };
   return settled({ entries, context });
 }
 
-/** Of two states of one event's entry: a register that has expired, or a count that was renewed. */
+/** Orders two states of the same entry. They differ when a register has expired or a count was renewed. */
 function isLaterState(one: Entry, other: Entry): boolean {
   if (one.isDeleted !== other.isDeleted) return one.isDeleted;
   return one.timeUs === other.timeUs ? one.expiresAtMs > other.expiresAtMs : one.timeUs > other.timeUs;
@@ -117,7 +120,7 @@ function isLaterState(one: Entry, other: Entry): boolean {
 const isAll = (some: readonly Entry[], entries: readonly Entry[]): boolean =>
   some.length === entries.length && some.every((entry, at) => entry === entries[at]);
 
-/** Whether both show the same; their contexts may differ. */
+/** Whether both objects have the same entries. Their contexts may differ. */
 export function hasSameEntries({ entries }: CrdtObject, { entries: others }: CrdtObject): boolean {
   if (entries === others) return true;
   return (
@@ -126,7 +129,7 @@ export function hasSameEntries({ entries }: CrdtObject, { entries: others }: Crd
       const { isDeleted, timeUs, expiresAtMs } = entry;
       const other = others[at] as Entry;
       const isSameState = isDeleted === other.isDeleted && timeUs === other.timeUs && expiresAtMs === other.expiresAtMs;
-      // One event can write many entries.
+      // Comparing dots is not enough, because one write can create many entries.
       return isSameState && compareEntries(entry, other) === 0;
     })
   );
@@ -135,7 +138,7 @@ export function hasSameEntries({ entries }: CrdtObject, { entries: others }: Crd
 const format = 1;
 const Has = { Field: 8, Member: 16, Time: 32, Expiry: 64, Deleted: 128 } as const;
 const kindBits = 7;
-/** Flags, actor, number. */
+/** Every encoded entry has flags, an actor and a number. */
 const leastEntryBytes = 9;
 
 export function writeObject(writer: ByteWriter, { entries, context, encoded }: CrdtObject): void {
@@ -171,7 +174,7 @@ function writeEntry(writer: ByteWriter, entry: Entry): void {
   } else if (kind === EntryKind.Value || kind === EntryKind.Register) writer.piece(value);
 }
 
-/** Values are views. Throws CORRUPT. */
+/** The values are views of the input. Throws CORRUPT. */
 export function readObject(reader: ByteReader): CrdtObject {
   const start = reader.place;
   const found = reader.u8();
@@ -179,7 +182,7 @@ export function readObject(reader: ByteReader): CrdtObject {
   const context = readContext(reader);
   const count = reader.countOf(leastEntryBytes);
   if (count === 0) return context.size === 0 ? noObject : { entries: noObject.entries, context };
-  // Hot: an array of its size.
+  // Hot path: allocates an array of exactly one element.
   if (count === 1) return { entries: [readEntry(reader)], context, encoded: reader.since(start) };
   const entries: Entry[] = [];
   for (let left = count; left > 0; left--) {
@@ -226,24 +229,24 @@ export function decodeObject(bytes: Buffer): CrdtObject {
   return object;
 }
 
-/** The last object of many entries that was stored or read. A busy set is then decoded once, and not for each request. */
+/** Caches the last large object that was stored or read, so that a busy set is not decoded for each request. */
 let lastLarge = noObject;
 const minLargeEntries = 256;
 
-/** `object` has its encoded form. */
+/** Caches `object` if it is large. Its `encoded` must be set. */
 export function noteStored(object: CrdtObject): CrdtObject {
   if (object.entries.length >= minLargeEntries) lastLarge = object;
   return object;
 }
 
-/** Of a key that may be absent. Throws CORRUPT. */
+/** Decodes a stored object, or returns the empty object for an absent key. Throws CORRUPT. */
 export function objectIn(stored: Buffer | undefined): CrdtObject {
   if (stored === undefined) return noObject;
   const { encoded } = lastLarge;
   return encoded?.length === stored.length && encoded.equals(stored) ? lastLarge : noteStored(decodeObject(stored));
 }
 
-/** Without decoding the entries. Throws CORRUPT. */
+/** Reads the number of entries without decoding them. Throws CORRUPT. */
 export function entryCountOf(encoded: Buffer): number {
   const reader = new ByteReader(encoded, 1);
   for (let actors = reader.count(); actors > 0; actors--) {

@@ -1,16 +1,18 @@
-/** The parts of an edit, grouped by field. One event writes a place at most once, so an edit must not change a place twice. */
+/**
+ * Groups the parts of an edit by field. One dot can write a slot only once, so an edit must not change a slot twice.
+ */
 import { emptyBytes, RingraftError } from '../../../base/index.js';
 import { type EditPart, type MergeKind, OperationKind } from '../../../protocol/wire/index.js';
 
 export type FieldEdit = {
-  /** Of a set: `Add` if any member is added, otherwise `Remove`. */
+  /** For a set: `Add` if any member is added, otherwise `Remove`. */
   readonly kind: OperationKind;
-  /** One character a byte. Empty in a bucket of sets. */
+  /** The field name as Latin-1, one character per byte. It is empty in a bucket of sets. */
   readonly field: string;
   readonly value: Buffer;
-  /** Of a set: true for each member that is added, false for each that is removed. */
+  /** For a set: true for each member that is added, false for each that is removed. */
   readonly members: Map<string, boolean> | undefined;
-  /** The TTLs that parts give, by member; under the empty name for a field that is no set. */
+  /** The TTLs that the parts specify, by member. A field that is not a set uses the empty name. */
   readonly ttlsMs: Map<string, number> | undefined;
 };
 
@@ -46,7 +48,7 @@ function withPart(before: FieldEdit | undefined, field: string, { kind, values, 
   return { kind: grows ? Add : Remove, field, value: emptyBytes, members, ttlsMs };
 }
 
-/** `usualField`: of the parts that name none. Throws BAD_REQUEST. */
+/** `usualField` is the default for parts that name no field. Throws BAD_REQUEST. */
 export function fieldEdits(parts: readonly EditPart[], merge: MergeKind, usualField: Buffer): readonly FieldEdit[] {
   if (merge !== 'set' && merge !== 'map')
     throw badRequest(`edit is for sets and maps; this bucket is of kind ${merge}`);

@@ -1,19 +1,20 @@
 /**
- * An entry is what one event wrote to one place of a key: a value, a member, a count, that a flag is on, or that something was deleted.
- * Of rivals one is enough: which one is the same on every side.
+ * The entries of a CRDT object. An entry is what one write put into one slot of a key: a value, a set member, a count,
+ * an enabled flag, or a tombstone. Of two competing entries (`areRivals`) only one is kept, the same one on every
+ * replica.
  */
 import { emptyBytes } from '../../../base/index.js';
 
 export const EntryKind = {
-  /** A value that others may stand beside. */
+  /** A value that may have siblings (a multi-value register). */
   Value: 1,
-  /** A value of which the newest stays. */
+  /** A last-write-wins register. */
   Register: 2,
-  /** What one actor has counted, all together. Deleted: so much of it does not count. */
+  /** The sum of one actor's increments. As a tombstone: the amount of that sum that was deleted. */
   Count: 3,
-  /** `member` is in a set. */
+  /** A member of an observed-remove set. */
   Member: 4,
-  /** A flag is on. */
+  /** An enabled flag. */
   On: 5,
 } as const;
 export type EntryKind = (typeof EntryKind)[keyof typeof EntryKind];
@@ -22,19 +23,25 @@ export type Entry = {
   readonly actor: number;
   readonly number: number;
   readonly kind: EntryKind;
-  /** Of a map, one character a byte; empty: of the key itself. */
+  /** The field of a map as Latin-1, one character per byte; empty for the key itself. */
   readonly field: string;
-  /** Of a set, one character a byte. Of a deleted count: whose it was. */
+  /** The member of a set, as Latin-1. In the tombstone of a count: the count's actor. */
   readonly member: string;
-  /** Of registers, of counts with a TTL, and of all that is deleted: microseconds since 1970, by a clock that never falls behind what it has seen. */
+  /**
+   * The hybrid clock's timestamp, in microseconds since 1970. Only registers, counts with a TTL and tombstones have
+   * one.
+   */
   readonly timeUs: number;
-  /** Milliseconds since 1970; 0: never. */
+  /** Milliseconds since 1970; 0 means never. */
   readonly expiresAtMs: number;
-  /** A mark: what came before must not come back. */
+  /** True for a tombstone, which keeps older writes from coming back. */
   readonly isDeleted: boolean;
   readonly value: Buffer;
   readonly count: number;
-  /** Of a count: its actor's first event that is in it. Of a deleted one: the last. */
+  /**
+   * In a count: the number of the first dot that it includes. In a count's tombstone: the number of the last deleted
+   * dot.
+   */
   readonly edge: number;
 };
 
@@ -58,23 +65,23 @@ export const compareEntries = (one: Entry, other: Entry): number =>
   one.actor - other.actor ||
   one.number - other.number;
 
-/** Whether one of the two is enough. They are neighbours in the order of entries. */
+/** Whether one of the two entries supersedes the other. Such entries are adjacent in sort order. */
 export function areRivals(one: Entry, other: Entry): boolean {
   if (one.kind !== other.kind || one.field !== other.field) return false;
   if (one.kind === EntryKind.Register) return true;
-  // An actor's newer count has all that its older one had; so has what was deleted of it later.
+  // An actor's newer count includes its older one, and a later tombstone of a count includes an earlier one.
   if (one.kind !== EntryKind.Count || one.member !== other.member) return false;
   return one.isDeleted || one.actor === other.actor;
 }
 
-/** Of two rivals. */
+/** Whether `one` supersedes `other`, given that `areRivals` holds for them. */
 export function isNewer(one: Entry, other: Entry): boolean {
   if (one.kind === EntryKind.Register && one.timeUs !== other.timeUs) return one.timeUs > other.timeUs;
   if (one.kind === EntryKind.Count && one.isDeleted && one.edge !== other.edge) return one.edge > other.edge;
   return one.actor > other.actor || (one.actor === other.actor && one.number > other.number);
 }
 
-/** The position of the first entry that `isBefore` does not select. */
+/** Binary search for the first entry for which `isBefore` is false. */
 function boundary(entries: readonly Entry[], isBefore: (entry: Entry) => boolean): number {
   let [low, high] = [0, entries.length];
   while (low < high) {
@@ -85,11 +92,11 @@ function boundary(entries: readonly Entry[], isBefore: (entry: Entry) => boolean
   return low;
 }
 
-/** The position of the first entry of the field, or of the first one after it. `entries` are in order. */
+/** The index of the field's first entry, or of the first entry after the field. `entries` must be sorted. */
 export const startOfField = (entries: readonly Entry[], field: string): number =>
   boundary(entries, (entry) => entry.field < field);
 
-/** The entry that the same event wrote to the same place. `entries` are in order. */
+/** Finds the entry with the same dot and slot. `entries` must be sorted. */
 export function findEntry(entries: readonly Entry[], wanted: Entry): Entry | undefined {
   const found = entries[boundary(entries, (entry) => compareEntries(entry, wanted) < 0)];
   return found !== undefined && compareEntries(found, wanted) === 0 ? found : undefined;

@@ -1,6 +1,7 @@
 /**
- * What a majority of the replicas finds expired is taken out by every node by itself, and needs no event: its event is in the clock, so that an entry which is not there
- * counts as replaced. A register leaves a mark, as one that was deleted does.
+ * TTL expiry of CRDT entries. Each node removes an entry on its own once a majority of the replicas considers it
+ * expired. The removal needs no dot: the entry's dot is in the clock, so its absence counts as a deletion. An expired
+ * register leaves a tombstone, as a deleted one does.
  */
 import { emptyBytes } from '../../../base/index.js';
 import type { CrdtObject } from './crdt-object.js';
@@ -10,13 +11,13 @@ import { withEvent } from './version-vector.js';
 /** A time at which nothing has expired. */
 export const beforeAnyExpiryMs = 0;
 
-/** Whether readers see it. */
+/** Whether the entry is visible to reads: neither a tombstone nor expired. */
 export const isShown = ({ expiresAtMs, isDeleted }: Entry, nowMs: number): boolean =>
   !isDeleted && (expiresAtMs === 0 || expiresAtMs > nowMs);
 
 const isOver = (entry: Entry, nowMs: number): boolean => !entry.isDeleted && !isShown(entry, nowMs);
 
-/** The same object where nothing is over. */
+/** Returns `object` itself if nothing has expired. */
 export function withoutExpired(object: CrdtObject, nowMs: number): CrdtObject {
   if (!object.entries.some((entry) => isOver(entry, nowMs))) return object;
   let { context } = object;
@@ -30,7 +31,7 @@ export function withoutExpired(object: CrdtObject, nowMs: number): CrdtObject {
   return { entries, context };
 }
 
-/** When the next entry is over; 0: never. */
+/** The earliest expiry of the object's entries; 0 means never. */
 export function nextExpiryMs({ entries }: CrdtObject): number {
   let next = 0;
   for (const { expiresAtMs, isDeleted } of entries) {
@@ -39,7 +40,7 @@ export function nextExpiryMs({ entries }: CrdtObject): number {
   return next;
 }
 
-/** When the last of some that show the same is over; 0: never. */
+/** The latest expiry of the entries, or 0 if one of them never expires. */
 export function lastExpiryMs(entries: readonly Entry[]): number {
   let last = 0;
   for (const { expiresAtMs } of entries) {

@@ -1,4 +1,7 @@
-/** When the members of a set and the fields of a map expire, for exports and backups. A read shows only their values. */
+/**
+ * The expiry times of the members of a set and the fields of a map, for exports and backups. A read returns only their
+ * values.
+ */
 import type { MemberExpiries, SetExpiries } from '../../../base/index.js';
 import type { MergeKind } from '../../../protocol/wire/index.js';
 import type { CrdtObject } from './crdt-object.js';
@@ -6,7 +9,10 @@ import { type Entry, EntryKind, entriesByField } from './entry.js';
 import { isShown, lastExpiryMs } from './expiry.js';
 import { kindOfField } from './operation-rules.js';
 
-/** `entries`: the visible ones of one field and kind. Several nodes may have added a member, which then lasts as long as any of these. */
+/**
+ * `entries` are the visible ones of one field and kind. A member that several nodes added lasts until the last of its
+ * entries expires.
+ */
 function ofField(entries: readonly Entry[]): SetExpiries | undefined {
   if (entries[0]?.kind !== EntryKind.Member) return lastExpiryMs(entries) || undefined;
   const members = new Map<string, number | null>();
@@ -18,7 +24,7 @@ function ofField(entries: readonly Entry[]): SetExpiries | undefined {
   return times.every((time) => time === times[0]) ? (times[0] ?? undefined) : times;
 }
 
-/** undefined: nothing that a read shows has a TTL, or the key is no set or map. */
+/** Returns undefined if no visible entry has a TTL, or the key is not a set or map. */
 export function memberExpiries({ entries }: CrdtObject, merge: MergeKind, nowMs: number): MemberExpiries | undefined {
   if ((merge !== 'set' && merge !== 'map') || entries.every(({ expiresAtMs }) => expiresAtMs === 0)) return undefined;
   const visible = entries.filter((entry) => isShown(entry, nowMs));

@@ -1,18 +1,19 @@
 /**
- * Exactly which events somebody has: of each actor stretches of numbers. Its *base* is the number up to which it has all of an actor's.
+ * Node clock: the exact set of dots that a replica has, stored as ranges of numbers per actor. Its *base* is the
+ * version vector of the gapless prefixes: for each actor, the number up to which no dot is missing.
  *
- * Invariant: stretches are in order and neither overlap nor touch.
+ * Invariant: the ranges are sorted, and neither overlap nor touch.
  */
 import { assert } from '../../../base/index.js';
 import type { ByteReader, ByteWriter } from './bytes.js';
 import { noContext, type VersionVector } from './version-vector.js';
 
-/** First and last number of each, one after another. */
+/** A flat list of ranges: first, last, first, last, and so on. */
 type Stretches = number[];
 
 const leastActorBytes = 8;
 
-/** The position of the first stretch that ends at `number` or later; the length of the list if there is none. */
+/** The index of the first range that ends at `number` or later, or the length of the list if there is none. */
 function firstEndingFrom(stretches: Stretches, number: number): number {
   let [low, high] = [0, stretches.length / 2];
   while (low < high) {
@@ -27,7 +28,7 @@ export class NodeClock {
   private readonly actors = new Map<number, Stretches>();
   private readonly bases = new Map<number, number>();
   private knownBase: VersionVector | undefined;
-  /** Rises with every event that is new: whoever has seen the clock knows whether to look again. */
+  /** Increases whenever dots are added, so that a caller can detect a change cheaply. */
   changes = 0;
 
   get isEmpty(): boolean {
@@ -45,12 +46,12 @@ export class NodeClock {
     return at < stretches.length && (stretches[at] as number) <= first;
   }
 
-  /** Whether it is new. */
+  /** Returns whether the dot is new. */
   add(actor: number, number: number): boolean {
     return this.addStretch(actor, number, number);
   }
 
-  /** All events of an actor from its first one on. */
+  /** Adds the actor's dots from 1 to `last`. */
   addUpTo(actor: number, last: number): boolean {
     return this.addStretch(actor, 1, last);
   }
@@ -80,7 +81,7 @@ export class NodeClock {
   }
 
   private insert(actor: number, stretches: Stretches, first: number, last: number): boolean {
-    // Those it touches become one with it.
+    // Ranges that overlap or touch the new one are merged with it.
     const from = firstEndingFrom(stretches, first - 1);
     let to = from;
     while (to < stretches.length && (stretches[to] as number) <= last + 1) to += 2;
@@ -92,12 +93,10 @@ export class NodeClock {
     return true;
   }
 
-  /** Everything that the other one has. */
   addAll(other: NodeClock): void {
     for (const [actor, first, last] of other.stretches()) this.addStretch(actor, first, last);
   }
 
-  /** Actor, first and last number of each. */
   *stretches(): Generator<readonly [actor: number, first: number, last: number]> {
     for (const [actor, stretches] of this.actors) {
       for (let at = 0; at < stretches.length; at += 2) {
@@ -106,18 +105,18 @@ export class NodeClock {
     }
   }
 
-  /** What all up to it are here of, as a context. */
+  /** The gapless prefix of each actor's dots, as an immutable version vector. */
   get base(): VersionVector {
     this.knownBase ??= this.bases.size === 0 ? noContext : new Map(this.bases);
     return this.knownBase;
   }
 
-  /** The same for those who look at once and do not keep it: it grows. */
+  /** Like `base`, without a copy. The map changes with the clock, so the caller must not keep it. */
   get baseNow(): VersionVector {
     return this.bases;
   }
 
-  /** Whether it has every event that the other one has. */
+  /** Whether this clock has every dot of `other`. */
   includes(other: NodeClock): boolean {
     for (const [actor, stretches] of other.actors) {
       const own = this.actors.get(actor);
@@ -141,7 +140,7 @@ export class NodeClock {
     return clock;
   }
 
-  /** Actors in order: equal clocks are equal bytes. */
+  /** Actors are sorted, so that equal clocks have equal encodings. */
   write(writer: ByteWriter): void {
     writer.count(this.actors.size);
     for (const actor of [...this.actors.keys()].sort((one, other) => one - other)) {
@@ -156,7 +155,7 @@ export class NodeClock {
     }
   }
 
-  /** As `write` does of a clock that has this event alone. */
+  /** Writes what `write` would for a clock with this single dot. */
   static writeEvent(writer: ByteWriter, actor: number, number: number): void {
     writer.count(1);
     writer.long(actor);

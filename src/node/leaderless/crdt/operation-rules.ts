@@ -1,4 +1,4 @@
-/** Which operations go with which kind of merging, and with what a field of a map holds already. */
+/** Validation: which operations are allowed for each merge kind, and for the current type of a map field. */
 import { isUtf8 } from 'node:buffer';
 import type { ErrorCode } from '../../../base/index.js';
 import { type MergeKind, OperationKind } from '../../../protocol/wire/index.js';
@@ -9,7 +9,10 @@ export type Refusal = { readonly code: ErrorCode; readonly message: string };
 
 const { Value, Register, Count, Member, On } = EntryKind;
 
-/** Which kinds of entries a field may hold. Where two sides made it two, the first of these that is there shows. */
+/**
+ * The kinds of entry that a field may hold. If concurrent writes gave a field several kinds, reads show the first in
+ * this list.
+ */
 export const fieldKinds: readonly EntryKind[] = [Register, Count, Member, On];
 
 const kindNames: Readonly<Record<EntryKind, string>> = {
@@ -28,7 +31,7 @@ const entryKinds: Readonly<Record<Exclude<MergeKind, 'map'>, EntryKind>> = {
   flag: On,
 };
 
-/** What an operation is about; undefined: about any kind. */
+/** The kinds of entry that each operation acts on. An operation that is not listed acts on any kind. */
 const meantKinds: Readonly<Partial<Record<OperationKind, readonly EntryKind[]>>> = {
   [OperationKind.Put]: [Value, Register],
   [OperationKind.Touch]: [Value, Register],
@@ -53,11 +56,11 @@ export const maxFieldBytes = 1024;
 
 const bad = (message: string): Refusal => ({ code: 'BAD_REQUEST', message });
 
-/** An operation that no kind of merging has. */
+/** The refusal of an operation that the merge kind does not support. */
 export const unknownOperation = (merge: MergeKind): Refusal =>
   bad(`a leaderless bucket of kind ${merge} takes ${usage[merge]}`);
 
-/** Why an operation does not go with this kind of merging; undefined: it does. */
+/** Returns a refusal if the operation or field is invalid for this merge kind. */
 export function misfit(merge: MergeKind, kind: OperationKind, field: string): Refusal | undefined {
   const meant = meantKinds[kind];
   if (merge !== 'map') {
@@ -69,7 +72,7 @@ export function misfit(merge: MergeKind, kind: OperationKind, field: string): Re
   return isUtf8(Buffer.from(field, 'latin1')) ? undefined : bad('the name of a field is text in UTF-8');
 }
 
-/** Why an operation does not go with what the field holds. A put may take the place of anything. */
+/** Returns a refusal if the operation does not match the field's current type. A put may replace any type. */
 export function misfitOfField(
   entries: readonly Entry[],
   kind: OperationKind,
@@ -84,7 +87,7 @@ export function misfitOfField(
   return bad(`field ${name} holds ${kindNames[found]}, not ${kindNames[meant.at(-1) as EntryKind]}: delete it first`);
 }
 
-/** undefined: there is nothing in it. */
+/** Returns undefined if the field has no visible entry. */
 export function kindOfField(entries: readonly Entry[], field: string, nowMs: number): EntryKind | undefined {
   return fieldKinds.find((kind) =>
     entries.some((entry) => entry.field === field && entry.kind === kind && isShown(entry, nowMs)),

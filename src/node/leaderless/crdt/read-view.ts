@@ -1,4 +1,4 @@
-/** An object as its readers see it. */
+/** Renders a CRDT object as the value that a read returns. */
 import { emptyBytes, shownBytes } from '../../../base/index.js';
 import type { MergeKind } from '../../../protocol/wire/index.js';
 import { totalOf } from './counts.js';
@@ -8,14 +8,14 @@ import { isShown, lastExpiryMs } from './expiry.js';
 import { kindOfField } from './operation-rules.js';
 
 export type ReadView = {
-  /** Whether the key, or the field, is there. */
+  /** Whether the key or field exists. */
   readonly found: boolean;
-  /** Whether a get has something to answer with: a flag that is off is `false`, and leaves nothing behind. */
+  /** Whether a get returns a value. A flag that is off does not exist, but reads as `false`. */
   readonly hasValue: boolean;
   readonly value: Buffer;
-  /** Several that stand side by side, or the members of a set. */
+  /** The siblings if there are several, or the members of a set. */
   readonly values: readonly Buffer[];
-  /** When the last value is over; 0: never. */
+  /** When the last value expires; 0 means never. */
   readonly expiresAtMs: number;
 };
 
@@ -34,14 +34,14 @@ const bytesOf = (text: string): Buffer => Buffer.from(text, 'latin1');
 
 const json = (value: unknown): Buffer => Buffer.from(JSON.stringify(value));
 
-/** `entries`: those of one field and kind that are there, in order; of a counter also what was deleted of it. */
+/** `entries` are the visible ones of one field and kind, sorted. For a counter they include its tombstones. */
 function ofKind(kind: EntryKind, entries: readonly Entry[]): ReadView {
   const [first] = entries;
   if (first === undefined) return nothing;
   switch (kind) {
     case EntryKind.Value: {
-      // The same bytes written twice are one value: a write may have been sent again elsewhere.
-      // The key is there as long as one of its values.
+      // Siblings with equal bytes are one value, because a client may have retried a write on another node. The key
+      // exists until its last sibling expires.
       const values = entries.length === 1 ? [] : distinct(entries.map(({ value }) => value));
       return found(first.value, lastExpiryMs(entries), values.length > 1 ? values : []);
     }
@@ -61,7 +61,7 @@ function ofKind(kind: EntryKind, entries: readonly Entry[]): ReadView {
 const distinct = (values: readonly Buffer[]): readonly Buffer[] =>
   [...new Set(values.map((value) => value.toString('latin1')))].map(bytesOf);
 
-/** Several nodes may have added the same one. */
+/** Removes duplicates, because several nodes may have added the same member. */
 const membersOf = (entries: readonly Entry[]): readonly Buffer[] =>
   [...new Set(entries.map(({ member }) => member))].map(bytesOf);
 
@@ -73,7 +73,10 @@ const topKinds = {
   flag: EntryKind.On,
 } as const;
 
-/** Of one kind in one field. What was deleted of a counter matters to it as long as something is left. */
+/**
+ * The visible entries of one kind in one field. A counter that still has a count also needs its tombstones, for the
+ * total.
+ */
 function entriesOf(entries: readonly Entry[], kind: EntryKind, field: string, nowMs: number): readonly Entry[] {
   const all = entries.filter((entry) => entry.kind === kind && entry.field === field);
   const there = all.filter((entry) => isShown(entry, nowMs));
@@ -101,7 +104,10 @@ function mapOf(entries: readonly Entry[], nowMs: number): ReadView {
   return shownFields.length === 0 ? nothing : found(json(Object.fromEntries(shownFields)));
 }
 
-/** What a read of the key, or of a field of it, finds. `isValueUnused`: a set or map is not rendered, and its value is empty. */
+/**
+ * The result of reading the key or one of its fields. With `isValueUnused`, a set or map is not rendered and its value
+ * is empty.
+ */
 export function shown(
   { entries }: CrdtObject,
   merge: MergeKind,

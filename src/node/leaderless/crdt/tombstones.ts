@@ -1,7 +1,8 @@
 /**
- * Tombstones in maps. They are normally collected once every node has confirmed them (`copies/forgetting.ts`). While a node is away they pile
- * up, so a write that needs their space evicts the oldest. The deleted values stay deleted, since the causal context covers them. Only a write
- * that the deletion had not seen can then no longer lose to it.
+ * Eviction of tombstones from maps. Tombstones are normally collected once every node has confirmed them
+ * (`../anti-entropy/tombstone-collector.ts`). While a node is unreachable they pile up, so a write that needs their
+ * space evicts the oldest. The deleted values stay deleted, since the causal context covers them. The only effect is
+ * that a concurrent older write no longer loses to the deletion.
  */
 
 import { countOf, isCountMark, ownerOf } from './counts.js';
@@ -9,7 +10,10 @@ import type { CrdtObject } from './crdt-object.js';
 import { type Entry, EntryKind } from './entry.js';
 import { withEvent } from './version-vector.js';
 
-/** About what an entry takes in its encoded form beside its field, member and value. A member has no time, count or value. */
+/**
+ * The approximate encoded size of an entry apart from its field, member and value. A set member has no timestamp, count
+ * or value.
+ */
 const entryOverheadBytes = 32;
 const memberOverheadBytes = 16;
 const expiryBytes = 8;
@@ -23,7 +27,7 @@ export function bytesOf(entries: readonly Entry[]): number {
   return bytes;
 }
 
-/** Leaves tombstones half of the space that the other entries do not need, so that few writes have to evict. */
+/** Leaves tombstones half of the space that the live entries do not need, so that few writes have to evict. */
 export function withTombstonesEvicted(object: CrdtObject, maxBytes: number): CrdtObject {
   const { entries } = object;
   const allBytes = bytesOf(entries);
@@ -43,11 +47,11 @@ export function withTombstonesEvicted(object: CrdtObject, maxBytes: number): Crd
   return { entries: entries.filter((entry) => !evicted.has(entry)), context };
 }
 
-/** An entry and its successors have the same place. */
+/** The entry's slot, which it shares with the entries that succeed it. */
 const placeOf = (entry: Entry): string =>
   `${entry.kind} ${entry.kind === EntryKind.Count && !entry.isDeleted ? ownerOf(entry) : entry.member} ${entry.field}`;
 
-/** Whether one of the entries that `isMeant` selects is gone from the merged object, and nothing took its place. */
+/** Whether an entry that `isMeant` selects is missing from the merged object, with no successor in its slot. */
 export function hasVanished(from: CrdtObject, merged: CrdtObject, isMeant: (entry: Entry) => boolean): boolean {
   if (from.entries === merged.entries || !from.entries.some(isMeant)) return false;
   const kept = new Set(merged.entries);
@@ -57,6 +61,6 @@ export function hasVanished(from: CrdtObject, merged: CrdtObject, isMeant: (entr
   return missing.some((entry) => !places.has(placeOf(entry)));
 }
 
-/** Whether the entry can have made a concurrent write to its field needless. */
+/** Whether the entry can have superseded a concurrent write to its field. */
 export const mayOverrule = ({ field, kind, isDeleted }: Entry): boolean =>
   field !== '' && (isDeleted || kind === EntryKind.Register);

@@ -1,8 +1,11 @@
 /**
- * What was seen: of each actor all its events up to a number. An *event* is a write; an *actor* gives them out and numbers them from 1, so
- * that (actor, number) names one for ever. Actors are 53 random bits, drawn anew where their last number may have been forgotten.
+ * Version vectors: for each actor, the number up to which all its writes have been seen.
  *
- * A context is never changed once others have it; the empty one is shared.
+ * An *actor* numbers the writes of one replica, from 1. The pair (actor, number) is a *dot*, which identifies a write
+ * for ever (`event` in identifiers). An actor id is 53 random bits, and a replica draws a new one whenever it may have
+ * lost its last number.
+ *
+ * A version vector is immutable once it has been passed on. The empty one is shared.
  */
 import type { ByteReader, ByteWriter } from './bytes.js';
 
@@ -10,7 +13,7 @@ export type VersionVector = ReadonlyMap<number, number>;
 
 export const noContext: VersionVector = new Map();
 
-/** An actor and its number, in bytes, at least. */
+/** The minimum encoded size of an actor and its number. */
 const leastPairBytes = 8;
 
 export const covers = (context: VersionVector, actor: number, number: number): boolean =>
@@ -33,7 +36,7 @@ export function withEvent(context: VersionVector, actor: number, number: number)
   return new Map(context).set(actor, number);
 }
 
-/** What of it the other one does not cover. */
+/** The part of `context` that `known` does not cover. */
 export function beyond(context: VersionVector, known: VersionVector): VersionVector {
   if (context.size === 0) return context;
   let left: Map<number, number> | undefined;

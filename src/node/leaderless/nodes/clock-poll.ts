@@ -1,8 +1,9 @@
 /**
- * Reads the wall clocks of peers for `ClusterTime`, and reports a local clock that is wrong. The request is an exchange of the event clocks of no
- * shard, which every release with leaderless buckets answers with its wall clock.
+ * Polls the wall clocks of peers for `ClusterTime`, and logs a wrong local clock. The request is a clock exchange with
+ * no shards, which every release with leaderless buckets answers with its wall clock.
  *
- * Invariant: only the response to a short round trip is a reading. A message that was held up would make its sender's clock seem behind.
+ * Invariant: only a response with a short round trip counts as a reading. A delayed message would make its sender's
+ * clock seem behind.
  */
 import type { Logger, NodeId, Timer } from '../../../base/index.js';
 import type { ByteReader } from '../crdt/bytes.js';
@@ -13,7 +14,10 @@ import type { PreferenceList } from './preference-list.js';
 const tickMs = 1000;
 const routineMs = 30_000;
 const maxRoundTripMs = toleranceMs / 2;
-/** In a large cluster every node reads these first nodes of the ring, and the replicas that it shares shards with. */
+/**
+ * In a large cluster, a node polls only this many of the first nodes on the ring, and the nodes that it shares shards
+ * with.
+ */
 const maxWitnesses = 6;
 
 export type ClockPollParts = {
@@ -29,7 +33,7 @@ export class ClockPoll {
   private polledAtMs = Number.NEGATIVE_INFINITY;
   /** The offset of the local wall clock from the monotonic one at the last poll. */
   private polledOffsetMs = Number.NaN;
-  /** Writes that wait for the poll after the start or a jump; undefined: none is under way. */
+  /** The writes that wait for the poll after a start or a clock jump; undefined if no such poll is in flight. */
   private waiting: (() => void)[] | undefined = [];
   private wasWrong = false;
   private isCheckDue = false;
@@ -67,8 +71,8 @@ export class ClockPoll {
   }
 
   /**
-   * Polls at once if the local clock jumped: all clocks may have, as they do when a machine resumes. False: that poll, or the first one, is under
-   * way; see `afterPoll`.
+   * Polls at once if the local clock has jumped, because all clocks may have, as when a machine resumes. Returns false
+   * while that poll or the first one is in flight; see `afterPoll`.
    */
   check(): boolean {
     if (this.hasJumped) {
@@ -92,14 +96,14 @@ export class ClockPoll {
     else this.waiting.push(action);
   }
 
-  /** A peer's message carried this time. */
+  /** Polls the peer if the time in its message does not match the last reading of its clock. */
   hear(node: NodeId, wallMs: number): void {
     if (!this.parts.time.isExpected(node, wallMs)) this.poll([node]);
   }
 
   /**
-   * Called before a request for the node's vote leaves. The node responds in order, so its clock is read before its vote makes a leader. A request
-   * that is under way does not count: it may have been lost.
+   * Called before a vote request is sent to the node. The node responds in order, so its clock is read before its vote
+   * can elect a leader. A poll that is already in flight does not count, because it may have been lost.
    */
   beforeVote(node: NodeId): void {
     if (!this.parts.time.isConfirmed) this.read(node);
@@ -115,7 +119,7 @@ export class ClockPoll {
     this.release();
   }
 
-  /** Clocks that are off the median are read again with these. */
+  /** Polls these nodes, and also those whose clocks were off the median. */
   poll(nodes: readonly NodeId[]): void {
     const { time, places } = this.parts;
     const isDue = (node: NodeId): boolean => node !== places.nodeId && !this.underWay.has(node);

@@ -1,19 +1,24 @@
 /**
- * The time of day as the cluster sees it, so that one wrong wall clock harms no data. A peer's clock is kept as an offset from this node's
- * monotonic clock: a jump of the local wall clock then shows at once, also on a node that is cut off. No I/O; `clock-poll.ts` takes the readings.
+ * Cluster time: the median of the nodes' wall clocks, so that one skewed clock harms no data. A peer's clock is stored
+ * as an offset from the local monotonic clock. A jump of the local wall clock then shows at once, even during a
+ * partition. This class does no I/O; `clock-poll.ts` takes the readings.
  *
  * Invariants:
  * 1. A node uses its own wall clock while that is within `toleranceMs` of the median, and the median otherwise.
  * 2. Nodes report their own wall clocks, never the median, so an error does not feed back.
- * 3. A value is removed as expired only at a time that the clocks of a majority of its replicas have just shown.
+ * 3. A value is removed as expired only when recent readings show that the clocks of a majority of its replicas have
+ *    passed its expiry.
  */
 import { type Clock, highest, lowest, type NodeId, type Timer } from '../../../base/index.js';
 
 /** Clocks that differ by no more than this agree. */
 export const toleranceMs = 1000;
-/** An older reading does not count towards the removal of a value: that clock may have been corrected since. */
+/**
+ * A reading older than this does not count towards the removal of a value, because that clock may have been corrected
+ * since.
+ */
 const freshMs = 3000;
-/** A node without peers removes values by a clock that jumped ahead only once the jump has lasted this long. */
+/** After its clock jumps ahead, a node without peers waits this long before it removes values by the new time. */
 const probationMs = 3_600_000;
 
 type Reading = { readonly wallMs: number; readonly atMs: number };
@@ -25,12 +30,14 @@ export class ClusterTime implements Clock {
   /** Called when the local wall clock is overruled. */
   onOverruled: () => void = () => {};
   private readonly readings = new Map<NodeId, Reading>();
-  /** The offset of the median from the monotonic clock; undefined: no two clocks have agreed since the start. */
+  /** The offset of the median from the monotonic clock; undefined until two clocks have agreed. */
   private medianMs: number | undefined;
   private hasPeers = false;
-  /** The offset of the wall clock at the start, and later the last one that passed its probation. */
+  /**
+   * A trusted reading of the local wall clock: the one at the start, and later the last one that passed its probation.
+   */
   private steady: Reading;
-  /** A time that had passed before this node started, according to its data. */
+  /** A lower bound on the current time, taken from the data that the node had at its start. */
   private floorMs = 0;
 
   constructor(readonly local: Clock) {
@@ -49,7 +56,10 @@ export class ClusterTime implements Clock {
     this.local.defer(action);
   }
 
-  /** The time by which this node stamps writes and hides expired values. While clocks are in dispute it is the earliest of them. */
+  /**
+   * The time by which this node stamps writes and hides expired values. While the clocks disagree it is the earliest of
+   * them.
+   */
   wallMs(): number {
     const ownMs = this.local.wallMs();
     if (!this.hasPeers) return ownMs;
@@ -59,7 +69,10 @@ export class ClusterTime implements Clock {
     return Math.round(agreedMs);
   }
 
-  /** The time from which a TTL counts. While clocks are in dispute it is the latest of them, so that no value ends early. */
+  /**
+   * The time from which a TTL counts. While the clocks disagree it is the latest of them, so that no value expires
+   * early.
+   */
   ttlStartMs(): number {
     const wallMs = this.wallMs();
     if (this.isConfirmed) return wallMs;
@@ -74,17 +87,17 @@ export class ClusterTime implements Clock {
     return agree(wallMs, startMs) ? 0 : startMs - wallMs;
   }
 
-  /** Whether the time rests on clocks that agreed, or there is no other clock. */
+  /** Whether clocks have agreed on the time, or this node has no peers. */
   get isConfirmed(): boolean {
     return this.medianMs !== undefined || !this.hasPeers;
   }
 
-  /** Whether every clock that this node knows is behind its own data: it does not know what time it is. */
+  /** Whether every known clock is behind the timestamps in this node's data, so that none can be right. */
   get isUnknown(): boolean {
     return !this.isConfirmed && this.candidates().length === 0;
   }
 
-  /** By how much the local wall clock is ahead of the cluster's time, or behind if negative; 0: they agree. */
+  /** How far the local wall clock is ahead of the cluster time (negative if behind), or 0 if they agree. */
   get errorMs(): number {
     const ownMs = this.local.wallMs();
     const rightMs = this.isUnknown ? this.floorMs : this.wallMs();
@@ -98,7 +111,10 @@ export class ClusterTime implements Clock {
     return [this.local.wallMs(), ...others].filter((wallMs) => wallMs >= this.floorMs - toleranceMs);
   }
 
-  /** Values that expired by this time may be removed from a shard with these replicas. 0: too few of them were heard. */
+  /**
+   * The time up to which expired values may be removed from a shard with these replicas, or 0 if too few of their
+   * clocks were read recently.
+   */
   expiredUpToMs(replicas: readonly NodeId[], self: NodeId): number {
     const [nowMs, wallMs] = [this.local.nowMs(), this.wallMs()];
     if (!this.hasPeers) return Math.min(wallMs, Math.round(offsetOf(this.steady) + nowMs) + toleranceMs);
@@ -125,14 +141,17 @@ export class ClusterTime implements Clock {
     this.floorMs = Math.max(this.floorMs, wallMs);
   }
 
-  /** The peer's wall clock showed `wallMs` at `atMs` of the monotonic clock. */
+  /** Records that the peer's wall clock showed `wallMs` at the local monotonic time `atMs`. */
   noteReading(node: NodeId, wallMs: number, atMs: number): void {
     this.readings.set(node, { wallMs, atMs });
     this.hasPeers = true;
     this.vote();
   }
 
-  /** Forgets the clocks that are off the median and returns their nodes. Each may have been corrected, and must not make a majority with the next wrong one. */
+  /**
+   * Discards the readings that are off the median, and returns their nodes. Such a clock may have been corrected since,
+   * and its old reading must not form a majority with the next wrong clock.
+   */
   takeOutliers(): readonly NodeId[] {
     const { medianMs } = this;
     if (medianMs === undefined) return [];
@@ -152,7 +171,10 @@ export class ClusterTime implements Clock {
     if (this.isConfirmed && isSteady) this.steady = own;
   }
 
-  /** Of an even number of clocks the previous median breaks the tie: the clock that jumped is the wrong one. */
+  /**
+   * Updates the median. With an even number of clocks the previous median breaks the tie, since the clock that jumped
+   * is the wrong one.
+   */
   private vote(): void {
     if (this.readings.size === 0) return;
     const ownMs = this.local.wallMs() - this.local.nowMs();

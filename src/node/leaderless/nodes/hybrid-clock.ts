@@ -1,31 +1,41 @@
 /**
- * Times of writes of which the newest wins: the cluster's time, but never behind a time that this node has given or seen. So what was written
- * with knowledge of another write is newer, whatever the clocks say.
+ * A hybrid logical clock for last-write-wins timestamps. It follows the cluster time, but never falls behind a
+ * timestamp that this node has issued or seen. A write that has seen another write is therefore newer, whatever the
+ * wall clocks say.
  */
 import { highest, type NodeId } from '../../../base/index.js';
 import type { ClusterTime } from './cluster-time.js';
 
 const maxAheadMs = 60_000;
-/** A parcel with new writes that was on its way for longer is not taken: its sender may have lost them since. */
+/**
+ * An update batch of new writes that was in flight for longer than this is rejected, because its sender may have lost
+ * them since.
+ */
 export const parcelPatienceMs = 120_000;
-/** Nodes whose clocks differ by more agree on nothing that rests on time. */
+/** The maximum clock skew that tombstone collection tolerates. */
 export const maxSkewMs = 30_000;
 
 export class HybridClock {
   private lastUs = 0;
-  /** By how much the wall clocks of peers are ahead of this node's monotonic one, as their last messages said. */
+  /** The offset of each peer's wall clock from the local monotonic clock, according to its last message. */
   private readonly others = new Map<NodeId, number>();
 
   constructor(private readonly time: ClusterTime) {}
 
-  /** Microseconds since 1970, greater each time, except that stamps of a clock that was far ahead are not continued once it is corrected. */
+  /**
+   * The next timestamp, in microseconds since 1970. Timestamps increase strictly, except that they fall back once a
+   * clock that was far ahead is corrected.
+   */
   next(): number {
     const wallUs = this.time.wallMs() * 1000;
     this.lastUs = this.lastUs > wallUs + 2 * maxAheadMs * 1000 ? wallUs : Math.max(this.lastUs + 1, wallUs);
     return this.lastUs;
   }
 
-  /** A time from elsewhere. One that is far ahead is not followed: its writer's clock is wrong. */
+  /**
+   * Advances the clock to a timestamp from another node. One that is far ahead is ignored, because its writer's clock
+   * is wrong.
+   */
   see(timeUs: number): void {
     if (timeUs > this.lastUs && timeUs <= (this.time.wallMs() + maxAheadMs) * 1000) this.lastUs = timeUs;
   }
@@ -34,13 +44,15 @@ export class HybridClock {
     this.others.set(node, wallMs - this.time.local.nowMs());
   }
 
-  /** How long ago something was sent, by the clock of its sender; 0: that one has not told it. */
+  /** The age of a message by its sender's clock, or 0 if that clock is unknown. */
   ageMs(node: NodeId, sentMs: number): number {
     const theirs = this.others.get(node);
     return theirs === undefined ? 0 : theirs + this.time.local.nowMs() - sentMs;
   }
 
-  /** The time by the wall clock that is furthest ahead, of those that are known: what is over there may be gone. */
+  /**
+   * The time on the fastest known wall clock. A value that has expired by this time may already be gone on some node.
+   */
   get latestMs(): number {
     const nowMs = this.time.local.nowMs();
     return highest([this.time.wallMs(), ...[...this.others.values()].map((theirs) => theirs + nowMs)]);

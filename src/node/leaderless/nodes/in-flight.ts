@@ -1,6 +1,7 @@
 /**
- * What is under way, by numbers that are given out once. An array and no map: a map that changes all the time gets table after table, and V8 links
- * each to the next. Once one of them is old, the collector of young objects keeps whatever the later ones held.
+ * A table of in-flight items, each with a unique number. It uses an array and not a Map: V8 keeps replacing the backing
+ * table of a Map that changes constantly, and links each table to the next. Once one is in the old generation, the
+ * scavenger retains everything that the later ones held.
  */
 import { assert } from '../../../base/index.js';
 
@@ -17,7 +18,7 @@ export class InFlight<T> {
     return this.places.length - this.free.length;
   }
 
-  /** Gives its number. */
+  /** Returns the item's number. */
   add(what: T): number {
     const at = this.free.pop() ?? this.places.length;
     assert(at < maxTogether, 'there is a limit to what is under way');
@@ -31,7 +32,7 @@ export class InFlight<T> {
     return place?.number === number ? place.what : undefined;
   }
 
-  /** It is not under way any more. undefined: it was not. */
+  /** Removes the item and returns it, or undefined if it is not in flight. */
   take(number: number): T | undefined {
     const what = this.get(number);
     if (what === undefined) return undefined;

@@ -1,11 +1,14 @@
 /**
- * Questions between the copies of different nodes, and their answers. Each question is answered, or ends as `absent` (nobody listens there,
- * which NATS says within a millisecond) or as `silent`.
+ * Request/response messaging between the leaderless replicas of different nodes, and their failure detector. Each
+ * request gets a response, or fails as `absent` (NATS reports no responders, within a millisecond) or as `silent`
+ * (timeout).
  *
  * Invariants:
- * 1. Bytes that changed on their way are dropped: a message ends with its checksum.
- * 2. A node that is away is not waited for: it counts as absent until something is heard of it.
- * 3. An answer that comes after its node was given up is told all the same, to whoever wants it: where all are busy it may be the first.
+ * 1. Every message ends with a checksum, and a corrupted message is dropped.
+ * 2. A node that fails to respond counts as unreachable (`isAway`) until a message from it arrives. Callers do not wait
+ *    for such a node.
+ * 3. A response that arrives after its timeout is still delivered if the caller wants it, because under load it may be
+ *    the first one.
  */
 import { crc32 } from 'node:zlib';
 import type { Clock, NodeId, Timer } from '../../../base/index.js';
@@ -15,33 +18,33 @@ import { ByteReader, ByteWriter } from '../crdt/bytes.js';
 import { InFlight } from './in-flight.js';
 
 export const Question = {
-  /** Parcels to keep. The answer is empty: they are on the disk; or `notKept`. */
+  /** Store update batches. The response is empty once they are on disk, or is `notKept`. */
   Keep: 1,
-  /** What copies hold of some keys. */
+  /** Read the objects of some keys. */
   Read: 2,
-  /** Clocks of copies, for those of the other side. */
+  /** Exchange the node clocks of some shards. */
   Clocks: 3,
-  /** Objects of events that the asker lacks. */
+  /** Fetch the objects of the dots that the requester lacks. */
   Missing: 4,
-  /** A stretch of all keys. */
+  /** Fetch all objects of a key range, for a full sync. */
   Stretch: 5,
-  /** Hashes of a stretch. */
+  /** Fetch the digests of a key range, for a scrub. */
   Compare: 6,
-  /** A copy is not what the others are. */
+  /** Mark the receiver's replica as damaged, because it contradicts the majority. */
   Doubt: 7,
-  /** What a node has of shards, and up to which time that is all. */
+  /** Report the node clocks of some shards and the time up to which they are final, for tombstone collection. */
   Settled: 8,
-  /** Copies of a shard contradict one another: they are to be compared. */
+  /** Scrub a shard soon, because its replicas contradict each other. */
   Suspect: 9,
-  /** Parcels to keep, of writes that were answered: the disk may take its time. */
+  /** Like `Keep`, for writes whose quorum does not depend on the receiver, so its disk sync may be delayed. */
   KeepInTime: 10,
-  /** What has changed in some shards, or all there is, for somebody who watches. */
+  /** Fetch the changes of some shards, or a page of their keys, for a watcher. */
   Watched: 11,
-  /** A page of all keys that a node has of a bucket, for whoever stands in as well. From feature level 10 on. */
+  /** Fetch a page of all keys that a node has of a bucket, fallback replicas included. Needs feature level 10. */
   Gathered: 12,
-  /** What was said of deletions in a bucket that two sites write. From feature level 12 on. */
+  /** Drop old tombstones of a bucket that two sites write. Needs feature level 12. */
   Forget: 13,
-  /** The clocks of a node's copies, to judge a watcher's token. From feature level 15 on. */
+  /** Fetch the clocks of a node's replicas, to validate a watcher's resume token. Needs feature level 15. */
   WatchedClocks: 20,
 } as const;
 export type Question = (typeof Question)[keyof typeof Question];
@@ -51,7 +54,7 @@ export const notKept = 1;
 export type Failure = 'absent' | 'silent';
 type Done = (answer: ByteReader | Failure) => void;
 type Late = (answer: ByteReader) => void;
-/** Answers at once or later, once. */
+/** A request handler. It calls `answer` at most once, immediately or later. */
 export type Answerer = (
   from: NodeId,
   question: ByteReader,
@@ -70,14 +73,20 @@ type Asked = {
 
 const checksumBytes = 4;
 const sweepMs = 5;
-/** Silence counts as absence after twice the usual time, within these bounds. */
+/** The default timeout is twice the peer's average round trip, within these bounds. */
 const [minPatienceMs, maxPatienceMs] = [30, 150];
-/** Who has said something meanwhile is there, and busy: nearly always the answer comes. */
+/**
+ * The extended timeout for a peer that has sent another message since the request. It is busy and not down, and nearly
+ * always responds.
+ */
 const maxBusyMs = 400;
-/** Nobody waits for an answer any more. */
+/** A late response is dropped once its request is this old. */
 const maxLateMs = 2000;
 const usualShare = 0.1;
-/** Nodes that have just begun are slow with their first answers: they have most of the time there is. */
+/**
+ * The initial estimate of the round trip. It yields the maximum timeout, because a node that has just started responds
+ * slowly.
+ */
 const firstUsualMs = 75;
 
 export type LeaderlessPeersParts = {
@@ -98,7 +107,7 @@ export class LeaderlessPeers {
   private sweep: Timer | undefined;
   private isStopped = false;
   readonly counters = { copyMessages: 0, copyMessagesUnanswered: 0, copyMessagesTooLarge: 0, copyBytesSent: 0 };
-  /** A node that was away is heard of again. */
+  /** Called when a message arrives from a node that was unreachable. */
   onBack: (node: NodeId) => void = () => {};
 
   constructor(private readonly parts: LeaderlessPeersParts) {
@@ -140,12 +149,12 @@ export class LeaderlessPeers {
     return this.peers.get(node)?.isAway === true;
   }
 
-  /** How long an answer of the node is waited for. */
+  /** The default timeout of a request to the node. */
   patienceMs(node: NodeId): number {
     return Math.min(maxPatienceMs, Math.max(minPatienceMs, 2 * this.peer(node).usualMs));
   }
 
-  /** `late`: told an answer that comes after `done` was told `silent`. */
+  /** Sends a request. `late` receives a response that arrives after `done` was called with `silent`. */
   ask(
     node: NodeId,
     question: Question,
@@ -168,7 +177,7 @@ export class LeaderlessPeers {
       writer.latin1(nodeId);
       write(writer);
     });
-    // Several sides can have merged into more than a message carries: a write of the key has to settle it.
+    // A merge after a partition can make an object larger than a message. Only a new write to the key can shrink it.
     if (payload.length > bus.maxPayloadBytes) {
       this.counters.copyMessagesTooLarge++;
       clock.defer(() => this.end(number, 'silent'));
@@ -186,7 +195,7 @@ export class LeaderlessPeers {
     this.sweep = this.parts.clock.after(sweepMs, () => {
       this.sweep = undefined;
       const nowMs = this.parts.clock.nowMs();
-      // Where this node itself was held up, answers may have come that it has not looked at.
+      // If this timer fired late, the local process was stalled, and responses may be waiting unread.
       if (nowMs - sweepAtMs < sweepMs) this.endOverdue(nowMs);
       if (this.asked.size > 0) this.sweepSoon();
     });

@@ -1,4 +1,7 @@
-/** Which nodes a shard's leaderless copies belong on, by the map of now, and who stands in for one that is away. */
+/**
+ * The preference list of a shard: its replicas according to the current cluster map, followed by the fallback nodes for
+ * a sloppy quorum.
+ */
 import {
   type BucketId,
   type Clock,
@@ -14,7 +17,7 @@ import type { ClusterMap, MapBucket, MapShard } from '../../../protocol/wire/ind
 import { nothingShared, type SharedBuckets, type Sharing } from '../replicas/shared.js';
 import { parcelPatienceMs } from './hybrid-clock.js';
 
-/** What was written before is here by then, or refused. */
+/** This long after a bucket became shared, every write from before has arrived or will be rejected. */
 const latelyMs = 2 * parcelPatienceMs;
 
 /** This node's copy of the cluster map. */
@@ -27,13 +30,13 @@ export type Maps = {
 
 export class PreferenceList {
   private epoch = -1;
-  /** Nodes in the order of the ring, by the places of their names on it. */
+  /** The nodes in ring order, by the hashes of their ids. */
   private ring: readonly { readonly id: NodeId; readonly position: number }[] = [];
   private readonly replicas = new Map<ShardId, readonly NodeId[]>();
   private sharedBuckets = nothingShared;
-  /** When this node heard that a bucket is shared. */
+  /** When this node learned that each bucket is shared. */
   private readonly heardMs = new Map<BucketId, number>();
-  /** Something that is shared lately is not any more from then on. */
+  /** When the next bucket changes from `lately` to `later`, so that `sharedBuckets` must be recomputed. */
   private staleMs = Number.POSITIVE_INFINITY;
 
   constructor(
@@ -79,7 +82,10 @@ export class PreferenceList {
     return supports(this.maps.current.level ?? firstFeatureLevel, feature);
   }
 
-  /** The greatest quorum that a request may ask for. Replicas that a forced recovery has removed count as unreachable ones. */
+  /**
+   * The largest quorum that a request may specify. Replicas that a forced recovery has removed count as unreachable
+   * ones.
+   */
   maxQuorumOf(shardId: ShardId): number {
     const { recovery, replication } = this.maps.current;
     return Math.max(this.replicasOf(shardId).length, recovery === undefined ? 0 : replication);
@@ -100,8 +106,8 @@ export class PreferenceList {
   }
 
   /**
-   * Whether this node has had a replica of the shard since before there were leaderless buckets, in this data directory: then what is not
-   * here was never written.
+   * Whether this data directory has held a replica of the shard since before the first leaderless bucket was created.
+   * If so, an empty replica starts out complete.
    */
   isNew(shardId: ShardId, firstEpoch: number): boolean {
     const { current } = this.maps;
@@ -114,7 +120,10 @@ export class PreferenceList {
     return this.replicasOf(shardId).includes(node);
   }
 
-  /** All other nodes, clockwise from the shard's arc: the first that is there stands in. */
+  /**
+   * The fallback nodes of a shard: all nodes that are not its replicas, clockwise from its arc. The first reachable one
+   * stands in for an unreachable replica.
+   */
   guestsFor(shardId: ShardId): readonly NodeId[] {
     this.refresh();
     const { ring } = this;
@@ -127,7 +136,7 @@ export class PreferenceList {
     return clockwise.map(({ id }) => id).filter((id) => !this.isReplica(shardId, id));
   }
 
-  /** All nodes of the map but this one. */
+  /** All nodes of the cluster map except this one, in ring order. */
   get others(): readonly NodeId[] {
     this.refresh();
     return this.ring.map(({ id }) => id).filter((id) => id !== this.nodeId);

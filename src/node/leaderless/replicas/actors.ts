@@ -1,6 +1,6 @@
 /**
- * An actor numbers the events of one copy. Its name is 53 random bits, never 0: so no two copies have the same one, whatever their nodes are called,
- * and in whichever cluster they are.
+ * Draws an actor id. An actor numbers the writes of one replica. Its id is 53 random bits and never 0, so it is unique
+ * across replicas and clusters, whatever the nodes are named.
  */
 import type { Random } from '../../../base/index.js';
 

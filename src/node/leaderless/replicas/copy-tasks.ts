@@ -1,17 +1,20 @@
 /**
- * The order of work on one copy, and the look-ups that it needs.
+ * The task queue of one replica. It orders the tasks, and loads their keys from the engine.
  *
  * Invariants:
- * 1. Tasks run in the order of the calls, each once all that its keys hold is known.
- * 2. No key is read from the engine for a caller that has given up, or that would rather wait elsewhere.
+ * 1. Tasks run in call order, each once the objects of all its keys are in memory.
+ * 2. No key is read from the engine for a request that has timed out, or that has to queue for admission first.
  */
 import type { ReadValue, StateMachine } from '../../../storage/state-machine/index.js';
 import type { LookUps } from './look-ups.js';
 import { nameOf, type ObjectKey } from './object-key.js';
 
-/** The request that a task is for. */
+/** The request that a task serves. */
 export type Caller = {
-  /** Asked when the task is next. A function that it returns is run in place of the task, and the task's keys are not read. */
+  /**
+   * Called when the task is next. If it returns a function, that runs in place of the task, and the task's keys are not
+   * read.
+   */
   readonly instead: () => (() => void) | undefined;
 };
 
@@ -19,7 +22,7 @@ type Task = { readonly keys: readonly ObjectKey[]; readonly run: () => void; rea
 
 export type CopyTasksParts = { readonly store: StateMachine; readonly lookUps: LookUps };
 
-/** Thrown where memory does not know what a key holds. It has nothing to tell, and is cheap. */
+/** Thrown when a key's object is not in memory. It is not an Error, so throwing it is cheap. */
 const unknownKey = Object.freeze({ isUnknownKey: true });
 
 const maxTasksTogether = 512;
@@ -27,7 +30,7 @@ const nothingLookedUp: ReadonlyMap<string, ReadValue> = new Map();
 
 export class CopyTasks {
   isHeld = false;
-  /** What the engine had of the keys of the running tasks, by name. */
+  /** The values that the engine returned for the running tasks, by key name. */
   lookedUp = nothingLookedUp;
   private waiting: Task[] = [];
   private isLooking = false;
@@ -41,7 +44,10 @@ export class CopyTasks {
     return !this.isLooking && this.waiting.length === 0;
   }
 
-  /** `run` finds all its keys before it changes anything, and may be called a second time where one was not known. */
+  /**
+   * Runs or queues a task. `run` must read all its keys before it changes anything, because it is restarted if one is
+   * not in memory.
+   */
   do(keys: readonly ObjectKey[], run: () => void, caller?: Caller): void {
     if (this.owner.isGone) return;
     if (!this.isIdle) {
@@ -59,7 +65,7 @@ export class CopyTasks {
 
   private lookUp(): void {
     const tasks: Task[] = [];
-    // Those that memory knows as well: it may have let go of them when the others are there.
+    // Cached keys are included, because they may be evicted before the lookup returns.
     const wanted = new Map<string, ObjectKey>();
     const keysNow = (maxKeys: number): readonly ObjectKey[] => {
       for (const task of this.waiting) {
@@ -91,7 +97,7 @@ export class CopyTasks {
     }
   }
 
-  /** What memory, or the look-up of this task, says; throws `unknownKey`. */
+  /** Returns the value from the cache or from this task's lookup. Throws `unknownKey` if neither has it. */
   storedValueOf(key: ObjectKey): ReadValue {
     const found = this.parts.store.getNow(key.bucketId, key.key, 0);
     if (typeof found === 'object') return found.value;
@@ -101,8 +107,8 @@ export class CopyTasks {
   }
 
   /**
-   * Resolves once nothing is under way. Until `release` is called nothing changes the copy but what is done within `alone`; everything else
-   * waits.
+   * Takes exclusive access, and resolves once the earlier tasks have finished. Until `release` is called, only `alone`
+   * changes the replica, and other tasks wait.
    */
   hold(): Promise<void> {
     if (this.owner.isGone) return Promise.resolve();

@@ -1,9 +1,9 @@
 /**
- * Which key each event of a shard was about, in the order in which they came here: by it another copy is given what it lacks, at a cost that
- * follows the difference. Kept until every replica has the event.
+ * The dot-key map of a shard: the key that each dot wrote, in arrival order. Anti-entropy uses it to find the objects
+ * that a peer lacks, at a cost proportional to the difference. A dot is kept until every replica has it.
  *
- * Events gather in memory. With every batch of the engine those that somebody still lacks become a numbered record beside the objects
- * (docs/data-format.md), and the oldest leave memory.
+ * Dots accumulate in an open chunk in memory. Each engine batch closes that chunk and stores it as a numbered record
+ * (docs/data-format.md). The oldest stored chunks are evicted from memory.
  */
 import type { BucketId } from '../../../base/index.js';
 import { ByteReader, ByteWriter } from '../crdt/bytes.js';
@@ -11,10 +11,13 @@ import type { ObjectKey } from './object-key.js';
 
 type VisitEvent = (actor: number, number: number, key: ObjectKey) => void;
 
-/** Some events, one after another. Hot: they are bytes, as on the disk, and nothing for the garbage collector to look at. */
+/**
+ * A sequence of dots with their keys. Hot path: they are kept encoded, as on disk, so that the garbage collector has
+ * nothing to trace.
+ */
 export class EventChunk {
   size = 0;
-  /** The last one that was added of each actor. */
+  /** The last number that was added for each actor. */
   private readonly last = new Map<number, number>();
   private readonly written = new ByteWriter(firstBytes);
 
@@ -28,7 +31,7 @@ export class EventChunk {
     this.size++;
   }
 
-  /** Keys are views. */
+  /** The keys are views of the chunk's buffer. */
   each(visit: VisitEvent): void {
     const reader = new ByteReader(this.written.view());
     while (reader.hasMore) {
@@ -38,7 +41,7 @@ export class EventChunk {
   }
 
   areAll(isKnown: IsKnownToAll): boolean {
-    // Nearly always one of these is not.
+    // Fast path: if any dot is unknown to a replica, it is nearly always one of the latest.
     for (const [actor, number] of this.last) if (!isKnown(actor, number)) return false;
     const reader = new ByteReader(this.written.view());
     while (reader.hasMore) {
@@ -67,19 +70,19 @@ export class EventChunk {
 }
 
 const scratch = new ByteWriter();
-/** Actor, number, bucket, length of the key. */
+/** Every encoded dot has an actor, a number, a bucket and a key length. */
 const leastEventBytes = 10;
 const firstBytes = 1024;
-/** Of closed chunks that are on the disk as well. */
+/** The limit on the dots of closed chunks that stay in memory. Those chunks are also on disk. */
 const maxEventsInMemory = 65_536;
-/** A chunk takes more than its events: small ones become one. */
+/** Small recent chunks are joined up to this many dots, because each chunk has an overhead. */
 const maxJoinedEvents = 256;
 
 export type IsKnownToAll = (actor: number, number: number) => boolean;
 
 type Closed = { readonly index: number; readonly size: number; chunk: EventChunk | undefined };
 
-/** Records that go with the next batch: new ones, and the numbers of those that nobody needs. */
+/** The changes for the next engine batch: the record to add, and the indexes of the records to delete. */
 export type EventRecords = {
   readonly added?: { readonly index: number; readonly bytes: Buffer };
   readonly removed: readonly number[];
@@ -87,12 +90,12 @@ export type EventRecords = {
 
 export class DotKeyMap {
   private open = new EventChunk();
-  /** What every replica has, and whoever watches may not: the last ones of them, for as long as there is room. */
+  /** The latest dots that every replica already has. They are kept for watchers, which may not have seen them yet. */
   private recent: EventChunk[] = [];
   private recentEvents = 0;
-  /** For whoever watches, and was cut off for a while. */
+  /** The limit on `recent`. It determines how far a disconnected watcher can fall behind and still resume. */
   maxRecentEvents = 2048;
-  /** Told of every event, before the key holds what came of it. */
+  /** Called for every new dot, before the key's object is updated. */
   onEvent: ((key: ObjectKey) => void) | undefined;
   private closed: Closed[] = [];
   private inMemory = 0;
@@ -104,7 +107,7 @@ export class DotKeyMap {
     this.onEvent?.(key);
   }
 
-  /** What an earlier life left. */
+  /** Registers a chunk that was stored before a restart. */
   restore(index: number, size: number): void {
     this.closed.push({ index, size, chunk: undefined });
     this.nextIndex = index + 1;
@@ -114,7 +117,7 @@ export class DotKeyMap {
     return this.closed.reduce((sum, { size }) => sum + size, this.open.size);
   }
 
-  /** Lets go of what every replica has, from the oldest on. */
+  /** Drops the chunks that every replica has, oldest first. */
   trim(isKnownToAll: IsKnownToAll): void {
     let gone = 0;
     for (const { index, size, chunk } of this.closed) {
@@ -130,7 +133,7 @@ export class DotKeyMap {
     this.open = new EventChunk();
   }
 
-  /** Every replica has everything. */
+  /** Drops all chunks. Called when every replica has every dot. */
   release(): void {
     for (const { index, chunk } of this.closed) {
       this.removed.push(index);
@@ -154,14 +157,14 @@ export class DotKeyMap {
     }
   }
 
-  /** Every event that memory has. */
+  /** Visits every dot that is in memory. */
   eachKnown(visit: VisitEvent): void {
     for (const chunk of this.recent) chunk.each(visit);
     for (const { chunk } of this.closed) chunk?.each(visit);
     this.open.each(visit);
   }
 
-  /** The oldest chunk, where it is on the disk alone: `bringBack` it for the next `trim`. */
+  /** The index of the oldest chunk if it is only on disk. The caller loads it with `bringBack` for the next `trim`. */
   get oldestOnDisk(): number | undefined {
     const [first] = this.closed;
     return first !== undefined && first.chunk === undefined ? first.index : undefined;
@@ -174,12 +177,12 @@ export class DotKeyMap {
     this.inMemory += chunk.size;
   }
 
-  /** That of the open chunk: what was noted before has a lesser one. */
+  /** The index that the open chunk will get. All closed chunks have lower ones. */
   get openIndex(): number {
     return this.nextIndex;
   }
 
-  /** What was noted is not certain any more. */
+  /** Drops everything, when the stored objects may no longer reflect the dots. */
   clear(): void {
     for (const { index } of this.closed) this.removed.push(index);
     this.closed = [];
@@ -189,7 +192,7 @@ export class DotKeyMap {
     this.open = new EventChunk();
   }
 
-  /** What is to be written now: the open chunk is closed by it. */
+  /** Closes the open chunk, and returns the changes to write. */
   takeRecords(): EventRecords {
     const { removed } = this;
     this.removed = [];
@@ -209,8 +212,8 @@ export class DotKeyMap {
   }
 
   /**
-   * The first chunk from this one on; a number: it has to be read from the engine; undefined: there are no more. The open one has the
-   * number it is going to have.
+   * The first chunk with this index or a higher one, if any. Its `chunk` is undefined if it must be read from the
+   * engine. The open chunk has the index that it will get.
    */
   from(index: number): { readonly index: number; readonly chunk: EventChunk | undefined } | undefined {
     const found = this.closed.find((chunk) => chunk.index >= index);

@@ -1,8 +1,9 @@
 /**
- * Which events the objects of a copy speak of, as far as the base of its clock does not cover them: of entries, and of what was replaced. Where
- * there are none, whatever replaces all of a key need not know what that held, and most writes do without a look at the disk.
+ * A summary of the dots that a replica's objects refer to, in entries or contexts, beyond the base of its clock. While
+ * there are none, a write that replaces a whole key need not read the old object, so most writes need no disk read.
  *
- * Invariant: it speaks of more than the objects do, never of less. What is not known counts as everything.
+ * Invariant: the summary may cover more dots than the objects refer to, never fewer. An incomplete summary counts as
+ * covering every dot.
  */
 import type { ByteReader, ByteWriter } from '../crdt/bytes.js';
 import type { CrdtObject } from '../crdt/crdt-object.js';
@@ -19,16 +20,16 @@ import {
 
 export class DotReferences {
   private events: VersionVector = noContext;
-  /** No register is newer. After a restart it also shows a wall clock that is behind. */
+  /** An upper bound on the timestamps of all registers. After a restart it also reveals a wall clock that is behind. */
   private newestUs = 0;
   private isComplete = true;
 
-  /** Objects came, or stayed, that nobody has told of. */
+  /** Marks the summary as incomplete, because the replica may hold objects that were not passed to `note`. */
   forget(): void {
     this.isComplete = false;
   }
 
-  /** All objects are going to be told of: see `endPass`. */
+  /** Starts rebuilding an incomplete summary. The caller passes every object to `note`, then calls `endPass`. */
   beginPass(): void {
     if (this.isComplete) return;
     this.events = noContext;

@@ -1,20 +1,20 @@
 /**
- * The log of a node's copies: groups of the write-ahead log beside those of Raft, one a shard, so that one write and one sync of the disk
- * are for both kinds of buckets.
+ * The write-ahead log of the leaderless replicas. Each shard is a group in the same log as the Raft groups, so that one
+ * disk write and one sync serve both kinds of bucket.
  *
  * Invariants:
- * 1. Entries of a shard are numbered without gaps, across starts.
- * 2. An entry goes when the engine has durably what it did.
+ * 1. The entries of a shard are numbered without gaps, across restarts.
+ * 2. An entry is released only once its effects are durable in the engine.
  */
 import { type Clock, noReplica, type ReplicaId, type ShardId, type Timer } from '../../../base/index.js';
 import { type Configuration, type Entry, EntryType } from '../../../raft/index.js';
 import type { ShardPosition, StateMachine } from '../../../storage/state-machine/index.js';
 import type { RecoveredGroup, Wal } from '../../../storage/wal/index.js';
 
-/** Shards have 16 bits. */
+/** Shard ids have 16 bits, so group ids from here on cannot collide with Raft groups. */
 const firstGroup = 0x1_0000;
 const groupOf = (shardId: ShardId): ShardId => (firstGroup + shardId) as ShardId;
-/** Whether a group of the log is one of these. */
+/** Whether a group of the log belongs to a leaderless replica. */
 export const isCopyGroup = (shardId: ShardId): boolean => shardId >= firstGroup;
 
 const noMembers: Configuration = { voters: [], outgoing: [], learners: [], learnersNext: [] };
@@ -22,10 +22,10 @@ const term = 1;
 const copyReplica = (noReplica + 1) as ReplicaId;
 const trimEveryMs = 1000;
 const trimEveryBytes = 8 * 1024 * 1024;
-/** A quiet copy must not keep old segments. */
+/** Limits how many old log segments an idle replica can pin. */
 const maxSegmentsBehind = 3;
 
-/** `later`: nobody waits for it. It goes with the next one that somebody waits for, or soon after. */
+/** `later` is for an entry that no client waits for. It is synced with the next urgent entry, or after `laterMs`. */
 export type Hurry = 'now' | 'later';
 const laterMs = 10;
 
@@ -37,12 +37,12 @@ export type JournalParts = {
 };
 
 export class Journal {
-  /** Of the last entry, by shard. */
+  /** The index of the last entry, by shard. */
   private readonly last = new Map<ShardId, number>();
   private commits = 0;
   private durableCommits = 0;
   private readonly released = new Map<ShardId, number>();
-  /** What earlier lives left, until it is gone on with. */
+  /** The logs recovered at startup, until `begin` takes them. */
   private readonly earlier: Map<ShardId, RecoveredGroup>;
   private waiting: (() => void)[] = [];
   private isCommitDue = false;
@@ -51,7 +51,7 @@ export class Journal {
   private isTrimming = false;
   private bytesAtLastTrim = 0;
   private bytes = 0;
-  /** Done before what has gathered is written: entries may be added. */
+  /** Called before each commit. The callback may still append entries. */
   onFlush: () => void = () => {};
 
   constructor(private readonly parts: JournalParts) {
@@ -59,14 +59,14 @@ export class Journal {
     this.earlier = new Map(groups.map((group) => [(group.shardId - firstGroup) as ShardId, group]));
   }
 
-  /** Whether an earlier life left a log of the shard. */
+  /** Whether a log of the shard was recovered at startup and has not been opened yet. */
   has(shardId: ShardId): boolean {
     return this.earlier.has(shardId);
   }
 
   /**
-   * Goes on with a shard's log behind what the engine has applied. Gives the entries that are to be applied again, and whether some are
-   * missing before or among them.
+   * Opens a shard's log, given the engine's applied index. Returns the entries to replay. `isWhole` is false if entries
+   * are missing before or among them.
    */
   begin(shardId: ShardId, appliedIndex: number): { readonly entries: readonly Entry[]; readonly isWhole: boolean } {
     const { wal } = this.parts;
@@ -78,7 +78,7 @@ export class Journal {
       this.last.set(shardId, lastIndex);
       return { entries: group.entries.filter(({ index }) => index > appliedIndex), isWhole };
     }
-    // The engine is ahead, or there is no log, or not all of it: another one begins behind both.
+    // The engine is ahead of the log, or the log is missing or incomplete. A new log starts after both.
     const index = Math.max(appliedIndex, lastIndex);
     wal.appendGroup(groupOf(shardId), copyReplica, { index, term, configuration: noMembers });
     this.last.set(shardId, index);
@@ -90,7 +90,7 @@ export class Journal {
     return this.last.get(shardId) ?? 0;
   }
 
-  /** What is appended now goes to the disk with this commit. */
+  /** The number of the commit that will include an entry appended now. */
   get nextCommit(): number {
     return this.commits + 1;
   }
@@ -99,7 +99,7 @@ export class Journal {
     return commit <= this.durableCommits;
   }
 
-  /** Gives its index. */
+  /** Returns the entry's index. */
   append(shardId: ShardId, data: Buffer, hurry: Hurry = 'now'): number {
     const index = (this.last.get(shardId) ?? 0) + 1;
     this.last.set(shardId, index);
@@ -109,7 +109,7 @@ export class Journal {
     return index;
   }
 
-  /** The copy is gone from this node. */
+  /** Deletes the log of a replica that is removed from this node. */
   end(shardId: ShardId): void {
     this.parts.wal.appendTombstone(groupOf(shardId));
     this.last.delete(shardId);
@@ -117,7 +117,7 @@ export class Journal {
     this.flushSoon();
   }
 
-  /** Once everything that was appended by the end of this turn is on the disk. */
+  /** Runs `action` once everything appended by the end of this event loop turn is on disk. */
   afterDurable(action: () => void, hurry: Hurry = 'now'): void {
     this.waiting.push(action);
     this.flushIn(hurry);

@@ -1,16 +1,19 @@
 /**
- * What copies ask the engine for, gathered: a call costs as much as dozens of keys, and in a turn many copies ask for a key or two each. One call
- * at a time is under way, and meanwhile the next one gathers.
+ * Batches the engine reads of all replicas. One engine call costs as much as dozens of keys, and many replicas each
+ * need a key or two per event loop turn. One call is in flight at a time, while the next one accumulates.
  *
- * A value's size is known only once it is read. So a call takes as many keys as would fit into `maxCallBytes` if all were as large as the
- * largest of the call before, and that number grows only step by step.
+ * The size of a value is known only after it is read. So a call takes as many keys as would fit into `maxCallBytes` if
+ * each were as large as the largest value of the previous call, and that number at most doubles per call.
  */
 import type { Clock } from '../../../base/index.js';
 import type { ReadValue, StateMachine } from '../../../storage/state-machine/index.js';
 import type { ObjectKey } from './object-key.js';
 
 type Asked = {
-  /** Told when the engine is about to be asked: more of them may have come by then. Only a single task may exceed `maxKeys`. */
+  /**
+   * Called just before the engine call, so that it can include keys that arrived meanwhile. Only a single task may
+   * exceed `maxKeys`.
+   */
   readonly keysNow: (maxKeys: number) => readonly ObjectKey[];
   readonly done: (values: readonly ReadValue[]) => void;
 };
@@ -26,7 +29,7 @@ export class LookUps {
 
   constructor(private readonly parts: { readonly clock: Clock; readonly store: Pick<StateMachine, 'getMany'> }) {}
 
-  /** What does not read counts as absent: the copy was told to doubt its clock. */
+  /** An unreadable value is returned as absent. Its replica has already been marked as damaged. */
   find(keysNow: Asked['keysNow'], done: Asked['done']): void {
     this.waiting.push({ keysNow, done });
     if (this.isDue) return;

@@ -1,13 +1,14 @@
-/** A key of a leaderless bucket: as it travels, and as a map key. */
+/** A key of a leaderless bucket, and its string form (its name) for use as a Map key. */
 import type { BucketId } from '../../../base/index.js';
 
 export type ObjectKey = {
   readonly bucketId: BucketId;
-  readonly key: Buffer /** Once it was asked for. */;
+  readonly key: Buffer;
+  /** Cached by `nameOf`. */
   name?: string;
 };
 
-/** One character of the bucket, then one a byte. */
+/** The name is one character for the bucket id, then one per byte of the key. */
 export function nameOf(key: ObjectKey): string {
   key.name ??= String.fromCharCode(key.bucketId) + key.key.toString('latin1');
   return key.name;

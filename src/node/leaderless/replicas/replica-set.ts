@@ -1,4 +1,7 @@
-/** The copies that this node holds, by shard: brought back at a start, begun when something of a shard comes here, and let go. */
+/**
+ * The leaderless replicas on this node, by shard, fallback replicas included. They are recovered at startup, created on
+ * first use, and removed after handoff.
+ */
 import type { Clock, Logger, Random, ShardId } from '../../../base/index.js';
 import type { ClusterMap } from '../../../protocol/wire/index.js';
 import type { StateMachine } from '../../../storage/state-machine/index.js';
@@ -16,34 +19,43 @@ export type ReplicaSetParts = {
   readonly clock: Clock;
   readonly random: Random;
   readonly logger: Logger;
-  /** Whether nothing can ever have been written to the shard's replica here, which is as old as the map of this epoch. */
+  /**
+   * Whether an empty local replica of the shard starts out complete. `firstEpoch` is the map epoch at which this data
+   * directory was first used.
+   */
   readonly isNew: (shardId: ShardId, firstEpoch: number) => boolean;
   readonly isReplica: (shardId: ShardId) => boolean;
-  /** Buckets that another site writes as well, by the map of now. */
+  /** The buckets that another site also writes, according to the current cluster map. */
   readonly shared: () => SharedBuckets;
   /** Whether the cluster's feature level has `objectHeads`. */
   readonly supportsHeads: () => boolean;
   readonly onFatal: (error: unknown) => void;
 };
 
-/** That every replica has, and somebody who watches may not: of all copies together, and of one at least. Each takes some 40 bytes. */
+/**
+ * The number of fully replicated dots that are kept for watchers: in total, and at least per replica. Each takes about
+ * 40 bytes.
+ */
 const recentEvents = 262_144;
 const leastRecentEvents = 2048;
-/** The first epoch of a disk that was rolled back: the node may have had writes of any bucket, so no copy that begins here is new. */
+/**
+ * The first epoch of a disk that was rolled back. The node may have lost writes of any bucket, so no replica created
+ * here starts out complete.
+ */
 const afterEveryEpoch = 2 ** 48 - 1;
 
 export class ReplicaSet implements Iterable<StoredReplica> {
   private readonly held = new Map<ShardId, StoredReplica>();
-  /** Being brought back: damage that is met there concerns them already. */
+  /** The replicas that are replaying their log. Damage found during the replay must reach them too. */
   private readonly opening = new Map<ShardId, StoredReplica>();
-  /** Being opened or let go: what is asked of them waits. */
+  /** The replicas that are being opened or removed, with the actions that wait for them. */
   private readonly changing = new Map<ShardId, ((copy: StoredReplica) => void)[]>();
 
   private firstEpoch = 0;
   private shards = 1;
-  /** A copy has begun, and does not know what others have. */
+  /** Called when a replica has been created and does not know the clocks of its peers yet. */
   onBegun: () => void = () => {};
-  /** Told of every key that is written to, before it holds what came of it. */
+  /** Called for every write to a key, before its object is updated. */
   onEvent: (shardId: ShardId, key: ObjectKey) => void = () => {};
 
   private readonly letGoMs = new Map<ShardId, number>();
@@ -55,7 +67,7 @@ export class ReplicaSet implements Iterable<StoredReplica> {
     this.lookUps = new LookUps(parts);
     const { damage } = parts.store;
     damage.onDamaged = (shardId, reason) => {
-      // What does not read is replaced, and something else may follow.
+      // The full sync replaces the unreadable value. Clearing the record lets later damage be reported too.
       damage.forget(shardId);
       this.noteDamage(shardId, reason);
     };
@@ -69,7 +81,10 @@ export class ReplicaSet implements Iterable<StoredReplica> {
     return this.held.size;
   }
 
-  /** When the copy's actor began; without a copy when the last one was let go of, or this life began. */
+  /**
+   * When the replica's current actor started. Without a replica: when the last one was removed, or else when this
+   * process started.
+   */
   sinceMs(shardId: ShardId): number {
     return this.held.get(shardId)?.sinceMs ?? this.letGoMs.get(shardId) ?? this.startedMs;
   }
@@ -78,42 +93,52 @@ export class ReplicaSet implements Iterable<StoredReplica> {
     return this.held.get(shardId);
   }
 
-  /** Brings back what earlier lives held. */
+  /** Recovers the stored replicas at startup. */
   async open(map: ClusterMap): Promise<void> {
     const { journal, store } = this.parts;
     this.shards = map.shards.length;
     this.firstEpoch = await store.copyRecords.firstEpoch(map.epoch);
     for (const { id } of map.shards) {
-      // A copy is removed only once the replicas have all of it, and installs no snapshots.
+      // Finishes an interrupted removal. That is safe: a leaderless replica installs no snapshots, and is removed only
+      // after the shard's replicas have all its data.
       if (await store.isInterrupted(id)) await store.removeShard(id);
       const isHere = journal.has(id) || (await store.hasStateOf(id));
       if (isHere || this.isLacking(id)) this.held.set(id, await this.openCopy(id));
     }
   }
 
-  /** A replica that belongs here, has not begun, and may be written to elsewhere: on a new node, or where a disk was lost. */
+  /**
+   * Whether a replica belongs here but does not exist yet, while its peers may have data. That happens on a new node
+   * and after the loss of a disk.
+   */
   private isLacking(shardId: ShardId): boolean {
     const { isReplica, isNew } = this.parts;
     return !this.held.has(shardId) && isReplica(shardId) && !isNew(shardId, this.firstEpoch);
   }
 
-  /** Of every shard that has a replica here. */
+  /** Opens a replica for every shard that the map assigns to this node. */
   beginAll(map: ClusterMap): void {
     const { isReplica } = this.parts;
     for (const { id } of map.shards) if (!this.held.has(id) && isReplica(id)) this.with(id, () => {});
   }
 
-  /** Begins those at once, so that they are known to be incomplete, and filled. */
+  /** Creates the missing replicas at once, so that they are reported as incomplete and get synced. */
   beginLacking(map: ClusterMap): void {
     for (const { id } of map.shards) if (this.isLacking(id)) this.with(id, () => {});
   }
 
-  /** Whether the replica here has all that others have. Where nothing was ever written there is none, and nothing to lack. */
+  /**
+   * Whether the local replica is complete. A shard that was never written to may have no replica yet, and counts as
+   * complete.
+   */
   isComplete(shardId: ShardId): boolean {
     return this.held.get(shardId)?.isWhole ?? !this.isLacking(shardId);
   }
 
-  /** The disk is an older copy: no copy counts as a whole replica until it has all that the other replicas have. */
+  /**
+   * Called when the disk has been rolled back to an older state. Every replica is incomplete until it has caught up
+   * with its peers.
+   */
   onRollback(): void {
     const { store, onFatal } = this.parts;
     for (const copy of this.held.values()) if (copy.isWhole) copy.noteWhole(false);
@@ -121,7 +146,7 @@ export class ReplicaSet implements Iterable<StoredReplica> {
     store.copyRecords.noteFirstEpoch(afterEveryEpoch).catch(onFatal);
   }
 
-  /** Every copy gives out events under a new name. */
+  /** Gives every replica a new actor id. */
   renewActors(): void {
     const { random, clock } = this.parts;
     for (const held of this.held.values()) {
@@ -156,7 +181,8 @@ export class ReplicaSet implements Iterable<StoredReplica> {
     for (const { data } of entries) await copy.replay(data, isWhole);
     if (!isWhole) copy.isWhole = false;
     copy.finishReplay(journal.lastIndex(shardId));
-    // After a crash before its first flush, only the log can say that the copy began complete.
+    // Logs that the replica started out complete. After a crash before the first engine flush, only the log can show
+    // that.
     if (isNew && isWhole) copy.noteWhole(true);
     this.opening.delete(shardId);
     return copy;
@@ -170,7 +196,7 @@ export class ReplicaSet implements Iterable<StoredReplica> {
     copy.doubt();
   }
 
-  /** Calls back with the copy, which begins with nothing where there is none: at once where it is here. */
+  /** Calls `action` with the shard's replica: synchronously if it exists, otherwise after creating an empty one. */
   with(shardId: ShardId, action: (copy: StoredReplica) => void): void {
     const copy = this.held.get(shardId);
     if (copy !== undefined) {
@@ -185,7 +211,9 @@ export class ReplicaSet implements Iterable<StoredReplica> {
     }
   }
 
-  /** Lets go of a copy: everybody has what it had. What comes for the shard from now on begins another one. */
+  /**
+   * Removes a replica whose data has been handed off, unless it is busy. A later write to the shard creates a new one.
+   */
   remove(shardId: ShardId): void {
     const copy = this.held.get(shardId);
     if (copy === undefined || !copy.isIdle) return;

@@ -1,16 +1,17 @@
 /**
- * What one node has of a shard's leaderless data, and the rules by which it changes. No I/O: objects are found and kept through a port, so
- * that the random model of the tests runs these very rules.
+ * The state of one leaderless replica, and the rules by which it changes. It does no I/O: objects are read and stored
+ * through a port, so that the randomized model test runs these same rules.
  *
- * The clock says which events this copy has, objects what came of them. So a key that is absent while its event is in the clock was
- * deleted, whoever brings it back: no marks of deleted keys stay behind.
+ * The node clock records which dots the replica has, and the objects hold their effects. An entry that is absent while
+ * its dot is in the clock has been deleted, whichever peer sends it again. So a deleted key needs no permanent
+ * tombstone.
  *
  * Invariants:
- * 1. An event is in the clock only once all that it did is in the objects: its entry, and what it replaced.
- * 2. What a context says and the clock's base says as well is not kept: `seenOf` puts it back. Nothing else may be left out of it, since it
- *    says to other copies what the events of the clock replaced.
- * 3. An actor numbers its events without gaps, and its objects contain all it wrote before. Where they may not (a start after a crash,
- *    objects that were lost or let go) another actor begins.
+ * 1. A dot enters the clock only once the objects reflect all its effects: its entry, and the entries that it replaced.
+ * 2. A stored context omits what the base of the clock covers; `seenOf` supplies that part. Nothing else may be
+ *    omitted, because the context tells other replicas what the clock's dots replaced.
+ * 3. An actor numbers its dots without gaps, and its replica reflects all its earlier writes. Whenever that may not
+ *    hold (after a crash, or after objects were lost or removed), a new actor starts.
  */
 import { assert } from '../../../base/index.js';
 import { type MergeKind, OperationKind } from '../../../protocol/wire/index.js';
@@ -29,30 +30,33 @@ import type { ObjectKey } from './object-key.js';
 import { havingSeen, type SharedBuckets, type Sharing } from './shared.js';
 import type { UpdateBatch, UpdateBatchItem } from './update-batch.js';
 
-/** What was looked up before: both are immediate. */
+/** The object store. Both methods are synchronous, so the caller loads the keys beforehand. */
 export type Objects = {
   find(key: ObjectKey): CrdtObject;
-  /** An object without entries and context is none. Gives it, encoded perhaps. */
+  /**
+   * Stores the object, or deletes the key if the object has neither entries nor context. Returns the object, possibly
+   * with `encoded` set.
+   */
   keep(key: ObjectKey, object: CrdtObject): CrdtObject;
-  /** Of now. */
+  /** The buckets that are currently shared with another site. */
   readonly shared: SharedBuckets;
 };
 
 export type EventFollower = {
-  /** Told of every event that is new here, with the key it was about. */
+  /** Called for every dot that is new to this replica, with the key that it wrote. */
   note(actor: number, number: number, key: ObjectKey): void;
-  /** What was noted is not certain to be in the objects any more. */
+  /** Called when the objects may no longer reflect the noted dots. */
   clear(): void;
 };
 
 /**
- * While a copy is filled from another one: what that had seen, when it began, of the keys that are done. It is forgotten with the fill, whole
- * or not: nothing that is kept relies on it.
+ * The state of a full sync. `seen` is the base of the source's clock at the start, and applies to the keys that are
+ * already synced. It is discarded when the sync ends, successfully or not, so nothing stored depends on it.
  */
 export type Floor = { readonly seen: VersionVector; isDone(key: ObjectKey): boolean };
 
 export type Written = Changed & {
-  /** Actor and number; empty: there was nothing to be done. */
+  /** The write's dot as actor and number; empty if the write changed nothing. */
   readonly events: readonly number[];
 };
 
@@ -64,16 +68,16 @@ const noKeys: readonly ObjectKey[] = [];
 export class ReplicaState {
   clock = new NodeClock();
   mentions = new DotReferences();
-  /** Of the actor that writes here. */
+  /** The last number that the current actor has issued. */
   given = 0;
   private fillFloor: Floor | undefined;
-  /** What the other copy had seen when it gave the stretches. */
+  /** The dots that the source of a full sync had seen when it sent the ranges. */
   private filledSeen = noContext;
 
   constructor(
     protected readonly objects: Objects,
     protected readonly events: EventFollower,
-    /** Drawn for this copy, in this life. */
+    /** The replica's current actor id, which is new after every restart. */
     public actor: number,
   ) {}
 
@@ -81,14 +85,14 @@ export class ReplicaState {
     return this.fillFloor;
   }
 
-  /** Set when a fill begins; undefined: it is over. */
+  /** Set at the start of a full sync, and to undefined at its end. */
   set floor(floor: Floor | undefined) {
     this.fillFloor = floor;
     this.filledSeen = noContext;
     if (floor !== undefined) this.mentions.beginPass();
   }
 
-  /** What this copy has seen of a key, beside the context of its object. */
+  /** What this replica has seen of a key, in addition to the context of its object. */
   seenOf(key: ObjectKey): VersionVector {
     return this.seenNow(key, this.clock.base);
   }
@@ -104,15 +108,21 @@ export class ReplicaState {
     return floor?.isDone(key) === true ? joined(base, floor.seen) : base;
   }
 
-  /** Whether all that an answer told is here. Where it is not, a write with that context may miss what it is to replace. */
+  /**
+   * Whether this replica has every dot of a client's context. If not, a write with that context may miss entries that
+   * it should replace.
+   */
   knows(key: ObjectKey, told: CausalContext): boolean {
     return this.hasAll(this.objects.find(key).context, told);
   }
 
-  /** Whether a removal or a touch acts on all that its context names, also on what has yet to arrive here. */
+  /**
+   * Whether a removal or a touch would affect everything that its context names, including entries that have not
+   * arrived yet.
+   */
   reaches(key: ObjectKey, merge: MergeKind, kind: OperationKind, told: CausalContext): boolean {
     if (kind === OperationKind.Touch) return this.knows(key, told);
-    // These deletions leave a tombstone that is made of the context alone.
+    // These deletions leave a tombstone that is built from the context alone.
     if (merge === 'newest' || merge === 'counter') return true;
     const known = this.sharingOf(key) === 'always' ? noContext : this.clock.baseNow;
     return this.hasAll(seenWith(this.objects.find(key), known, merge, told), told);
@@ -126,19 +136,20 @@ export class ReplicaState {
   }
 
   /**
-   * Whether the events of all entries are in the clock: then whoever gets the object, with what was seen, has them too. Else only an entry may
-   * be here, and not what its event replaced. Of a shared bucket the object says that.
+   * Whether the clock has the dots of all entries, so that a receiver of the object and the clock may record them too.
+   * Otherwise the replica may have an entry without knowing what that write replaced. In a shared bucket the object
+   * itself carries that information.
    */
   hasEventsOf(key: ObjectKey, { entries }: CrdtObject): boolean {
     return this.sharingOf(key) !== undefined || entries.every(({ actor, number }) => this.clock.has(actor, number));
   }
 
-  /** Gives it as it is kept. `encoded`: of these entries without a context. */
+  /** Stores the object and returns it as stored. `encoded` is the encoding of these entries with an empty context. */
   protected keep(key: ObjectKey, { entries, context }: CrdtObject, encoded?: Buffer): CrdtObject {
     const isShared = this.sharingOf(key) !== undefined;
     const left = isShared ? context : this.stripped(context);
     const object = { entries, context: left, encoded: left.size === 0 ? encoded : undefined };
-    // What a shared bucket holds is always looked at.
+    // Writes to a shared bucket always read the old object, so they need no summary.
     if (!isShared) this.mentions.note(object, this.clock.baseNow);
     return this.objects.keep(key, object);
   }
@@ -162,7 +173,10 @@ export class ReplicaState {
     return events;
   }
 
-  /** A write that is taken here. `timeUs`: later than all that this node has seen. Values that expired after `upToMs` are only hidden. */
+  /**
+   * Applies a write that this node coordinates. `timeUs` must be later than every timestamp that this node has seen.
+   * Values that expired after `upToMs` are hidden but not removed.
+   */
   write(
     key: ObjectKey,
     merge: MergeKind,
@@ -190,14 +204,15 @@ export class ReplicaState {
   }
 
   /**
-   * What another site has of a key of a shared bucket. Where something of it is new here, that is an event of this copy, by which the others
-   * here get it: clocks of a site know no events of another one. Done twice it changes nothing.
+   * Merges the other site's object for a key of a shared bucket. If that changes anything, the merge gets a local dot,
+   * by which the other replicas of this site receive it: a site's clocks do not track the other site's dots. The merge
+   * is idempotent.
    */
   takeOver(key: ObjectKey, sent: CrdtObject, nowMs: number): Written {
     const own = this.current(this.objects.find(key), nowMs);
     const theirs = this.current(sent, nowMs);
     const both = this.merged(own, this.seenNow(key), theirs, noContext);
-    // What the clock knows to be deleted is said, too: else the other site would keep it.
+    // The context must also cover entries that only the clock shows as deleted, or the other site would keep them.
     const context = havingSeen(both.context, own.entries, theirs.entries);
     const isKnown = hasSameEntries(own, both) && beyond(context, own.context).size === 0;
     const nothing = { wasThere: true, total: 0 };
@@ -206,14 +221,14 @@ export class ReplicaState {
     return { ...nothing, object: this.keep(key, { entries: both.entries, context }), events };
   }
 
-  /** Whether the write comes to the same, whatever the key holds: it need not be looked up. */
+  /** Whether the result of the write is independent of the key's current object, which then need not be read. */
   private isAllReplaced(merge: MergeKind, { kind, context }: Change, timeUs: number): boolean {
     if (kind !== OperationKind.Put || context !== undefined) return false;
     if (merge !== 'siblings' && !(merge === 'newest' && this.mentions.areOlderThan(timeUs))) return false;
     return this.isPlain;
   }
 
-  /** All that objects say is in the base of the clock as well. */
+  /** Whether the base of the clock covers every dot that the objects refer to. */
   protected get isPlain(): boolean {
     return this.fillFloor === undefined && this.mentions.areCoveredBy(this.clock.baseNow);
   }
@@ -222,9 +237,12 @@ export class ReplicaState {
     return withoutExpired(object, nowMs);
   }
 
-  /** What came from another copy. A key is among the items with an object once at most. Gives the keys to `announce`. */
+  /**
+   * Merges an update batch from another replica. At most one item per key carries an object. Returns the keys to
+   * `announce`.
+   */
   receive({ seen, items }: Pick<UpdateBatch, 'seen' | 'items'>): readonly ObjectKey[] {
-    // Whoever sent it has seen all that there is here: what is new replaces what its key held.
+    // If the sender has seen everything that this replica has, a new object simply replaces the local one.
     const isAhead = this.isPlain && beyond(this.clock.baseNow, seen).size === 0;
     const isAllNew = ({ key, object }: UpdateBatchItem): boolean =>
       isAhead && this.isNew(object) && this.sharingOf(key) === undefined;
@@ -235,9 +253,10 @@ export class ReplicaState {
       if (object !== undefined && this.mayDiffer(item, seen, object)) differing = [...differing, item.key];
       return object;
     });
-    // Not before: what the clock has, and no object shows, was replaced.
+    // The dots are added only after the merge. Otherwise the merge would treat their entries as already replaced.
     for (const { key, events } of items) this.count(key, events);
-    // Who sent it knew the events that replaced what is missing in it; here they may be yet to come.
+    // The sender had seen the dots that replaced the entries missing from its objects. This replica may lack them, so
+    // the contexts keep them.
     const news = this.stripped(seen);
     for (const [at, object] of all.entries()) {
       const { key, object: sent } = items[at] as UpdateBatchItem;
@@ -252,8 +271,9 @@ export class ReplicaState {
   }
 
   /**
-   * Whether copies with the same events may hold something else than this merge gave. A tombstone that the sender evicted may have overruled a
-   * write here that the sender has not seen, or has kept. A count may have expired on one copy while another one renewed it.
+   * Whether replicas with the same dots may hold a different object than this merge produced. A tombstone that the
+   * sender evicted may have overruled a local write that the sender has not seen, or has kept. A count may have expired
+   * on one replica while another renewed it.
    */
   protected mayDiffer(
     { key, object: sent = noObject }: UpdateBatchItem,
@@ -277,7 +297,7 @@ export class ReplicaState {
     return this.merged(this.objects.find(key), this.seenNow(key), object, this.wordOf(key, seen));
   }
 
-  /** What another copy's clock says of a key. */
+  /** The part of another replica's clock that applies to the key: nothing if the bucket was always shared. */
   private wordOf(key: ObjectKey, seen: VersionVector): VersionVector {
     return this.sharingOf(key) === 'always' ? noContext : seen;
   }
@@ -287,8 +307,9 @@ export class ReplicaState {
   }
 
   /**
-   * A stretch of another copy's keys, and all that lies between them here. `seen`: what that copy had seen when the stretch was begun. `own`:
-   * keys of the stretch that are here and not among the items. Gives those that others may not come to have by themselves: see `announce`.
+   * Merges one range of a full sync. `seen` is what the source had seen when it started to read the range. `own` lists
+   * the local keys in the range that the source did not send. Returns the keys that other replicas might never fetch on
+   * their own: see `announce`.
    */
   receiveStretch(
     seen: VersionVector,
@@ -297,18 +318,19 @@ export class ReplicaState {
   ): readonly ObjectKey[] {
     this.filledSeen = joined(this.filledSeen, seen);
     const differing: ObjectKey[] = [];
-    // Its event may have been lost with a disk: others would never ask for it.
+    // Such an entry's dot may have been lost with a disk, and then no peer would ever request it.
     const isLoose = ({ actor, number }: Entry): boolean =>
       !covers(seen, actor, number) && !this.clock.has(actor, number);
     const fill = (key: ObjectKey, theirs: CrdtObject): void => {
       const before = this.objects.find(key);
       const isShared = this.sharingOf(key) !== undefined;
-      // All that they had seen is for `floor` to say: for each key it would be the same. Of one event theirs counts: this copy may be damaged.
+      // The source's clock is kept once in `floor`, and not in each context. For the same dot the source's entry wins,
+      // because this replica may be damaged.
       const both = this.merged(theirs, this.wordOf(key, seen), before, this.seenNow(key));
       const isAsBefore = both === theirs && before.encoded?.equals(encodeObject(theirs)) === true;
       if (isAsBefore && !isShared) this.mentions.note(before, this.clock.baseNow);
       const object = isAsBefore ? before : this.keep(key, both);
-      // No clock here has the events of another site.
+      // Shared buckets skip the check for lost dots, because no clock of this site has the other site's dots.
       if (!hasSameEntries(object, theirs) || (!isShared && object.entries.some(isLoose))) differing.push(key);
     };
     for (const { key, object = noObject } of items) fill(key, object);
@@ -317,16 +339,17 @@ export class ReplicaState {
   }
 
   /**
-   * Gives keys a new event each, which changes nothing, so that others get what they hold. Where a copy differs from another one it may have the
-   * only word of why: the events that did it may be gone with a damaged disk.
+   * Gives each key a new dot that changes nothing, so that anti-entropy spreads its object. This replica may hold the
+   * only record of a difference, since the dots that caused it may have been lost with a damaged disk.
    */
   announce(keys: readonly ObjectKey[]): readonly UpdateBatchItem[] {
     return keys.map((key) => ({ key, object: this.objects.find(key), events: this.nextEvent(key) }));
   }
 
   /**
-   * Takes over the clock that another copy had when the first stretch was begun: all of that is here. Not as long as something is missing that
-   * it had when it gave the last one (false): its objects no longer say that this was replaced.
+   * Ends a full sync by adopting the clock that the source had before the first range. Returns false while dots are
+   * missing that the source had when it sent the last range, because the source's objects no longer record what those
+   * dots replaced.
    */
   adopt(clock: NodeClock): boolean {
     const all = this.clock.copy();
@@ -343,7 +366,10 @@ export class ReplicaState {
     this.given = 0;
   }
 
-  /** Some objects were lost, or the clock: it begins anew. The copy has to be filled, so that what only it has gets to others. */
+  /**
+   * Resets the clock and starts a new actor, after objects or the clock were lost. The replica then needs a full sync,
+   * which also spreads the data that only it has.
+   */
   doubt(actor: number): void {
     this.clock = new NodeClock();
     this.mentions.forget();
@@ -353,8 +379,8 @@ export class ReplicaState {
   }
 
   /**
-   * Of a shared bucket: lets go of what is said of events that are gone. Every node of both sites has had that, and none of them can come any
-   * more. Gives whether anything changed.
+   * Drops the tombstones and the context of a key in a shared bucket. Requires that every node of both sites has them,
+   * and that no replaced write can still arrive. Returns whether anything changed.
    */
   forget(key: ObjectKey): boolean {
     const own = this.objects.find(key);
@@ -366,7 +392,10 @@ export class ReplicaState {
     return true;
   }
 
-  /** Takes out what is over, and what need not be kept any more. Gives whether anything changed. */
+  /**
+   * Removes expired entries, collectable tombstones, and the part of the context that the clock covers. Returns whether
+   * anything changed.
+   */
   tidy(key: ObjectKey, nowMs: number, isForgettable: (entry: Entry) => boolean = () => false): boolean {
     const own = this.objects.find(key);
     const left = this.current(own, nowMs);

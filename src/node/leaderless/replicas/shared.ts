@@ -1,16 +1,20 @@
 /**
- * Buckets that two sites write. Clocks of a site know its own events alone, so they cannot tell the other site what became of an object.
+ * Shared buckets: leaderless buckets that two sites write (active-active replication). The node clocks of a site track
+ * only its own dots, so they cannot tell the other site which entries were replaced.
  *
- * Invariant: an object of such a bucket speaks for itself. Its context covers the events of all its entries, and of all that these replaced
- * since the bucket is shared. Who merges two of them need not know what their copies had seen.
+ * Invariant: an object of a shared bucket is self-contained. Its context covers the dots of all its entries, and of all
+ * entries that those replaced since the bucket became shared. Merging two such objects needs no node clock.
  */
 import type { BucketId } from '../../../base/index.js';
 import type { Entry } from '../crdt/entry.js';
 import { type VersionVector, withEvent } from '../crdt/version-vector.js';
 
 /**
- * `always`: it was shared when it began. Its objects may have been written by a bucket that is gone: what clocks say of events is not about it.
- * `later`: what it held before is as in other buckets, and clocks speak for that. `lately`: some of it may still be on its way, too.
+ * - `always`: the bucket was created as shared. Its objects may stem from a removed bucket, so node clocks do not apply
+ *   to them.
+ * - `later`: the bucket became shared after its creation. Node clocks still apply to its earlier data, as in other
+ *   buckets.
+ * - `lately`: like `later`, but some of the earlier writes may still be in flight.
  */
 export type Sharing = 'always' | 'lately' | 'later';
 
@@ -18,7 +22,7 @@ export type SharedBuckets = ReadonlyMap<BucketId, Sharing>;
 
 export const nothingShared: SharedBuckets = new Map();
 
-/** The context of whoever has seen the entries, too: with one he has seen all that its actor wrote to the key before. */
+/** Extends the context by the dots of these entries. An entry implies all earlier writes of its actor to the key. */
 export function havingSeen(context: VersionVector, ...lists: readonly (readonly Entry[])[]): VersionVector {
   let seen = context;
   for (const entries of lists) for (const { actor, number } of entries) seen = withEvent(seen, actor, number);

@@ -1,6 +1,7 @@
 /**
- * Keys of shared buckets that are deleted, and say so still: another site may have them. They go once every node of both sites has had that. Since
- * when each says it is remembered in memory: what an earlier life left counts from when it is found.
+ * Tracks the keys of shared buckets that hold tombstones. These stay until every node of both sites has them, because
+ * the other site may still hold the deleted values. Their ages are kept in memory only, so after a restart a
+ * tombstone's age counts from when a scan finds it.
  */
 import type { BucketId } from '../../../base/index.js';
 import type { CrdtObject } from '../crdt/crdt-object.js';
@@ -8,15 +9,15 @@ import { nameOf, type ObjectKey } from './object-key.js';
 
 type Kept = { readonly key: ObjectKey; readonly sinceMs: number };
 
-/** Of a copy; others are found when the bucket is next looked through. */
+/** The maximum number of tracked keys per replica. The next scan of the bucket finds the rest. */
 const maxKept = 50_000;
 
 export class SiteTombstones {
   private readonly keys = new Map<string, Kept>();
-  /** Some found no room. */
+  /** Set when a key could not be tracked because of `maxKept`. */
   isFull = false;
 
-  /** The key holds this from now on. */
+  /** Records the key's new object, which restarts the age of its tombstones. */
   note(key: ObjectKey, { entries, context }: CrdtObject, nowMs: number): void {
     const name = nameOf(key);
     const isSaid = entries.some(({ isDeleted }) => isDeleted) || (entries.length === 0 && context.size > 0);
@@ -26,12 +27,12 @@ export class SiteTombstones {
     else this.isFull = true;
   }
 
-  /** One that was found lying there. */
+  /** Records an object that a scan found, unless its key is already tracked. */
   noteFound(key: ObjectKey, object: CrdtObject, nowMs: number): void {
     if (!this.keys.has(nameOf(key))) this.note(key, object, nowMs);
   }
 
-  /** Those that have said the same since before. */
+  /** The keys whose tombstones have not changed since before `timeMs`. */
   *before(bucketId: BucketId, timeMs: number): Generator<ObjectKey> {
     for (const { key, sinceMs } of this.keys.values()) if (key.bucketId === bucketId && sinceMs < timeMs) yield key;
   }

@@ -1,11 +1,11 @@
 /**
- * A copy of a shard on this node: the rules of `ReplicaState` over the store and the log.
+ * A leaderless replica of one shard on this node: `ReplicaState` on top of the store and the write-ahead log.
  *
  * Invariants:
- * 1. What is done to a copy is done in the order of the calls, each once all is known that its keys hold.
- * 2. The engine gets objects, clock and events of one moment in one batch, with the place in the log up to which they go. The log is
- *    applied from there on at the next start: twice is as once.
- * 3. What the log may not have kept is told to nobody: `afterDurable`.
+ * 1. Operations on a replica run in call order, each once the objects of its keys are in memory.
+ * 2. One engine batch holds the objects, the clock and the dots of one moment, with the log index that they reflect. A
+ *    restart replays the log from that index, and replay is idempotent.
+ * 3. Dots are reported to peers only once they are durable in the log (`afterDurable`).
  */
 import { assert, type BucketId, type Clock, type IdRanges, type Random, type ShardId } from '../../../base/index.js';
 import { copyEventsKey, copyKey, type DirectShard, type StateMachine } from '../../../storage/state-machine/index.js';
@@ -28,17 +28,17 @@ import { encodeUpdateBatch, inPortions, readUpdateBatch, type UpdateBatch, updat
 
 type Leaving = { readonly key: ObjectKey; readonly events: number[]; object: CrdtObject };
 
-/** Chunks of events read back at a time. */
+/** The number of dot chunks that are read back from the engine at a time for trimming. */
 const trimmedTogether = 16;
 const loggedParcelBytes = 1024 * 1024;
-/** The log of a copy has parcels, as they travel, and entries of these kinds. */
+/** A replica's log holds update batches in their wire format, and entries of these kinds. */
 const entryKinds = { clock: 2, stretch: 3, doubt: 4, mark: 5 } as const;
 
 const scratch = new ByteWriter();
 
 const longAgoMs = 1;
 
-/** When readers see the last entry of the object no more; 0: never. */
+/** When the object's last entry stops being visible to reads; 0 means never. */
 function visibleUntilMs({ entries }: CrdtObject): number {
   const live = entries.some(({ isDeleted }) => isDeleted) ? entries.filter(({ isDeleted }) => !isDeleted) : entries;
   return live.length === 0 ? longAgoMs : lastExpiryMs(live);
@@ -52,34 +52,40 @@ export type StoredReplicaParts = {
   readonly random: Random;
   readonly shared: () => SharedBuckets;
   readonly supportsHeads: () => boolean;
-  /** A value cannot be read: the copy has to be filled anew. */
+  /** Called when stored data is unreadable, so that the replica needs a full sync. */
   readonly onDamage: (shardId: ShardId, error: Error) => void;
 };
 
 export class StoredReplica {
   readonly copy: ReplicaState;
   readonly events = new DotKeyMap();
-  /** It has had all that the shard's other replicas had: that it has no such key counts. */
+  /**
+   * The replica is complete: it has caught up with all other replicas of the shard, so the absence of a key is
+   * meaningful.
+   */
   isWhole = false;
-  /** Some of it was lost. It is filled from another one, whatever events that remembers: what only this one has is found by it. */
+  /**
+   * The replica is damaged. It needs a full sync even if the source still knows all dots, because only a full sync
+   * finds the data that no other replica has.
+   */
   isDoubted = false;
   isGone = false;
-  /** The log is being applied at a start. */
+  /** True while the log is replayed at startup. */
   private isReplaying = true;
-  /** Something did not read meanwhile: clocks that the log has speak of what was there. */
+  /** A value was unreadable during the replay, so the clocks in the log may describe lost data. */
   private isReplayDamaged = false;
   private readonly direct: DirectShard;
   private readonly tasks: CopyTasks;
   private isTrimming = false;
   private lastCommit = 0;
   readonly kept = new SiteTombstones();
-  /** Keys with marks of what was deleted, by name. */
+  /** The keys that hold tombstones, by name. */
   readonly marked = new Map<string, ObjectKey>();
-  /** When its actor began, by the monotonic clock. */
+  /** When the current actor started, by the monotonic clock. */
   sinceMs: number;
-  /** Keys without a value that have a context still, by name. */
+  /** The deleted keys that still store a context, by name. */
   private readonly loose = new Map<string, ObjectKey>();
-  /** Objects on their way to others in this turn, by name: they leave as they are by then. */
+  /** The objects to replicate at the end of this event loop turn, by key name. Each is sent in its latest state. */
   private leaving = new Map<string, Leaving>();
 
   constructor(
@@ -118,17 +124,17 @@ export class StoredReplica {
     return encodeCopyRecord({ isWhole, isDoubted, clock: copy.clock, mentions: copy.mentions });
   }
 
-  /** Where the engine has it. */
+  /** The log index that the store has applied. */
   get appliedIndex(): number {
     return this.direct.appliedIndex;
   }
 
-  /** All that it holds is on the disk. */
+  /** Whether all changes to the replica are on disk. */
   get isDurable(): boolean {
     return this.leaving.size === 0 && this.parts.journal.isDurable(this.lastCommit);
   }
 
-  /** Nothing waits to be done to it, or to leave it. */
+  /** Whether no task is queued and no object waits to be replicated. */
   get isIdle(): boolean {
     return this.tasks.isIdle && this.leaving.size === 0;
   }
@@ -138,12 +144,12 @@ export class StoredReplica {
     this.tasks.do(keys, run, caller);
   }
 
-  /** The encoded object. Within `do`, of one of its keys. */
+  /** The key's encoded object. Only valid inside `do`, for one of the task's keys. */
   storedOf(key: ObjectKey): Buffer | undefined {
     return this.tasks.storedValueOf(key)?.value;
   }
 
-  /** Within `do`, of one of its keys. */
+  /** The key's object. Only valid inside `do`, for one of the task's keys. */
   objectOf(key: ObjectKey): CrdtObject {
     return objectIn(this.storedOf(key));
   }
@@ -172,22 +178,23 @@ export class StoredReplica {
       this.direct.put(key, encodeObject(object), nextExpiryMs(object), before ?? null, untilMs);
       return;
     }
-    // Memory may have let go of it since `find`. To begin again by now would find half of the change done.
+    // The cache may have evicted the key since `find`. The task must not restart now, because its change is half
+    // applied.
     const found = this.parts.store.getNow(key.bucketId, key.key, 0);
     const before = typeof found === 'object' ? found.value : this.tasks.lookedUp.get(nameOf(key));
     if (before !== undefined || typeof found !== 'object') this.direct.remove(key, before?.expiresAtMs ?? 0);
   }
 
-  /** What the key holds by now, for a reader: nothing is waited for that changes the copy. */
+  /** Reads the key's current object. A cached key does not wait for queued tasks. */
   look(key: ObjectKey, done: (object: CrdtObject) => void): void {
     this.peek(key, (stored) => done(objectIn(stored)));
   }
 
-  /** The same, encoded. */
+  /** Like `look`, but returns the encoded object. */
   peek(key: ObjectKey, done: (stored: Buffer | undefined) => void, caller?: Caller): void {
     const found = this.parts.store.getNow(key.bucketId, key.key, 0);
     if (typeof found === 'object') done(found.value?.value);
-    // In its turn: what the clock says must be of the same moment.
+    // The read runs as a task, so that the object and the clock are of the same moment.
     else this.do([key], () => done(this.storedOf(key)), caller);
   }
 
@@ -200,7 +207,7 @@ export class StoredReplica {
     this.tasks.release();
   }
 
-  /** An object that changed here is going to be sent. */
+  /** Queues a locally changed object for replication. */
   noteLeaving(key: ObjectKey, object: CrdtObject, events: readonly number[]): void {
     const name = nameOf(key);
     const item = this.leaving.get(name);
@@ -211,11 +218,12 @@ export class StoredReplica {
     }
   }
 
-  /** All that is leaving, as it is now, in parcels of at most so many bytes, but for one that has a single key. */
+  /** Takes the queued objects as update batches of at most `maxBytes`. A batch with a single key may be larger. */
   takeLeaving(maxBytes: number): readonly UpdateBatch[] {
     if (this.leaving.size === 0) return [];
     const parcels = this.leavingParcels(maxBytes);
-    // Not cleared: V8 links what a cleared map held to what it holds next, and the collector of young objects would keep all of them.
+    // A new Map and not `clear()`: V8 links a cleared Map's old table to its next one, and the scavenger would retain
+    // all of them.
     this.leaving = new Map();
     return parcels;
   }
@@ -225,15 +233,17 @@ export class StoredReplica {
     return inPortions(this.leaving.values(), maxBytes).map((items) => ({ shardId: this.shardId, seen, items }));
   }
 
-  /** In the log, and applied: the encoded parcel of what was written here. It is not copied. */
+  /** Appends an entry that has already been applied to the log. The buffer is not copied. */
   log(parcel: Buffer, hurry?: Hurry): void {
     this.lastCommit = this.parts.journal.nextCommit;
     const index = this.parts.journal.append(this.shardId, parcel, hurry);
-    // What comes before it in the log may not be applied yet.
+    // During a replay, earlier entries of the log may not be applied yet.
     if (!this.isReplaying) this.direct.finish(index);
   }
 
-  /** The writes of this turn are logged first: a replay skips a write that the clock covers already. */
+  /**
+   * Logs the clock. This turn's writes are logged first, because a replay skips a write that the clock already covers.
+   */
   private logClock(): void {
     if (this.leaving.size > 0)
       for (const parcel of this.leavingParcels(loggedParcelBytes)) this.log(encodeUpdateBatch(parcel));
@@ -244,7 +254,10 @@ export class StoredReplica {
     this.log(Buffer.concat([Buffer.from([kind]), bytes]));
   }
 
-  /** What another node sent, as it came. `done`: once it is applied, and in the log as far as that is written by now. */
+  /**
+   * Applies and logs an update batch from a peer. `done` is called once it is appended to the log, which may be before
+   * it is durable.
+   */
   receive(parcel: UpdateBatch, encoded: Buffer, done: () => void, hurry?: Hurry): void {
     this.do(
       parcel.items.map(({ key }) => key),
@@ -257,7 +270,10 @@ export class StoredReplica {
     );
   }
 
-  /** See `ReplicaState.receiveStretch`: `own` are keys of the stretch that are here and not in the parcel. Only while it is held. */
+  /**
+   * See `ReplicaState.receiveStretch`. `own` lists the local keys in the range that are not in the batch. The caller
+   * must `hold` the replica.
+   */
   receiveStretch(parcel: UpdateBatch, own: readonly ObjectKey[]): Promise<void> {
     assert(this.tasks.isHeld, 'nobody writes to a stretch that is being replaced');
     return this.tasks.alone([...parcel.items.map(({ key }) => key), ...own], () => {
@@ -280,7 +296,10 @@ export class StoredReplica {
     this.log(encodeUpdateBatch({ shardId: this.shardId, seen: this.copy.clock.base, items }));
   }
 
-  /** It has had all that another copy had when it said so; or all that all others had. Gives whether that is so: see `ReplicaState.adopt`. */
+  /**
+   * Adopts a peer's clock after a full sync, sets whether the replica is complete, and logs both. Returns false if the
+   * clock cannot be adopted yet: see `ReplicaState.adopt`.
+   */
   adopt(clock: NodeClock, isWhole: boolean): boolean {
     if (!this.copy.adopt(clock)) return false;
     this.isWhole = isWhole;
@@ -289,19 +308,22 @@ export class StoredReplica {
     return true;
   }
 
-  /** Logs whether it has every write that it should have. Unlike after `doubt`, its clock stays true. */
+  /** Sets and logs whether the replica is complete. Unlike `doubt`, this keeps the clock. */
   noteWhole(isWhole: boolean): void {
     this.isWhole = isWhole;
     this.logClock();
   }
 
-  /** All of the log is applied. */
+  /** Called once the whole log has been replayed. */
   finishReplay(index: number): void {
     this.isReplaying = false;
     this.direct.finish(index);
   }
 
-  /** An entry of the log, at a start. Where others are missing, what a clock took over may be of objects that are lost. */
+  /**
+   * Replays one log entry at startup. If the log has gaps, logged clocks are skipped, because they may cover objects
+   * that were lost.
+   */
   async replay(data: Buffer, isLogWhole: boolean): Promise<void> {
     const bytes = data.subarray(1);
     switch (data[0]) {
@@ -321,7 +343,7 @@ export class StoredReplica {
       case entryKinds.doubt:
         this.beginAnew();
         break;
-      // Something that every start finds out by itself.
+      // A maintenance change needs no replay, because the node repeats it after a restart.
       case entryKinds.mark:
         break;
       default: {
@@ -348,7 +370,10 @@ export class StoredReplica {
     });
   }
 
-  /** A value here does not read: what the clock says is not certain any more. All others are kept, and the copy is filled anew. */
+  /**
+   * Marks the replica as damaged: a value is unreadable or wrong, so the clock cannot be trusted. The other objects are
+   * kept, and a full sync follows.
+   */
   doubt(): void {
     if (this.isReplaying) this.isReplayDamaged = true;
     this.beginAnew();
@@ -366,7 +391,7 @@ export class StoredReplica {
     this.events.restore(index, EventChunk.decode(bytes).size);
   }
 
-  /** Buckets that were removed: their events count, their objects go. */
+  /** Drops the objects of removed buckets. Their dots stay in the clock. */
   drop(removed: IdRanges<BucketId>): void {
     const buckets = removed.without(this.direct.droppedBuckets);
     if (buckets.length === 0) return;
@@ -374,12 +399,15 @@ export class StoredReplica {
     this.noteChange();
   }
 
-  /** Of something that every start finds out by itself. */
+  /** Logs an empty entry for a maintenance change, which the node would repeat after a restart. */
   noteChange(): void {
     this.append(entryKinds.mark, Buffer.alloc(0));
   }
 
-  /** Takes out what expired up to `upToMs`, and contexts of deleted keys that the clock covers. */
+  /**
+   * Removes the entries that expired by `upToMs`, the tombstones that `mayForget` selects, and the context that the
+   * clock covers.
+   */
   tidy(key: ObjectKey, upToMs: number, done: (isChanged: boolean) => void, mayForget?: (mark: Entry) => boolean): void {
     this.do([key], () => {
       const isChanged = this.copy.tidy(key, upToMs, mayForget);
@@ -388,7 +416,7 @@ export class StoredReplica {
     });
   }
 
-  /** Deleted keys of which a context was left: a little at a time. */
+  /** Cleans up at most `maxKeys` of the deleted keys that still store a context. */
   tidyLoose(maxKeys: number): void {
     const keys = [...this.loose.values()].slice(0, maxKeys);
     for (const key of keys) {
@@ -397,7 +425,10 @@ export class StoredReplica {
     }
   }
 
-  /** What somebody may lack, from a place in the log of events on; undefined: nothing more. */
+  /**
+   * The first chunk of the dot-key map at or after `index`, read from the engine if necessary; undefined if there is
+   * none.
+   */
   async eventsFrom(index: number): Promise<{ readonly index: number; readonly chunk: EventChunk } | undefined> {
     const found = this.events.from(index);
     if (found === undefined || found.chunk !== undefined)
@@ -406,7 +437,10 @@ export class StoredReplica {
     return record === undefined ? undefined : { index: record.index, chunk: EventChunk.decode(record.bytes) };
   }
 
-  /** What leaves memory may be trimmed later: it is read again, a little at a time. */
+  /**
+   * Drops the dots that every replica has. Chunks that were evicted from memory are read back for this, a few at a
+   * time.
+   */
   trimEvents(isKnownToAll: IsKnownToAll): void {
     this.events.trim(isKnownToAll);
     const index = this.events.oldestOnDisk;

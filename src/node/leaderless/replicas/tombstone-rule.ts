@@ -1,23 +1,26 @@
 /**
- * When marks of what was deleted may go. A mark keeps older writes from coming back; so it has to stay while one may still come that it would
- * have to meet. No age says that. It follows from what every node of the cluster has told, those that are away included: without a word of
- * one of them nothing is forgotten.
+ * The rule for when a tombstone can be collected. A tombstone keeps older writes from coming back, so it must stay
+ * while such a write can still arrive. No fixed grace period guarantees that. The rule uses a report from every node of
+ * the cluster, and collects nothing while one is unreachable.
  */
 
 import type { Entry } from '../crdt/entry.js';
 import type { NodeClock } from '../crdt/node-clock.js';
 import { covers } from '../crdt/version-vector.js';
 
-/** What a node tells of a shard. All of it is of one moment, and on its disk. */
+/** One node's report on a shard. All of it describes one moment, and is on that node's disk. */
 export type ToldOfShard = {
   /**
-   * Whatever the node writes from now on is later, and it takes no parcel any more that holds a write from before, unless its giver has that on
-   * its disk. Microseconds, by the clock that writes are stamped with.
+   * All future writes of the node are later than this time. The node also rejects update batches with earlier writes,
+   * unless the sender has those on disk. In microseconds, by the clock that stamps writes.
    */
   readonly untilUs: number;
-  /** When the node began to write under its present actor; without a copy of the shard: when it let go of the last one, or started. */
+  /**
+   * When the node's current actor started. Without a replica of the shard: when the node removed the last one, or else
+   * when it started.
+   */
   readonly sinceUs: number;
-  /** undefined: the node has no copy of the shard. */
+  /** Undefined if the node has no replica of the shard. */
   readonly clock: NodeClock | undefined;
 };
 
@@ -25,17 +28,21 @@ type IsForgettable = (mark: Entry) => boolean;
 
 const nothing: IsForgettable = () => false;
 
-/** `own`: the clock of the copy that would forget. `told`: the newest word of every node, this one included. */
+/**
+ * `own` is the clock of the replica that holds the tombstones. `told` has the latest report of every node, this one
+ * included.
+ */
 export function forgettable(own: NodeClock, told: readonly ToldOfShard[]): IsForgettable {
   let untilUs = Number.POSITIVE_INFINITY;
   for (const one of told) untilUs = Math.min(untilUs, one.untilUs);
-  // What an earlier actor lost in a crash may be on its way still. All take it for late from now on.
+  // Writes that an earlier actor lost in a crash may still be in flight. Once `untilUs` has passed the start of the
+  // current actor, every node rejects them as late.
   const isSettled = told.every(
     ({ sinceUs, clock }) => sinceUs <= untilUs && (clock === undefined || own.includes(clock)),
   );
   if (!isSettled || told.length === 0) return nothing;
   const clocks = told.flatMap(({ clock }) => clock ?? []);
-  // Who has not had the deletion may count on from what was deleted.
+  // Every replica must have the deletion, or it could keep incrementing the deleted count.
   return ({ actor, number, timeUs }) =>
     timeUs <= untilUs && clocks.every((clock) => covers(clock.baseNow, actor, number) || clock.has(actor, number));
 }

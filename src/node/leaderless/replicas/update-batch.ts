@@ -1,6 +1,6 @@
 /**
- * Objects on their way from one copy of a shard to others, and into the log of each: what a node writes, it sends, and stores, in the same
- * form (docs/data-format.md). Applying a parcel twice, or late, changes nothing.
+ * Update batches (`parcel` in identifiers) carry objects from one replica of a shard to the other replicas. The same
+ * encoding is used on the wire and in the log (docs/data-format.md). Applying a batch twice, or late, is harmless.
  */
 import { type BucketId, RingraftError, type ShardId } from '../../../base/index.js';
 import { type ByteReader, ByteWriter } from '../crdt/bytes.js';
@@ -8,26 +8,26 @@ import { type CrdtObject, encodeObject, readObject, writeObject } from '../crdt/
 import { readContext, type VersionVector, writeContext } from '../crdt/version-vector.js';
 import type { ObjectKey } from './object-key.js';
 
-/** Of a key: the events that come with it, and what it holds. */
+/** One key of a batch: its object, and the dots that are delivered with it. */
 export type UpdateBatchItem = {
   readonly key: ObjectKey;
-  /** Actor and number of each. */
+  /** The dots, as a flat list of actor and number pairs. */
   readonly events: readonly number[];
-  /** undefined: whoever gets this has had an object of the key that shows these events. */
+  /** Undefined if the receiver has already been sent an object that reflects these dots. */
   readonly object: CrdtObject | undefined;
 };
 
 export type UpdateBatch = {
   readonly shardId: ShardId;
-  /** All that the sender had seen of the shard; beside the objects' contexts. */
+  /** What the sender had seen of the shard, in addition to the objects' contexts. */
   readonly seen: VersionVector;
   readonly items: readonly UpdateBatchItem[];
 };
 
-/** The first byte of a parcel, and of an entry of the log that is one. */
+/** The first byte of an update batch. It also identifies a log entry as one. */
 export const updateBatchFormat = 1;
 
-/** Bucket, length of the key, number of events, whether there is an object. */
+/** Every encoded item has a bucket, a key length, a dot count, and a flag for its object. */
 const leastItemBytes = 4;
 
 export function writeUpdateBatch(writer: ByteWriter, { shardId, seen, items }: UpdateBatch): void {
@@ -44,10 +44,16 @@ export function writeUpdateBatch(writer: ByteWriter, { shardId, seen, items }: U
   }
 }
 
-/** Instead of an actor, which begins with less: that of the event before, whose number was lower by what follows. */
+/**
+ * Written in place of an actor id, whose first byte is always lower. It means the previous dot's actor, and is followed
+ * by the difference of the numbers.
+ */
 const sameActor = 0xff;
 
-/** A key that was written often while somebody was away comes with many events, nearly all of one actor. */
+/**
+ * Dots are delta-encoded, because a key that was written often while a peer was unreachable has many, nearly all of one
+ * actor.
+ */
 function writeEvents(writer: ByteWriter, events: readonly number[]): void {
   writer.count(events.length / 2);
   let [lastActor, lastNumber] = [0, 0];
@@ -65,7 +71,7 @@ function writeEvents(writer: ByteWriter, events: readonly number[]): void {
   }
 }
 
-/** Hot: one event, as nearly always, gets an array of its size. */
+/** Hot path: a single dot, the usual case, gets an array of exactly its size. */
 function readEvents(reader: ByteReader): readonly number[] {
   const count = reader.countOf(2);
   if (count === 0) return [];
@@ -81,7 +87,7 @@ function readEvents(reader: ByteReader): readonly number[] {
   return events;
 }
 
-/** Keys and values are views. Throws CORRUPT. */
+/** The keys and values are views of the input. Throws CORRUPT. */
 export function readUpdateBatch(reader: ByteReader): UpdateBatch {
   if (reader.u8() !== updateBatchFormat) throw new RingraftError('CORRUPT', 'a parcel of an unknown format');
   const shardId = reader.count() as ShardId;
@@ -103,11 +109,11 @@ export function encodeUpdateBatch(parcel: UpdateBatch): Buffer {
   return scratch.finish();
 }
 
-/** Of an item in a parcel for each of its events, and of the parcel itself: what its sender had seen. */
+/** Size estimates: per dot of an item, and per batch for the sender's version vector. */
 const itemOverheadBytes = 16;
 const parcelOverheadBytes = 4096;
 
-/** The items of parcels of at most `maxBytes`. A larger item gets a parcel of its own. */
+/** Splits the items into batches of at most `maxBytes`. A larger item gets a batch of its own. */
 export function inPortions(items: Iterable<UpdateBatchItem>, maxBytes: number): readonly UpdateBatchItem[][] {
   const portions: UpdateBatchItem[][] = [[]];
   let bytes = 0;

@@ -1,6 +1,6 @@
 /**
- * All there is of a leaderless bucket, merged from the copies of every node: those that stand in for others have writes that nobody else has
- * yet. For backups; whoever reads single keys asks fewer.
+ * Reads a whole leaderless bucket for a backup, merged from every node. Unlike a quorum read it asks all nodes, because
+ * a fallback replica may hold writes that no replica has yet.
  */
 import type { BucketId, NodeId, ShardId } from '../../../base/index.js';
 import type { MapShard } from '../../../protocol/wire/index.js';
@@ -20,11 +20,11 @@ export type GatheredCopiesParts = WatchedCopiesParts & {
 };
 
 export type Gathered = {
-  /** By their bytes. */
+  /** Sorted by key. */
   readonly keys: readonly FoundKey[];
-  /** There is more behind it; undefined: there is not. */
+  /** The key after which the next page starts; undefined on the last page. */
   readonly last: Buffer | undefined;
-  /** They did not answer: what they alone have is missing. */
+  /** The nodes that did not respond. Writes that only they have are missing. */
   readonly silent: readonly NodeId[];
 };
 
@@ -45,11 +45,11 @@ export class GatheredCopies {
     });
   }
 
-  /** The keys behind `after`; that empty: the first. */
+  /** Reads the page of keys that follow `after`. An empty `after` starts at the first key. */
   async gather(bucketId: BucketId, after: Buffer): Promise<Gathered> {
     const { places, peers } = this.parts;
     const { others } = places;
-    // A backup waits for a lost node once, and not for each page.
+    // A backup waits for an unreachable node once, and not for each page.
     const isStillSilent = (node: NodeId): boolean =>
       after.length > 0 && this.silent.includes(node) && peers.isAway(node);
     const own = this.here(bucketId, after);
@@ -64,7 +64,7 @@ export class GatheredCopies {
         seen: new Map(shards.map(({ shardId, seen }) => [shardId, seen])),
       }),
     );
-    // Up to where all of them have told everything.
+    // The merged page ends where the shortest page of any node ends.
     const end = last === undefined ? undefined : nameOf(last);
     const names = new Set(pages.flatMap(({ objects }) => [...objects.keys()]));
     const told = [...names]
@@ -72,7 +72,7 @@ export class GatheredCopies {
       .sort((one, other) => (one < other ? -1 : 1));
     const silent = others.filter((_, at) => answers[at] === undefined);
     this.silent = silent;
-    // What clocks say is not about buckets that were always shared.
+    // Node clocks do not apply to a bucket that was created as shared.
     const isSaidByClocks = places.shared.get(bucketId) !== 'always';
     return { keys: told.map((name) => this.mergedKey(name, pages, isSaidByClocks)), last, silent };
   }
@@ -100,7 +100,7 @@ export class GatheredCopies {
     const shards = held.map(({ shardId, copy }) => ({ shardId, seen: copy.clock.base, isForgotten: false }));
     const limits = { keys: maxKeys, bytes: maxBytes, keysOnly: false };
     const page = await scanKeyRange(store, bucketId, after, () => true, limits);
-    // What the log may not have kept is told to nobody.
+    // Data is returned only once it is durable in the log.
     if (held.some((copy) => copy.isDurable === false)) await new Promise<void>((done) => journal.afterDurable(done));
     const keys = page.pairs.map(({ key, value }) => ({
       key: Buffer.from(key),

@@ -1,8 +1,8 @@
 /**
- * Finds out whether a watcher has seen events that the cluster no longer has, as after a rollback of all disks. A copy takes a new actor
- * at each start, so later writes never fill that gap.
+ * Detects that a watcher has seen dots that the cluster no longer has, as after a rollback of all disks. A replica
+ * takes a new actor at each start, so later writes never fill that gap.
  *
- * Invariant: events count as lost only when every node of the map has answered, and none has them.
+ * Invariant: dots count as lost only when every node of the cluster map has responded, and none has them.
  */
 import type { NodeId, ShardId } from '../../../base/index.js';
 import { beyond, noContext, readContext, type VersionVector, writeContext } from '../crdt/version-vector.js';
@@ -33,7 +33,10 @@ export class LostEvents {
     return this.parts.copies.get(shardId)?.copy.clock.base ?? noContext;
   }
 
-  /** Asks one node after the other while an event is missing. Nearly always another replica has it. undefined: a node does not answer. */
+  /**
+   * Returns whether any of the dots is lost, or undefined if a node does not respond. Nodes are asked one by one,
+   * replicas first, until every dot is found.
+   */
   async areAmong(shards: readonly SeenShard[]): Promise<boolean | undefined> {
     const { places } = this.parts;
     const nodes = new Set([
@@ -42,7 +45,7 @@ export class LostEvents {
       places.nodeId,
     ]);
     let missing = shards;
-    // Twice, because a copy may be handed to a node that was asked before.
+    // Two passes, because data may be handed off to a node that was already asked.
     for (const node of [...nodes, ...nodes]) {
       const clocks = await this.clocksOf(node, missing);
       if (clocks === undefined) return undefined;
@@ -54,7 +57,7 @@ export class LostEvents {
     return true;
   }
 
-  /** undefined: the node does not answer. */
+  /** Returns undefined if the node does not respond. */
   private async clocksOf(node: NodeId, shards: readonly SeenShard[]): Promise<readonly VersionVector[] | undefined> {
     const { peers, places } = this.parts;
     if (node === places.nodeId) return shards.map(({ shardId }) => this.clockOf(shardId));

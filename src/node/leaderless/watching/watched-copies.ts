@@ -1,10 +1,11 @@
 /**
- * What whoever watches a leaderless bucket is told: keys that changed after what he has seen, or all there are. Any node answers, by its own
- * copies, and asks others for shards of which it has none.
+ * The data source for watches on leaderless buckets. It returns either the keys that changed since the watcher's
+ * version vectors, or a page of a full listing. Any node can serve a watch: it reads its own replicas, and asks peers
+ * for the other shards.
  *
  * Invariants:
- * 1. Of what is told to be seen every event shows in what was told, in this answer or before. It is on the disk.
- * 2. Where memory has not every event in between, it says so: `isForgotten`.
+ * 1. Every dot that a response reports as seen is reflected in that response or an earlier one, and is on disk.
+ * 2. If some dots since the watcher's position are no longer in memory, the response sets `isForgotten`.
  */
 import {
   append,
@@ -39,13 +40,13 @@ export type FoundShard = {
 };
 
 export type Found = {
-  /** In no order where changes are told; by their bytes where everything is. */
+  /** Unordered for changes, and sorted by key for a listing. */
   readonly keys: readonly FoundKey[];
-  /** Those that somebody could tell of. */
+  /** The shards that a reachable node could serve. */
   readonly shards: readonly FoundShard[];
-  /** Of everything: there is more behind it; undefined: there is not. */
+  /** For a listing: the key after which the next page starts; undefined on the last page. */
   readonly last: Buffer | undefined;
-  /** Of changes: further shards of this node were left for the next request. */
+  /** For changes: further shards of this node were left for the next request. */
   readonly hasMore?: boolean;
 };
 
@@ -62,11 +63,17 @@ export type WatchedCopiesParts = {
 const patienceMs = 1000;
 const maxKeys = 1000;
 const maxBytes = 256 * 1024;
-/** At most, for a shard, an actor, or the lengths of a key and its object. */
+/**
+ * An upper bound on the encoded size of a shard header, of an actor with its number, or of the lengths of a key and its
+ * object.
+ */
 const headBytes = 16;
 const nothing: Found = { keys: [], shards: [], last: undefined };
 
-/** What a watcher has seen of shards; `after` where he is being told everything: keys up to it he knows. */
+/**
+ * A watcher's position: its version vector for each shard. `after` is set during a full listing, and is the last key
+ * that the watcher has received.
+ */
 export type Asked = {
   readonly keys: WatchedKeys;
   readonly shards: readonly { readonly shardId: ShardId; readonly seen: VersionVector }[];
@@ -88,17 +95,21 @@ export class WatchedCopies {
     });
   }
 
-  /** Told of every key of a leaderless bucket that changes here, a moment before. */
+  /**
+   * Registers the callback for every local change to a leaderless key. It is called just before the object is updated.
+   */
   follow(onChange: (bucketId: BucketId, key: Buffer) => void): void {
     this.parts.copies.onEvent = (_, { bucketId, key }) => onChange(bucketId, key);
   }
 
-  /** Whether changes of the shard are followed here; those of others have to be asked for. */
+  /** Whether this node has a complete replica of the shard. Changes of other shards must be polled from peers. */
   isHere(shardId: ShardId): boolean {
     return this.parts.places.isReplica(shardId) && this.parts.copies.isComplete(shardId);
   }
 
-  /** Whether no node has some of these events any more; undefined: a node that may have them does not answer. */
+  /**
+   * Whether some of these dots no longer exist on any node; undefined if a node that may have them does not respond.
+   */
   hasLost(shards: readonly SeenShard[]): Promise<boolean | undefined> {
     return this.lostEvents.areAmong(shards);
   }
@@ -121,7 +132,10 @@ export class WatchedCopies {
     return after === undefined ? this.recalled(keys, shards, joinedFound(all)) : mergedPages(all);
   }
 
-  /** A node that has just begun remembers little: another one may know what changed. */
+  /**
+   * Asks other replicas for the shards whose changes were forgotten. A node that has just restarted remembers few dots,
+   * but a peer may have them.
+   */
   private async recalled(keys: WatchedKeys, shards: Asked['shards'], found: Found): Promise<Found> {
     const { places, peers } = this.parts;
     const forgotten = new Set(found.shards.flatMap(({ shardId, isForgotten }) => (isForgotten ? shardId : [])));
@@ -162,19 +176,24 @@ export class WatchedCopies {
     );
   }
 
-  /** `roomBytes`: of the message that is to carry it. */
+  /**
+   * Serves the request from the local replicas. `roomBytes` is the capacity of the response message, if a peer is
+   * asking.
+   */
   private async here(asked: Asked, roomBytes?: number, admit?: () => Promise<void>): Promise<Found> {
     const shards = asked.shards.filter(({ shardId }) => this.isHere(shardId));
     const found = await (asked.after === undefined
       ? this.changes(asked.keys, shards, roomBytes, admit)
       : this.page({ ...asked, shards }));
-    // What the log may not have kept is told to nobody.
+    // Data is returned only once it is durable in the log.
     const isDurable = shards.every(({ shardId }) => this.parts.copies.get(shardId)?.isDurable !== false);
     if (!isDurable) await new Promise<void>((resolve) => this.parts.journal.afterDurable(resolve));
     return found;
   }
 
-  /** A shard whose changes find no room counts as one that has forgotten them: then everything is told, in pages. */
+  /**
+   * A shard whose changes do not fit is reported as `isForgotten`, so that the watcher gets a full listing in pages.
+   */
   private async changes(
     keys: WatchedKeys,
     asked: Asked['shards'],
@@ -188,13 +207,13 @@ export class WatchedCopies {
     const maxShardBytes = 2 * this.parts.peers.maxBytes;
     let leftBytes = roomBytes === undefined ? maxShardBytes : Math.max(0, roomBytes - heads * headBytes);
     for (const { shardId, seen } of asked) {
-      // This node's own watcher has a full page by now.
+      // The page for a local watcher is full.
       if (roomBytes === undefined && leftBytes <= maxShardBytes / 2)
         return { keys: found, shards, last: undefined, hasMore: true };
       const copy = copies.get(shardId);
       const news = copy === undefined ? { keys: [], seen, isForgotten: false } : newsOf(copy, keys, seen);
       if (news.keys.length > 0) await admit?.();
-      // The copy may have been removed during the wait. It would report its keys as deleted, or never respond.
+      // The replica may have been removed during the wait. It would then report its keys as deleted, or never respond.
       if (copies.get(shardId) !== copy || !this.isHere(shardId)) continue;
       const some =
         copy === undefined
@@ -207,7 +226,7 @@ export class WatchedCopies {
     return { keys: found, shards, last: undefined };
   }
 
-  /** What was seen before the page is read shows in it. */
+  /** Reads one page of a full listing. The clocks are taken first, so that the page reflects every dot in them. */
   private async page({
     keys: { bucketId, prefix, isExact },
     shards: asked,
@@ -234,7 +253,7 @@ export class WatchedCopies {
 
 type News = { readonly keys: readonly ObjectKey[]; readonly seen: VersionVector; readonly isForgotten: boolean };
 
-/** Keys of events that were not seen. */
+/** Finds the watched keys that were written by dots beyond `known`. */
 function newsOf(
   { copy, events }: StoredReplica,
   { bucketId, prefix, isExact }: WatchedKeys,
@@ -262,7 +281,7 @@ const look = (copy: StoredReplica, key: ObjectKey): Promise<FoundKey> =>
 
 const noKeys = { keys: [], bytes: 0 };
 
-/** undefined: they are too many, or larger than `maxBytes`. The rest is not read then. */
+/** Reads the objects of the keys. Stops and returns undefined if there are too many, or they exceed `maxBytes`. */
 async function lookAll(
   copy: StoredReplica,
   keys: readonly ObjectKey[],
@@ -287,7 +306,7 @@ const joinedFound = (all: readonly Found[]): Found => ({
   hasMore: all.some(({ hasMore }) => hasMore),
 });
 
-/** Keys up to where all of them have told everything. */
+/** Merges the pages of several nodes, up to where the shortest one ends. */
 function mergedPages(all: readonly Found[]): Found {
   const ends = all.flatMap(({ last }) => last ?? []).sort(Buffer.compare);
   const [last] = ends;

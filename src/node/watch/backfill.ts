@@ -1,10 +1,11 @@
 /**
- * Reads what a watcher lacks where nobody remembers the changes: keys that went, then those that are there. For the first time it is
- * everything.
+ * Backfill: brings a watcher up to date when no node has the changes in memory any more. It sends the keys that were
+ * removed, then scans for the keys that were written. A new watch uses it to get all existing keys.
  *
  * Invariants:
- * 1. All that is told is of the time up to the targets, which were known when it began. What came later is told afterwards.
- * 2. `standing.reading` says at every moment how far it has got, so a page can end whenever its budget is spent, even without an event.
+ * 1. It sends only changes up to the target revisions, which are fixed when it begins. Later changes follow afterwards.
+ * 2. The cursor's `reading` always records the progress, so a page can end whenever its budget is spent, even without
+ *    an event.
  */
 import { isRingraftError, keyBehind, RingraftError } from '../../base/index.js';
 import type { ScanItem } from '../../client/direct/index.js';
@@ -19,15 +20,21 @@ import { backfillKind, minReadMs } from './read-turns.js';
 import type { Reading } from './resume-token.js';
 import type { FoundValue } from './shared-values.js';
 
-/** One page of the client's scan: it fetches none ahead that the response would have no room for. */
+/** Exactly one page of the client's scan, so that the scan prefetches no page that the response has no space for. */
 const keysAScan = 5000;
-/** A scan's page has arrived as a whole, so it is worked through for so long even when the turn is spent. */
+/** A scan page has already been fetched in full, so it is processed for this long even if the turn is spent. */
 const minScanUseMs = 20;
-/** While the leaders are heard, reads that fail are repeated for so long. The watcher may have left. */
+/**
+ * Failed reads are retried for at most this long while the leaders are reachable, because the watcher may have
+ * disconnected.
+ */
 const maxReadMs = 5000;
-/** What a leader looks at for one response. */
+/** The number of removals that a leader examines for one response. */
 const removalsAnAnswer = 1000;
-/** A value's size is known only once it is read. All backfills of a node together ask for so many at a time. */
+/**
+ * The number of values that all backfills of a node together read at a time. The size of a value is known only after it
+ * is read.
+ */
 const maxValuesATime = 64;
 const valueBytesATime = 256 * 1024;
 
@@ -38,7 +45,7 @@ export class Backfill {
 
   constructor(private readonly standing: Cursor) {}
 
-  /** Everything there is, or what has changed since then, from now on. False: a shard has no leader in time. */
+  /** Starts a backfill by fixing its target revisions. Returns false if a shard's leader does not respond in time. */
   async begin(): Promise<boolean> {
     const { feed } = this.standing.parts.watch;
     while (!this.standing.shards.every(({ isKnown }) => isKnown)) {
@@ -47,7 +54,7 @@ export class Backfill {
       await feed.nextNews(this.standing.leftMs);
     }
     this.standing.reading = {
-      // Another node may have been further.
+      // The token may come from a node whose feed was further ahead.
       targets: this.standing.shards.map(({ revision }, at) => Math.max(revision, this.standing.since[at] as number)),
       removals: this.isFirst ? undefined : { shard: 0, revision: this.standing.since[0] as number },
       last: undefined,
@@ -55,7 +62,7 @@ export class Backfill {
     return true;
   }
 
-  /** False: there is more, and no room or no time for it. Rejects with BUSY. */
+  /** Reads the next page. Returns false if more remains than there is space or time for. Rejects with BUSY. */
   async read(): Promise<boolean> {
     const { parts, question } = this.standing;
     const { turns, selection } = question;
@@ -74,7 +81,7 @@ export class Backfill {
     return false;
   }
 
-  /** Throws the error where it says more than a response would. */
+  /** Whether to retry a failed read. Rethrows the error if it is more useful to the watcher than an empty response. */
   private mayRepeat(error: unknown, giveUpMs: number): boolean {
     const { isNew, isReset, question, patience, parts, leftMs } = this.standing;
     if (patience.lacksLeader) return leftMs > 0;
@@ -103,7 +110,7 @@ export class Backfill {
         this.beginAnew(targets);
         return true;
       }
-      // Removals in other buckets are read as well, and not sent.
+      // The leader also reads the removals of other buckets, without sending them.
       turns.spend(Math.min(removalsAnAnswer, told.revision - revision));
       if (!this.addRemovals(told.changes, reading, at)) return false;
       revision = told.revision;
@@ -122,7 +129,7 @@ export class Backfill {
     return true;
   }
 
-  /** Nobody remembers which keys went. */
+  /** Resets the watch to a full listing, because the record of removed keys no longer reaches back far enough. */
   private beginAnew(targets: Reading['targets']): void {
     this.standing.question.events.clear();
     this.standing.isReset = true;
@@ -135,7 +142,8 @@ export class Backfill {
     const reading = this.standing.reading as Reading;
     const { selection } = this.standing.question;
     const isWhole = selection.isExact && this.isFirst ? await this.readOne(selection.prefix) : await this.readRange();
-    // Keys that went while this was read are missing, too.
+    // Keys that were removed during the scan are missing from it, so the watcher must also reach the leaders' current
+    // revisions.
     if (!isWhole || !(await this.standing.reachNow())) return false;
     this.standing.since = [...reading.targets];
     this.standing.reading = undefined;
@@ -143,7 +151,7 @@ export class Backfill {
     return true;
   }
 
-  /** The watcher has nothing yet. */
+  /** Whether the watcher has no data yet. */
   private get isFirst(): boolean {
     return this.standing.since.every((revision) => revision === 0);
   }
@@ -157,17 +165,20 @@ export class Backfill {
     const { parts, question } = this.standing;
     const [found] = await parts.watch.readMany([key]);
     if (found === undefined || !this.isOfReading(found.revision, 0)) return true;
-    // Only a key with a {tag} can be on a lease, and only a scan reports the lease.
+    // Only a key with a {tag} can be attached to a lease, and only a scan reports the lease.
     if (placementBytes(key).length === key.length) return this.standing.add(this.putOf(key, found));
     const options = { gte: key, lt: keyBehind(key), keysOnly: true, withOver: true, ...this.scanOptions };
     for await (const { revision, lease } of parts.client.scan(question.bucket.name, options)) {
       if (this.isOfReading(revision, 0)) return this.standing.add(this.putOf(key, found, lease));
     }
-    // It was changed or removed meanwhile, which is reported afterwards.
+    // The key was changed or removed meanwhile. That change is sent after the backfill.
     return true;
   }
 
-  /** What is newer than the targets is told afterwards, with everything else that is; until then the key is missing. */
+  /**
+   * Whether a revision belongs to this backfill. A key that is newer than the target is sent with the later changes;
+   * raising `ahead` keeps the watcher from counting as caught up until then.
+   */
   private isOfReading(revision: number, at: number): boolean {
     if (revision <= ((this.standing.reading as Reading).targets[at] as number))
       return revision > (this.standing.since[at] as number);
@@ -197,7 +208,8 @@ export class Backfill {
     return this.standing.parts.client.scan(bucket.name, {
       ...(isExact ? { gte: prefix, lt: keyBehind(prefix) } : { prefix }),
       ...(last === undefined ? {} : { gte: keyBehind(last) }),
-      // A watcher with an older value must hear that a newer one has expired, whichever clock says so.
+      // Expired keys are included: a watcher with an older value must learn that the newer one has expired, by
+      // whichever node's clock.
       ...{ keysOnly: !isFirst, withExpiry: true, withOver: !isFirst, limit: keysAScan, ...this.scanOptions },
     });
   }
@@ -244,7 +256,7 @@ export class Backfill {
     return true;
   }
 
-  /** Written since, and over by now. */
+  /** Sends an expiry for a key that was written after the watcher's position and has expired since. */
   private addOver(key: Buffer, revision: number): boolean {
     const change = { kind: KeyChange.Expire, bucketId: this.standing.question.bucket.id, key, revision };
     if (!this.standing.add({ ...change, value: undefined, expiresAtMs: 0 })) return false;
@@ -252,7 +264,10 @@ export class Backfill {
     return true;
   }
 
-  /** Keys of the scan that were written since, with their values. One that went or was written meanwhile is told later. */
+  /**
+   * Reads and sends the values of changed keys. A key that was removed or written again meanwhile is sent after the
+   * backfill.
+   */
   private async addChanged(items: readonly ScanItem[]): Promise<boolean> {
     if (items.length === 0) return true;
     const found = await this.standing.parts.watch.readMany(items.map(({ key }) => key));
@@ -266,7 +281,7 @@ export class Backfill {
     return true;
   }
 
-  /** More values are read at a time only while they turn out to be small. */
+  /** Adapts the batch size, which grows only while the values are small. */
   private noteSizes(found: readonly (FoundValue | undefined)[]): void {
     for (const one of found) this.largestValueBytes = Math.max(this.largestValueBytes, one?.value.length ?? 0);
     const share = maxValuesATime / Math.max(1, this.standing.question.turns.queues.running('backfills'));

@@ -1,11 +1,13 @@
 /**
- * The changes of a bucket, as they reach a node that has watchers of it: one question at a time to each node that leads some of its shards,
- * for all watchers together.
+ * The change feed of one bucket, on a node that has watchers of it. It keeps one long poll open to each node that leads
+ * some of the shards, on behalf of all those watchers.
  *
  * Invariants:
- * 1. Of each shard everything up to `revision` was told to `onChanges`, in order, once it is known; or `onGap` said that some was not.
- * 2. A revision never falls. Where a shard's does, or its history is another one, the feed takes nothing more and calls `onRewound`.
- * 3. When a shard that was heard becomes lost, `onLost` is called.
+ * 1. Once a shard is known, every change up to its `revision` has been passed to `onChanges` in order, or `onGap` has
+ *    reported the missing ones.
+ * 2. A revision never decreases. If a shard's revision goes back or its history diverges, the feed stops accepting
+ *    changes and calls `onRewound`.
+ * 3. When contact with a shard's leader is lost, `onLost` is called.
  */
 import type { BucketId, Clock, NodeId, ShardId, Timer } from '../../base/index.js';
 import { type ChangesRequest, FailoverLog, type ShardChange, type ShardChanges } from '../../protocol/wire/index.js';
@@ -14,25 +16,28 @@ import type { ChangeQuestions } from './change-questions.js';
 import type { Leaders } from './leaders.js';
 import { changesAfter, noneRecent, type Recent, type RecentChanges } from './recent-changes.js';
 
-/** How long a leader waits for something to tell. Its death is noticed as soon. */
+/** How long a leader holds a long poll. This also bounds the time to notice that the leader has died. */
 const waitMs = 1000;
-/** Where no leader is known, or it does not answer. */
+/** The retry delay when no leader is known, or the leader does not respond. */
 const retryMs = 50;
-/** A shard is lost when its leader was silent for so long, whatever became of the requests to it. */
+/** A shard counts as lost after this long without a response from its leader, whatever happened to the requests. */
 const maxSilenceMs = 2200;
-/** It is lost sooner, so long after a request has failed. A transfer of leadership takes less, and so does a retry after one lost message. */
+/**
+ * After a failed request, a shard counts as lost this much later. A leadership transfer takes less, and so does a retry
+ * after one lost message.
+ */
 const graceMs = 600;
 
 export type ShardFeed = {
   readonly shardId: ShardId;
   revision: number;
-  /** All up to `revision` is known. */
+  /** False until the first response from the shard's leader has set `revision`. */
   isKnown: boolean;
-  /** From then on the shard is lost: it may have changes that this node does not hear of. */
+  /** From this time on the shard counts as lost: it may have changes that this node does not receive. */
   lostMs: number;
-  /** Begun anew where something was lost. */
+  /** The shard's recent changes. They start afresh after a gap. */
   recent: Recent;
-  /** The shard's own, as of `revision` or later. */
+  /** The shard's failover log, as of `revision` or later. */
   failoverLog: FailoverLog;
   /** When a token was first found to be ahead of `revision`. */
   overtakenMs: number | undefined;
@@ -43,14 +48,14 @@ export type BucketFeedParts = {
   readonly questions: Pick<ChangeQuestions, 'ask'>;
   readonly leaders: Leaders;
   readonly bucketId: BucketId;
-  /** In the order of the ring. */
+  /** In ring order. */
   readonly shards: readonly ShardId[];
-  /** Memory of what was told lately. */
+  /** The node's cache of recent changes. */
   readonly recent: RecentChanges;
   readonly onChanges: (shard: ShardFeed, changes: readonly Change[]) => void;
-  /** What came after `known` is lost to memory. */
+  /** Called when the changes after revision `known` are no longer in the leader's memory. */
   readonly onGap: (shard: ShardFeed, known: number) => void;
-  /** What is known here is not of the history that a shard has now. */
+  /** Called when the feed's state belongs to a history that a shard no longer has. */
   readonly onRewound: () => void;
   readonly onLost: (shard: ShardFeed) => void;
 };
@@ -58,19 +63,19 @@ export type BucketFeedParts = {
 export class BucketFeed {
   readonly shards: readonly ShardFeed[];
   private readonly byId: ReadonlyMap<ShardId, ShardFeed>;
-  /** The question that is under way to each node. An older one's answer counts as well. */
+  /** The latest request in flight to each node. The response to an older one is used too. */
   private readonly underWay = new Map<NodeId, { readonly shards: readonly ShardFeed[] }>();
-  /** Whom of late. */
+  /** For each shard, the node that its request in flight went to. */
   private readonly asked = new Map<ShardFeed, NodeId>();
-  /** Somebody else leads them now. */
+  /** The shards whose leader has changed since they were polled. */
   private readonly moved = new Set<ShardFeed>();
   private timer: Timer | undefined;
-  /** Due when the next shard would be lost. */
+  /** Fires when the next shard would count as lost. */
   private alarm: { readonly atMs: number; readonly timer: Timer } | undefined;
   private lookedMs = Number.NEGATIVE_INFINITY;
   private isStopped = false;
   private onKnown: (() => void)[] = [];
-  /** How many came. */
+  /** Counts the wake-ups of `nextNews`: responses and lost shards. */
   answers = 0;
   /** See `onRewound`. */
   isRewound = false;
@@ -102,7 +107,7 @@ export class BucketFeed {
     for (const done of this.onKnown.splice(0)) done();
   }
 
-  /** Resolves when there are more answers than those, a shard is lost, or the time is over. */
+  /** Resolves when the feed's `answers` exceeds the given count, a shard is lost, or the timeout expires. */
   nextNews(forMs: number, answers = this.answers): Promise<void> {
     if (this.answers > answers) return Promise.resolve();
     return new Promise((resolve) => {
@@ -114,7 +119,7 @@ export class BucketFeed {
     });
   }
 
-  /** Whether the shard's leader was heard lately. */
+  /** Whether the shard's leader has responded recently. */
   isHeard(shard: ShardFeed): boolean {
     return shard.isKnown && !this.isRewound && !this.isLost(shard);
   }
@@ -145,14 +150,14 @@ export class BucketFeed {
     this.lookBy(lostMs);
   }
 
-  /** Every change of the bucket in the shard after a revision; undefined: not all are known here. */
+  /** All changes of the bucket in the shard after `revision`, or undefined if some are no longer in memory. */
   since(shard: ShardFeed, revision: number): readonly Change[] | undefined {
     return changesAfter(shard.recent, revision);
   }
 
   /**
-   * Asks the leaders of some shards how far they are, and learns what there is up to there. Gives those that were not confirmed to lead,
-   * and those whose changes did not fit into one answer.
+   * Asks the leaders to confirm their leadership and send all changes up to now. Returns the shards for which that
+   * failed: the leader was not confirmed, or the changes did not fit into one response.
    */
   async confirm(shards: readonly ShardFeed[]): Promise<readonly ShardFeed[]> {
     const { leaders, questions, bucketId } = this.parts;
@@ -176,7 +181,7 @@ export class BucketFeed {
     return open;
   }
 
-  /** `others`: nobody is known to lead them. */
+  /** Groups shards by leader. `others` are those without a known leader. */
   private byLeader(shards: readonly ShardFeed[]): { byNode: Map<NodeId, ShardFeed[]>; others: ShardFeed[] } {
     const byNode = new Map<NodeId, ShardFeed[]>();
     const others: ShardFeed[] = [];
@@ -189,7 +194,10 @@ export class BucketFeed {
     return { byNode, others };
   }
 
-  /** Another node leads the shard than before. Whoever led it says so, unless he is dead: then nobody waits for his answer. */
+  /**
+   * Called when the shard has a new leader. The feed switches to it without waiting for the old leader's response,
+   * which never comes if that node is dead.
+   */
   onLeader(shardId: ShardId): void {
     const shard = this.byId.get(shardId);
     if (shard === undefined || !this.asked.has(shard)) return;
@@ -204,7 +212,7 @@ export class BucketFeed {
     }
     this.moved.clear();
     const { byNode, others } = this.byLeader(this.shards.filter((shard) => !this.asked.has(shard)));
-    // One question for all that the node leads: else there would be more and more, each for fewer.
+    // The new request covers all shards that the node leads. Otherwise requests would multiply, each for fewer shards.
     for (const [node, shards] of byNode) void this.ask(node, [...this.askedOf(node), ...shards]);
     if (others.length > 0) this.pumpLater();
   }
@@ -225,7 +233,7 @@ export class BucketFeed {
     const question = { shards };
     this.underWay.set(node, question);
     for (const shard of shards) this.asked.set(shard, node);
-    // A leader that was not heard lately is to respond at once: that ends the doubt, or shows sooner that it is silent.
+    // A leader that has been silent is asked to respond at once, which shows sooner whether it is alive.
     const request = {
       ...questionAbout(shards),
       ...{
@@ -241,10 +249,10 @@ export class BucketFeed {
     this.takeAll(request, answer?.shards);
     const heardUntilMs = this.parts.clock.nowMs() + maxSilenceMs;
     for (const shard of shards) if (answer?.notLed.includes(shard.shardId) === false) this.expect(shard, heardUntilMs);
-    // A later question has these shards as well.
+    // If a later request to the node exists, it covers these shards too.
     const isLast = this.underWay.get(node) === question;
     if (isLast) {
-      // About the others somebody else was asked meanwhile.
+      // The request's other shards have been requested from another node meanwhile.
       const asked = this.askedOf(node);
       this.underWay.delete(node);
       this.noteLeaders(node, asked, answer);
@@ -254,7 +262,7 @@ export class BucketFeed {
     if (isLast) this.pump();
   }
 
-  /** The shard is not lost before a request that waits for changes is answered. */
+  /** Whether a long poll would return before the shard counts as lost. */
   private canWait({ isKnown, lostMs }: ShardFeed): boolean {
     return isKnown && lostMs - this.parts.clock.nowMs() > waitMs + graceMs / 2;
   }
@@ -277,7 +285,10 @@ export class BucketFeed {
     }
   }
 
-  /** Gives those of which something is missing before what was told: they were asked about when less was known. */
+  /**
+   * Applies a response. Returns the shards for which it would leave a gap, because the request was sent before their
+   * revision was known.
+   */
   private takeAll(
     { shards, since, isFresh }: Pick<ChangesRequest, 'shards' | 'since' | 'isFresh'>,
     all: readonly ShardChanges[] = [],
@@ -292,7 +303,8 @@ export class BucketFeed {
       if (isFromHere) this.take(shard, told);
       return isFromHere || told.revision <= shard.revision ? [] : [shard];
     });
-    // A new leader may not have applied everything yet. A confirmed one has.
+    // A leader is behind the feed. A new leader may not have applied everything yet, so only a confirmed one proves a
+    // rollback.
     if (behind.length > 0 && isFresh) this.rewind();
     else if (behind.length > 0) void this.confirm(behind);
     return missed;
@@ -304,7 +316,7 @@ export class BucketFeed {
     this.parts.onRewound();
   }
 
-  /** Whether the log is of the history that is known here. */
+  /** Whether the failover log continues the history that the feed knows. */
   continues(shard: ShardFeed, log: FailoverLog): boolean {
     return !shard.isKnown || log.numberAt(shard.revision) === shard.failoverLog.numberAt(shard.revision);
   }
@@ -347,7 +359,7 @@ const questionAbout = (shards: readonly ShardFeed[]): Pick<ChangesRequest, 'shar
   failoverNumbers: shards.map(({ failoverLog, revision }) => failoverLog.numberAt(revision) ?? 0),
 });
 
-/** Bytes of its own: the message is longer. */
+/** Copies the key and value, so that the change does not retain the whole message. */
 export const changeOf = ({
   revision,
   kind,

@@ -1,4 +1,6 @@
-/** Everybody who watches a bucket at this node: what they hear of it, and who of them waits. */
+/**
+ * The state that all watchers of one bucket share on this node: the change feed, and the groups of waiting requests.
+ */
 import { isRingraftError, type RingraftError, type ShardId } from '../../base/index.js';
 import type { RingraftClient } from '../../client/direct/index.js';
 import type { MapBucket } from '../../protocol/wire/index.js';
@@ -17,14 +19,16 @@ export type BucketWatchParts = Omit<BucketFeedParts, 'onChanges' | 'onGap' | 'on
 export class BucketWatch {
   readonly feed: BucketFeed;
   readonly audiences: WatcherGroups;
-  /** Revisions recur in another history, which has another `BucketWatch`. */
+  /** Keeps this instance's shared values apart from those of another history, in which the same revisions recur. */
   private readonly number: number;
-  /** Requests that need it, beside those that wait. */
+  /** The number of requests being served, not counting those that wait. */
   users = 0;
   usedMs: number;
-  /** Nobody is to wait any more. */
+  /** Set by `stop`. No request may wait from then on. */
   isReleased = false;
-  /** Kept here, because the map forgets it while the last watchers of a removed bucket are answered. */
+  /**
+   * Cached, because the cluster map drops the identity while the last watchers of a removed bucket are being answered.
+   */
   identity: Identity | undefined;
 
   constructor(private readonly parts: BucketWatchParts) {
@@ -36,7 +40,7 @@ export class BucketWatch {
       bucketId: parts.bucket.id,
       onChanges: (shard, changes) => this.audiences.onChanges(shard, changes),
       onGap: (shard, known) => this.audiences.onGap(shard, known),
-      // Requests for keys of other shards go back to waiting.
+      // Wakes all waiting requests. Those for keys of other shards go back to waiting.
       onLost: (shard) => this.audiences.onGap(shard, shard.revision),
     });
   }
@@ -49,7 +53,7 @@ export class BucketWatch {
     return this.users > 0 || this.audiences.size > 0;
   }
 
-  /** What the key holds at this revision or a later one; undefined: it is not there. */
+  /** Reads the key's value at this revision or a later one; undefined if the key does not exist. */
   read(key: Buffer, revision: number): Promise<FoundValue | undefined> {
     return this.parts.values.read(`${this.number} ${revision} ${key.toString('latin1')}`, () => this.readNow(key));
   }
@@ -59,7 +63,7 @@ export class BucketWatch {
     return found;
   }
 
-  /** In the order of the keys. Rejects when one of them cannot be read. */
+  /** Returns the values in the order of the keys. Rejects if one of them cannot be read. */
   async readMany(keys: readonly Buffer[]): Promise<(FoundValue | undefined)[]> {
     const { client, bucket } = this.parts;
     const found = await client.getMany(bucket.name, keys, { consistency: 'linearizable', available: false });
@@ -70,7 +74,7 @@ export class BucketWatch {
     });
   }
 
-  /** Everybody is answered as if the time were over; those who wait with an error, where there is one. */
+  /** Responds to every request as if it had timed out. If a `reason` is given, the waiting requests fail with it. */
   stop(reason?: RingraftError): void {
     this.isReleased = true;
     this.feed.stop();
@@ -78,7 +82,7 @@ export class BucketWatch {
   }
 }
 
-/** The leader cannot be asked now: another try may find it. */
+/** Whether the error is transient, so that a retry may reach the leader. */
 export const isPassing = (error: unknown): boolean =>
   ['NO_LEADER', 'TIMEOUT', 'BUSY', 'UNREACHABLE', 'NO_QUORUM'].some((code) => isRingraftError(error, code as 'BUSY'));
 

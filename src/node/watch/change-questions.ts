@@ -1,4 +1,4 @@
-/** Questions for changes: to this node in memory, to others by message. */
+/** Sends requests for changes to shard leaders: as a direct call on this node, and over NATS to other nodes. */
 import { type Clock, isRingraftError, type NodeId } from '../../base/index.js';
 import { Inbox } from '../../client/direct/index.js';
 import type { Bus } from '../../protocol/transport/index.js';
@@ -16,7 +16,7 @@ import {
 } from '../../protocol/wire/index.js';
 import type { LimitCounter } from './read-turns.js';
 
-/** The part of a node that knows what changed in the shards that are led there. */
+/** The local source of changes for the shards that this node leads. */
 export type OwnChanges = {
   ask(request: ChangesRequest, done: (answer: ChangesAnswer) => void): void;
   /** For the node's metrics. */
@@ -24,11 +24,11 @@ export type OwnChanges = {
   countLimit?: LimitCounter;
 };
 
-/** Beyond the time that the question may wait for something to tell. */
+/** The timeout, in addition to the time that the leader may hold the request. */
 const patienceMs = 500;
-/** Where leaders have to ask others whether they still lead. */
+/** The timeout when the leader must first confirm its leadership with a quorum. */
 const freshPatienceMs = 1000;
-/** Whoever left a question unanswered is not asked before, where there are others. */
+/** A node that failed to respond is avoided for this long. */
 const restMs = 500;
 
 export type ChangeQuestionsParts = {
@@ -41,7 +41,7 @@ export type ChangeQuestionsParts = {
 
 export class ChangeQuestions {
   private readonly inbox: Inbox;
-  /** When each node answered last, and when it was found not to have answered since it was asked. */
+  /** When each node last responded, and when a request to it last failed with no response since it was sent. */
   private readonly heardMs = new Map<NodeId, number>();
   private readonly silentMs = new Map<NodeId, number>();
 
@@ -49,18 +49,18 @@ export class ChangeQuestions {
     this.inbox = new Inbox(parts.bus, parts.clock);
   }
 
-  /** It left the last question unanswered, a moment ago. */
+  /** Whether the node recently failed to respond. */
   isResting(node: NodeId): boolean {
     const silentMs = this.silentMs.get(node);
     return silentMs !== undefined && this.parts.clock.nowMs() - silentMs < restMs;
   }
 
-  /** undefined: the node does not answer. */
+  /** Returns undefined if the node does not respond. */
   async ask(node: NodeId, request: ChangesRequest): Promise<ChangesAnswer | undefined> {
     const { cluster, clock, nodeId, own } = this.parts;
     if (node === nodeId) return new Promise((resolve) => own.ask(request, resolve));
     const askedMs = clock.nowMs();
-    // Whoever is asked whether he is there again is to say so at once.
+    // A node that was silent gets no long poll, so that its recovery shows at once.
     const waitMs = this.silentMs.has(node) ? 0 : request.waitMs;
     try {
       const payload = encodeChangesRequest({ ...request, waitMs });
@@ -76,7 +76,7 @@ export class ChangeQuestions {
     }
   }
 
-  /** The map of a manager that has confirmed its leadership; undefined: none answers. */
+  /** Fetches the cluster map from a manager that has confirmed its leadership; undefined if none responds. */
   async askForMap(): Promise<ClusterMap | undefined> {
     const payload = Buffer.from(JSON.stringify({ op: 'map' } satisfies ManagerRequest));
     try {

@@ -1,6 +1,6 @@
 /**
- * Where a watcher stands while one request of his is answered, and what is needed to get further: by what is known here he is told changes
- * (`watch-request.ts`), and where that is not enough all is read (`catching-up.ts`).
+ * The cursor: a watcher's position while one of its requests is served. It is decoded from the resume token, advanced
+ * by live changes (`watch-request.ts`) or by a backfill (`backfill.ts`), and encoded as the next token.
  */
 import { type Clock, type NodeId, RingraftError, type ShardId } from '../../base/index.js';
 import type { RingraftClient } from '../../client/direct/index.js';
@@ -30,43 +30,46 @@ export type WatchEvent = {
   readonly op: ChangeWord;
   readonly key: Buffer;
   readonly value?: Buffer;
-  /** 0 in leaderless buckets, which have none. */
+  /** 0 in leaderless buckets, which have no revisions. */
   readonly revision: number;
-  /** Milliseconds since 1970; 0: never. */
+  /** Milliseconds since 1970; 0 means never. */
   readonly expiresAtMs: number;
-  /** Of a leaderless bucket: all values, where several stand side by side. */
+  /** In a leaderless bucket: all siblings, if the key has several. */
   readonly siblings?: readonly Buffer[];
   /** The put attached the key to a lease. */
   readonly isLeased?: true;
 };
 
-/** Takes the events of an answer, as many as fit, and makes a message of them. */
+/** Collects the events of one response, up to its size limit, and encodes the message. */
 export type EventSink<Message = unknown> = {
-  /** False: there is no room for it, and there are others. */
+  /** Returns false if the event does not fit. The first event is always accepted. */
   add(event: WatchEvent): boolean;
   clear(): void;
   readonly count: number;
   finish(answer: WatchAnswer): Message;
 };
 
-/** How answers look. Those who wait for the same, and name the same of these, get the same message. */
+/** A response format. Waiting requests with the same selection and the same `Pages` object share one message. */
 export type Pages<Message = unknown> = {
   begin(): EventSink<Message>;
-  /** Tokens name their history, from feature level 15 on. */
+  /** Whether tokens identify their history. They do from feature level 15 on. */
   readonly hasLineage?: boolean;
-  /** A longer token could not be sent back. It names its cluster and bucket, but not the history of each shard. */
+  /**
+   * The longest token that the watcher can send back. A token that would be longer omits the failover numbers of the
+   * shards, but still identifies its cluster and bucket.
+   */
   readonly maxTokenLength?: number;
 };
 
-/** What an answer has beside its events. */
+/** The fields of a response other than its events. */
 export type WatchAnswer = {
   readonly since: string;
   readonly isCaughtUp: boolean;
   readonly isReset: boolean;
   readonly resetReason?: ResetReason | undefined;
-  /** Of an answer for another site: how the bucket merges. */
+  /** In a response to another site: the bucket's merge kind. */
   readonly merge?: string;
-  /** This node hears no leader of a watched shard, or no replica in a leaderless bucket. Another node may. */
+  /** This node cannot reach the leader of a watched shard, or any replica in a leaderless bucket. Another node may. */
   readonly lacksLeader?: boolean;
   /** With `lacksLeader`: some nodes that the watcher can ask instead. */
   readonly otherNodes?: readonly string[];
@@ -75,80 +78,89 @@ export type WatchAnswer = {
 export type WatchQuestion<Message = unknown> = {
   readonly bucket: MapBucket;
   readonly selection: Selection;
-  /** The last answer's; undefined: what there is comes first. */
+  /** The resume token of the last response. Without one, the watch starts with the existing keys. */
   readonly since: string | undefined;
   readonly timeoutMs: number;
-  /** What was committed when it was asked is in the answer before it says `isCaughtUp`. */
+  /** The response reports `isCaughtUp` only once it includes everything that was committed before the request. */
   readonly isFresh: boolean;
-  /** Without `since`: the watcher wants no existing key, only later changes. */
+  /** Without `since`: the watcher wants no existing keys, only later changes. */
   readonly isFromNow?: boolean | undefined;
-  /** The watcher may hold the last copy: it gets no response but NO_LEADER until every shard has judged its token. */
+  /**
+   * The watcher may hold the last copy of the data. Until its token is validated against every shard, it gets no
+   * response other than NO_LEADER.
+   */
   readonly isStrict?: boolean | undefined;
-  /** The watcher asks again by itself, so even a request that has no token yet may be given up before its time-out. */
+  /** The watcher retries on its own, so even a request without a token may be ended before its timeout. */
   readonly hasBeat?: boolean | undefined;
-  /** Another site that writes the bucket as well is told what keys hold, as nodes keep it. */
+  /** The watcher is another site that also writes the bucket. It receives the encoded CRDT objects. */
   readonly isForSite?: boolean;
-  /** With `isForSite`: up to here every node of the other site has everything. */
+  /** With `isForSite`: a token up to which every node of the other site has all changes. */
   readonly settled?: string | undefined;
   readonly pages: Pages<Message>;
 };
 
-/** The same while its answer is made. */
+/** A watch request while its response is being built. */
 export type AnsweredQuestion = Omit<WatchQuestion, 'pages'> & {
   readonly events: EventSink;
   readonly turns: ReadTurns;
-  /** For the token of the answer; undefined: it has the form of release 0.2. */
+  /** The identity for the response's token. Without one, the token has the format of release 0.2. */
   readonly identity?: Identity | undefined;
-  /** Why `since` is not of this bucket (`IdentityJudge`); undefined: nothing says so. */
+  /** Why `since` does not belong to this bucket (`IdentityJudge`); undefined if there is no sign of that. */
   readonly foreign?: ResetReason | undefined;
 };
 
 export type StandingQuestion = AnsweredQuestion & {
   readonly selectionNumber: number;
   readonly maxTokenLength?: number | undefined;
-  /** Of those who have waited; undefined: he has asked a moment ago. */
+  /** The position of a group that was woken from waiting; undefined for a request that has just arrived. */
   readonly woken: Woken | undefined;
-  /** There is nothing to tell, and everything is known: from this call on he hears of each change. */
+  /**
+   * Called when the watcher is caught up and there is nothing to send. From this call on, every matching change wakes
+   * it.
+   */
   readonly onWait: () => void;
 };
 
-/** The same for all who watch a bucket. */
+/** The dependencies that all watchers of a bucket share. */
 export type WatchRequestParts = {
   readonly clock: Clock;
   readonly client: Pick<RingraftClient, 'getMany' | 'scan'>;
   readonly questions: Pick<ChangeQuestions, 'ask'>;
   readonly leaders: Leaders;
   readonly shardAt: ShardAt;
-  /** So many the cluster was founded with. */
+  /** The number of shards that the cluster was bootstrapped with. */
   readonly minShards: number;
   readonly watch: BucketWatch;
 };
 
 const retryMs = 50;
-/** Of one leader's response to one watcher. */
+/** The size limit of one leader's response for one watcher. */
 const maxChangeBytes = 256 * 1024;
 
 export class Cursor {
   readonly shards: readonly ShardFeed[];
   readonly patience: Patience;
-  /** By the place of a shard among these: see `Place`. */
+  /** `since` and `ahead` hold one revision per entry of `shards`: see `Place`. */
   since: number[];
   ahead: number[];
-  /** The watcher may have changes up to `ahead`, as a mirror that was interrupted within a page does. */
+  /** The watcher may already have changes up to `ahead`, as a mirror does that was interrupted within a page. */
   readonly mayHaveAhead: boolean;
   reading: Reading | undefined;
-  /** He knows that he has everything up to `since`. */
+  /** The watcher has been told that it is caught up at `since`. */
   isTold: boolean;
   isReset = false;
   resetReason: ResetReason | undefined;
   readonly proof: TokenProof;
-  /** The token had no numbers, and may be ahead of its shards for ever. The next one has numbers only if all are known. */
+  /**
+   * The token had no failover numbers, and may stay ahead of its shards for ever. The next token gets numbers only if
+   * all are known.
+   */
   private readonly mayLackNumbers: boolean;
-  /** The last answer that `told` made lacks its numbers: see `named`. */
+  /** The last response that `told` built lacks its failover numbers: see `named`. */
   private lacksNumbers = false;
-  /** Nothing was told yet. */
+  /** The watcher has no usable position yet. */
   isNew: boolean;
-  /** Places of shards whose leaders have to say how far they are before anything is told. */
+  /** The indexes of the shards whose leaders must report their revisions before anything is sent. */
   readonly unsure: readonly number[] = [];
 
   constructor(
@@ -199,7 +211,9 @@ export class Cursor {
     return new Promise((resolve) => this.parts.clock.after(Math.min(retryMs, this.leftMs), resolve));
   }
 
-  /** One page of the removals after a revision; undefined: the shard's leader does not answer, or is busy. */
+  /**
+   * Fetches one page of the removals after `revision`; undefined if the shard's leader does not respond, or is busy.
+   */
   async removalsAfter({ shardId }: ShardFeed, revision: number): Promise<ShardChanges | undefined> {
     const { questions, leaders } = this.parts;
     const node = leaders.of(shardId);
@@ -214,8 +228,8 @@ export class Cursor {
   }
 
   /**
-   * What changed in some shards after a revision, by their places: one request to each leader, for all of its shards. Shards that are missing
-   * had no leader to be asked. `later`: the leader's response was full.
+   * Fetches the changes after the given revisions, by shard index, with one request per leader. A shard is missing from
+   * the result if its leader was unreachable, and is `later` if the leader's response was full.
    */
   async changesAfter(revisions: ReadonlyMap<number, number>): Promise<ReadonlyMap<number, ShardChanges | 'later'>> {
     const { questions, leaders } = this.parts;
@@ -248,7 +262,8 @@ export class Cursor {
   }
 
   /**
-   * Asks the leaders of some shards how far they are: the answer is not whole before it has that. Gives the places of those who do not say.
+   * Raises `ahead` to the leaders' current revisions, so that the watcher is not caught up before it has reached them.
+   * Returns the indexes of the shards for which that failed.
    */
   async reach(places: readonly number[]): Promise<readonly number[]> {
     const { shards, ahead, parts } = this;
@@ -260,7 +275,7 @@ export class Cursor {
     return places.filter(isSilent);
   }
 
-  /** The same until all of them have said it. False: some have not in time. */
+  /** Repeats `reach` until all leaders have responded. Returns false on timeout. */
   async reachNow(places = this.places): Promise<boolean> {
     let silent = await this.reach(places);
     while (silent.length > 0) {
@@ -306,7 +321,10 @@ export class Cursor {
     };
   }
 
-  /** The answer that `told` made, with a number for each shard. Throws NO_LEADER: the watcher then repeats its request. */
+  /**
+   * Completes a response from `told` with the failover number of each shard. Throws NO_LEADER if one is unavailable;
+   * the watcher then repeats its request.
+   */
   async named(answer: WatchAnswer): Promise<WatchAnswer> {
     if (!this.lacksNumbers) return answer;
     await this.proof.learn(newestOf(this));
@@ -315,7 +333,7 @@ export class Cursor {
     throw new RingraftError('NO_LEADER', 'the leader of a shard that was just read does not answer');
   }
 
-  /** Judges the token's claims, and forgets the token where they fail. True: it is forgotten. See `TokenProof.judge`. */
+  /** Validates the token's claims (`TokenProof.judge`). If one is refuted, resets the cursor and returns true. */
   async isRefuted(isUrgent: boolean): Promise<boolean> {
     let isRefuted = await this.proof.judge(isUrgent);
     while (isUrgent && !this.proof.isComplete && this.leftMs > 0) {

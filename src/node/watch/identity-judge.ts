@@ -1,7 +1,9 @@
 /**
- * Decides whether a token is of this cluster and this bucket, before its revisions are looked at (`token-proof.ts`).
+ * Decides whether a resume token belongs to this cluster and this bucket, before its revisions are validated
+ * (`token-proof.ts`).
  *
- * Invariant: a node whose map may be too old to know the token's bucket or shards asks the manager before it says `diverged`.
+ * Invariant: a node whose cluster map may be too old to know the token's bucket or shards asks the manager before it
+ * reports `diverged`.
  */
 import { type BucketId, RingraftError } from '../../base/index.js';
 import {
@@ -16,10 +18,10 @@ import { headOf, type Identity } from './resume-token.js';
 
 export type Presented = Pick<WatchQuestion, 'bucket' | 'selection'> & { readonly since: string };
 
-/** `own`: nothing speaks against the token. `unknown`: this map does not tell. */
+/** `own`: there is no sign that the token is foreign. `unknown`: this cluster map cannot decide. */
 export type IdentityVerdict = Exclude<ResetReason, 'expired'> | 'own' | 'unknown';
 
-/** undefined: the map has no identities yet, or not this bucket. */
+/** Returns undefined if the map has no identities yet, or none for this bucket. */
 export function identityIn(map: ClusterMap | undefined, bucketId: BucketId): Identity | undefined {
   const bucket = map?.lineage?.buckets[bucketId];
   return map?.lineage === undefined || bucket === undefined ? undefined : { cluster: map.lineage.cluster, bucket };
@@ -38,16 +40,16 @@ function verdictOfId(map: ClusterMap, bucketId: BucketId, given: BucketId): Iden
 }
 
 export class IdentityJudge {
-  /** The request to the manager that is under way, and the one that follows it. */
+  /** The request to the manager that is in flight, and the one that is queued behind it. */
   private asking: Promise<unknown> = Promise.resolve();
   private next: Promise<ClusterMap | undefined> | undefined;
 
-  /** `confirmedMap` gives the manager's map as of a moment after the call; undefined: no manager answers. */
+  /** `confirmedMap` returns the manager's map as of a moment after the call, or undefined if no manager responds. */
   constructor(private readonly confirmedMap: () => Promise<ClusterMap | undefined>) {}
 
   verdictOf(map: ClusterMap, { bucket, selection, since }: Presented): IdentityVerdict {
     const head = headOf(since);
-    // The request refuses such a text, or resets the watch.
+    // A malformed token is handled later: the request refuses it or resets the watch.
     if (head === undefined) return 'own';
     const { identity, bucketId, shards } = head;
     let verdict =
@@ -58,11 +60,13 @@ export class IdentityJudge {
       if (shards > map.shards.length) verdict = 'unknown';
       else if (shards < foundingShards(map).length) verdict = 'diverged';
     }
-    // Without identities on either side the reset has no reason, as in release 0.2.
+    // If neither the token nor the map has an identity, the watch is reset without a reason, as in release 0.2.
     return verdict === 'unknown' && identity === undefined && map.lineage === undefined ? 'own' : verdict;
   }
 
-  /** For a token that is `unknown` here. Rejects with NO_LEADER, or with BUSY where this node's map is behind. */
+  /**
+   * Judges an `unknown` token by the manager's map. Rejects with NO_LEADER, or with BUSY if this node's map is stale.
+   */
   async askManager(presented: Presented): Promise<ResetReason> {
     const { id, name } = presented.bucket;
     const map = await this.nextMap();

@@ -1,8 +1,8 @@
 /**
- * One request of a watcher of a leaderless bucket. There are no revisions: the token says which writes were seen, by the clocks of the copies
- * that told of them.
+ * Serves one watch request on a leaderless bucket. Such a bucket has no revisions, so the resume token holds a version
+ * vector per shard, taken from the replicas that served it.
  *
- * Invariant: every write that the token has seen shows in what was told, in this answer or before.
+ * Invariant: every write that the token covers is reflected in this response or an earlier one.
  */
 import { type BucketId, type Clock, RingraftError, type ShardId } from '../../base/index.js';
 import { ringHash } from '../../protocol/ring/index.js';
@@ -32,14 +32,14 @@ import { backfillKind } from './read-turns.js';
 import { leaderlessVersion, partsOfToken, withIdentity } from './resume-token.js';
 
 const retryMs = 50;
-/** Changes of shards that have no copy here are asked for. */
+/** The polling interval for shards that have no replica on this node. */
 const askEveryMs = 500;
 
 export type LeaderlessRequestParts = {
   readonly clock: Clock;
   readonly copies: Pick<WatchedCopies, 'find' | 'isHere' | 'hasLost' | 'wallMs'>;
   readonly shardAt: ShardAt;
-  /** In the order of the ring. */
+  /** In ring order. */
   readonly shards: readonly ShardId[];
   readonly selectionNumber: number;
   readonly listener: Listener;
@@ -47,7 +47,7 @@ export type LeaderlessRequestParts = {
 
 const wrong = (): RingraftError => new RingraftError('BAD_REQUEST', '"since" is no token of a watch of this bucket');
 
-/** What both have seen. */
+/** The intersection of two version vectors. */
 function common(one: VersionVector, other: VersionVector): VersionVector {
   const both = new Map<number, number>();
   for (const [actor, number] of one) {
@@ -57,7 +57,10 @@ function common(one: VersionVector, other: VersionVector): VersionVector {
   return both;
 }
 
-/** Whether something of it was written here: `seen` has this site's events alone. What only came from the other site is not told back. */
+/**
+ * Whether this site wrote part of the object; `seen` has only this site's actors. Data that came only from the other
+ * site is not echoed back.
+ */
 const isOfSite = ({ object: { entries, context } }: FoundKey, seen: VersionVector): boolean =>
   entries.some(({ actor }) => seen.has(actor)) || [...context.keys()].some((actor) => seen.has(actor));
 
@@ -65,15 +68,15 @@ type ToldToken = {
   readonly bucketId: number;
   readonly selectionNumber: number;
   readonly isTold: boolean;
-  /** By shard, in the order of the ring. */
+  /** One version vector per shard, in ring order. */
   readonly seen: readonly VersionVector[];
-  /** While everything is told: keys up to here are. */
+  /** During a full listing: the last key that was sent. */
   readonly last: Buffer | undefined;
-  /** By shard: see `LeaderlessRequest.missing`. Empty where no shard has any. */
+  /** One version vector per shard: see `LeaderlessRequest.missing`. The list is empty if no shard has missing dots. */
   readonly missing: readonly VersionVector[];
 };
 
-/** undefined: it is of another version. Throws CORRUPT. */
+/** Returns undefined for a token of another version. Throws CORRUPT. */
 function readToken(bytes: Buffer): ToldToken | undefined {
   const reader = new ByteReader(bytes);
   if (reader.u8() !== leaderlessVersion) return undefined;
@@ -87,7 +90,7 @@ function readToken(bytes: Buffer): ToldToken | undefined {
   return { bucketId, selectionNumber, isTold, seen, last: (flags & 2) !== 0 ? last : undefined, missing };
 }
 
-/** Whether the token has seen all these events of the bucket; `shards`: in the order of the ring. */
+/** Whether the token covers all these dots of the bucket. `shards` must be in ring order. */
 export function hasSeen(
   token: string,
   { id }: { readonly id: BucketId },
@@ -96,7 +99,7 @@ export function hasSeen(
 ): boolean {
   try {
     const told = readToken(Buffer.from(token, 'base64url'));
-    // Whoever is being told everything has seen nothing for certain.
+    // A token in the middle of a full listing guarantees nothing yet.
     if (told === undefined || told.last !== undefined || told.bucketId !== id) return false;
     const { seen } = told;
     return (
@@ -115,16 +118,19 @@ export class LeaderlessRequest {
   private readonly endsMs: number;
   private readonly shards: readonly ShardId[];
   private seen = new Map<ShardId, VersionVector>();
-  /** While everything is told: keys up to here are; undefined: that is over. */
+  /** During a full listing: the last key that was sent. Undefined once the listing is complete. */
   private last: Buffer | undefined = Buffer.alloc(0);
   private isTold = false;
   private isReset = false;
   private resetReason: ResetReason | undefined;
-  /** The token has an identity, and it is not known yet whether the cluster has all that the token has seen. */
+  /** The token has an identity, and it is not yet known whether the cluster still has all its dots. */
   private isUnproven = false;
-  /** Writes that the watcher was told and a copy lacks, while a node that may have them is away. The token keeps them until that is decided. */
+  /**
+   * Dots that the watcher has seen and a replica lacks, while a node that may have them is unreachable. The token
+   * carries them until it is known whether they are lost.
+   */
   private readonly missing = new Map<ShardId, VersionVector>();
-  /** When the first of the searches began that have found no replica of some shard since. */
+  /** Since when every lookup has found no replica for some shard. */
   private failingSinceMs: number | undefined;
 
   constructor(
@@ -151,9 +157,9 @@ export class LeaderlessRequest {
     try {
       const told = readToken(token);
       const isOfOthers = told !== undefined && told.selectionNumber !== this.parts.selectionNumber;
-      // A site may have followed another cluster before.
+      // Another site gets a reset and no error, because it may have followed a different cluster before.
       if (isOfOthers && this.question.isForSite !== true) throw wrong();
-      // Of a bucket of this name that was another one.
+      // The token belongs to an earlier bucket with the same name.
       if (isOfOthers || told?.bucketId !== this.question.bucket.id || told.seen.length !== this.shards.length) {
         this.isReset = true;
         return;
@@ -199,7 +205,8 @@ export class LeaderlessRequest {
       const answer = this.last === undefined ? await this.changes() : await this.everything(this.last);
       if (answer !== undefined) return answer;
       if (this.last !== undefined) {
-        // A page of deleted keys has no event. Before the first page the token would say nothing new.
+        // The page can end without an event, if it held only deleted keys. It must not end before the first key, since
+        // the token would show no progress.
         if (this.last.length > 0 && turns.isSpent()) return this.told(turns.cut());
         continue;
       }
@@ -226,7 +233,10 @@ export class LeaderlessRequest {
     return found;
   }
 
-  /** Whether the token has seen writes that the cluster has lost. Only copies that lack some of them give cause to ask the other nodes. */
+  /**
+   * Whether the token covers writes that the cluster has lost. Other nodes are asked only if the replicas that
+   * responded lack some of them.
+   */
   private async hasDiverged({ shards }: Found): Promise<boolean> {
     if (!this.isUnproven) return false;
     const ahead = shards.flatMap(({ shardId, seen }) => {
@@ -245,7 +255,7 @@ export class LeaderlessRequest {
     return new Promise((resolve) => this.parts.clock.after(Math.min(retryMs, this.leftMs), resolve));
   }
 
-  /** Some shard's copies do not answer. The request is given up soon, since another node may reach them. */
+  /** Handles a shard with no reachable replica. The request ends early, because another node may reach one. */
   private async without(): Promise<WatchAnswer | undefined> {
     const { since, events, hasBeat } = this.question;
     const hasToken = since !== undefined || events.count > 0;
@@ -302,7 +312,8 @@ export class LeaderlessRequest {
       for (const one of byShard.get(shardId) ?? []) {
         if (this.question.isForSite === true && !isOfSite(one, seen)) continue;
         if (this.question.events.add(this.eventOf(one))) continue;
-        // What a shard has to tell is told as a whole. Too much for any answer is read in the order of the keys.
+        // A shard's position advances only if all its changes fit. If they exceed even an empty response, the watch
+        // falls back to a full listing.
         const isStuck = before === 0 && [...byShard.keys()][0] === shardId;
         return isStuck ? this.beginAnew() : this.told(false);
       }
@@ -313,7 +324,7 @@ export class LeaderlessRequest {
   }
 
   private eventOf({ key, object }: FoundKey): WatchEvent {
-    // Also what is said of a deleted key: the other site may have it.
+    // Tombstones are sent too, because the other site may still hold the deleted value.
     if (this.question.isForSite === true) {
       return { op: 'put', key, value: encodeObject(object), revision: 0, expiresAtMs: 0 };
     }

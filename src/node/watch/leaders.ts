@@ -1,19 +1,20 @@
 /**
- * Whom to ask about a shard: who leads it as far as this node knows, or has been told; else its replicas in turn. Whoever lets questions go
- * unanswered is asked when nobody else is left: others may still take a dead node for the leader, and each question to it costs its time.
+ * Chooses the node to ask about a shard: its leader, if this node knows it or has a hint, and otherwise its replicas in
+ * rotation. A node that recently failed to respond is skipped, because hints may still name a dead leader, and each
+ * request to it costs a timeout.
  */
 import type { Clock, NodeId, ShardId } from '../../base/index.js';
 
-/** What a node knows of shards by itself. */
+/** What this node knows about shards without asking. */
 export type ShardHomes = {
-  /** undefined: this node has no replica of it, or knows of no leader. */
+  /** Returns undefined if this node has no replica of the shard, or knows no leader. */
   leaderOf(shardId: ShardId): NodeId | undefined;
   replicasOf(shardId: ShardId): readonly NodeId[];
-  /** `tell` is called with a shard that this node has a replica of, when another node leads it than before. */
+  /** Registers a callback for leader changes of the shards that have a replica on this node. */
   followLeaders(tell: (shardId: ShardId) => void): void;
 };
 
-/** Whoever was wrong is not asked again at once. */
+/** The backoff before a node that turned out not to be the leader is asked again. */
 const restMs = 50;
 
 export class Leaders {
@@ -24,11 +25,11 @@ export class Leaders {
   constructor(
     private readonly homes: ShardHomes,
     private readonly clock: Clock,
-    /** It left a question unanswered a moment ago. */
+    /** Whether the node recently failed to respond. */
     private readonly isResting: (node: NodeId) => boolean,
   ) {}
 
-  /** undefined: nobody at the moment. */
+  /** Returns undefined if there is no node to ask at the moment. */
   of(shardId: ShardId): NodeId | undefined {
     const wrong = this.wrong.get(shardId);
     const wasWrong = wrong !== undefined && this.clock.nowMs() < wrong.untilMs;
@@ -40,7 +41,7 @@ export class Leaders {
     return others[this.turn++ % others.length];
   }
 
-  /** The node does not lead it, or does not answer. `leader`: who does, where it said so. */
+  /** Records that the node does not lead the shard, or did not respond. `leader` is its leader hint, if it gave one. */
   noteWrong(shardId: ShardId, node: NodeId, leader: NodeId | undefined): void {
     this.wrong.set(shardId, { node, untilMs: this.clock.nowMs() + restMs });
     if (leader !== undefined && leader !== node) this.told.set(shardId, leader);

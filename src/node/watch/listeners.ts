@@ -1,4 +1,7 @@
-/** Who listens for changes of a bucket's keys, from before he looks at them: so none comes unnoticed in between. */
+/**
+ * Change notifications for watch requests on leaderless buckets. A request registers its listener before it reads, so
+ * that it misses no change between the read and the wait.
+ */
 import { type Clock, isRingraftError, type RingraftError } from '../../base/index.js';
 import { PrefixIndex, type Selection } from './prefix-index.js';
 
@@ -6,7 +9,7 @@ export class Listener {
   private isStirred = false;
   private wake: (() => void) | undefined;
   private failure: RingraftError | undefined;
-  /** Nobody is to wait any more. */
+  /** Set by `release`. The request must not wait from then on. */
   isReleased = false;
 
   constructor(private readonly clock: Clock) {}
@@ -22,7 +25,10 @@ export class Listener {
     this.stir();
   }
 
-  /** Resolves once something has changed since the last call, or since it was made; or when the time is over. */
+  /**
+   * Resolves once a key has changed since the last call, or since the listener was created, or when the timeout
+   * expires.
+   */
   async change(forMs: number): Promise<void> {
     if (!this.isStirred) {
       await new Promise<void>((resolve) => {
@@ -55,7 +61,7 @@ export class Listeners {
     for (const listener of this.buckets.get(bucketId)?.of(key) ?? []) listener.stir();
   }
 
-  /** For as long as `use` takes. */
+  /** Registers a listener for the duration of `use`. */
   async during<T>(bucketId: number, selection: Selection, use: (listener: Listener) => Promise<T>): Promise<T> {
     const listener = new Listener(this.clock);
     const listening = this.buckets.get(bucketId) ?? new PrefixIndex<Listener>();
@@ -69,7 +75,7 @@ export class Listeners {
     }
   }
 
-  /** Of one bucket, or of all. */
+  /** Releases the listeners of one bucket, or of all buckets. */
   release(bucketId?: number, reason?: RingraftError): void {
     for (const [id, listening] of this.buckets) {
       if (bucketId !== undefined && id !== bucketId) continue;

@@ -1,18 +1,21 @@
 /**
- * How long a node keeps a watch request. While it hears the leader of every watched shard, that is until the request's time-out. Otherwise it
- * gives the request up, so that the watcher can ask a node that does hear them.
+ * Decides how long a node holds a watch request. While the leaders of all watched shards are reachable, it holds the
+ * request until its timeout. Otherwise it ends the request early, so that the watcher can try a node that reaches them.
  */
 import type { Clock, Timer } from '../../base/index.js';
 import type { BucketFeed, ShardFeed } from './bucket-feed.js';
 
-/** A new request is kept at least so long: a watcher that asks again at once must not spin while a shard has no leader. */
+/**
+ * A new request is held at least this long, so that a watcher that retries at once does not spin while a shard has no
+ * leader.
+ */
 export const minHoldMs = 500;
 const lookEveryMs = 100;
 
 export class Patience {
   private readonly endsMs: number;
   private readonly heldUntilMs: number;
-  /** False while giving up would mean an error that the watcher does not expect before its time-out. */
+  /** False while ending early would mean an error that the watcher does not expect before its timeout. */
   mayGiveUp: boolean;
 
   constructor(
@@ -27,7 +30,7 @@ export class Patience {
     this.mayGiveUp = request.hasBeat;
   }
 
-  /** The leader of a watched shard is not heard. */
+  /** Whether the leader of a watched shard is unreachable. */
   get lacksLeader(): boolean {
     return this.shards.some((shard) => this.feed.isLost(shard));
   }
@@ -37,7 +40,10 @@ export class Patience {
     return Math.max(0, endsMs - this.clock.nowMs());
   }
 
-  /** The result of reads that wait for leaders themselves; undefined: the request was given up first, and the reads end unobserved. */
+  /**
+   * Awaits reads that may block on a leader. Returns undefined if the request has to end first; the reads then finish
+   * unobserved.
+   */
   async unlessGivenUp<T>(work: Promise<T>): Promise<T | undefined> {
     let timer: Timer | undefined;
     const givenUp = new Promise<undefined>((resolve) => {

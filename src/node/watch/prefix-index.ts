@@ -1,12 +1,15 @@
-/** Watches that wait, found by the keys that they are about: in as many steps as there are lengths of prefixes, however many they are. */
+/**
+ * An index of watches by key or prefix. Finding the watches of a key takes one lookup per distinct prefix length,
+ * however many watches there are.
+ */
 
 export type Selection = {
-  /** Keys that begin with it; or the one key. */
+  /** The prefix of the watched keys or, with `isExact`, the one key. */
   readonly prefix: Buffer;
   readonly isExact: boolean;
 };
 
-/** Nearly always it is one, and a set for each would be most of what is kept of those who wait. */
+/** A selection nearly always has a single watch, and a Set for each would dominate the memory per watcher. */
 type Some<Watch> = Watch | Set<Watch>;
 type ByName<Watch> = Map<string, Some<Watch>>;
 
@@ -19,7 +22,7 @@ function allOf<Watch>(some: Some<Watch> | undefined): Iterable<Watch> {
 
 export class PrefixIndex<Watch> {
   private readonly exact: ByName<Watch> = new Map();
-  /** By the length of the prefix. */
+  /** Keyed by the length of the prefix. */
   private readonly prefixes = new Map<number, ByName<Watch>>();
   private readonly everybody = new Set<Watch>();
 
@@ -37,7 +40,7 @@ export class PrefixIndex<Watch> {
     return map;
   }
 
-  /** Those with this very selection. */
+  /** The watches with exactly this selection. */
   at(selection: Selection): Iterable<Watch> {
     const { prefix, isExact } = selection;
     const map = isExact ? this.exact : this.prefixes.get(prefix.length);
@@ -74,7 +77,10 @@ export class PrefixIndex<Watch> {
   }
 }
 
-/** Hot: a watcher runs it over every recent change. `Buffer.compare` costs more than this loop, since keys mostly differ at the end. */
+/**
+ * Hot path: it runs for every recent change of every watcher. The backward loop is faster than `Buffer.compare`, since
+ * keys mostly differ at the end.
+ */
 export function isSelected({ prefix, isExact }: Selection, key: Buffer): boolean {
   if (isExact ? key.length !== prefix.length : key.length < prefix.length) return false;
   for (let at = prefix.length - 1; at >= 0; at--) if (key[at] !== prefix[at]) return false;

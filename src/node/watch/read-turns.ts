@@ -1,13 +1,15 @@
 /**
- * Admission for watch requests that have to read. A request that is answered from memory, or waits for a change, needs none.
+ * Admission control for watch requests that have to read. A request that is served from memory, or waits for a change,
+ * needs no turn.
  *
- * The node cannot tell that a watcher has left, and a request may have a time-out of minutes. So a request waits for its turn only briefly and
- * is then refused with BUSY. A watcher that is still there asks again.
+ * The node cannot detect that a watcher has disconnected, and a request may have a timeout of minutes. So a request
+ * waits for its turn only briefly and is then refused with BUSY. A watcher that is still connected retries.
  *
  * Invariants:
- * 1. A request that has nothing to tell holds no turn while it waits for a change or for a shard to get a leader.
- * 2. A request that waits for `backfills` or `changes` holds no other turn, so turns cannot wait for each other in a cycle.
- * 3. A turn ends when the response has left the node. Otherwise pages would be made faster than they leave, and be refused.
+ * 1. A request with nothing to send holds no turn while it waits for a change or for a leader election.
+ * 2. A request that waits for `backfills` or `changes` holds no other turn, so turns cannot deadlock.
+ * 3. A turn ends when the response has left the node. Otherwise pages would be built faster than they are sent, and be
+ *    refused.
  */
 import { type Clock, RingraftError, type WorkLimits, WorkQueue, type WorkTurn } from '../../base/index.js';
 import type { Selection } from './prefix-index.js';
@@ -16,13 +18,13 @@ const shared = { maxWaiting: 20_000, maxWaitMs: 3000, maxTurnMs: 1000, maxShared
 
 /** Each kind has its own queue, so a lock's waiter or a live change does not wait behind backfills. */
 export const readLimits = {
-  /** Of all keys with a prefix: a scan. */
+  /** Scans of all keys with a prefix. */
   backfills: { ...shared, maxRunning: 4 },
-  /** Of one key, and of changes whose values are large. */
+  /** Backfills of one key, and changes with large values. */
   values: { ...shared, maxRunning: 8 },
-  /** Of changes that the shards' leaders remember and this node does not. They mostly wait for the network. */
+  /** Fetches of changes that the leaders have in memory and this node does not. They mostly wait for the network. */
   changes: { ...shared, maxRunning: 32 },
-  /** Of changed keys of a leaderless bucket. */
+  /** Reads of the changed keys of a leaderless bucket. */
   leaderless: { ...shared, maxRunning: 16 },
 } as const satisfies Record<string, WorkLimits>;
 
@@ -30,9 +32,9 @@ export type ReadKind = keyof typeof readLimits;
 
 export const backfillKind = ({ isExact }: Selection): ReadKind => (isExact ? 'values' : 'backfills');
 
-/** Keys and removals that one request looks at, whether or not it has anything to tell of them. */
+/** The maximum number of keys and removals that one request examines, whether or not they yield events. */
 export const maxRecordsAPage = 20_000;
-/** A request with a very short time-out still gets so long, or it would never get anywhere. */
+/** A request with a very short timeout still gets this long, or it would never make progress. */
 export const minReadMs = 100;
 
 export type LimitCounter = (name: 'watchReadsRefused' | 'watchPagesCut') => void;
@@ -72,7 +74,7 @@ export class ReadTurns {
   private held: Map<ReadKind, WorkTurn> | undefined;
   private records = 0;
   private reading: Promise<unknown> | undefined;
-  /** The request was answered. Reads that are still under way must stop. */
+  /** The request has been answered. Reads that are still in flight must stop. */
   isClosed = false;
 
   constructor(
@@ -85,18 +87,18 @@ export class ReadTurns {
     if (this.held?.has(kind) === true || this.held?.has('backfills') === true) return;
     if (kind === 'backfills' || kind === 'changes') this.release();
     const turn = await this.queues.admit(kind, Math.max(this.endsMs, this.queues.clock.nowMs() + minReadMs));
-    // A request that starts over after a split may have been in the queue twice.
+    // A request that starts over after a split may have been queued twice.
     this.held?.get(kind)?.end();
     this.held = (this.held ?? new Map()).set(kind, turn);
     if (this.isClosed) this.release();
   }
 
-  /** Closing gives no turn back before this read has ended. */
+  /** Makes `close` keep the turns until this read has finished. */
   keepFor(read: Promise<unknown>): void {
     this.reading = read.catch(() => {});
   }
 
-  /** Counts records that were looked at. */
+  /** Counts examined records against the page's budget. */
   spend(records: number): void {
     this.records += records;
   }
@@ -108,7 +110,7 @@ export class ReadTurns {
     return false;
   }
 
-  /** The page ends here because its budget is spent. */
+  /** Counts a page that ends because its budget is spent. */
   cut(): false {
     this.queues.count('watchPagesCut');
     return false;
@@ -120,7 +122,7 @@ export class ReadTurns {
     for (const turn of held?.values() ?? []) turn.end();
   }
 
-  /** `sending`: what the askers returned for the response. */
+  /** Releases the turns once the response has been sent. `sending` holds the results of `Asker.answer`. */
   close(sending: readonly unknown[] = []): void {
     if (this.isClosed) return;
     this.isClosed = true;

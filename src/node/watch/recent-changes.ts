@@ -1,16 +1,19 @@
-/** The last changes that a node was told of its watched buckets, for watchers that ask again a moment later. Bounded: the oldest go. */
+/**
+ * A bounded cache of the latest changes of the watched buckets, for watchers that poll again a moment later. The oldest
+ * changes are evicted first.
+ */
 import type { Change } from '../../storage/state-machine/index.js';
 
-/** Of one shard. */
+/** The cached changes of one shard. */
 export type Recent = {
-  /** Everything after this revision is in `changes`, as far as it was told. */
+  /** Every received change after this revision is in `changes`. */
   from: number;
-  /** In order; those before `start` are gone. */
+  /** In revision order. The slots before `start` have been evicted. */
   changes: (Change | undefined)[];
   start: number;
 };
 
-/** Of a change, beside its key and value. */
+/** The memory that a change takes apart from its key and value. */
 const overheadBytes = 200;
 const compactEvery = 256;
 
@@ -18,7 +21,7 @@ export const noneRecent = (from: number): Recent => ({ from, changes: [], start:
 
 export class RecentChanges {
   private bytes = 0;
-  /** Whose change is the next to go. */
+  /** The eviction queue: the shard of each cached change, oldest first. */
   private order: Recent[] = [];
   private next = 0;
 
@@ -35,7 +38,7 @@ export class RecentChanges {
   private dropOldest(): void {
     const recent = this.order[this.next++] as Recent;
     const change = recent.changes[recent.start] as Change;
-    // The array is compacted seldom, and must not keep the value until then.
+    // The array is rarely compacted, and must not retain the value until then.
     recent.changes[recent.start++] = undefined;
     recent.from = change.revision;
     this.bytes -= bytesOf(change);
@@ -54,7 +57,7 @@ const bytesOf = ({ key, value }: Change): number => overheadBytes + key.length +
 
 const none: readonly Change[] = [];
 
-/** Those after a revision; undefined: some are gone. */
+/** The changes after `revision`, or undefined if some of them have been evicted. */
 export function changesAfter({ from, changes, start }: Recent, revision: number): readonly Change[] | undefined {
   if (revision < from) return undefined;
   let at = changes.length;

@@ -1,68 +1,82 @@
 /**
- * Where a watcher stands, as it carries that itself: no node keeps anything of it between two requests, and any node goes on with it.
+ * Resume tokens. The watcher carries its own position, so no node keeps state for it between requests, and any node can
+ * continue the watch.
  *
- *   token    = [identity] version:u8 flags:u8 bucket:count selection:count shards:count vector [vector of what is ahead] [reading] [numbers]
+ *   token    = [identity] version:u8 flags:u8 bucket:count selection:count shards:count
+ *              vector [vector of what is ahead] [reading] [numbers]
  *   identity = 3:u8 0:u8 cluster:u64 bucket:u64
  *   reading  = vector of targets, removals: shard:count revision:count, last key: length:count bytes
- *   vector   = a count for each shard, in the order of the ring
- *   numbers  = a u32 for each shard: the number in its failover log of the greatest revision that the token has of it
+ *   vector   = a count for each shard, in ring order
+ *   numbers  = a u32 for each shard: the number, in its failover log, of the token's highest revision of that shard
  *
- * Release 0.2 ignores and drops the flag `isAheadUnsent`.
- * It knows neither identity nor numbers. A token of a leaderless bucket has the same identity, and its own form behind that.
- * As text it is base64 for addresses, without padding. Numbers are counts: seven bits a byte, the lowest first.
+ * A count is a varint: seven bits per byte, the lowest first. The text form is base64url without padding.
+ *
+ * Release 0.2 knows neither identity nor numbers, and it ignores and drops the flag `isAheadUnsent`. The token of a
+ * leaderless bucket has the same identity, followed by its own format.
  */
 import { crc32 } from 'node:zlib';
 import { highest, RingraftError } from '../../base/index.js';
 import type { Selection } from './prefix-index.js';
 
 const version = 1;
-/** The first byte of a token that has clocks instead of revisions. */
+/** The version byte of a leaderless token, which has version vectors instead of revisions. */
 export const leaderlessVersion = 2;
 const Flag = { isTold: 1, hasAhead: 2, isReading: 4, hasLast: 8, hasNumbers: 16, isAheadUnsent: 32 } as const;
 /** The first two bytes of an identity, in hexadecimal. */
 const identityMark = '0300';
-/** In characters. Its 18 bytes fill them exactly, so the rest of the token is appended as text. */
+/**
+ * The length of an identity in characters. Its 18 bytes fill them exactly, so the rest of the token can be appended as
+ * text.
+ */
 const identityLength = 24;
 const maxShards = 65_535;
 
-/** By the place of a shard on the ring: a revision. */
+/** One revision per shard, in ring order. */
 export type Revisions = readonly number[];
 
-/** What there is, or has changed while nobody remembered, is being read. */
+/** The progress of a backfill. */
 export type Reading = {
-  /** Once it is done, everything up to here is known. */
+  /** When the backfill ends, the watcher has every change up to these revisions. */
   readonly targets: Revisions;
-  /** Keys that went are told first, shard by shard; undefined: all are. */
+  /** Removals are sent first, shard by shard. This is their position, or undefined once all have been sent. */
   readonly removals: { readonly shard: number; readonly revision: number } | undefined;
-  /** Keys up to this one are told; undefined: none is. */
+  /** The last key that the scan has passed; undefined before the first. */
   readonly last: Buffer | undefined;
 };
 
-/** Of the cluster and the bucket, as the cluster map has them. */
+/** The identities of the cluster and the bucket, from the cluster map. */
 export type Identity = { readonly cluster: string; readonly bucket: string };
 
-/** What a token says of one shard's history: this revision was given under this number. */
+/** A token's claim about one shard's history: this revision was assigned under this number of the failover log. */
 export type Claim = { readonly revision: number; readonly number: number };
 
 export type Place = {
   readonly bucketId: number;
-  /** What is watched: a token says nothing about anything else. */
+  /** A hash of the watched keys (`selectionOf`). A token is valid for that selection only. */
   readonly selection: number;
-  /** Everything up to here was told. */
+  /** Every change up to these revisions has been sent. */
   readonly since: Revisions;
-  /** Keys that changed again were passed over: nothing is whole before it has reached this. */
+  /**
+   * Some changes were skipped because their keys changed again. The watcher's state is not consistent until it reaches
+   * these revisions.
+   */
   readonly ahead: Revisions | undefined;
-  /** The watcher was sent no change between `since` and `ahead`. Otherwise it may have one, and must get nothing older of that key. */
+  /**
+   * The watcher was sent no change between `since` and `ahead`. Otherwise it may have one, and must get no older change
+   * of that key.
+   */
   readonly isAheadUnsent?: boolean | undefined;
-  /** The watcher knows that it has everything up to `since`. */
+  /** The watcher has been told that it is caught up at `since`. */
   readonly isTold: boolean;
   readonly reading: Reading | undefined;
   readonly identity?: Identity | undefined;
-  /** Of the revisions that `newestOf` gives. */
+  /** The failover numbers of the revisions that `newestOf` returns. */
   readonly numbers?: readonly number[] | undefined;
 };
 
-/** For each shard, the greatest revision that the token depends on. Its number proves all earlier ones too. */
+/**
+ * For each shard, the highest revision that the token depends on. Its failover number proves all earlier revisions too.
+ */
 export const newestOf = ({ since, ahead, reading }: Pick<Place, 'since' | 'ahead' | 'reading'>): Revisions =>
   since.map((revision, at) => Math.max(revision, ahead?.[at] ?? 0, reading?.targets[at] ?? 0));
 
@@ -85,7 +99,7 @@ export function partsOfToken(token: string): { readonly identity: Identity | und
 
 export const hasIdentity = (token: string): boolean => partsOfToken(token).identity !== undefined;
 
-/** A number for what is watched. */
+/** A hash of the cluster name and the watched keys. */
 export const selectionOf = (cluster: string, { prefix, isExact }: Selection): number =>
   crc32(prefix, crc32(`${cluster}${isExact ? '=' : '*'}`));
 
@@ -187,10 +201,10 @@ class Reader {
   }
 }
 
-/** What tokens of both kinds of buckets begin with. */
+/** The fields that the tokens of both kinds of bucket begin with. */
 export type TokenHead = { readonly identity: Identity | undefined; readonly bucketId: number; readonly shards: number };
 
-/** undefined: the text is no token. */
+/** Returns undefined if the text is not a token. */
 export function headOf(token: string): TokenHead | undefined {
   const { identity, rest } = partsOfToken(token);
   const reader = new Reader(Buffer.from(rest.slice(0, identityLength), 'base64url'));
@@ -203,7 +217,7 @@ export function headOf(token: string): TokenHead | undefined {
   }
 }
 
-/** Throws BAD_REQUEST for a text that is no token. undefined: it is one of a leaderless bucket. */
+/** Throws BAD_REQUEST if the text is not a token. Returns undefined for the token of a leaderless bucket. */
 export function decodePlace(text: string): Place | undefined {
   if (!/^[\w-]+$/.test(text)) throw wrong('it has characters that none has');
   const { identity, rest } = partsOfToken(text);
@@ -235,23 +249,26 @@ function readingIn(reader: Reader, shards: number, hasLast: boolean): Reading {
   return { targets, removals, last: hasLast ? reader.piece() : undefined };
 }
 
-/** The same place in the form that release 0.2 reads. Throws BAD_REQUEST for a text that is no token. */
+/** Converts a token to the format that release 0.2 reads. Throws BAD_REQUEST if the text is not a token. */
 export function withoutLineage(token: string): string {
   const place = decodePlace(token);
   return place ? encodePlace({ ...place, identity: undefined, numbers: undefined }) : partsOfToken(token).rest;
 }
 
-/** The greatest revision that the token has of any shard; 0 for a leaderless bucket. */
+/** The token's highest revision of any shard; 0 for a leaderless bucket. */
 export function greatestRevision(token: string): number {
   const place = decodePlace(token);
   return place ? highest(newestOf(place), 0) : 0;
 }
 
-/** A token from which on all behind `since` is told, and nothing that is older than what was told up to `told`. Both are of one watch. */
+/**
+ * Combines two tokens of one watch. The result resumes at `since`, but yields no change of a key that is older than one
+ * delivered up to `told`.
+ */
 export function joinedTokens(since: string, told: string): string {
   const [first, last] = [decodePlace(since), decodePlace(told)];
   if (first === undefined || last === undefined || first.since.length !== last.since.length) return since;
-  // The number of `told` is that of its newest revision, so the joined token has to reach as far.
+  // The failover number in `told` is that of its newest revision, so the combined token has to reach as far.
   const reached = newestOf(last.numbers === undefined ? { ...last, reading: undefined } : last);
   const ahead = first.since.map((revision, at) => Math.max(revision, first.ahead?.[at] ?? 0, reached[at] as number));
   const numbers = newestOf(first).map(

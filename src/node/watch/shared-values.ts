@@ -1,6 +1,6 @@
 /**
- * Values that a change was too large to carry. Watchers that are told of the same change share one read, and its result is kept for a moment:
- * a request that could not wait for it comes back.
+ * Reads the values that were too large to travel with their change. Watchers of the same change share one read. Its
+ * result is cached briefly, because a request that could not wait for it is soon repeated.
  */
 import type { Clock } from '../../base/index.js';
 
@@ -13,14 +13,14 @@ export type FoundValue = {
 type Read = Promise<FoundValue | undefined>;
 
 const keptMs = 500;
-/** Of all buckets together. Beyond it the oldest go. */
+/** The cache limit for all buckets together. The oldest values are evicted first. */
 export const maxKeptBytes = 4 * 1024 * 1024;
-/** Of a kept read, beside its name and value. */
+/** The memory that a cached read takes apart from its name and value. */
 const overheadBytes = 400;
 
 export class SharedValues {
   private readonly reads = new Map<string, Read>();
-  /** Finished reads, the oldest first. */
+  /** The finished reads, oldest first. */
   private readonly kept = new Map<string, { readonly bytes: number; readonly untilMs: number }>();
   private bytes = 0;
   private readers = 0;
@@ -28,7 +28,7 @@ export class SharedValues {
 
   constructor(private readonly clock: Clock) {}
 
-  /** A number to begin names with, for a reader that must not get another's values. */
+  /** Returns a unique prefix for names, for a reader that must not share values with other readers. */
   newReader(): number {
     return ++this.readers;
   }

@@ -1,26 +1,30 @@
 /**
- * Tokens from before a split. Both halves go on from the revision of the whole, and nobody is told a later one under its name
- * (`change-server.ts`). So what was known of the whole is known of each half.
+ * Converts a resume token from before a shard split. Both halves continue from the parent's revision, and no later
+ * revision is reported for the parent (`change-server.ts`). So the token's position in the parent is valid in each
+ * half.
  */
 import type { ShardId } from '../../base/index.js';
 import { type Claim, claimsOf, type Place, type Revisions } from './resume-token.js';
 
 export type PlaceNow = {
-  /** undefined: it says nothing about these shards. */
+  /** Undefined if the token gives no position in the current shards. */
   readonly place: Place | undefined;
-  /** See `Standing`. */
+  /** See `Cursor.unsure`. */
   readonly unsure: readonly number[];
-  /** By the place of each shard now; both halves inherit the failover log. Also of a token that is too old. */
+  /** The token's claims for each current shard; both halves inherit the failover log. An expired token has them too. */
   readonly claims?: readonly Claim[] | undefined;
-  /** The token is of these shards, but cannot be continued. */
+  /** The token belongs to these shards, but cannot be resumed. */
   readonly isExpired?: true;
 };
 
-/** `shards`: in the order of the ring. Each split gives out the next id, so those of the token are the ones with the lowest. */
+/**
+ * `shards` must be in ring order. Each split allocates the next shard id, so the token's shards are those with the
+ * lowest ids.
+ */
 export function afterSplits(place: Place | undefined, shards: readonly ShardId[], minShards: number): PlaceNow {
   const count = place?.since.length ?? 0;
   if (place === undefined || count === shards.length) return { place, unsure: [], claims: place && claimsOf(place) };
-  // Either this node has yet to hear of a split, or the token is of another cluster: the leaders know.
+  // Either this node has not learned of a split yet, or the token is from another cluster. The leaders can tell which.
   if (count > shards.length) return { place: undefined, unsure: [...shards.keys()] };
   if (count < minShards) return { place: undefined, unsure: [] };
   let last = -1;
@@ -31,7 +35,7 @@ export function afterSplits(place: Place | undefined, shards: readonly ShardId[]
   const removals = reading?.removals;
   const before = claimsOf(place);
   const claims = before && olds.map((old) => before[old] as Claim);
-  // A token has no room for how far that is in each half.
+  // A token cannot express a separate position in the removals for each half.
   if (removals !== undefined && isSplit(removals.shard))
     return { place: undefined, unsure: [], claims, isExpired: true };
   return {
@@ -39,7 +43,7 @@ export function afterSplits(place: Place | undefined, shards: readonly ShardId[]
     place: {
       ...place,
       since: spread(since),
-      // A revision that a read has shown may be of either half.
+      // A revision that a read returned may belong to either half.
       ahead: spread(ahead.map((revision, old) => (isSplit(old) ? (since[old] as number) : revision))),
       reading: reading && {
         ...reading,

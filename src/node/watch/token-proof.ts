@@ -1,22 +1,31 @@
 /**
- * Decides whether the revisions of a token are of the history that the shards have now, and finds the numbers for the next token. A token
- * has one claim for each shard: the greatest revision that it depends on, and the number under which that was given (`FailoverLog`).
+ * Verifies that the revisions of a resume token belong to the shards' current history, and finds the failover numbers
+ * for the next token. A token has one claim per shard: the highest revision that it depends on, and the number under
+ * which that revision was assigned (`FailoverLog`).
  *
  * Invariants:
- * 1. Nothing of a shard is told, and its place in the token does not move, before its claim is proven.
- * 2. A claim is refuted only by what a confirmed leader said after the token had arrived. A feed that lags refutes nothing.
- * 3. A claim whose span has left the failover log cannot be proven, and counts as refuted: a mirror must not delete keys on a guess.
+ * 1. Until a shard's claim is proven, none of its changes is sent and its position in the token does not move.
+ * 2. A claim is refuted only by a confirmed leader's response from after the token arrived. A lagging feed refutes
+ *    nothing.
+ * 3. A claim whose span has left the failover log cannot be proven, and counts as refuted: a mirror must not delete
+ *    keys on a guess.
  */
 import { type Clock, RingraftError, type Timer } from '../../base/index.js';
 import type { BucketFeed, ShardFeed } from './bucket-feed.js';
 import type { Claim, Revisions } from './resume-token.js';
 
-/** `ahead`: the feed does not know the revision. `differs`: the failover log has another number for it, or none any more. */
+/**
+ * `ahead`: the feed has not reached the revision. `differs`: the failover log has another number for it, or no longer
+ * has one.
+ */
 export type ClaimVerdict = 'proven' | 'ahead' | 'differs';
 
-/** Feeds of different nodes are often a little apart. A leader is asked about a token that is ahead once the feed has stood still so long. */
+/**
+ * The feeds of different nodes are often slightly apart. So the leader is asked about a token that is ahead only after
+ * the feed has stalled for this long.
+ */
 const lagPatienceMs = 250;
-/** Changes of other shards wait no longer for a leader. */
+/** The longest time that the changes of other shards wait for a leader's confirmation. */
 const confirmPatienceMs = 500;
 
 export type TokenProofParts = {
@@ -26,9 +35,9 @@ export type TokenProofParts = {
 };
 
 export class TokenProof {
-  /** By the place of their shards, the claims that are not proven yet. */
+  /** The claims that are not proven yet, by shard index. */
   private readonly open = new Map<number, Claim>();
-  /** Places whose leaders have told the feed everything since the token arrived. */
+  /** The indexes of the shards whose leaders have brought the feed up to date since the token arrived. */
   private readonly confirmed = new Set<number>();
 
   constructor(
@@ -56,7 +65,7 @@ export class TokenProof {
     return true;
   }
 
-  /** Places of the shards whose claims are not proven. */
+  /** The indexes of the shards whose claims are not proven. */
   get unproven(): readonly number[] {
     return this.open.size === 0 ? [] : [...this.open.keys()].filter((at) => !this.isProven(at));
   }
@@ -66,8 +75,8 @@ export class TokenProof {
   }
 
   /**
-   * Asks the leaders about the claims that are in doubt, or about all open ones where the request cannot go on without them. True: the token
-   * has diverged, and no claim is left.
+   * Asks the leaders about the doubtful claims or, if `isUrgent`, about all unproven ones. Returns true if the token
+   * has diverged; its claims are then dropped.
    */
   async judge(isUrgent: boolean): Promise<boolean> {
     const asked = this.unproven.filter((at) => !this.confirmed.has(at) && (isUrgent || this.isInDoubt(at)));
@@ -87,7 +96,10 @@ export class TokenProof {
     return clock.nowMs() - shard.overtakenMs >= lagPatienceMs;
   }
 
-  /** Gives the places whose leaders have told the feed all they had. Throws BUSY where the feed itself is of another history. */
+  /**
+   * Returns the indexes of the shards whose leaders brought the feed up to date. Throws BUSY if the feed itself belongs
+   * to another history.
+   */
   private async confirm(places: readonly number[], isUrgent: boolean): Promise<readonly number[]> {
     if (places.length === 0) return places;
     const { feed, clock } = this.parts;
@@ -102,16 +114,16 @@ export class TokenProof {
     return places.filter((at) => !silent.has(this.shardAt(at)));
   }
 
-  /** undefined: a read has shown a revision that the feed does not know yet. */
+  /** The failover number of a revision; undefined if a read returned a revision that the feed has not reached yet. */
   numberAt(at: number, revision: number): number | undefined {
     const claim = this.open.get(at);
     if (claim !== undefined && !this.isProven(at)) return claim.revision === revision ? claim.number : undefined;
     const shard = this.shardAt(at);
-    // A revision whose span is gone cannot be proven under any number.
+    // A revision whose span has left the failover log cannot be proven under any number.
     return revision > shard.revision ? undefined : (shard.failoverLog.numberAt(revision) ?? 0);
   }
 
-  /** Asks the leaders for the revisions that have no number here. */
+  /** Asks the leaders for the failover numbers that the feed lacks for these revisions. */
   async learn(revisions: Revisions): Promise<void> {
     const lacking = [...revisions.keys()].filter((at) => this.numberAt(at, revisions[at] as number) === undefined);
     await this.confirm(lacking, true);

@@ -1,12 +1,13 @@
 /**
- * One request of a watcher, from its token to the answer.
+ * Serves one watch request on a bucket with leaders, from its resume token to the response.
  *
  * Invariants:
- * 1. What a token says is known was told, in this answer or before: every change up to `since`, but for keys that changed again up to `ahead`.
- * 2. Of a key nothing is told that is older than what was told before: an answer is made of the newest change that this node knows of each
- *    key, and only once it knows every change that the watcher may have.
- * 3. `isCaughtUp` is said only where nothing is missing up to `since`, and nothing newer was told: the watcher then has the state of each
- *    shard as it was at one moment.
+ * 1. Every change up to a token's `since` has been sent, in this response or an earlier one, except for keys that
+ *    changed again up to `ahead`.
+ * 2. The changes of a key never go back in time. A response has the newest change of each key that this node knows, and
+ *    is built only once the node knows every change that the watcher may already have.
+ * 3. `isCaughtUp` is reported only if nothing is missing up to `since` and nothing newer was sent. The watcher then has
+ *    a point-in-time state of each shard.
  */
 import { append, RingraftError, type Timer } from '../../base/index.js';
 import { KeyChange, type ShardChange, type ShardChanges } from '../../protocol/wire/index.js';
@@ -17,40 +18,43 @@ import { isPassing } from './bucket-watch.js';
 import { Cursor, type StandingQuestion, type WatchAnswer, type WatchRequestParts } from './cursor.js';
 import { isSelected } from './prefix-index.js';
 
-/** Somebody who has something to hear is not kept waiting for the sign that it is all. */
+/** How long a response with events is held back so that it can also report `isCaughtUp`. */
 const signPatienceMs = 50;
-/** Nor for values that have to be read. */
+/** How long a response waits for a value that has to be read. */
 const readPatienceMs = 100;
-/** Nor for leaders that take long to say how far they are. */
+/** How long a response waits for the leaders to report their revisions. */
 const reachPatienceMs = 500;
 
-/** A smaller page is made without a turn. */
+/** A page up to this size is built without a turn. */
 const maxUnadmittedBytes = 16 * 1024;
-/** Of the changes that leaders send for one request. Further values are dropped, and read if the page has room for them. */
+/**
+ * The limit on the values that one request keeps from the leaders' responses. Further values are dropped, and read
+ * again if the page has space for them.
+ */
 const maxKeptValueBytes = 1024 * 1024;
-/** Of an event, beside its key and value. */
+/** The size of an event apart from its key and value. */
 const eventBytes = 40;
 
-/** What to do about a request that is not answered yet. */
+/** The next step for a request that has no response yet. */
 type Next = 'look again' | 'wait';
 
-/** What became of a change that there is to tell. `later`: the shard's leader does not answer now. */
+/** The outcome of adding a change to the response. `later` means that the shard's leader is not responding. */
 type Fate = 'told' | 'no room' | 'later';
 
 export class WatchRequest {
   private readonly standing: Cursor;
   private readonly catchingUp: Backfill;
-  /** Places of shards whose leaders have not said yet how far the answer has to be. */
+  /** For a fresh request: the indexes of the shards whose leaders have not reported their revisions yet. */
   private unreached: readonly number[] = [];
   private reaching: Promise<void> | undefined;
-  /** Something of a shard is not known here, and its leader was not to be had. */
+  /** A shard needed data from its leader, and the leader was unreachable. */
   private isWithoutLeader = false;
-  /** The last look at the news left a shard out. */
+  /** The last call of `news` skipped a shard. */
   private hasSkippedShard = false;
-  /** A leader had more changes than its response had room for. */
+  /** A leader had more changes than fitted into its response. */
   private hasMore = false;
   private keptValueBytes = 0;
-  /** For values that have to be read. */
+  /** The deadline for the current read of a value. */
   private patientUntilMs = 0;
 
   constructor(parts: WatchRequestParts, question: StandingQuestion) {
@@ -58,7 +62,7 @@ export class WatchRequest {
     this.catchingUp = new Backfill(this.standing);
   }
 
-  /** undefined: the watcher waits. */
+  /** Returns undefined if the request has joined the waiting watchers. */
   async answer(): Promise<WatchAnswer | undefined> {
     const found = await this.findAnswer();
     const answer = found && (await this.standing.named(found));
@@ -74,12 +78,12 @@ export class WatchRequest {
     if (this.standing.isNew && !(await this.catchingUp.begin())) throw this.noLeader();
     if (question.isFromNow === true) await this.skipExisting();
     const { patience } = this.standing;
-    // From here on there is a token to answer with.
+    // From here on there is a token to respond with.
     patience.mayGiveUp = true;
     const { isFresh, events } = question;
     if (isFresh) {
       this.unreached = this.standing.places;
-      // To hear that nothing is new is an answer, too.
+      // A fresh request gets a response even if nothing has changed.
       this.standing.isTold = false;
     }
     for (;;) {
@@ -87,7 +91,7 @@ export class WatchRequest {
       if (this.standing.reading !== undefined && !(proof.isComplete && (await this.catchUp()))) {
         return this.standing.told(false);
       }
-      // What there is to tell of other shards does not wait for a leader.
+      // Events of other shards do not wait for a slow leader.
       if (this.unreached.length > 0 && events.count === 0) await this.reachSoon();
       const answer = await this.live();
       if (answer === 'wait') return undefined;
@@ -95,16 +99,17 @@ export class WatchRequest {
     }
   }
 
-  /** False: there is more to read, or the request was given up. */
+  /** Runs the backfill. Returns false if it is unfinished, or the request had to end early. */
   private async catchUp(): Promise<boolean> {
     const { question, patience } = this.standing;
     const read = this.catchingUp.read();
-    // A scan loads the shards that have leaders even after it was given up. The read of one key only waits, and must not hold up other keys.
+    // An abandoned scan still loads the shards that have leaders, so it keeps its turn. An abandoned read of one key
+    // only waits, and must not hold up other keys.
     if (!question.selection.isExact) question.turns.keepFor(read);
     return (await patience.unlessGivenUp(read)) === true;
   }
 
-  /** The watch begins after everything that was committed when the request came. */
+  /** Starts the watch after everything that was committed when the request arrived. */
   private async skipExisting(): Promise<void> {
     const { standing } = this;
     if (!(await standing.reachNow())) throw this.noLeader();
@@ -113,13 +118,18 @@ export class WatchRequest {
     standing.isNew = false;
   }
 
-  /** A token of another history begins anew. False: some of its claims are still open. */
+  /**
+   * Validates the token, and starts a backfill if it belongs to another history. Returns false while some claims are
+   * unproven.
+   */
   private async prove(isUrgent: boolean): Promise<boolean> {
     if ((await this.standing.isRefuted(isUrgent)) && !(await this.catchingUp.begin())) throw this.noLeader();
     return this.standing.proof.isComplete;
   }
 
-  /** Asks the leaders how far they are. They may take their time, and then it is looked meanwhile whether there is news. */
+  /**
+   * Asks the leaders for their revisions, but waits only briefly, so that the caller can check for changes meanwhile.
+   */
   private async reachSoon(): Promise<void> {
     this.standing.question.turns.release();
     this.reaching ??= this.standing.reach(this.unreached).then((silent) => {
@@ -142,7 +152,7 @@ export class WatchRequest {
     return new RingraftError('NO_LEADER', `no node that leads shard ${silent.join(', ')} answers`);
   }
 
-  /** Tells what is new. */
+  /** Adds the live changes to the response. */
   private async live(): Promise<WatchAnswer | Next> {
     const { feed } = this.standing.parts.watch;
     const { events, turns } = this.standing.question;
@@ -160,7 +170,10 @@ export class WatchRequest {
     return this.conclude(answers);
   }
 
-  /** Whether telling them takes reads, or much memory. A shard without a leader is not counted: its reads would hold a turn for nothing. */
+  /**
+   * Whether sending the changes needs reads or much memory. Reads of a shard without a leader do not count, because
+   * they would hold a turn for nothing.
+   */
   private isCostly(news: readonly News[]): boolean {
     let bytes = 0;
     for (const [at, { changes }] of news.entries()) {
@@ -174,7 +187,10 @@ export class WatchRequest {
     return false;
   }
 
-  /** All news is told. `answers`: how many the feed had before it was looked at. */
+  /**
+   * Decides, once all known changes are added, whether to respond, look again or wait. `answers` is the feed's count
+   * from before the changes were collected.
+   */
   private async conclude(answers: number): Promise<WatchAnswer | Next> {
     const { feed } = this.standing.parts.watch;
     const { events } = this.standing.question;
@@ -186,7 +202,7 @@ export class WatchRequest {
         const since = this.standing.since[at] as number;
         return feed.isHeard(shard) && shard.revision >= since && (this.standing.ahead[at] as number) <= since;
       });
-    // That shard became known, or proven, while the others were told.
+    // The skipped shard became known, or its claim proven, while the other shards were processed.
     if (isCurrent && this.hasSkippedShard) return 'look again';
     const { leftMs } = this.standing;
     const hasSomething = events.count > 0 || this.standing.isReset;
@@ -197,7 +213,7 @@ export class WatchRequest {
       if (!hasSomething) await (isSure ? feed.nextNews(leftMs, answers) : this.standing.rest());
       return 'look again';
     }
-    // From here on it hears of every change, so none may have come since it looked.
+    // Waiting catches only future changes, so none may have arrived since the last look.
     if (!this.standing.shards.every(({ revision }, at) => revision === this.standing.since[at])) return 'look again';
     this.standing.question.onWait();
     return 'wait';
@@ -214,7 +230,10 @@ export class WatchRequest {
     return true;
   }
 
-  /** By shard, what changed after the place, and up to where that is all; undefined: somebody has to read for it. */
+  /**
+   * For each shard, the changes after the cursor and the revision up to which they are complete. Returns undefined if a
+   * backfill is needed.
+   */
   private async news(): Promise<readonly News[] | undefined> {
     const { feed } = this.standing.parts.watch;
     const all: News[] = [];
@@ -224,7 +243,7 @@ export class WatchRequest {
     this.hasMore = false;
     for (const [at, shard] of this.standing.shards.entries()) {
       const since = this.standing.since[at] as number;
-      // Another node was further, or nothing is known here yet.
+      // Skips a shard that the feed does not know yet, whose feed is behind the token, or whose claim is unproven.
       if (!shard.isKnown || shard.revision < (this.standing.ahead[at] as number) || !this.standing.proof.isProven(at)) {
         this.hasSkippedShard = true;
         all.push({ revision: since, changes: [] });
@@ -242,7 +261,10 @@ export class WatchRequest {
     return changes.length === 0 ? changes : changes.filter(({ key }) => isSelected(selection, key));
   }
 
-  /** The leaders remember more: completes the news of these places. False: one of them does not. */
+  /**
+   * Fetches from the leaders the changes that this node no longer has. Returns false if a leader no longer has them
+   * either.
+   */
   private async askFor(places: readonly number[], all: News[]): Promise<boolean> {
     const open = new Map(places.map((at) => [at, this.standing.since[at] as number]));
     const found = new Map(places.map((at): [number, Change[]] => [at, []]));
@@ -260,11 +282,12 @@ export class WatchRequest {
           changes,
           this.selected(one.changes).map((change) => this.kept(change)),
         );
-        // For other watchers one response is enough: otherwise each page would cost as much as the whole lag.
+        // Only a watcher that may have changes up to `ahead` needs all responses up to there. For any other, each page
+        // would then cost as much as the whole lag.
         if (this.standing.mayHaveAhead && one.revision < (this.standing.ahead[at] as number))
           open.set(at, one.revision);
         else {
-          // A leader of release 0.2 does not say that it has cut its response short.
+          // A leader of release 0.2 does not report that it has truncated its response.
           this.hasMore ||= one.hasMore === true || (one.revision > revision && one.revision < (heard[at] as number));
           all[at] = { revision: one.revision, changes };
         }
@@ -273,11 +296,11 @@ export class WatchRequest {
     return true;
   }
 
-  /** Notes why a leader's response for a shard cannot be used. `revision`: what was asked with. */
+  /** Whether a leader's response for a shard can be used; if not, records why. `revision` is the one in the request. */
   private isUsable(one: ShardChanges | 'later' | undefined, revision: number, at: number): one is ShardChanges {
     const ahead = this.standing.ahead[at] as number;
     if (one === 'later') this.hasMore = true;
-    // A new leader may know less than what was told: of a key that would be something older.
+    // A new leader may be behind what the watcher has received, and would send an older change of a key.
     else if (one === undefined || (one.revision < ahead && one.revision <= revision)) this.isWithoutLeader = true;
     else return true;
     return false;
@@ -289,11 +312,11 @@ export class WatchRequest {
     return changeOf(isDropped ? { ...change, lacksValue: true } : change);
   }
 
-  /** Of each key the newest change. False: there is no room for all. */
+  /** Adds the newest change of each key to the response. Returns false if not all fit. */
   private async tell(news: readonly News[]): Promise<boolean> {
     this.patientUntilMs = this.standing.parts.clock.nowMs() + readPatienceMs;
     for (const [at, { revision, changes }] of news.entries()) {
-      // Nearly always: there are many shards, and many watchers.
+      // Fast path, since most shards have no change for a given watcher.
       if (changes.length === 0) {
         this.standing.since[at] = Math.max(this.standing.since[at] as number, revision);
         continue;
@@ -301,7 +324,7 @@ export class WatchRequest {
       const newest = new Map<string, Change>();
       for (const change of changes) {
         const name = change.key.toString('latin1');
-        // In the order of the newest.
+        // Reinserting keeps the map in the order of each key's newest change.
         newest.delete(name);
         newest.set(name, change);
       }
@@ -310,16 +333,16 @@ export class WatchRequest {
         this.standing.since[at] = Math.max(this.standing.since[at] as number, revision);
         continue;
       }
-      // Of keys that changed again an older change was passed over.
+      // Older changes of keys that changed again were skipped, so the watcher has to reach this revision.
       this.standing.ahead[at] = Math.max(this.standing.ahead[at] as number, revision);
       if (fate === 'no room') return false;
-      // What there is to tell of other shards does not wait for this one.
+      // The changes of other shards do not wait for this one.
       this.isWithoutLeader = true;
     }
     return true;
   }
 
-  /** The changes of a shard, as far as that goes. */
+  /** Adds the changes of one shard until one cannot be added. */
   private async tellAll(changes: Iterable<Change>, at: number): Promise<Fate> {
     const { turns, events } = this.standing.question;
     for (const change of changes) {
@@ -349,7 +372,7 @@ export class WatchRequest {
     });
     try {
       const isRead = await Promise.race([read, late]);
-      // Many are read one after the other: as long as they are, nobody waits for a leader.
+      // Each successful read extends the deadline, because it shows that the leader is responding.
       if (isRead) this.patientUntilMs = clock.nowMs() + readPatienceMs;
       return isRead;
     } finally {
@@ -363,18 +386,18 @@ export class WatchRequest {
     if (!(await this.isReadSoon(change))) return 'later';
     const found = await this.standing.parts.watch.read(change.key, change.revision);
     if (found === undefined) {
-      // Its time is over, or it was deleted, which is told later: until then not everything is told.
+      // The key has expired, or was deleted. A deletion is sent later, and the watcher is not caught up until then.
       if ((await this.standing.reach([at])).length > 0) return 'later';
       return change.expiresAtMs > 0 ? add({ ...change, kind: KeyChange.Expire }) : 'told';
     }
-    // It changed again, which is told later as well: nobody is told of it before its time.
+    // If the key has changed again, the newer value is not sent out of order: it follows with its own change.
     if (found.revision === change.revision) return add({ ...change, ...found });
     this.standing.ahead[at] = Math.max(this.standing.ahead[at] as number, found.revision);
     return 'told';
   }
 }
 
-/** It was too long to be remembered. */
+/** Whether the change is a put whose value was too large to be kept with it. */
 const lacksValue = ({ kind, value }: Change): boolean => kind === KeyChange.Put && value === undefined;
 
 type News = { readonly revision: number; readonly changes: readonly Change[] };

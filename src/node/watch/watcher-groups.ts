@@ -1,10 +1,11 @@
 /**
- * Watchers who wait, together with all who wait for changes of the same keys. They know the same, which is everything that the feed knows, so
- * nothing is kept of it; and once something has changed, their answer is made once.
+ * Groups the waiting watch requests by their selection. All of them are caught up with the feed, so no position is
+ * stored per watcher, and after a change one response is built for the whole group.
  *
  * Invariants:
- * 1. Whoever waits hears of every change from then on, or his time is over.
- * 2. Nobody joins an audience that was woken: he may know what the others are yet to be told.
+ * 1. A waiting request is woken by the next matching change, or times out.
+ * 2. No request joins a group that has been woken, because it may already have the changes that the group has yet to be
+ *    sent.
  */
 import { append, type Clock, type RingraftError, type Timer } from '../../base/index.js';
 import type { Change } from '../../storage/state-machine/index.js';
@@ -12,20 +13,20 @@ import type { ShardFeed } from './bucket-feed.js';
 import type { Pages } from './cursor.js';
 import { PrefixIndex, type Selection } from './prefix-index.js';
 
-/** By shard: up to which revision they know everything. Of the others it is up to where the feed does. */
+/** The position of a woken group in each shard that woke it. In the other shards it is at the feed's revision. */
 export type Woken = ReadonlyMap<ShardFeed, number>;
 
-/** Who is told the answer, or why there is none: one of the two, once. */
+/** Receives the outcome of a request: exactly one call of `answer` or `fail`. */
 export type Asker<Message = unknown> = {
   /** May return a promise that resolves when the message has left the node, or was refused. */
   answer(message: Message): unknown;
   fail(reason: unknown): void;
 };
 
-/** One request. */
+/** One waiting request. */
 export type Waiter = { readonly endsMs: number; readonly asker: Asker };
 
-/** Whose time is over is told so much later at most: nobody has a timer of his own. */
+/** Timeouts fire up to this much late, because all requests share one timer. */
 const lookEveryMs = 100;
 
 export class WatcherGroup {
@@ -38,7 +39,7 @@ export class WatcherGroup {
     readonly pages: Pages,
     public waiters: Waiter[],
   ) {
-    // As text: a few bytes of a buffer hold all the memory that they were cut from.
+    // Stored as a string, because a slice of a Buffer would retain the whole Buffer.
     this.prefix = prefix.toString('latin1');
     this.isExact = isExact;
   }
@@ -58,27 +59,27 @@ const nothing: Woken = new Map();
 
 export type WatcherGroupsParts = {
   readonly clock: Clock;
-  /** They wait no more: there is something to tell them, or their time is over. */
+  /** Called when a group stops waiting, because of a change or a timeout. */
   readonly onWoken: (audience: WatcherGroup, woken: Woken) => void;
 };
 
 export class WatcherGroups {
   private readonly waiting = new PrefixIndex<WatcherGroup>();
   private timer: Timer | undefined;
-  /** When the timer looks who has waited for long enough. */
+  /** When the timer next checks for timeouts. */
   private lookMs = Number.POSITIVE_INFINITY;
   private lookedMs = Number.NEGATIVE_INFINITY;
 
   constructor(private readonly parts: WatcherGroupsParts) {}
 
-  /** Requests. */
+  /** The number of waiting requests. */
   get size(): number {
     let size = 0;
     for (const { waiters } of this.waiting.all) size += waiters.length;
     return size;
   }
 
-  /** All of them know everything that the feed knows. */
+  /** Makes the group's requests wait. They must all be caught up with the feed. */
   add(audience: WatcherGroup): void {
     const { selection, pages, waiters } = audience;
     if (waiters.length === 0) return;
@@ -107,7 +108,7 @@ export class WatcherGroups {
     this.lookMs = Number.POSITIVE_INFINITY;
   }
 
-  /** Those whose time is over wait no more. */
+  /** Wakes the requests that have timed out. */
   private look(): void {
     const nowMs = Math.max(this.parts.clock.nowMs(), this.lookMs);
     this.lookedMs = nowMs;
@@ -148,7 +149,7 @@ export class WatcherGroups {
     if (!woken.has(shard)) woken.set(shard, known);
   }
 
-  /** Other shards may have changes for them that came in the same message. */
+  /** Wakes the group in a microtask, because the same message may have changes for it in other shards. */
   private wakeSoon(audience: WatcherGroup): Map<ShardFeed, number> {
     const woken = new Map<ShardFeed, number>();
     audience.woken = woken;
@@ -159,7 +160,7 @@ export class WatcherGroups {
     return woken;
   }
 
-  /** All are answered: with the error, where there is one, else as if their time were over. */
+  /** Ends all waiting requests: with the error if one is given, otherwise as if they had timed out. */
   end(reason: RingraftError | undefined): void {
     for (const audience of [...this.waiting.all]) {
       if (reason === undefined) audience.woken ?? this.wakeSoon(audience);

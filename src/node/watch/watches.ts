@@ -1,6 +1,6 @@
 /**
- * The watches of a node: `kv.watch` is answered here, for whoever asks it. A bucket that nobody asked about for a while is not followed any
- * more.
+ * The entry point for watches on a node: serves the long polls of `kv.watch`. The feed of a bucket is stopped after it
+ * has had no watcher for a while.
  */
 import {
   type BucketId,
@@ -28,50 +28,52 @@ import { SharedValues } from './shared-values.js';
 import { WatchRequest } from './watch-request.js';
 import { type Asker, WatcherGroup, type Woken } from './watcher-groups.js';
 
-/** Recent changes of all watched buckets share the memory of at most so many. */
+/** The cache of recent changes grows by `recentBytes` per watched bucket, for at most this many buckets. */
 const maxRecentShares = 4;
 const usualRecentBytes = 1024 * 1024;
 const keptMs = 60_000;
 const maxOtherNodes = 4;
 const sweepMs = 10_000;
 
-/** Where shards lie. */
+/** The placement of shards on the ring. */
 export type Layout = {
   readonly shardAt: ShardAt;
-  /** Those of users' keys, in the order of the ring. */
+  /** The shards of user keys, in ring order. */
   readonly shards: readonly ShardId[];
 };
 
-/** What the cluster map says at the moment. */
+/** A live view of the cluster map. */
 export type WatchedMap = ShardHomes & {
   readonly level: number;
-  /** Absent: tokens have no lineage. */
+  /** If absent, tokens have no lineage. */
   readonly current?: ClusterMap;
-  /** It stays as it is when a shard is split. */
+  /** A snapshot of the current shards. A later split does not change the returned object. */
   readonly layout: Layout;
-  /** Before any split: copies of leaderless buckets go by it. */
+  /** The shards before any split, which leaderless buckets use. */
   readonly founding: Layout;
-  /** The bucket is there no more. */
   isRemoved(bucket: Pick<MapBucket, 'id'>): boolean;
-  /** The bucket follows one of another cluster. */
+  /** Whether the bucket mirrors a bucket of another cluster. */
   follows(bucket: Pick<MapBucket, 'id'>): boolean;
 };
 
 export type WatchesParts = ChangeQuestionsParts & {
   readonly map: WatchedMap;
   readonly client: Pick<RingraftClient, 'getMany' | 'scan'>;
-  /** Memory of what was told lately, a bucket. */
+  /** The size of the cache of recent changes, per bucket. */
   readonly recentBytes?: number;
-  /** Told when another site asks, and what it was answered. */
+  /** Observes the watch requests of other sites, and the responses to them. */
   readonly otherSites?: {
     heard(bucket: MapBucket, since: string | undefined, settled: string | undefined): void;
     told(bucket: MapBucket, answer: WatchAnswer): void;
   };
-  /** Of leaderless buckets; undefined: this node serves none. */
+  /** The data source for leaderless buckets; undefined if this node serves none. */
   readonly copies?: WatchedCopies | undefined;
 };
 
-/** Who writes the bucket as well has to be followed from here: else its clocks would say nothing of what came from there. */
+/**
+ * A site that also writes the bucket must be mirrored by this site. Otherwise the local clocks would not account for
+ * that site's writes.
+ */
 function checkSite({ name, merging }: MapBucket, isFollowing: boolean): void {
   if (merging === undefined) throw new RingraftError('BAD_REQUEST', `bucket ${name} has leaders: one site writes it`);
   if (isFollowing) return;
@@ -106,23 +108,25 @@ export class Watches {
     this.sweepLater();
   }
 
-  /** Requests that wait for a change. */
+  /** The number of requests that wait for a change. */
   get waiting(): number {
     let waiting = this.listeners.size;
     for (const { watch } of this.buckets.values()) waiting += watch.audiences.size;
     return waiting;
   }
 
-  /** Rejects with NOT_FOUND once the bucket is removed, with NO_LEADER when there is nothing to begin with in time. */
+  /**
+   * Rejects with NOT_FOUND once the bucket is removed, and with NO_LEADER if no starting position can be found in time.
+   */
   answer<Message>(question: WatchQuestion<Message>): Promise<Message> {
     return new Promise((answer, fail) => this.ask(question, { answer, fail }));
   }
 
-  /** The same for many who wait: of each nothing is kept but who asks, and for what. */
+  /** Like `answer`, with callbacks, so that a waiting request retains only its asker and its selection. */
   ask<Message>(question: WatchQuestion<Message>, asker: Asker<Message>): void {
     const { bucket, selection, since, isForSite } = question;
     const { current } = this.parts.map;
-    // Another site merges what it is told and deletes nothing for a reset, so its tokens need no lineage.
+    // Another site merges what it receives and deletes nothing on a reset, so its tokens need no lineage.
     if (since === undefined || current === undefined || isForSite === true) {
       this.askJudged(question, asker, undefined);
       return;
@@ -164,7 +168,7 @@ export class Watches {
       );
     }
     const { bucket, selection, pages, timeoutMs } = question;
-    // Whoever looked the bucket up may know an older map. No other map would end his watch.
+    // The caller may have found the bucket in an older cluster map, and no later map change would end this watch.
     if (this.parts.map.isRemoved(bucket)) throw this.errorOfRemoved(bucket.id, bucket.name);
     if (question.isForSite === true) checkSite(bucket, this.parts.map.follows(bucket));
     if (isLeaderless(bucket)) {
@@ -192,13 +196,13 @@ export class Watches {
     const turns = new ReadTurns(this.reads, endsMs);
     const serve = (): Promise<void> =>
       this.serve(parts, audience, { ...asked, turns, timeoutMs: Math.max(0, endsMs - clock.nowMs()) });
-    // A request without a token is a backfill. In the queue it takes much less memory than once it has begun.
+    // A request without a token is a backfill. It queues before it starts, because that takes much less memory.
     if (since === undefined && isFromNow !== true)
       turns.take(backfillKind(selection)).then(serve, (error) => asker.fail(error));
     else void serve();
   }
 
-  /** One who asks, or all of an audience that has waited. */
+  /** Serves one new request, or a whole group that was woken. */
   private async serve(
     parts: WatchRequestParts,
     audience: WatcherGroup,
@@ -240,7 +244,7 @@ export class Watches {
       turns.close(waiters.map(({ asker }) => asker.answer(message)));
     } catch (error) {
       const leftMs = timeoutMs - (clock.nowMs() - beganMs);
-      // Nothing was told yet, and the shards are others now, or have another history.
+      // The shards have been split or rolled back. Nothing has been sent yet, so the request starts over on a new feed.
       if (woken === undefined && leftMs > 0 && isPassing(error) && this.isOutdated(watch)) {
         await this.serve(this.partsOf(watch.bucket), audience, { ...asked, timeoutMs: leftMs });
       } else for (const { asker } of waiters) asker.fail(error);
@@ -256,7 +260,10 @@ export class Watches {
     return answer;
   }
 
-  /** Each response names other ones, so that a watcher comes to try all nodes of a large cluster. */
+  /**
+   * Suggests other nodes to the watcher. The list rotates, so that a watcher eventually tries every node of a large
+   * cluster.
+   */
   private withOtherNodes(answer: WatchAnswer): WatchAnswer {
     if (answer.lacksLeader !== true) return answer;
     const { map, nodeId } = this.parts;
@@ -303,14 +310,14 @@ export class Watches {
     };
     const leaders = this.leaders;
     const onWoken = (audience: WatcherGroup, woken: Woken): void => {
-      // Whose time ends first has the answer in time, and with him all.
+      // The whole group is answered by the earliest deadline of its requests.
       const endsMs = lowest(audience.waiters.map((waiter) => waiter.endsMs));
       const timeoutMs = Math.max(0, endsMs - clock.nowMs());
       const turns = new ReadTurns(this.reads, endsMs);
       void this.serve(parts, audience, { since: undefined, timeoutMs, isFresh: false, turns }, woken);
     };
     const { shards, shardAt } = map.layout;
-    // The watchers are answered with tokens of the old history, and the next feed judges those.
+    // The watchers get tokens of the old history, which the next feed then validates.
     const onRewound = (): void => {
       if (!watch.isReleased) this.end(bucket.id, watch);
     };
@@ -345,14 +352,17 @@ export class Watches {
     watch.stop(reason);
   }
 
-  /** A bucket that a restore has replaced was never missing. Its watchers ask again, and get a reset from the new one. */
+  /**
+   * A bucket that a restore has replaced is not reported as missing. Its watchers retry, and get a reset from the new
+   * bucket.
+   */
   private errorOfRemoved(id: BucketId, name?: string): RingraftError {
     const successor = this.parts.map.current?.buckets.find(({ replaces }) => replaces?.includes(id));
     if (successor !== undefined) return new RingraftError('BUSY', `bucket ${successor.name} was replaced: ask again`);
     return new RingraftError('NOT_FOUND', `${name === undefined ? 'the bucket' : `bucket ${name}`} was removed`);
   }
 
-  /** There is another cluster map. */
+  /** Called when the cluster map has changed. */
   onMap(): void {
     for (const id of this.listeners.bucketIds) {
       if (!this.parts.map.isRemoved({ id: id as BucketId })) continue;
@@ -360,14 +370,14 @@ export class Watches {
     }
     for (const [id, { watch }] of this.buckets) {
       const { bucket } = watch;
-      // Everybody is answered with a token of the shards as they were, and asks again.
+      // The watchers get tokens for the old shards, and poll again.
       if (this.isOutdated(watch)) this.end(id, watch);
       if (!this.parts.map.isRemoved(bucket)) continue;
       this.end(id, watch, this.errorOfRemoved(bucket.id, bucket.name));
     }
   }
 
-  /** Everybody who waits is answered, and asks another node. */
+  /** Responds to all waiting requests, so that their watchers move to another node. */
   stop(): void {
     this.isStopped = true;
     this.timer?.cancel();

@@ -1,4 +1,7 @@
-/** What administrators ask of the map, as drafts of changes. Pure; each throws what is wrong with the order. */
+/**
+ * Turns admin commands for nodes, shards and settings into drafts of cluster map changes. The functions are pure. Each
+ * throws if its command is invalid, and returns undefined if there is nothing to change.
+ */
 import {
   type Feature,
   firstFeatureLevel,
@@ -53,7 +56,7 @@ const checkName = (kind: 'zone' | 'host' | 'region', name: unknown): void => {
 
 type Whereabouts = Pick<MapNode, 'host' | 'region'>;
 
-/** Those that are named, checked. An empty name is none. */
+/** Validates and returns the host and region. An empty name counts as absent. */
 function whereaboutsOf(map: ClusterMap, host = '', region = ''): Whereabouts {
   if (host !== '') checkName('host', host);
   if (region !== '') checkName('region', region);
@@ -70,7 +73,7 @@ const checkWeight = (weight: unknown): void => {
   if (typeof weight !== 'number' || !(weight > 0 && weight <= 1000)) throw bad('a weight is above 0 and at most 1000');
 };
 
-/** The feature that settings need, or what is said of a node, if any. */
+/** The feature that these settings or node attributes require, if any. */
 export const featureOfOrder = ({
   replication,
   leaderRegions,
@@ -88,7 +91,10 @@ function checkFeature(map: ClusterMap, feature: Feature, need: string): void {
   );
 }
 
-/** undefined: it is in the map already. `minLevel`: what data directories are marked for, if the map has less. */
+/**
+ * Returns undefined if the node is already in the map. `minLevel` is the level that data directories are marked for,
+ * which may exceed the map's.
+ */
 export function join(
   map: ClusterMap,
   { node }: Extract<ManagerRequest, { op: 'join' }>,
@@ -106,7 +112,7 @@ export function join(
   if (map.nodes.length >= maxMembers) throw bad(`a cluster has at most ${maxMembers} nodes`);
   const whereabouts = whereaboutsOf(map, node.host, node.region);
   const regions = regionsOf(receivers(map));
-  // One such node would end the spreading over regions for all.
+  // A single node without a region would disable spreading over regions for the whole cluster.
   if (regions.length > 0 && whereabouts.region === undefined) {
     throw bad(
       `the nodes of cluster ${map.cluster} are in the regions ${regions.join(', ')}: start ${node.id} with --region`,
@@ -120,7 +126,7 @@ export function join(
   };
 }
 
-/** undefined: no lock is held back. */
+/** Ends the hold on locks after a forced recovery. Returns undefined if there is none. */
 export function releaseLocks({ recovery }: ClusterMap): ChangeDraft | undefined {
   if (recovery === undefined || recovery.locksHeldUntilMs === 0) return undefined;
   return {
@@ -151,7 +157,7 @@ export function recommission(map: ClusterMap, id: string): ChangeDraft | undefin
   return { kind: 'nodeChanged', summary: `${id} takes part again`, nodes: [{ ...node, condition: 'up' }] };
 }
 
-/** Removes the node, or begins to drain it: then the caller answers BUSY. */
+/** Removes the node if it holds nothing. Otherwise starts draining it, and the caller responds with BUSY. */
 export function decommission(map: ClusterMap, id: string): ChangeDraft | undefined {
   const node = nodeOf(map, id);
   if (!holdsNothing(map, node.id)) return drain(map, id);
@@ -193,7 +199,7 @@ export function move(map: ClusterMap, order: Extract<ManagerRequest, { op: 'move
   return { kind: 'moveBegan', summary: `shard ${shard.id}: ${from.id} -> ${to.id}, by order`, shards: [moved] };
 }
 
-/** Back to where the replicas were. CONFLICT once the shard's voters change. */
+/** Returns the replicas to the nodes they were on. Throws CONFLICT once the shard has begun to change its voters. */
 export function cancelMove(map: ClusterMap, id: number, report: ShardReport | undefined): ChangeDraft | undefined {
   const shard = shardOf(map, id);
   if (!isMoving(shard)) return undefined;

@@ -1,6 +1,7 @@
 /**
- * The last good backup: one record of the system shard. It is no part of the cluster map, so writing it makes no new epoch.
- * Every node with a replica of the system shard reports its own copy, also while there is no majority.
+ * The last successful backup, stored as one record of the system shard. It is not part of the cluster map, so writing
+ * it creates no new epoch. Every node with a replica of the system shard reports its local value, even without a
+ * quorum.
  */
 import { type Clock, type Logger, levelFor, messageOf, RingraftError, supports } from '../../base/index.js';
 import { type FinishedBackup, type LastBackup, levelOf, type NodeStatus } from '../../protocol/wire/index.js';
@@ -17,10 +18,10 @@ export type BackupRecordParts = {
 };
 
 export class BackupRecord {
-  /** null: there is no record. undefined: not known here. */
+  /** Null if there is no record, and undefined if this node does not know. */
   private known: Recorded | null | undefined;
   private readIndex: number | undefined;
-  /** Reads and writes take turns, so that an older value never replaces a newer one. */
+  /** Serializes reads and writes, so that an older value never replaces a newer one. */
   private work: Promise<unknown> = Promise.resolve();
   private isFollowing = false;
 
@@ -54,7 +55,7 @@ export class BackupRecord {
     }
   }
 
-  /** For the manager of `term`. A backup that is older than the recorded one changes nothing. */
+  /** Called by the manager of `term`. A backup that is older than the recorded one changes nothing. */
   async record({ kind, location, ageMs }: FinishedBackup, term: number): Promise<void> {
     const { clock, host } = this.parts;
     if (!this.isSupported) {

@@ -1,19 +1,21 @@
 /**
- * What a node that has nothing may begin with. A founding node begins with the founding replicas, under the ids that
- * follow from the configuration, and that must happen once: a node that had them and lost its disk would vote and
- * acknowledge a second time under the same ids. So before it founds, it asks.
+ * Cluster bootstrap: decides how a node with an empty data directory starts. A founding node (one listed in the
+ * configuration) creates its initial replicas under ids derived from the configuration, and must do so only once. A
+ * node that had them and lost its disk would otherwise vote and acknowledge a second time under the same ids. So it
+ * first asks whether the cluster exists.
  *
  * Invariants:
- * 1. Nobody founds who has heard of an established cluster: one whose system shard has taken a record. Nothing is served
- *    before that, so data exist only in established clusters.
- * 2. Nobody founds before every founding node has answered: the one that keeps silent may be the only one that knows of
- *    the cluster, or of what this node has acknowledged in it. Nor before the map was asked for: those who founded may
- *    all be new, or be one, while others, who joined, have the cluster.
- * 3. A first start that was broken off is gone on with, and asks nobody: it has asked before.
- * 4. No record is written before every founding node has its founding replicas, durably. So whoever comes to an
- *    established cluster with nothing has lost what it had, and is the only one to miss it.
- * 5. A node that has lost its state and not its log knows of the cluster: it tells the others, and never founds. Where all who
- *    founded are so, there is no map to hear of: it goes on with the founding one and its log, which has the newest.
+ * 1. A node never bootstraps once it has heard of an established cluster, meaning one whose system shard has a record.
+ *    Nothing is served before that, so only established clusters have data.
+ * 2. A node bootstraps only after every founding node has responded, because a silent one may be the only one that
+ *    knows of the cluster, or of what this node acknowledged in it. It also requests the map first: all founding nodes
+ *    (perhaps there is only one) may be empty while nodes that joined later hold the cluster.
+ * 3. An interrupted first start resumes without asking, because it has asked before.
+ * 4. No record is written until every founding node has durably created its initial replicas. An empty founding node
+ *    that finds an established cluster has therefore lost its replicas, and only its own are missing.
+ * 5. A node that has lost its state but not its log knows that the cluster exists. It reports that, and never
+ *    bootstraps. If this holds for all founding nodes, no node can serve a map, so it continues with the founding map
+ *    and its log, which contains the latest map.
  */
 import { type Clock, emptyBytes, type Logger, type NodeId, pause, RingraftError } from '../../base/index.js';
 import type { Bus, BusMessage } from '../../protocol/transport/index.js';
@@ -40,16 +42,19 @@ export type BootstrapParts = {
   readonly clock: Clock;
   readonly logger: Logger;
   readonly nodeId: NodeId;
-  /** How far an earlier life came. */
+  /** How far the node's first start got in an earlier incarnation. */
   readonly reached: FirstStart;
-  /** Its log has data, whatever its state says. */
+  /** The node's log has data, even if its state is empty. */
   readonly hasData?: boolean;
-  /** As the configuration has it, with epoch 0. */
+  /** The map computed from the configuration, with epoch 0. */
   readonly founding: ClusterMap;
   readonly stopping?: AbortSignal;
 };
 
-/** Resolves once it is certain what to begin with; waits for as long as it takes. Rejects with CLOSED when told to stop. */
+/**
+ * Resolves with the map to start from, waiting as long as it takes to be certain. Rejects with CLOSED if `stopping` is
+ * aborted.
+ */
 export async function decideBeginning(parts: BootstrapParts): Promise<Beginning> {
   const { reached, founding } = parts;
   if (reached !== 'none') return { map: founding, mayFound: reached === 'begun' };
@@ -66,7 +71,7 @@ class Inquiry {
   private readonly inbox: string;
   private readonly subscriptions;
   private map: ClusterMap | undefined;
-  /** Nobody serves a map, or whoever does has none yet. */
+  /** No node serves a map, or the one that responded has no established map yet. */
   private isMapMissing = false;
 
   constructor(private readonly parts: BootstrapParts) {
@@ -116,7 +121,7 @@ class Inquiry {
     return isNew ? { map: founding, mayFound: true } : undefined;
   }
 
-  /** Another founding node asks the same. */
+  /** Responds to the same inquiry from another founding node. */
   private tell({ payload, replyTo }: BusMessage): void {
     if (replyTo === undefined) return;
     const answer = answerOfBeginner(payload, this.parts.hasData ? 'established' : 'new');
@@ -133,23 +138,27 @@ class Inquiry {
       if (map !== undefined && map.epoch > 0) this.map = withWholeBuckets(map);
       else this.isMapMissing = true;
     } catch {
-      // Asked again soon.
+      // The request is repeated soon.
     }
   }
 }
 
 export type RollCallParts = Omit<BootstrapParts, 'reached'> & {
-  /** False: nobody waits for the answer any more. */
+  /** Returns false once the caller no longer needs the result. */
   readonly goesOn: () => boolean;
 };
 
-/** Resolves with true once every founding node has its founding replicas. */
+/**
+ * Resolves with true once every founding node has created its initial replicas, or with false if `goesOn` ends the
+ * wait.
+ */
 export async function allHaveBegun({ bus, clock, logger, nodeId, founding, goesOn }: RollCallParts): Promise<boolean> {
   const states = new FoundingStates(bus, founding, nodeId);
   const word = new PatientWord({ clock, logger }, () => states.heard);
   try {
     while (goesOn()) {
-      // `established` is said of the first records, too: where another founding was broken off between them.
+      // `established` counts too: a node reports it as soon as it has any record, and an earlier bootstrap may have
+      // been interrupted between records.
       if (states.isEach((state) => state !== 'new')) return true;
       word.say('waiting for every founding node to begin, before the cluster is founded');
       states.ask();
@@ -161,7 +170,7 @@ export async function allHaveBegun({ bus, clock, logger, nodeId, founding, goesO
   }
 }
 
-/** Says now and then what is waited for, and who has answered. */
+/** Periodically logs what the node is waiting for, and which nodes have responded. */
 class PatientWord {
   private nextMs: number;
 

@@ -1,4 +1,7 @@
-/** From what an order or a configuration says of a bucket to its bound and its policies. What cannot go together is refused. Pure. */
+/**
+ * Derives a bucket's quota and eviction policies from an admin command or a configuration, and refuses invalid
+ * combinations. Pure.
+ */
 import {
   type BucketSettings,
   type BucketWish,
@@ -8,7 +11,7 @@ import {
 } from '../../protocol/wire/index.js';
 import { bad } from './admin-commands.js';
 
-/** All that the bucket has of them from now on. `known`: the bucket, where there is one. */
+/** Returns the bucket's complete quota and cache settings after the change. `known` is the existing bucket, if any. */
 export function boundsAsked(wish: BucketWish, known?: MapBucket): Partial<BucketSettings> {
   const { maxBytes = known?.maxBytes, cacheShare = known?.cacheShare } = wish;
   const evictAsked = policyOf(wish.evict);

@@ -1,4 +1,7 @@
-/** What administrators ask of buckets, as drafts of changes. Pure; each throws what is wrong with the order. */
+/**
+ * Turns admin commands for buckets into drafts of cluster map changes. The functions are pure, and each throws if its
+ * command is invalid.
+ */
 import { bucketId, type Feature, type IdRange, IdRanges, levelFor, RingraftError, supports } from '../../base/index.js';
 import {
   type BucketWish,
@@ -26,7 +29,7 @@ export function bucketOf(map: ClusterMap, name: string): MapBucket {
   throw new RingraftError('NOT_FOUND', `cluster ${map.cluster} has no bucket ${JSON.stringify(name)}`);
 }
 
-/** What was said of it, for the history. */
+/** Formats the given settings for the change history. */
 const wordsOf = (set: object): string =>
   Object.entries(set)
     .map(([name, value]) => `${name}=${JSON.stringify(value)}`)
@@ -91,7 +94,9 @@ function checkLevel(map: ClusterMap, bucket: MapBucket): void {
   throw bad(`${message}; kvctl cluster status says what it waits for`);
 }
 
-/** Above all that were ever given; where the last one was given, the first that nobody had. */
+/**
+ * Returns the id after the highest one ever used. Once the maximum id has been used, returns the lowest that never was.
+ */
 function unusedId(map: ClusterMap): MapBucket['id'] {
   const used = removedBucketsOf(map).and(IdRanges.of(map.buckets.map(({ id }) => id)));
   const last = used.ranges.at(-1)?.[1] ?? 0;
@@ -114,7 +119,7 @@ export function configureBucket(map: ClusterMap, order: BucketOrder<'configureBu
   return { kind: 'bucketChanged', summary: `bucket ${name} (${known.id}): ${wordsOf(set)}`, buckets: [bucket] };
 }
 
-/** Of the replaced buckets that one bucket remembers. */
+/** The maximum number of replaced buckets that one bucket remembers. */
 const maxReplaced = 16;
 
 function replacing(map: ClusterMap, other: MapBucket | undefined): Pick<MapBucket, 'replaces'> {

@@ -1,14 +1,14 @@
-/** From what an order or a configuration says of a bucket to its settings. What cannot go together is refused. Pure. */
+/** Derives a bucket's settings from an admin command or a configuration, and refuses invalid combinations. Pure. */
 import type { BucketSettings, BucketWish, MapBucket, Merging } from '../../protocol/wire/index.js';
 import { bad } from './admin-commands.js';
 import { boundsAsked } from './bucket-bounds.js';
 
-/** What only leaderless buckets have. */
+/** The settings that only leaderless buckets have. */
 const ofMerging = ['merge', 'writeQuorum', 'readQuorum', 'strict'] as const;
 
 /**
- * The settings that were asked for, and what a leaderless bucket has beside them. `known`: the bucket, where there is one; `epoch`: of the
- * first map that has this.
+ * Returns the requested settings, plus the derived ones of a leaderless bucket. `known` is the existing bucket, if any.
+ * `epoch` is that of the first map with these settings.
  */
 export function settingsAsked(
   wish: BucketWish,
@@ -48,7 +48,10 @@ export function settingsAsked(
   throw bad(`${stray} is for leaderless buckets, which are created with mode leaderless`);
 }
 
-/** Its values cannot be read as those of another kind. */
+/**
+ * A bucket cannot become or stop being leaderless, or change its merge kind, because its stored values could not be
+ * read as another kind.
+ */
 function checkLasting({ mode, merge }: BucketWish, { name, mode: former, merging }: MapBucket): void {
   if (mode !== undefined && mode !== former && (mode === 'leaderless' || former === 'leaderless')) {
     throw bad(`bucket ${name} has mode ${former} for good: create another one with mode ${mode}`);

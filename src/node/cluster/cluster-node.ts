@@ -1,6 +1,6 @@
 /**
- * A node of a cluster that manages itself: the host with what makes it part of the whole. Life: finds out what to begin
- * with, brings up the host, follows the map, watches the others, and manages the cluster while it leads the system shard.
+ * A node of a self-managing cluster: the Raft host plus its cluster duties. It determines the map to start from, starts
+ * the host, follows the cluster map, runs failure detection, and runs the manager while it leads the system shard.
  */
 import {
   type Clock,
@@ -36,15 +36,15 @@ export type DiskUsage = { readonly freeBytes: number | null; readonly usedBytes:
 
 export type ClusterNodeParts = Omit<HostParts, 'maps' | 'saveMap'> & {
   readonly directoryLevel: DirectoryLevel;
-  /** Asked now and then; null where it cannot be told. */
+  /** Polled periodically. A value is null if it cannot be determined. */
   readonly diskUsage: () => Promise<DiskUsage>;
-  /** Ends this life of the node and begins the next one, for a forced recovery. */
+  /** Restarts the node as a new incarnation, for a forced recovery. */
   readonly restart: () => void;
 };
 
-/** With what a node begins that has nothing yet. */
+/** How a node without data starts: by bootstrapping a cluster or by joining one. */
 export type Origin =
-  /** The founding map of its configuration, in which it stands. */
+  /** `map` is the founding map from the node's configuration, and includes the node. */
   { readonly type: 'found'; readonly map: ClusterMap } | ({ readonly type: 'join' } & Standing);
 
 export type ClusterNodeOptions = Omit<HostOptions, 'incarnation' | 'mayFound'> & {
@@ -56,8 +56,9 @@ const factsEveryMs = 2000;
 const unknownUsage: DiskUsage = { freeBytes: null, usedBytes: null };
 
 /**
- * What a node begins with: what it had, or what it founds, or what it joins. Waits for others where it must. Rejects with
- * CONFIG when the cluster was founded otherwise than the configuration says, with CLOSED once it is told to stop.
+ * Determines the map that a node starts from: its saved one, the founding map, or that of the cluster it joins. Waits
+ * for other nodes where necessary. Rejects with CONFIG if the configuration contradicts the existing cluster, and with
+ * CLOSED if `stopping` is aborted.
  */
 export async function beginningOf(
   parts: {
@@ -65,7 +66,7 @@ export async function beginningOf(
     readonly clock: Clock;
     readonly logger: Logger;
     readonly notebook: NodeMetadata;
-    /** Its log has data, whatever its state says. */
+    /** The node's log has data, even if its state is empty. */
     readonly hasData?: boolean;
     readonly directoryLevel: DirectoryLevel;
     readonly stopping?: AbortSignal;
@@ -84,7 +85,7 @@ export async function beginningOf(
     await notebook.saveMap(encodeSavedMap(map));
     return { map, mayFound: false };
   };
-  // One that is in the map no more left for good, and is told to come again.
+  // A node that is missing from its own saved map was decommissioned. Starting it to join makes it join anew.
   if (origin.type === 'join')
     return saved?.nodes.some(({ id }) => id === nodeId) ? { map: saved, mayFound: false } : join(origin);
   if (saved !== undefined) {
@@ -96,11 +97,11 @@ export async function beginningOf(
   const { recovery, nodes } = beginning.map;
   if (recovery?.lost.includes(nodeId) === true && nodes.every(({ id }) => id !== nodeId)) {
     if (parts.hasData === true) throw exclusionOf(nodeId, beginning.map, recovery.generation);
-    // A founding node that was lost comes back empty, with the configuration that it had.
+    // A founding node that a forced recovery removed returns empty, with its old configuration, and joins anew.
     return join(origin.map.nodes.find(({ id }) => id === nodeId) as Standing);
   }
   await admitLevel(beginning.map, directoryLevel, options);
-  // What was decided is decided: a configuration that is changed afterwards is noticed.
+  // Persist the decision, so that a later change of the configuration is detected.
   await notebook.saveMap(encodeSavedMap(beginning.map));
   return beginning;
 }
@@ -119,8 +120,8 @@ async function ofLatestGeneration(
 }
 
 /**
- * Marks the data directory for the level of a map, which is to be done before that map, or a record by it, is in there. Throws
- * CONFIG when this node does not speak the level.
+ * Marks the data directory with the map's feature level. This must happen before the map, or any record of that level,
+ * is stored there. Throws CONFIG if this node does not support the level.
  */
 async function admitLevel(
   map: ClusterMap,
@@ -153,7 +154,7 @@ export class ClusterNode {
   private readonly loadReporter: LoadReporter;
   private factsTimer: Timer | undefined;
   private usage: DiskUsage = unknownUsage;
-  /** By a map that came in this life. */
+  /** A map received in this incarnation has listed this node. */
   private wasMember = false;
   private stopped = false;
 
@@ -192,7 +193,7 @@ export class ClusterNode {
     });
   }
 
-  /** Brings the node up over a beginning that is certain. Rejects when its data do not fit together. */
+  /** Starts the node from the result of `beginningOf`. Rejects if its stored data is inconsistent. */
   static async start(parts: ClusterNodeParts, options: ClusterNodeOptions, beginning: Beginning): Promise<ClusterNode> {
     const { bus, clock, random, logger, notebook, directoryLevel } = parts;
     const { nodeId, cluster, gossip } = options;
@@ -244,7 +245,10 @@ export class ClusterNode {
     this.tellFacts();
   }
 
-  /** Removed while it runs it stays away; removed while it was down it asks anew, if that is what it was started for. */
+  /**
+   * A node that is removed while running stays out. One that was removed while down joins again, if it was started to
+   * join.
+   */
   private onRemoved({ epoch }: ClusterMap): void {
     const { bus, clock, logger } = this.parts;
     const { cluster, origin } = this.options;
@@ -257,7 +261,7 @@ export class ClusterNode {
     );
   }
 
-  /** False: it is too large for a message. */
+  /** Returns false if the request is too large for a message. */
   private tellManager(request: ManagerRequest): boolean {
     const { bus } = this.parts;
     const payload = Buffer.from(JSON.stringify(request));
@@ -296,7 +300,7 @@ export class ClusterNode {
     });
   }
 
-  /** Before others want this node to lead again. */
+  /** Gossips a change of the free space state promptly, before other nodes try to move leadership back to this node. */
   private tellOfRoom(): void {
     let told = this.parts.room?.state;
     this.parts.room?.onLook(() => {
@@ -315,7 +319,10 @@ export class ClusterNode {
     this.factsTimer = clock.after(factsEveryMs, () => void this.lookAround());
   }
 
-  /** Clean end: says goodbye, hands leaderships over, answers what it can. */
+  /**
+   * Graceful shutdown: announces the departure, transfers leaderships, and responds to as many pending requests as
+   * possible.
+   */
   async stop(): Promise<void> {
     this.stopped = true;
     this.recovery.stop();

@@ -1,14 +1,15 @@
 /**
- * By which the feature level rises (docs/operations.md): the manager asks every node of the map which levels it speaks, has
- * all of them mark their data directories for the next one, and only then may the map name it. Runs in one term of a
- * manager; what it finds out ends with the term, and the next manager asks anew.
+ * Raises the feature level at the end of a rolling upgrade (docs/operations.md). The manager asks every node in the map
+ * which level it supports, then has all of them mark their data directories for the new level, and only then sets it in
+ * the map. An instance lives for one term of the manager, and the next manager starts over.
  *
  * Invariants:
- * 1. No directory is marked before every node of the map has answered that it speaks the level: marked ones cannot go back.
- * 2. The map names a level only when all its nodes have answered twice, one round after the other, that their directories
- *    are marked. A node that lost its disk after the first answer has been taken in again by nodes that were marked by then,
- *    and marks its new directory before its first replica (`replica-repair.ts`).
- * 3. The level never falls.
+ * 1. No directory is marked until every node in the map has reported that it supports the level, because a marked
+ *    directory cannot be downgraded.
+ * 2. The map gets a level only after all its nodes have reported, in two consecutive rounds, that their directories are
+ *    marked. A node that lost its disk after its first response was readmitted by nodes that were marked by then, and
+ *    it marks its new directory before creating its first replica (`replica-repair.ts`).
+ * 3. The level never decreases.
  */
 import { type Clock, firstFeatureLevel, lowest, type NodeId, type Timer } from '../../base/index.js';
 import type { Bus, BusMessage, BusSubscription } from '../../protocol/transport/index.js';
@@ -23,22 +24,22 @@ import {
 } from '../../protocol/wire/index.js';
 import type { ChangeDraft } from './map-keeper.js';
 
-/** While the level may rise. */
+/** The polling interval while the level can still rise. */
 const askEveryMs = 2000;
-/** Otherwise: only to know of nodes that came back in an older version. */
+/** The polling interval otherwise, which only serves to detect nodes that restarted with an older version. */
 const askSeldomMs = 15_000;
 
 export type FeatureLevelsParts = {
   readonly bus: Bus;
   readonly clock: Clock;
-  /** The greatest level that this node speaks. */
+  /** The highest level that this node supports. */
   readonly highestLevel: number;
   readonly map: () => ClusterMap;
-  /** The map may name the level that `raised` draws up. */
+  /** Called when it is safe to commit the change that `raised` returns. */
   readonly onCertain: () => void;
 };
 
-/** What the cluster is held at; undefined: nothing holds it. */
+/** The level at which the settings hold the cluster, or undefined if there is no hold. */
 export const holdOf = ({ settings }: ClusterMap): number | undefined => settings.level || undefined;
 
 export class FeatureLevels {
@@ -47,13 +48,13 @@ export class FeatureLevels {
   private timer: Timer | undefined;
   private round = 0;
   private asked: readonly NodeId[] = [];
-  /** Of this round; undefined: nobody is there, or it is only beginning. */
+  /** The responses of the current round. Undefined means that the node is down or still starting. */
   private answers = new Map<NodeId, NodeLevel | undefined>();
-  /** Of the last round that is over. */
+  /** The responses of the last finished round. */
   private known: ReadonlyMap<NodeId, NodeLevel | undefined> = new Map();
-  /** What the nodes are to mark their directories for. */
+  /** The level for which the nodes are asked to mark their directories. */
   private goal = firstFeatureLevel;
-  /** All had, in the round before. */
+  /** In the previous round, all nodes had marked their directories for `goal`. */
   private wasPrepared = false;
   private certain: { readonly level: number; readonly nodes: ReadonlySet<NodeId> } | undefined;
 
@@ -69,7 +70,10 @@ export class FeatureLevels {
     this.subscription.unsubscribe();
   }
 
-  /** Every node of the map, at once; by itself now and then, so to be called where something has changed. */
+  /**
+   * Starts a round by querying every node in the map. Rounds repeat on a timer, so call this only to react to a change
+   * sooner.
+   */
   ask(): void {
     const { bus, clock } = this.parts;
     const map = this.parts.map();
@@ -93,7 +97,7 @@ export class FeatureLevels {
     return Math.min(this.parts.highestLevel, holdOf(map) ?? Number.POSITIVE_INFINITY) > levelOf(map);
   }
 
-  /** Somebody has not answered until the next round is due, or all have and there was nothing to go on with. */
+  /** Called when the next round is due. Ends the current one first if some node has not responded. */
   private giveUp(): void {
     if (this.answers.size < this.asked.length) this.end();
     this.ask();
@@ -106,7 +110,7 @@ export class FeatureLevels {
     if (this.answers.size === this.asked.length) this.end();
   }
 
-  /** Goes on with the next round at once where this one has brought the level nearer. */
+  /** Evaluates the round, and starts the next one immediately if this one made progress. */
   private end(): void {
     this.known = this.answers;
     const map = this.parts.map();
@@ -123,13 +127,13 @@ export class FeatureLevels {
     } else if (isNew || isPrepared) this.ask();
   }
 
-  /** The greatest level that all nodes speak and nothing holds back. */
+  /** The highest level that all nodes support and that the hold allows. */
   private nextGoal(map: ClusterMap): number {
     const levels = this.asked.map((node) => this.answers.get(node)?.level ?? firstFeatureLevel);
     return lowest(levels, Math.min(this.parts.highestLevel, holdOf(map) ?? Number.POSITIVE_INFINITY));
   }
 
-  /** The change that raises the level, when that is certain to be right for this map. */
+  /** Returns the change that raises the level, if that is known to be safe for this map. */
   raised(map: ClusterMap): ChangeDraft | undefined {
     const { level, nodes } = this.certain ?? { level: firstFeatureLevel, nodes: new Set() };
     if (level <= levelOf(map)) return undefined;
@@ -137,7 +141,7 @@ export class FeatureLevels {
     return { kind: 'levelRaised', summary: `feature level ${level}: every node speaks it`, level };
   }
 
-  /** Nothing is known that keeps the level where it is: the greatest one is there in a moment. */
+  /** Whether no known obstacle remains, so that the level is about to reach the highest one. */
   isRising(map: ClusterMap): boolean {
     const { highestLevel } = this.parts;
     return this.mayRise(map) && [...this.known.values()].every((node) => (node?.level ?? 0) >= highestLevel);
@@ -152,7 +156,10 @@ export class FeatureLevels {
     return { current: levelOf(map), highest: highestLevel, heldAt: holdOf(map) ?? null, behind };
   }
 
-  /** Nodes that run and cannot take part. `least`: what directories are marked for. */
+  /**
+   * Describes the running nodes whose version is too old to take part. `least` is the level that directories are marked
+   * for.
+   */
   problems(map: ClusterMap, least: number): readonly string[] {
     const needed = Math.max(levelOf(map), least);
     return map.nodes.flatMap(({ id }) => {
@@ -165,11 +172,11 @@ export class FeatureLevels {
   }
 }
 
-/** undefined: the node says nothing of it yet. */
+/** Returns undefined if the node cannot report its level yet. */
 function levelIn(payload: Buffer): NodeLevel | undefined {
   try {
     const answer = JSON.parse(payload.toString()) as AdminAnswer;
-    // The first release knows no such question.
+    // The first release does not know this request.
     if ('error' in answer && answer.error.code === 'BAD_REQUEST') {
       return { level: firstFeatureLevel, prepared: firstFeatureLevel };
     }

@@ -1,6 +1,6 @@
 /**
- * The map a cluster begins with: every founding node computes the same one from the configuration file, and the first
- * leader of the system shard keeps it as epoch 1.
+ * The founding map, from which a cluster is bootstrapped. Every founding node computes the same one from the
+ * configuration file, and the first leader of the system shard stores it as epoch 1.
  */
 import {
   bucketId,
@@ -35,7 +35,7 @@ export type FoundingInput = {
   readonly raft: RaftTimings;
 };
 
-/** Needs `initHash()` before. */
+/** Requires that `initHash()` has completed. */
 export function foundingMap(input: FoundingInput): ClusterMap {
   const { cluster, replication } = input;
   const { electionTimeoutMs, heartbeatIntervalMs, voteHoldMs, leaseMs } = input.raft;
@@ -46,7 +46,8 @@ export function foundingMap(input: FoundingInput): ClusterMap {
   const buckets = input.buckets
     .map(({ id, name, ...wish }) => wholeBucket({ ...settingsAsked(wish, replication), id: bucketId(id), name }))
     .sort((a, b) => a.id - b.id);
-  // Every founding node has read this configuration, which no version can that speaks less.
+  // The map can start at the level that these features need: every founding node has read this configuration, which a
+  // version without them cannot.
   const isLocated = input.nodes.some(({ host, region }) => (host ?? region) !== undefined);
   const features = buckets.flatMap((bucket) => featureOfBucket(bucket) ?? []);
   if (isLocated) features.push('hostsAndRegions');
@@ -86,14 +87,15 @@ export function foundingMap(input: FoundingInput): ClusterMap {
 }
 
 /**
- * A cluster keeps what it was founded with, whatever configurations say later: where keys lie, and the times that leases
- * rest on. Throws CONFIG when a node's configuration says otherwise: it is a mistake, not a wish. Nodes, settings of
- * management, and buckets may differ: they change while the cluster runs. So may `replication`, once an order has set it.
+ * Throws CONFIG if a node's configuration contradicts what was fixed at bootstrap: the placement of keys, and the
+ * timings that leases depend on. Such a difference is treated as a mistake, not as a request for a change. Nodes,
+ * management settings and buckets may differ, since they change at run time. So may `replication`, once an admin
+ * command has set it.
  */
 export function checkConfiguration(own: ClusterMap, founded: ClusterMap): void {
-  // Before the cluster is founded its buckets are as fixed as everything else: the other founders have them, too.
+  // Until the bootstrap completes the buckets are fixed too, because the other founding nodes have the same list.
   const facts = (map: ClusterMap) => [...fixedFacts(map), ...(founded.epoch === 0 ? [namesOf(map)] : [])];
-  // It may say how many shards and replicas there are by now.
+  // The configuration may state the current numbers of shards and replicas instead of the original ones.
   const shards = own.shards.length === founded.shards.length ? founded.shards : own.shards;
   const wanted = facts({ ...own, shards, replication: founded.settings.replication ?? own.replication });
   const texts = facts(founded).flatMap(([name, value], at) =>

@@ -1,10 +1,10 @@
-/** Asks the other founding nodes, again and again, how far each came with its first start. */
+/** Polls the other founding nodes for their bootstrap state. */
 import type { NodeId } from '../../base/index.js';
 import type { Bus, BusSubscription } from '../../protocol/transport/index.js';
 import { type AdminRequest, adminSubject, type ClusterMap, type FoundingState } from '../../protocol/wire/index.js';
 
 export class FoundingStates {
-  /** The last answer of each. */
+  /** The latest response of each node. */
   private readonly states = new Map<NodeId, FoundingState>();
   private readonly others: readonly NodeId[];
   private readonly inbox: string;
@@ -36,7 +36,7 @@ export class FoundingStates {
     }
   }
 
-  /** Whether each of them has answered, and in such a state. */
+  /** Whether every other founding node has responded with a wanted state. */
   isEach(isWanted: (state: FoundingState) => boolean): boolean {
     return this.others.every((node) => {
       const state = this.states.get(node);
@@ -44,7 +44,7 @@ export class FoundingStates {
     });
   }
 
-  /** For people. */
+  /** The responses so far, for log messages. */
   get heard(): string {
     return [...this.states].map(([node, state]) => `${node}: ${state}`).join(', ') || 'nobody';
   }

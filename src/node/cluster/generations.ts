@@ -1,8 +1,8 @@
 /**
- * Keeps nodes of an ended generation from serving. The nodes that a forced recovery removed may come back, and be a majority of the old
- * configurations. So a starting node asks for a later generation before it votes or serves, and the nodes of a recovered cluster announce theirs.
- *
- * In a cluster that was never recovered no node listens for the request, and none announces anything.
+ * Fences off nodes of an ended generation. The nodes that a forced recovery removed may come back and form a majority
+ * of the old configurations. So a starting node asks for a later generation before it votes or serves, and the nodes of
+ * a recovered cluster announce theirs. In a cluster that was never recovered, no node listens for the request or
+ * announces anything.
  */
 import { type Clock, emptyBytes, type NodeId, pause, RingraftError, supports, type Timer } from '../../base/index.js';
 import type { Bus, BusSubscription } from '../../protocol/transport/index.js';
@@ -22,7 +22,9 @@ import { checkMap } from './map-changes.js';
 
 const askEveryMs = 50;
 const maxWaitMs = 1000;
-/** A NATS server learns of subscriptions on other servers a little late. */
+/**
+ * A single "no responders" is not trusted, because a NATS server learns of subscriptions on other servers with a delay.
+ */
 const noRespondersBelieved = 2;
 const minAnnounceEveryMs = 1000;
 /** Every node hears every announcement, so a larger cluster announces more rarely. */
@@ -35,7 +37,7 @@ function decodeGeneration(payload: Buffer): RecoveryRank {
   return [generation, lostNodes, atMs];
 }
 
-/** Why the node does not start. */
+/** The error with which an excluded node refuses to start. */
 export function exclusionOf(nodeId: NodeId, { cluster }: ClusterMap, generation: number): RingraftError {
   const message = `cluster ${cluster} was recovered without ${nodeId} (generation ${generation}): move its data directory away, and start it empty`;
   return new RingraftError('CONFIG', message);
@@ -47,7 +49,10 @@ export function mayEnter(nodeId: NodeId, own: ClusterMap, { recovery }: ClusterM
   return recovery.survivors.includes(nodeId) && own.shards.length <= recovery.shardCount;
 }
 
-/** Saves the map that the node starts with from now on. Throws CONFIG if the recovery went on without it, and remembers that. */
+/**
+ * Saves the later map for the node's next start. If the recovery excluded the node, records that instead and throws
+ * CONFIG.
+ */
 export async function enterOrRefuse(
   nodeId: NodeId,
   own: ClusterMap,
@@ -59,7 +64,7 @@ export async function enterOrRefuse(
   throw exclusionOf(nodeId, own, generationOf(later));
 }
 
-/** undefined: the response has no map that supersedes `own`. */
+/** Returns the map in the response if it supersedes `own`, otherwise undefined. */
 function laterMapIn(payload: Buffer, own: ClusterMap): ClusterMap | undefined {
   try {
     const map = withWholeBuckets(JSON.parse(payload.toString()) as ClusterMap);
@@ -75,7 +80,7 @@ export type GenerationParts = { readonly bus: Bus; readonly clock: Clock };
 export class GenerationCheck {
   constructor(private readonly parts: GenerationParts) {}
 
-  /** The map of a later generation than that of `own`; undefined: no node had one within the time. */
+  /** Returns a map of a later generation than `own`, or undefined if no node sent one in time. */
   async findLater(own: ClusterMap): Promise<ClusterMap | undefined> {
     const { bus, clock } = this.parts;
     const replyTo = bus.newInbox();
@@ -99,7 +104,10 @@ export class GenerationCheck {
   }
 }
 
-/** A node that was down since before the level rose hears of a recovery from the announcements, a moment after its start. */
+/**
+ * Whether to ask for a later generation at startup. A node that has been down since before the level rose does not ask,
+ * and learns of a recovery from the announcements shortly after it starts.
+ */
 export const mayBeRecovered = (map: ClusterMap): boolean => supports(levelOf(map), 'forcedRecovery');
 
 export type GenerationWatchParts = GenerationParts & {
@@ -107,7 +115,7 @@ export type GenerationWatchParts = GenerationParts & {
   readonly onLater: (map: ClusterMap) => void;
 };
 
-/** Of a running node, whose generation is the same for all its life. */
+/** Watches for a later generation and announces this node's own, which is constant for one incarnation. */
 export class GenerationWatch {
   private readonly subscriptions: BusSubscription[] = [];
   private timer: Timer | undefined;

@@ -1,6 +1,6 @@
 /**
- * Gives the cluster and its buckets their random identities (docs/architecture.md, "Lineage"). Only the manager draws them, and they become
- * valid with a change of the map, so all nodes agree on them.
+ * Gives the cluster and its buckets their random identities (docs/architecture.md, "Lineage"). Only the manager
+ * generates them, and they take effect with a change of the map, so all nodes agree on them.
  */
 import { type Random, randomId, supports } from '../../base/index.js';
 import {
@@ -17,7 +17,7 @@ type Drawn = MapChange['identities'];
 export const lacksIdentities = (map: ClusterMap): boolean =>
   supports(levelOf(map), 'lineage') && map.lineage === undefined;
 
-/** The identities that are missing in the map; undefined: none is. */
+/** Generates the identities that the map lacks. Returns undefined if it lacks none. */
 export function drawIdentities(map: ClusterMap, random: Random): Drawn {
   if (!supports(levelOf(map), 'lineage')) return undefined;
   const { lineage } = map;
@@ -27,7 +27,7 @@ export function drawIdentities(map: ClusterMap, random: Random): Drawn {
   return { cluster: lineage?.cluster ?? draw(), buckets: Object.fromEntries(lacking.map(({ id }) => [id, draw()])) };
 }
 
-/** The lineage after a change: with what it has drawn, and with a record of the buckets that it removes. */
+/** Returns the lineage after a change, with the change's new identities and a record of the buckets that it removes. */
 export function lineageAfter(
   known: MapLineage | undefined,
   { identities, buckets = [] }: MapChange,

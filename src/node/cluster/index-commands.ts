@@ -1,4 +1,7 @@
-/** What administrators ask of indexes, as drafts of changes. Pure; each throws what is wrong with the order. */
+/**
+ * Turns admin commands for secondary indexes into drafts of cluster map changes. The functions are pure, and each
+ * throws if its command is invalid.
+ */
 import { type Feature, levelFor, RingraftError, supports } from '../../base/index.js';
 import { parseSource } from '../../protocol/indexes/index.js';
 import {
@@ -19,7 +22,7 @@ import type { ChangeDraft } from './map-keeper.js';
 
 type IndexOrder<Op extends string> = Extract<ManagerRequest, { readonly op: Op }>;
 
-/** Names stand in conditions (`age>=18`) and in JSON. */
+/** Index names appear in conditions (`age>=18`) and in JSON. */
 const namePattern = /^[A-Za-z_][A-Za-z0-9_-]{0,62}$/;
 
 const changed = (bucket: MapBucket, indexes: readonly BucketIndex[], summary: string): ChangeDraft => ({
@@ -28,7 +31,7 @@ const changed = (bucket: MapBucket, indexes: readonly BucketIndex[], summary: st
   buckets: [wholeBucket({ ...bucket, indexes })],
 });
 
-/** undefined: the bucket has it already. */
+/** Returns undefined if the bucket already has this index. */
 export function createIndex(map: ClusterMap, order: IndexOrder<'createIndex'>): ChangeDraft | undefined {
   const bucket = bucketOf(map, order.name);
   if (bucket.merging !== undefined) {
@@ -68,13 +71,13 @@ function checkLevel(map: ClusterMap, what: string, needed: Feature): void {
   throw bad(`${levels}; kvctl cluster status says what it waits for`);
 }
 
-/** In the order of names. */
+/** Adds or replaces an index, keeping the list sorted by name. */
 const withIndex = (indexes: readonly BucketIndex[], added: BucketIndex): readonly BucketIndex[] =>
   [...indexes.filter(({ name }) => name !== added.name), added].sort((one, other) => (one.name < other.name ? -1 : 1));
 
 const summaries = { checking: 'is kept unique from now on', kept: 'is unique', none: 'is not unique' } as const;
 
-/** undefined: it is so already. */
+/** Returns undefined if the index is already in that state. */
 export function setUnique(
   map: ClusterMap,
   { name, index: wanted, unique }: IndexOrder<'setUnique'>,
@@ -82,7 +85,7 @@ export function setUnique(
   const bucket = bucketOf(map, name);
   const { unique: before, ...index } = indexNamed(bucket, wanted);
   const known = before ?? 'none';
-  // A mirror does not enforce its indexes, so it may have got duplicates since they were compared.
+  // A mirror does not enforce uniqueness, so it may have received duplicates since the last check.
   const isStillKept = known === 'kept' && bucket.mirror === undefined;
   if (known === unique || (isStillKept && unique === 'checking')) return undefined;
   if (unique !== 'none' && before === undefined) throw bad(`index ${wanted} of bucket ${name} is not to be unique`);

@@ -1,4 +1,4 @@
-/** How a node that is in no configuration becomes one of the cluster: it asks the manager until it is in the map. */
+/** Joining an existing cluster: a new node repeats its request to the manager until it is in the map. */
 import { type Clock, isRingraftError, type Logger, type NodeId, pause, RingraftError } from '../../base/index.js';
 import type { Bus } from '../../protocol/transport/index.js';
 import {
@@ -14,7 +14,7 @@ const askEveryMs = 250;
 const sayFirstMs = 2000;
 const sayEveryMs = 10_000;
 
-/** What a node says of itself when it joins. */
+/** The attributes that a node reports when it joins. */
 export type Standing = Pick<MapNode, 'zone' | 'weight' | 'host' | 'region'>;
 
 export type JoiningParts = {
@@ -27,8 +27,8 @@ export type JoiningParts = {
 };
 
 /**
- * Resolves with the map the node is in; waits for a manager as long as it takes. Rejects when it is refused, and with
- * CLOSED when told to stop.
+ * Resolves with a map that includes the node, waiting for a manager as long as it takes. Rejects if the node is
+ * refused, and with CLOSED if `stopping` is aborted.
  */
 export async function joinCluster({ bus, clock, logger, cluster, node, stopping }: JoiningParts): Promise<ClusterMap> {
   const inbox = bus.newInbox();
@@ -66,7 +66,7 @@ export async function joinCluster({ bus, clock, logger, cluster, node, stopping 
 
 const nobody = 'nobody manages the cluster at the moment, or there is none of that name';
 
-/** A text: why it is worth asking again. */
+/** Parses the manager's response. A string describes a transient obstacle, so the request should be repeated. */
 function answerOf(payload: Buffer): ClusterMap | RingraftError | string {
   let answer: Partial<Record<'map' | 'error', unknown>>;
   try {

@@ -1,8 +1,9 @@
 /**
- * Leaders that were chosen by load, beside those that are spread by number. Pure.
+ * Reconciles leaders that were chosen by load with the even spreading of leaders by count. Pure.
  *
- * A shard whose leader was chosen by load names in `evenLeader` the node that would lead it otherwise. The even spreading counts it there.
- * Else it would take the shard back, or give the node that was relieved another one in its place.
+ * If a shard's leader was chosen by load, `evenLeader` names the node that would lead it otherwise, and the even
+ * spreading counts the shard there. Otherwise the spreading would move the leadership back, or give the relieved node
+ * another shard in its place.
  */
 import { type NodeId, supports } from '../../base/index.js';
 import { type ClusterMap, levelOf, type MapShard } from '../../protocol/wire/index.js';
@@ -18,13 +19,16 @@ function ledBy({ evenLeader: _, ...shard }: MapShard, leader: NodeId, evenLeader
   return { ...shard, replicas, ...(evenLeader === leader ? {} : { evenLeader }) };
 }
 
-/** The replica that it names may have moved away since. */
+/** Falls back to the current leader, since the replica named in `evenLeader` may have moved away. */
 const evenLeaderOf = (shard: MapShard): NodeId =>
   homesOf(shard).find((node) => node === shard.evenLeader) ?? leaderOf(shard);
 
 export const ledByLoad = (shard: MapShard, leader: NodeId): MapShard => ledBy(shard, leader, evenLeaderOf(shard));
 
-/** The replicas that the settings let lead: those from which the even spreading would not take the shard, were it the only one. */
+/**
+ * The replicas that the settings allow to lead: those that the even spreading would keep as leader if this were the
+ * only shard.
+ */
 export function possibleLeaders(map: ClusterMap, shard: MapShard): readonly NodeId[] {
   const homes = homesOf(shard);
   const nodes = receivers(map).filter(({ id }) => homes.includes(id));
@@ -33,7 +37,7 @@ export function possibleLeaders(map: ClusterMap, shard: MapShard): readonly Node
     .filter((id) => leadersToSpread({ ...map, nodes, shards: [ledBy(shard, id)] }).length === 0);
 }
 
-/** As `leadersToSpread`, but leaders that were chosen by load stay, as long as the settings allow them. */
+/** Like `leadersToSpread`, but leaders that were chosen by load stay as long as the settings allow them. */
 export function leadersToSpreadBesideLoad(map: ClusterMap): readonly MapShard[] {
   const even = map.shards.map((shard) => ledBy(shard, evenLeaderOf(shard)));
   const spread = new Map(leadersToSpread({ ...map, shards: even }).map((shard) => [shard.id, leaderOf(shard)]));

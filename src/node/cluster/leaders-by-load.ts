@@ -1,11 +1,13 @@
 /**
- * Leaders follow load, calmly. The load of a node is here the operations of the shards that it is to lead.
+ * Load-based leader balancing, with hysteresis. A node's load is the operation rate of the shards whose preferred
+ * leader it is.
  *
  * Invariants:
- * 1. A leader moves only from a node that was beyond its fair part in every sample of five minutes.
- * 2. One leader moves at a time. The samples from before are thrown away, so the next one moves five minutes later at the earliest.
- * 3. The node that takes a shard is afterwards clearly less loaded than the other one was before. So nothing moves back under the same
- *    load, and a shard that is too much for any node is not handed round.
+ * 1. A leader moves only from a node that exceeded its fair share in every sample of five minutes.
+ * 2. One leader moves at a time. The earlier samples are then discarded, so the next move is at least five minutes
+ *    later.
+ * 3. The receiving node ends up clearly less loaded than the source node was. So nothing moves back under the same
+ *    load, and a shard that is too hot for any node is not passed around.
  */
 import type { Clock, NodeId, ShardId } from '../../base/index.js';
 import type { ClusterMap, MapShard } from '../../protocol/wire/index.js';
@@ -17,18 +19,18 @@ import { type Loads, loadWindowMs } from './shard-loads.js';
 
 const patienceMs = 300_000;
 const samplesWanted = patienceMs / loadWindowMs;
-/** These three are parts of a node's fair load. */
+/** These three thresholds are multiples of a node's fair load. */
 const maxLoad = 1.2;
 const minGain = 0.1;
 const minMoved = 0.02;
-/** A node with less is not worth relieving. */
+/** A node with fewer operations per second is not worth relieving. */
 const minPerSecond = 500;
 
-/** Operations a second. */
+/** Operations per second, by shard. */
 type Sample = ReadonlyMap<ShardId, number>;
 type ByNode = ReadonlyMap<NodeId, number>;
 type Choices = ReadonlyMap<ShardId, readonly NodeId[]>;
-/** `peak`: the greater load of the two nodes afterwards. */
+/** `peak` is the higher relative load of the two nodes after the move. */
 type Move = { readonly shard: MapShard; readonly to: NodeId; readonly peak: number };
 
 export type LeadersByLoadParts = {
@@ -46,7 +48,10 @@ function ledLoads({ shards }: ClusterMap, sample: Sample): ByNode {
   return loads;
 }
 
-/** Nodes that can hand leaders to each other, directly or by way of others. A node that may lead nothing is in no circle. */
+/**
+ * Returns the connected components ("circles") of nodes that can pass leaderships to each other, directly or
+ * indirectly. A node that may lead no shard is in none.
+ */
 function circlesOf(choices: Choices): readonly (readonly NodeId[])[] {
   const circleOf = new Map<NodeId, readonly NodeId[]>();
   for (const nodes of choices.values()) {
@@ -57,7 +62,7 @@ function circlesOf(choices: Choices): readonly (readonly NodeId[])[] {
   return [...new Set(circleOf.values())];
 }
 
-/** Of each node, its part by weight of the load of its circle. */
+/** Returns each node's fair load: its weighted share of the load of its circle. */
 function fairLoads(map: ClusterMap, circles: readonly (readonly NodeId[])[], loads: ByNode): ByNode {
   const weights = new Map(map.nodes.map(({ id, weight }) => [id, weight]));
   const weightOf = (node: NodeId): number => weights.get(node) ?? 0;
@@ -75,7 +80,7 @@ export class LeadersByLoad {
 
   constructor(private readonly parts: LeadersByLoadParts) {}
 
-  /** Replicas or leaders move for other reasons: what was seen counts no more. */
+  /** Discards the samples, which are obsolete once replicas or leaders move. */
   forget(): void {
     this.samples = [];
     this.sampledMs = this.parts.clock.nowMs();
@@ -85,7 +90,7 @@ export class LeadersByLoad {
     return this.parts.clock.nowMs() - this.sampledMs >= loadWindowMs;
   }
 
-  /** Takes the sample that is due, and draws up the move that it calls for. */
+  /** Takes the sample that is due, and drafts a leader move if one is needed. */
   next(map: ClusterMap): ChangeDraft | undefined {
     this.sampledMs = this.parts.clock.nowMs();
     const sample = this.sampleOf(map);
@@ -95,10 +100,10 @@ export class LeadersByLoad {
     return draft;
   }
 
-  /** undefined: there is nothing to go by, or too little load to matter. */
+  /** Returns undefined if there is no usable data, or too little load to matter. */
   private sampleOf(map: ClusterMap): Sample | undefined {
     const { loads, watch } = this.parts;
-    // Others lead the shards of a node that is away, whatever the map says.
+    // While a node is unavailable, other nodes lead its shards regardless of the map, so the sample would mislead.
     if (!followsLoad(map) || receivers(map).some(({ id }) => watch.sightOf(id).state !== 'alive')) return undefined;
     const sample = new Map<ShardId, number>();
     for (const { id } of map.shards) {
@@ -137,7 +142,7 @@ export class LeadersByLoad {
     return undefined;
   }
 
-  /** In every sample. */
+  /** Returns the nodes that are overloaded in every sample. */
   private overloaded(map: ClusterMap, circles: readonly (readonly NodeId[])[]): NodeId[] {
     let nodes = circles.flat();
     for (const sample of this.samples) {

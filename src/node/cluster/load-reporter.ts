@@ -1,9 +1,9 @@
 /**
- * Tells the manager what this node has to do. It has no timer of its own.
+ * Reports this node's load to the manager. It has no timer of its own.
  *
  * Invariants:
- * 1. A node that is idle sends nothing, and asks its engine nothing, unless the manager needs the sizes of shards.
- * 2. Nothing is sent below the feature level at which every manager understands it.
+ * 1. An idle node sends nothing and does not query its engine, unless the manager needs shard sizes.
+ * 2. Nothing is sent below the feature level at which every manager understands the report.
  */
 import { type Clock, type ShardId, supports } from '../../base/index.js';
 import {
@@ -18,26 +18,26 @@ import {
 import type { Work } from '../multiraft/index.js';
 
 export const reportEveryMs = 4000;
-/** Looks come by a timer, which is not exact. */
+/** Tolerance for the inexact timer that calls `look`. */
 const earlyMs = 500;
 const idleSizesEveryMs = 60_000;
-/** The engine is asked once for each bucket of a shard. */
+/** Limits the size queries per report. A shard takes one engine query for each bucket. */
 const maxSizeQuestions = 64;
 
 export type LoadReporterParts = {
   readonly clock: Pick<Clock, 'nowMs'>;
   readonly map: () => ClusterMap;
   readonly takeWork: () => Work;
-  /** Since the process began. */
+  /** The processor time used since the process started. */
   readonly processorMs: () => number;
   readonly ledShards: () => ReadonlySet<ShardId>;
-  /** undefined: the engine cannot tell. */
+  /** Resolves with undefined if the engine cannot estimate the size. */
   readonly bytesOf: (shard: MapShard) => Promise<number | undefined>;
-  /** False: it is too large for a message. */
+  /** Returns false if the report is too large for a message. */
   readonly send: (report: LoadReport) => boolean;
 };
 
-/** A shard may be too large though nobody asks for it. */
+/** Automatic splitting needs sizes even from idle nodes, since a shard without traffic can still be too large. */
 const needsSizes = ({ settings }: ClusterMap): boolean => settings.autoSplit === true;
 
 const isBusy = ({ periodMs, operations, processorMs }: LoadReport): boolean =>
@@ -47,7 +47,7 @@ export class LoadReporter {
   private lookedMs: number;
   private processorMs: number;
   private measuredMs = Number.NEGATIVE_INFINITY;
-  /** Measured, and not told yet. */
+  /** Sizes that are measured but not yet reported. */
   private sizes: ShardSize[] = [];
   private measuredShards = 0;
   private measuring: Promise<void> | undefined;
@@ -58,7 +58,7 @@ export class LoadReporter {
     this.processorMs = parts.processorMs();
   }
 
-  /** To be called every few seconds. */
+  /** Sends a report if one is due. Call it every few seconds. */
   look(): void {
     const nowMs = this.parts.clock.nowMs();
     if (this.stopped || nowMs - this.lookedMs < reportEveryMs - earlyMs) return;
@@ -74,7 +74,7 @@ export class LoadReporter {
     });
   }
 
-  /** Resolves once it does not touch the engine any more. */
+  /** Resolves once the reporter no longer uses the engine. */
   async stop(): Promise<void> {
     this.stopped = true;
     await this.measuring;
@@ -102,14 +102,14 @@ export class LoadReporter {
     this.send({ ...report, operations: 0, processorMs: 0, shards: shards.slice(middle), sizes });
   }
 
-  /** The next few of the shards that are led here. */
+  /** Measures the next few shards that this node leads, round-robin. */
   private async measure(map: ClusterMap): Promise<void> {
     const ledIds = this.parts.ledShards();
     const led = map.shards.filter(({ id }) => ledIds.has(id));
     const count = Math.min(led.length, Math.ceil(maxSizeQuestions / Math.max(1, map.buckets.length)));
     for (let done = 0; done < count && !this.stopped; done++) {
       const shard = led[this.measuredShards++ % led.length] as MapShard;
-      // Who reads what does not read tells of it; a size is never needed.
+      // Sizes are optional, so ignore errors. Damaged data is reported by the reads that need it.
       const bytes = await this.parts.bytesOf(shard).catch(() => undefined);
       const { id: shardId, arcStart, arcEnd } = shard;
       if (bytes !== undefined) this.sizes.push({ shardId, arcStart, arcEnd, bytes });

@@ -1,4 +1,7 @@
-/** Requests to the manager. Whether nodes, shards and settings exist is for the orders to say. */
+/**
+ * Validates the shape of requests to the manager. The admin commands check whether the named nodes, shards and settings
+ * exist.
+ */
 import {
   backupKinds,
   bucketLevels,
@@ -165,7 +168,7 @@ export type ReceivedRequest = { readonly request: ManagerRequest; readonly order
 
 const isOrder = (op: string): boolean => op !== 'report' && op !== 'load';
 
-/** Throws BAD_REQUEST with what is wrong, for a person. */
+/** Throws BAD_REQUEST with a human-readable description of the mistake. */
 export function parseManagerRequest(payload: Buffer): ReceivedRequest {
   const { orderId: id, ...request } = parseRequest(payload, 'a request to the manager', operationsWithIds, isOrder);
   return { request: request as unknown as ManagerRequest, orderId: id as string | undefined };

@@ -1,6 +1,6 @@
 /**
- * Runs the manager while this node leads the system shard, and answers what is asked of it: JSON in, JSON out, on the
- * one subject where only the manager listens.
+ * Runs the allocation manager while this node leads the system shard, and serves its JSON requests on the subject that
+ * only the manager subscribes to.
  */
 import {
   append,
@@ -50,7 +50,10 @@ import { clusterView } from './views.js';
 
 const lookEveryMs = 100;
 const maxChanges = 1000;
-/** Less than clients wait before they ask again: released ones send no order id, and their second order would find the bucket there. */
+/**
+ * The longest wait for the feature level to rise. It is below the clients' retry timeout: released clients send no
+ * command id, so their retry would find that the bucket already exists.
+ */
 const maxRisingMs = 1000;
 
 export type ManagerServerParts = {
@@ -62,7 +65,7 @@ export type ManagerServerParts = {
   readonly watch: NodeWatch;
   readonly cluster: string;
   readonly nodeId: NodeId;
-  /** The greatest feature level that this node speaks. */
+  /** The highest feature level that this node supports. */
   readonly highestLevel: number;
   readonly directoryLevel: DirectoryLevel;
   readonly onFatal: (error: unknown) => void;
@@ -72,7 +75,7 @@ export class ManagerServer {
   readonly backups: BackupRecord;
   private manager: Manager | undefined;
   private levels: FeatureLevels | undefined;
-  /** The term in which the manager runs, or is being begun; 0: it is not. */
+  /** The term in which the manager is running or starting, or 0 if it is neither. */
   private term = 0;
   private subscription: BusSubscription | undefined;
   private timer: Timer | undefined;
@@ -97,7 +100,7 @@ export class ManagerServer {
     this.end();
   }
 
-  /** Follows the leadership of the system shard. */
+  /** Starts or stops the manager to follow the leadership of the system shard. */
   private look(): void {
     const { leaderTerm } = this.parts.host.system;
     if (leaderTerm === this.term) return;
@@ -148,10 +151,11 @@ export class ManagerServer {
         onFatal(error);
         return;
       }
-      // NOT_LEADER: the term was over before it had begun, as while leaders find home.
+      // NOT_LEADER means that the term ended during startup, which is normal while leadership moves to the preferred
+      // node.
       const isOver = error.code === 'NOT_LEADER';
       logger[isOver ? 'info' : 'warn']({ term, error: messageOf(error) }, 'could not begin to manage the cluster');
-      // Looks again soon; by then the term may be over.
+      // The next `look` retries, unless the term has ended by then.
       if (this.term === term) this.term = 0;
     }
   }
@@ -160,12 +164,15 @@ export class ManagerServer {
     try {
       await manager.keeper.change((map) => this.levels?.raised(map));
     } catch (error) {
-      // Of a term that is over, or asked for again after the next round.
+      // After an operating error, either the term has ended or the next round retries.
       if (!isRingraftError(error)) this.parts.onFatal(error);
     }
   }
 
-  /** The founding map, once every founding node is ready for it; undefined: not in this term. */
+  /**
+   * Resolves with the founding map once every founding node is ready for it, or with undefined if that does not happen
+   * in this term.
+   */
   private async mayFound(term: number): Promise<ClusterMap | undefined> {
     const { bus, clock, logger, nodeId, host } = this.parts;
     const founding = host.maps.current;
@@ -186,8 +193,8 @@ export class ManagerServer {
     const { bus, cluster, logger } = this.parts;
     logger.info({ epoch: change.epoch, kind: change.kind }, change.summary);
     this.adopt(map);
-    // Nodes of the first release would pass over the level and have a map without it, which they hand on to others: a change
-    // of this kind makes everybody fetch the whole map.
+    // Nodes of the first release would ignore the level and pass on a map without it. Announcing the change as
+    // `founded` makes them fetch the whole map.
     const told: MapChange = change.level === undefined ? change : { ...change, kind: 'founded' };
     const payload = Buffer.from(JSON.stringify(told));
     if (payload.length <= bus.maxPayloadBytes) bus.publish('client', mapChangeSubject(cluster), payload);
@@ -216,7 +223,10 @@ export class ManagerServer {
     }
   }
 
-  /** A process that lost its data asks again under its name; two that run under one would answer for each other. */
+  /**
+   * A node that lost its data may join again under its name, but two running nodes with one name would respond for each
+   * other.
+   */
   private checkUnused(map: ClusterMap, id: string): void {
     const known = map.nodes.find((node) => node.id === id);
     const { state } = known === undefined ? { state: 'unknown' } : this.parts.watch.sightOf(known.id);
@@ -237,7 +247,10 @@ export class ManagerServer {
     return { ...view, problems, level: levels.view(manager.map) };
   }
 
-  /** Who founds a cluster asks for its buckets at once, and the level rises a moment later. */
+  /**
+   * Waits briefly for a feature if the level is about to rise. Users create buckets right after the bootstrap, a moment
+   * before it does.
+   */
   private async untilSupported(manager: Manager, needed: Feature | undefined): Promise<void> {
     if (needed === undefined) return;
     const { clock } = this.parts;
@@ -246,7 +259,7 @@ export class ManagerServer {
     while (!supports(levelOf(manager.map), needed) && isSoon()) await pause(clock, lookEveryMs);
   }
 
-  /** Throws TOO_LARGE where the map has no room for the change. */
+  /** Throws TOO_LARGE if the change would make the map too large. */
   private fitting(map: ClusterMap, draft: ChangeDraft | undefined): ChangeDraft | undefined {
     const overflow = mapOverflow(map, draft, this.parts.bus.maxPayloadBytes);
     if (overflow !== undefined) throw overflow;
@@ -266,7 +279,8 @@ export class ManagerServer {
       let bucket: MapBucket | undefined;
       let first: MapChange | undefined;
       const newest = await manager.keeper.change((map) => {
-        // In the order's turn: its first attempt may have been under way until now.
+        // Check for a retry inside the serialized step, because the command's first attempt may have been in flight
+        // until now.
         first = orderId === undefined ? undefined : manager.keeper.changeOf(orderId);
         const drafted = first === undefined ? this.fitting(map, draft(map)) : undefined;
         bucket = (first ?? drafted)?.buckets?.[0] ?? bucketOrders.bucketOf(map, name);
@@ -275,7 +289,7 @@ export class ManagerServer {
       const epoch = first?.epoch ?? newest;
       return bucket === undefined ? { done: true, epoch } : { done: true, epoch, bucket };
     };
-    // A refused order leaves the plan as it is.
+    // A command that is refused or changes nothing leaves the plan as it is.
     const ofShard = (shard: number, draft: ChangeDraft | undefined): ChangeDraft | undefined => {
       if (draft !== undefined) manager.forgetPlanOf(shard as ShardId);
       return draft;
@@ -294,7 +308,7 @@ export class ManagerServer {
       case 'view':
         return { view: this.view(manager) };
       case 'map':
-        // Whoever asks acts on it: it must not be the map of a manager that has been replaced.
+        // The caller acts on this map, so confirm that this manager has not been replaced.
         await this.parts.host.system.confirm(this.term);
         return { map: manager.map };
       case 'history':
@@ -340,7 +354,7 @@ export class ManagerServer {
           if ((request.set.minShards ?? 0) > map.shards.length) checkNoMirror(map);
           return orders.settings(map, request.set);
         });
-        // What held the level may hold it no more.
+        // The hold on the level may have been lifted.
         if (request.set.level !== undefined) this.levels?.ask();
         return answer;
       }

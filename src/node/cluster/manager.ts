@@ -1,12 +1,12 @@
 /**
- * The allocation manager: runs where the system shard is led, and nowhere else. A reconciling loop: look at the map and at
- * what is reported, draw up one safe change, make it durable, repeat. Whatever it must not forget stands in the map, so
- * that the next one goes on where this one stopped.
+ * The allocation manager, which runs only on the leader of the system shard. It is a reconciliation loop: read the map
+ * and the reports, draft one safe change, commit it, repeat. All state that must survive is in the map, so the next
+ * manager continues where this one stopped.
  *
  * Invariants:
  * 1. Every change goes through one `MapKeeper`, in the term in which the map was read.
- * 2. No move begins that makes more than `settings.maxMoves` replicas be on their way at a time, unless an administrator
- *    orders it, or it is the only one.
+ * 2. No move starts if that would put more than `settings.maxMoves` replicas in flight, unless an administrator
+ *    requests it or it is the only move.
  * 3. A node stays listed as leaving until the shard's leader has reported a committed configuration without it.
  */
 import {
@@ -50,7 +50,7 @@ import { ShardLoads } from './shard-loads.js';
 import { AutoSplits, growthSplits, splitsDone } from './splits.js';
 
 const stepEveryMs = 250;
-/** While nothing moves. */
+/** The step interval while nothing moves. */
 const idleStepMs = 1000;
 
 export type ManagerParts = {
@@ -58,7 +58,7 @@ export type ManagerParts = {
   readonly logger: Logger;
   readonly watch: NodeWatch;
   readonly bus: Pick<Bus, 'maxPayloadBytes'>;
-  /** Called when something happened that no later term can make good; the node must stop. */
+  /** Called for an error that no later term can repair. The node must stop. */
   readonly onFatal: (error: unknown) => void;
 };
 
@@ -69,14 +69,14 @@ export class Manager {
   private readonly autoSplits = new AutoSplits({ ofShard: (shardId) => this.loads.ofShard(shardId) });
   private readonly leadersByLoad: LeadersByLoad;
   private planned: PlannedShard[] = [];
-  /** What the plan was made from; another plan is made when it changes. */
+  /** The inputs of the current plan. The manager plans again when they change. */
   private plannedFor = '';
-  /** The plan left shards alone that were on their way then, or some of it came to nothing. */
+  /** The plan skipped shards that were moving when it was made, or part of it was discarded. */
   private isPlanPartial = false;
   private leadersSpreadFor = '';
   private timer: Timer | undefined;
   private isStepping = false;
-  /** Something happened during the step that is being made. */
+  /** `wake` was called since the current step began. */
   private isWoken = false;
   private stopped = false;
 
@@ -88,7 +88,7 @@ export class Manager {
     this.leadersByLoad = new LeadersByLoad({ ...parts, loads: this.loads });
   }
 
-  /** Begins to manage in the keeper's term. Rejects with NOT_LEADER when the term is over before the map is read. */
+  /** Starts a manager in the keeper's term. Rejects with NOT_LEADER if the term ends before the map is read. */
   static async begin(
     parts: ManagerParts,
     keeping: MapKeeperParts,
@@ -105,7 +105,7 @@ export class Manager {
     return this.keeper.current;
   }
 
-  /** Replicas that wait for a place among those that are moved. */
+  /** The number of planned shard moves that have not started yet. */
   get waitingMoves(): number {
     return this.planned.length;
   }
@@ -115,13 +115,13 @@ export class Manager {
     this.timer?.cancel();
   }
 
-  /** Something is to be looked at before the next step is due. */
+  /** Runs the next step as soon as possible. */
   wake(): void {
     this.isWoken = true;
     if (!this.isStepping) this.schedule();
   }
 
-  /** One step after the other, however often it is woken. */
+  /** Steps never overlap, however often `wake` is called. */
   private schedule(): void {
     this.timer?.cancel();
     if (this.stopped) return;
@@ -147,9 +147,9 @@ export class Manager {
       this.parts.onFatal(error);
       return;
     }
-    // What was taken from the plan was not begun.
+    // Plan again: moves that were taken from the plan may not have started.
     this.plannedFor = '';
-    // NOT_LEADER ends this manager from outside; anything else passes.
+    // After NOT_LEADER, `ManagerServer` stops this manager. Any other error is transient.
     if (error.code !== 'NOT_LEADER')
       this.parts.logger.warn({ error: messageOf(error) }, 'a step of the manager failed');
   }
@@ -196,7 +196,7 @@ export class Manager {
     });
   }
 
-  /** Nodes that have been gone for too long, or are back. */
+  /** Marks nodes as down that have been unreachable for too long, and as up when they return. */
   private nodesChanged(map: ClusterMap): ChangeDraft | undefined {
     const nodes: MapNode[] = [];
     const summary: string[] = [];
@@ -230,7 +230,10 @@ export class Manager {
     return done.length === 0 ? undefined : { kind: 'moveDone', summary: summary.join('; '), shards: done };
   }
 
-  /** Leaderless data that others may not have all of yet: it gives them back by itself, as long as it runs. */
+  /**
+   * Whether the node still holds leaderless data that other replicas may lack. It hands that off by itself as long as
+   * it runs.
+   */
   private holdsCopies(node: NodeId): boolean {
     const { state, facts } = this.parts.watch.sightOf(node);
     return state === 'alive' && (facts?.leaderlessCopies ?? 0) > 0;
@@ -249,8 +252,8 @@ export class Manager {
   }
 
   /**
-   * A new plan when nodes or settings are others than those of the last one; and once nothing moves any more, when that
-   * one could not take everything into account.
+   * Plans again if the nodes or settings changed since the last plan, or if that plan was incomplete and nothing is
+   * moving any more.
    */
   private plan(): void {
     const { map } = this;
@@ -268,7 +271,10 @@ export class Manager {
     if (this.planned.length > 0) this.parts.logger.info({ shards: this.planned.length }, 'planned to move replicas');
   }
 
-  /** An administrator moved a shard, or stopped a move: the plan must not undo it. A shard that waits for another number of replicas is planned again. */
+  /**
+   * Drops a shard from the plan after an administrator moved it or cancelled a move, so that the plan does not undo
+   * that. A shard that still needs a different number of replicas is planned again.
+   */
   forgetPlanOf(shardId: ShardId): void {
     const { map } = this;
     if (allShards(map).some(({ id, replicas }) => id === shardId && replicas.length !== map.replication))
@@ -298,8 +304,8 @@ export class Manager {
       }
       const moved = redirected(shard, homes);
       const more = movesOfShard(moved) - movesOfShard(shard);
-      // A move that only goes elsewhere than before waits for nobody: others may be waiting for it. And one shard alone
-      // may move as many replicas as it must.
+      // Redirecting a move that is in flight never waits, because other moves may be waiting for it. A shard that moves
+      // alone may exceed `maxMoves`.
       const fits = isMoving(shard) || underWay === 0 || underWay + more <= map.settings.maxMoves;
       const isInTurn = isMoving(shard) || waiting.length === 0;
       if (!fits || !isInTurn || shards.length === shardsPerChange) {
@@ -316,7 +322,7 @@ export class Manager {
     return shards.length === 0 ? undefined : { kind: 'moveBegan', summary: summary.join('; '), shards };
   }
 
-  /** Once nothing moves, leaders are spread over the nodes anew. */
+  /** Rebalances the leaders over the nodes once nothing is moving. */
   private leadersMove(map: ClusterMap): ChangeDraft | undefined {
     if (!this.isIdle) return undefined;
     const { leaderZones, leaderRegions } = map.settings;
@@ -331,13 +337,16 @@ export class Manager {
   }
 }
 
-/** The keeper adds missing identities to every change. Usually the one that raises the level has brought them. */
+/**
+ * An empty change suffices, because the keeper adds missing identities to every change. Usually the change that raises
+ * the level has already added them.
+ */
 const identitiesDrawn = (map: ClusterMap): ChangeDraft | undefined =>
   lacksIdentities(map)
     ? { kind: 'settingsChanged', summary: 'the cluster and its buckets have identities' }
     : undefined;
 
-/** Plans are made for a map that has changed since. */
+/** Whether a planned move is still valid. The map may have changed since the plan was made. */
 const isStillRight = (shard: MapShard, homes: readonly NodeId[], up: ReadonlySet<NodeId>): boolean =>
   homes.every((node) => up.has(node)) && (!isMoving(shard) || isStranded(shard, up));
 

@@ -1,4 +1,4 @@
-/** From one cluster map to the next. Pure. */
+/** Applies changes to the cluster map and checks its invariants. Pure. */
 import { assert, systemShardId } from '../../base/index.js';
 import {
   type ClusterMap,
@@ -13,7 +13,7 @@ import { lineageAfter } from './identities.js';
 
 const byId = (a: { readonly id: string }, b: { readonly id: string }): number => (a.id < b.id ? -1 : 1);
 
-/** The map after the change. The change must be the one that follows the map. */
+/** Returns the map after the change, whose epoch must be the next one. */
 export function applyChange(map: ClusterMap, change: MapChange): ClusterMap {
   assert(change.epoch === map.epoch + 1, () => `change ${change.epoch} does not follow map ${map.epoch}`);
   const changed = new Map((change.shards ?? []).map((shard) => [shard.id, shard]));
@@ -42,7 +42,7 @@ export function applyChange(map: ClusterMap, change: MapChange): ClusterMap {
   return next;
 }
 
-/** In the order of their arcs. */
+/** Adds the new shards that splits created, keeping the list in ring order. */
 function withHalves(shards: readonly MapShard[], changed: readonly MapShard[]): readonly MapShard[] {
   const known = new Set(shards.map(({ id }) => id));
   const halves = changed.filter(({ id, split }) => split !== undefined && !known.has(id));
@@ -55,7 +55,7 @@ function bucketsAfter(buckets: readonly MapBucket[], changed: readonly MapBucket
   return [...buckets.filter(({ id }) => !ids.has(id)), ...changed].sort((a, b) => a.id - b.id);
 }
 
-/** What must hold of every map. */
+/** Asserts the invariants of a cluster map. */
 export function checkMap(map: ClusterMap): void {
   const nodes = new Set(map.nodes.map(({ id }) => id));
   assert(nodes.size === map.nodes.length, 'a node is in the map twice');

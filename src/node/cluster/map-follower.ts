@@ -1,10 +1,11 @@
 /**
- * Keeps a node's copy of the cluster map up to date: takes the changes the manager announces, and fetches the whole from
- * whoever has a newer one when a change was missed.
+ * Keeps a node's copy of the cluster map up to date. It applies the changes that the manager announces, and fetches the
+ * whole map from another node if it missed one.
  *
  * Invariants:
- * 1. A map that was adopted is saved soon, so that a restart begins from it.
- * 2. A change that comes before the map it follows is applied once that is here: the node may be cut off before it can ask again.
+ * 1. An adopted map is saved soon, so that a restart begins from it.
+ * 2. A change that arrives before the map it applies to is buffered until that map is here, because the node may be
+ *    partitioned before it can fetch again.
  */
 import { gunzipSync, gzipSync } from 'node:zlib';
 import {
@@ -58,7 +59,7 @@ export function decodeSavedMap(bytes: Buffer): ClusterMap {
 export class MapFollower {
   private readonly subscriptions: BusSubscription[] = [];
   private readonly inbox: string;
-  /** By their epochs, in the order in which they came. */
+  /** Changes that arrived too early, keyed by epoch, in arrival order. */
   private readonly early = new Map<number, MapChange>();
   private isConfirmed = false;
   private asker: Timer | undefined;
@@ -92,7 +93,7 @@ export class MapFollower {
     for (const subscription of this.subscriptions.splice(0)) subscription.unsubscribe();
   }
 
-  /** A copy from an earlier life may be old, and a founding one is none yet: the manager's map is asked for until it comes. */
+  /** Requests the manager's map until it arrives. A saved map may be stale, and a founding map is not committed yet. */
   private askManager(): void {
     const { bus, clock, cluster } = this.parts;
     if (this.stopped || this.isConfirmed) return;
@@ -103,12 +104,12 @@ export class MapFollower {
     this.asker = clock.after(askEveryMs, () => this.askManager());
   }
 
-  /** The node took a newer map over, from wherever. */
+  /** Called when the node has adopted a newer map from any source. */
   onMap(): void {
     this.save();
   }
 
-  /** A node says that it has this epoch. */
+  /** Called when another node reports its map epoch. Fetches its map if that is newer. */
   heardOf(epoch: number, from: NodeId): void {
     const { bus, clock, cluster } = this.parts;
     const nowMs = clock.nowMs();
@@ -124,7 +125,8 @@ export class MapFollower {
     try {
       const change = JSON.parse(payload.toString()) as MapChange;
       if (!Number.isSafeInteger(change.epoch) || change.epoch <= this.epoch) return;
-      // Only nodes of the first release need the whole map where the level rises.
+      // A level change is announced as `founded` only to make first-release nodes fetch the whole map. This node can
+      // apply it.
       if (change.kind !== 'founded' || change.level !== undefined) this.keepEarly(change);
       this.applyEarly();
       if (change.epoch <= this.epoch) return;
@@ -140,7 +142,7 @@ export class MapFollower {
     if (this.early.size > maxEarlyChanges) this.early.delete(oldest as number);
   }
 
-  /** All that follow the map of now, one after another. */
+  /** Applies the buffered changes that follow the current map, in order. */
   private applyEarly(): void {
     for (let change = this.early.get(this.epoch + 1); change !== undefined; change = this.early.get(this.epoch + 1)) {
       this.early.delete(change.epoch);
@@ -153,12 +155,12 @@ export class MapFollower {
     for (const epoch of this.early.keys()) if (epoch <= this.epoch) this.early.delete(epoch);
   }
 
-  /** Whatever it was: the whole map will tell. */
+  /** Whatever the cause, fetching the whole map resolves it. */
   private noteMisfit(error: unknown): void {
     this.parts.logger.warn({ error: messageOf(error) }, 'dropped a change of the map that does not fit');
   }
 
-  /** From any node, now and then: it may be one that has nothing newer either. */
+  /** Requests the map from any node, rate-limited. That node may have nothing newer either. */
   private fetch(): void {
     const { bus, clock, cluster } = this.parts;
     const nowMs = clock.nowMs();
@@ -171,7 +173,7 @@ export class MapFollower {
     if (noResponders || this.stopped) return;
     try {
       const { map } = JSON.parse(payload.toString()) as { readonly map?: ClusterMap };
-      // What another node has from its configuration says nothing.
+      // Ignore a map of epoch 0, which the other node merely computed from its configuration.
       if (map === undefined || !Number.isSafeInteger(map.epoch) || map.epoch <= 0) return;
       const whole = withWholeBuckets(map);
       checkMap(whole);
@@ -194,7 +196,7 @@ export class MapFollower {
     }
   }
 
-  /** A newer map is kept for the next start. */
+  /** Persists the map for the next start. */
   private save(): void {
     this.parts.host.saveMap().catch((error: unknown) => this.parts.onFatal(error));
   }

@@ -1,9 +1,11 @@
 /**
- * The cluster map on the node that leads the system shard: read once in a term, changed one change after another.
+ * The authoritative cluster map, on the leader of the system shard. It is read once per term, and changes are applied
+ * one at a time.
  *
  * Invariants:
  * 1. A change is announced only when it is durable on a majority.
- * 2. Changes of one keeper follow each other without gaps; after a failed one the keeper is used no more.
+ * 2. The changes of one keeper have consecutive epochs. After a write fails with an unknown outcome, the keeper accepts
+ *    no more changes.
  */
 import { type Clock, type Random, RingraftError, supports } from '../../base/index.js';
 import { type ClusterMap, generationOf, levelOf, type MapChange, type MapRecovery } from '../../protocol/wire/index.js';
@@ -19,7 +21,7 @@ import {
   recoveryRecords,
 } from './map-records.js';
 
-/** Shards that one entry of the log takes the records of. */
+/** The maximum number of shard records in one log entry. */
 export const shardsPerChange = 256;
 
 export type ChangeDraft = Omit<MapChange, 'epoch' | 'atMs'>;
@@ -31,7 +33,7 @@ export type MapKeeperParts = {
   readonly term: number;
   /** The node's own copy of the map. */
   readonly ownMap?: () => ClusterMap;
-  /** A change is certain; `map` is the map after it. */
+  /** Called when a change is committed. `map` is the map after it. */
   readonly onChange: (change: MapChange, map: ClusterMap) => void;
 };
 
@@ -48,8 +50,8 @@ export class MapKeeper {
   ) {}
 
   /**
-   * Reads the map. Where there is none it is founded, from what `mayFound` resolves with; undefined: not here, or not in
-   * this term. Rejects with NOT_LEADER when the term is over.
+   * Reads the map. If there is none, bootstraps the cluster with the map from `mayFound`, which resolves with undefined
+   * if this node may not do so in this term. Rejects with NOT_LEADER if the term ends.
    */
   static async open(parts: MapKeeperParts, mayFound: () => Promise<ClusterMap | undefined>): Promise<MapKeeper> {
     const { system, term, clock } = parts;
@@ -75,7 +77,10 @@ export class MapKeeper {
     return new MapKeeper(parts, map, [change]);
   }
 
-  /** A forced recovery gave its map to the nodes, and left the system shard as it was. The record that has the generation is written last. */
+  /**
+   * Writes a recovered map to the system shard. A forced recovery gives its map to the nodes and leaves that shard
+   * unchanged. The record with the generation is written last.
+   */
   private static async recover(
     parts: MapKeeperParts,
     map: ClusterMap,
@@ -97,7 +102,7 @@ export class MapKeeper {
     return this.map;
   }
 
-  /** Newest first. */
+  /** Returns the changes before epoch `before`, newest first. */
   history(limit: number, before = Number.POSITIVE_INFINITY): readonly MapChange[] {
     return this.changes
       .filter(({ epoch }) => epoch < before)
@@ -105,14 +110,14 @@ export class MapKeeper {
       .slice(0, limit);
   }
 
-  /** The change that the order made, if it is among those that are kept. */
+  /** Returns the change that the admin command with this id made, if it is still in the history. */
   changeOf(orderId: string): MapChange | undefined {
     return this.changes.find((change) => change.orderId === orderId);
   }
 
   /**
-   * Makes the change that `draft` draws up from the map as it is when its turn comes; undefined: none. Resolves with the
-   * epoch of the map that has it, once that is certain.
+   * Queues a change. `draft` is called with the current map when its turn comes, and returns undefined for no change.
+   * Resolves with the resulting epoch once the change is committed.
    */
   change(draft: (map: ClusterMap) => ChangeDraft | undefined): Promise<number> {
     const step = this.work.then(async () => {
@@ -136,13 +141,13 @@ export class MapKeeper {
     const beginsBranch = !this.hasBranch && supports(levelOf(draftedMap), 'lineage');
     const change = beginsBranch ? { ...identified, branchMark: random.nextU32() || 1 } : identified;
     const map = change === drafted ? draftedMap : applyChange(this.map, change);
-    // Below that level this manager alone remembers the id.
+    // Below the level of `orderIds`, the command id is kept only in this manager's memory.
     const { orderId: _, ...anonymous } = change;
     const stored = supports(levelOf(map), 'orderIds') ? change : anonymous;
     try {
       await system.write(recordsOfChange(map, stored), term);
     } catch (error) {
-      // BUSY: nothing was written. Otherwise a later term decides what became of it.
+      // BUSY means that nothing was written. After any other error the outcome is unknown until a later term.
       if (!(error instanceof RingraftError && error.code === 'BUSY')) this.failure = error;
       throw error;
     }

@@ -1,6 +1,6 @@
 /**
- * The cluster map as records of the system shard (docs/data-format.md): one for the cluster, one a node, one a shard, and
- * one for every change. Values are JSON; a reader passes over fields it does not know.
+ * Stores the cluster map as records of the system shard (docs/data-format.md): one for the cluster, and one per node,
+ * shard and change. Values are JSON, and readers ignore unknown fields.
  */
 import { RingraftError, systemShardId } from '../../base/index.js';
 import {
@@ -18,7 +18,7 @@ const nodePrefix = 'node/';
 const shardPrefix = 'shard/';
 const historyPrefix = 'history/';
 
-/** Changes that are remembered. */
+/** The number of changes that the history keeps. */
 export const keptChanges = 1000;
 
 type ClusterRecord = Omit<ClusterMap, 'nodes' | 'shards' | 'system'> & { readonly formatVersion: number };
@@ -34,8 +34,9 @@ function clusterRecord(map: ClusterMap): SystemRecord {
 }
 
 /**
- * A founded map in portions that each fit into an entry of the log. The record that makes it valid comes with the last
- * one; until then it may be begun again, from another configuration even: what was left `behind` goes.
+ * Splits a founding map into batches that each fit in one log entry. The cluster record that makes the map valid is in
+ * the last batch. Until then the bootstrap can start over, even with another configuration, so leftover keys in
+ * `behind` are deleted.
  */
 export function foundingRecords(
   map: ClusterMap,
@@ -54,7 +55,10 @@ export function foundingRecords(
   return portions;
 }
 
-/** The same for the map of a forced recovery. Of the earlier changes only `before` stay: the epoch leaps past those that would expire. */
+/**
+ * Like `foundingRecords`, for the map of a forced recovery. Of the earlier changes only `before` are kept, because the
+ * epoch jumps past those at which the rest would expire.
+ */
 export function recoveryRecords(
   map: ClusterMap,
   change: MapChange,
@@ -73,7 +77,7 @@ export function recoveryRecords(
   );
 }
 
-/** What a change writes, `map` being the map after it. */
+/** The records that a change writes. `map` is the map after it. */
 export function recordsOfChange(map: ClusterMap, change: MapChange): readonly SystemRecord[] {
   const forgotten = change.epoch - keptChanges;
   return [
@@ -97,7 +101,7 @@ const parse = <T>(key: string, text: string): T => {
 const all = <T>(records: ReadonlyMap<string, string>, prefix: string): T[] =>
   [...records].flatMap(([key, text]) => (key.startsWith(prefix) ? [parse<T>(key, text)] : []));
 
-/** The map in the records; undefined: the cluster is not founded yet. Throws CORRUPT. */
+/** Reads the map from the records. Returns undefined if the cluster is not bootstrapped yet. Throws CORRUPT. */
 export function mapOfRecords(records: ReadonlyMap<string, string>): ClusterMap | undefined {
   const text = records.get(clusterKey);
   if (text === undefined) return undefined;
@@ -116,6 +120,6 @@ export function mapOfRecords(records: ReadonlyMap<string, string>): ClusterMap |
   };
 }
 
-/** The changes that are remembered, oldest first. */
+/** The stored history of changes, oldest first. */
 export const historyOfRecords = (records: ReadonlyMap<string, string>): readonly MapChange[] =>
   all<MapChange>(records, historyPrefix).sort((a, b) => a.epoch - b.epoch);

@@ -7,16 +7,22 @@ import { type ChangeKind, type ClusterMap, maxKeptBranches } from '../../protoco
 import { applyChange } from './map-changes.js';
 import type { ChangeDraft } from './map-keeper.js';
 
-/** For what the cluster adds by itself: moves and the state of nodes. A joining node and small changes of settings may use it. */
+/**
+ * Space reserved for what the cluster adds by itself: moves and node states. Joining nodes and small changes of
+ * settings may use it.
+ */
 const reserveBytes = 2048;
-/** Of the reserve, what small changes of buckets leave. Their number has no limit, and a failed node must still be replaceable. */
+/**
+ * The part of the reserve that small bucket changes must leave free. Their number is unlimited, and a failed node must
+ * still be replaceable.
+ */
 const nodeReserveBytes = 1024;
-/** The record of one more manager's term, with an epoch of six digits. */
+/** The size of the branch record that each manager term adds, with a six-digit epoch. */
 const branchBytes = '[999999,4294967295],'.length;
 const smallChangeBytes = 32;
-/** What the record of a new half has beside that of the whole: where it was split from, and longer numbers. */
+/** How much larger the record of a split-off shard is than its parent's: it names its origin and has longer numbers. */
 const splitBytes = 40;
-/** A replica in the record of a shard, without the name of its node. */
+/** The size of a replica in a shard's record, excluding the name of its node. */
 const replicaBytes = 30;
 
 const growing: ReadonlySet<ChangeKind> = new Set<ChangeKind>([
@@ -29,7 +35,10 @@ const growing: ReadonlySet<ChangeKind> = new Set<ChangeKind>([
 
 const jsonBytes = (value: unknown): number => Buffer.byteLength(JSON.stringify(value));
 
-/** Of the response with the map and its leaders, once the cluster has the shards and replicas that its settings ask for. */
+/**
+ * Estimates the size of the response with the map and its leaders, once the cluster has the shards and replicas that
+ * its settings require.
+ */
 function eventualBytes(map: ClusterMap): number {
   const { shards, nodes, settings } = map;
   const { minShards = 0, replication = map.replication } = settings;
@@ -52,7 +61,10 @@ function bytesToLeave({ branches = [] }: ClusterMap, kind: ChangeKind, addedByte
   return (isSmall ? nodeReserveBytes : reserveBytes) + (maxKeptBranches - branches.length) * branchBytes;
 }
 
-/** Why the map has no room for the change; undefined: it has. A change that does not grow the map is never refused. */
+/**
+ * Returns an error if the change would make the map too large, otherwise undefined. A change that does not grow the map
+ * is never refused.
+ */
 export function mapOverflow(
   map: ClusterMap,
   draft: ChangeDraft | undefined,

@@ -1,12 +1,12 @@
-/** What the manager needs to know of nodes; the failure detector tells. */
+/** The manager's view of node liveness, which the failure detector supplies. */
 import type { NodeId } from '../../base/index.js';
 import type { Liveness, NodeFacts } from '../../protocol/wire/index.js';
 
 export type NodeSight = {
   readonly state: Liveness;
-  /** How long it has been in that state, as far as this node saw. */
+  /** How long the node has been in that state, as observed locally. */
   readonly forMs: number;
-  /** null: never. */
+  /** Null if the node was never heard from. */
   readonly lastHeardAgoMs: number | null;
   readonly facts: NodeFacts | undefined;
 };

@@ -1,8 +1,8 @@
 /**
- * What the manager would do next: from the map as it is to the map as it should be, a few safe steps at a time. Pure.
+ * Rebalancing: plans the steps from the current cluster map to the desired one. Pure.
  *
- * A step never takes from a shard what it has: it names where replicas should be, and the nodes that have one too many
- * stay listed as leaving until the shard's leader has reported the new ones in place.
+ * A step never removes a replica directly. It names the target nodes, and the old nodes stay listed as leaving until
+ * the shard's leader reports that the new replicas are in place.
  */
 import { type NodeId, type ShardId, systemShardId } from '../../base/index.js';
 import { isBeyondZones, type PlacedShard, planPlacement, Spread, spreadLeaders } from '../../protocol/ring/index.js';
@@ -11,7 +11,7 @@ import { allShards } from '../multiraft/index.js';
 
 export { isMoving };
 
-/** Where a shard's replicas should come to be. */
+/** A shard and the nodes that should hold its replicas. */
 export type PlannedShard = { readonly shardId: ShardId; readonly homes: readonly NodeId[] };
 
 export const homesOf = (shard: MapShard): readonly NodeId[] => shard.replicas.map(({ nodeId }) => nodeId);
@@ -20,7 +20,7 @@ export const homesOf = (shard: MapShard): readonly NodeId[] => shard.replicas.ma
 export const receivers = (map: ClusterMap): readonly MapNode[] =>
   map.nodes.filter(({ condition }) => condition === 'up');
 
-/** Whether the shard has a replica where none should be. */
+/** Whether the shard has a replica on a node that is not up. */
 export const isStranded = (shard: MapShard, up: ReadonlySet<NodeId>): boolean =>
   shard.replicas.some(({ nodeId }) => !up.has(nodeId));
 
@@ -32,9 +32,9 @@ const placed = (shard: MapShard): PlacedShard => ({
 });
 
 /**
- * Every shard whose replicas should be elsewhere, the most urgent first: those on nodes that are gone, those on nodes
- * that go, then those that get another number of replicas or even out the load. Empty when there are too few nodes. Shards that are being moved stay out,
- * unless what they move to has gone meanwhile.
+ * Returns every shard whose replicas should move, most urgent first: those on nodes that are down, then those on
+ * draining nodes, then those that change their replica count or even out the load. Returns nothing if there are too few
+ * nodes. Shards that are already moving are skipped, unless a target node is no longer up.
  */
 export function plannedShards(map: ClusterMap): readonly PlannedShard[] {
   const up = receivers(map);
@@ -63,8 +63,8 @@ export function plannedShards(map: ClusterMap): readonly PlannedShard[] {
 }
 
 /**
- * Where the system shard should be; undefined: where it is. It moves only when it must: for a node that goes, for another number of
- * replicas, or since a host or a region holds too much of it.
+ * Returns the target nodes of the system shard, or undefined if it stays. It moves only when necessary: a node is
+ * leaving, the replica count changes, or one host or region holds too many of its replicas.
  */
 function plannedSystem(
   { system, replication, shards, settings }: ClusterMap,
@@ -76,7 +76,7 @@ function plannedSystem(
   if (!isLeft && (isMoving(system) || !(isResized || settings.rebalance))) return undefined;
   const spread = new Spread(up, replication);
   const present = homesOf(system).flatMap((id) => numbers.get(id) ?? []);
-  // Zones alone are no reason to move a replica of it.
+  // Zone spread alone does not justify moving the system shard.
   const isBound = isBeyondZones(up) || present.length > replication;
   const homes = (isBound ? spread.addSome(present) : present).map((at) => up[at] as MapNode);
   if (!isLeft && !isResized && homes.length === replication) return undefined;
@@ -99,7 +99,7 @@ function plannedSystem(
   return homes.map(({ id }) => id);
 }
 
-/** The map's entry of a shard that is to be on other nodes: what it has stays until that is in place. */
+/** Returns the shard's map entry with new target nodes. The old nodes are listed as leaving until the move is done. */
 export function redirected(shard: MapShard, homes: readonly NodeId[]): MapShard {
   const before = [...homesOf(shard), ...shard.leaving];
   const adding = homes.length - (shard.replicas.length - (shard.adding ?? 0));
@@ -111,18 +111,18 @@ export function redirected(shard: MapShard, homes: readonly NodeId[]): MapShard 
   };
 }
 
-/** The map's entry of a shard whose replicas are where they should be. */
+/** Returns the shard's map entry once its move is done. */
 export function inPlace({ adding: _, ...shard }: MapShard): MapShard {
   if (shard.forced?.isEmpty !== true) return { ...shard, leaving: [] };
   const { isEmpty: _isEmpty, ...forced } = shard.forced;
   return { ...shard, leaving: [], forced };
 }
 
-/** Replicas that are on their way, all shards together. */
+/** The number of replicas being moved, over all shards. */
 export const movesUnderWay = (map: ClusterMap): number =>
   allShards(map).reduce((sum, shard) => sum + movesOfShard(shard), 0);
 
-/** The entries of shards whose leaders should be elsewhere; every shard must have its replicas in place. */
+/** Returns updated entries for the shards whose preferred leader should change. Requires that no shard is moving. */
 export function leadersToSpread(map: ClusterMap): readonly MapShard[] {
   const up = receivers(map);
   const upIds = new Set(up.map(({ id }) => id));
@@ -137,6 +137,6 @@ export function leadersToSpread(map: ClusterMap): readonly MapShard[] {
   });
 }
 
-/** Whether nothing of the map places a replica on the node, or waits for one to be removed from it. */
+/** Whether the map neither places a replica on the node nor waits for one to be removed from it. */
 export const holdsNothing = (map: ClusterMap, node: NodeId): boolean =>
   allShards(map).every((shard) => !homesOf(shard).includes(node) && !shard.leaving.includes(node));

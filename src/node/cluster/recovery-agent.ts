@@ -1,11 +1,14 @@
 /**
- * A node's part in a forced recovery: it reports its replicas, freezes, and enters the next generation by saving its map and restarting.
+ * A node's part in a forced recovery: it reports its replicas, freezes, and enters the next generation by saving its
+ * map and restarting.
  *
  * Invariants:
- * 1. A frozen node sends, votes and acknowledges nothing until it restarts. So the plan is made from logs that stand still.
- * 2. The node takes a plan only from the attempt that froze it last, in this life. Every attempt freezes every survivor, so of two attempts the
- *    later one either sees the other's generation or keeps it from being committed here.
- * 3. The recovery has happened once one survivor has saved the map. The others get it from that one (`generations.ts`).
+ * 1. A frozen node sends, votes and acknowledges nothing until it restarts, so the plan is made from logs that no
+ *    longer change.
+ * 2. The node accepts a plan only from the attempt that froze it last, in this incarnation. Every attempt freezes every
+ *    survivor, so the later of two attempts either sees the other's generation or keeps it from being committed here.
+ * 3. The recovery has taken effect once one survivor has saved the map. The other survivors fetch it from that one
+ *    (`generations.ts`).
  */
 import {
   assert,
@@ -44,14 +47,14 @@ export type RecoveryAgentParts = {
   readonly nodeId: NodeId;
   readonly incarnation: number;
   readonly saveMap: (map: ClusterMap) => Promise<void>;
-  /** Ends this life of the node and begins the next one. */
+  /** Restarts the node as a new incarnation. */
   readonly restart: () => void;
   readonly onFatal: (error: unknown) => void;
 };
 
 export class RecoveryAgent {
   private readonly watch: GenerationWatch;
-  /** The attempts that have frozen the node, the latest last. */
+  /** The attempts that have frozen the node, oldest first. */
   private readonly attempts: string[] = [];
   private thaw: Timer | undefined;
   private entering: Promise<void> | undefined;
@@ -100,7 +103,10 @@ export class RecoveryAgent {
     }
   }
 
-  /** The node's own copy is committed, so it wins against an entry of the same epoch. */
+  /**
+   * Returns the newer of the node's own map and the one in its log of the system shard. The node's own is committed, so
+   * it wins a tie.
+   */
   private async newestMap(): Promise<ClusterMap> {
     const own = this.map;
     try {
@@ -140,7 +146,9 @@ export class RecoveryAgent {
     this.checkFrozen(attempt, incarnation);
   }
 
-  /** A state without a log would fall back in a crash, behind what the plan says of it. */
+  /**
+   * Syncs the state of replicas that have no log. A crash could otherwise roll it back to before what the plan assumes.
+   */
   private async syncStates(): Promise<void> {
     const { host, store } = this.parts;
     if ([...host.givenUp()].length === 0) return;
@@ -177,11 +185,11 @@ export class RecoveryAgent {
     const enter = async (): Promise<void> => {
       host.freeze();
       this.thaw?.cancel();
-      // A save of the old map that is under way must not come last.
+      // Wait for a save of the old map that is in flight, so that it cannot overwrite the new one.
       await host.saveMap();
       await enterOrRefuse(nodeId, this.map, map, saveMap);
       logger.warn({ generation: generationOf(map) }, 'the cluster was recovered by force: restarting');
-      // After the response has left.
+      // Restart only after the response has been sent.
       this.thaw = this.parts.clock.after(1, () => this.restart());
     };
     this.entering ??= enter().catch(onFatal);

@@ -1,4 +1,7 @@
-/** What a forced recovery has to know of one replica. Entries that are not applied count too, since the chosen replica commits its whole log. */
+/**
+ * Collects what a forced recovery needs to know about a node's replicas. Unapplied entries count too, since the chosen
+ * replica commits its whole log.
+ */
 import { type BucketId, highest, IdRanges, noReplica, type ShardId } from '../../base/index.js';
 import {
   CommandKind,
@@ -17,7 +20,10 @@ const maxListedKeys = 100;
 
 type Unapplied = readonly ReturnType<typeof prepareEntry>[];
 
-/** A key in the unapplied entries is listed even if its step is going to be refused. */
+/**
+ * Returns the keys locked by prepared transactions. A key in the unapplied entries is listed even if its step will be
+ * refused.
+ */
 function preparedKeys(store: StateMachine, shardId: ShardId, unapplied: Unapplied): readonly PreparedKey[] {
   const locked = new Map<string, PreparedKey>();
   const idOf = (attempt: Buffer, name: KeyName): string => `${attempt.toString('hex')} ${nameOf(name)}`;
@@ -45,7 +51,7 @@ function surveyGroup(store: StateMachine, { shardId, replicaId, raft, damage }: 
   });
 }
 
-/** A state is a log that ends with a committed entry. */
+/** Surveys a replica that has state but no log, as if its log ended at the last applied entry. */
 function surveyState(store: StateMachine, shardId: ShardId): SurveyedReplica {
   const { appliedIndex, appliedTerm, configuration } = store.places.positionOf(shardId);
   return survey(store, shardId, [], {
@@ -54,7 +60,7 @@ function surveyState(store: StateMachine, shardId: ShardId): SurveyedReplica {
   });
 }
 
-/** The node's replicas from this shard id on, in the order of the ids. */
+/** Surveys the node's replicas in shard id order, starting at `from`. */
 export function* surveyReplicas(store: StateMachine, host: Host, from: number): Iterable<SurveyedReplica> {
   const groups = new Map([...host.replicas()].map((group) => [group.shardId, group]));
   const states = [...host.givenUp()]

@@ -1,12 +1,12 @@
-/** Whether a cluster can have another number of replicas. Pure. */
+/** Validates a change of the replication factor. Pure. */
 import { RingraftError } from '../../base/index.js';
 import type { ClusterMap } from '../../protocol/wire/index.js';
 import { receivers } from './planning.js';
 
-/** An even number bears no more losses than the odd one below it. */
+/** An even count tolerates no more failures than the odd count below it. */
 export const replicaCounts: readonly unknown[] = [1, 3, 5];
 
-/** Throws BAD_REQUEST with what is in the way. */
+/** Throws BAD_REQUEST with the reason if the change is not possible. */
 export function checkReplication(map: ClusterMap, replication: number): void {
   if (replication === map.replication) return;
   const refusal = (reason: string): RingraftError =>
@@ -19,7 +19,7 @@ export function checkReplication(map: ClusterMap, replication: number): void {
     if (isRemoved || merging === undefined) continue;
     const { writeQuorum, readQuorum } = merging;
     const asked = writeQuorum + readQuorum;
-    // With one replica no quorum can be raised beforehand.
+    // A cluster with one replica is exempt, because its quorums cannot be raised beforehand.
     if (merging.isStrict && map.replication > 1 && asked > map.replication && asked <= replication) {
       throw refusal(
         `strict bucket ${name} writes to ${writeQuorum} nodes and reads from ${readQuorum}, so among ${replication} a read could miss a write. ` +

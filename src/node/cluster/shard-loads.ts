@@ -1,32 +1,32 @@
 /**
- * What the manager knows of the load of shards and nodes: means over the last `loadWindowMs` of what nodes report. It is in memory alone,
- * so a new manager begins with nothing. A node that does not report is idle.
+ * The manager's view of shard and node load: the nodes' reports, averaged over the last `loadWindowMs`. It is kept only
+ * in memory, so a new manager starts empty. A node that does not report counts as idle.
  *
- * Invariant: `ofShard` tells nothing of a shard until it has had its present arc for a whole window. So nobody splits a half for the
- * load of the whole.
+ * Invariant: `ofShard` returns nothing until the shard has had its current arc for a whole window, so a half is never
+ * split again for the load of its parent.
  */
 import type { Clock, NodeId, ShardId } from '../../base/index.js';
 import type { ClusterMap, LoadReport, LoadView, MapShard, NodeLoad, ShardLoad } from '../../protocol/wire/index.js';
 import { reportEveryMs } from './load-reporter.js';
 
 export const loadWindowMs = 20_000;
-/** A node that was silent for longer has become idle. */
+/** A node that has not reported for longer than this counts as idle. */
 const maxSilenceMs = 1.5 * reportEveryMs;
-/** Means are worked out no more often. */
+/** Averages are cached for this long. */
 const freshMs = 1000;
 const maxViewedShards = 32;
 
-/** For whoever decides by load. */
+/** The interface for components that make load-based decisions. */
 export type Loads = {
-  /** undefined: there is no such shard, or it was not watched for a whole window. */
+  /** Undefined if the shard does not exist or has not been observed for a whole window. */
   ofShard(shardId: ShardId): ShardLoad | undefined;
-  /** undefined: the manager has not listened for a whole window. */
+  /** Undefined until the manager has collected reports for a whole window. */
   ofNode(node: NodeId): NodeLoad | undefined;
 };
 
 type HeardReport = LoadReport & { readonly atMs: number };
 type WatchedArc = Pick<MapShard, 'arcStart' | 'arcEnd'> & { readonly sinceMs: number; bytes: number | null };
-/** All of them a second. */
+/** All values are per second. */
 type ShardRates = { reads: number; writes: number; readonly byPosition: Map<number, number> };
 type Means = {
   readonly atMs: number;
@@ -37,7 +37,10 @@ type Means = {
 const isSameArc = (one: Pick<MapShard, 'arcStart' | 'arcEnd'>, other: typeof one): boolean =>
   one.arcStart === other.arcStart && one.arcEnd === other.arcEnd;
 
-/** What a count of the report adds to the mean of a second, in the window that ends then. */
+/**
+ * The factor that converts a count in this report to its contribution to the per-second average of the window ending at
+ * `endMs`.
+ */
 function weightOf({ atMs, periodMs }: HeardReport, endMs: number): number {
   const insideMs = Math.min(periodMs, atMs - (endMs - loadWindowMs));
   return (Math.max(0, insideMs) / periodMs) * (1000 / loadWindowMs);
@@ -55,7 +58,7 @@ function addShards(shards: Map<ShardId, ShardRates>, report: LoadReport, weight:
 
 export class ShardLoads implements Loads {
   private readonly beganMs: number;
-  /** Oldest first. */
+  /** Each node's reports, oldest first. */
   private readonly reports = new Map<NodeId, readonly HeardReport[]>();
   private arcs = new Map<ShardId, WatchedArc>();
   private followed: ClusterMap | undefined;
@@ -104,7 +107,7 @@ export class ShardLoads implements Loads {
     };
   }
 
-  /** Whether no window reaches further back. */
+  /** Whether every node's window lies entirely after `sinceMs`. */
   private isWholeSince(sinceMs: number): boolean {
     return this.clock.nowMs() - sinceMs >= loadWindowMs + maxSilenceMs;
   }
@@ -125,7 +128,7 @@ export class ShardLoads implements Loads {
     };
   }
 
-  /** Gives the map of now. */
+  /** Updates the tracked arcs and nodes to the current map, and returns that map. */
   private follow(): ClusterMap {
     const map = this.map();
     if (map === this.followed) return map;
@@ -148,7 +151,7 @@ export class ShardLoads implements Loads {
     const nodes = new Map<NodeId, NodeLoad>();
     const shards = new Map<ShardId, ShardRates>();
     for (const [node, reports] of this.reports) {
-      // The time since its last report is not idleness yet: the next one will tell of it.
+      // The time since the node's last report does not count as idle yet, because the next report will cover it.
       const endMs = Math.max(reports.at(-1)?.atMs ?? 0, nowMs - maxSilenceMs);
       let [operations, processorMs] = [0, 0];
       for (const report of reports) {

@@ -1,9 +1,9 @@
 /**
- * Splits, as drafts of changes of the map. Pure. The map has both halves at once, on the nodes of the whole. The shard's log follows
- * (`split-news.ts`).
+ * Shard splits, as drafts of cluster map changes. Pure. The map gets both halves at once, on the nodes of the parent
+ * shard, and the shard's log follows (`split-news.ts`).
  *
- * Invariant: no shard is split while it moves, and neither half moves before the new one has had a leader. Else it would begin on nodes
- * where the map does not place it.
+ * Invariant: no shard is split while it moves, and neither half moves until the new one has had a leader. Otherwise the
+ * new shard would start on nodes where the map does not place it.
  */
 import { RingraftError, type ShardId, shardId, supports, systemShardId } from '../../base/index.js';
 import {
@@ -23,20 +23,28 @@ import { type ChangeDraft, shardsPerChange } from './map-keeper.js';
 import { isMoving } from './planning.js';
 import type { Loads } from './shard-loads.js';
 
-/** Of the manager's own accord. Operations on their upper halves wait for an election each. */
+/**
+ * Limits the concurrent splits that the manager starts by itself, because operations on each upper half wait for an
+ * election.
+ */
 const maxSplitsAtOnce = 8;
-/** A hot shard has so many times the operations of an average other one, and at least so many a second. */
+/**
+ * A shard is hot at `hotFactor` times the average rate of the other shards, and at least `minHotOperations` per second.
+ */
 const hotFactor = 2;
 const minHotOperations = 500;
-/** Beyond it one key or tag has most of the load, and would have it in its half. */
+/** Above this share, one key or tag causes most of the load, which a split would not divide. */
 const maxHottestShare = 0.5;
-/** A move of so much takes some ten seconds. */
+/** A shard of this size takes about ten seconds to move. */
 const largeBytes = 1024 ** 3;
-/** What is large on a narrower arc is one {tag}, which no split parts. */
+/** A large shard with a narrower arc holds a single {tag}, which no split can divide. */
 const minLargeWidth = 2 ** 32 / maxShardCount;
-/** Backups and mirrors find a key in each shard by trying: 65,536 tries on average in the narrowest. */
+/**
+ * The minimum arc width. Backups and mirrors find a key for each shard by trial, which takes 65,536 tries on average at
+ * this width.
+ */
 const minWidth = 2 ** 16;
-/** For so long a shard is hot or large before it is split. */
+/** How long a shard must stay hot or large before it is split. */
 export const splitCalmMs = 60_000;
 
 const widthOf = ({ arcStart, arcEnd }: MapShard): number => arcEnd - arcStart;
@@ -65,7 +73,7 @@ function draftOf(map: ClusterMap, cuts: readonly Cut[]): ChangeDraft | undefined
   return cuts.length === 0 ? undefined : { kind: 'splitBegan', summary: summary.join('; '), shards };
 }
 
-/** By order. undefined: it was split there already. */
+/** Splits a shard by admin command. Returns undefined if it was already split at that position. */
 export function split(map: ClusterMap, id: number, at: number): ChangeDraft | undefined {
   if (id === systemShardId) throw bad('the system shard has no arc, and is not split');
   const shard = shardOf(map, id);
@@ -84,7 +92,7 @@ export function split(map: ClusterMap, id: number, at: number): ChangeDraft | un
   return draftOf(map, [{ shard, at, why: 'by order' }]);
 }
 
-/** Of the halves whose leaders have told of themselves. */
+/** Completes the splits whose new shard has a leader that has reported. */
 export function splitsDone(map: ClusterMap, reports: ReadonlyMap<ShardId, ShardReport>): ChangeDraft | undefined {
   const led = map.shards
     .filter(({ id, isSplitting }) => isSplitting === true && reports.has(id))
@@ -94,7 +102,7 @@ export function splitsDone(map: ClusterMap, reports: ReadonlyMap<ShardId, ShardR
   return { kind: 'splitDone', summary: led.map(({ id }) => `shard ${id} is led`).join('; '), shards };
 }
 
-/** Those that may be split now, of the ones that should be, as far as there is room. */
+/** Selects the wanted splits that can start now, within the limits on concurrent splits and on shards. */
 function takeCuts(map: ClusterMap, wanted: readonly Omit<Cut, 'at'>[], maxShards: number): readonly Cut[] {
   if (mirrorWithLeaders(map) !== undefined) return [];
   const splitting = splittingShards(map);
@@ -108,12 +116,15 @@ function takeCuts(map: ClusterMap, wanted: readonly Omit<Cut, 'at'>[], maxShards
     .map((cut) => ({ ...cut, at: middleOf(cut.shard) }));
 }
 
-/** Towards `minShards`. The widest go first, so that none ends more than twice as wide as another. */
+/**
+ * Splits shards until there are `minShards`. The widest go first, so that no shard ends up more than twice as wide as
+ * another.
+ */
 export function growthSplits(map: ClusterMap): ChangeDraft | undefined {
   const { minShards = 0 } = map.settings;
   if (map.shards.length >= minShards || !supports(levelOf(map), 'splits')) return undefined;
   const widest = map.shards.reduce((max, shard) => Math.max(max, widthOf(shard)), 0);
-  // Arcs that were to be equal differ by a position.
+  // Nominally equal arcs can differ by one position.
   const wide = map.shards.filter((shard) => widthOf(shard) >= widest - 1);
   return draftOf(
     map,

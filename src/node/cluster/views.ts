@@ -1,4 +1,4 @@
-/** The cluster as the manager shows it to people. */
+/** Builds the cluster status view that the manager shows to operators. */
 import { type Clock, type NodeId, supports } from '../../base/index.js';
 import {
   type ClusterMap,

@@ -1,14 +1,14 @@
-/** Choosing at random from a seedable source. */
+/** Random selection from a seedable source. */
 import { type Random, randomBetween } from '../../../base/index.js';
 
-/** From 0 up to, not including, 1. */
+/** A random number in [0, 1). */
 export const fraction = (random: Random): number => random.nextU32() / 2 ** 32;
 
 export function pickOne<T>(random: Random, choices: readonly T[]): T | undefined {
   return choices.length === 0 ? undefined : choices[randomBetween(random, 0, choices.length - 1)];
 }
 
-/** Up to `count` different ones, in random order (Fisher and Yates, stopped early). */
+/** Picks up to `count` distinct elements in random order (a partial Fisher-Yates shuffle). */
 export function pickSome<T>(random: Random, choices: readonly T[], count: number): readonly T[] {
   const rest = [...choices];
   const chosen = Math.min(count, rest.length);

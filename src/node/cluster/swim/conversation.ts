@@ -1,7 +1,7 @@
 /**
- * What comes in from other nodes: it is read, learned from and answered.
+ * Handles incoming gossip: decodes each message, merges its contents, and responds.
  *
- * Invariant: nothing that comes in can stop the node, or make it say of itself what is not so.
+ * Invariant: no incoming message can stop the node, or make it report anything false about itself.
  */
 import type { Clock, Logger, NodeId } from '../../../base/index.js';
 import type { BusMessage } from '../../../protocol/transport/index.js';
@@ -40,7 +40,7 @@ export class Conversation {
     this.mapEpochListeners.push(listener);
   }
 
-  /** NATS says what became of a ping. */
+  /** Handles the "no responders" status that NATS returns for a ping. */
   receiveStatus({ subject, noResponders }: BusMessage): void {
     const { clock, prober, periods } = this.parts;
     if (!periods.isRunning || !noResponders) return;
@@ -74,7 +74,8 @@ export class Conversation {
     for (const record of [sender, ...news]) members.learn(record, nowMs, type);
     for (const heartbeat of heartbeats) members.learnHeartbeat(heartbeat, nowMs, type);
     this.answer(message);
-    // The other side of a healed partition: both sides learn all of each other by the first two that meet.
+    // A dead member that is alive again indicates a healed partition. A full state exchange between the first two nodes
+    // that meet updates both sides.
     if (before === 'dead' && members.stateOf(sender.nodeId) === 'alive') exchange.begin(sender.nodeId);
     if (mapEpoch <= own.mapEpoch) return;
     for (const listener of this.mapEpochListeners) listener(mapEpoch, sender.nodeId);
@@ -109,7 +110,7 @@ export class Conversation {
     }
   }
 
-  /** Once a period at most: a sender that goes wrong must not fill the disk. */
+  /** Logs at most once per period, so that a faulty sender cannot fill the disk. */
   private warnOnce(fields: Readonly<Record<string, unknown>>, text: string): void {
     const { logger, counters } = this.parts;
     if (this.lastWarnedPeriod === counters.periods) return;

@@ -1,4 +1,4 @@
-/** What failure detection did and what it cost, since the start. */
+/** Counters of the failure detector's activity and cost since startup. */
 import type { Clock } from '../../../base/index.js';
 
 export type GossipCounters = {
@@ -7,27 +7,27 @@ export type GossipCounters = {
   bytesSent: number;
   messagesReceived: number;
   messagesMalformed: number;
-  /** From a node that has begun a new life since, or was removed. */
+  /** Messages from an earlier incarnation of a node, or from a removed node. */
   messagesFromPastLives: number;
   probes: number;
-  /** No direct answer in time: others were asked to try. */
+  /** Probes without a timely direct ack, which other nodes were asked to repeat. */
   probesIndirect: number;
-  /** Of these, by word of NATS that nobody listens. */
+  /** The indirect probes that were triggered by "no responders" from NATS. */
   probesRefused: number;
   probesFailed: number;
   probesForOthers: number;
   suspicionsRaised: number;
   deathsDeclared: number;
-  /** Deaths told by a node that had seen less of the member than this one. */
+  /** Death reports ignored because their source had seen an older heartbeat of the member than this node has. */
   deathsDoubted: number;
-  /** There are too many already. */
+  /** Members not added because the roster was full. */
   membersRefused: number;
-  /** How often this node had to contradict what was said of it. */
+  /** How often this node had to refute gossip about itself. */
   refutations: number;
   syncs: number;
-  /** How often this node could not judge others: not connected, deaf, or it stood still. */
+  /** How often this node could not judge other nodes because it was disconnected, received nothing, or stalled. */
   timesAway: number;
-  /** Real time spent in here. */
+  /** Wall time spent in the failure detector. */
   busyMs: number;
 };
 

@@ -1,9 +1,10 @@
 /**
- * Makes messages and sends them: the news rides on what is said anyway (SWIM §4.1).
+ * Builds and sends gossip messages. Membership updates are piggybacked on messages that are sent anyway (SWIM §4.1).
  *
  * Invariants:
- * 1. A message never exceeds its bound, whatever there is to tell. What finds no room goes with a later one.
- * 2. Whoever is suspected or dead is told so in whatever is sent to it, so that it can refute (Lifeguard, "buddy system").
+ * 1. A message never exceeds its size limit. Updates that do not fit go with a later message.
+ * 2. Every message to a suspected or dead member includes that verdict, so that the member can refute it (Lifeguard,
+ *    "buddy system").
  */
 import { type NodeId, type Random, randomBetween } from '../../../base/index.js';
 import type { Bus } from '../../../protocol/transport/index.js';
@@ -16,12 +17,12 @@ import type { OwnRecord } from './own-record.js';
 import { compareStanding, isGone, type MemberRecord } from './record.js';
 import type { Roster, Row } from './roster.js';
 
-/** News leaves this much of a message to heartbeats. */
+/** The space in a message that updates leave free for heartbeats. */
 const heartbeatBytes = 400;
-/** Of one message of a full exchange. */
+/** The maximum size of one message of a full state exchange. */
 const maxStateBytes = 32 * 1024;
 
-/** The worst that is said of a member, by this node or to it. */
+/** Returns the most severe claim against a member, whether this node believes it or doubts it. */
 function accusationOf(row: Row | undefined): MemberRecord | undefined {
   if (row === undefined) return undefined;
   const { record, doubted } = row;
@@ -29,7 +30,7 @@ function accusationOf(row: Row | undefined): MemberRecord | undefined {
   return record.state === 'alive' || record.state === 'unknown' ? undefined : record;
 }
 
-/** What a message carries, within its bytes. */
+/** The piggybacked contents of one message, within a byte budget. */
 class Load {
   readonly news: string[] = [];
   readonly heartbeats: string[] = [];
@@ -41,7 +42,7 @@ class Load {
     return this.told.has(nodeId);
   }
 
-  /** False: no room beside `spare` bytes. */
+  /** Returns false if the record does not fit with `spare` bytes left over. */
   addNews(record: MemberRecord, withFacts: boolean, spare = 0): boolean {
     const text = encodeRecord(record, withFacts);
     if (!this.take(Buffer.byteLength(text) + 1, spare)) return false;
@@ -65,7 +66,7 @@ class Load {
 }
 
 export class Courier {
-  /** Who is there, who is not. */
+  /** Pending updates of member states. */
   readonly standings = new NewsQueue();
   readonly facts = new NewsQueue();
 
@@ -78,23 +79,23 @@ export class Courier {
     private readonly counters: GossipCounters,
   ) {}
 
-  /** With whatever news there is; that of `about` goes in any case. */
+  /** Sends a message with piggybacked updates. The record of `about` is always included. */
   send(to: NodeId, head: GossipHead, options: { readonly about?: NodeId; readonly replyTo?: string } = {}): void {
-    // What the bus would drop must not count as told.
+    // Updates must not count as sent if the bus would drop the message.
     if (!this.bus.isConnected('raft')) return;
     const { about, replyTo } = options;
     const load = this.newLoad(head, this.settings.maxMessageBytes);
     const accusation = accusationOf(this.roster.get(to));
     if (accusation !== undefined) load.addNews(accusation, false);
     const subject = about === undefined ? undefined : this.roster.get(about)?.record;
-    // Nobody passes on that he waits for somebody (`isSayable`).
+    // The state `unknown` is local and is never gossiped (`isSayable`).
     if (subject !== undefined && subject.state !== 'unknown') load.addNews(subject, false);
     this.addNews(load, to);
     this.addHeartbeats(load, to);
     this.publish(gossipSubject(this.settings.cluster, to), head, load, replyTo);
   }
 
-  /** To every node at once, with this node's own facts. */
+  /** Broadcasts to all nodes, with this node's own facts. */
   tellAll(type: 'hello' | 'goodbye'): void {
     const head = { type, sequence: 0, target: undefined };
     const load = this.newLoad(head, maxStateBytes);
@@ -107,7 +108,7 @@ export class Courier {
     this.publish(subject, { type: 'echo', sequence: 0, target: undefined }, new Load(0));
   }
 
-  /** Everything known, in as many messages as it takes. The last has the type asked for. */
+  /** Sends the full state, in as many messages as it takes. The last one has the given type. */
   sendEverything(to: NodeId, type: 'sync' | 'state'): void {
     const subject = gossipSubject(this.settings.cluster, to);
     const part = { type: 'state', sequence: 0, target: undefined } as const;
@@ -121,7 +122,7 @@ export class Courier {
     this.publish(subject, { ...part, type }, load);
   }
 
-  /** This node's own facts are among the news from now on, if there are new ones and the last are old enough. */
+  /** Queues this node's facts for gossip, if they changed and `factsIntervalMs` has passed. */
   publishFacts(nowMs: number): void {
     if (this.own.publishFacts(nowMs)) this.facts.add(this.settings.nodeId);
   }
@@ -131,7 +132,7 @@ export class Courier {
     this.facts.remove(nodeId);
   }
 
-  /** What is left of so many bytes beside the head. */
+  /** Creates a `Load` with the space that the message head leaves of `maxBytes`. */
   private newLoad(head: GossipHead, maxBytes: number): Load {
     const headBytes = encodeMessage(head, this.own.record, this.own.mapEpoch).length;
     return new Load(Math.min(maxBytes, this.bus.maxPayloadBytes) - headBytes);
@@ -153,7 +154,7 @@ export class Courier {
     }
   }
 
-  /** Some others', from a random place on: over a few messages everybody's. */
+  /** Adds other members' heartbeats from a random starting point, so that a few messages cover all members. */
   private addHeartbeats(load: Load, to: NodeId): void {
     const rows = this.roster.all();
     const start = rows.length === 0 ? 0 : randomBetween(this.random, 0, rows.length - 1);

@@ -1,7 +1,8 @@
 /**
- * Exchanges of everything known: when this node joins, every so often with a member at random, and when a partition ends.
+ * Full state exchanges (push-pull anti-entropy): when this node joins, periodically with a random member, and when a
+ * partition heals.
  *
- * Invariant: this node begins one in a period at most, however many reasons there are.
+ * Invariant: this node starts at most one exchange per period, however many triggers there are.
  */
 import type { NodeId, Random } from '../../../base/index.js';
 import { fraction, pickOne } from './choice.js';
@@ -9,15 +10,15 @@ import type { GossipCounters } from './counters.js';
 import type { Courier } from './courier.js';
 import type { Roster } from './roster.js';
 
-/** Without any answer to the first hello. */
+/** How often the hello is repeated until a node responds. */
 const helloEveryPeriods = 4;
-/** About so many answer a hello with all they know. */
+/** About this many nodes respond to a hello with their full state. */
 const helloAnswers = 4;
 
 export class GossipExchange {
   private nextMs = 0;
   private lastPeriod = -1;
-  /** Somebody has told all it knows. */
+  /** Another node has sent its state. */
   private hasJoined = false;
 
   constructor(
@@ -28,12 +29,12 @@ export class GossipExchange {
     private readonly counters: GossipCounters,
   ) {}
 
-  /** Sets when the next one is due that has no other reason. */
+  /** Schedules the next periodic exchange. */
   plan(nowMs: number): void {
     this.nextMs = nowMs + this.syncMs * (0.75 + fraction(this.random) / 2);
   }
 
-  /** Once a period. */
+  /** Called once per period. */
   beginDue(nowMs: number): void {
     if (!this.hasJoined && this.counters.periods % helloEveryPeriods === 0) this.courier.tellAll('hello');
     if (nowMs < this.nextMs) return;
@@ -45,7 +46,7 @@ export class GossipExchange {
     this.begin(pickOne(this.random, this.alive()));
   }
 
-  /** Undefined, nobody is there: with whoever hears it. */
+  /** Starts an exchange with `nodeId`. If that is undefined because no member is alive, broadcasts a hello instead. */
   begin(nodeId: NodeId | undefined): void {
     if (this.lastPeriod === this.counters.periods) return;
     this.lastPeriod = this.counters.periods;
@@ -54,7 +55,7 @@ export class GossipExchange {
     else this.courier.sendEverything(nodeId, 'sync');
   }
 
-  /** A few tell the newcomer everything, not all: many may start together. */
+  /** Only a few nodes send the newcomer their state, because many nodes may start together. */
   answerHello(nodeId: NodeId): void {
     const others = this.alive().length;
     if (fraction(this.random) * others < helloAnswers) this.courier.sendEverything(nodeId, 'state');
@@ -65,7 +66,7 @@ export class GossipExchange {
     this.courier.sendEverything(nodeId, 'state');
   }
 
-  /** Somebody told all it knows, or a part of it. */
+  /** Called when another node has sent all or part of its state. */
   noteState(): void {
     this.hasJoined = true;
   }

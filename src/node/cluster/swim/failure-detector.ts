@@ -1,9 +1,10 @@
 /**
- * Failure detection after SWIM (Das, Gupta, Motivala, DSN 2002), with Lifeguard's extensions where they pay: every
- * node learns of every other whether it is there, from whoever can reach it, so that one bad link condemns nobody.
+ * Gossip-based failure detection with SWIM (Das, Gupta, Motivala, DSN 2002) and some of Lifeguard's extensions. Every
+ * node learns the liveness of every other from any node that can reach it, so one bad link does not get a node declared
+ * dead.
  *
- * This file puts it together, and is what the rest of the program calls. `Periods` does what time brings, `Conversation` what
- * messages bring, and `Members` has what comes of both.
+ * This file wires the parts together and is the interface for the rest of the program. `Periods` handles timers,
+ * `Conversation` handles messages, and `Members` holds the resulting state.
  */
 import type { Clock, Logger, NodeId, Random } from '../../../base/index.js';
 import type { Bus, BusMessage, BusSubscription } from '../../../protocol/transport/index.js';
@@ -66,7 +67,7 @@ export class FailureDetector {
     });
   }
 
-  /** Begins to probe. `seeds` are expected to be there. */
+  /** Starts probing. `seeds` are the nodes that are expected to be members. */
   start(seeds: readonly NodeId[]): void {
     const { conversation } = this;
     const { cluster, nodeId } = this.settings;
@@ -80,7 +81,7 @@ export class FailureDetector {
     this.periods.start();
   }
 
-  /** Says that this node stops of its own will. It probes no more, and still answers until `stop`. */
+  /** Announces a graceful shutdown. The node stops probing, but still responds until `stop`. */
   leave(): void {
     if (this.own.record.state === 'left') return;
     this.own.leave();
@@ -93,43 +94,52 @@ export class FailureDetector {
     for (const subscription of this.subscriptions.splice(0)) subscription.unsubscribe();
   }
 
-  /** What others shall know of this node. The epoch of the map is told at once, the rest every so often. */
+  /**
+   * Sets the facts that this node gossips about itself. The map epoch is sent immediately, and the rest at most once
+   * per `factsIntervalMs`.
+   */
   setFacts(facts: NodeFacts): void {
     this.own.setFacts(facts);
     this.courier.publishFacts(this.clock.nowMs());
   }
 
-  /** All members, this node among them, by id. */
+  /** All members including this node, sorted by id. */
   members(): readonly Member[] {
     return this.known.all();
   }
 
-  /** Undefined: never heard of. */
+  /** Undefined if the node is not known. */
   member(nodeId: NodeId): Member | undefined {
     return this.known.get(nodeId);
   }
 
-  /** Undefined: never heard of. */
+  /** Undefined if the node is not known. */
   stateOf(nodeId: NodeId): MemberState | undefined {
     return this.known.stateOf(nodeId);
   }
 
-  /** Called when a member's state changes or it begins a new life; `before` is undefined for one never heard of. */
+  /**
+   * The listener is called when a member changes state or starts a new incarnation. `before` is undefined for a new
+   * member.
+   */
   onChange(listener: MemberListener): void {
     this.known.onChange(listener);
   }
 
-  /** Called for every message of a node that knows of a newer cluster map than `setFacts` told of. */
+  /** The listener is called for every message from a node with a newer map epoch than the one given to `setFacts`. */
   onMapEpoch(listener: MapEpochListener): void {
     this.conversation.onMapEpoch(listener);
   }
 
-  /** It is no member any more: whatever comes of its life or an earlier one is ignored. */
+  /** Removes a member. Gossip from or about its current and earlier incarnations is then ignored. */
   forget(nodeId: NodeId): void {
     this.known.forget(nodeId);
   }
 
-  /** They should be there, says the cluster map. Those never heard of are probed, suspected and dead like any other. */
+  /**
+   * Adds the nodes that the cluster map lists. Nodes never heard from are probed, suspected and declared dead like any
+   * other.
+   */
   expect(nodeIds: readonly NodeId[]): void {
     this.known.expect(nodeIds);
   }

@@ -1,8 +1,7 @@
 /**
- * All members, this node among them, for the rest of the program: what is learned of them is taken in, passed on, and told to who
- * listens.
+ * The membership view, including this node. It merges updates, queues them for gossip, and notifies listeners.
  *
- * Invariant: of itself this node believes nobody. It answers what is said of it.
+ * Invariant: this node never accepts gossip about itself. It refutes it instead.
  */
 import type { Clock, Logger, NodeId } from '../../../base/index.js';
 import type { NodeFacts } from '../../../protocol/wire/index.js';
@@ -20,9 +19,12 @@ export type Member = {
   readonly life: number;
   readonly refutation: number;
   readonly heartbeat: number;
-  /** Monotonic time of the last proof, first-hand or not, that it goes on; -Infinity: none yet. */
+  /**
+   * The monotonic time of the last direct or indirect evidence that the member is running, or -Infinity if there is
+   * none.
+   */
   readonly lastHeardMs: number;
-  /** Monotonic time since when it is in its state. */
+  /** The monotonic time at which the member entered its state. */
   readonly sinceMs: number;
   readonly facts: NodeFacts | undefined;
 };
@@ -48,7 +50,7 @@ export class Members {
     this.startedMs = parts.clock.nowMs();
   }
 
-  /** By id. */
+  /** All members, sorted by id. */
   all(): readonly Member[] {
     const others = this.parts.roster.all().map((row) => memberOf(row.record, row.lastHeardMs, row.sinceMs));
     return [this.self, ...others].sort((a, b) => (a.nodeId < b.nodeId ? -1 : 1));
@@ -62,14 +64,14 @@ export class Members {
     return nodeId === this.parts.own.record.nodeId;
   }
 
-  /** Undefined: never heard of. */
+  /** Undefined if the node is not known. */
   get(nodeId: NodeId): Member | undefined {
     if (this.isSelf(nodeId)) return this.self;
     const row = this.parts.roster.get(nodeId);
     return row === undefined ? undefined : memberOf(row.record, row.lastHeardMs, row.sinceMs);
   }
 
-  /** Undefined: never heard of. */
+  /** Undefined if the node is not known. */
   stateOf(nodeId: NodeId): MemberState | undefined {
     return this.isSelf(nodeId) ? this.parts.own.record.state : this.parts.roster.get(nodeId)?.record.state;
   }
@@ -91,7 +93,7 @@ export class Members {
     }
   }
 
-  /** `from`: the message that told it; undefined: this node found out by itself. */
+  /** `from` is the type of the message that carried the update, or undefined if it is this node's own finding. */
   learn(news: MemberRecord, nowMs: number, from?: GossipType): void {
     if (this.isSelf(news.nodeId)) this.hearOfOneself(news);
     else this.took(this.parts.roster.learn(news, nowMs), from);
@@ -101,13 +103,14 @@ export class Members {
     if (!this.isSelf(heartbeat.nodeId)) this.took(this.parts.roster.learnHeartbeat(heartbeat, nowMs), from);
   }
 
-  /** Passes on what is new, and tells who listens. */
+  /** Queues new information for gossip and notifies the listeners. */
   private took(learned: Learned | undefined, from: GossipType | undefined): void {
     if (learned === undefined) return;
     const { courier, prober, logger } = this.parts;
     const { row, before, isNewLife } = learned;
     const { record } = row;
-    // All heard a hello, many an exchange of everything, and that somebody is alive stands in the heartbeats too.
+    // These need no gossip: all nodes receive a hello, many get a full exchange, and heartbeats also show that a member
+    // is alive.
     const isWidelyKnown = from === 'hello' || from === 'sync' || from === 'state';
     const isPlain = record.state === 'alive' && record.refutation === 0;
     if (learned.isNews && !(isWidelyKnown && isPlain)) courier.standings.add(record.nodeId);

@@ -1,20 +1,22 @@
 /**
- * Gossip messages: JSON, a few a second. Whatever comes from outside is checked field by field; what does not fit is no
- * message at all. Unknown fields are passed over, so that a later version may add some.
+ * The gossip message format: JSON, at a few messages per second. Incoming messages are validated field by field, and an
+ * invalid one is dropped whole. Unknown fields are ignored, so that a later version may add some.
  *
- * Wire form: `{"v":1,"type":"ping","mapEpoch":3,"sequence":12,"target":"n2","sender":{record},"news":[{record},...],
- * "heartbeats":[["n1",life,heartbeat],...]}`. A record leaves out empty accusers and absent facts.
+ * Wire form:
+ * `{"v":1,"type":"ping","mapEpoch":3,"sequence":12,"target":"n2","sender":{record},"news":[{record},...],"heartbeats":[["n1",life,heartbeat],...]}`.
+ * A record omits empty accusers and absent facts.
  */
 import { isNodeId, type NodeId } from '../../../base/index.js';
 import type { NodeFacts } from '../../../protocol/wire/index.js';
 import { type MemberRecord, type MemberState, maxAccusers, memberStates } from './record.js';
 
 /**
- * - `ping`, `ack`: are you there; yes. An `ack` names who is alive: its sender, or whom its sender has asked.
- * - `pingRequest`: ask the target for me.
- * - `sync`: here is all I know, tell me yours. `state`: here is all I know, or a part of it.
- * - `hello`, `goodbye`: to everybody.
- * - `echo`: to oneself. It proves that one's own link works.
+ * - `ping`, `ack`: a probe and its response. An `ack` names the live node: its sender, or the node that its sender
+ *   probed.
+ * - `pingRequest`: asks the receiver to probe the target on the sender's behalf.
+ * - `sync`: the sender's full state, and a request for the receiver's. `state`: all or part of the sender's state.
+ * - `hello`, `goodbye`: broadcast when a node starts or leaves.
+ * - `echo`: sent by a node to itself, to prove that its own connection works.
  */
 export const gossipTypes = ['ping', 'ack', 'pingRequest', 'hello', 'goodbye', 'sync', 'state', 'echo'] as const;
 export type GossipType = (typeof gossipTypes)[number];
@@ -23,14 +25,14 @@ export type Heartbeat = { readonly nodeId: NodeId; readonly life: number; readon
 
 export type GossipHead = {
   readonly type: GossipType;
-  /** Given back in the answer; 0 where there is none. */
+  /** Echoed in the response. It is 0 if no response is expected. */
   readonly sequence: number;
-  /** Of `ack` and `pingRequest`. */
+  /** The probed node, for `ack` and `pingRequest`. */
   readonly target: NodeId | undefined;
 };
 
 export type GossipMessage = GossipHead & {
-  /** The sender about itself, without facts: alive or left. */
+  /** The sender's own record, without facts. Its state is `alive` or `left`. */
   readonly sender: MemberRecord;
   readonly mapEpoch: number;
   readonly news: readonly MemberRecord[];
@@ -38,7 +40,7 @@ export type GossipMessage = GossipHead & {
 };
 
 const formatVersion = 1;
-/** Leaves room for refutations above any that is believed, so that arithmetic stays exact. */
+/** The highest accepted refutation number. It is far below 2^53, so that incrementing it stays exact. */
 export const largestRefutation = 2 ** 40;
 const maxItems = 4096;
 const longestText = 128;
@@ -60,7 +62,7 @@ export function encodeRecord(record: MemberRecord, withFacts: boolean): string {
 export const encodeHeartbeat = ({ nodeId, life, heartbeat }: MemberRecord): string =>
   `["${nodeId}",${life},${heartbeat}]`;
 
-/** `news` and `heartbeats` are encoded already, so that their sizes could be weighed. */
+/** `news` and `heartbeats` are already encoded, because the caller needed their sizes. */
 export function encodeMessage(
   head: GossipHead,
   sender: MemberRecord,
@@ -92,7 +94,7 @@ const isName = (value: unknown): value is NodeId => typeof value === 'string' &&
 const isOneOf = <T extends string>(choices: readonly T[], value: unknown): value is T =>
   (choices as readonly unknown[]).includes(value);
 
-/** A copy with these fields in this order and no others; undefined when one does not fit. */
+/** Returns a copy with only the known fields, in a fixed order, or undefined if a required one is invalid. */
 export function readFacts(value: unknown): NodeFacts | undefined {
   if (!isFields(value)) return undefined;
   const { version, zone, weight, groups, leaders, diskFreeBytes, diskUsedBytes, mapEpoch, startedAtMs } = value;
@@ -116,7 +118,7 @@ function readAccusers(value: unknown, state: MemberState): readonly NodeId[] | u
   return state === 'suspect' ? [...new Set(value)].sort() : [];
 }
 
-/** Nobody passes on that he waits for somebody, and only the dead were never alive. */
+/** The state `unknown` is never gossiped. A member that was never heard from (`life` 0) can only be suspect or dead. */
 const isSayable = (state: MemberState, life: number): boolean =>
   state !== 'unknown' && (life > 0 || state === 'suspect' || state === 'dead');
 
@@ -141,7 +143,7 @@ function readHeartbeat(value: unknown): Heartbeat | undefined {
   return isName(nodeId) && isCount(life) && life > 0 && isCount(heartbeat) ? { nodeId, life, heartbeat } : undefined;
 }
 
-/** All of them, or undefined when one does not fit. */
+/** Returns all items, or undefined if any is invalid. */
 function readAll<T>(value: unknown, read: (item: unknown) => T | undefined): readonly T[] | undefined {
   if (!Array.isArray(value) || value.length > maxItems) return undefined;
   const items: T[] = [];
@@ -162,7 +164,7 @@ function readJson(payload: Buffer): unknown {
   }
 }
 
-/** Undefined when the payload is no gossip message. */
+/** Returns undefined if the payload is not a valid gossip message. */
 export function decodeMessage(payload: Buffer): GossipMessage | undefined {
   const value = readJson(payload);
   if (!isFields(value) || value.v !== formatVersion) return undefined;

@@ -1,7 +1,7 @@
 /**
- * News that still has to be passed on: what was sent least often goes first, among equals the newest.
+ * The queue of updates to gossip. The least often sent goes first, and among equals the newest.
  *
- * The queue names members only; what is said of them is looked up when a message is made, so that it is never old.
+ * It holds only member ids. Their records are looked up when a message is built, so they are never stale.
  */
 import type { NodeId } from '../../../base/index.js';
 
@@ -15,7 +15,7 @@ export class NewsQueue {
     return this.entries.size;
   }
 
-  /** Something about the member is new: it starts over. */
+  /** Queues a member whose record changed, and resets its send count. */
   add(nodeId: NodeId): void {
     this.entries.set(nodeId, { nodeId, order: this.order++, timesSent: 0 });
   }
@@ -24,14 +24,14 @@ export class NewsQueue {
     this.entries.delete(nodeId);
   }
 
-  /** Who is to be told of next. */
+  /** The queued members in sending order. */
   inTurn(): readonly NodeId[] {
     return [...this.entries.values()]
       .sort((a, b) => a.timesSent - b.timesSent || b.order - a.order)
       .map(({ nodeId }) => nodeId);
   }
 
-  /** It was put into a message; the last of `maxTimes` drops it. */
+  /** Counts one transmission, and drops the entry after `maxTimes`. */
   sent(nodeId: NodeId, maxTimes: number): void {
     const entry = this.entries.get(nodeId);
     if (entry !== undefined && ++entry.timesSent >= maxTimes) this.entries.delete(nodeId);

@@ -1,25 +1,28 @@
-/** What can be set, and what follows from it. */
+/** The failure detector's options, and the values derived from them. */
 import { assert, type NodeId } from '../../../base/index.js';
 import { maxAccusers } from './record.js';
 
 export type FailureDetectorOptions = {
   readonly cluster: string;
   readonly nodeId: NodeId;
-  /** Number of this start: greater than that of every start before. */
+  /** The node's incarnation number, which is higher at every start. */
   readonly life: number;
-  /** Each node probes one other in a period. */
+  /** The protocol period. Each node probes one other node per period. */
   readonly periodMs?: number;
-  /** How long a direct answer may take before others are asked to try. */
+  /** How long to wait for a direct ack before probing indirectly. */
   readonly pingTimeoutMs?: number;
-  /** From suspicion to death when only one node suspects; half of it when several do. Default: `defaultSuspicionMs`. */
+  /**
+   * The time from suspicion to death if only one node suspects. It falls to half as more do. Default:
+   * `defaultSuspicionMs`.
+   */
   readonly suspicionMs?: number;
-  /** How many others are asked to try. */
+  /** The number of nodes asked to probe indirectly. */
   readonly relays?: number;
-  /** Between two exchanges of everything with a random member. */
+  /** The interval between full state exchanges with a random member. */
   readonly syncMs?: number;
-  /** Own facts spread no more often than this. */
+  /** The minimum interval between updates of this node's facts. */
   readonly factsIntervalMs?: number;
-  /** Of a probe or its answer, with the news it carries. */
+  /** The maximum size of a probe or ack, including piggybacked updates. */
   readonly maxMessageBytes?: number;
 };
 
@@ -27,7 +30,7 @@ export type Settings = Required<Omit<FailureDetectorOptions, 'suspicionMs'>> & {
   readonly suspicionMs: number | undefined;
 };
 
-/** The least that a head and some news fit into. */
+/** The smallest size that fits a message head and a few updates. */
 const minMessageBytes = 1024;
 
 export function settingsOf(options: FailureDetectorOptions): Settings {
@@ -52,13 +55,14 @@ export function settingsOf(options: FailureDetectorOptions): Settings {
 
 const periodsToRefute = 4;
 
-/** Time for a suspicion to reach its member and for the refutation to reach everybody: both take O(log n) periods. */
+/** Time for a suspicion to reach its member and for the refutation to reach all nodes. Both take O(log n) periods. */
 export const defaultSuspicionMs = (periodMs: number, nodes: number): number =>
   periodsToRefute * periodMs * Math.max(1, Math.log10(nodes + 1));
 
 /**
- * How long a suspicion lasts: `fullMs` with one accuser, half of it with `maxAccusers`, or with all others where the
- * cluster has fewer. The more independent probes failed, the less likely it is one accuser's own trouble (Lifeguard §IV).
+ * How long a suspicion lasts: `fullMs` with one accuser, falling to half with `maxAccusers`, or with all other nodes in
+ * a smaller cluster. The more independent probes failed, the less likely the fault is the accuser's own (Lifeguard
+ * §IV).
  */
 export function suspicionTimeoutMs(fullMs: number, accusers: number, nodes: number): number {
   const maxConfirmations = Math.min(maxAccusers - 1, nodes - 2);
@@ -69,5 +73,5 @@ export function suspicionTimeoutMs(fullMs: number, accusers: number, nodes: numb
 
 const spreadFactor = 3;
 
-/** How often one node passes on one piece of news. */
+/** How many times one node retransmits one update. */
 export const timesToSend = (nodes: number): number => spreadFactor * Math.ceil(Math.log2(nodes + 1));

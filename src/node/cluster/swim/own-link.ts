@@ -1,11 +1,11 @@
 /**
- * Whether this node may judge others at the moment.
+ * Tracks whether this node's own connection is healthy enough to suspect other nodes.
  *
- * It may not while its own bus is disconnected or gives nothing back (the client notices a dead connection only after
- * seconds), not while its own timers come late, and not for a while after, until it has heard what it missed.
+ * It is not while the bus is disconnected or delivers nothing (the client takes seconds to notice a dead connection),
+ * or while this node's timers fire late. After that, it needs a settling period to catch up on what it missed.
  */
 export class OwnLink {
-  /** When anything came in last, were it an echo. */
+  /** The time of the last incoming message, including echoes. */
   lastInputMs = Number.NEGATIVE_INFINITY;
   private awaySinceMs: number | undefined;
   private trustedFromMs = Number.NEGATIVE_INFINITY;
@@ -20,14 +20,14 @@ export class OwnLink {
     return this.awaySinceMs === undefined && nowMs >= this.trustedFromMs;
   }
 
-  /** False: it was lost already. */
+  /** Marks the link as lost. Returns false if it already was. */
   lost(nowMs: number): boolean {
     if (this.awaySinceMs !== undefined) return false;
     this.awaySinceMs = nowMs;
     return true;
   }
 
-  /** Something came in. Returns for how long nothing could. */
+  /** Records an incoming message. Returns how long the link had been lost, or 0. */
   heard(nowMs: number): number {
     this.lastInputMs = nowMs;
     if (this.awaySinceMs === undefined) return 0;

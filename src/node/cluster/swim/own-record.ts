@@ -1,9 +1,10 @@
 /**
- * What this node says of itself.
+ * The record that this node gossips about itself.
  *
  * Invariants:
- * 1. Life never changes; refutation, heartbeat and version of facts never fall.
- * 2. It is alive until it leaves, and then it has left for good: whatever else is said of this life is contradicted.
+ * 1. `life` never changes. `refutation`, `heartbeat` and `factsVersion` never decrease.
+ * 2. The state is `alive` until the node leaves, and then `left` for good. Any other claim about this incarnation is
+ *    refuted.
  */
 import { assert } from '../../../base/index.js';
 import type { NodeFacts } from '../../../protocol/wire/index.js';
@@ -12,7 +13,7 @@ import { compareStanding, type MemberRecord } from './record.js';
 
 export class OwnRecord {
   record: MemberRecord;
-  /** Told in every message, at once. */
+  /** Sent in every message, without the delay that applies to facts. */
   mapEpoch = 0;
   private waiting: NodeFacts | undefined;
   private factsSinceMs = Number.NEGATIVE_INFINITY;
@@ -42,16 +43,19 @@ export class OwnRecord {
     this.record = { ...this.record, state: 'left' };
   }
 
-  /** The facts as given wait until `publishFacts`. */
+  /** The new facts take effect in `publishFacts`. */
   setFacts(facts: NodeFacts): void {
     const read = readFacts(facts);
-    // Others would drop every message that carries them.
+    // Other nodes would drop every message that carries invalid facts.
     assert(read !== undefined, () => `facts that no node would read: ${JSON.stringify(facts)}`);
     this.mapEpoch = read.mapEpoch;
     this.waiting = JSON.stringify(read) === JSON.stringify(this.record.facts) ? undefined : read;
   }
 
-  /** Gives the waiting facts a version, unless the last are too young. True: there is something to spread. */
+  /**
+   * Gives the pending facts a new version, unless the last version is too recent. Returns whether there is something to
+   * gossip.
+   */
   publishFacts(nowMs: number): boolean {
     if (this.waiting === undefined || nowMs - this.factsSinceMs < this.factsIntervalMs) return false;
     this.record = { ...this.record, factsVersion: this.record.factsVersion + 1, facts: this.waiting };
@@ -60,7 +64,7 @@ export class OwnRecord {
     return true;
   }
 
-  /** Answers what is said of this life. True: it had to be contradicted. */
+  /** Handles gossip about this incarnation. Returns whether it had to be refuted. */
   answer(news: MemberRecord): boolean {
     const { record } = this;
     if (news.life !== record.life || compareStanding(news, record) <= 0) return false;

@@ -1,10 +1,11 @@
 /**
- * What time brings: each period ends a probe and begins the next, and whoever stays silent is suspected, then dead.
+ * SWIM's protocol periods. Each period ends one probe and starts the next. A member that stays silent is suspected,
+ * then declared dead.
  *
  * Invariants:
  * 1. There is never more than one timer, whatever the number of members.
- * 2. Nobody is suspected for a probe that failed, and no suspicion ends in death, unless this node's own link worked
- *    meanwhile: the bus was connected, something came in while the probe ran, and its own timers were on time.
+ * 2. A failed probe raises a suspicion, and a suspicion ends in death, only if this node's own link worked meanwhile:
+ *    the bus was connected, some message arrived during the probe, and the timers fired on time.
  */
 import type { Clock, Logger, NodeId, Random, Timer } from '../../../base/index.js';
 import type { Bus } from '../../../protocol/transport/index.js';
@@ -55,7 +56,7 @@ export class Periods {
     const { clock, random, settings, exchange, courier } = this.parts;
     this.running = true;
     const nowMs = clock.nowMs();
-    // Nodes that start together should not speak together.
+    // Jitter keeps nodes that start together from probing in lockstep.
     this.nextPeriodMs = nowMs + fraction(random) * settings.periodMs;
     exchange.plan(nowMs);
     courier.publishFacts(nowMs);
@@ -68,7 +69,7 @@ export class Periods {
     this.dropProbe();
   }
 
-  /** The probe under way counts for nothing. */
+  /** Abandons the probe in flight without a verdict. */
   dropProbe(): void {
     this.parts.prober.take();
     this.arm();
@@ -93,10 +94,10 @@ export class Periods {
   private tick(dueMs: number): void {
     const { clock, settings, prober } = this.parts;
     this.timer = undefined;
-    // A timer may fire a fraction early: what it was set for is due, or it would be set for nothing again and again.
+    // A timer may fire slightly early. Treat its deadline as reached, or it would be rearmed over and over.
     const nowMs = Math.max(dueMs, clock.nowMs());
     const lateMs = nowMs - dueMs;
-    // What came meanwhile still waits to be read: this node stood still, not the others.
+    // A late timer means that this node stalled, not its peers. Their messages are still waiting to be read.
     if (lateMs > settings.pingTimeoutMs) this.forgive(lateMs, nowMs);
     this.checkConnection(nowMs);
     if (nowMs >= this.nextPeriodMs) {
@@ -106,7 +107,7 @@ export class Periods {
     this.arm();
   }
 
-  /** Time that must not count against others. */
+  /** Excludes a period of local trouble from the running probe and suspicions. */
   private forgive(durationMs: number, nowMs: number): void {
     this.parts.counters.timesAway++;
     this.parts.prober.take();
@@ -125,7 +126,7 @@ export class Periods {
     this.parts.logger.info({}, 'nothing comes in: no member is judged until it does');
   }
 
-  /** Something came in, whatever it is: this node's own link works. */
+  /** Called for any incoming message, which proves that this node's own link works. */
   heard(nowMs: number): void {
     const awayMs = this.link.heard(nowMs);
     if (awayMs === 0) return;
@@ -139,10 +140,11 @@ export class Periods {
     if (probe !== undefined) {
       this.parts.counters.probesFailed++;
       if (link.lastInputMs < probe.sentMs) this.lose(nowMs);
-      // A late timer may have left others no time to be asked.
+      // Require an indirect probe: a late timer may have left no time for one.
       else if (probe.isIndirect && link.mayJudge(nowMs)) this.suspect(probe.target, nowMs);
     }
-    // A probe that was answered, or failed while something else came in, has proved the link for suspicions too.
+    // If the probe was acknowledged, or failed while other messages arrived, the link is also proven for expiring
+    // suspicions.
     if (link.mayJudge(nowMs)) this.endSuspicions(nowMs);
   }
 

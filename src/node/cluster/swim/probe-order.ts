@@ -1,6 +1,6 @@
 /**
- * Who is probed next: everybody once a round, in an order that is random anew each round. So every member is probed by
- * every other within two rounds at most, and no two nodes go round together (SWIM §4.3).
+ * The probe order: every member once per round, reshuffled each round. Every node therefore probes every member within
+ * two rounds, and no two nodes probe in lockstep (SWIM §4.3).
  */
 import { type NodeId, type Random, randomBetween } from '../../../base/index.js';
 import { shuffled } from './choice.js';
@@ -11,13 +11,16 @@ export class ProbeOrder {
 
   constructor(private readonly random: Random) {}
 
-  /** A newcomer takes its turn somewhere in what is left of this round. */
+  /** Inserts a new member at a random position in the rest of this round. */
   add(nodeId: NodeId): void {
     if (this.round.includes(nodeId, this.at)) return;
     this.round.splice(randomBetween(this.random, this.at, this.round.length), 0, nodeId);
   }
 
-  /** `candidates` is asked for the members of a new round; `isCandidate` passes over those who ceased to be one. */
+  /**
+   * `candidates` supplies the members of a new round. `isCandidate` skips those that have stopped being candidates
+   * since.
+   */
   next(candidates: () => readonly NodeId[], isCandidate: (nodeId: NodeId) => boolean): NodeId | undefined {
     const left = this.fromRound(isCandidate);
     if (left !== undefined) return left;

@@ -1,10 +1,10 @@
 /**
- * Asking others whether they are there: one probe a period, directly, then by way of others (SWIM §4.1), and the same
- * for others on their behalf.
+ * Sends one probe per period, first directly and then indirectly through other nodes (SWIM §4.1), and relays the
+ * indirect probes of other nodes.
  *
  * Invariants:
- * 1. At most one probe is under way; only an answer that names its sequence and its target ends it.
- * 2. "No responders" only ends the wait for a direct answer: it may as well mean a partition between NATS servers.
+ * 1. At most one probe is in flight. Only an ack with its sequence number and target completes it.
+ * 2. "No responders" only ends the wait for a direct ack, because it can also mean a partition between NATS servers.
  */
 import type { NodeId, Random } from '../../../base/index.js';
 import { pickOne, pickSome } from './choice.js';
@@ -30,7 +30,7 @@ type Errand = {
   readonly period: number;
 };
 
-/** The dead are asked now and then: a partition ends without anybody starting anew. */
+/** Dead members are pinged occasionally, because a partition heals without any node restarting and sending a hello. */
 const askDeadEveryPeriods = 4;
 const maxExtraPings = 3;
 const maxErrands = 64;
@@ -53,11 +53,11 @@ export class Prober {
     private readonly counters: GossipCounters,
   ) {
     this.order = new ProbeOrder(random);
-    // What still comes for an earlier life's probes must not fit this one's.
+    // Start at random, so that late acks for an earlier incarnation's probes do not match.
     this.sequence = random.nextU32();
   }
 
-  /** When to stop waiting for a direct answer. */
+  /** When to stop waiting for a direct ack. */
   get dueMs(): number {
     const { probe } = this;
     if (probe === undefined || probe.isIndirect) return Number.POSITIVE_INFINITY;
@@ -68,14 +68,14 @@ export class Prober {
     this.order.add(nodeId);
   }
 
-  /** The probe that nobody answered, if there is one. It is over. */
+  /** Ends and returns the unacknowledged probe, if there is one. */
   take(): Probe | undefined {
     const { probe } = this;
     this.probe = undefined;
     return probe;
   }
 
-  /** Probes whose turn it is, and asks again whom this node suspects, and now and then one of the dead. */
+  /** Probes the next member. Also pings members that this node suspects, and occasionally a dead one. */
   begin(nowMs: number): void {
     for (const [sequence, errand] of this.errands) {
       if (errand.period < this.counters.periods - 1) this.errands.delete(sequence);
@@ -104,7 +104,10 @@ export class Prober {
     this.ping(target, sequence, `${this.inbox}.${sequence}`);
   }
 
-  /** The direct probe failed: others may have a better link. The echo shows whether it is this node's own that fails. */
+  /**
+   * Probes indirectly after the direct probe failed, since other nodes may have a better link. The echo tests this
+   * node's own link.
+   */
   askOthers(): void {
     const { probe } = this;
     if (probe === undefined || probe.isIndirect) return;
@@ -118,7 +121,7 @@ export class Prober {
     this.courier.echo();
   }
 
-  /** NATS says that nobody listens where a ping went. */
+  /** Called when NATS reports no responders for a ping. */
   refused(inboxSubject: string): void {
     const { probe } = this;
     if (probe === undefined || probe.isIndirect || inboxSubject !== `${this.inbox}.${probe.sequence}`) return;

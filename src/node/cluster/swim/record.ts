@@ -1,44 +1,46 @@
 /**
- * What is known of one member, and how two pieces of news about it become one.
+ * The gossiped record of one member, and how two records of it merge.
  *
  * Invariants:
- * 1. `mergeRecords` is a join: commutative, associative, idempotent, never below either side. So news may come in any
- *    order, twice, and by any way, and nodes that have heard the same know the same.
- * 2. News of an earlier life counts for nothing in a later one, facts included.
- * 3. Only the member itself raises its life, its refutation, its heartbeat and the version of its facts.
+ * 1. `mergeRecords` is a semilattice join: commutative, associative, idempotent, and never below either side. Updates
+ *    may therefore arrive in any order, twice, and by any route, and nodes that received the same updates agree.
+ * 2. A record of an earlier incarnation (`life`) has no effect on a later one, and that includes its facts.
+ * 3. Only the member itself raises its `life`, `refutation`, `heartbeat` and `factsVersion`.
  */
 
 import type { NodeId } from '../../../base/index.js';
 import type { NodeFacts } from '../../../protocol/wire/index.js';
 
 /**
- * By rank: of two states of one life and refutation the later one here prevails.
- *
- * - `unknown`: it should be there, and was not heard of yet.
- * - `suspect`: it did not answer. It has time to refute that.
- * - `dead`: it did not refute in time. It may still do so, or come back.
- * - `left`: it said that it stops.
+ * The states in ascending precedence. For the same `life` and `refutation`, the later state in this list wins.
+ * - `unknown`: the member is expected but has not been heard from.
+ * - `suspect`: it failed a probe, and has time to refute that.
+ * - `dead`: it did not refute in time. It may still do so, or restart.
+ * - `left`: it announced its shutdown.
  */
 export const memberStates = ['unknown', 'alive', 'suspect', 'dead', 'left'] as const;
 export type MemberState = (typeof memberStates)[number];
 
 export type MemberRecord = {
   readonly nodeId: NodeId;
-  /** Number of the start that this is about; 0: never heard of. */
+  /** The incarnation of the member, which rises at every start. 0 means that it was never heard from. */
   readonly life: number;
-  /** Grows within one life whenever the member contradicts what is said of it. */
+  /**
+   * Rises within one `life` whenever the member refutes gossip about itself. The SWIM paper calls this the incarnation
+   * number.
+   */
   readonly refutation: number;
   readonly state: MemberState;
-  /** Of a suspect: who suspects it by a probe of its own, sorted; no more than count. */
+  /** For a suspect: the nodes whose own probes of it failed, sorted, at most `maxAccusers`. */
   readonly accusers: readonly NodeId[];
-  /** Grows with every period of the member's own. */
+  /** Rises in each of the member's protocol periods. */
   readonly heartbeat: number;
-  /** 0: no facts. */
+  /** 0 if there are no facts. */
   readonly factsVersion: number;
   readonly facts: NodeFacts | undefined;
 };
 
-/** As many as shorten a suspicion. */
+/** More accusers than this do not shorten a suspicion further. */
 export const maxAccusers = 4;
 
 const rankOf = (state: MemberState): number => memberStates.indexOf(state);
@@ -47,10 +49,10 @@ const rankOf = (state: MemberState): number => memberStates.indexOf(state);
 export const compareStanding = (a: MemberRecord, b: MemberRecord): number =>
   a.life - b.life || a.refutation - b.refutation || rankOf(a.state) - rankOf(b.state);
 
-/** Nothing is expected of it any more. */
+/** Whether the member is no longer expected to respond. */
 export const isGone = (state: MemberState): boolean => state === 'dead' || state === 'left';
 
-/** The smallest of both together: taking the smallest few of a union is associative. */
+/** Returns the first `maxAccusers` ids of the sorted union. Keeping the smallest ids makes the merge associative. */
 function uniteAccusers(a: readonly NodeId[], b: readonly NodeId[]): readonly NodeId[] {
   const missing = b.filter((nodeId) => !a.includes(nodeId));
   if (missing.length === 0) return a;
@@ -58,13 +60,16 @@ function uniteAccusers(a: readonly NodeId[], b: readonly NodeId[]): readonly Nod
   return united.every((nodeId, at) => nodeId === a[at]) ? a : united;
 }
 
-/** Whether `a`'s facts override `b`'s. Two facts of one version are a fault of their owner; still all nodes choose alike. */
+/**
+ * Whether `a`'s facts override `b`'s. Different facts under one version are a bug in their owner, but all nodes still
+ * pick the same.
+ */
 function areNewer(a: MemberRecord, b: MemberRecord): boolean {
   if (a.factsVersion !== b.factsVersion) return a.factsVersion > b.factsVersion;
   return JSON.stringify(a.facts ?? null) > JSON.stringify(b.facts ?? null);
 }
 
-/** Both together. Returns `a` itself when `b` adds nothing. */
+/** Merges two records of one member. Returns `a` itself if `b` adds nothing. */
 export function mergeRecords(a: MemberRecord, b: MemberRecord): MemberRecord {
   if (a.life !== b.life) return a.life > b.life ? a : b;
   const order = compareStanding(a, b);

@@ -1,14 +1,15 @@
 /**
- * The other members as this node knows them.
+ * This node's table of the other members.
  *
  * Invariants:
  * 1. A record only grows in the order of `mergeRecords`.
- * 2. The heartbeat of a dead or departed member is the last that was known when it was said to be so: a death tells
- *    how much of the member its accusers had seen. Only a refutation moves it on.
- * 3. A death is believed only from those who have seen as much of the member as this node has. Whoever has seen more of
- *    it was not behind the link that failed: it judges by its own probes, and tells the member, which will refute. So
- *    when a partition heals, neither side takes its own for dead, or suspect, because the other did.
- * 4. What was forgotten stays so until it comes with a greater life.
+ * 2. The heartbeat of a dead or departed member stays at its value when the verdict was made, so a death report shows
+ *    how recently its accusers had seen the member. Only a refutation advances it.
+ * 3. A death report is believed only if its heartbeat is at least the one that this node has seen. A node that has seen
+ *    a later heartbeat was not behind the failed link. It relies on its own probes, and forwards the report to the
+ *    member, which refutes it. So when a partition heals, neither side takes its own members for dead or suspect
+ *    because the other side did.
+ * 4. A forgotten member stays forgotten until it appears with a higher incarnation.
  */
 import type { NodeId } from '../../../base/index.js';
 import type { GossipCounters } from './counters.js';
@@ -17,15 +18,18 @@ import { compareStanding, isGone, type MemberRecord, type MemberState, mergeReco
 
 export type Row = {
   record: MemberRecord;
-  /** Monotonic time of the last proof that its heartbeat went on, first-hand or not; -Infinity: never. */
+  /**
+   * The monotonic time of the last direct or indirect evidence that the member's heartbeat advanced, or -Infinity if
+   * there is none.
+   */
   lastHeardMs: number;
-  /** Since when it is in its state. */
+  /** When the member entered its state. */
   sinceMs: number;
-  /** From when its suspicion counts. */
+  /** The start of the suspicion timeout. */
   suspectedMs: number;
-  /** This node's own probes of it failed, and it has not refuted yet. */
+  /** This node's own probe of the member failed, and the member has not refuted that yet. */
   isAccusedHere: boolean;
-  /** A death told of it, and not believed. */
+  /** A death report about the member that this node did not believe. */
   doubted: MemberRecord | undefined;
 };
 
@@ -33,17 +37,17 @@ export type Learned = {
   readonly row: Row;
   readonly before: MemberState | undefined;
   readonly isNewLife: boolean;
-  /** Anything but its heartbeat and facts. */
+  /** Something other than the heartbeat and the facts changed. */
   readonly isNews: boolean;
   readonly hasNewFacts: boolean;
 };
 
-/** More members than this are not taken in. */
+/** The roster refuses members beyond this number. */
 export const maxMembers = 1024;
 
 export class Roster {
   private readonly rows = new Map<NodeId, Row>();
-  /** Lives that are over for this cluster, by member. */
+  /** The last incarnation of each removed member. */
   private readonly forgotten = new Map<NodeId, number>();
 
   constructor(private readonly counters: GossipCounters) {}
@@ -56,7 +60,7 @@ export class Roster {
     return [...this.rows.values()];
   }
 
-  /** Members that have not left, this node among them. */
+  /** The number of members that have not left, including this node. */
   get nodes(): number {
     let count = 1;
     for (const { record } of this.rows.values()) if (record.state !== 'left') count++;
@@ -69,7 +73,7 @@ export class Roster {
       .map(({ record }) => record.nodeId);
   }
 
-  /** It should be there. False: it was known already. */
+  /** Adds an expected member in state `unknown`. Returns false if it was already known or the roster is full. */
   expect(nodeId: NodeId, nowMs: number): boolean {
     if (this.rows.has(nodeId)) return false;
     const nothing = { life: 0, refutation: 0, accusers: [], heartbeat: 0, factsVersion: 0, facts: undefined };
@@ -85,12 +89,12 @@ export class Roster {
     if (oldest !== undefined && this.forgotten.size > maxMembers) this.forgotten.delete(oldest);
   }
 
-  /** Whether this is about, or from, a life that is over. */
+  /** Whether the record is of a superseded or removed incarnation. */
   isPast({ nodeId, life }: MemberRecord): boolean {
     return life < (this.rows.get(nodeId)?.record.life ?? 0) || life <= (this.forgotten.get(nodeId) ?? -1);
   }
 
-  /** Undefined: nothing new. */
+  /** Merges a record. Returns undefined if it adds nothing. */
   learn(news: MemberRecord, nowMs: number): Learned | undefined {
     if (this.isPast(news)) return undefined;
     const row = this.rows.get(news.nodeId);
@@ -117,8 +121,8 @@ export class Roster {
   }
 
   /**
-   * A heartbeat alone. That of a life not heard of yet says the least that can be said of it: it began, and nothing is
-   * known against it.
+   * Merges a bare heartbeat. One of an unknown incarnation implies the weakest possible record: alive, with no
+   * refutation.
    */
   learnHeartbeat({ nodeId, life, heartbeat }: Heartbeat, nowMs: number): Learned | undefined {
     const row = this.rows.get(nodeId);
@@ -156,7 +160,7 @@ export class Roster {
     return row;
   }
 
-  /** The news as far as this node can take it for true (invariants 2 and 3). */
+  /** Returns as much of the update as this node can believe (invariants 2 and 3). */
   private believable(row: Row, news: MemberRecord): MemberRecord {
     const own = row.record;
     if (news.life !== own.life) return news;
@@ -165,7 +169,7 @@ export class Roster {
     if (news.state !== 'dead' || order <= 0 || news.heartbeat >= own.heartbeat) return news;
     this.counters.deathsDoubted++;
     row.doubted = news;
-    // This much is true: it was alive when it last refuted.
+    // It is at least certain that the member was alive at its last refutation.
     return { ...news, state: 'alive', accusers: [] };
   }
 }

@@ -1,4 +1,7 @@
-/** What nodes answer, in either form, as results and errors. An answer may come from anybody: what makes no sense is an error. */
+/**
+ * Converts responses of the NATS API, in either form, into results and errors. Any NATS client could respond, so a
+ * malformed response is an error.
+ */
 import { asBuffer, ConflictError, type ErrorCode, emptyBytes, errorCodes, RingraftError } from '../../base/index.js';
 import type { OperationDescription } from '../../protocol/operations/index.js';
 import type { BusHeaders, BusMessage } from '../../protocol/transport/index.js';
@@ -22,7 +25,7 @@ import {
 } from '../../protocol/wire/index.js';
 import { consistencies, levelOf, optionRefusedIn } from '../direct/index.js';
 
-/** An answer that tells nothing about what became of the request. */
+/** The error for a malformed response, which leaves the outcome of a write unknown. */
 export const senseless = (subject: string, why: string, isWrite: boolean): RingraftError =>
   new RingraftError('BAD_REQUEST', `the answer to ${subject} makes no sense: ${why}`, {
     happened: isWrite ? 'unknown' : 'no',
@@ -64,7 +67,10 @@ export function errorOf({ code, message, happened, revision, context }: PublicEr
   });
 }
 
-/** The result of an operation on one key. Throws the error that it came to. */
+/**
+ * Converts the response to a single-key operation into the direct client's result format. Throws the error that it
+ * contains.
+ */
 export function resultOf(answer: PublicKeyAnswer, bucket: string): OperationResult {
   const { error } = answer;
   const result = blankResult();
@@ -77,7 +83,8 @@ export function resultOf(answer: PublicKeyAnswer, bucket: string): OperationResu
     return result;
   }
   noteServed(result, answer);
-  // A leaderless bucket may have nothing to tell of a key that is not there, such as a list without members.
+  // For a missing key, a leaderless bucket may respond with an empty result instead of an error, such as an empty
+  // member list.
   result.found = answer.found ?? (answer.context == null || answer.value != null);
   result.revision = answer.revision ?? 0;
   if (answer.value) result.value = asBuffer(answer.value);
@@ -88,7 +95,7 @@ export function resultOf(answer: PublicKeyAnswer, bucket: string): OperationResu
   return result;
 }
 
-/** As nodes tell the other client. */
+/** Encodes the lease's details as the direct client receives them. */
 const leaseFactsIn = ({ grantedMs, leftMs, keys, keyCount }: PublicKeyAnswer): Buffer =>
   encodeLeaseFacts({
     ttlMs: grantedMs ?? 0,
@@ -97,7 +104,7 @@ const leaseFactsIn = ({ grantedMs, leftMs, keys, keyCount }: PublicKeyAnswer): B
     keyCount: keyCount ?? 0,
   });
 
-/** As nodes tell the other client; the newest first there. */
+/** Encodes the versions as the direct client receives them, newest first. */
 function versionsIn({ versions, more }: PublicKeyAnswer): Buffer {
   const known = (versions ?? []).map(({ revision, op, value, writtenAtMs }) => ({
     revision: revision ?? 0,
@@ -108,7 +115,7 @@ function versionsIn({ versions, more }: PublicKeyAnswer): Buffer {
   return encodeVersions({ versions: known.reverse(), more: more ?? false });
 }
 
-/** As nodes tell the other client, so that both show the same. */
+/** Encodes the leaderless metadata as the direct client receives it, so that both clients return the same results. */
 function noteMerged(
   result: OperationResult,
   { context, copies, quorum, overlap, siblings, members }: PublicKeyAnswer,
@@ -132,10 +139,10 @@ function noteServed(
   result.ageMs = stalenessMs ?? 0;
 }
 
-/** No error that a node writes is longer. */
+/** An upper bound of the size of a node's error response. */
 const maxErrorBytes = 16 * 1024;
 
-/** JSON of a node; undefined: it is none. */
+/** Returns undefined if the payload is not a JSON object or array. */
 export function parseObject(payload: Buffer): Readonly<Record<string, unknown>> | undefined {
   try {
     const parsed: unknown = JSON.parse(payload.toString());
@@ -145,7 +152,7 @@ export function parseObject(payload: Buffer): Readonly<Record<string, unknown>> 
   }
 }
 
-/** Bytes of a JSON object: text, or base64 under another name. */
+/** Reads bytes from a JSON object: text in the field `name`, or base64 in `<name>B64`. */
 export const bytesIn = (fields: Readonly<Record<string, unknown>>, name: string): Buffer | undefined => {
   const { [name]: text, [`${name}B64`]: base64 } = fields;
   if (typeof text === 'string') return Buffer.from(text);
@@ -156,7 +163,7 @@ const wholeNumber = (value: unknown): number | undefined =>
   Number.isSafeInteger(value) && (value as number) >= 0 ? (value as number) : undefined;
 const textOf = (value: unknown): string | undefined => (typeof value === 'string' ? value : undefined);
 
-/** The error of an answer whose headers say that it is one; undefined: it is none. */
+/** The error in a response, if its headers mark it as one. */
 export function errorIn({ headers = {}, payload }: BusMessage): PublicError | undefined {
   const said = headers[errorHeaders.error];
   if (headers[errorHeaders.errorCode] === undefined && said === undefined) return undefined;
@@ -187,7 +194,7 @@ const asNumber = (text: string | undefined): number | null =>
 const numberIn = (headers: BusHeaders, name: keyof typeof answerHeaders): number | null =>
   asNumber(headers[answerHeaders[name]]);
 
-/** An answer with one field as its body, and the others in headers. */
+/** Parses a response that has one field as its body and the other fields in headers. */
 export function answerIn(message: BusMessage, { answerBody }: OperationDescription): PublicKeyAnswer {
   const error = errorIn(message);
   if (error !== undefined) return { error };
@@ -226,7 +233,7 @@ const leaseIn = ({ headers = {}, payload }: BusMessage): PublicKeyAnswer => ({
   keys: membersIn(payload),
 });
 
-/** As nodes write them: a value is text, or base64 under another name. */
+/** Parses a JSON list of versions. A value is text in `value`, or base64 in `valueB64`. */
 function shownVersions(payload: Buffer): NonNullable<PublicKeyAnswer['versions']> {
   const list: unknown = parseObject(payload);
   if (!Array.isArray(list)) return [];
@@ -241,7 +248,7 @@ function shownVersions(payload: Buffer): NonNullable<PublicKeyAnswer['versions']
   });
 }
 
-/** As nodes write lists: text, or `{base64}` for what is none. */
+/** Parses a JSON list whose elements are text, or `{base64}` for binary data. */
 function membersIn(payload: Buffer): Buffer[] {
   const list: unknown = parseObject(payload);
   if (!Array.isArray(list)) return [];

@@ -1,4 +1,4 @@
-/** Several operations in one request. It exists with a body alone: where that is refused, each operation is asked for alone. */
+/** A batch request. It exists only in the body form: if NATS denies that, each operation is sent separately. */
 import type { BusMessage } from '../../protocol/transport/index.js';
 import { encodePublicRequest, isReadKind, type PublicKeyAnswer } from '../../protocol/wire/index.js';
 import { decodeAnswer, errorOf, senseless } from './answers.js';
@@ -6,12 +6,12 @@ import { type Place, protobufHeaders } from './key-question.js';
 import { type KeyRequest, mayRepeat, requestOf } from './key-request.js';
 import type { Outgoing, Question } from './question.js';
 
-/** A node counts so many operations of a batch for one request. */
+/** For admission control, a node counts this many operations of a batch as one request. */
 const operationsPerRequest = 4;
 
 export const batchSubject = ({ prefix, bucket }: Place): string => `${prefix}.batch.${bucket}`;
 
-/** A refusal is about the last attempt alone. Only a CONFLICT is certain to be the recorded outcome. */
+/** A refusal applies only to the last attempt. Only a CONFLICT is certain to be the recorded outcome. */
 function afterUncertainAttempt({ operation }: KeyRequest, result: PublicKeyAnswer): PublicKeyAnswer {
   const { error } = result;
   if (!error || error.code === 'CONFLICT' || isReadKind(operation.kind)) return result;

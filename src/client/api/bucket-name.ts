@@ -1,7 +1,7 @@
-/** Names of buckets, as they stand in subjects. */
+/** Validates bucket names before they are put into subjects. */
 import { RingraftError } from '../../base/index.js';
 
-/** What a cluster calls a bucket. Any other text could name something else in a subject. */
+/** The valid bucket names. Any other text could change the meaning of a subject. */
 const bucketPattern = /^[a-z0-9][a-z0-9_-]{0,62}$/;
 
 /** Throws NOT_FOUND for a name that no bucket can have. */

@@ -1,10 +1,10 @@
 /**
- * Reads the changes of some keys, answer by answer, from a place on. The next request leaves when the next answer is wanted: so a slow reader is
- * told the newest state, and nothing piles up.
+ * Reads the changes of watched keys page by page, from a resume token. A request is sent only when the next page is
+ * wanted, so a slow reader gets the newest state and nothing is buffered.
  *
  * Invariants:
- * 1. `since` is the token of the last answer that was handed out; what failed is asked again with it.
- * 2. Of a key nothing is handed out that is older than what was.
+ * 1. `since` is the token of the last page that was returned. A failed request is retried with it.
+ * 2. For each key, no change is returned that is older than one returned before.
  */
 import { mapKey } from '../../base/index.js';
 import type { KeyClient } from '../direct/index.js';
@@ -15,18 +15,21 @@ import { type ChangePage, type Watched, type WatchedChange, WatchQuestion } from
 
 export type ChangeReaderParts = RetryParts & {
   readonly forms: Forms;
-  /** First tokens of the public subjects. */
+  /** Resolves with the subject prefix of the NATS API. */
   readonly prefix: () => Promise<string>;
   readonly keys: Pick<KeyClient, 'get'>;
 };
 
-/** `confirms`: how many calls of `confirm` had been made when this was asked. */
+/** `confirms` is the number of calls of `confirm` that this page satisfies, or 0. */
 export type ReadPage = ChangePage & { readonly confirms: number };
 
-/** Whoever wants to know how things stand does not wait for long, and is asked for again. */
+/**
+ * Timeout of a request for the current state (`confirm`). It is short because a caller is waiting, and the request is
+ * retried.
+ */
 const freshTimeoutMs = 5000;
 
-/** A request that waits for a change. */
+/** A long poll: a request that waits for a change. */
 class Poll {
   readonly control = new AbortController();
   outcome: { readonly page: ChangePage } | { readonly error: unknown } | undefined;
@@ -47,7 +50,7 @@ export class ChangeReader {
   private confirms = 0;
   private confirmed = 0;
   private wake: () => void = () => {};
-  /** Keys whose value was read by itself, and then was newer than the change that told of it. */
+  /** The revisions of keys whose value was read separately and turned out newer than the change that announced it. */
   private readonly ahead = new Map<string, number>();
   private readonly asking: Retry;
   private readonly choice: NodeChoice;
@@ -61,12 +64,15 @@ export class ChangeReader {
     this.choice = new NodeChoice(parts);
   }
 
-  /** As far as is known, a node that hears the leaders has the request. */
+  /** Whether the request is believed to be at a node that is in contact with the leaders. */
   get isHeard(): boolean {
     return this.asking.failures === 0 && !this.choice.isInDoubt && this.parts.waiting.isConnected;
   }
 
-  /** The next answer; one call at a time. Rejects with what does not pass: NOT_FOUND, DENIED, BAD_REQUEST, CLOSED. */
+  /**
+   * The next page. Only one call may be pending. Rejects only with final errors: NOT_FOUND, DENIED, BAD_REQUEST,
+   * CLOSED.
+   */
   async next(): Promise<ReadPage> {
     for (;;) {
       this.control.signal.throwIfAborted();
@@ -92,13 +98,13 @@ export class ChangeReader {
     return poll;
   }
 
-  /** While a request waits for a change another one asks whether there is any. */
+  /** Sends a second request, next to the long poll, that returns as soon as the reader is caught up. */
   private async nextFresh(): Promise<ReadPage> {
     const { confirms } = this;
     const page = await this.ask(true, this.control.signal);
     if (page.isCaughtUp) this.confirmed = confirms;
     if (page.changes.length > 0 || page.isReset || !page.isCaughtUp) {
-      // The request that waits began at an older place: what it will tell is older than this.
+      // The long poll began at an older position, so its changes could be older than this page's.
       this.poll?.control.abort();
       this.poll = undefined;
       this.since = page.since;
@@ -106,7 +112,7 @@ export class ChangeReader {
     return { ...page, confirms: page.isCaughtUp ? confirms : 0 };
   }
 
-  /** A page with this number of `confirms`, or more, has everything that was committed before the call. */
+  /** Returns a number n. A page with `confirms` >= n includes everything that was committed before this call. */
   confirm(): number {
     this.confirms++;
     this.wake();
@@ -123,9 +129,9 @@ export class ChangeReader {
     });
   }
 
-  /** Values that had no room in the answer are read by themselves. */
+  /** Reads the values that did not fit into the response separately. */
   private async withValues(page: ChangePage): Promise<ChangePage> {
-    // After a reset the same revision may be another write.
+    // After a reset, the same revision may belong to another write.
     if (page.isReset) this.ahead.clear();
     const isWhole = page.changes.every(({ op, value }) => op !== 'put' || value !== undefined);
     if (isWhole && this.ahead.size === 0) return page;
@@ -138,12 +144,12 @@ export class ChangeReader {
     return { ...page, changes };
   }
 
-  /** undefined: it went meanwhile, which is told later. */
+  /** Returns undefined if the key was removed in the meantime, which a later page reports. */
   private async read({ key, revision, isLeased }: WatchedChange): Promise<WatchedChange | undefined> {
     const options = { consistency: 'linearizable', available: false } as const;
     const found = await this.parts.keys.get(this.watched.bucket, key, options);
     if (found === undefined) return undefined;
-    // A newer value of a key with a {tag} may be on a lease. Its own change says whether it is.
+    // A newer value of a key with a {tag} may be attached to a lease. Only its own change says so, so wait for that.
     if (found.revision > revision && key.includes('{')) return undefined;
     if (found.revision > revision) this.ahead.set(mapKey(key), found.revision);
     const { value, expiresAtMs = 0 } = found;
@@ -159,7 +165,7 @@ export class ChangeReader {
     return revision <= known;
   }
 
-  /** Nothing is asked any more, and `next` rejects. */
+  /** Stops all requests. `next` then rejects. */
   close(): void {
     this.control.abort();
     this.poll?.control.abort();

@@ -1,4 +1,7 @@
-/** The changes of an `edit` as the public API has them: protobuf messages, or a JSON body where the key stands in the subject. */
+/**
+ * Encodes the changes of an `edit` for the NATS API: as protobuf messages, or as a JSON body if the key is in the
+ * subject.
+ */
 import { shownBytes } from '../../base/index.js';
 import { nameOfKind } from '../../protocol/operations/index.js';
 import { decodeEdit, type EditPart, OperationKind } from '../../protocol/wire/index.js';

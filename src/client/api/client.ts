@@ -1,6 +1,6 @@
 /**
- * The client of an application: all that can be done with keys, over the public subjects alone. Any node answers, and knows the
- * cluster, its buckets and their defaults.
+ * The NATS API client: all key operations, using only the public subjects. It needs no cluster map, because any node
+ * can serve a request and knows the buckets and their defaults.
  */
 import { type BucketId, checkedOptions, messageOf, RingraftError, wrongOption } from '../../base/index.js';
 import type { Where } from '../../protocol/indexes/index.js';
@@ -56,9 +56,9 @@ export type RequestsParts = {
   readonly ownsBus: boolean;
 };
 
-/** Names come from callers: there may be any number of them. */
+/** Limits the cache, because callers may pass any number of bucket names. */
 const maxPlaces = 1000;
-/** Nodes know what names of buckets stand for. */
+/** A placeholder: the node resolves the bucket name. */
 const noBucketId = 0 as BucketId;
 
 /** Protobuf would turn a fraction into another quorum. The node knows the upper bound. */
@@ -104,7 +104,7 @@ export class RequestsClient extends ManyMethods implements KeyClient {
     }
   }
 
-  /** Throws BAD_REQUEST or TOO_LARGE for what is wrong with it. */
+  /** Validates and builds a request. Throws BAD_REQUEST or TOO_LARGE. */
   private asked(method: Method<unknown>, key: Key, value: Key, options: ReadOptions & WriteOptions): KeyRequest {
     const { kind, isRead, tellsOldValue } = method;
     const { maxPayloadBytes } = this.parts.bus;
@@ -171,7 +171,7 @@ export class RequestsClient extends ManyMethods implements KeyClient {
   async count(bucket: string, options: Omit<ScanOptions, 'keysOnly'> = {}): Promise<number> {
     const asked = checkedOptions(options, scanOptions);
     let keys = 0;
-    // A node that counts says nothing until it is done; pages show that it gets on.
+    // Count by scanning: a node's own count sends nothing until it is done, while pages show progress.
     for await (const _ of this.scan(bucket, { ...asked, keysOnly: true })) keys++;
     return keys;
   }

@@ -1,11 +1,13 @@
 /**
- * Requests that were sent at about the same time, and which of them nodes say that they have. Nobody joins later, so the two numbers
- * only fall: once fewer are accounted for than wait, a request is lost for certain, however many others come and go beside it.
+ * Detects lost long polls. A cohort is the requests sent at about the same time, and each node's heartbeats report how
+ * many of them it holds. No request joins later, so both numbers only fall. Once the nodes account for fewer requests
+ * than are waiting, one is certainly lost, whatever happens in other cohorts.
  *
- * Time is counted in looks. Whoever was held up itself does not take that for silence: between two looks it hears what has come.
+ * Time is counted in calls of `look`, not by the clock. So a client that was paused does not mistake the pause for
+ * silence: it processes the heartbeats that have arrived between two calls.
  */
 
-/** With a look every 200 ms this is twice and a half as long as a node is silent. */
+/** At one `look` every 200 ms, this is about 2.5 heartbeat intervals. */
 const maxSilentLooks = 6;
 const joiningLooks = 1;
 
@@ -16,19 +18,19 @@ export class Cohort<Member> {
   private readonly reports = new Map<string, Report>();
   private looks = 0;
 
-  /** `subject`: where nodes speak of it. */
+  /** `subject` is where nodes send their heartbeats for this cohort. */
   constructor(readonly subject: string) {}
 
   get isOpen(): boolean {
     return this.looks < joiningLooks;
   }
 
-  /** A node says how many of them it has. */
+  /** Records a heartbeat: the node holds `waiting` of the cohort's requests. */
   hear(node: string, waiting: number): void {
     this.reports.set(node, { waiting, looks: 0 });
   }
 
-  /** True: one of them is with no node any more. */
+  /** Advances time by one tick. Returns true if at least one request is no longer held by any node. */
   look(): boolean {
     this.looks++;
     let accounted = 0;

@@ -1,4 +1,4 @@
-/** From a bus to a client that speaks on the public subjects alone. */
+/** Creates a NATS API client on a bus. */
 import {
   knownOptions,
   type OptionKind,
@@ -16,13 +16,13 @@ import { Forms } from './forms.js';
 import type { RequestsOptions } from './types.js';
 
 /**
- * Three nodes take 3072 requests at once, so a dozen clients may ask for all they can. One that waits for answers over a network has no
- * use for more.
+ * Three nodes admit 3072 concurrent requests, so a dozen clients can all run at this limit. A client on a network gains
+ * nothing from more.
  */
 const defaultMaxInFlight = 256;
 
 const { unused } = optionKinds;
-/** One object may hold what `connectNats` and `connectClient` take, too. */
+/** The same object may also hold the options of `connectNats` and `connectClient`. */
 const others: Readonly<Record<string, OptionKind>> = Object.fromEntries(natsOptionNames.map((name) => [name, unused]));
 const requestsOptions = knownOptions({
   ...others,
@@ -36,8 +36,8 @@ const requestsOptions = knownOptions({
 });
 
 /**
- * A client with the rights of an application, over a bus that has the `client` lane. It asks nothing until it is used. Throws
- * BAD_REQUEST for options that are wrong.
+ * Creates a client that needs only an application's permissions, on a bus that has the `client` lane. It sends nothing
+ * until it is used. Throws BAD_REQUEST for invalid options.
  */
 export function connectRequests(bus: Bus, options: RequestsOptions): KeyClient {
   const wrong = wrongOption(options, requestsOptions);

@@ -16,7 +16,7 @@ export class DescribeQuestion {
     return { subject, payload, headers: node === undefined ? {} : { [nodeHeader]: node } };
   }
 
-  /** undefined: the node is of release 0.2, which refuses the field. Throws other errors. */
+  /** Returns undefined if the node runs release 0.2, which rejects the field `describe`. Throws any other error. */
   read(message: BusMessage): SourceDescription | undefined {
     const refusal = errorIn(message);
     if (refusal === undefined) return decodeDescription(parseObject(message.payload)?.description);

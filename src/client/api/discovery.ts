@@ -1,25 +1,25 @@
-/** Which cluster is there, by NATS' service discovery: its nodes say their cluster, and their public subjects. */
+/** Finds the cluster by NATS service discovery. Each node reports its cluster name and its public subjects. */
 import { type Clock, emptyBytes, pause, RingraftError } from '../../base/index.js';
 import type { Bus, BusMessage } from '../../protocol/transport/index.js';
 
 export type FoundCluster = {
   readonly cluster: string;
-  /** First token of the public subjects. */
+  /** The first token of the public subjects. */
   readonly prefix: string;
 };
 
 const subject = '$SRV.INFO.ringraft';
-/** After the first answer: nodes of another cluster have had as long to answer. */
+/** How long to wait after the first response, so that nodes of other clusters can respond too. */
 const othersMs = 50;
-/** The question or its answer may be lost. */
+/** Timeout of one attempt. The request or its response may be lost. */
 const attemptMs = 1000;
 const pauseMs = 100;
-/** "Nobody listens" is believed the second time: a server learns of subscriptions elsewhere a little late. */
+/** "No responders" is final only the second time, because a NATS server learns of remote subscriptions with a delay. */
 const maxSilentServers = 2;
 
 /**
- * Rejects with UNREACHABLE when no node answers (at once when nobody listens), with CONFIG when there are several clusters and none is
- * named.
+ * Rejects with UNREACHABLE if no node responds (early if there are no responders), and with CONFIG if there are several
+ * clusters and `name` is undefined.
  */
 export async function findCluster(
   bus: Bus,

@@ -1,11 +1,12 @@
 /**
- * Requests on the public subjects and their answers, all on one subscription: admission, retries, deadlines.
+ * The request pipeline of the NATS API client: admission, retries and deadlines, with one subscription for all
+ * responses.
  *
  * Invariants:
- * 1. A request is settled exactly once, and holds its number and its room until then.
- * 2. What may have been carried out is asked again only where that does no harm: a read, or a write that has a name.
- *    The copies of a named attempt are one attempt: its node executes only the first.
- * 3. There is no timer for each request: one sweep runs while there are any.
+ * 1. A request is settled exactly once, and holds its number and its share of `maxInFlight` until then.
+ * 2. A request that may have been executed is retried only if it is idempotent, such as a read or a write with a
+ *    request id. The copies of a named attempt are one attempt: its node executes only the first.
+ * 3. There is no timer per request. One sweep runs while there are any requests.
  */
 import { assert, type Clock, isRingraftError, type Random, RingraftError } from '../../base/index.js';
 import { type Bus, type BusMessage, type BusSubscription, maxHeaderBytes } from '../../protocol/transport/index.js';
@@ -30,13 +31,13 @@ import { isPassing, marginMs, nodeTimeMs } from './times.js';
 
 export type ExchangeParts = {
   readonly bus: Bus;
-  /** First token or tokens of the public subjects. */
+  /** The subject prefix of the NATS API: one or more tokens. */
   readonly prefix: string;
   readonly clock: Clock;
   readonly random: Random;
-  /** Weight of the requests under way beyond which others wait. */
+  /** The maximum total weight of the requests in flight. Further requests wait. */
   readonly maxInFlight: number;
-  /** The connection is a new one. */
+  /** Called after a reconnect. */
   readonly onConnected: () => void;
   readonly traceparent: TraceSource | undefined;
 };
@@ -44,7 +45,7 @@ export type ExchangeParts = {
 /** The last token of a reply subject is the number of a request, or begins with one of these. */
 const rollCallMark = 'c';
 const receiptMark = 't';
-/** The time between the copies of a named attempt grows by its first value with every so many copies. */
+/** The interval between the copies of a named attempt grows by its initial value over this many copies. */
 const copiesPerStep = 16;
 
 export class Exchange {
@@ -83,14 +84,14 @@ export class Exchange {
     if (this.isClosed) throw new RingraftError('CLOSED', 'the client is closed');
   }
 
-  /** Rejects with the error of the answer, or what kept it from coming. */
+  /** Rejects with the error in the response, or with the reason why no response came. */
   ask<T>(question: Question<T>, timeoutMs: number): Promise<T> {
     return new Promise((resolve, reject) => {
       this.checkOpen();
       if (!(timeoutMs > 0)) {
         throw new RingraftError('BAD_REQUEST', `a time-out is a number of milliseconds above 0, not ${timeoutMs}`);
       }
-      // NATS lets this user not listen to its own answers: `inboxPrefix` is missing, or another's.
+      // NATS denies this user the reply subscription: `inboxPrefix` is missing or belongs to another user.
       const { refusal } = this.subscription;
       if (refusal !== undefined) throw refusal;
       const deadlineMs = this.parts.clock.nowMs() + timeoutMs;
@@ -102,7 +103,10 @@ export class Exchange {
     });
   }
 
-  /** One that is heavier than the room that is left may go all the same: it would keep the others waiting. */
+  /**
+   * Admits requests while any capacity is left. A heavy request may exceed it, since it would otherwise block the
+   * queue.
+   */
   private admit(): void {
     if (this.isAdmitting) return;
     this.isAdmitting = true;
@@ -169,7 +173,7 @@ export class Exchange {
     }
   }
 
-  /** A response to a roll call, or a node's receipt for a named attempt. */
+  /** Handles a response to a roll call, or a node's receipt for a named attempt. */
   private receiveNotice(token: string, payload: Buffer): void {
     const [number = Number.NaN, order] = token.slice(1).split('-').map(Number);
     if (token.startsWith(rollCallMark)) this.rollCall.receive(number, payload);
@@ -196,7 +200,7 @@ export class Exchange {
     }
     const stream = message.headers === undefined ? streamIn(message.payload) : undefined;
     if (stream !== undefined) {
-      // The node's answer comes after it.
+      // Keep waiting for the node's response.
       pending.stream = stream;
       return;
     }
@@ -226,11 +230,14 @@ export class Exchange {
     pending.dueMs = dueMs;
   }
 
-  /** NATS refused one message. It names the subject alone: where several went there, the last ones are those it refused. */
+  /**
+   * NATS denied one publish. Its error has only the subject, so the latest request to that subject is taken as the
+   * denied one.
+   */
   private onDenied(error: RingraftError): void {
     const { subject } = error.fields;
     if (typeof subject !== 'string') return;
-    // The server writes what is no plain character in its own way.
+    // The server escapes special characters in the subject, so compare only the part before the first escape.
     const escaped = subject.indexOf('\\');
     let refused: PendingRequest | undefined;
     for (const pending of this.live.all) {
@@ -244,7 +251,7 @@ export class Exchange {
     else this.fail(refused, refused.asOutcome(error));
   }
 
-  /** Requests arrive, answers do not. */
+  /** NATS denied the reply subscription: requests are delivered, but responses are not. */
   private onDeaf({ code, message, fields }: RingraftError): void {
     this.live.forEach((pending) => {
       const happened = pending.mayHaveHappened ? 'unknown' : 'no';
@@ -252,7 +259,7 @@ export class Exchange {
     });
   }
 
-  /** Answers may have been lost with the old connection. */
+  /** Retries after a reconnect, because responses may have been lost with the old connection. */
   private onConnected(): void {
     this.parts.onConnected();
     this.rollCall.forget();

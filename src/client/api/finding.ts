@@ -1,4 +1,4 @@
-/** What indexes find, through the API: page by page, counted, or as the rank of a key. */
+/** Secondary index queries over the NATS API: paged results, counts and the rank of a key. */
 import { asBuffer, checkedOptions, emptyBytes, isRingraftError, RingraftError } from '../../base/index.js';
 import { askedWhere, type Where } from '../../protocol/indexes/index.js';
 import type { BusMessage } from '../../protocol/transport/index.js';
@@ -17,7 +17,7 @@ import { isProtobuf, type Place, protobufHeaders } from './key-question.js';
 import type { Outgoing, Question } from './question.js';
 import { deniedList, type Page, readPage, tokensOf } from './scan-question.js';
 
-/** Most items of a page, with values and without. */
+/** The maximum number of items in a page, with values and with keys only. */
 const pageItems = 1000;
 const pageKeys = 5000;
 
@@ -100,7 +100,7 @@ function subjectPartOf(prefix: Buffer): string | undefined {
 const asBytes = (key: Key | undefined): Buffer =>
   key === undefined ? emptyBytes : typeof key === 'string' ? Buffer.from(key) : asBuffer(key);
 
-/** undefined: the key is not there. */
+/** Parses a count or a rank. Returns undefined if the key to rank is not among the results. */
 function readNumber(message: BusMessage, subject: string, bucket: string): number | undefined {
   if (!isProtobuf(message)) {
     return message.headers?.[answerHeaders.found] === 'false' ? undefined : Number(message.payload.toString());
@@ -112,9 +112,9 @@ function readNumber(message: BusMessage, subject: string, bucket: string): numbe
 
 export type FindingParts = {
   readonly exchange: Exchange;
-  /** For questions that name none. */
+  /** The default timeout of a request. */
   readonly timeoutMs: number;
-  /** Throws NOT_FOUND for a bucket that cannot be. */
+  /** Throws NOT_FOUND for an invalid bucket name. */
   readonly placeOf: () => Place;
 };
 

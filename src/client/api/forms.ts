@@ -1,9 +1,10 @@
 /**
- * Which forms of request NATS takes from this user. An application that is limited to keys may name them in subjects alone, and is
- * refused the form with a body. That is found out once, and remembered for as long as the connection lasts.
+ * Tracks which request forms NATS permits for this user. A request has the key either in the body (body form) or in the
+ * subject (key form). A user whose permissions are limited to some keys is denied the body form. The client learns this
+ * from the first denial and remembers it until it reconnects.
  */
 
-/** Names come from callers: there may be any number of them. */
+/** Limits the sets, because callers may pass any number of bucket names. */
 const maxRemembered = 1000;
 
 const remember = (set: Set<string>, name: string): void => {
@@ -15,12 +16,12 @@ export class Forms {
   private readonly refusedSubjects = new Set<string>();
   private readonly limitedBuckets = new Set<string>();
 
-  /** Of the form with a body. */
+  /** Whether the body form was denied on this subject. */
   isRefused(subject: string): boolean {
     return this.refusedSubjects.has(subject);
   }
 
-  /** Whether a request with a body was refused: others are likely to be. */
+  /** Whether any request in the body form was denied for this bucket, so that others probably will be. */
   isLimited(bucket: string): boolean {
     return this.limitedBuckets.size > 0 && this.limitedBuckets.has(bucket);
   }
@@ -30,33 +31,38 @@ export class Forms {
     remember(this.refusedSubjects, subject);
   }
 
-  /** Rights may have changed. */
+  /** Called after a reconnect, since permissions may have changed. */
   forget(): void {
     this.refusedSubjects.clear();
     this.limitedBuckets.clear();
   }
 }
 
-/** The form of one question: each of the two is tried once at most, and none that is known to be refused. */
+/**
+ * Chooses the form of one request. Each form is tried at most once, and a form that is known to be denied is skipped.
+ */
 export class FormChoice {
-  /** Undecided until the question leaves: by then another one may have found out. */
+  /** Decided only when the request is sent, because another request may learn the permissions in the meantime. */
   private isKeyForm: boolean | undefined = undefined;
   private hasSwitched = false;
 
   constructor(
     private readonly forms: Forms,
     private readonly bucket: string,
-    /** Of the form with a body. */
+    /** The subject of the body form. */
     private readonly subject: string,
   ) {}
 
-  /** Whether what is asked about stands in the subject. */
+  /** Whether the request uses the key form. */
   get isInSubject(): boolean {
     this.isKeyForm ??= this.forms.isLimited(this.bucket);
     return this.isKeyForm;
   }
 
-  /** The form that was tried is refused, or cannot carry the question. */
+  /**
+   * Switches forms after the current one was denied or cannot express the request. Returns false if there is no other
+   * to try.
+   */
   tryOther(isRefused: boolean): boolean {
     if (isRefused && !this.isInSubject) this.forms.noteRefusal(this.bucket, this.subject);
     if (this.hasSwitched || (this.isInSubject && this.forms.isRefused(this.subject))) return false;

@@ -1,9 +1,11 @@
 /**
- * Many operations on keys of one bucket, each with an outcome of its own: in groups, as large as a request and its answer can be.
+ * Runs many operations on one bucket, each with its own outcome, in groups as large as a request and its response
+ * allow.
  *
  * Invariants:
- * 1. Operations are made as their group leaves: a million keys are not a million objects.
- * 2. A value that found no room in an answer is asked for again, in a smaller group and at last alone. Nothing was done then.
+ * 1. Operations are created only when their group is sent, so a million keys do not need a million objects.
+ * 2. An operation whose value did not fit into the response is retried in a smaller group, and finally alone. It has
+ *    had no effect, or is safe to repeat.
  */
 import { isRingraftError, RingraftError } from '../../base/index.js';
 import type { Bus } from '../../protocol/transport/index.js';
@@ -15,9 +17,9 @@ import type { Exchange } from './exchange.js';
 import { KeyQuestion, type Place } from './key-question.js';
 import { bytesOf, type KeyRequest, mayRepeat } from './key-request.js';
 
-/** Of one call, under way at once. */
+/** The maximum number of groups of one call in flight. */
 const maxGroups = 3;
-/** What a message has beside its operations, and an answer at least for each of them. */
+/** The overhead of a message beyond its operations, and the minimum response size to reserve per operation. */
 const surroundingBytes = 1024;
 const outcomeBytes = 256;
 
@@ -25,17 +27,17 @@ export type RequestGroupsParts = {
   readonly bus: Bus;
   readonly exchange: Exchange;
   readonly place: Place;
-  /** Of operations that name none. */
+  /** The default timeout of an operation. */
   readonly timeoutMs: number;
 };
 
-/** What is asked at one place of the list. Throws what is wrong with it. */
+/** Builds the request at a position of the list. Throws if it is invalid. */
 type Make = (at: number) => KeyRequest;
 type Member = { readonly at: number; readonly asked: KeyRequest };
 
 const tellsValue = ({ name, operation }: KeyRequest): boolean => isReadKind(operation.kind) || name === 'getdel';
 
-/** A write that was done is asked for again only under its request id. */
+/** A write that may have happened is retried only if it is safe to repeat. */
 const mayAskAgain = (asked: KeyRequest, { happened }: PublicError): boolean =>
   tellsValue(asked) && (happened !== 'unknown' || mayRepeat(asked));
 
@@ -43,10 +45,10 @@ const asError = (error: unknown): Error => (error instanceof Error ? error : new
 
 export class RequestGroups<T> {
   private readonly outcomes: Settled<T>[];
-  /** For values that found no room. */
+  /** The operations to put into a later group, because they or their values did not fit. */
   private readonly again: Member[] = [];
   private next = 0;
-  /** As many as found room of late. */
+  /** The group size, adapted to how many results recently fit into a response. */
   private maxSize = maxPublicBatch;
 
   constructor(
@@ -58,7 +60,7 @@ export class RequestGroups<T> {
     this.outcomes = new Array<Settled<T>>(count);
   }
 
-  /** Resolves with all outcomes, in the order of the list. Rejects where there is no such bucket. */
+  /** Resolves with all outcomes, in list order. Rejects if the bucket does not exist. */
   async run(): Promise<Settled<T>[]> {
     await Promise.all(Array.from({ length: Math.min(maxGroups, this.count) }, () => this.work()));
     const missing = this.missingBucket();
@@ -66,7 +68,7 @@ export class RequestGroups<T> {
     return this.outcomes;
   }
 
-  /** Why none of them could be done, but for what was wrong with one itself. */
+  /** The NOT_FOUND error of the bucket, if all operations failed with it, apart from invalid ones. */
   private missingBucket(): Error | undefined {
     let missing: Error | undefined;
     for (const outcome of this.outcomes) {
@@ -180,7 +182,7 @@ export class RequestGroups<T> {
   }
 }
 
-/** Of a request that failed as a whole: what may have happened to its writes did not happen to its reads. */
+/** One operation's error when its whole request failed. A read never gets `happened: 'unknown'`. */
 function errorFor({ asked }: Member, error: Error): Error {
   if (!isRingraftError(error) || error.happened === 'no' || !isReadKind(asked.operation.kind)) return error;
   const { code, message, fields } = error;

@@ -1,4 +1,4 @@
-/** One operation on one key, with a protobuf body or with the key in the subject. */
+/** The request for one single-key operation, with a protobuf body or with the key in the subject. */
 import { RingraftError } from '../../base/index.js';
 import { operations } from '../../protocol/operations/index.js';
 import type { BusMessage } from '../../protocol/transport/index.js';
@@ -17,18 +17,18 @@ import type { Outgoing, Question } from './question.js';
 
 export const protobufHeaders = { [contentTypeHeader]: 'application/protobuf' } as const;
 
-/** The answer says it: it may be to an attempt in the other form. */
+/** Checks the response itself, because it may belong to an earlier attempt in the other form. */
 export const isProtobuf = ({ headers }: BusMessage): boolean =>
   headers?.[contentTypeHeader] === protobufHeaders[contentTypeHeader];
 
 const hasSiblings = ({ headers }: BusMessage): boolean => headers?.[mergedHeaders.siblings] !== undefined;
 
-/** Where a question goes. */
+/** The destination of a request: one bucket under one subject prefix. */
 export type Place = {
   readonly prefix: string;
   readonly bucket: string;
   readonly forms: Forms;
-  /** For a question that follows from the answer to another one. */
+  /** Sends a follow-up request that a response makes necessary. */
   readonly ask: <T>(question: Question<T>, timeoutMs: number | undefined) => Promise<T>;
 };
 
@@ -37,7 +37,7 @@ export class KeyQuestion<T> implements Question<T> {
   readonly isRepeatable: boolean;
   readonly weight = 1;
   readonly patience = 1;
-  /** Without the key. */
+  /** The subject without the key. */
   private readonly subject: string;
   private readonly form: FormChoice;
 
@@ -67,7 +67,7 @@ export class KeyQuestion<T> implements Question<T> {
       return { subject, payload, headers: protobufHeaders };
     }
     const headers = headersOf(asked, !isWrite, timeoutMs);
-    // A copy: the socket may hold it for longer than the user waits.
+    // Copy the payload, because the socket may hold it after the caller has stopped waiting.
     return { subject: `${subject}.${asked.operation.key.toString()}`, payload: Buffer.from(bodyOf(asked)), headers };
   }
 
@@ -83,7 +83,7 @@ export class KeyQuestion<T> implements Question<T> {
     return this.convert(resultOf(answer, place.bucket));
   }
 
-  /** Several values stand side by side, and one alone found room in a body: all of them are members. */
+  /** The key has siblings, and a `get` in the key form returns only one of them. `members` returns them all. */
   private readAll(): Promise<T> {
     const { place, asked } = this;
     const convert = (result: OperationResult): T => {

@@ -1,4 +1,4 @@
-/** An operation on one key as each form of request carries it. */
+/** Encodes a single-key operation for both request forms: protobuf body, or subject and headers. */
 import { isUtf8 } from 'node:buffer';
 import { asBuffer, emptyBytes } from '../../base/index.js';
 import { type OperationDescription, type OperationName, operations } from '../../protocol/operations/index.js';
@@ -26,10 +26,9 @@ export type KeyRequest = {
 const takenBy = (name: OperationName): OperationDescription['takes'] =>
   (operations[name] as OperationDescription).takes;
 
-/** Text has the bytes of its UTF-8. */
 const bytesOfKey = (key: Key): Buffer => (typeof key === 'string' ? Buffer.from(key) : asBuffer(key));
 
-/** As a field of a protobuf body. */
+/** Builds the protobuf message of the body form. */
 export function requestOf(
   { name, operation, options }: KeyRequest,
   isRead: boolean,
@@ -42,7 +41,7 @@ export function requestOf(
   if (options.strict !== undefined) request.strict = options.strict;
   if (takes === 'member') request.member = value;
   if (isRead) {
-    // null is as good as absent, here and in the encoder.
+    // null means absent, here and in the encoder.
     request.consistency = options.consistency ?? null;
     request.readQuorum = options.readQuorum ?? null;
     request.maxStalenessMs = options.maxStalenessMs ?? null;
@@ -74,29 +73,31 @@ export function requestOf(
   return request;
 }
 
-/** Whether it does no harm that both of two attempts take effect. */
+/** Whether the operation is idempotent, so that it is harmless if two attempts both arrive. */
 export const mayRepeat = ({ operation: { kind }, options }: KeyRequest): boolean =>
   isReadKind(kind) || isLeaseKind(kind) || options.requestId !== undefined;
 
-/** About what it takes of a message. */
+/** Estimates the operation's size in a message. */
 export function bytesOf({ operation, options }: KeyRequest): number {
   const { key, value, expectedValue } = operation;
-  // A change names its operation in words there.
+  // In the NATS API, each change of an edit spells out its operation's name.
   const valueBytes = operation.kind === OperationKind.Edit ? 2 * value.length : value.length;
   return key.length + valueBytes + expectedValue.length + 4 * (options.requestId?.length ?? 0) + 96;
 }
 
-/** NATS closes the connection of who sends a line of more than 4096 bytes, and the reply subject stands in it, too. */
+/**
+ * NATS closes a connection that sends a protocol line of more than 4096 bytes. That line also holds the reply subject.
+ */
 const maxSubjectBytes = 3900;
 
-/** Why a key cannot stand behind `subject`; undefined: it can. */
+/** Why the key cannot be appended to `subject`; undefined if it can. */
 function unfitKey(key: Buffer, subject: string): string | undefined {
   const unfit = isUtf8(key) ? unfitForSubject(key.toString()) : 'bytes that are not UTF-8';
   if (unfit !== undefined) return `a key with ${unfit} does not fit there`;
   return subject.length + key.length >= maxSubjectBytes ? `a key of ${key.length} bytes does not fit there` : undefined;
 }
 
-/** Why the form with the key in the subject cannot carry the operation; undefined: it can. */
+/** Why the key form cannot express the operation; undefined if it can. */
 export function unfitForKeyForm({ operation, options }: KeyRequest, subject: string): string | undefined {
   if (operation.condition === ConditionKind.Value) return 'ifValue does not fit there';
   const { requestId } = options;
@@ -132,12 +133,12 @@ export function headersOf({ operation, options }: KeyRequest, isRead: boolean, t
   set('leaseRevision', options.leaseRevision);
   set('context', options.context);
   set('writeQuorum', options.writeQuorum);
-  // Revision 0 is that of a key that is not there.
+  // Revision 0 means that the key must not exist.
   if (operation.condition !== ConditionKind.None) set('expectedRevision', operation.expectedRevision);
   return headers;
 }
 
-/** The body where the key stands in the subject: what the operation takes beside it. */
+/** The body of the key form: the operation's argument, if it has one. */
 export function bodyOf({ name, operation }: KeyRequest): Buffer {
   const takes = takenBy(name);
   if (takes === 'changes') return changesBody(operation.value);

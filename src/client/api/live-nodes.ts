@@ -1,28 +1,29 @@
 /**
- * Which nodes are there, for requests that are to go to one of these. NATS goes on giving a silent node its share of what any node may answer,
- * for as long as its connection seems to stand: minutes, where a machine has lost its power.
+ * Finds the live nodes by service discovery, so that a long poll can be addressed to one of them. NATS keeps giving a
+ * dead node its share of a queue group's requests while its connection seems open, which lasts minutes after a power
+ * loss.
  *
- * Nobody is named before a request was lost, nor once all has been well for long.
+ * Requests are addressed to a node only after a request was lost, and only for `doubtMs` after that.
  */
 import { type Clock, emptyBytes, type Random, randomBetween } from '../../base/index.js';
 import type { Bus, BusMessage } from '../../protocol/transport/index.js';
 
 const subject = '$SRV.INFO.ringraft';
-/** nats-server gives up a connection after six minutes, unless its settings say otherwise. */
+/** By default, nats-server drops a dead connection after six minutes. */
 export const doubtMs = 400_000;
-/** Others come back meanwhile. */
+/** The interval at which the list is refreshed, because nodes may come back. */
 const askAgainMs = 5000;
-/** Requests that a node gives up together share one search. */
+/** A list younger than this is reused, so requests that fail together share one discovery. */
 const freshMs = 500;
 const patienceMs = 250;
-/** After the first answer: the others have had as long. */
+/** How long to wait for the other nodes after the first response. */
 const othersMs = 20;
 
 export type LiveNodesParts = {
   readonly bus: Bus;
   readonly clock: Clock;
   readonly random: Random;
-  /** First token or tokens of the public subjects: other clusters may answer as well. */
+  /** Resolves with the subject prefix of the NATS API. It filters out the nodes of other clusters. */
   readonly prefix: () => Promise<string>;
 };
 
@@ -35,7 +36,7 @@ export class LiveNodes {
 
   constructor(private readonly parts: LiveNodesParts) {}
 
-  /** One that has answered lately; undefined: any node will do, as far as is known, or none can be named. */
+  /** A random node that responded recently. undefined: any node will do, or none can be addressed. */
   one(): string | undefined {
     const { clock, random } = this.parts;
     const nowMs = clock.nowMs();
@@ -44,7 +45,7 @@ export class LiveNodes {
     return this.nodes.length === 0 ? undefined : this.nodes[randomBetween(random, 0, this.nodes.length - 1)];
   }
 
-  /** Those that answer now, in random order. None where NATS does not let this user name a node. */
+  /** The nodes that respond now, starting at a random one. Empty if NATS does not let this user address a node. */
   async all(): Promise<readonly string[]> {
     const { clock, random } = this.parts;
     if (this.isRefused) return [];
@@ -53,18 +54,18 @@ export class LiveNodes {
     return [...this.nodes.slice(first), ...this.nodes.slice(0, first)];
   }
 
-  /** A request was lost. Resolves when it is known who is there, or nobody says so. */
+  /** Records that a request was lost. Resolves when the discovery of live nodes has finished or timed out. */
   doubt(): Promise<void> {
     this.doubtUntilMs = this.parts.clock.nowMs() + doubtMs;
     return this.ask();
   }
 
-  /** NATS does not let this user name a node. */
+  /** Records that NATS does not let this user address a node. */
   refuse(): void {
     this.isRefused = true;
   }
 
-  /** The connection is another one. */
+  /** Resets all state, for example after a reconnect. */
   forget(): void {
     this.isRefused = false;
     this.doubtUntilMs = Number.NEGATIVE_INFINITY;
@@ -113,7 +114,7 @@ type Information = {
   readonly endpoints?: readonly { readonly subject?: unknown }[];
 };
 
-/** undefined: it is of another cluster, or an older one that cannot be named. */
+/** Returns undefined for a node of another cluster, and for an older node that cannot be addressed. */
 function nodeIn({ payload }: BusMessage, wanted: string): string | undefined {
   try {
     const { metadata, endpoints = [] } = JSON.parse(payload.toString()) as Information;

@@ -1,10 +1,12 @@
 /**
- * Requests that a node answers when something has happened, which may take minutes. Nobody says that a node has died with them, so nodes
- * say that they live: a request whose node is silent is asked again, of one that is there.
+ * Long polls: requests that a node answers only when something has happened, which may take minutes. NATS does not
+ * report that a node has died with such a request, so nodes send heartbeats. A request whose node is silent is sent
+ * again to a live node.
  *
  * Invariants:
- * 1. A request is settled exactly once, by the first answer to any of its attempts.
- * 2. An attempt is counted until its answer is there, also when nobody wants that any more: its node counts it as well.
+ * 1. A request is settled exactly once, by the first response to any of its attempts.
+ * 2. An attempt counts in its cohort until its response arrives, even if the request is already settled, because its
+ *    node still counts it.
  */
 import { append, type Clock, RingraftError, type Timer } from '../../base/index.js';
 import type { Bus, BusMessage, BusSubscription } from '../../protocol/transport/index.js';
@@ -13,33 +15,39 @@ import { Cohort } from './cohort.js';
 import { LiveNodes, type LiveNodesParts } from './live-nodes.js';
 import type { Outgoing } from './question.js';
 
-/** What is asked, in whatever form. */
+/** A long poll, independent of its request form. */
 export type WaitingQuestion<T> = {
-  /** `beat`: where the node says that it has the request. `node`: who is to answer; undefined: anyone. */
+  /**
+   * Builds an attempt. `beat` is the subject for the node's heartbeats. `node` is the node to address, or undefined for
+   * any.
+   */
   message(timeoutMs: number, beat: string, node: string | undefined): Outgoing;
-  /** Throws the error that the answer is. */
+  /** Parses the response. Throws if it is an error. */
   read(message: BusMessage): T;
-  /** NATS refused the last message. True: there is another form to try. */
+  /** Called when NATS denied the last message. Returns whether there is another form to try. */
   tryOtherForm(): boolean;
 };
 
 export type AskOptions = {
-  /** undefined: as long as is usual. */
+  /** How long the node may hold the request. Default: one to two minutes. */
   readonly timeoutMs?: number | undefined;
-  /** The node that is to answer the first attempt; undefined: any. */
+  /** The node to address with the first attempt. Default: any. */
   readonly node?: string | undefined;
-  /** Called when no node is known to have the request any more. It is sent again. */
+  /** Called when no node is known to hold the request any more. The request is then sent again. */
   readonly onLost?: () => void;
 };
 
 type Request = {
   readonly question: WaitingQuestion<unknown>;
   readonly options: AskOptions;
-  /** An attempt was lost. The next ones have a short time-out, so that a response soon shows whether anything was missed. */
+  /**
+   * Whether an attempt was lost. Later attempts have a short timeout, so that a response soon shows whether anything
+   * was missed.
+   */
   isLost: boolean;
   readonly settle: (outcome: { readonly answer: BusMessage } | { readonly error: Error }) => void;
   isSettled: boolean;
-  /** The last one. */
+  /** The latest attempt. */
   attempt: Attempt | undefined;
 };
 
@@ -47,15 +55,15 @@ type Attempt = {
   readonly request: Request;
   readonly number: number;
   readonly subject: string;
-  /** Who alone is to answer. */
+  /** The node that the attempt is addressed to, if any. */
   readonly node: string | undefined;
   readonly cohort: Cohort<Attempt>;
   readonly sentMs: number;
-  /** By then there is an answer, or it is lost. */
+  /** The time at which the attempt counts as lost if it has no response. */
   readonly endsMs: number;
 };
 
-/** Nothing was sent for it since. */
+/** Whether the attempt is still the latest one of an unsettled request. */
 const isMissed = (attempt: Attempt): boolean => !attempt.request.isSettled && attempt.request.attempt === attempt;
 
 function noteLost(request: Request): void {
@@ -65,18 +73,21 @@ function noteLost(request: Request): void {
 
 const lookMs = 200;
 /**
- * Requests of one process end together, so that the next ones are a cohort, of which each node speaks in one message. They wait for one to
- * two of these.
+ * Timeouts are aligned to multiples of this interval, one to two intervals ahead. So the requests of one process end
+ * together, and their successors form one cohort, which needs only one heartbeat per node.
  */
 const commonEndMs = 60_000;
-/** An answer may be late by so much. */
+/** How late a response may be after its timeout. */
 const graceMs = 5000;
-/** Where no node was ever heard. */
+/** The timeout when requests get lost and no heartbeat has ever arrived. */
 const unheardTimeoutMs = 5000;
 const maxUnheardLosses = 2;
-/** Nodes speak at least twice before an answer that takes so long. */
+/** A node sends at least two heartbeats before a response that takes this long. */
 const minSpokenMs = 1200;
-/** Of a request whose response is to show that a node hears the leaders. Longer than a node keeps it if it does not. */
+/**
+ * The timeout of a request that tests whether a node is in contact with the leaders. A node that is not responds
+ * sooner.
+ */
 export const probeTimeoutMs = 1000;
 const beatToken = 'b';
 
@@ -93,7 +104,10 @@ export class LongPolls {
   private timer: Timer | undefined;
   private hasHeard = false;
   private unheardLosses = 0;
-  /** Answers alone get through, as between accounts of NATS: one came, and nothing before it. */
+  /**
+   * Whether only responses get through, as between NATS accounts: a slow response arrived without any heartbeat before
+   * it.
+   */
   private isDeaf = false;
   isClosed = false;
 
@@ -116,7 +130,7 @@ export class LongPolls {
       if (lane !== 'client' || !isConnected || this.isClosed) return;
       onConnected();
       this.nodes.forget();
-      // Answers may have been lost with the old connection.
+      // Responses may have been lost with the old connection.
       this.cohorts.clear();
       this.newest = undefined;
       for (const request of [...this.requests]) {
@@ -128,14 +142,14 @@ export class LongPolls {
   }
 
   /**
-   * Rejects with the error that the answer is, with UNREACHABLE when nobody listens, with CLOSED once this is closed. With the reason of the signal
-   * when nobody wants the answer any more.
+   * Rejects with the error in the response, with UNREACHABLE if there are no responders, with CLOSED after `close`, and
+   * with the signal's reason if it is aborted.
    */
   ask<T>(question: WaitingQuestion<T>, signal: AbortSignal, options: AskOptions = {}): Promise<T> {
     return new Promise((resolve, reject) => {
       signal.throwIfAborted();
       if (this.isClosed) throw closed();
-      // NATS lets this user not listen to its own answers: `inboxPrefix` is missing, or another's.
+      // NATS denies this user the reply subscription: `inboxPrefix` is missing or belongs to another user.
       const { refusal } = this.subscription;
       if (refusal !== undefined) throw refusal;
       const giveUp = (): void => request.settle({ error: signal.reason });
@@ -173,7 +187,7 @@ export class LongPolls {
     return isUnheard ? unheardTimeoutMs : Math.ceil(2 * commonEndMs - (nowMs % commonEndMs));
   }
 
-  /** Once more, if it was sent before. Nothing leaves while there is no connection: then this is called when there is one. */
+  /** Sends a new attempt. While disconnected it does nothing, and is called again after the reconnect. */
   private send(request: Request): void {
     if (!this.isConnected) return;
     const cohort = this.cohort();
@@ -211,17 +225,17 @@ export class LongPolls {
     }
     const attempt = this.attempts.get(Number(token));
     if (attempt === undefined) return;
-    // What a JetStream stream says that keeps the request: the node's answer comes after it.
+    // Ignore the acknowledgement of a JetStream stream that captured the request, and wait for the node's response.
     if (message.headers === undefined && streamIn(message.payload) !== undefined) return;
     const { request, subject, node, sentMs } = attempt;
     this.forget(attempt);
     if (!this.hasHeard && !message.noResponders) this.isDeaf ||= this.clock.nowMs() - sentMs >= minSpokenMs;
     if (request.isSettled) return;
     if (!message.noResponders) request.settle({ answer: message });
-    // An attempt that came before may be with a node.
+    // "No responders" for a superseded attempt says nothing about the latest one.
     else if (request.attempt !== attempt) return;
     else if (node !== undefined) {
-      // None of those that can be named is left.
+      // No node that can be addressed is left.
       this.nodes.forget();
       this.send(request);
     } else {
@@ -241,7 +255,7 @@ export class LongPolls {
       this.isDeaf = false;
       this.cohorts.get(token)?.hear(node, waiting);
     } catch {
-      // Anybody may write here; silence is what counts.
+      // Any client can publish here, so a malformed heartbeat is ignored.
     }
   }
 
@@ -265,7 +279,7 @@ export class LongPolls {
       const isShort = cohort.look();
       if (cohort.members.size === 0 && !cohort.isOpen) this.cohorts.delete(token);
       if (!isShort || this.isDeaf) continue;
-      // Which of them it is nobody knows.
+      // The count does not show which request is lost, so all of the cohort are sent again.
       this.cohorts.delete(token);
       this.unheardLosses++;
       append(lost, cohort.members);
@@ -285,11 +299,11 @@ export class LongPolls {
     for (const attempt of lost) if (isMissed(attempt)) this.send(attempt.request);
   }
 
-  /** NATS refused one message. It names the subject alone: all that went there are refused. */
+  /** NATS denied one publish. Its error has only the subject, so all requests to that subject count as denied. */
   private onDenied(error: RingraftError): void {
     const { subject } = error.fields;
     if (typeof subject !== 'string') return;
-    // The server writes what is no plain character in its own way.
+    // The server escapes special characters in the subject, so compare only the part before the first escape.
     const escaped = subject.indexOf('\\');
     for (const request of [...this.requests]) {
       const { attempt, question } = request;

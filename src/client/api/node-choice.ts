@@ -1,8 +1,9 @@
 /**
- * Which node gets the requests of one watch. Any node will do until one reports that it hears no leader of a watched shard. Then the next
- * request goes to several nodes at once, and the watch stays with the first that hears the leaders.
+ * Chooses the node for the requests of one watch. Any node will do until one reports that it has no contact with the
+ * leader of a watched shard. Then the next request goes to several nodes at once, and the watch stays with the first
+ * that has contact.
  *
- * Invariant: of the responses to one request only one is used, so its token covers exactly the changes that were handed out.
+ * Invariant: only one response to each request is used, so its token covers exactly the changes that were returned.
  */
 import { isRingraftError, pauseUnlessAborted, RingraftError, randomBetween, type Timer } from '../../base/index.js';
 import { doubtMs } from './live-nodes.js';
@@ -11,29 +12,29 @@ import type { RetryParts } from './retry.js';
 import type { ChangePage } from './watch-question.js';
 
 const maxProbedNodes = 5;
-/** Changes of other shards wait so long for a node that hears all leaders. */
+/** How long a response with the changes of only some shards is held back, in case another node reaches all leaders. */
 const partialPatienceMs = 100;
-/** Between two searches that brought nothing: many watchers must not flood a cluster that has lost a shard. */
+/** The maximum pause between two failed searches. Many watchers must not flood a cluster that has lost a shard. */
 const maxRestMs = 800;
-/** Fruitless searches in a row. An election takes fewer. */
+/** The number of failed searches in a row at which `onFailing` is called. An election is over sooner. */
 const worthTelling = 4;
 
-/** Each attempt needs a question of its own, since a question remembers the form in which it was sent. */
+/** A factory, because a request object remembers the form in which it was sent and cannot be shared between nodes. */
 type NewQuestion = () => WaitingQuestion<ChangePage>;
 type Response = { readonly node: string | undefined; readonly page: ChangePage };
 
 export class NodeChoice {
-  /** The request was lost or given up, and no node that hears the leaders has responded since. */
+  /** Whether a request was lost or failed, and no node in contact with the leaders has responded since. */
   isInDoubt = false;
   private chosen: { readonly node: string; readonly untilMs: number } | undefined;
-  /** Requests in a row that ended at nodes that hear no leader. */
+  /** The number of requests in a row that ended at nodes without contact to a leader. */
   private givenUp = 0;
   private hadChanges = false;
   private isCaughtUp = false;
 
   constructor(private readonly parts: RetryParts) {}
 
-  /** As `LongPolls.ask`. */
+  /** Rejects like `LongPolls.ask`. */
   async ask(question: NewQuestion, signal: AbortSignal, timeoutMs: number | undefined): Promise<ChangePage> {
     try {
       const page = await (this.givenUp > 0 ? this.search(question, signal) : this.askOne(question, signal, timeoutMs));
@@ -68,7 +69,8 @@ export class NodeChoice {
   private askOne(question: NewQuestion, signal: AbortSignal, timeoutMs: number | undefined): Promise<ChangePage> {
     const { clock, waiting } = this.parts;
     const node = this.chosen !== undefined && clock.nowMs() < this.chosen.untilMs ? this.chosen.node : undefined;
-    // A watcher that was caught up would get no response, and stay in doubt, until something changes.
+    // Use a short timeout. Otherwise a caught-up watcher would get no response, and stay in doubt, until something
+    // changes.
     const usualMs = this.isInDoubt && this.isCaughtUp ? probeTimeoutMs : undefined;
     return waiting.ask(question(), signal, { timeoutMs: timeoutMs ?? usualMs, node, onLost: this.onLost });
   }
@@ -101,7 +103,10 @@ export class NodeChoice {
     }
   }
 
-  /** The first response of a node that hears the leaders; failing that, the one with the most changes. Rejects if all probes do. */
+  /**
+   * The first response of a node in contact with the leaders, or else the one with the most changes. Rejects if all
+   * probes do.
+   */
   private best(probes: readonly Promise<Response>[]): Promise<Response> {
     return new Promise((resolve, reject) => {
       let open = probes.length;
@@ -115,7 +120,7 @@ export class NodeChoice {
       };
       const take = (response: Response): void => {
         const { lacksLeader = false, changes, isCaughtUp } = response.page;
-        // A node of release 0.2 does not say that it hears no leader: it has nothing to tell, and is not caught up.
+        // A node of release 0.2 does not report a missing leader. It returns no changes and is not caught up.
         const isGood = !lacksLeader && (isCaughtUp || changes.length > 0);
         if (isGood || best === undefined || changes.length > best.page.changes.length) best = response;
         if (isGood) end();

@@ -1,4 +1,4 @@
-/** A scan page by page: the next one is asked for while the present one is used. */
+/** A paged scan over the NATS API. The next page is prefetched while the current one is consumed. */
 import { checkedOptions, isRingraftError, RingraftError } from '../../base/index.js';
 import {
   addExpiries,
@@ -18,27 +18,27 @@ import type { Exchange } from './exchange.js';
 import type { Place } from './key-question.js';
 import { besideOf, deniedList, type Page, type PageRequest, ScanQuestion } from './scan-question.js';
 
-/** Most items of a page, with values and without. */
+/** The maximum number of items in a page, with values and with keys only. */
 const pageItems = 1000;
 const pageKeys = 5000;
 
 export type PagesParts = {
   readonly exchange: Exchange;
-  /** For scans that name none. */
+  /** The default timeout of a scan. */
   readonly timeoutMs: number;
   readonly client: Pick<KeyClient, 'batch' | 'get'>;
-  /** Throws NOT_FOUND for a bucket that cannot be. */
+  /** Throws NOT_FOUND for an invalid bucket name. */
   readonly placeOf: () => Place;
 };
 
-/** What all keys of the scan begin with, as far as its options say it. */
+/** The longest prefix that the options guarantee for all keys of the scan. */
 function commonPrefix({ prefix }: ScanOptions, { gte, lt }: ScanBounds): Buffer {
   let length = 0;
   if (lt !== undefined) while (length < Math.min(gte.length, lt.length) && gte[length] === lt[length]) length++;
   return prefix !== undefined && prefix.length > length ? Buffer.from(prefix) : gte.subarray(0, length);
 }
 
-/** Items in the order of their keys. Nothing is asked, and nothing checked, before the first one is wanted. */
+/** Yields the items in key order. Nothing is validated or sent until the first item is requested. */
 export async function* scanPages(parts: PagesParts, options: ScanOptions): AsyncGenerator<ScanItem> {
   checkedOptions(options, scanOptions);
   if (options.withOver === true)
@@ -49,7 +49,7 @@ export async function* scanPages(parts: PagesParts, options: ScanOptions): Async
     const page = await next;
     pages.noteLevel(page.level);
     next = pages.fetch();
-    // Whoever stops in the middle of a page does not want to hear what became of the next one.
+    // Avoid an unhandled rejection if the caller stops in the middle of this page.
     next?.catch(() => {});
     for (const pair of page.pairs) yield toScanItem(pair);
   }
@@ -87,7 +87,7 @@ class Pages {
     this.options.onLevel?.(level);
   }
 
-  /** undefined: nothing is left to come. Call it again when the page is there. */
+  /** Requests the next page, or returns undefined at the end. The previous page must have arrived. */
   fetch(): Promise<Page> | undefined {
     const { bounds, left } = this;
     return bounds === undefined || left <= 0 ? undefined : this.page(bounds);
@@ -105,7 +105,7 @@ class Pages {
     this.hasBegun = true;
     this.left -= pairs.length;
     this.bounds = resumeAfter === undefined ? undefined : boundsAfter(bounds, resumeAfter, reverse);
-    // Where there was no leader for this page the others do not wait for one either.
+    // This page fell back to level `one`, so later pages do not wait for a leader either.
     if (level === 'one') this.consistency = 'one';
     if (options.withExpiry === true && pairs.length > 0) {
       await addExpiries((asked) => this.parts.client.batch(this.place.bucket, asked), pairs);
@@ -131,7 +131,7 @@ class Pages {
     });
   }
 
-  /** The first item finds no room in the answer to a scan: its value is read alone. */
+  /** The next item does not fit into a scan response, so this fetches its key and then reads its value with `get`. */
   private async largeItem(bounds: ScanBounds): Promise<Page> {
     const page = await this.ask(bounds, 1, true);
     const { place, parts } = this;

@@ -1,30 +1,30 @@
-/** One request from its call to its outcome. */
+/** The state of one NATS API request from call to outcome. */
 import { RingraftError } from '../../base/index.js';
 import type { BusMessage } from '../../protocol/transport/index.js';
 import type { Outgoing, Question } from './question.js';
 
 export const RequestState = {
-  /** In the client: there is no room or no connection, or a roll call is under way. */
+  /** Waits in the client for admission, a connection or the result of a roll call. */
   Waiting: 0,
   /** An attempt is outstanding. */
   Sent: 1,
-  /** Refused; goes out again at `dueMs`. */
+  /** The last attempt was refused; the request is resent at `dueMs`. */
   BackingOff: 2,
 } as const;
 export type RequestState = (typeof RequestState)[keyof typeof RequestState];
 
-/** An attempt that names its node. Copies are sent until that node confirms one. */
+/** An attempt that is addressed to one node. Copies are sent until that node confirms one with a receipt. */
 export type NamedAttempt = { readonly message: Outgoing; readonly pass: string; copies: number; copyDueMs: number };
 
 export abstract class PendingRequest {
   state: RequestState = RequestState.Waiting;
   /** Position in the list of live requests. */
   slot = -1;
-  /** Stands in the subject of the answer. */
+  /** The last token of the reply subject. */
   number = 0;
-  /** When the next attempt is due; infinity: there is none. */
+  /** When the next attempt is due; Infinity if none is scheduled. */
   dueMs = Number.POSITIVE_INFINITY;
-  /** Where the last attempt went, and as which of all messages. */
+  /** The subject of the last attempt. `order` is that attempt's position among all messages sent. */
   subject = '';
   order = 0;
   /** undefined: the last attempt is not named, or its node has confirmed it. */
@@ -33,13 +33,13 @@ export abstract class PendingRequest {
   hasCopies = false;
   silences = 0;
   backOffs = 0;
-  /** An attempt may have been carried out, or may yet be, without our knowing. */
+  /** Whether an attempt may have been executed, or may yet be, without the client knowing. */
   isUncertain = false;
-  /** Why the last answered attempt came to nothing. */
+  /** Why the last answered attempt failed. */
   refusal: RingraftError | undefined = undefined;
-  /** A JetStream stream keeps what was asked, and says so. */
+  /** The JetStream stream that captured the request and acknowledged it, if any. */
   stream: string | undefined = undefined;
-  /** The caller's step of a trace. */
+  /** The caller's W3C trace context. */
   traceparent: string | undefined = undefined;
 
   constructor(
@@ -48,7 +48,7 @@ export abstract class PendingRequest {
     readonly deadlineMs: number,
   ) {}
 
-  /** Throws the error that the answer is. */
+  /** Resolves the request with a response. Throws if the response is an error. */
   abstract succeed(answer: BusMessage): void;
   abstract fail(error: Error): void;
 
@@ -56,7 +56,10 @@ export abstract class PendingRequest {
     return this.question.isWrite && (this.isUncertain || this.state === RequestState.Sent);
   }
 
-  /** An error as the outcome of all attempts. */
+  /**
+   * Turns the last attempt's error into that of the request: `happened` is unknown if an earlier attempt may have taken
+   * effect.
+   */
   asOutcome(error: RingraftError): RingraftError {
     const isSettled = !this.isUncertain || !this.question.isWrite || error.code === 'CONFLICT';
     if (isSettled || error.happened === 'unknown') return error;

@@ -1,23 +1,25 @@
-/** What a request asks, in whatever form, and what its answer says. `Exchange` carries it. */
+/** The interface between `Exchange` and a kind of request: how to encode an attempt and parse its response. */
 import type { BusHeaders, BusMessage } from '../../protocol/transport/index.js';
 
 export type Outgoing = { readonly subject: string; readonly payload: Buffer; readonly headers: BusHeaders };
 
 export type Question<T> = {
   readonly isWrite: boolean;
-  /** Whether it may be asked again while an earlier attempt may have been carried out, or may yet be. */
+  /** Whether it may be sent again while an earlier attempt may have been executed, or may yet be. */
   readonly isRepeatable: boolean;
-  /** What a node counts it for among the requests under way there. */
+  /** How many requests it counts as in a node's admission control. */
   readonly weight: number;
-  /** How much longer than for a single key silence is borne. */
+  /** The attempt timeout, as a multiple of that of a single-key request. */
   readonly patience: number;
-  /** The next attempt, for which a node may take so long. Throws what no form can carry. */
+  /**
+   * Builds the next attempt, for which the node gets `timeoutMs`. Throws if no permitted form can express the request.
+   */
   message(timeoutMs: number): Outgoing;
   /**
-   * Throws the error that the answer is. A promise where another question has to be asked first.
-   * `isUncertain`: an earlier attempt may have been carried out.
+   * Parses the response, and throws if it is an error. Returns a promise if a follow-up request is needed.
+   * `isUncertain`: an earlier attempt may have been executed.
    */
   read(answer: BusMessage, isUncertain: boolean): T | Promise<T>;
-  /** NATS lets nobody publish the last message who has this user's rights. True: there is another form to try. */
+  /** Called when NATS denied the last message. Returns whether there is another form to try. */
   tryOtherForm(): boolean;
 };

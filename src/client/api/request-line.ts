@@ -1,7 +1,7 @@
-/** Requests beyond what may be under way, first come first served. */
+/** The FIFO queue of requests that wait for admission. */
 import type { PendingRequest } from './pending-request.js';
 
-/** Places of taken requests at the front beyond which the array is cut. */
+/** The number of consumed slots at the front from which the array is compacted. */
 const compactAt = 1024;
 
 export class RequestLine {
@@ -27,7 +27,7 @@ export class RequestLine {
     return first;
   }
 
-  /** Takes out those whose time is over. */
+  /** Removes and returns the requests that are past their deadline. */
   expire(nowMs: number): readonly PendingRequest[] {
     const line = this.items.slice(this.head) as PendingRequest[];
     const expired = line.filter(({ deadlineMs }) => nowMs >= deadlineMs);

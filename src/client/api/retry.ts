@@ -1,4 +1,4 @@
-/** Asks until there is an answer: after what passes again, with growing pauses. */
+/** Retries a request after transient errors, with exponential backoff, until it succeeds. */
 import {
   type Clock,
   isRingraftError,
@@ -12,24 +12,24 @@ import { isPassing } from './times.js';
 
 const firstPauseMs = 50;
 const maxPauseMs = 1000;
-/** Failures in a row: with their pauses that is a second. */
+/** The number of failures in a row at which `onFailing` is called. With their pauses, they take about a second. */
 const worthTelling = 5;
 
 export type RetryParts = {
   readonly clock: Clock;
   readonly random: Random;
   readonly waiting: LongPolls;
-  /** Called when it has come to nothing several times in a row. */
+  /** Called when a request has failed several times in a row. */
   readonly onFailing?: (error: RingraftError) => void;
 };
 
 export class Retry {
-  /** In a row. */
+  /** The number of failures in a row. */
   failures = 0;
 
   constructor(private readonly parts: RetryParts) {}
 
-  /** Rejects with what does not pass, and once the signal is aborted or nothing is asked any more. */
+  /** Rejects on a final error, and once the signal is aborted or the client is closed. */
   async untilAnswered<Answer>(signal: AbortSignal, ask: () => Promise<Answer>): Promise<Answer> {
     const { clock, random, waiting, onFailing } = this.parts;
     for (let pauseMs = firstPauseMs; ; pauseMs = Math.min(2 * pauseMs, maxPauseMs)) {

@@ -1,10 +1,11 @@
 /**
- * Whether an application's client can leave the choice of a node to NATS. A nats-server gives requests to the nodes behind a silent route
- * until it drops that route, which can take minutes. A roll call asks all nodes to respond. While some do not, requests carry the pass of
- * the first node that did (src/node/api/named-requests.ts).
+ * Decides whether the NATS API client can leave the choice of a node to NATS. A nats-server keeps sending requests to
+ * the nodes behind a silent route until it drops that route, which can take minutes. A roll call pings all nodes. While
+ * some do not respond, requests carry the pass of the first node that did, which addresses them to that node
+ * (src/node/api/named-requests.ts).
  *
- * A roll call follows a request that got no response in time. In a cluster of servers one also precedes the first write after a pause,
- * because a lost write cannot be repeated. A client that gets responses steadily makes none.
+ * A roll call follows a request that timed out. With clustered NATS servers, one also precedes the first write after a
+ * pause, because a lost write cannot be repeated. A client that gets responses steadily makes no roll calls.
  */
 import { type Clock, isRingraftError } from '../../base/index.js';
 import type { Bus } from '../../protocol/transport/index.js';
@@ -23,14 +24,14 @@ export type RollCallParts = {
   readonly prefix: string;
   /** Responses go to `<replyRoot><number of the roll call>`. */
   readonly replyRoot: string;
-  /** Requests that waited for the roll call can be sent. */
+  /** Called when the requests that waited for the roll call can be sent. */
   readonly onResult: () => void;
 };
 
 type Response = { readonly id?: unknown; readonly offer?: PassOffer };
 
 export class RollCall {
-  /** undefined: all nodes responded, or none offered a pass. */
+  /** The pass to send with requests. undefined: all nodes responded, or none offered a pass. */
   pass: string | undefined;
   /** Nodes respond but offer no pass, so a silence is more likely a lost request than a slow node. */
   isWithoutPass = false;
@@ -40,7 +41,7 @@ export class RollCall {
   private number = 0;
   private calledMs = Number.NEGATIVE_INFINITY;
   private heardMs = Number.NEGATIVE_INFINITY;
-  /** undefined: the last roll call has had a response. */
+  /** When the wait for a response to the roll call began; undefined once there is one. */
   private awaitedSinceMs: number | undefined;
   private hasPaused = true;
   private isDenied = false;
@@ -85,7 +86,7 @@ export class RollCall {
     }
   }
 
-  /** A message on a reply subject of the roll calls. An empty payload says that no node listens. */
+  /** Handles a response to a roll call. An empty payload means "no responders". */
   receive(number: number, payload: Buffer): void {
     if (number !== this.number) return;
     if (payload.length === 0) this.release();
@@ -107,19 +108,19 @@ export class RollCall {
     this.release();
   }
 
-  /** The named node has sent a newer pass with a receipt. */
+  /** Replaces the pass with the newer one that the named node sent with a receipt. */
   renew(used: string, pass: string): void {
     if (this.pass === used) this.pass = pass;
   }
 
-  /** NATS refused a message to this subject. */
+  /** Called when NATS denied a message to the subject `denied`. */
   onDenied(denied: unknown): void {
     if (denied !== subject) return;
     this.isDenied = true;
     this.release();
   }
 
-  /** The connection is a new one, perhaps to another server and with other permissions. */
+  /** Resets all state after a reconnect, which may be to another server and with other permissions. */
   forget(): void {
     this.number++;
     this.pass = undefined;

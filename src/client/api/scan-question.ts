@@ -1,4 +1,4 @@
-/** One page of a scan, with a protobuf body or with the tokens that all its keys begin with in the subject. */
+/** The request for one page of a scan, with a protobuf body or with the key prefix in the subject. */
 import { isUtf8 } from 'node:buffer';
 import { asBuffer, bytesOfShown, emptyBytes, RingraftError } from '../../base/index.js';
 import type { BusMessage } from '../../protocol/transport/index.js';
@@ -17,7 +17,7 @@ import type { Outgoing, Question } from './question.js';
 
 export type PageRequest = {
   readonly bounds: ScanBounds;
-  /** What all keys of the scan begin with. */
+  /** The common prefix of all keys of the scan. */
   readonly prefix: Buffer;
   readonly reverse: boolean;
   readonly keysOnly: boolean;
@@ -28,15 +28,15 @@ export type PageRequest = {
 
 export type Page = {
   readonly pairs: ScanPair[];
-  /** Where the next page begins; undefined: there is none. */
+  /** The key after which the next page begins; undefined for the last page. */
   readonly resumeAfter: Buffer | undefined;
   readonly level: 'linearizable' | 'one';
 };
 
-/** A longer prefix is as good in headers. */
+/** The maximum length of the prefix in the subject. The bounds in the headers cover the rest. */
 const maxTokenBytes = 2000;
 
-/** The whole tokens at the beginning of a prefix that can stand in a subject, each with the dot behind it. */
+/** The leading whole tokens of a prefix that are valid in a subject, each followed by its dot. */
 export function tokensOf(prefix: Buffer): string {
   const end = prefix.subarray(0, maxTokenBytes).lastIndexOf('.');
   const whole = prefix.subarray(0, end + 1);
@@ -101,7 +101,7 @@ export class ScanQuestion implements Question<Page> {
   }
 }
 
-/** Throws the error that the answer is. */
+/** Parses a page. Throws if the response is an error. */
 export function readPage(message: BusMessage, subject: string, bucket: string): Page {
   const hasProtobuf = isProtobuf(message);
   const error = hasProtobuf ? undefined : errorIn(message);
@@ -116,7 +116,7 @@ export function readPage(message: BusMessage, subject: string, bucket: string): 
     beside: siblings?.length ? besideOf(siblings.map(asBuffer)) : null,
   }));
   const { resumeAfter } = answer;
-  // Without it the scan would begin anew, for ever.
+  // Without `resumeAfter`, the scan would restart from the beginning forever.
   if (answer.more && !resumeAfter) throw senseless(subject, 'it does not tell where to go on', false);
   return {
     pairs,
@@ -125,7 +125,7 @@ export function readPage(message: BusMessage, subject: string, bucket: string): 
   };
 }
 
-/** `siblings`: all values of a key, the first of which is told as its value. */
+/** Converts all siblings of a key to the wire form, which omits the first because it is the pair's value. */
 export const besideOf = (siblings: readonly Buffer[] | undefined): NonNullable<ScanPair['beside']> | null =>
   siblings === undefined ? null : { values: siblings.slice(1) };
 
@@ -151,7 +151,7 @@ function jsonPage(message: BusMessage, subject: string): ReturnType<typeof decod
   };
 }
 
-/** What NATS says of a list that this user may not have, with what it may. */
+/** Adds a hint about permitted prefixes to the error for a scan that NATS denied. */
 export const deniedList = (error: RingraftError): RingraftError =>
   new RingraftError(
     'DENIED',

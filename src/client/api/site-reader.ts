@@ -1,7 +1,8 @@
 /**
- * Reads what another site changed in a leaderless bucket that both write, answer by answer. Values are as nodes keep them, of deleted keys as well.
+ * Reads another site's changes to a leaderless bucket that both sites write, page by page. Values are in storage format
+ * and include tombstones.
  *
- * Invariant: `since` is the token of the last answer that was handed out; what failed is asked again with it.
+ * Invariant: `since` is the token of the last page that was returned. A failed request is retried with it.
  */
 import { emptyBytes } from '../../base/index.js';
 import type { ChangeReaderParts } from './change-reader.js';
@@ -10,11 +11,14 @@ import { Retry } from './retry.js';
 import { type ChangePage, WatchQuestion } from './watch-question.js';
 
 export type SitePage = ChangePage & {
-  /** By the wall clock, when it was asked for: all that was told before is in it, or in the pages before. */
+  /**
+   * The wall-clock time of the request. Everything that the other site had to report by then is in this page or an
+   * earlier one.
+   */
   readonly askedMs: number;
 };
 
-/** Where nothing changes it is known as often that this is so. */
+/** The long poll's timeout, and so the interval at which an idle reader confirms that nothing has changed. */
 const waitMs = 2000;
 
 export class SiteReader {
@@ -26,14 +30,14 @@ export class SiteReader {
     private readonly parts: Pick<ChangeReaderParts, 'clock' | 'random' | 'waiting' | 'forms' | 'prefix' | 'onFailing'>,
     private readonly bucket: string,
     private since: string | undefined,
-    /** Every node here has had what was told up to this token. */
+    /** Returns the token up to which every node of this site has received the changes. */
     private readonly settled: () => string | undefined,
   ) {
     this.asking = new Retry(parts);
     this.choice = new NodeChoice(parts);
   }
 
-  /** The next answer; one call at a time. Rejects with what does not pass. */
+  /** The next page. Only one call may be pending. Rejects only with final errors. */
   async next(): Promise<SitePage> {
     const { clock, forms, prefix } = this.parts;
     const { signal } = this.control;
@@ -49,7 +53,7 @@ export class SiteReader {
     return page;
   }
 
-  /** Nothing is asked any more, and `next` rejects. */
+  /** Stops all requests. `next` then rejects. */
   close(): void {
     this.control.abort();
   }

@@ -1,15 +1,17 @@
-/** How the time of a request is shared out between this client and the node that answers, and which refusals pass. */
+/** How a request's timeout is divided between the client and the node, and which errors are transient. */
 import type { ErrorCode, RingraftError } from '../../base/index.js';
 
-/** A node takes no more. */
+/** The maximum timeout that a node accepts. */
 const maxNodeTimeMs = 600_000;
 const maxMarginMs = 250;
 const minMarginMs = 15;
 
-/** What is left for the way of the last answer: a node's word about what it tried says more than silence. */
+/**
+ * The time reserved for the last response to travel back, because a node's error is more informative than a timeout.
+ */
 export const marginMs = (timeoutMs: number): number => Math.min(maxMarginMs, minMarginMs + timeoutMs / 20);
 
-/** For how long a node may try, where so much time is left. */
+/** The timeout to give the node when the client has `leftMs` left. */
 export const nodeTimeMs = (leftMs: number): number =>
   Math.max(1, Math.min(maxNodeTimeMs, Math.floor(leftMs - marginMs(leftMs))));
 
@@ -24,5 +26,5 @@ const passing: ReadonlySet<ErrorCode> = new Set<ErrorCode>([
   'WRONG_SHARD',
 ]);
 
-/** Whether the same request may fare better a little later, or with another node. */
+/** Whether the error is transient: the same request may succeed later or on another node. */
 export const isPassing = ({ code }: RingraftError): boolean => passing.has(code);

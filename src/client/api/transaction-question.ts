@@ -1,6 +1,6 @@
 /**
- * A transaction in one request. Its subject says which keys it may name: those of a bucket, those that begin with the tokens behind it,
- * or any, where no bucket stands there.
+ * The request for a transaction. Its subject limits the keys that it may use: those of one bucket, those with the
+ * prefix after the bucket, or any keys if the subject has no bucket.
  */
 import { randomUUID } from 'node:crypto';
 import { asBuffer, isRingraftError, RingraftError } from '../../base/index.js';
@@ -25,7 +25,10 @@ import { tokensOf } from './scan-question.js';
 const bytes = (key: TransactionWork['key']): Buffer => toBytes(key, 'key');
 
 const names = new Map([...transactionWords].map(([name, op]) => [op, name]));
-/** What is done where all comparisons hold. A constant: an object that literally has such a field is taken for a promise. */
+/**
+ * The name of the branch for success. It is a constant because an object literal with a `then` field looks like a
+ * promise.
+ */
 const success = 'then';
 
 function requestOf(work: TransactionWork): PublicKeyRequest {
@@ -51,7 +54,6 @@ const partsOf = ({ if: comparisons = [], do: first = [], else: second = [], rece
   ...(receipt === undefined ? [] : [receipt]),
 ];
 
-/** What all keys begin with. */
 function commonPrefix(keys: readonly Buffer[]): Buffer {
   const [first = Buffer.alloc(0), ...others] = keys;
   let end = first.length;
@@ -66,12 +68,12 @@ function commonPrefix(keys: readonly Buffer[]): Buffer {
 export class TransactionQuestion implements Question<TransactionResult> {
   readonly isWrite = true;
   readonly isRepeatable = true;
-  /** Nobody need know it: so it may be asked for again. */
+  /** The caller's request id or a random one, so that the transaction can always be retried. */
   private readonly requestId: string;
   readonly weight: number;
   readonly patience = 2;
   private readonly subject: string;
-  /** undefined: it has keys of several buckets, for which there is one subject. */
+  /** undefined for a transaction over several buckets, which has only one subject. */
   private readonly form: FormChoice | undefined;
 
   constructor(
@@ -136,7 +138,7 @@ export class TransactionQuestion implements Question<TransactionResult> {
     return this.form?.tryOther(true) ?? false;
   }
 
-  /** Adds to a refusal by NATS what this user may do instead. */
+  /** Adds a hint about what this user may do instead to a DENIED error. */
   explained(error: unknown): unknown {
     if (this.form !== undefined || !isRingraftError(error, 'DENIED')) return error;
     const message = `${error.message}; an application's transaction stays within one bucket, and several need an administrator`;

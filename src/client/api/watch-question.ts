@@ -1,4 +1,4 @@
-/** A request for changes, with a protobuf body or with the prefix in the subject, and what its answer tells. */
+/** The watch request, with a protobuf body or with the prefix in the subject, and the parsing of its response. */
 import { isUtf8 } from 'node:buffer';
 import { asBuffer, bytesOfShown, emptyBytes, RingraftError } from '../../base/index.js';
 import type { BusMessage } from '../../protocol/transport/index.js';
@@ -21,54 +21,54 @@ import type { Outgoing } from './question.js';
 export type Watched = {
   readonly bucket: string;
   readonly prefix: Buffer;
-  /** The prefix is one whole key. */
+  /** Whether `prefix` is one whole key. */
   readonly isExact: boolean;
-  /** No change is wanted until every shard has proven the history of the token. */
+  /** Return no change until every shard has confirmed that the token belongs to its history. */
   readonly isStrict?: boolean;
 };
 
 export type WatchedChange = {
   readonly op: 'put' | 'del' | 'expire';
   readonly key: Buffer;
-  /** Of a put; undefined: the answer had no room for it. */
+  /** The value of a put; undefined if it did not fit into the response. */
   readonly value: Buffer | undefined;
   readonly revision: number;
-  /** Milliseconds since 1970; 0: never. */
+  /** The expiry time in milliseconds since 1970; 0 if the key has no TTL. */
   readonly expiresAtMs: number;
-  /** Of a leaderless bucket: all values, where several stand side by side. */
+  /** Leaderless buckets: all concurrent values, if there are several. */
   readonly siblings?: readonly Buffer[];
   /** The put attached the key to a lease. Nodes of release 0.2 do not report it. */
   readonly isLeased?: true;
 };
 
-/** One answer. */
+/** One response to a watch request. */
 export type ChangePage = {
   readonly changes: readonly WatchedChange[];
-  /** Where the next request goes on. */
+  /** The resume token for the next request. */
   readonly since: string;
   readonly isCaughtUp: boolean;
-  /** What was told before counts no more. */
+  /** The watch starts over, and all earlier changes are void. */
   readonly isReset: boolean;
-  /** With `isReset`. A node of release 0.2 gives none. */
+  /** The reason for `isReset`. A node of release 0.2 gives none. */
   readonly resetReason?: ResetReason;
-  /** Of an answer for another site: how the bucket merges, and that values are as nodes keep them. */
+  /** In a response for another site: the bucket's CRDT type. Its presence means that values are in storage format. */
   readonly merge?: string;
-  /** The node hears no leader of a watched shard. A node of release 0.2 does not say so. */
+  /** The node has no contact with the leader of a watched shard. A node of release 0.2 does not report this. */
   readonly lacksLeader?: true;
 };
 
 export type WatchAsked = Watched & {
   readonly since: string | undefined;
-  /** Answered as soon as everything is told that was committed when it was asked. */
+  /** Respond as soon as all changes committed before the request are reported, without waiting for a new one. */
   readonly isFresh: boolean;
-  /** Another site asks that writes the bucket as well. */
+  /** The request is from another site that also writes the bucket. */
   readonly isForSite?: boolean;
-  /** With that: every node here has had what was told up to this token. */
+  /** With `isForSite`: the token up to which every node of the requesting site has received the changes. */
   readonly settled?: string | undefined;
 };
 
 export class WatchQuestion {
-  /** Of the form with a body. */
+  /** The subject of the body form. */
   private readonly subject: string;
   private readonly subjectAtNode: string;
   private readonly form: FormChoice;
@@ -83,7 +83,7 @@ export class WatchQuestion {
     this.form = new FormChoice(forms, asked.bucket, this.subject);
   }
 
-  /** `beat`: where the node says that it has the request. `node`: who is to answer; undefined: anyone. Throws what no form can carry. */
+  /** See `WaitingQuestion.message`. Throws if no permitted form can express the request. */
   message(timeoutMs: number, beat: string, node: string | undefined): Outgoing {
     const { form, asked } = this;
     const subject = node === undefined ? this.subject : this.subjectAtNode;
@@ -122,7 +122,7 @@ export class WatchQuestion {
     return { subject: `${subject}.${behind}`, payload: emptyBytes, headers };
   }
 
-  /** Throws the error that the answer is. */
+  /** Parses a page. Throws if the response is an error. */
   read(message: BusMessage): ChangePage {
     const { subject } = this;
     const { bucket } = this.asked;
@@ -130,23 +130,22 @@ export class WatchQuestion {
     const error = hasProtobuf ? undefined : errorIn(message);
     if (error !== undefined) throw errorOf(error, bucket);
     const page = hasProtobuf ? protobufPage(message, subject, bucket) : jsonPage(message, subject);
-    // Without it everything would come again, for ever.
+    // Without a token, the watch would restart from the beginning forever.
     if (page.since === '') throw senseless(subject, 'it does not tell where to go on', false);
     return page;
   }
 
-  /** NATS refused the last message. True: there is another form to try. */
   tryOtherForm(): boolean {
     return this.form.tryOther(true);
   }
 }
 
-/** What stands for the keys behind the bucket in a subject; undefined: nothing can. */
+/** The subject tokens after the bucket that select the watched keys; undefined if a subject cannot express them. */
 function behindBucket({ prefix, isExact }: Watched): string | undefined {
   if (prefix.length === 0) return '>';
   if (!isUtf8(prefix)) return undefined;
   const text = prefix.toString();
-  // To a node these are whole tokens, and anything behind them.
+  // A node would read the `>` as a wildcard.
   if (text === '>' || text.endsWith('.>')) return undefined;
   const tokens = !isExact && text.endsWith('.') ? text.slice(0, -1) : text;
   if (unfitForSubject(tokens) !== undefined) return undefined;

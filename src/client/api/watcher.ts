@@ -1,4 +1,4 @@
-/** All that a process watches in a cluster, over one subscription. */
+/** Creates the readers for all watches of a process on one cluster. They share one subscription. */
 import { type Clock, type Random, RingraftError } from '../../base/index.js';
 import type { Bus } from '../../protocol/transport/index.js';
 import type { SourceDescription } from '../../protocol/wire/index.js';
@@ -15,11 +15,11 @@ export type WatcherParts = {
   readonly bus: Bus;
   readonly clock: Clock;
   readonly random: Random;
-  /** First token or tokens of the public subjects. Asked for until it is known. */
+  /** Resolves with the subject prefix of the NATS API. It is called until it succeeds once. */
   readonly prefix: () => Promise<string>;
-  /** For values that are too long for an answer. */
+  /** Reads the values that are too large for a watch response. */
   readonly keys: Pick<KeyClient, 'get'>;
-  /** Called when a request has come to nothing several times in a row. It is asked again, for ever. */
+  /** Called when a request has failed several times in a row. Retries continue indefinitely. */
   readonly onFailing?: (error: RingraftError) => void;
 };
 
@@ -33,7 +33,7 @@ export class Watcher {
 
   constructor(private readonly parts: WatcherParts) {}
 
-  /** It stays; only a search that failed is begun again. */
+  /** Caches the prefix. Only a failed look-up is repeated. */
   private readonly prefix = (): Promise<string> => {
     this.found ??= this.parts.prefix().catch((error: unknown) => {
       this.found = undefined;
@@ -42,21 +42,27 @@ export class Watcher {
     return this.found;
   };
 
-  /** `since`: the token of an earlier answer; undefined: what there is comes first. Throws NOT_FOUND for a name that no bucket can have. */
+  /**
+   * `since` is the token of an earlier page. Without one, the reader starts with the existing keys. Throws NOT_FOUND
+   * for an invalid bucket name.
+   */
   read(watched: Watched, since: string | undefined): ChangeReader {
     checkBucketName(watched.bucket);
     const { prefix, forms } = this;
     return new ChangeReader({ ...this.parts, prefix, forms, waiting: this.requests() }, watched, since);
   }
 
-  /** What another site is told of a leaderless bucket that it writes as well. */
+  /** Reads the changes of a leaderless bucket on behalf of another site that also writes it. */
   readForSite(bucket: string, since: string | undefined, settled: () => string | undefined): SiteReader {
     checkBucketName(bucket);
     const { prefix, forms } = this;
     return new SiteReader({ ...this.parts, prefix, forms, waiting: this.requests() }, bucket, since, settled);
   }
 
-  /** The settings of a bucket and what it follows, for its mirror. undefined: the node is of release 0.2. One attempt. */
+  /**
+   * Fetches a bucket's settings and its own sources, for a mirror of it. It makes one attempt, and returns undefined if
+   * the node runs release 0.2.
+   */
   async describe(bucket: string, signal: AbortSignal): Promise<SourceDescription | undefined> {
     checkBucketName(bucket);
     const question = new DescribeQuestion(await this.prefix(), bucket);
@@ -80,7 +86,7 @@ export class Watcher {
     return this.waiting;
   }
 
-  /** Whoever reads is told CLOSED. */
+  /** Pending and later reads reject with CLOSED. */
   close(): void {
     this.isClosed = true;
     this.waiting?.close();

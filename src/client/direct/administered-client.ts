@@ -1,4 +1,4 @@
-/** What administrators ask through a client: of nodes, and of the manager. */
+/** The direct client's admin methods, which send requests to single nodes and to the manager. */
 import { checkArgument, optionKinds } from '../../base/index.js';
 import type {
   BackupAnswer,
@@ -20,7 +20,7 @@ import { checkedTimeoutMs } from './options-taken.js';
 
 export abstract class AdministeredClient extends ManyMethods {
   protected abstract readonly timeoutMs: number;
-  /** Throws CLOSED once the client is. */
+  /** Throws CLOSED once the client is closed. */
   protected abstract openAdministration(): Administration;
 
   async nodeStatus(nodeId: string, timeoutMs = this.timeoutMs, shardId?: number): Promise<NodeStatus> {

@@ -1,4 +1,4 @@
-/** Requests to one node's administration: status, metrics, leadership transfer, rebuilding a replica. */
+/** Admin requests to one node: status, metrics, leadership transfer, replica rebuild, backup and recovery. */
 import {
   afterEffect,
   type Clock,
@@ -35,7 +35,7 @@ import { ManagerCall } from './manager-call.js';
 import { type MapSource, parseAnswer } from './map-source.js';
 
 const pollMs = 25;
-/** One request for a transfer; a lost one is repeated. */
+/** Timeout of one leadership transfer request, and the interval at which the request is repeated. */
 const transferAttemptMs = 1000;
 
 const asNodeId = (text: string): NodeId => {
@@ -51,7 +51,7 @@ export class Administration {
     private readonly inbox: Inbox,
     private readonly clock: Clock,
     private readonly maps: MapSource,
-    /** latin1 of 8 random bytes. */
+    /** 8 random bytes as a latin1 string. */
     private readonly clientId: string,
   ) {}
 
@@ -147,8 +147,9 @@ export class Administration {
   }
 
   /**
-   * Asks the node to give up its replica of the shard and to begin a new one; resolves once it has begun. Refused with
-   * NO_QUORUM while the replicas elsewhere are no majority, with WRONG_SHARD when there is no such shard or replica.
+   * Tells the node to discard its replica of the shard and start a new one. Resolves once the rebuild has started.
+   * Rejects with NO_QUORUM if the other replicas are not a majority, and with WRONG_SHARD if there is no such shard or
+   * replica.
    */
   async rebuildReplica(shard: number, node: string, timeoutMs: number): Promise<void> {
     const nodeId = asNodeId(node);
@@ -180,8 +181,8 @@ export class Administration {
   }
 
   /**
-   * Resolves once `toNode` leads the shard. TIMEOUT with happened "unknown" when the transfer was begun; when it was not,
-   * what stood in the way: BUSY or NO_LEADER.
+   * Resolves once `toNode` leads the shard. After the timeout it rejects with TIMEOUT (`happened: 'unknown'`) if the
+   * transfer may have started, and otherwise with what prevented it: BUSY or NO_LEADER.
    */
   async transferLeader(shard: number, toNode: string, timeoutMs: number): Promise<void> {
     const target = asNodeId(toNode);
@@ -201,11 +202,12 @@ export class Administration {
           refusal = await this.beginTransfer(shard, target, replica, leftMs);
           isUncertain ||= refusal?.happened === 'unknown';
           begun ||= refusal === undefined;
-          // A transfer may be given up, and a node that should not lead may have handed back between two looks.
+          // Request it again later: the transfer may be aborted, or the target may have handed leadership back between
+          // two polls.
           askMs = this.clock.nowMs() + transferAttemptMs;
         }
       } catch (error) {
-        // The time was up in the middle of a question: what was learned before says more.
+        // The deadline passed during a request. The earlier results give a more useful error than this timeout.
         const isLate = isRingraftError(error, 'TIMEOUT') && (begun || refusal !== undefined);
         if (!isLate) throw begun || isUncertain ? afterEffect(error, 'the transfer was requested') : error;
       }
@@ -218,7 +220,7 @@ export class Administration {
     return shards.find(({ shardId }) => shardId === shard);
   }
 
-  /** undefined once the shard's leader took the request; else why nobody did at the moment. */
+  /** Returns undefined if the shard's leader accepted the request, and otherwise the transient error. */
   private async beginTransfer(
     shard: number,
     target: NodeId,
@@ -241,7 +243,7 @@ export class Administration {
     }
   }
 
-  /** null: the node that answers knows of none. Of the system shard the map's answer does not tell. */
+  /** null: the responding node knows of no leader. The map response does not include the system shard's leader. */
   private async leaderOf(shard: number, timeoutMs: number): Promise<NodeId | null | undefined> {
     const { map, leaders } = await this.maps.fetch(timeoutMs);
     const at = map.shards.findIndex(({ id }) => id === shard);

@@ -1,7 +1,7 @@
 /**
- * Whom to ask about a key of a leaderless bucket. Every node can carry it out. Those that hold the key do it best, and the one that leads its
- * shard is asked first, so that writes from everywhere meet on one node while all is well. Where there are regions, a read goes to
- * the nearest that holds the key.
+ * Chooses the node that coordinates an operation on a leaderless bucket. Any node can, but the key's replicas are
+ * preferred. The shard's leader is tried first, so that in a healthy cluster all writes of a key go through one node.
+ * With regions, a read goes to the nearest replica.
  */
 import type { NodeId } from '../../base/index.js';
 import type { NodeLink } from './node-link.js';
@@ -12,13 +12,15 @@ export class AnyNode {
 
   constructor(
     private readonly routes: RoutingTable,
-    /** The node of this process, if there is one: no cut lies between. */
+    /** The node in this process, if any. No partition can separate it from the client. */
     private readonly home: NodeId | undefined,
-    /** Nobody else is asked, whatever comes of it. */
+    /** If set, all operations go to this node, even when it fails. */
     private readonly only: NodeId | undefined,
   ) {}
 
-  /** `last`: who was asked before, and did not help. `isOnce`: it cannot be sent again where no answer comes. */
+  /**
+   * `last`: the node of the previous, failed attempt. `isOnce`: the operation cannot be retried if it gets no response.
+   */
   choose(route: ShardRoute, last: NodeLink | undefined, nowMs: number, isOnce = false): NodeLink | undefined {
     if (this.only !== undefined) return this.routes.link(this.only);
     const isThere = (link: NodeLink): boolean =>
@@ -31,7 +33,7 @@ export class AnyNode {
     );
   }
 
-  /** Whom a read asks first, of the nearest replicas; undefined: as any other operation. */
+  /** Chooses the first node for a read among the nearest replicas. undefined: use `choose`. */
   chooseAmong(route: ShardRoute, nearest: readonly NodeLink[]): NodeLink | undefined {
     const isLeaderNear = route.leader !== undefined && nearest.includes(route.leader);
     return isLeaderNear || nearest.length === 0 ? undefined : this.oneOf(nearest);
@@ -48,7 +50,7 @@ export class AnyNode {
     return this.oneOf(replicas.filter(isThere)) ?? this.oneOf(this.others(last).filter(isThere));
   }
 
-  /** Where nobody seems to be there. */
+  /** The last resort when no node seems reachable. */
   private any(last: NodeLink | undefined, nowMs: number): NodeLink | undefined {
     const others = this.others(last);
     return this.oneOf(others.filter((link) => !link.isDown(nowMs))) ?? this.oneOf(others) ?? last;

@@ -1,10 +1,10 @@
 /**
- * Attempts of operations: which answer belongs to which, and what each node still owes.
+ * Tracks the attempts of operations: matches responses to attempts and counts the outstanding attempts of each node.
  *
  * Invariants:
- * 1. Every attempt has a request id of its own, so that an answer is known to belong to one attempt: a write is only
- *    said not to have happened when each of its attempts was refused by a node, or reached none.
- * 2. A node's `outstanding` is the number of attempts with it that were neither answered, refused nor given up.
+ * 1. Every attempt has its own request id, so a response belongs to exactly one attempt. A write is reported as not
+ *    having happened only if each of its attempts was refused by a node or reached none.
+ * 2. A link's `outstanding` is the number of attempts on that node that are not yet answered, refused or abandoned.
  */
 import { assert } from '../../base/index.js';
 import type { NodeLink } from './node-link.js';
@@ -13,10 +13,10 @@ import { OperationState, type PendingOperation } from './pending-operation.js';
 import { attemptTimeoutMs } from './retry-policy.js';
 
 export class Attempts {
-  /** By their request ids. */
+  /** The operations by the request ids of their attempts. */
   private readonly table = new NumberedTable<PendingOperation>();
 
-  /** Undefined: it was settled, or is none of this client's. */
+  /** undefined: the operation is settled, or the id is not from this client. */
   operationOf(requestId: number): PendingOperation | undefined {
     return this.table.get(requestId);
   }
@@ -32,7 +32,7 @@ export class Attempts {
     pending.dueMs = sentMs + attemptTimeoutMs(pending.silences);
   }
 
-  /** Takes one attempt off; true when it was the latest one and nothing newer is under way. */
+  /** Removes one attempt. Returns true if it was the operation's current attempt. */
   end(pending: PendingOperation, requestId: number): boolean {
     this.table.delete(requestId);
     if (pending.state === OperationState.Sent && pending.operation.requestId === requestId) {
@@ -48,19 +48,19 @@ export class Attempts {
     return false;
   }
 
-  /** The latest attempt stays unanswered: an answer may come yet, but another attempt is made. */
+  /** Records the current attempt as lost, before a retry. A late response to it is still accepted. */
   lose(pending: PendingOperation): void {
     const lost = { requestId: pending.operation.requestId, link: pending.link as NodeLink };
     pending.lost = pending.lost === undefined ? [lost] : [...pending.lost, lost];
     pending.state = OperationState.BackingOff;
   }
 
-  /** Takes off the lost attempts that went to this node. */
+  /** Removes the lost attempts that went to this node. */
   endLost(pending: PendingOperation, link: NodeLink): void {
     for (const attempt of pending.lost ?? []) if (attempt.link === link) this.end(pending, attempt.requestId);
   }
 
-  /** Answers to what is still under way are not waited for any more. */
+  /** Stops waiting for responses to the operation's outstanding attempts. */
   abandon({ state, operation, link, lost }: PendingOperation): void {
     if (state === OperationState.Sent) {
       this.table.delete(operation.requestId);

@@ -1,4 +1,4 @@
-/** Takes batches of operations to nodes: to the one of this very process in memory, to all others through NATS. */
+/** Delivers batches of operations to nodes: in memory to the node in this process, and over NATS to all other nodes. */
 import { type Clock, isRingraftError, type RingraftError } from '../../base/index.js';
 import type { Bus, LocalChannel } from '../../protocol/transport/index.js';
 import { encodeOperationBatch, type Operation, type ResultBatch } from '../../protocol/wire/index.js';
@@ -8,33 +8,34 @@ import type { RoutingTable } from './routing-table.js';
 export type BatchRouterParts = {
   readonly bus: Bus;
   readonly clock: Clock;
-  /** latin1 of 8 random bytes. */
+  /** 8 random bytes as a latin1 string. */
   readonly clientId: string;
   readonly routes: Pick<RoutingTable, 'map' | 'branches'>;
-  /** Absent: there is no node in this process. */
+  /** The channel to the node in this process, if there is one. */
   readonly door: LocalChannel | undefined;
 };
 
 export class BatchRouter {
-  /** To the node of this process, once anything was sent there. */
+  /** The link to the node in this process, set by the first batch sent to it. */
   private near: NodeLink | undefined;
 
   constructor(
     private readonly parts: BatchRouterParts,
-    /** Told what the node of this process answers; other nodes answer with messages. */
+    /** Receives the results from the node in this process. Other nodes respond with NATS messages. */
     private readonly onResults: (link: NodeLink, batch: ResultBatch) => void,
   ) {}
 
-  /** Whether what is sent to the node now gets there without NATS. */
+  /** Whether batches currently reach this node in memory, without NATS. */
   isNear({ id }: NodeLink): boolean {
     const { door } = this.parts;
     return door !== undefined && door.nodeId === id && door.isOpen;
   }
 
   /**
-   * The operations are the node's from here on. What is lost on the way is not heard of again: the operations run into their
-   * deadlines. `givenUpMs`: when writes among them are sent elsewhere that the node would not know again; `Infinity`: there are none.
-   * Returns TOO_LARGE if the bus refuses the message for its size; then nothing was sent.
+   * Sends a batch and passes ownership of the operations to the node. A lost batch is not reported: its attempts time
+   * out. `givenUpMs` is when the first leaderless operation of the batch will be retried elsewhere, or `Infinity` if
+   * there is none. The node gets it as a deadline, because it cannot deduplicate leaderless writes. Returns TOO_LARGE,
+   * with nothing sent, if the bus rejects the message for its size.
    */
   send(
     link: NodeLink,
@@ -63,7 +64,7 @@ export class BatchRouter {
       bus.publish('client', link.subject, payload, { replyTo });
     } catch (error) {
       if (!isRingraftError(error)) throw error;
-      // Any other error means that the bus is closed, which is like a lost message.
+      // Any other error means that the bus is closed, which is treated as a lost message.
       if (error.code === 'TOO_LARGE') return error;
     }
     return undefined;

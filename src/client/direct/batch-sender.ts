@@ -1,8 +1,8 @@
 /**
- * Packs the operations that go out in one turn into as few messages as sizes allow, one stream of them a node.
+ * Packs the operations of one event loop turn into as few messages per node as the size limits allow.
  *
- * Invariant: a batch carries only unsettled operations, and the least `ackedBelow` of the shards it writes to, as it
- * stands when the batch is encoded; so no batch carries a write's sequence below its own `ackedBelow`.
+ * Invariant: a batch carries only unsettled operations, and the minimum `ackedBelow` of the shards it writes to at the
+ * time it is encoded. So no write in a batch has a sequence below the batch's `ackedBelow`.
  */
 import type { RingraftError } from '../../base/index.js';
 import type { Bus } from '../../protocol/transport/index.js';
@@ -12,16 +12,18 @@ import type { NodeLink } from './node-link.js';
 import type { PendingOperation } from './pending-operation.js';
 import type { SequenceWindow } from './sequence-window.js';
 
-/** Most operations in one batch. */
 const maxBatchOperations = 1024;
-/** Everything of an operation on the wire beside its bytes, and everything of a batch beside its operations. */
+/** Estimated wire overhead of an operation beyond its keys and values, and of a batch beyond its operations. */
 const operationOverheadBytes = 64;
 const batchOverheadBytes = 64;
 
 const bytesOf = ({ key, value, expectedValue, merging }: Operation): number =>
   key.length + value.length + expectedValue.length + merging.length + operationOverheadBytes;
 
-/** The limit of a single operation leaves out its lease and trace, so that it depends on key and value alone. */
+/**
+ * Includes lease and trace. The size limit of a single operation excludes them, so that it depends only on key and
+ * value.
+ */
 const bytesInBatch = (operation: Operation): number =>
   bytesOf(operation) + (operation.lease?.length ?? 0) + (operation.trace?.length ?? 0);
 
@@ -47,27 +49,30 @@ export function inBatches(operations: readonly Operation[], maxPayloadBytes: num
 export const fitsMessage = (operation: Operation, maxPayloadBytes: number): boolean =>
   bytesOf(operation) + batchOverheadBytes <= maxPayloadBytes;
 
-/** The largest key and value together that fit into a message. */
+/** The maximum combined size of key and value that fits into a message. */
 export const maxOperationBytes = (maxPayloadBytes: number): number =>
   maxPayloadBytes - operationOverheadBytes - batchOverheadBytes;
 
 export class BatchSender {
-  /** Batches sent since the start. */
+  /** The total number of batches sent. */
   batches = 0;
 
   constructor(
     private readonly bus: Pick<Bus, 'maxPayloadBytes'>,
     private readonly post: BatchRouter,
     private readonly sequences: SequenceWindow,
-    /** Called for an attempt that was not sent, because it exceeds a message even alone. */
+    /** Called for an attempt that was not sent because it alone exceeds the message size limit. */
     private readonly onTooLarge: (requestId: number, error: RingraftError) => void,
   ) {}
 
-  /** Sends everything in `link.outgoing`; `onSend` is told of each operation just before it leaves, and sets when it is given up. */
+  /**
+   * Sends everything in `link.outgoing`. `onSend` is called for each operation just before it is sent, and sets its
+   * `dueMs`.
+   */
   send(link: NodeLink, onSend: (pending: PendingOperation) => void): void {
     const { outgoing } = link;
     link.outgoing = [];
-    // An operation has another request id at the next attempt, which the node that has this one must not see.
+    // A node in this process gets copies, because a retry changes the request id of the original.
     const isShared = this.post.isNear(link);
     let operations: Operation[] = [];
     let ackedBelow = this.sequences.nextSequence;
@@ -95,8 +100,8 @@ export class BatchSender {
   }
 
   /**
-   * Asks whether anybody listens on the node's subject: a batch without operations is never answered, but NATS says at
-   * once when there is nobody. A node may have died with what it was sent; one of this process has not.
+   * Checks whether the node still listens on its subject, since it may have crashed with requests outstanding. A node
+   * never answers an empty batch, but NATS reports "no responders" at once. The node in this process needs no probe.
    */
   probe(link: NodeLink): void {
     if (!this.post.isNear(link)) this.post.send(link, [], 0, link.probeReplyTo);

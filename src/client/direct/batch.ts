@@ -1,4 +1,4 @@
-/** Operations as data: from what was asked to what travels, and from the answer to its result. */
+/** Converts a `BatchOperation` to its wire form, and the node's response to a `BatchResult`. */
 import type { MapBucket, Operation, OperationResult } from '../../protocol/wire/index.js';
 import { encodeChanges } from './edits.js';
 import { mergingOperation, onlyLeaderless } from './merging.js';
@@ -7,7 +7,10 @@ import { amountOf, readOperation, writeOperation } from './operation-builder.js'
 import { toServed } from './outcome.js';
 import type { BatchOperation, BatchResult, Key, ReadOptions, WriteOptions } from './types.js';
 
-/** What an operation takes beside its key, as it travels. Throws BAD_REQUEST for an amount that is none. */
+/**
+ * The wire value of the operation's argument: value, member, amount or changes. Throws BAD_REQUEST for an invalid
+ * amount.
+ */
 export function valueIn(asked: BatchOperation): Key {
   const { takes } = methods[asked.op];
   if (takes === undefined) return '';
@@ -21,7 +24,7 @@ export function valueIn(asked: BatchOperation): Key {
   return takes === 'member' ? member : value;
 }
 
-/** `options`: those that count. Throws BAD_REQUEST for what is wrong with the operation itself. */
+/** `options` are the effective options, with bucket defaults. Throws BAD_REQUEST for an invalid operation. */
 export function operationIn(
   bucket: MapBucket,
   replication: number,

@@ -1,4 +1,4 @@
-/** Several operations on keys of one bucket, each with an outcome of its own. */
+/** Runs many operations on keys of one bucket. Each operation has its own outcome. */
 import type { Clock } from '../../base/index.js';
 import { ringHash } from '../../protocol/ring/index.js';
 import type { Bus } from '../../protocol/transport/index.js';
@@ -13,7 +13,7 @@ import { type TraceSource, traceNow } from './trace-source.js';
 import type { ReadOptions, Settled, WriteOptions } from './types.js';
 import { isUnlookedFor } from './unique/writes.js';
 
-/** At the same time. */
+/** Maximum number of concurrent writes with a uniqueness check in one call. */
 const maxLookedFor = 256;
 
 export type BatchesParts = {
@@ -32,15 +32,15 @@ export type BatchesParts = {
     index: number,
     isMerging: boolean,
   ) => PendingOperation;
-  /** Does a write that was refused because it brings in a value which may exist once. */
+  /** Retries, with a uniqueness check, a write that a shard refused because it adds a value to a unique index. */
   readonly lookingFor: (operation: Operation, deadlineMs: number) => Promise<OperationResult>;
 };
 
-/** The operations of a call as they are in one bucket, by their places. */
+/** The operations of a call, built for one specific bucket and addressed by position. */
 export type BatchOf = {
-  /** Throws what is wrong with one of them. */
+  /** Throws if the operation is invalid. */
   readonly build: (at: number) => Operation;
-  /** With what the bucket has for reads that do not say. */
+  /** The operation's options, with the bucket's defaults for reads. */
   readonly optionsAt: (at: number) => ReadOptions | WriteOptions;
 };
 
@@ -49,7 +49,9 @@ const inTrace = ({ build, optionsAt }: BatchOf, trace: Buffer): BatchOf => ({
   optionsAt,
 });
 
-/** Adds the places of operations that the client itself refuses: a bucket of another kind might take them. */
+/**
+ * Records in `refused` the positions of operations that the client rejects. A bucket of another kind might accept them.
+ */
 const notingRefusals = ({ build, optionsAt }: BatchOf, refused: Set<number>): BatchOf => ({
   build: (at) => {
     try {
@@ -66,8 +68,8 @@ export class Batches {
   constructor(private readonly parts: BatchesParts) {}
 
   /**
-   * Resolves with an outcome for every one of `count` operations, in their order; never rejects for one of them. `beginAny` throws what is
-   * wrong with all of them in such a bucket.
+   * Resolves with the outcomes of `count` operations, in order. The failure of a single operation never rejects the
+   * call. `beginAny` throws if the whole call is invalid for the given bucket.
    */
   async run<T>(
     bucket: string,
@@ -76,7 +78,7 @@ export class Batches {
     convert: (result: OperationResult, at: number) => T,
   ): Promise<Settled<T>[]> {
     this.parts.checkOpen();
-    // Operations are made as there is room: somebody else may be calling by then.
+    // Capture the trace now. Operations are built later, as capacity frees up, possibly in another caller's context.
     const trace = traceNow(this.parts.traceparent);
     const begin = trace === undefined ? beginAny : (found: MapBucket) => inTrace(beginAny(found), trace);
     return this.runIn(await this.parts.buckets.find(bucket), count, begin, convert);
@@ -115,7 +117,7 @@ export class Batches {
       );
       for (const [at, place] of places.entries()) settled[place] = again[at] as Settled<T>;
     } catch (error) {
-      // The other operations keep their outcomes: some may have been done.
+      // The other operations keep their outcomes, since some may have taken effect.
       for (const place of places) settled[place] = { ok: false, error: error as Error };
     }
     return settled;
@@ -127,7 +129,7 @@ export class Batches {
     { build, optionsAt }: BatchOf,
     convert: (result: OperationResult, at: number) => T,
   ): Promise<Settled<T>[]> {
-    // Operations are built long after the bucket was looked up.
+    // Operations are built long after the bucket was looked up, so the cluster's history may have changed.
     const buildIfPresent = (at: number): Operation => {
       this.parts.buckets.checkHistory(bucket);
       return build(at);
@@ -138,7 +140,7 @@ export class Batches {
     return settled;
   }
 
-  /** Those that bring in a value which may exist once, some at a time. */
+  /** Retries the writes that need a uniqueness check, with bounded concurrency. */
   private async lookFor<T>(
     settled: Settled<T>[],
     { build, optionsAt }: BatchOf,

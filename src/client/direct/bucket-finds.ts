@@ -1,4 +1,4 @@
-/** What indexes of a bucket find: scans in the order of an index, over all shards. */
+/** Secondary index queries (`find`, `findCount`, `findRank`): scans over all shards in index order. */
 import { asBuffer, checkedOptions, emptyBytes, isRingraftError, keyBehind, RingraftError } from '../../base/index.js';
 import {
   type Asked,
@@ -27,12 +27,12 @@ export type BucketFindsParts = {
   readonly checkOpen: () => void;
 };
 
-/** An index as the map has it, and what is asked of it; `places` undefined: nothing can be there. */
+/** An index from the cluster map and the range queried in it. `places` is undefined if nothing can match. */
 type Found = {
   readonly bucket: MapBucket;
   readonly index: BucketIndex;
   readonly places: Places | undefined;
-  /** All places have the same entry, so they are in key order. */
+  /** The query is for one indexed value, so the results are in key order. */
   readonly isOneValue: boolean;
 };
 
@@ -86,7 +86,7 @@ export class BucketFinds {
     return Math.min(count, limit);
   };
 
-  /** How many come before the key; undefined: it is not among them. */
+  /** The number of results before the key; undefined if the key is not among the results. */
   readonly findRank: RingraftClient['findRank'] = async (name, where, key, callOptions = {}) => {
     const options = checkedOptions(callOptions, findOptions);
     this.parts.checkOpen();
@@ -97,7 +97,7 @@ export class BucketFinds {
       return 'gone' as const;
     });
     if (typeof rank === 'number') return rank;
-    // That a key is not among them is found out without a request to the index, which may have been dropped.
+    // A missing key is detected without querying the index, so check that the index has not been dropped.
     if (rank === undefined) await this.parts.buckets.renew();
     const current = await this.indexOf(name, asked, rank === undefined ? undefined : found);
     return this.isIndexOf(found, current.index) ? undefined : this.rankIn(current, key, options);
@@ -131,7 +131,7 @@ export class BucketFinds {
     return sum;
   }
 
-  /** `part`: of the places that are asked for; absent: all, or what `after` leaves of them. */
+  /** `part` restricts the scan to a subrange of the query. The default is the whole range, continuing from `after`. */
   private async *read<T>(
     { bucket, index, places, isOneValue }: Found,
     options: FindOptions,
@@ -153,14 +153,15 @@ export class BucketFinds {
     yield* this.parts.scans.read(bucket, bounds, limit, others, show, query);
   }
 
-  /** Ids of indexes recur in another history. */
+  /** Also checks the bucket's history, because another history of the cluster reuses index ids. */
   private isIndexOf(found: Found | undefined, { id }: BucketIndex): boolean {
     return found?.index.id === id && !this.parts.buckets.isLost(found.bucket);
   }
 
-  /** NOT_FOUND once a map that is new has no such index either. `gone`: that one was dropped. */
+  /** Rejects with NOT_FOUND if a fresh map has no such index either. `gone` is an index known to be dropped. */
   private async indexOf(name: string, asked: Asked, gone?: Found): Promise<Found> {
-    // No node would see a request that is refused or that nothing can match, and say that the map at hand is out of date.
+    // A query that is invalid or can match nothing reaches no node, so no node would report a stale map. Refresh it
+    // here.
     const found = await this.knownIndex(name, asked, gone).catch((error: unknown) => {
       if (!isRingraftError(error, 'BAD_REQUEST')) throw error;
     });
@@ -186,10 +187,13 @@ export class BucketFinds {
   }
 }
 
-/** A place in an index as text. */
+/** Encodes an index position as a continuation token. */
 const tokenOf = (place: Buffer): string => place.toString('base64url');
 
-/** The keys of one value that have the prefix are neighbours. In a range of values they are not, and the nodes filter them. */
+/**
+ * For one indexed value, the keys with the prefix are adjacent, so the range is narrowed. For a range of values the
+ * nodes filter.
+ */
 function withKeyPrefix(places: Places, isOneValue: boolean, { prefix }: FindOptions): Places {
   return isOneValue && prefix != null ? placesOfEntry(Buffer.concat([places.gte, asBuffer(prefix)])) : places;
 }

@@ -1,6 +1,6 @@
 /**
- * What names of buckets stand for. A bucket may be created after this client's map, or removed and its name given to another
- * one; nodes asked for the map may be behind for a moment.
+ * Resolves bucket names. The cached map can be stale: a bucket may have been created since, or removed and its name
+ * reused. A node that serves the map may also lag briefly.
  */
 import { type Clock, isRingraftError, ownOptions, pause, RingraftError } from '../../base/index.js';
 import type { MapBucket } from '../../protocol/wire/index.js';
@@ -10,14 +10,14 @@ import { errorOfLostHistory } from './outcome.js';
 import type { RoutingTable } from './routing-table.js';
 import type { ReadOptions } from './types.js';
 
-/** A map younger than this answers doubts about leaders and buckets. */
+/** A map younger than this is not fetched again to look for a leader or a bucket. */
 export const mapFreshMs = 100;
-/** Before an unknown bucket is looked for again; a name that is misspelt fails after them all. */
+/** Pauses between look-ups of an unknown bucket. A misspelt name fails after all of them. */
 const pausesMs = [100, 200, 400];
-/** A refusal waits no longer for a newer map. */
+/** Maximum wait for a newer map before a client-side refusal is returned. */
 const confirmMs = 1000;
 
-/** The bucket was there and is no more. */
+/** Whether the error says that the bucket no longer exists. */
 export const isGone = (error: unknown): error is RingraftError =>
   isRingraftError(error, 'NOT_FOUND') && error.happened === 'no' && error.fields.isOfVersion !== true;
 
@@ -27,14 +27,14 @@ export type BucketNamesParts = {
   readonly routes: RoutingTable;
   readonly clock: Clock;
   readonly timeoutMs: number;
-  /** Throws CLOSED once the client is. */
+  /** Throws CLOSED once the client is closed. */
   readonly checkOpen: () => void;
 };
 
 export class BucketNames {
   constructor(private readonly parts: BucketNamesParts) {}
 
-  /** As far as the map at hand knows. */
+  /** Looks the bucket up in the cached map only. */
   known(bucket: string): MapBucket | undefined {
     return this.parts.routes.bucket(bucket);
   }
@@ -43,17 +43,20 @@ export class BucketNames {
     return this.parts.routes.isLost(bucket);
   }
 
-  /** Whether two maps mean the same bucket. Ids recur in another history. */
+  /** Whether the entries of two maps are the same bucket. Another history of the cluster reuses bucket ids. */
   isSame(earlier: MapBucket, later: MapBucket | undefined): boolean {
     return later?.id === earlier.id && !this.isLost(earlier);
   }
 
-  /** Throws NOT_FOUND if the bucket is of a history that is lost. */
+  /** Throws NOT_FOUND if the bucket belongs to a lost history (before a rollback or a new bootstrap). */
   checkHistory(bucket: MapBucket): void {
     if (this.isLost(bucket)) throw errorOfLostHistory('no');
   }
 
-  /** One that is not what is meant may have been changed after the map at hand; it is given all the same where it stays so. */
+  /**
+   * Looks the bucket up, and refreshes the map while it is missing or fails `isMeant`. A bucket that still fails
+   * `isMeant` after the last refresh is returned anyway.
+   */
   async find(bucket: string, isMeant: (found: MapBucket) => boolean = () => true): Promise<MapBucket> {
     const { maps, routes, clock, cluster, timeoutMs, checkOpen } = this.parts;
     const known = routes.bucket(bucket);
@@ -71,7 +74,7 @@ export class BucketNames {
     throw new RingraftError('NOT_FOUND', `cluster ${cluster} has no bucket ${JSON.stringify(bucket)}`, { fields });
   }
 
-  /** Fetches the map, for a response that no node would check. Where no node answers soon, the map at hand stays. */
+  /** Refreshes the map before a result that no node would validate. Keeps the cached map if no node responds soon. */
   async renew(): Promise<void> {
     const { maps, timeoutMs } = this.parts;
     await maps.fetch(Math.min(timeoutMs, confirmMs)).catch((error: unknown) => {
@@ -79,21 +82,24 @@ export class BucketNames {
     });
   }
 
-  /** The other bucket that a new map has under this one's name; undefined: there is no other. */
+  /** Refreshes the map and returns the different bucket that now has this bucket's name, if any. */
   async successorOf(bucket: MapBucket): Promise<MapBucket | undefined> {
     await this.renew();
     const next = this.known(bucket.name);
     return this.isSame(bucket, next) ? undefined : next;
   }
 
-  /** The client refuses a request because of the bucket's kind. The refusal stands unless the name has gone to another bucket. */
+  /**
+   * Throws a client-side refusal that is due to the bucket's kind, or retries if the name now belongs to another
+   * bucket.
+   */
   async refuse<T>(bucket: MapBucket, refusal: unknown, attempt: (next: MapBucket) => Promise<T>): Promise<T> {
     const next = await this.successorOf(bucket);
     if (next === undefined) throw refusal;
     return attempt(next);
   }
 
-  /** What the name stands for after the bucket `gone`; undefined: nothing. */
+  /** The bucket that has the name now that `gone` is removed, if any. */
   async after(gone: MapBucket): Promise<MapBucket | undefined> {
     const { maps, routes, clock, timeoutMs } = this.parts;
     for (const pauseMs of pausesMs) {
@@ -105,7 +111,10 @@ export class BucketNames {
     return undefined;
   }
 
-  /** A bucket is gone; where its name stands for another one by now that is the one that was meant. */
+  /**
+   * If the error says that the bucket is gone and its name now belongs to another bucket, retries there. Otherwise
+   * rethrows.
+   */
   async again<T>(bucket: MapBucket, error: unknown, attempt: (next: MapBucket) => Promise<T>): Promise<T> {
     const next = isGone(error) ? await this.after(bucket) : undefined;
     if (next === undefined) throw error;
@@ -113,14 +122,14 @@ export class BucketNames {
   }
 }
 
-/** The leader alone knows of leases. */
+/** Only the leader knows the state of leases. */
 const ofLeader: ReadOptions = { consistency: 'linearizable', available: false };
 
-/** What a read asks for in this bucket. */
+/** The effective options of a read in this bucket. */
 export const optionsIn = (bucket: MapBucket, { isOfLease }: Method<unknown>, options: ReadOptions): ReadOptions =>
   isOfLease ? { ...ownOptions(options), ...ofLeader } : withDefaults(bucket, options);
 
-/** What the bucket has for reads that do not say; nearly always that changes nothing. */
+/** Fills in the bucket's default level and mode. In the common case it returns `options` unchanged. */
 function withDefaults({ defaultLevel, mode }: MapBucket, options: ReadOptions): ReadOptions {
   const { consistency, available } = options;
   const isLevelPlain = consistency != null || defaultLevel === 'linearizable';

@@ -1,4 +1,4 @@
-/** Scans of a bucket in key order, over all shards that may have something of it. */
+/** Scans a bucket in key order, over all shards that may hold keys of the range. */
 import { type Clock, checkedOptions, isNodeId, type NodeId, type Random, RingraftError } from '../../base/index.js';
 import { ringHash } from '../../protocol/ring/index.js';
 import { ConsistencyLevel, type IndexQuery, type MapBucket, type ScanPair } from '../../protocol/wire/index.js';
@@ -26,14 +26,14 @@ export type BucketScansParts = {
   readonly routes: RoutingTable;
   readonly presence: Presence;
   readonly buckets: BucketNames;
-  /** For scans that name none. */
+  /** The default timeout of a scan. */
   readonly timeoutMs: number;
   readonly checkOpen: () => void;
   readonly onMapDoubted: () => void;
   readonly batch: RingraftClient['batch'];
 };
 
-/** The replicas of one node that begin within these ranges. */
+/** Selects one node's replicas of the shards that start within these ring ranges. */
 type Replicas = { readonly nodeId: NodeId; readonly ranges: readonly RingRange[] };
 
 const beginsIn = ({ arcStart }: RingRange, ranges: readonly RingRange[]): boolean =>
@@ -53,7 +53,7 @@ export class BucketScans {
     const limit = scanLimit(options);
     const isEmpty = bounds === undefined || limit === 0;
     const known = buckets.known(bucket);
-    // No node would see these requests, and say that the bucket is gone.
+    // These scans reach no node, so no node would report that the bucket is gone.
     if (known !== undefined && (isEmpty || lacksLevel(known, options))) await buckets.renew();
     const found = await buckets.find(bucket);
     if (isEmpty) return;
@@ -88,7 +88,7 @@ export class BucketScans {
     return keys;
   }
 
-  /** With a `query` the bounds are places in the order of its index, and so are the keys of pairs. */
+  /** With a `query`, the bounds and the keys of the returned pairs are index positions. */
   read<T>(
     bucket: MapBucket,
     bounds: ScanBounds,
@@ -102,14 +102,14 @@ export class BucketScans {
     const { id: bucketId, name, defaultLevel, mode, merging } = bucket;
     const { consistency } = options;
     if (consistency != null && lacksLevel(bucket, options)) throw notOrdered(bucket, consistency);
-    // No node leads there: any that has replicas knows as much.
+    // A leaderless bucket has no leader to ask, so it is always scanned at level `one`.
     const isOne = merging !== undefined || (consistency ?? defaultLevel) === 'one';
     const isAvailable = options.available ?? mode === 'available';
     const { onLevel = () => {} } = options;
     const timeoutMs = options.timeoutMs ?? this.parts.timeoutMs;
     const stallTimeoutMs = options.stallTimeoutMs ?? timeoutMs;
     onLevel(isOne ? 'one' : 'linearizable');
-    // Places in an index say nothing of where keys lie.
+    // Index positions do not show where the keys are on the ring.
     const place = query === undefined ? oneOfSamePlace(bounds) : undefined;
     const isMerging = merging !== undefined;
     const allRoutes = isMerging ? routes.mergingShards : routes.shards;

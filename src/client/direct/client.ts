@@ -1,4 +1,4 @@
-/** The direct client. `OperationPipeline` carries single-key operations, `mergedScan` scans, and `Administration` the rest. */
+/** The direct client. `OperationPipeline` runs single-key operations, `mergedScan` scans, `Administration` the rest. */
 import {
   type Clock,
   checkedOptions,
@@ -68,10 +68,10 @@ import { isUnlookedFor } from './unique/writes.js';
 
 export const defaultTimeoutMs = 5000;
 const defaultMaxInFlight = 8192;
-/** A map that works, though nodes have a newer one, is not renewed more often than this. */
+/** Minimum interval between refreshes of a map that still works although nodes have a newer one. */
 const mapStaleMs = 1000;
 
-/** What `connectClient` makes before there is a client. */
+/** The parts that `connectClient` creates before the client itself. */
 export type ClientParts = {
   readonly bus: Bus;
   readonly inbox: Inbox;
@@ -81,7 +81,7 @@ export type ClientParts = {
   readonly random: Random;
 };
 
-/** Not looked at where the map says that all nodes know everything. */
+/** A generator, so that it costs nothing when the cluster's feature level already covers every operation. */
 function* askedIn(operations: readonly BatchOperation[]) {
   for (const one of operations) if (one?.op in methods) yield { method: methods[one.op], options: one.options };
 }
@@ -104,7 +104,7 @@ export class Client extends AdministeredClient implements RingraftClient {
   private readonly oldValues: OldValues;
   private readonly transactions: Transactions;
   private steps: BoundSteps;
-  /** For the node of this process. */
+  /** Used by the node in this process to resolve transaction locks. */
   readonly homeDoor: PrimaryClient;
   private readonly ending: Shutdown;
 
@@ -210,7 +210,7 @@ export class Client extends AdministeredClient implements RingraftClient {
     return this.askIn(await this.buckets.find(bucket), method, key, value, options);
   }
 
-  // No closure here: all operations pass through, and would pay for it whether they need it or not.
+  // Hot path: every single-key operation passes through here, so the common case must not allocate a closure.
   private askIn<T>(
     bucket: MapBucket,
     method: Method<T>,
@@ -233,7 +233,7 @@ export class Client extends AdministeredClient implements RingraftClient {
     const asked = optionsIn(bucket, method, options);
     if (isPlain(asked)) return this.reading(bucket, method, key, options, asked);
     const read = this.fromReplicas(bucket, method, key, options, asked);
-    // A leaderless bucket takes a read quorum without the level.
+    // A leaderless bucket accepts `readQuorum` without level `quorum`, and the name may belong to one by now.
     if (asked.readQuorum == null || asked.consistency === 'quorum') return read;
     return read.catch((error: unknown) => this.refuse(error, bucket, method, key, value, options));
   }
@@ -275,7 +275,7 @@ export class Client extends AdministeredClient implements RingraftClient {
     }
   }
 
-  /** `asked`: the options with what the bucket has for those that are not there. */
+  /** `asked` is `options` with the bucket's defaults filled in. */
   private reading<T>(
     bucket: MapBucket,
     method: Method<T>,
@@ -439,7 +439,7 @@ export class Client extends AdministeredClient implements RingraftClient {
     return this.scans.scan(bucket, options);
   }
 
-  /** Renews the map in the background, at most one request at a time; what goes wrong with it shows in operations. */
+  /** Refreshes the map in the background, one request at a time. It ignores errors: operations will report them. */
   private doubtMap(freshMs = mapFreshMs): void {
     const { maps } = this.parts;
     if (this.ending.isOver || maps.ageMs() < freshMs) return;
@@ -470,7 +470,7 @@ export class Client extends AdministeredClient implements RingraftClient {
     return this.batches.run(bucket, keys.length, begin, toPutResult);
   }
 
-  /** Of a leaderless bucket: what another site has of these keys, as nodes keep it. */
+  /** Merges another site's state of these keys, in storage format, into a leaderless bucket. */
   async takeOverMany(bucket: string, keys: readonly TakenKey[], timeoutMs: number): Promise<Settled<void>[]> {
     checkedTimeoutMs(timeoutMs);
     const begin = ({ id }: MapBucket): BatchOf => ({

@@ -1,4 +1,7 @@
-/** What the client over the public subjects (src/client/api) has in common with this one: methods, checks, results, and when to try again. */
+/**
+ * What the NATS API client (src/client/api) shares with the direct client: methods, validation, results and retry
+ * policy.
+ */
 export { maxEditItems } from '../../protocol/wire/index.js';
 export { batchResult, valueIn } from './batch.js';
 export { isGone } from './bucket-names.js';

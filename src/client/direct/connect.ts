@@ -1,4 +1,4 @@
-/** From a bus to a client that knows its cluster. */
+/** Creates a direct client on a bus and fetches its first cluster map. */
 import { systemClock, systemRandom } from '../../base/index.js';
 import { initHash } from '../../protocol/ring/index.js';
 import type { Bus } from '../../protocol/transport/index.js';
@@ -12,8 +12,9 @@ import { RoutingTable } from './routing-table.js';
 import type { ConnectOptions } from './types.js';
 
 /**
- * Connects to one cluster over a bus that has the `client` lane. Rejects with UNREACHABLE, naming the subject, when no
- * node answers within `options.timeoutMs` (at once when nobody listens). The bus is closed then if the client owns it.
+ * Connects to one cluster over a bus that has the `client` lane. Rejects with UNREACHABLE, naming the subject, if no
+ * node responds within `options.timeoutMs`, or sooner if the subject has no responders. On failure it closes the bus if
+ * the client owns it.
  */
 export async function connectClient(bus: Bus, options: ConnectOptions): Promise<Client> {
   const wrong = wrongConnectOption(options);

@@ -1,4 +1,4 @@
-/** The changes of an `edit`, from the caller's objects to the value that travels. */
+/** Validates the changes of an `edit` and encodes them for the wire. */
 import {
   described,
   emptyBytes,
@@ -60,7 +60,7 @@ function partOf(change: Change): EditPart {
   const wrong = wrongOption(change, known.fields);
   if (wrong !== undefined) throw wrong;
   const field = change.field === undefined ? emptyBytes : toBytes(change.field, 'field');
-  // It would be taken for the field of the options.
+  // On the wire, an empty field means the field from the edit's options.
   if (change.field !== undefined && field.length === 0) {
     throw new RingraftError('BAD_REQUEST', 'the name of a field has at least one byte');
   }

@@ -1,6 +1,7 @@
 /**
- * What only newer nodes know. While an older one may be there, no bucket keeps versions: to purge a key is to remove it then, and nobody can
- * be asked for its history. And there are no leases and no edits.
+ * Feature gates of the direct client for a rolling upgrade. While the feature level is too low for history, no bucket
+ * keeps versions, so a purge becomes a delete and a history read is refused. Leases and edits are also refused below
+ * their levels.
  */
 import { type Clock, type Feature, levelFor, pause, RingraftError, supports } from '../../base/index.js';
 import { type ClusterMap, levelOf, type Operation, OperationKind } from '../../protocol/wire/index.js';
@@ -11,7 +12,10 @@ import type { RoutingTable } from './routing-table.js';
 import type { Submit } from './transactions/steps.js';
 import type { ReadOptions, WriteOptions } from './types.js';
 
-/** A new cluster has its level a moment after it can be written to. One that is being updated may take for ever: nobody waits for that twice. */
+/**
+ * Maximum wait for the feature level to rise. A new cluster reaches its level shortly after it accepts writes. A
+ * rolling upgrade may take indefinitely long, so a client does not wait again after one wait has failed.
+ */
 const maxWaitMs = 3000;
 const lookEveryMs = 100;
 
@@ -25,14 +29,14 @@ const isAboutVersions = (kind: OperationKind, options: Asked): boolean =>
 const isAboutLeases = (kind: OperationKind, options: Asked): boolean =>
   kind >= OperationKind.GrantLease || options?.lease !== undefined;
 
-/** The feature that the operation needs, if any. Nobody has checked the options yet: they may be anything. */
+/** The feature that the operation needs, if any. The options are not validated yet. */
 function neededFeature(kind: OperationKind, options: Asked): Feature | undefined {
   if (kind === OperationKind.Edit) return 'edits';
   if (isAboutLeases(kind, options)) return 'leases';
   return isAboutVersions(kind, options) ? 'history' : undefined;
 }
 
-/** Whether the map does not say that all nodes know what is asked for. A newer one may. */
+/** Whether the operation needs a higher feature level than this map has. A newer map may have it. */
 export function wantsNewerMap(map: ClusterMap, kind: OperationKind, options: Asked): boolean {
   const level = levelOf(map);
   if (supports(level, 'edits')) return false;
@@ -40,7 +44,7 @@ export function wantsNewerMap(map: ClusterMap, kind: OperationKind, options: Ask
   return needed !== undefined && !supports(level, needed);
 }
 
-/** `what`: for what, as words behind "is needed". */
+/** `what` completes the phrase "is needed ...", for example "for leases". */
 export function lacksLevel(what: string, needed: Feature, level: number): RingraftError {
   const message = `feature level ${levelFor(needed)} is needed ${what}; the cluster has ${level} until all its nodes are updated`;
   return new RingraftError('CONFIG', message);
@@ -51,7 +55,10 @@ export class LevelWait {
 
   constructor(private readonly parts: LevelParts) {}
 
-  /** For a caller that knows that all nodes have the feature, which the cached map may not say yet. */
+  /**
+   * Wraps `submit` for a caller that knows that all nodes have the feature, although the cached map may not show it
+   * yet.
+   */
   onceKnown(wanted: Feature, submit: Submit): Submit {
     return async (operation, timeoutMs) => {
       if (!supports(levelOf(this.parts.routes.map), wanted)) await this.until(wanted, timeoutMs);
@@ -59,7 +66,7 @@ export class LevelWait {
     };
   }
 
-  /** The map may be from before all nodes knew what is asked for. */
+  /** Waits for the feature level that the operations need, since the cached map may predate it. */
   async untilAllKnow(
     asked: Iterable<{ readonly method: Pick<Method<unknown>, 'kind'>; readonly options?: Asked | undefined }>,
     timeoutMs: number,
@@ -73,7 +80,7 @@ export class LevelWait {
     if (needed !== undefined) await this.until(needed, timeoutMs);
   }
 
-  /** Resolves once all nodes are known to have the feature, or that is not to be expected soon. */
+  /** Resolves once the cluster supports the feature, or the wait has timed out. The caller must check which. */
   async until(wanted: Feature, timeoutMs: number): Promise<void> {
     const { clock, maps, routes } = this.parts;
     const deadlineMs = clock.nowMs() + (this.wasInVain ? 0 : Math.min(timeoutMs / 2, maxWaitMs));
@@ -89,7 +96,9 @@ export class LevelWait {
   }
 }
 
-/** Throws CONFIG for a question that an older node would take for another one. */
+/**
+ * Downgrades a purge to a delete if necessary. Throws CONFIG for an operation that an older node would misinterpret.
+ */
 export function prepareForLevel(operation: Operation, map: ClusterMap): void {
   const level = levelOf(map);
   if (operation.kind === OperationKind.Edit && !supports(level, 'edits')) {

@@ -1,7 +1,6 @@
 /**
- * The one subject tree on which a client hears everything: results of batches, and answers to single requests.
- *
- * Results come on `<inbox>.<node number>-<epoch>` (see `NodeLink`), answers on `<inbox>.r<number>`.
+ * The client's single reply subscription. Batch results arrive on `<inbox>.<node number>-<epoch>` (see `NodeLink`), and
+ * responses to single requests on `<inbox>.r<number>`.
  */
 import { assert, type Clock, type Happened, RingraftError, type Timer } from '../../base/index.js';
 import type { Bus, BusMessage, BusSubscription } from '../../protocol/transport/index.js';
@@ -9,26 +8,26 @@ import type { Bus, BusMessage, BusSubscription } from '../../protocol/transport/
 type Waiting = {
   readonly subject: string;
   readonly timer: Timer;
-  /** What is known of the request while it has no response. */
+  /** The `happened` to report if the request gets no response. */
   readonly happened: Happened;
   readonly resolve: (message: BusMessage) => void;
   readonly reject: (error: RingraftError) => void;
-  /** It keeps what was asked, and says so. */
+  /** The JetStream stream that captured the request and acknowledged it, if any. */
   stream: string | undefined;
 };
 
-/** What JetStream says of a message that a stream has kept. No answer of a node begins so. */
+/** The stream name, if the payload is a JetStream publish acknowledgement. No response of a node starts like one. */
 export const streamIn = (payload: Buffer): string | undefined =>
   payload[0] === leftBrace ? /^\{"stream":\s*"([^"]+)"/.exec(payload.subarray(0, 300).toString())?.[1] : undefined;
 
 const leftBrace = 0x7b;
 const letterR = 0x72;
 
-/** After what was said of an answer that did not come. */
+/** The suffix of a timeout message when only a JetStream stream responded. */
 export const streamWords = (stream: string, subject: string): string =>
   `; only the JetStream stream ${stream} answers: take ${subject} out of its subjects`;
 
-/** Whether the error says that nobody listens on the subject a request went to. */
+/** Whether the error is the NATS "no responders" status. */
 export const isNoResponders = (error: unknown): boolean =>
   error instanceof RingraftError && error.code === 'UNREACHABLE' && error.fields.noResponders === true;
 
@@ -54,7 +53,7 @@ export class Inbox {
     this.subscription = bus.subscribe('client', subject, (message) => this.receive(message));
   }
 
-  /** Where everything goes whose token does not begin with `r`. */
+  /** Sets the handler for all messages whose token does not begin with `r`. */
   handleResults(handler: (token: string, message: BusMessage) => void): void {
     this.onResults = handler;
   }
@@ -73,7 +72,7 @@ export class Inbox {
     if (waiting === undefined) return;
     const stream = streamIn(message.payload);
     if (stream !== undefined) {
-      // The node's answer comes after it.
+      // Keep waiting for the node's response.
       waiting.stream = stream;
       return;
     }
@@ -87,14 +86,14 @@ export class Inbox {
     }
   }
 
-  /** Who may not ask, or may not hear, need not wait for the time-out. */
+  /** Fails requests at once when NATS denies publishing them or subscribing to their responses. */
   private refuse(error: RingraftError, ownSubject: string): void {
     const { subject } = error.fields;
     for (const [replyTo, waiting] of this.waiting) {
       if (subject !== ownSubject && subject !== waiting.subject) continue;
       this.waiting.delete(replyTo);
       waiting.timer.cancel();
-      // A request whose response may not be heard has arrived all the same.
+      // If only the reply subscription is denied, the request was still delivered.
       const happened = subject === ownSubject ? waiting.happened : 'no';
       const { code, message, fields } = error;
       waiting.reject(happened === 'no' ? error : new RingraftError(code, message, { happened, fields, cause: error }));
@@ -102,10 +101,11 @@ export class Inbox {
   }
 
   /**
-   * One request, one answer. Rejects with UNREACHABLE at once when nobody listens on the subject, with TIMEOUT after
-   * `timeoutMs`, with DENIED when NATS does not permit it, with CLOSED when the client is closed. The payload of the answer is valid as long as it is kept.
-   * `isOrder`: the request changes something, so without a response it may have happened.
-   * `copyIntervalMs`: the request is sent again at this interval, and the first response to any copy counts.
+   * Sends one request and resolves with its response, whose payload may be kept. Rejects with UNREACHABLE at once if
+   * the subject has no responders, with TIMEOUT after `timeoutMs`, with DENIED if NATS does not permit it, and with
+   * CLOSED if the client is closed.
+   * - `isOrder`: the request changes state, so without a response its outcome is unknown.
+   * - `copyIntervalMs`: the request is resent at this interval, and the first response wins.
    */
   request(
     subject: string,
@@ -120,7 +120,7 @@ export class Inbox {
         reject(new RingraftError('CLOSED', 'the client is closed'));
         return;
       }
-      // NATS lets this user not listen to its own answers: `inboxPrefix` is missing, or another's.
+      // NATS denies this user the reply subscription: `inboxPrefix` is missing or belongs to another user.
       const { refusal } = this.subscription;
       if (refusal !== undefined) {
         reject(refusal);

@@ -1,6 +1,5 @@
 /**
- * What callers can do with one key: a method for each operation that src/protocol/operations describes. How it is carried out is up to
- * whoever extends this (`client.ts`).
+ * The single-key methods, one for each operation in src/protocol/operations. A subclass implements `ask` to run them.
  */
 import { checkedOptions, RingraftError } from '../../base/index.js';
 import { batchResult, valueIn } from './batch.js';
@@ -41,7 +40,7 @@ const asData = Object.fromEntries(
   ]),
 ) as { readonly [Name in BatchOperation['op']]: Method<BatchResult> };
 
-/** The options of a method that takes the TTL as an argument, with that TTL. */
+/** Adds the TTL to the options, for a method that takes the TTL as an argument. */
 function withTtl(
   { name, options: taken }: Method<unknown>,
   ttlMs: number | undefined,
@@ -55,7 +54,7 @@ function withTtl(
 }
 
 export abstract class KeyMethods {
-  /** `value`: what a write takes, as it travels; empty where it takes nothing. */
+  /** `value` is the operation's argument in wire form, or empty if it has none. */
   protected abstract ask<T>(
     method: Method<T>,
     bucket: string,
@@ -64,26 +63,25 @@ export abstract class KeyMethods {
     options: ReadOptions | WriteOptions,
   ): Promise<T>;
 
-  // Keys and values are not copied: leave their bytes alone until the operation is settled. Values read are views of
-  // the message they came in: copy a small one that is kept for long.
+  // Reads a key; undefined if it does not exist.
+  //
+  // No method copies keys or values, so do not modify their bytes until the operation has settled. A returned value is
+  // a view into the response message: copy a small value if you keep it for long.
   get(bucket: string, key: Key, options: ReadOptions = noOptions): Promise<GetResult | undefined> {
     return this.ask(methods.get, bucket, key, '', options);
   }
 
-  /** As `get`; says how it was served where the key is not there, too. */
+  /** Like `get`, but also reports how the read was served when the key does not exist. */
   lookUp(bucket: string, key: Key, options: ReadOptions = noOptions): Promise<LookUpResult> {
     return this.ask(lookingUp, bucket, key, '', options);
   }
 
-  /** What is known of a key without its value; undefined: there is no such key. */
+  /** Reads a key's metadata without its value; undefined if the key does not exist. */
   exists(bucket: string, key: Key, options: ReadOptions = noOptions): Promise<KeyFacts | undefined> {
     return this.ask(methods.exists, bucket, key, '', options);
   }
 
-  /**
-   * What was written under a key and is kept, the newest last, with deletions and the ends of its times to live. undefined: nothing is
-   * left of it.
-   */
+  /** The retained versions of a key, oldest first, including deletions and expiries; undefined if there are none. */
   async history(bucket: string, key: Key, options: ReadOptions = noOptions): Promise<HistoryResult | undefined> {
     const asked = checkedOptions(options, methods.history.options.either);
     const newest = await this.ask(methods.history, bucket, key, '', asked);
@@ -107,27 +105,30 @@ export abstract class KeyMethods {
   }
 
   /**
-   * The value of a key that is removed in the same step: of several who ask at once one gets it. undefined: there is no such key.
-   * `revision` is that of the removal.
+   * Atomically deletes a key and returns its value, so only one of several concurrent callers gets it. `revision` is
+   * that of the deletion. Resolves with undefined if the key does not exist.
    */
   getdel(bucket: string, key: Key, options: WriteOptions = noOptions): Promise<OldValueResult | undefined> {
     return this.ask(methods.getdel, bucket, key, '', options);
   }
 
   /**
-   * Adds to a number, which is decimal text; a key that is not there counts from 0, a time to live stays. BAD_REQUEST when
-   * the value is no whole number, or would leave +-(2^53 - 1).
+   * Adds to an integer stored as decimal text. A missing key counts as 0, and an existing TTL is kept. Rejects with
+   * BAD_REQUEST if the value is not an integer or the result would exceed +-(2^53 - 1).
    */
   async incr(bucket: string, key: Key, by = 1, options: WriteOptions = noOptions): Promise<IncrementResult> {
     return this.ask(methods.incr, bucket, key, amountOf(by), options);
   }
 
-  /** Adds to the end of a value; a key that is not there begins empty, a time to live stays. TOO_LARGE beyond the limit. */
+  /**
+   * Appends to a value. A missing key counts as empty, and an existing TTL is kept. TOO_LARGE if the result exceeds the
+   * limit.
+   */
   append(bucket: string, key: Key, value: Key, options: WriteOptions = noOptions): Promise<AppendResult> {
     return this.ask(methods.append, bucket, key, value, options);
   }
 
-  /** Gives the key another time to live, from now; undefined: for ever. A new revision, as after every mutation. */
+  /** Sets the key's TTL, counted from now; undefined removes the TTL. Like every write, it creates a new revision. */
   async touch(
     bucket: string,
     key: Key,
@@ -138,24 +139,28 @@ export abstract class KeyMethods {
   }
 
   /**
-   * Begins a lease. Its name has a `{tag}`, which the keys share that hang on it (`lease` of `put`). They go with it: when nobody has renewed
-   * it for `ttlMs`, or when it is revoked. CONFLICT where there is one of that name.
+   * Creates a lease. Its name must have a `{tag}`, which all keys attached to it share (option `lease` of `put`). The
+   * attached keys are deleted when the lease is revoked or is not renewed for `ttlMs`. Rejects with CONFLICT if a lease
+   * of that name exists.
    */
   async grant(bucket: string, name: Key, ttlMs: number, options: WriteOptions = noOptions): Promise<PutResult> {
     return this.ask(methods.grant, bucket, name, '', withTtl(methods.grant, ttlMs, options));
   }
 
-  /** Gives a lease its whole time again. LEASE_OVER where there is none, or, with `ifRevision`, where it is another one. */
+  /**
+   * Restarts the lease's TTL. LEASE_OVER if there is no such lease, or if `ifRevision` is not the revision of its
+   * grant.
+   */
   renew(bucket: string, name: Key, options: WriteOptions = noOptions): Promise<PutResult> {
     return this.ask(methods.renew, bucket, name, '', options);
   }
 
-  /** Ends a lease; resolves once nothing is left that hung on it. */
+  /** Ends a lease. Resolves once all attached keys are deleted. */
   revoke(bucket: string, name: Key, options: WriteOptions = noOptions): Promise<DeleteResult> {
     return this.ask(methods.revoke, bucket, name, '', options);
   }
 
-  /** undefined: there is no such lease or, with `ifRevision`, it is another one. */
+  /** Describes a lease; undefined if there is no such lease, or if `ifRevision` is not the revision of its grant. */
   lease(
     bucket: string,
     name: Key,
@@ -164,12 +169,14 @@ export abstract class KeyMethods {
     return this.ask(methods.lease, bucket, name, '', options);
   }
 
-  /** Puts a member into a set. Sets and flags are in leaderless buckets alone. */
+  /** Adds a member to a set. Only leaderless buckets have sets and flags. */
   add(bucket: string, key: Key, member: Key, options: WriteOptions = noOptions): Promise<DoneResult> {
     return this.ask(methods.add, bucket, key, member, options);
   }
 
-  /** Takes a member out of a set, as far as the node that is asked, or `context`, knows of it. */
+  /**
+   * Removes a member from a set. It cancels only the additions that the coordinating node, or `context`, has observed.
+   */
   remove(bucket: string, key: Key, member: Key, options: WriteOptions = noOptions): Promise<DoneResult> {
     return this.ask(methods.remove, bucket, key, member, options);
   }
@@ -178,12 +185,12 @@ export abstract class KeyMethods {
     return this.ask(methods.contains, bucket, key, member, options);
   }
 
-  /** In the order of their bytes; none where there is no such key. */
+  /** The members of a set in byte order; empty if the key does not exist. */
   members(bucket: string, key: Key, options: ReadOptions = noOptions): Promise<MembersResult> {
     return this.ask(methods.members, bucket, key, '', options);
   }
 
-  /** Many changes to one set or map in one write: all of them take effect, or none. Needs feature level 15. */
+  /** Applies many changes to one set or map atomically, in one write. Needs feature level 15. */
   async edit(
     bucket: string,
     key: Key,
@@ -193,7 +200,7 @@ export abstract class KeyMethods {
     return this.ask(methods.edit, bucket, key, encodeChanges(changes), options);
   }
 
-  /** Turns a flag on. Where others turn it off at the same time it is on. */
+  /** Turns a flag on. It wins over a concurrent `disable`. */
   enable(bucket: string, key: Key, options: WriteOptions = noOptions): Promise<DoneResult> {
     return this.ask(methods.enable, bucket, key, '', options);
   }
@@ -202,7 +209,7 @@ export abstract class KeyMethods {
     return this.ask(methods.disable, bucket, key, '', options);
   }
 
-  /** An operation as `batch` takes it, alone: rejects where its outcome would be an error. */
+  /** Runs a single operation given in the form that `batch` takes. Rejects if the operation fails. */
   async run(bucket: string, operation: BatchOperation): Promise<BatchResult> {
     const wrong = wrongField(operation);
     if (wrong !== undefined) throw wrong;

@@ -1,9 +1,9 @@
 /**
- * What is in flight. Each item knows its slot, so that it is taken out in one step: the last one moves there. No `Set`, for the
- * reason that `NumberedTable` is no `Map`.
+ * An unordered list of in-flight items with O(1) removal: each item stores its slot, and the last item moves into a
+ * freed slot. It avoids `Set` for the same garbage collection reason that `NumberedTable` avoids `Map`.
  */
 export type Listed = {
-  /** Where it is in its list; below 0: in none. */
+  /** The item's index in its list; negative if it is in no list. */
   slot: number;
 };
 
@@ -14,7 +14,7 @@ export class LiveList<Item extends Listed> {
     return this.items.length;
   }
 
-  /** Not to be changed while they are gone through. */
+  /** The list must not change while this array is iterated. */
   get all(): readonly Item[] {
     return this.items;
   }
@@ -27,7 +27,7 @@ export class LiveList<Item extends Listed> {
     return item.slot >= 0;
   }
 
-  /** Requires that it is in the list. */
+  /** Requires that the item is in the list. */
   remove(item: Item): void {
     const last = this.items.pop() as Item;
     if (last !== item) {
@@ -37,7 +37,10 @@ export class LiveList<Item extends Listed> {
     item.slot = -1;
   }
 
-  /** The action may take out the item it is given: backwards, so that what moves into its slot has had its turn. */
+  /**
+   * The action may remove the current item. Iteration is backwards, so the item that moves into its slot was already
+   * visited.
+   */
   forEach(action: (item: Item) => void): void {
     for (let at = this.items.length - 1; at >= 0; at--) action(this.items[at] as Item);
   }

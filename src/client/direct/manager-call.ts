@@ -1,19 +1,20 @@
 /**
- * One request to the manager, from its first attempt to its outcome.
+ * One request to the manager, with its retries.
  *
  * Invariants:
  * 1. An attempt stays open when the next one is sent, so the late response of a slow manager counts.
- * 2. All attempts of an order about a bucket have one id. A manager that finds the id in its history repeats the first response.
- * 3. An order is said not to have happened only if every attempt was refused.
+ * 2. All attempts of an admin command on a bucket have the same id. A manager that finds the id in its history repeats
+ *    the first response.
+ * 3. An admin command is reported as not having happened only if every attempt was refused.
  */
 import { type Clock, isRingraftError, RingraftError } from '../../base/index.js';
 import { type ManagerAnswer, type ManagerRequest, managerSubject, takesOrderId } from '../../protocol/wire/index.js';
 import { type Inbox, isNoResponders } from './inbox.js';
 import { parseAnswer } from './map-source.js';
 
-/** Silence after which a request is repeated. */
+/** Time without a response after which the request is repeated. */
 const silenceMs = 2000;
-/** Before a request is repeated that found no manager. */
+/** Pause before a request that found no manager is repeated. */
 const pauseMs = 100;
 const maxAttemptMs = 60_000;
 
@@ -31,7 +32,7 @@ const isQuestion = ({ op }: ManagerRequest): boolean => op === 'view' || op === 
 const isWithoutManager = (error: RingraftError): boolean =>
   isNoResponders(error) || error.code === 'NOT_LEADER' || error.code === 'NO_LEADER';
 
-/** Managers of releases 0.1 and 0.2 refuse the field, and do nothing. */
+/** Managers of releases 0.1 and 0.2 reject the field `orderId` without running the command. */
 const isAboutOrderId = ({ code, message }: RingraftError): boolean =>
   code === 'BAD_REQUEST' && message.endsWith('takes no field "orderId"');
 
@@ -39,11 +40,11 @@ export class ManagerCall {
   private orderId: string | undefined;
   private readonly outcomes: Outcome[] = [];
   private onOutcome: () => void = () => {};
-  /** Attempts whose outcome has not been looked at. */
+  /** The number of attempts whose outcome has not been processed yet. */
   private open = 0;
-  /** An attempt has ended without saying that nothing was done. */
+  /** Whether an attempt has ended with an unknown outcome. */
   private isUncertain = false;
-  /** The manager's refusal, while other attempts are open: one of them may be the reason for it. */
+  /** The manager's refusal, held back while other attempts are open: one of them may have succeeded and caused it. */
   private refusal: RingraftError | undefined;
   private dueMs = 0;
 
@@ -117,7 +118,7 @@ export class ManagerCall {
     else if (isQuestion(this.request)) throw error;
     else {
       this.refusal ??= error;
-      // Responses come as far apart as the attempts were sent.
+      // Wait for the open attempts: their responses may be as far apart as the attempts were.
       this.dueMs = nowMs + 2 * silenceMs;
     }
   }

@@ -1,4 +1,4 @@
-/** What callers can do with many keys in one call. Each is an operation of its own, with an outcome of its own, in the order asked. */
+/** The multi-key methods. Each key is a separate operation with its own outcome, and outcomes are in request order. */
 import { mapKey, optionKinds, RingraftError, refuseOptions } from '../../base/index.js';
 import { KeyMethods } from './key-methods.js';
 import { type Method, methods } from './methods.js';
@@ -25,7 +25,7 @@ import type {
   WriteOptions,
 } from './types.js';
 
-/** Keys and values by their place in the call. `keyAt` throws what is wrong with one of them. */
+/** Keys and values by their position in the call. `keyAt` throws for an invalid entry. */
 export type ManyKeys = {
   readonly count: number;
   readonly keyAt: (at: number) => Key;
@@ -36,7 +36,7 @@ const noValue = (): Key => '';
 
 const linearizable = { consistency: 'linearizable', maybeStale: false } as const;
 
-/** undefined: it may have been another one, or none, in between. */
+/** The result if both reads found the same revision. undefined: the key may have changed or been missing in between. */
 function sameValue(
   first: Settled<GetResult | undefined> | undefined,
   second: Settled<GetResult | undefined>,
@@ -62,8 +62,8 @@ export abstract class ManyMethods extends KeyMethods {
   ): Promise<TransactionResult>;
 
   /**
-   * Reads twice: what has the same revision both times was so all the while between. Where keys change, or are not there, one transaction
-   * reads them.
+   * Reads several keys as of one moment. It reads them twice: a key with the same revision both times did not change in
+   * between. If any key changed or is missing, it reads them all in one transaction instead.
    */
   async getTogether(
     bucket: string,

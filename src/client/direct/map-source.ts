@@ -1,6 +1,4 @@
-/**
- * Fetches the cluster map: at most one request at a time, however many ask.
- */
+/** Fetches the cluster map. Concurrent callers share one request. */
 import {
   type Clock,
   type ErrorCode,
@@ -15,20 +13,25 @@ import { type ClusterMapAnswer, type ErrorBody, mapSubject } from '../../protoco
 import { type Inbox, isNoResponders, streamWords } from './inbox.js';
 
 /**
- * One attempt: the request or its answer may be lost. NATS asks one node of many, and it may be one that cannot be reached,
- * so the first attempts are short.
+ * Timeout of the first attempt. It is short because NATS delivers the request to one node of many, which may be
+ * unreachable.
  */
 const firstAttemptMs = 250;
 const longestAttemptMs = 1000;
 const pauseMs = 100;
-/** After a silence: on the small side of a partition only a few of the copies reach a node. */
+/**
+ * After a timeout, the request is resent at this interval: on the minority side of a partition few copies reach a node.
+ */
 const copyIntervalMs = 80;
-/** "Nobody listens" is believed the second time: a server learns of subscriptions elsewhere a little late. */
+/** "No responders" is final only the second time, because a NATS server learns of remote subscriptions with a delay. */
 const noResponderAttempts = 2;
 
 export class MapSource {
   private inFlight: Promise<ClusterMapAnswer> | undefined;
-  /** A caller waits for the request in flight. Requests in the background send no copies, which would burden busy nodes. */
+  /**
+   * Whether a caller waits for the request in flight. Background requests send no copies, which would burden busy
+   * nodes.
+   */
   private isAwaited = false;
   private fetchedAtMs = Number.NEGATIVE_INFINITY;
 
@@ -39,12 +42,12 @@ export class MapSource {
     private readonly onAnswer: (answer: ClusterMapAnswer) => void,
   ) {}
 
-  /** How long ago the newest answer came. */
+  /** Time since the last response. */
   ageMs(): number {
     return this.clock.nowMs() - this.fetchedAtMs;
   }
 
-  /** Rejects with UNREACHABLE when no node answers, TIMEOUT, or the error that a node answered. */
+  /** Rejects with UNREACHABLE if no node responds, with TIMEOUT, or with the error that a node returned. */
   fetch(timeoutMs: number, isInBackground = false): Promise<ClusterMapAnswer> {
     this.isAwaited ||= !isInBackground;
     if (this.inFlight !== undefined) return this.join(this.inFlight, timeoutMs);
@@ -55,7 +58,7 @@ export class MapSource {
     return this.inFlight;
   }
 
-  /** Somebody else's request, which may take longer than this caller has. */
+  /** Waits for another caller's request, but no longer than this caller's timeout. */
   private join(inFlight: Promise<ClusterMapAnswer>, timeoutMs: number): Promise<ClusterMapAnswer> {
     return new Promise((resolve, reject) => {
       const timer = this.clock.after(timeoutMs, () => {
@@ -108,7 +111,7 @@ function explain(error: unknown, cluster: string, timeoutMs: number, stream: unk
   return new RingraftError('UNREACHABLE', message, { cause: error, fields: { subject } });
 }
 
-/** The JSON of an answer; throws the error a node put into it, and BAD_REQUEST for anything else. */
+/** Parses a JSON response. Throws the error that it contains, or BAD_REQUEST if it is not a JSON object. */
 export function parseAnswer<T extends object>({ subject, payload }: BusMessage): T {
   let parsed: unknown;
   try {

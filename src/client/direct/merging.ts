@@ -1,6 +1,6 @@
 /**
- * Operations on leaderless buckets, whose values merge: what such a bucket does not do is refused before anything is sent, and what is said
- * beside the rest goes along.
+ * Builds operations for leaderless buckets, whose values are CRDTs. It rejects what the bucket does not support before
+ * anything is sent, and encodes the field, causal context and quorum.
  */
 import { emptyBytes, RingraftError } from '../../base/index.js';
 import { encodeMergeRequest, type MapBucket, type MergeKind, type Operation } from '../../protocol/wire/index.js';
@@ -9,7 +9,7 @@ import { readOperation, toBytes, writeOperation } from './operation-builder.js';
 import { noOptions } from './options-taken.js';
 import type { Consistency, Key, ReadOptions, WriteOptions } from './types.js';
 
-/** What a field of a map may hold. */
+/** The CRDT types that a field of a map may hold. */
 const kindsOfFields: readonly MergeKind[] = ['newest', 'counter', 'set', 'flag'];
 
 const writesFor = (kind: MergeKind): string =>
@@ -20,7 +20,7 @@ const writesFor = (kind: MergeKind): string =>
 
 const badRequest = (message: string): RingraftError => new RingraftError('BAD_REQUEST', message);
 
-/** Of an operation on a bucket with a leader that such buckets do not have. */
+/** The error for a leaderless-only operation on a bucket with leaders. */
 export const onlyLeaderless = ({ name }: Method<unknown>, bucket: MapBucket): RingraftError =>
   badRequest(`${name} is for leaderless buckets, and bucket ${bucket.name} has leaders`);
 
@@ -68,7 +68,7 @@ function contextIn(text: string): Buffer {
   throw badRequest('a context is a text that an answer had, unchanged');
 }
 
-/** Throws BAD_REQUEST. `options` were found to be of the right types. */
+/** Throws BAD_REQUEST. Requires that the types of `options` have been validated. */
 export function mergingOperation(
   method: Method<unknown>,
   bucket: MapBucket,

@@ -1,4 +1,7 @@
-/** What the description of operations means to the client: how a method asks, which options it takes, what it gives. */
+/**
+ * The client's method table, derived from the operation descriptions: wire kind, accepted options and result
+ * conversion.
+ */
 import {
   type OperationDescription,
   type OperationName,
@@ -25,14 +28,14 @@ import {
 import type { MethodName, ResultOf } from './types.js';
 
 export type Method<T> = {
-  /** Of several operations that are one method with other options the first. */
+  /** If several operations share one method and differ only in options, this is the name of the first. */
   readonly name: OperationName;
   readonly kind: OperationKind;
   readonly isRead: boolean;
   readonly takes: OperationDescription['takes'];
   readonly options: TakenOptions;
   readonly tellsOldValue: boolean;
-  /** As in the description. */
+  /** The CRDT types that support the operation. */
   readonly merges: OperationDescription['merges'];
   readonly isOfLeaderless: boolean;
   readonly isOfLease: boolean;

@@ -1,29 +1,36 @@
 /**
- * How far the nodes are from this client, where a cluster has several regions. It is measured, not configured: by the answers to reads,
- * and now and then by a probe, a read that a node is asked as well and whose answer nobody waits for.
+ * Measures the round-trip time from this client to each node in a cluster with several regions. The samples come from
+ * reads and from occasional probes. A probe is a copy of a read, sent to another node, whose response no caller waits
+ * for.
  */
 import { lowest } from '../../base/index.js';
 import type { NodeLink } from './node-link.js';
 
 const probeEveryMs = 2000;
-/** A node is as near as the nearest while it takes at most so many times as long, and the margin. Reads are spread over those. */
+/**
+ * A node counts as nearest if its round trip is at most this factor times the shortest, plus the margin. Reads are
+ * spread over these nodes.
+ */
 const nearFactor = 1.5;
 const marginMs = 2;
-/** A quicker answer counts at once, a slower one by this part: delays come and go, distance stays. */
+/**
+ * The weight of a slower sample. A faster one replaces the estimate at once, because delays are transient and distance
+ * is not.
+ */
 const risingPart = 0.125;
 
 type Distance = {
-  /** Infinity: it has not answered yet. */
+  /** Infinity until the node has responded. */
   roundTripMs: number;
-  /** When it last answered, or was probed. */
+  /** When the node last responded or was probed. */
   triedMs: number;
-  /** Request id of the probe that it has not answered. */
+  /** The request id of the node's unanswered probe. */
   probe: number | undefined;
 };
 
 export class NodeLatency {
   private readonly distances = new Map<NodeLink, Distance>();
-  /** By request id; one a node at most. */
+  /** Unanswered probes by request id, at most one per node. */
   private readonly probes = new Map<number, { readonly link: NodeLink; readonly sentMs: number }>();
 
   private distanceOf(link: NodeLink): Distance {
@@ -35,7 +42,7 @@ export class NodeLatency {
     return distance;
   }
 
-  /** All of them, while none has answered. */
+  /** The nearest of the links, or all of them while none has responded. */
   nearest(links: readonly NodeLink[]): readonly NodeLink[] {
     const maxMs = nearFactor * lowest(links.map((link) => this.distanceOf(link).roundTripMs)) + marginMs;
     return links.filter((link) => this.distanceOf(link).roundTripMs <= maxMs);
@@ -48,7 +55,7 @@ export class NodeLatency {
     distance.triedMs = nowMs;
   }
 
-  /** Another one answered first: this one takes so long at least. */
+  /** Another node responded first, so `forMs` is a lower bound of this node's round trip. */
   noteUnanswered(link: NodeLink, forMs: number, nowMs: number): void {
     if (forMs > this.distanceOf(link).roundTripMs) this.note(link, forMs, nowMs);
   }
@@ -65,7 +72,7 @@ export class NodeLatency {
     this.probes.set(requestId, { link, sentMs: nowMs });
   }
 
-  /** An answer that no read waits for: perhaps that to a probe. */
+  /** Handles a response that no read waits for. It may be the response to a probe. */
   onAnswer(requestId: number, nowMs: number): void {
     const probe = this.probes.get(requestId);
     if (probe === undefined) return;

@@ -1,42 +1,44 @@
 /**
- * What the client knows of its traffic with one node. Hot: plain mutable fields.
+ * The client's state of its traffic with one node. It is on the hot path, so the fields are plain and mutable.
  *
- * "No responders" (503) names a reply subject, not a batch. So batches are counted in epochs: an epoch ends when
- * nothing is outstanding. When as many 503s came back as batches went out, no batch of the epoch was delivered, hence
- * no operation in them was executed; otherwise any of them may have been.
+ * "No responders" (503) identifies a reply subject, not a batch. So batches are counted in epochs, and an epoch ends
+ * when nothing is outstanding. If every batch of the epoch got a 503, none was delivered and none of their operations
+ * was executed. Otherwise any of them may have been.
  */
 import type { NodeId } from '../../base/index.js';
 import type { PendingOperation } from './pending-operation.js';
 import { UsualTime } from './usual-time.js';
 
 const probeEpoch = 'probe';
-/** A node that let a question go unanswered is asked again only then, while there are others. */
+/** How long a node is avoided after it left a request unanswered, if there are other nodes. */
 export const silentMs = 2000;
-/** Most answers take less. */
+/** Most responses arrive within this time. */
 const usualMs = 60;
-/** No answer takes so long: the node's clock was set back. */
+/** No response is delayed this long, so a larger drop in the clock offset means that the node's clock was set back. */
 const jumpMs = 1000;
 
 export class NodeLink {
-  /** Attempts sent and not yet answered, refused or given up. */
+  /** The number of attempts sent and not yet answered, refused or abandoned. */
   outstanding = 0;
-  /** Nobody listened there lately: not asked before this, while there is another choice. */
+  /** Set after "no responders". Until this time the node is used only if there is no other choice. */
   downUntilMs = Number.NEGATIVE_INFINITY;
-  /** It let a question go unanswered: reads that any replica can serve ask others before this. */
+  /** Set after an unanswered request. Until this time, operations that any replica can serve prefer other nodes. */
   silentUntilMs = Number.NEGATIVE_INFINITY;
   lastHeardMs = Number.NEGATIVE_INFINITY;
-  /** When the oldest attempt began that may be unanswered. */
+  /** When the oldest attempt that may still be unanswered was sent. */
   owesSinceMs = Number.NEGATIVE_INFINITY;
   lastProbedMs = Number.NEGATIVE_INFINITY;
-  /** Of reads that it answers by itself. */
+  /** The latency of reads at level `one`, which the node answers on its own. */
   readonly readTime = new UsualTime();
-  /** The node's wall clock is so far ahead of this client's monotonic one; undefined: it has not told. */
+  /**
+   * The offset of the node's wall clock from this client's monotonic clock; undefined until the node reports its time.
+   */
   private wallAheadMs: number | undefined = undefined;
   /** Reply subject of the current epoch. */
   replyTo: string;
-  /** Reply subject of probes: what comes back there says nothing about a batch. */
+  /** Reply subject of probes, separate so that a 503 for a probe is not counted for a batch. */
   readonly probeReplyTo: string;
-  /** On their way into one batch. */
+  /** The operations queued for the next batch. */
   outgoing: PendingOperation[] = [];
   private epoch = 0;
   private batches = 0;
@@ -54,18 +56,21 @@ export class NodeLink {
     this.probeReplyTo = replySubject(`${number}-${probeEpoch}`);
   }
 
-  /** Whether a 503 came back for a probe. */
+  /** Whether the reply token is that of a probe. */
   isProbe(token: string): boolean {
     return token === `${this.number}-${probeEpoch}`;
   }
 
-  /** It said something: it is there. */
+  /** Records a message from the node, which proves that it is up. */
   hear(nowMs: number): void {
     this.lastHeardMs = nowMs;
     this.downUntilMs = Number.NEGATIVE_INFINITY;
   }
 
-  /** Its wall clock, in an answer that came now. The answer took some time: of several the one that took least is nearest. */
+  /**
+   * Records the node's wall clock from a response that just arrived. The fastest response gives the best estimate of
+   * the offset.
+   */
   noteWall(wallMs: number, nowMs: number): void {
     const aheadMs = wallMs - nowMs;
     const before = this.wallAheadMs ?? aheadMs;
@@ -73,7 +78,10 @@ export class NodeLink {
     this.wallAheadMs = wasSet ? aheadMs : Math.max(aheadMs, before - (before - aheadMs) / 64);
   }
 
-  /** What its wall clock shows at `atMs`, as far as this client knows: as its own, `aheadMs` before the monotonic one, until it is told. */
+  /**
+   * Estimates the node's wall clock at monotonic time `atMs`. Until the node reports its time, it uses the client's own
+   * offset, `aheadMs`.
+   */
   wallAt(atMs: number, aheadMs: number): number {
     return Math.ceil(atMs + (this.wallAheadMs ?? aheadMs));
   }
@@ -82,17 +90,17 @@ export class NodeLink {
     return nowMs < this.silentUntilMs;
   }
 
-  /** It let a question go unanswered, and has said nothing since. */
+  /** Whether the node left a request unanswered and has sent nothing since. */
   get isMute(): boolean {
     return this.lastHeardMs < this.silentUntilMs - silentMs;
   }
 
-  /** One operation finds out whether a silent node is back: the others do not wait for that. */
+  /** Lets one operation test whether a silent node is back, while the other operations keep avoiding it. */
   noteTrial(nowMs: number): void {
     if (this.isMute) this.silentUntilMs = nowMs + silentMs;
   }
 
-  /** It was silent when it was last asked, or owes an answer for longer than usual. */
+  /** Whether the node did not answer its last request, or a response is taking longer than usual. */
   isDoubtful(nowMs: number): boolean {
     if (this.isMute) return true;
     return this.outstanding > 0 && nowMs - Math.max(this.lastHeardMs, this.owesSinceMs) > usualMs;
@@ -102,10 +110,11 @@ export class NodeLink {
     return nowMs < this.downUntilMs;
   }
 
-  /** Before the operations of a batch are counted as outstanding. */
+  /** Must be called before the operations of a batch are counted as outstanding. */
   beginBatch(): void {
     if (this.outstanding === 0) {
-      // A late 503 of an epoch that ended otherwise than by answers must not be taken for one of the next.
+      // If the last epoch had refused or abandoned attempts, change the reply subject so that its late 503s are not
+      // counted for the next.
       if (this.refusedBatches > 0 || this.abandoned) {
         this.epoch++;
         this.replyTo = this.replySubject(`${this.number}-${this.epoch}`);
@@ -117,18 +126,20 @@ export class NodeLink {
     this.batches++;
   }
 
-  /** The batch that was begun last was not sent, so no 503 can come back for it. */
+  /** Undoes `beginBatch` for a batch that was not sent, since no 503 can come back for it. */
   cancelBatch(): void {
     this.batches--;
   }
 
-  /** Attempts were given up without an answer. */
+  /** Records that attempts were abandoned without a response. */
   abandon(attempts: number): void {
     this.outstanding -= attempts;
     this.abandoned = true;
   }
 
-  /** A 503 came back. True when by now every batch of the epoch has; undefined when it belongs to an older epoch. */
+  /**
+   * Counts a 503. Returns whether every batch of the epoch has now had one, or undefined if it is from an older epoch.
+   */
   onNoResponders(token: string): boolean | undefined {
     if (token !== `${this.number}-${this.epoch}`) return undefined;
     this.refusedBatches++;

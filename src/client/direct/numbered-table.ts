@@ -1,13 +1,13 @@
 /**
- * Items that wait under a number each, handed out in turn: one message asks under it, another answers.
+ * A table of in-flight items by request id, which it assigns sequentially.
  *
- * No `Map`: under churn it moves to a new table again and again, each old one holds the next and what was in it then, and once one of
- * them is in the old part of V8's heap everything after it survives until that is collected. A client with 256 in flight spent a
- * third of its time on that.
+ * It is not a `Map` because of garbage collection. Under churn a `Map` keeps moving to a new backing table, and each
+ * old table references its successor and its former contents. Once one of them is in V8's old generation, all later
+ * ones survive until a major collection. That can cost a busy client a third of its time.
  *
  * Invariants:
- * 1. An item with number n is in slot n modulo the number of slots; a number whose slot is taken is not handed out.
- * 2. At least half of the slots are free, so a number is found in few steps.
+ * 1. The item with number n is in slot n modulo the number of slots. A number whose slot is taken is skipped.
+ * 2. At least half of the slots are free, so a free number is found in a few steps.
  */
 import { assert } from '../../base/index.js';
 
@@ -24,7 +24,7 @@ export class NumberedTable<Item> {
     return this.count;
   }
 
-  /** Returns the item's number: of 32 bits, not 0, and of no other item that is here. */
+  /** Returns the item's number: 32 bits, not 0, and unique within the table. */
   add(item: Item): number {
     if (this.count * 2 >= this.items.length) this.grow();
     const slot = this.slotOf(this.nextNumber());
@@ -34,7 +34,7 @@ export class NumberedTable<Item> {
     return this.last;
   }
 
-  /** The number that the next item would have got; none gets it now. */
+  /** Consumes and returns the next free number without storing an item. */
   nextNumber(): number {
     do this.last = (this.last + 1) >>> 0;
     while (this.last === 0 || this.items[this.slotOf(this.last)] !== undefined);

@@ -1,9 +1,11 @@
 /**
- * Writes whose answer has the value that they replaced or removed. A retry must get the same answer, so each of them is a request
- * with an identity of its own: shards remember what those came to on disk, with the value.
+ * Writes that return the value they replaced or removed. A retry must get the same response, so each such write has its
+ * own request identity, under which the shard stores the outcome and the old value on disk.
  *
- * Invariant: none is sent before the map says that every node knows them. An older one would do the write and not tell the value.
- * Nor does one do anything whose answer no message could carry.
+ * Invariants:
+ * 1. No such write is sent before the feature level supports it. An older node would apply the write and not return the
+ *    value.
+ * 2. No such write takes effect if its response would not fit into a message.
  */
 import { supports } from '../../base/index.js';
 import { levelOf, maxToldBytes, type Operation, OperationKind } from '../../protocol/wire/index.js';
@@ -13,9 +15,8 @@ import type { RoutingTable } from './routing-table.js';
 export type OldValuesParts = {
   readonly levels: LevelWait;
   readonly routes: RoutingTable;
-  /** Of a message. */
   readonly maxPayloadBytes: () => number;
-  /** 8 bytes as latin1 that no other client or write has. */
+  /** Returns a new unique id: 8 bytes as a latin1 string. */
   readonly newIdentity: () => string;
 };
 
@@ -26,17 +27,17 @@ export class OldValues {
     return supports(levelOf(this.parts.routes.map), 'oldValues');
   }
 
-  /** Resolves once they are known, or that is not to be expected soon. */
+  /** Resolves once the cluster supports such writes, or the wait has timed out. */
   untilKnown(timeoutMs: number): Promise<void> {
     return this.parts.levels.until('oldValues', timeoutMs);
   }
 
-  /** Throws CONFIG while a node may be there that does not know such writes. */
+  /** Throws CONFIG if the cluster's feature level does not support such writes. */
   prepare(operation: Operation): void {
     const level = levelOf(this.parts.routes.map);
     if (!supports(level, 'oldValues')) throw lacksLevel('to tell what a write removed', 'oldValues', level);
     operation.maxOldValueBytes = Math.min(operation.maxOldValueBytes, maxToldBytes(this.parts.maxPayloadBytes()));
-    // A step of a transaction may be remembered with its client's other writes.
+    // A transaction step without its own identity is deduplicated in the client's session, like other writes.
     if (operation.clientId.length > 0 || operation.kind === OperationKind.Transaction) return;
     operation.clientId = Buffer.from(this.parts.newIdentity(), 'latin1');
     operation.sequence = 1;

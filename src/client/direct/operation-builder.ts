@@ -1,4 +1,4 @@
-/** From a caller's arguments to an operation, or to the error that says what is wrong with them. */
+/** Validates a caller's arguments and builds the wire operation. */
 import { createHash } from 'node:crypto';
 import { asBuffer, type BucketId, described, emptyBytes, RingraftError } from '../../base/index.js';
 import {
@@ -57,7 +57,7 @@ export function readOperation(
   };
 }
 
-/** The sequence is given when the operation goes into flight. */
+/** The sequence is assigned later, when the pipeline admits the operation. */
 export function writeOperation(
   kind: OperationKind,
   bucketId: BucketId,
@@ -90,7 +90,7 @@ export function writeOperation(
   return operation;
 }
 
-/** Of a key as a backup has it. */
+/** Builds the operation that restores a key from a backup. */
 export function restoreOperation(bucketId: BucketId, restored: RestoredKey): Operation {
   const { key, floor, lease } = restored;
   const options = lease === undefined ? {} : { lease };
@@ -99,7 +99,7 @@ export function restoreOperation(bucketId: BucketId, restored: RestoredKey): Ope
   return operation;
 }
 
-/** Of a key of a leaderless bucket as another site has it. */
+/** Builds the operation that merges another site's state of a key into a leaderless bucket. */
 export const takeOverOperation = (bucketId: BucketId, { key, value }: TakenKey): Operation =>
   writeOperation(OperationKind.TakeOver, bucketId, key, value, {});
 
@@ -110,7 +110,7 @@ function leaseIn({ lease, leaseRevision }: WriteOptions): Buffer {
   return encodeLease({ name: toBytes(lease, 'lease'), revision });
 }
 
-/** A request id is a client of its own that writes a few times: session and sequence are drawn from it. */
+/** A request id acts as a session of its own: the client id and the sequence are derived from its hash. */
 export function identityOf(requestId: string): Pick<Operation, 'clientId' | 'sequence'> {
   if (requestId.length === 0 || requestId.length > maxRequestIdLength) {
     throw new RingraftError('BAD_REQUEST', `a request id has 1 to ${maxRequestIdLength} characters`);
@@ -119,7 +119,7 @@ export function identityOf(requestId: string): Pick<Operation, 'clientId' | 'seq
   return { clientId: digest.subarray(0, 8), sequence: 1 + (digest.readUIntBE(8, 6) % (2 ** 48 - 2)) };
 }
 
-/** The amount of an increment as it travels; throws BAD_REQUEST unless it can be counted with exactly. */
+/** The wire form of an increment's amount. Throws BAD_REQUEST unless it is a safe integer. */
 export function amountOf(by: number): string {
   if (Number.isSafeInteger(by)) return String(by);
   throw new RingraftError('BAD_REQUEST', `an amount is a whole number within 2^53, not ${described(by)}`);
@@ -132,7 +132,7 @@ function setCondition(operation: Operation, options: WriteOptions): void {
     operation.condition = ConditionKind.Absent;
   } else if (ifRevision !== undefined) {
     operation.expectedRevision = checkedRevision(ifRevision, 0);
-    // Revision 0 is that of a key that is not there.
+    // Revision 0 means that the key does not exist.
     operation.condition = ifRevision === 0 ? ConditionKind.Absent : ConditionKind.Revision;
   } else if (ifValue !== undefined) {
     operation.condition = ConditionKind.Value;
@@ -153,7 +153,7 @@ export function checkedTtlMs(ttlMs: number | undefined): number {
   return ttlMs;
 }
 
-/** What a message can carry is for whoever sends it (`old-values.ts`). */
+/** `OldValues.prepare` later lowers the limit to what fits into a message. */
 function checkedOldValueBytes(bytes = Number.MAX_SAFE_INTEGER): number {
   if (Number.isSafeInteger(bytes) && bytes > 0) return bytes;
   throw new RingraftError('BAD_REQUEST', `maxOldValueBytes is a whole number from 1, not ${bytes}`);

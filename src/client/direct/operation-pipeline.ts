@@ -1,13 +1,13 @@
 /**
- * All operations from call to outcome: admission, batches for each node, answers, retries, deadlines.
+ * The request pipeline of the direct client: admission, batching per node, responses, retries and deadlines.
  *
  * Invariants:
- * 1. An operation is settled exactly once; a write keeps its sequence over all attempts, a read has none.
- * 2. At most `maxInFlight` operations are live; the others wait in the order of their calls.
- * 3. There is no timer per operation: one sweep runs while anything is live or waiting.
- * 4. Whoever leads executes a write once, however often it is sent. Leaderless buckets do not know one again: there an increment that
- *    may have been executed is not sent again.
- * 5. An operation is sent only under maps of the history in which it was submitted.
+ * 1. An operation is settled exactly once. A write keeps its sequence over all attempts; a read has none.
+ * 2. At most `maxInFlight` operations are live. The rest wait in call order.
+ * 3. There is no timer per operation. One sweep runs while any operation is live or waiting.
+ * 4. A shard's leader executes a write once, however often it is sent. Leaderless buckets do not deduplicate, so an
+ *    increment that may have been executed there is not resent.
+ * 5. An operation is sent only under maps of the cluster history in which it was submitted.
  */
 import { type Clock, type NodeId, type Random, RingraftError } from '../../base/index.js';
 import type { Bus, BusMessage, LocalChannel } from '../../protocol/transport/index.js';
@@ -51,20 +51,20 @@ export type PipelineParts = {
   readonly clock: Clock;
   readonly random: Random;
   readonly routes: RoutingTable;
-  /** latin1 of 8 random bytes. */
+  /** 8 random bytes as a latin1 string. */
   readonly clientId: string;
-  /** To the node of this process, where there is one. */
+  /** The channel to the node in this process, if there is one. */
   readonly door: LocalChannel | undefined;
-  /** Leaderless buckets: the only node to ask. */
+  /** If set, all operations on leaderless buckets go to this node. */
   readonly node: NodeId | undefined;
   readonly maxInFlight: number;
   readonly seen: SeenIndexes;
   readonly presence: Presence;
-  /** Of the replicas of a read's key. Asked only where there are regions. */
+  /** Returns the nearest replicas of a read's key. Called only in a cluster with regions. */
   readonly nearestFor: (read: PendingOperation, route: ShardRoute) => readonly NodeLink[];
-  /** The map, or what it says of leaders, looks out of date. Called often; must be cheap. */
+  /** Called when the map or its leaders seem out of date. It is called often and must be cheap. */
   readonly onMapDoubted: () => void;
-  /** A node has a map of another epoch. Called often; must be cheap. */
+  /** Called when a node reports a different map epoch. It is called often and must be cheap. */
   readonly onMapOutdated: () => void;
 };
 
@@ -77,7 +77,7 @@ export class OperationPipeline {
   private readonly pacing: SendPacing;
   private readonly anyNode: AnyNode;
   private outgoing: PendingOperation[] = [];
-  /** Operations that were live when the history changed; undefined: it never has. */
+  /** The operations that were live when the cluster's history changed; undefined if it never has. */
   private stranded: WeakSet<PendingOperation> | undefined;
   private sweepScheduled = false;
   private nextExpiryMs = 0;
@@ -87,7 +87,7 @@ export class OperationPipeline {
   constructor(private readonly parts: PipelineParts) {
     parts.routes.onNewArcs = (halves) => {
       this.sequences.noteNewArcs();
-      // The log of a half goes on from that of the whole.
+      // After a split, the new shard's log indexes continue from those of its parent.
       for (const [half, whole] of halves) parts.seen.note(half, parts.seen.at(whole));
     };
     this.anyNode = new AnyNode(parts.routes, parts.door?.nodeId, parts.node);
@@ -101,7 +101,7 @@ export class OperationPipeline {
     this.pacing = new SendPacing(parts.clock, load, () => this.flush());
   }
 
-  /** Operations live or waiting. */
+  /** The number of live and waiting operations. */
   get unsettled(): number {
     return this.live.size + this.waiting.length;
   }
@@ -116,7 +116,7 @@ export class OperationPipeline {
     this.scheduleSweep();
   }
 
-  /** Operations made one by one as there is room; the time of each runs from then. */
+  /** Submits operations that are created one by one as capacity frees up. Each timeout starts at that moment. */
   submitLazily(count: number, make: (at: number) => PendingOperation | undefined): void {
     this.waiting.pushLazily(count, make);
     this.admitWaiting();
@@ -204,14 +204,14 @@ export class OperationPipeline {
     return presence.proven(link, route, nowMs) ?? (mayWait ? undefined : link);
   }
 
-  /** A node answered a ping: increments that waited for that can leave. */
+  /** A node answered a ping, so the increments that were waiting for a reachable node can be sent. */
   private onPong(): void {
     for (const pending of this.live.all) {
       if (pending.state === OperationState.BackingOff && pending.attempts === 0) this.sendSoon(pending);
     }
   }
 
-  /** A message on the reply subject of `link`. */
+  /** Handles a message on the reply subject of a `NodeLink`. */
   onMessage(token: string, message: BusMessage): void {
     const link = this.parts.routes.linkOfToken(token);
     if (link === undefined || this.closed) return;
@@ -233,7 +233,7 @@ export class OperationPipeline {
     try {
       batch = decodeResultBatch(message.payload);
     } catch {
-      // Whoever sent it is no node of ours; the attempts it may have meant run into their time-outs.
+      // The message is not from a node. If it was meant as a response, the attempts time out.
       return;
     }
     if (batch.wallMs) link.noteWall(batch.wallMs, link.lastHeardMs);
@@ -276,12 +276,15 @@ export class OperationPipeline {
     if (isCurrent) this.retry(pending, refusal, result.leaderHint);
   }
 
-  /** Of a leaderless bucket: nodes say at once that too few can be reached. Where several agree it will not change soon. */
+  /**
+   * Whether a leaderless operation must fail now: it may have happened and cannot be repeated, or several nodes in a
+   * row have reported that there is no quorum, which is unlikely to change soon.
+   */
   private isFinal(pending: PendingOperation, refusal: Refusal, { maybeHappened }: OperationResult): boolean {
     return (maybeHappened && !pending.isRepeatable) || (refusal === 'noQuorum' && pending.hops >= maxHops);
   }
 
-  /** Whether another node may know more. */
+  /** Whether there is another node to try, which might reach more replicas. */
   private hasOther(pending: PendingOperation, nowMs: number): boolean {
     if (pending.hops >= maxHops) return false;
     const other = this.choose(pending, nowMs);
@@ -292,7 +295,7 @@ export class OperationPipeline {
     const { routes, clock, onMapDoubted } = this.parts;
     const link = pending.link as NodeLink;
     if (pending.isMerging) {
-      // It may have come too late: the next node gets more time.
+      // BUSY may mean that the request arrived after its deadline, so the next attempt gets more time.
       if (refusal === 'busy') pending.silences++;
       if (refusal === 'wrongShard') onMapDoubted();
       this.sendElsewhere(pending, refusal !== 'busy');
@@ -313,7 +316,7 @@ export class OperationPipeline {
     this.backOff(pending);
   }
 
-  /** At once, unless it came round too often. */
+  /** Retries at once if `isFree` and the hop limit allow it, and otherwise after a backoff. */
   private sendElsewhere(pending: PendingOperation, isFree: boolean): void {
     if (!isFree || pending.hops >= maxHops) {
       this.backOff(pending);
@@ -330,7 +333,7 @@ export class OperationPipeline {
     pending.dueMs = clock.nowMs() + backOffMs(random, pending.backOffs++);
   }
 
-  /** Nobody listens on the node's subject: what is outstanding there goes elsewhere at once. */
+  /** The node's subject has no responders, so its outstanding attempts are retried elsewhere at once. */
   private onNoResponders(link: NodeLink, allRefused: boolean): void {
     const { routes, clock, onMapDoubted } = this.parts;
     const nowMs = clock.nowMs();
@@ -380,7 +383,7 @@ export class OperationPipeline {
     this.admitWaiting();
   }
 
-  /** Nodes that owe answers and say nothing are asked whether they are there. */
+  /** Probes the nodes that have outstanding attempts and have been silent. */
   private probeSilentNodes(nowMs: number): void {
     for (const link of this.parts.routes.allLinks) {
       if (link.outstanding === 0 || nowMs - link.lastHeardMs < probeAfterMs) continue;
@@ -407,23 +410,23 @@ export class OperationPipeline {
     }
     const ageMs = nowMs - pending.sentMs;
     const wasHeard = link.lastHeardMs >= pending.sentMs;
-    // A node that answers others is busy rather than gone: it gets twice the time.
+    // A node that answers other requests is busy rather than down, so it gets twice the time.
     if (wasHeard && ageMs < 2 * attemptTimeoutMs(pending.silences)) return;
     const { routes, onMapDoubted } = this.parts;
     if (!wasHeard) {
-      // A node may wait for others, and lead all the same.
+      // A leaderless operation may be waiting for other replicas, so its silence does not invalidate the cached leader.
       if (pending.isMerging) link.silentUntilMs = nowMs + silentMs;
       else routes.onSilent(routes.routeAt(pending.ringPosition), link);
       onMapDoubted();
     }
     this.attempts.lose(pending);
-    // Patience is for a leader that is slow. Where any node will do, several are tried before it grows.
+    // The timeout grows to suit a slow leader. A leaderless operation tries several nodes before its timeout grows.
     if (!pending.isMerging || pending.attempts % nodesPerPatience === 0) pending.silences++;
     pending.refusal = 'none';
     this.sendSoon(pending);
   }
 
-  /** The connection is back: answers may have been lost with the old one. */
+  /** Retries after a reconnect, because responses may have been lost with the old connection. */
   onConnected(): void {
     for (const pending of this.live.all) {
       if (pending.state === OperationState.Sent && pending.isRepeatable) this.attempts.lose(pending);
@@ -431,7 +434,10 @@ export class OperationPipeline {
     }
   }
 
-  /** Live operations fail when they are next due to be sent: an outstanding attempt may yet be refused, and then has not happened. */
+  /**
+   * Fails the operations of the lost history. A live operation fails only when it is next due to be sent, because its
+   * outstanding attempt may still be refused, which proves that it has not happened.
+   */
   onNewHistory(): void {
     this.stranded = new WeakSet(this.live.all);
     this.sequences.noteNewArcs();
@@ -466,6 +472,9 @@ export class OperationPipeline {
   }
 }
 
-/** A read of a leaderless bucket that reached no copy: the best answer there is, where no other node gives a better one. */
+/**
+ * Whether the result is the empty one of a leaderless read that reached no replica. It is returned if no other node
+ * does better.
+ */
 const isNothing = ({ isMerging, isWrite }: PendingOperation, { merged }: OperationResult): boolean =>
   isMerging && !isWrite && merged.length > 0;

@@ -1,6 +1,6 @@
 /**
- * The options of the direct client and of the application client. Their types (`types.ts`) and their checks (`options-taken.ts`) both come from
- * these descriptions.
+ * The options of the direct client and of the SDK. Both their types (`types.ts`) and their validation
+ * (`options-taken.ts`) are derived from these descriptions.
  */
 import {
   anObject,
@@ -20,38 +20,47 @@ import type { TraceSource } from './trace-source.js';
 const { flag, number, text, milliseconds, bytes, textOrBytes, positiveCount } = optionKinds;
 
 export const timed = {
-  /** For the call with all its retries. Default: that of the client. */
+  /** Timeout of the call, including all retries. Default: the client's timeout. */
   timeoutMs: orNull(milliseconds),
 };
 
-/** Of leaderless buckets alone. */
+/** Options for leaderless buckets only. */
 export const leaderless = {
-  /** The field of a map. */
+  /** The field to read or write, if the value is a map. */
   field: textOrBytes,
-  /** Whether it is an error when fewer of the key's own replicas take part than were asked for. Default: as the bucket says. */
+  /** Strict quorum: fail if fewer of the key's own replicas take part than requested. Default: the bucket's setting. */
   strict: flag,
 };
 
 export const leaderlessWrites = {
   /** Leaderless buckets: the causal context of an earlier response. The write replaces exactly the values that it covers. */
   context: text,
-  /** Leaderless buckets: nodes that must have the write before it is acknowledged. Default: as the bucket says. */
+  /**
+   * Leaderless buckets: the number of nodes that must have the write before it is acknowledged. Default: the bucket's
+   * setting.
+   */
   writeQuorum: number,
 };
 
 export const reading = {
-  /** Default: that of the bucket. */
+  /** The consistency level of the read. Default: the bucket's level. */
   consistency: orNull(oneOf(bucketLevels)),
-  /** Level `quorum`: replicas that must answer; default: a majority. Fewer prove nothing. Leaderless buckets: nodes that answer. */
+  /**
+   * The number of replicas that must respond, at level `quorum` or in a leaderless bucket. At level `quorum` the
+   * default is a majority, and with fewer the result may be stale.
+   */
   readQuorum: number,
-  /** Level `one`: the maximum age of the data. A replica that cannot promise it does not answer. */
+  /** Level `one`: the maximum age of the data. A replica that cannot guarantee it refuses the read. */
   maxStalenessMs: milliseconds,
   /** Without a leader, fall back to `quorum` and then to `one`. Default: the bucket's mode. */
   available: orNull(flag),
 };
 
 export const versions = {
-  /** Of `get`: the value that the write of this revision left; NOT_FOUND where it is not kept. Of `history`: no version is newer. */
+  /**
+   * For `get`: reads the version with this revision, or rejects with NOT_FOUND if it is not retained. For `history`:
+   * the newest revision to return.
+   */
   revision: number,
 };
 
@@ -61,28 +70,31 @@ export const writing = {
   ...conditions,
   ttlMs: milliseconds,
   /**
-   * Makes the write idempotent: it takes effect once however often, and by whichever client, it is sent with this id. The shard remembers an id
-   * for at least an hour after its last use. Without one, the retries of one call are protected, and a second call is a second write. Of several
-   * keys each is a write of its own.
+   * Makes the write idempotent: it takes effect once, however often and by whichever client it is sent with this id.
+   * The shard remembers an id for at least an hour after its last use. Without an id, the retries within one call are
+   * deduplicated, but a second call is a second write. In a multi-key call the id applies to each key separately.
    */
   requestId: text,
   ...timed,
 };
 
 export const oldValues = {
-  /** Of a write that returns the old value: if that is larger, nothing happens and the error is TOO_LARGE. Default: what a message carries. */
+  /**
+   * For a write that returns the old value: if the old value is larger, the write fails with TOO_LARGE and changes
+   * nothing. Default: what fits into a message.
+   */
   maxOldValueBytes: number,
 };
 
 export const purging = {
-  /** Of `delete`: removes all versions of the key too, also of a key that was deleted before. */
+  /** For `delete`: also removes all versions of the key, even if the key is already deleted. */
   purge: orNull(flag),
 };
 
 export const leases = {
-  /** Of `put`: the name of the lease to attach the key to. If the lease has ended, nothing is written and the error is LEASE_OVER. */
+  /** For `put`: the name of the lease to attach the key to. If the lease has ended, the write fails with LEASE_OVER. */
   lease: textOrBytes,
-  /** The revision of the lease's grant, which tells it from a later lease of the same name. */
+  /** The revision of the lease's grant, which distinguishes it from a later lease of the same name. */
   leaseRevision: number,
 };
 
@@ -94,40 +106,43 @@ export const scanning = {
   lt: bytes,
   reverse: orNull(flag),
   keysOnly: orNull(flag),
-  /** Default: no limit. */
+  /** The maximum number of items. Default: no limit. */
   limit: number,
-  /** `one`: from any replicas, possibly stale. Default: linearizable page by page. Levels between the two are served as linearizable. */
+  /**
+   * `one` reads from any replica and may be stale. Default: each page is linearizable. Levels in between are served as
+   * linearizable.
+   */
   consistency: reading.consistency as OptionKind<ScanLevel>,
-  /** Without a leader, go on at level `one`. Default: the bucket's mode. */
+  /** Without a leader, continue at level `one`. Default: the bucket's mode. */
   available: reading.available,
-  /** Called with the level at the beginning, and again if it falls: from there on items are possibly stale. */
+  /** Called with the level at the start, and again if the scan falls back to `one`. Items after that may be stale. */
   onLevel: callback<(level: ScanLevel) => void>(),
-  /** For the first page. */
+  /** Timeout for the first page. */
   timeoutMs: timed.timeoutMs,
-  /** From one page to the next. Default: `timeoutMs`. */
+  /** Timeout from one page to the next. Default: `timeoutMs`. */
   stallTimeoutMs: timed.timeoutMs,
-  /** Every item says when it expires. Nodes of earlier versions do not tell it with a page, and are asked for each key. */
+  /** Reports each item's expiry time. Older nodes do not include it in a page, which costs one extra read per key. */
   withExpiry: orNull(flag),
   /**
-   * Includes expired keys that their shard has not removed yet, which takes about a second; `expiresAtMs` shows them. Nodes of earlier versions
-   * leave them out. Of the direct client alone.
+   * Includes expired keys that their shard has not removed yet, which takes about a second. `expiresAtMs` identifies
+   * them. Older nodes omit them. Direct client only.
    */
   withOver: orNull(flag),
 };
 
 export const finding = {
-  /** Continues where `onMore` said. */
+  /** The continuation token that `onMore` received. */
   after: text,
   /** Called with the value for `after` when there are more items than `limit`. */
   onMore: callback<(after: string) => void>(),
-  /** A key that has several of the values comes once for each. Feature level 8. Of the direct client alone. */
+  /** Returns a key once for each of its matching values. Needs feature level 8. Direct client only. */
   everyPlace: flag,
 };
 
 export const calling = {
-  /** Default for operations, with all their retries. */
+  /** The default timeout of an operation, including all retries. */
   timeoutMs: timed.timeoutMs,
-  /** Operations in flight beyond which new ones wait in the client. */
+  /** The maximum number of operations in flight. Further operations wait in the client. */
   maxInFlight: orNull(positiveCount),
   /** Called for each operation: the `traceparent` of the caller's trace, if there is one. */
   traceparent: orNull(callback<TraceSource | undefined>()),
@@ -139,10 +154,13 @@ export const connecting = {
   /** Whether `close` closes the bus too. */
   ownsBus: orNull(flag),
   /**
-   * The node of this very process: its shards are reached without NATS. The caller must then not change the bytes of keys and values, neither
-   * those it passes nor those it gets.
+   * The channel to a node in this process, which is reached without NATS. With it, the caller must never modify the
+   * bytes of keys and values that it passes or receives.
    */
   door: orNull(anObject<LocalChannel | undefined>()),
-  /** Leaderless buckets: only this node is asked. At level `one` it answers from its own replica, if it has one. */
+  /**
+   * Leaderless buckets: sends all operations to this node. At level `one` it answers from its own replica, if it has
+   * one.
+   */
   node: orNull(text as OptionKind<NodeId | undefined>),
 };

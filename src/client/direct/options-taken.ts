@@ -1,6 +1,6 @@
 /**
- * Which options each operation takes, and of what type. Everything else is refused, unless leaving it out promises nothing
- * less: programs share one object of options among operations.
+ * Which options each operation accepts, and their types. Any other option is refused, unless ignoring it weakens no
+ * guarantee. That exception lets a program share one options object among operations.
  */
 import {
   checkArgument,
@@ -39,7 +39,7 @@ import {
 } from './option-descriptions.js';
 import type { BatchOperation, ReadOptions, WriteOptions } from './types.js';
 
-/** One object for all who give none: it need not be looked through. */
+/** The shared default for calls without options. Comparing with it skips validation. */
 export const noOptions: ReadOptions & WriteOptions = Object.freeze({});
 
 const { number, text, object, anything, unused } = optionKinds;
@@ -49,7 +49,7 @@ const kindsOfAll = (names: Iterable<string>, kind: OptionKind): Kinds =>
 
 const meansNothing = (to: string): OptionKind => refused(`means nothing to ${to}`);
 
-/** Writes are linearizable, whatever reads are content with. */
+/** Writes are always linearizable, so they ignore the read options. */
 const writeKinds: Kinds = { ...writing, ...kindsOfAll(Object.keys(reading), unused) };
 
 const ofLeaderless = { ...leaderless, ...leaderlessWrites };
@@ -57,13 +57,13 @@ const notWithLeader: Kinds = kindsOfAll(
   Object.keys(ofLeaderless),
   refused('is for leaderless buckets: this one has leaders'),
 );
-/** What rests on an order of all writes. */
+/** The options that need a total order of writes. */
 const notLeaderless: Kinds = {
   ...kindsOfAll(Object.keys(conditions), refused('is no condition of a leaderless bucket: give the context of a read')),
   requestId: refused('is not for a leaderless bucket: it does not remember what writes came to'),
 };
 
-/** A read may be repeated, with a name or without. */
+/** Reads ignore `requestId`, because they are safe to repeat anyway. */
 const notOfReads = (to: string): Kinds => ({
   ...kindsOfAll([...Object.keys(conditions), 'ttlMs'], meansNothing(to)),
   requestId: unused,
@@ -78,11 +78,11 @@ const scanKinds: Kinds = {
   ...notOfReads('a scan'),
 };
 
-/** What an operation takes depends on its bucket. */
+/** The options that an operation accepts, by kind of bucket. */
 export type TakenOptions = {
   readonly withLeader: KnownOptions;
   readonly leaderless: KnownOptions;
-  /** Where it is not known yet what the bucket is. */
+  /** For use while the kind of the bucket is not known. */
   readonly either: KnownOptions;
 };
 
@@ -94,7 +94,7 @@ const takenWrites = (more: Kinds = {}): TakenOptions => ({
 
 const withoutVersions = refused('is not for a leaderless bucket: it keeps no older versions');
 
-/** What a writer had seen is nothing to a read, and leaving it out promises nothing less. */
+/** Reads ignore `context` and `writeQuorum`, which weakens no guarantee. */
 const ofLeaderlessReads: Kinds = { ...ofLeaderless, context: unused, writeQuorum: unused };
 
 const takenReads = (more: Kinds = {}): TakenOptions => ({
@@ -119,7 +119,7 @@ const putOptions: TakenOptions = {
   ).leaderless,
 };
 
-/** A lease has no value, so there is little to say of it. */
+/** A lease has no value, so most options do not apply to it. */
 const takenByLeases = (more: Kinds): TakenOptions => {
   const known = knownOptions({
     ...kindsOfAll(Object.keys(conditions), meansNothing('a lease')),
@@ -143,14 +143,17 @@ const kindsByBucket = [putOptions, deleteOptions, versionOptions].flatMap(({ wit
   merging.kinds,
 ]);
 
-/** The option that a node's message refuses for the kind of the bucket. The public errors have no field for it. */
+/**
+ * Extracts from a node's error message the option that was refused for the bucket's kind. NATS API errors have no field
+ * for it.
+ */
 export function optionRefusedIn(message: string): string | undefined {
   const [name = ''] = message.split(' ', 1);
   const refusal = message.slice(name.length + 1);
   return kindsByBucket.some((kinds) => kinds.get(name)?.refusal === refusal) ? name : undefined;
 }
 
-/** What a method takes that is described so. */
+/** The options that the described operation accepts. */
 export function optionsOf(description: OperationDescription): TakenOptions {
   const { access, hasNoTimeToLive, readsVersions, mayPurge, mayHang, isOfLease, kind, tells } = description;
   if (isOfLease === true) return kind === OperationKind.GrantLease ? grantOptions : leaseOptions;
@@ -180,7 +183,7 @@ export const findOptions = knownOptions({
 
 export const connectKinds: Kinds = { cluster: text, ...calling, ...connecting };
 const connectOptions = knownOptions(connectKinds);
-/** One object may hold what `connectNats` takes, too. */
+/** The same object may also hold the options of `connectNats`. */
 const sharedConnectOptions = knownOptions({ ...kindsOfAll(natsOptionNames, unused), ...connectKinds });
 
 export function wrongConnectOption(options: object): RingraftError | undefined {
@@ -190,18 +193,18 @@ export function wrongConnectOption(options: object): RingraftError | undefined {
   return new RingraftError('BAD_REQUEST', 'the option cluster is missing');
 }
 
-/** For a timeout that is an argument of its own. A caller may well pass an object of options in its place. */
+/** Validates a timeout that is a positional argument. A caller could easily pass an options object by mistake. */
 export function checkedTimeoutMs(timeoutMs: number): number {
   checkArgument('timeoutMs', timeoutMs, optionKinds.milliseconds);
   return timeoutMs;
 }
 
-/** Throws BAD_REQUEST unless it is a list. Text has a length and indexes too: its letters would be taken for keys. */
+/** Throws BAD_REQUEST unless `list` is an array. Otherwise the characters of a string would be taken for keys. */
 export function checkList(list: readonly unknown[], what = 'keys'): void {
   if (!Array.isArray(list)) throw new RingraftError('BAD_REQUEST', `${what} are a list, not ${described(list)}`);
 }
 
-/** Throws BAD_REQUEST for a mistake that concerns all keys; a single key that is wrong has an outcome of its own. */
+/** Throws BAD_REQUEST for a mistake that affects all keys. A single invalid key only fails its own operation. */
 export function checkedMany<Options extends object>(
   list: readonly unknown[],
   options: Options,
@@ -211,7 +214,7 @@ export function checkedMany<Options extends object>(
   return checkedOptions(options, known);
 }
 
-/** Conditions behind a key and its value would be left out. */
+/** Refuses a third element, such as conditions, which would otherwise be silently ignored. */
 export function checkedPair<Pair extends readonly [unknown, unknown]>(pair: Pair): Pair {
   if (Array.isArray(pair) && (pair as readonly unknown[])[2] === undefined) return pair;
   throw new RingraftError('BAD_REQUEST', 'a pair is a list of a key and its value, nothing else');
@@ -220,10 +223,12 @@ export function checkedPair<Pair extends readonly [unknown, unknown]>(pair: Pair
 type InBatch = { readonly fields: KnownOptions; readonly options: TakenOptions };
 
 const takenFields = { value: 'value', amount: 'by', member: 'member', changes: 'changes' } as const;
-/** What was written is often read back with the same objects. */
+/** Reads ignore these fields, because programs often read keys back with the objects that wrote them. */
 const unusedInReads = kindsOfAll(Object.values(takenFields), unused);
 
-/** An option beside `options` instead of in it would be left out. */
+/**
+ * Refuses an option that is placed next to `options` instead of inside it, which would otherwise be silently ignored.
+ */
 function inBatchOf(description: OperationDescription): InBatch {
   const { takes, access } = description;
   const options = optionsOf(description);
@@ -244,7 +249,7 @@ const batchOperations: ReadonlyMap<string, InBatch> = new Map(
   Object.values<OperationDescription>(operations).map((description) => [description.method, inBatchOf(description)]),
 );
 
-/** What is wrong with an operation beside its options. */
+/** Validates the fields of a batch operation, but not its options. Returns the error, if any. */
 export function wrongField(operation: BatchOperation): RingraftError | undefined {
   if (!isRecord(operation as unknown)) {
     return new RingraftError('BAD_REQUEST', 'an operation of a batch is an object');

@@ -1,4 +1,4 @@
-/** From what nodes answered, or did not, to results and errors as callers see them. */
+/** Converts node responses, and timeouts, into the results and errors that callers see. */
 import {
   ConflictError,
   type ErrorCode,
@@ -85,7 +85,7 @@ const asMerged = ({ context, copies, isQuorumMissed }: MergeFacts): Merged => ({
   quorum: isQuorumMissed ? 'missed' : 'met',
 });
 
-/** What does not read says nothing: the operation is done all the same. */
+/** Treats undecodable metadata as empty, because the operation has succeeded regardless. */
 function factsOf({ merged }: OperationResult): MergeFacts {
   try {
     return decodeMergeFacts(merged) ?? nothingMerged;
@@ -94,7 +94,7 @@ function factsOf({ merged }: OperationResult): MergeFacts {
   }
 }
 
-/** What an answer of a leaderless bucket says beside the rest; `shown` itself where the bucket has a leader. */
+/** Adds the metadata of a leaderless response. For a bucket with leaders it returns `shown` unchanged. */
 const withMerged = <Shown extends object>(shown: Shown, result: OperationResult): Shown & Partial<Merged> =>
   result.merged.length === 0 ? shown : { ...shown, ...asMerged(factsOf(result)) };
 
@@ -128,14 +128,15 @@ export const toLookUpResult = (result: OperationResult): LookUpResult => ({
 });
 
 /**
- * The members of a set come as several values, too. They are no siblings: its value is a list of them, and longer than each.
+ * The members of a set also arrive as several values, but they are not siblings. A set's value is the list of its
+ * members, so it never equals the first of them.
  */
 function siblingsIn(result: OperationResult): readonly Buffer[] | undefined {
   const { values } = factsOf(result);
   return values.length > 1 && values[0]?.equals(result.value) ? values : undefined;
 }
 
-/** Throws NOT_FOUND where a revision was asked for that is not kept. */
+/** Throws NOT_FOUND if the requested revision is not retained. */
 export const toGetResult = (result: OperationResult): GetResult | undefined => {
   const facts = toKeyFacts(result);
   if (facts === undefined) {
@@ -161,7 +162,7 @@ export const toHistoryResult = (result: OperationResult): HistoryResult | undefi
 
 export const toMembersResult = (result: OperationResult): MembersResult => {
   const facts = factsOf(result);
-  // A value that stands alone is told as the value.
+  // A single value arrives in `value`, not in `values`.
   const members = facts.values.length === 0 && result.found ? [result.value] : facts.values;
   return { members, ...toMergedServed(result, facts) };
 };
@@ -192,7 +193,7 @@ export const toLeaseResult = ({ found, revision, value }: OperationResult): Leas
 
 export const toDoneResult = (result: OperationResult): DoneResult => asMerged(factsOf(result));
 
-/** Why the attempt is worth repeating; undefined when its answer is final. */
+/** The reason to retry the attempt; undefined if the response is final. */
 export function refusalOf(result: OperationResult): Refusal | undefined {
   switch (codeOf(result.code)) {
     case 'NOT_LEADER':
@@ -211,17 +212,17 @@ export function refusalOf(result: OperationResult): Refusal | undefined {
   }
 }
 
-/** Whether the write may have taken effect, by everything known of all its attempts. */
+/** Whether the write may have taken effect in any of its attempts. */
 export const happenedSoFar = (pending: PendingOperation): Happened =>
   pending.isWrite && pending.isUncertain ? 'unknown' : 'no';
 
-/** `revision`: the one found; 0: the key is not there. */
+/** `revision` is the key's current revision, or 0 if the key does not exist. */
 export function conflictAt(revision: number, message = ''): ConflictError {
   const found = revision === 0 ? 'the key is not there' : `the key has revision ${revision}`;
   return new ConflictError(message || `the condition does not hold: ${found}`, revision);
 }
 
-/** The error of an answer that no retry can better. Call it after the answered attempt was taken off. */
+/** The error for a final response. Call it after `Attempts.end` has removed the answered attempt. */
 export function errorOfResult(pending: PendingOperation, result: OperationResult): RingraftError {
   const code = codeOf(result.code);
   const mayHave = pending.isWrite && (result.maybeHappened || pending.isUncertain);
@@ -244,7 +245,7 @@ export function errorOfResult(pending: PendingOperation, result: OperationResult
 
 type LastKnown = { readonly code: ErrorCode; readonly why: string };
 
-/** Of a leaderless bucket, whose operations any node can carry out. */
+/** The errors for leaderless buckets, where any node can coordinate an operation. */
 const whyNoNode: Readonly<Record<Refusal, LastKnown>> = {
   noLeader: { code: 'UNREACHABLE', why: 'the nodes asked are stopping, or their disks are full' },
   unreachable: { code: 'UNREACHABLE', why: 'nobody listens on any node' },
@@ -272,13 +273,16 @@ const lastKnown = (pending: PendingOperation): LastKnown => {
   }
 };
 
-/** The error of a write that was sent for the first time too long ago to be sent again. */
+/** The error for a write that is too old to be resent safely (see `maxResendSpanMs`). */
 export const errorOfAge = (pending: PendingOperation): RingraftError =>
   new RingraftError('TIMEOUT', 'no answer, and the shard may have forgotten by now whether it gave one', {
     happened: happenedSoFar(pending),
   });
 
-/** The error of a request that names a bucket of a lost history. Where it has not happened, callers look the name up again. */
+/**
+ * The error for a request on a bucket of a lost history. If the request has not happened, callers look the name up
+ * again.
+ */
 export function errorOfLostHistory(happened: Happened): RingraftError {
   const what = 'the cluster was founded anew or rolled back';
   return happened === 'no'
@@ -291,7 +295,7 @@ export function errorOfLostRange(pending: PendingOperation, shardId: ShardId): R
   return new RingraftError('NO_LEADER', message, { happened: happenedSoFar(pending) });
 }
 
-/** The error of an operation whose time is out. */
+/** The error for an operation whose deadline has passed. */
 export function errorOfDeadline(pending: PendingOperation, isConnected: boolean): RingraftError {
   const { timeoutMs, attempts } = pending;
   const happened = happenedSoFar(pending);

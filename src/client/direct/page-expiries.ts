@@ -1,8 +1,8 @@
-/** When the pairs of a page expire, where the node that gave the page is of an earlier version and did not say it. */
+/** Fetches the expiry times for a scan page from an older node, which does not include them. */
 import type { ScanPair } from '../../protocol/wire/index.js';
 import type { BatchOperation, BatchResult, Settled } from './types.js';
 
-/** 1970: no key of ours ended then. */
+/** An expiry time in 1970, which is always in the past. */
 const longAgoMs = 1;
 
 export async function addExpiries(
@@ -13,7 +13,8 @@ export async function addExpiries(
   for (const [at, pair] of pairs.entries()) {
     const answer = answers[at] as Settled<BatchResult & { readonly op: 'exists' }>;
     if (!answer.ok) throw answer.error;
-    // What is gone by now may have expired: it must not live for ever where it is stored again.
+    // A key that is gone by now may have expired. Report it as expired, so that a copy of it is not stored without a
+    // TTL.
     pair.expiresAtMs = answer.result.result === undefined ? longAgoMs : (answer.result.result.expiresAtMs ?? 0);
   }
 }

@@ -1,5 +1,6 @@
 /**
- * One operation from its call to its outcome. Hot: a plain mutable object, one shape for all.
+ * The state of one operation from call to outcome. It is on the hot path, so it is a mutable object with a single
+ * shape.
  */
 import type { RingraftError, ShardId } from '../../base/index.js';
 import {
@@ -12,19 +13,19 @@ import {
 import type { NodeLink } from './node-link.js';
 
 export const OperationState = {
-  /** In the client, not in flight yet. */
+  /** Queued in the client and not yet admitted. */
   Waiting: 0,
-  /** Leaves soon, with others. */
+  /** Will be sent with the next batch. */
   Outgoing: 1,
   /** An attempt is outstanding; `dueMs` is when it counts as lost. */
   Sent: 2,
-  /** Refused or lost; goes out again at `dueMs`. */
+  /** The last attempt was refused or lost; the operation is resent at `dueMs`. */
   BackingOff: 3,
   Settled: 4,
 } as const;
 export type OperationState = (typeof OperationState)[keyof typeof OperationState];
 
-/** Who wants to know the outcome: called exactly once an operation. */
+/** Receives the outcome. It is called exactly once per operation. */
 export type OutcomeSink = {
   succeed(operation: PendingOperation, result: OperationResult): void;
   fail(operation: PendingOperation, error: RingraftError): void;
@@ -33,7 +34,7 @@ export type OutcomeSink = {
 /** An attempt that was neither answered nor refused while a later one was made. */
 export type LostAttempt = { readonly requestId: number; readonly link: NodeLink };
 
-/** Why the last answered attempt came to nothing. */
+/** Why the last answered attempt failed. */
 export type Refusal = 'none' | 'noLeader' | 'unreachable' | 'busy' | 'noQuorum' | 'wrongShard';
 
 const noShard = 0 as ShardId;
@@ -42,27 +43,27 @@ export const isWriteKind = (kind: OperationKind): boolean => !isReadKind(kind);
 
 export class PendingOperation {
   state: OperationState = OperationState.Waiting;
-  /** Whose session the write's sequence belongs to: the shard of the key when the write went into flight. */
+  /** The shard whose session the write's sequence belongs to: the key's shard at the time of admission. */
   shard: ShardId = noShard;
   /** Position in the pipeline's list of live operations. */
   slot = -1;
   dueMs = 0;
   sentMs = 0;
-  /** By the wall clock, of the first attempt. */
+  /** The wall-clock time of the first attempt. */
   firstSentWallMs = 0;
   /** Where the last attempt went. */
   link: NodeLink | undefined = undefined;
   attempts = 0;
-  /** Attempts that stayed unanswered until they counted as lost. */
+  /** The number of attempts that timed out. It determines the timeout of the next attempt. */
   silences = 0;
-  /** Retries in a row that waited, and retries in a row that followed a hint at once. */
+  /** `backOffs` counts the retries after a backoff, and `hops` the immediate retries since the last backoff. */
   backOffs = 0;
   hops = 0;
   lost: LostAttempt[] | undefined = undefined;
-  /** A node said that it may have proposed the write and cannot know its fate. */
+  /** A node reported that it may have proposed the write and does not know the outcome. */
   maybeHappened = false;
   refusal: Refusal = 'none';
-  /** What the node said with its last refusal. */
+  /** The message of the last refusal. */
   refusalMessage = '';
 
   constructor(
@@ -71,9 +72,9 @@ export class PendingOperation {
     public deadlineMs: number,
     readonly timeoutMs: number,
     readonly sink: OutcomeSink,
-    /** For the sink: which of its keys this is. */
+    /** The operation's position in a multi-key call, for the sink. */
     readonly index: number,
-    /** Its bucket is leaderless. */
+    /** Whether the bucket is leaderless. */
     readonly isMerging: boolean,
   ) {}
 
@@ -81,17 +82,17 @@ export class PendingOperation {
     return isWriteKind(this.operation.kind);
   }
 
-  /** A write that shards remember, so that it is not executed twice. */
+  /** Whether this is a write that shards deduplicate. */
   get isRemembered(): boolean {
     return !this.isMerging && this.isWrite && !this.endsTransaction;
   }
 
-  /** Steps that tell nothing end what others have begun. They may be done twice. */
+  /** The Finish and Forget steps of a transaction, which return nothing and are idempotent. */
   private get endsTransaction(): boolean {
     return this.operation.kind === OperationKind.Transaction && this.operation.maxOldValueBytes === 0;
   }
 
-  /** A write under a request id is numbered by it, and not by this client. */
+  /** Whether this client assigns the sequence. A write with a request id derives it from that id. */
   get takesSequence(): boolean {
     return this.isRemembered && this.operation.clientId.length === 0;
   }
@@ -103,7 +104,7 @@ export class PendingOperation {
     return kind === OperationKind.Edit ? isEditRepeatable(value) : kind !== OperationKind.Increment;
   }
 
-  /** Whether an attempt may have been executed, or may yet be, without our knowing. */
+  /** Whether an attempt may have been executed, or may yet be, without the client knowing. */
   get isUncertain(): boolean {
     return this.maybeHappened || this.state === OperationState.Sent || this.lost !== undefined;
   }

@@ -11,7 +11,7 @@ import type { NodeLink } from './node-link.js';
 import { downMs, provenMs, sweepIntervalMs } from './retry-policy.js';
 import type { RoutingTable, ShardRoute } from './routing-table.js';
 
-/** A node that leaves a ping unanswered for this long is passed over for a node that has responded. */
+/** A node that leaves a ping unanswered for this long is skipped in favour of a node that has responded. */
 const overdueMs = 200;
 /** No release knows this operation. Every node refuses it at once, which is the smallest response that a node gives. */
 const ping = '{"op":"ping"}';
@@ -45,7 +45,10 @@ export class Presence {
     return !this.isDenied && this.parts.bus.hasSingleServer === false;
   }
 
-  /** `wanted` if it has responded lately, or another such node once `wanted` is overdue. undefined: pings are under way. */
+  /**
+   * Returns `wanted` if it has responded recently, or another such node once `wanted` is overdue. undefined: pings are
+   * in flight.
+   */
   proven(wanted: NodeLink, route: ShardRoute, nowMs: number): NodeLink | undefined {
     if (this.isProven(wanted, nowMs)) return wanted;
     this.ping(wanted, nowMs);

@@ -1,28 +1,31 @@
 /**
- * What the answers of several replicas prove about a key, without a leader: Paxos quorum reads (Charapko et al.,
- * HotStorage'19), adapted to Raft.
+ * Decides whether the responses of several replicas prove a linearizable read without the leader. This is Paxos Quorum
+ * Reads (Charapko et al., HotStorage'19), adapted to Raft.
  *
- * A write that anybody was told of was committed, so it is in the log of a majority; every two majorities share a replica.
- * So where the answers hold a majority, one of them knows the write: it has applied it, or it names it as an entry that
- * touches the key. The answer that has applied the most is the newest state seen; when it has also applied everything that
- * the others name, it holds every write that was completed before the question, and is of committed entries only. A later
- * read by a majority finds at least as much: the read is linearizable.
+ * An acknowledged write is committed, so it is in the log of a majority, and any two majorities intersect. So in a
+ * majority of responses, one replica knows the write: it has applied it, or it reports it as a log entry that touches
+ * the key. The response with the highest applied index is the newest state seen. If that index also covers every entry
+ * that the other responses report, the state contains every write that completed before the read began, and only
+ * committed entries. A later majority read finds at least as much, so the read is linearizable.
  *
- * Indexes are compared, whatever their terms: what is applied is committed, so nothing has to be known of the entries themselves. An
- * entry that never commits costs another question, until its place in the log is taken.
+ * Indexes are compared without their terms, because an applied entry is committed, whatever it is. An entry that never
+ * commits causes further rounds until another entry takes its index.
  *
- * A majority of what? Membership changes through joint configurations, whose entries need majorities of both sides: where
- * nobody among a majority of an old configuration has heard of a newer one, nothing was ever committed under the newer. So
- * the answers have to hold a majority of every configuration that any of them names, and of both halves of a joint one.
+ * Membership changes use joint consensus, whose entries need majorities of both configurations. If no replica in a
+ * majority of an old configuration knows a newer one, nothing was committed under the newer one. So the responses must
+ * form a majority of every configuration that any of them reports, and of both halves of a joint configuration.
  */
 import type { OperationResult } from '../../protocol/wire/index.js';
 
 export type Verdict = {
-  /** Of the answers, the one that has applied the most. */
+  /** The response with the highest applied index. */
   readonly newest: OperationResult;
-  /** The newest answer is linearizable. */
+  /** Whether `newest` is linearizable. */
   readonly isProven: boolean;
-  /** The answers hold the majorities they need: what is missing is only that entries they name are applied. */
+  /**
+   * Whether the responses form all required majorities. If so, the proof only waits for the reported entries to be
+   * applied.
+   */
   readonly hasMajority: boolean;
 };
 
@@ -32,7 +35,7 @@ const holdsMajority = (ids: readonly number[], present: ReadonlySet<number>): bo
   return 2 * held > ids.length;
 };
 
-/** `answers` are those of different replicas, each given after the question was asked; at least one. */
+/** Requires at least one response. All must be from different replicas and given after the read began. */
 export function judge(answers: readonly OperationResult[]): Verdict {
   const replicas = answers.map(({ replica }) => replica);
   const present = new Set(replicas.map((replica) => replica?.replicaId ?? 0));

@@ -1,9 +1,9 @@
 /**
- * Reads at the level they ask for: through the leader, from replicas, or, where a bucket or a caller wants an answer more
- * than a fresh one, the best of them that there is.
+ * Routes a read by its consistency level, to the leader or to replicas. With `available`, it falls back to the
+ * strongest level that can be served.
  *
- * Invariant: a result names the level it was really served at; nothing weaker than what was asked for is given without
- * `available`.
+ * Invariant: a result reports the level at which it was actually served. Without `available`, that is never weaker than
+ * requested.
  */
 import { type Clock, isRingraftError, RingraftError } from '../../base/index.js';
 import { ConsistencyLevel, type Operation, type OperationResult } from '../../protocol/wire/index.js';
@@ -13,10 +13,10 @@ import type { ReplicaReads } from './replica-reads.js';
 import type { RoutingTable } from './routing-table.js';
 import type { ReadOptions } from './types.js';
 
-/** Of the time there is, what a stronger level gets before the next weaker one is tried. */
+/** The share of the remaining time that a level gets before the next weaker level is tried. */
 const strongerShare = 0.4;
 const maxForStrongerMs = 1000;
-/** How often it is found out whether a shard can be read at a level again. */
+/** Interval between checks of whether a shard can be read at a stronger level again. */
 const probeEveryMs = 500;
 const weakerLevels = [ConsistencyLevel.Quorum, ConsistencyLevel.One] as const;
 
@@ -24,18 +24,18 @@ export type ReadsParts = {
   readonly clock: Clock;
   readonly routes: RoutingTable;
   readonly replicas: ReplicaReads;
-  /** The way through the leader. */
+  /** Sends a read to the shard's leader. */
   readonly lead: (operation: Operation, timeoutMs: number) => Promise<OperationResult>;
 };
 
-/** Whether a read can go the leader's way and no other. */
+/** Whether the read goes only to the leader, with no replica options and no fallback. */
 export function isPlain(options: ReadOptions): boolean {
   const { consistency } = options;
   if (consistency === 'quorum' || consistency === 'one' || options.available === true) return false;
   return options.readQuorum === undefined && options.maxStalenessMs === undefined;
 }
 
-/** Worth trying at a weaker level: the stronger one cannot be had at the moment. */
+/** Whether the level is currently unavailable, so that a weaker one is worth trying. */
 const isUnavailable = (error: unknown): boolean =>
   isRingraftError(error, 'NO_LEADER') ||
   isRingraftError(error, 'NO_QUORUM') ||
@@ -44,7 +44,7 @@ const isUnavailable = (error: unknown): boolean =>
   isRingraftError(error, 'UNREACHABLE');
 
 export class Reads {
-  /** Shards and levels they could not be read at, with the time of the next probe. */
+  /** The time of the next probe, for each pair of shard and level that is unavailable. */
   private readonly degraded = new Map<string, number>();
 
   constructor(private readonly parts: ReadsParts) {}
@@ -83,7 +83,7 @@ export class Reads {
     throw new RingraftError('TIMEOUT', `no answer within ${timeoutMs} ms`);
   }
 
-  /** Whether a level that could not be had can be had again: found out beside the reads, which do not wait for it. */
+  /** Checks in the background whether an unavailable level works again. Reads do not wait for the check. */
   private probe(name: string, ask: (forMs: number) => Promise<OperationResult>): void {
     const nowMs = this.parts.clock.nowMs();
     if (nowMs < (this.degraded.get(name) ?? nowMs)) return;
@@ -107,7 +107,7 @@ export class Reads {
   }
 }
 
-/** Throws BAD_REQUEST for a number that is none, whatever level it goes with. */
+/** Throws BAD_REQUEST if `readQuorum` or `maxStalenessMs` is not a positive integer, at any level. */
 export function checkReadNumbers({ readQuorum, maxStalenessMs }: ReadOptions): void {
   if (readQuorum !== undefined && (!Number.isSafeInteger(readQuorum) || readQuorum < 1)) {
     throw new RingraftError('BAD_REQUEST', `a read quorum is a number of replicas from 1, not ${readQuorum}`);

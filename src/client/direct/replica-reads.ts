@@ -1,12 +1,13 @@
 /**
- * Reads that need no leader: level `one` asks replicas in turn until one answers (where there are regions, the nearest first), level `quorum` asks all of a shard's
- * replicas and puts their answers together (`quorum-proof.ts`).
+ * Reads that need no leader. Level `one` tries replicas in turn until one responds, the nearest first if there are
+ * regions, and hedges a slow request. Level `quorum` reads from all replicas of the shard and combines their responses
+ * (`quorum-proof.ts`).
  *
  * Invariants:
- * 1. Level `one` never goes back within this client: each question names what the client has seen of the shard, in
- *    whatever way it saw it.
- * 2. Every answer counted was given after the read began; that is all the proof asks of it.
- * 3. There is no timer per read: one sweep runs while any is live.
+ * 1. Reads at level `one` are monotonic within this client: each request carries the highest log index that the client
+ *    has seen of the shard through any operation.
+ * 2. Every response that is counted was given after the read began. The quorum proof needs nothing more.
+ * 3. There is no timer per read. One sweep runs while any read is live.
  */
 import { type Clock, lowest, RingraftError } from '../../base/index.js';
 import type { Bus, BusMessage, LocalChannel } from '../../protocol/transport/index.js';
@@ -32,21 +33,21 @@ import type { SeenIndexes } from './seen-indexes.js';
 import { SendPacing } from './send-pacing.js';
 
 const sweepMs = 10;
-/** While a read waits that another replica is soon asked for. */
+/** The sweep interval while a hedged request is about to be due. */
 const secondSweepMs = 2;
-/** Entries that were not applied yet may be by then. */
+/** Delay of the next quorum round when the replicas only have to apply entries. */
 const askAgainMs = 10;
-/** Replicas that did not answer, or not usefully. */
+/** Delay of the next round when the replicas were unreachable or refused. */
 const retryMs = 40;
-/** A replica that does not answer is passed over for the next one after so long. */
+/** Timeout of a round. At level `one` the next replica is tried after it. */
 const patienceMs = 250;
-/** ... and is asked again only then, while others answer. */
+/** How long a replica is avoided after a timeout, if other replicas respond. */
 const silentMs = 2000;
-/** Of one read, beyond which the oldest count as lost: a read may go on for days. */
+/** The maximum of tracked requests per read, since a read may retry for days. Older requests count as lost. */
 const maxQuestions = 64;
 const nobody: ReadonlySet<NodeLink> = new Set();
 const noLinks: readonly NodeLink[] = [];
-/** First letter of reply tokens: they tell these answers from those to batches of the pipeline. */
+/** The first letter of reply tokens, which distinguishes these responses from those to the pipeline's batches. */
 export const replicaToken = 'q';
 
 export type ReplicaReadsParts = {
@@ -54,14 +55,14 @@ export type ReplicaReadsParts = {
   readonly clock: Clock;
   readonly routes: RoutingTable;
   readonly clientId: string;
-  /** To the node of this process, where there is one. */
+  /** The channel to the node in this process, if there is one. */
   readonly door: LocalChannel | undefined;
   readonly seen: SeenIndexes;
-  /** Where answers come to that carry this token. */
+  /** The reply subject for a token. */
   readonly replySubject: (token: string) => string;
-  /** The map looks out of date. Cheap. */
+  /** Called when the map seems out of date. Must be cheap. */
   readonly onMapDoubted: () => void;
-  /** A node has an older map: it lags, or the cluster was rolled back. Cheap. */
+  /** Called when a node has an older map, because it lags or the cluster was rolled back. Must be cheap. */
   readonly onMapOutdated: () => void;
 };
 
@@ -69,7 +70,7 @@ export type ReplicaRead = {
   readonly operation: Operation;
   readonly ringPosition: number;
   readonly timeoutMs: number;
-  /** Level `quorum`: how many replicas must answer; undefined: a majority of them. */
+  /** Level `quorum`: the number of replicas that must respond; undefined means a majority. */
   readonly readQuorum: number | undefined;
 };
 
@@ -78,30 +79,32 @@ type Live = Listed & {
   readonly deadlineMs: number;
   readonly resolve: (result: OperationResult) => void;
   readonly reject: (error: RingraftError) => void;
-  /** Answers of this round; `null`: asked and not answered yet. */
+  /** The responses of this round; `null` while a response is outstanding. */
   readonly round: Map<NodeLink, OperationResult | null>;
-  /** Request ids of its latest rounds: an answer may take longer than a round. */
+  /** The request ids of recent rounds, because a response may take longer than a round. */
   readonly asked: number[];
-  /** Level `one`: whom to ask next. */
+  /** Level `one`: the round-robin counter that selects the next replica. */
   turn: number;
-  /** Level `one`, where there are regions: who was asked. */
+  /** Level `one` with regions: the replicas already tried. */
   tried: readonly NodeLink[];
-  /** The next round begins; Infinity while one is under way. */
+  /** When the next round begins; Infinity if none is scheduled. */
   dueMs: number;
-  /** Level `one`: another replica is asked as well, since the first takes longer than usual. */
+  /** Level `one`: when to send a hedged request to a second replica because the first is slower than usual. */
   secondDueMs: number;
-  /** Why replicas did not answer usefully, last. */
+  /** The last refusal from a replica. */
   refusal: OperationResult | undefined;
-  /** Who says that what it holds of the key does not read. The others may have it. */
+  /** The replicas that reported the key as corrupt. The other replicas may have it intact. */
   damaged: ReadonlySet<NodeLink>;
 };
 
-/** One replica asked for one read. */
+/** One request to one replica for a read. */
 type Question = { readonly live: Live; readonly link: NodeLink; sentMs: number };
 
 export class ReplicaReads {
   private readonly live = new LiveList<Live>();
-  /** Of live reads alone, by request id: a question holds its read, which holds answers. */
+  /**
+   * Requests by request id. Only those of live reads are kept, because a request retains its read and its responses.
+   */
   private readonly asked = new NumberedTable<Question>();
   private outgoing = new Map<NodeLink, Operation[]>();
   private toSend: Question[] = [];
@@ -119,8 +122,8 @@ export class ReplicaReads {
   }
 
   /**
-   * Rejects with NO_QUORUM, TOO_STALE or TIMEOUT when the replicas do not allow an answer in time, BAD_REQUEST or another
-   * final error of a node at once.
+   * Rejects with NO_QUORUM, TOO_STALE or TIMEOUT if the replicas cannot serve the read in time, and at once with
+   * BAD_REQUEST or another final error from a node.
    */
   read(read: ReplicaRead): Promise<OperationResult> {
     if (this.closed) return Promise.reject(new RingraftError('CLOSED', 'the client is closed'));
@@ -158,7 +161,7 @@ export class ReplicaReads {
     if (live.read.operation.level === ConsistencyLevel.Quorum) {
       live.round.clear();
       for (const link of replicas) this.ask(live, link);
-      // Whoever has not answered by then is asked again, and so are the others.
+      // If the read is undecided by then, all replicas are asked again.
       live.dueMs = nowMs + patienceMs;
       return;
     }
@@ -176,12 +179,13 @@ export class ReplicaReads {
         nowMs,
       );
     live.dueMs = nowMs + patienceMs;
-    // Of the quickest: one that is always slow is no measure.
+    // Hedge after the usual latency of the fastest replica, so that a replica that is always slow does not set the
+    // standard.
     live.secondDueMs =
       answering.length > 1 ? nowMs + lowest(answering.map(({ readTime }) => readTime.ms)) : Number.POSITIVE_INFINITY;
   }
 
-  /** In turn; where there are regions, of the nearest that this read has not asked yet. */
+  /** Chooses a replica round-robin. With regions, it chooses among the nearest that this read has not tried yet. */
   private next(live: Live, links: readonly NodeLink[]): NodeLink {
     let open = links;
     if (this.parts.routes.hasRegions) {
@@ -193,7 +197,7 @@ export class ReplicaReads {
     return link;
   }
 
-  /** Asks those as well whose distance is not known, or not any more; whether there were any. */
+  /** Sends a copy of the read to the nodes whose latency is unknown or outdated. Returns whether there were any. */
   private probe(operation: Operation, links: readonly NodeLink[], nowMs: number): boolean {
     const due = links.filter((link) => this.nearness.isProbeDue(link, nowMs));
     for (const link of due) {
@@ -204,7 +208,7 @@ export class ReplicaReads {
     return due.length > 0;
   }
 
-  /** For a read of a leaderless bucket, which goes another way: the replicas that are nearest. */
+  /** The nearest replicas for a read of a leaderless bucket, which `OperationPipeline` sends. */
   nearestFor(operation: Operation, { replicas }: ShardRoute): readonly NodeLink[] {
     const nowMs = this.parts.clock.nowMs();
     const there = replicas.filter((link) => !link.isDown(nowMs) && !link.isSilent(nowMs));
@@ -212,7 +216,7 @@ export class ReplicaReads {
     return this.nearness.nearest(there);
   }
 
-  /** The first to answer counts. */
+  /** Sends the hedged request. The first response wins. */
   private askSecond(live: Live, nowMs: number): void {
     live.secondDueMs = Number.POSITIVE_INFINITY;
     const others = this.route(live).replicas.filter(
@@ -254,7 +258,7 @@ export class ReplicaReads {
   }
 
   private publish(link: NodeLink, operations: Operation[]): void {
-    // What nobody listens to comes back under the reply subject: it names the node.
+    // The reply subject identifies the node, because a "no responders" status carries nothing else.
     const refusal = this.post.send(link, operations, 0, this.parts.replySubject(`${replicaToken}${link.number}`));
     if (refusal === undefined) return;
     for (const operation of operations) {
@@ -285,7 +289,7 @@ export class ReplicaReads {
     for (const result of results) this.onResult(result);
   }
 
-  /** Nobody listens on the node's subject: it has none of the questions. */
+  /** The node's subject has no responders, so none of the requests to it will be answered. */
   private onNobody(token: string): void {
     const link = this.parts.routes.linkOfToken(token.slice(replicaToken.length));
     if (link === undefined) return;
@@ -349,13 +353,13 @@ export class ReplicaReads {
       this.weigh(live);
       return;
     }
-    // Another one was asked as well, and may know more.
+    // A request to another replica is still outstanding and may succeed.
     if (live.round.size > 0) return;
     live.dueMs = this.parts.clock.nowMs() + (this.hasTriedAll(live) ? retryMs : 0);
     this.scheduleSweep(0);
   }
 
-  /** What the answers to a quorum read come to. */
+  /** Evaluates the responses of a quorum read, and settles it or schedules another round. */
   private weigh(live: Live): void {
     const answers = [...live.round.values()].filter((answer) => answer !== null);
     const wanted = this.wanted(live);
@@ -363,17 +367,18 @@ export class ReplicaReads {
     if (answers.length >= wanted && answers.length > 0) {
       const verdict = judge(answers);
       if (verdict.isProven) {
-        // No copy: what a message leaves out stands in its prototype.
+        // Modify it in place: a copy would lose the default fields, which a decoded message inherits from its
+        // prototype.
         verdict.newest.maybeStale = false;
         this.settle(live, verdict.newest);
         return;
       }
-      // Fewer than a majority were asked for: they prove nothing, however long one waits.
+      // The caller asked for fewer than a majority, so waiting for a proof is pointless.
       if (!verdict.hasMajority && wanted < this.route(live).majority) {
         this.settle(live, verdict.newest);
         return;
       }
-      // The shard has got more replicas than this client knows of.
+      // Refresh the map if the shard has more replicas than this client knows of.
       const known = this.route(live).replicas.length;
       if (answers.some(({ replica }) => (replica?.voters.length ?? 0) > known)) this.parts.onMapDoubted();
       if (verdict.hasMajority || open === 0) {
@@ -407,7 +412,9 @@ export class ReplicaReads {
     });
   }
 
-  /** Time is out: the best there is, where it may be given, or the reason why there is nothing. */
+  /**
+   * At the deadline, returns the newest unproven response if enough replicas responded, and otherwise fails the read.
+   */
   private expire(live: Live): void {
     const { operation, timeoutMs } = live.read;
     const answers = [...live.round.values()].filter((answer) => answer !== null);
@@ -435,7 +442,7 @@ export class ReplicaReads {
     live.resolve(result);
   }
 
-  /** Whoever was asked as well and was not the first: it took so long at least. */
+  /** Records the elapsed time as a lower bound of the latency of each replica that has not responded. */
   private noteLate(live: Live): void {
     for (const requestId of live.asked) {
       const question = this.asked.get(requestId);
@@ -451,7 +458,7 @@ export class ReplicaReads {
     live.reject(error);
   }
 
-  /** Nobody waits for its answers any more: those that are still to come say nothing. */
+  /** Forgets the read, so that late responses are ignored. */
   private end(live: Live): void {
     this.live.remove(live);
     for (const requestId of live.asked) this.asked.delete(requestId);

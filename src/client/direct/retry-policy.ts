@@ -1,25 +1,27 @@
-/** When to try again. All times in milliseconds. */
+/** The retry policy: timeouts, backoff and limits. All times are in milliseconds. */
 import { type Random, randomBetween } from '../../base/index.js';
 
-/** How often deadlines, lost attempts and back-offs are looked at while anything is in flight. */
+/** Interval at which deadlines, lost attempts and backoffs are checked while any operation is in flight. */
 export const sweepIntervalMs = 10;
-/** The same for operations that wait for room: there may be very many. */
+/**
+ * Interval of the deadline check for operations that wait for admission. It is longer because there may be very many.
+ */
 export const waitingSweepIntervalMs = 50;
-/** Nobody listened on a node's subject: for this long it is asked only when there is no other choice. */
+/** How long a node is avoided after "no responders", if there is another choice. */
 export const downMs = 500;
-/** A node that owes answers and was not heard for this long is probed, and again each time it passes. */
+/** A node with outstanding attempts is probed after this much silence, and again at this interval. */
 export const probeAfterMs = 40;
 /** A response proves the path to its node for this long. */
 export const provenMs = 2000;
-/** Hints followed at once before they are taken for a ping-pong. */
+/** The maximum of immediate retries in a row, so that nodes that redirect to each other cause a backoff. */
 export const maxHops = 3;
 
-/** Of a leaderless bucket: nodes that are asked before the next ones get more time. */
+/** Leaderless buckets: the number of attempts after which the attempt timeout doubles. */
 export const nodesPerPatience = 4;
 
 /**
- * A write is not sent again so long after it was first sent: a shard remembers what it answered for an hour, and would take an older
- * one for new. By the wall clock, which goes on while the machine sleeps.
+ * A write is not resent later than this after its first attempt. A shard deduplicates for an hour and would execute an
+ * older write again. It is measured by the wall clock, which keeps running while the machine is suspended.
  */
 export const maxResendSpanMs = 30 * 60_000;
 
@@ -28,12 +30,12 @@ const maxBackOffMs = 100;
 const firstAttemptMs = 400;
 const maxAttemptMs = 3200;
 
-/** Jittered: clients that were refused together must not come back together. `nth` counts from 0. */
+/** Exponential backoff with jitter, so that clients refused together do not retry together. `nth` counts from 0. */
 export function backOffMs(random: Random, nth: number): number {
   const most = Math.min(maxBackOffMs, firstBackOffMs * 2 ** Math.min(nth + 1, 10));
   return randomBetween(random, Math.ceil(most / 2), most);
 }
 
-/** How long an attempt may stay unanswered before it counts as lost, after `silences` that did. */
+/** The timeout of an attempt after `silences` earlier attempts have timed out. */
 export const attemptTimeoutMs = (silences: number): number =>
   Math.min(maxAttemptMs, firstAttemptMs * 2 ** Math.min(silences, 10));

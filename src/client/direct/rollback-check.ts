@@ -1,6 +1,6 @@
 /**
- * Tells a node that lags from a cluster that was rolled back: both answer with an older map. The manager knows, because it confirms its
- * leadership before it answers.
+ * Distinguishes a lagging node from a cluster that was rolled back, since both return an older map. The manager's map
+ * is authoritative, because the manager confirms its leadership before it responds.
  */
 import { isRingraftError } from '../../base/index.js';
 import { type ClusterMap, isSuperseded, managerSubject } from '../../protocol/wire/index.js';
@@ -19,7 +19,10 @@ export class RollbackCheck {
     private readonly routes: RoutingTable,
   ) {}
 
-  /** A node has answered with an older map. Without a response from the manager the map at hand stays, until the next such answer. */
+  /**
+   * Runs when a node has returned an older map. If the manager does not respond, the cached map stays until the next
+   * run.
+   */
   async run(): Promise<void> {
     if (this.isAsking) return;
     this.isAsking = true;
@@ -27,7 +30,7 @@ export class RollbackCheck {
     try {
       const response = await this.inbox.request(managerSubject(doubted.cluster), request, timeoutMs);
       const { map } = parseAnswer<{ readonly map?: ClusterMap }>(response);
-      // A map that came meanwhile may be newer than the manager's response.
+      // A map that arrived in the meantime may be newer than the manager's response.
       if (map === undefined || this.routes.map !== doubted) return;
       if (map.epoch < doubted.epoch && !isSuperseded(map, doubted)) this.routes.replace(map);
     } catch (error) {

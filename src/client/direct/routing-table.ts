@@ -1,11 +1,12 @@
 /**
- * Which node to ask for which key: the cluster map, and what answers taught about leaders since.
+ * The routing table: which node to send a key's operations to, from the cluster map and the leader hints in responses.
  *
  * Invariants:
- * 1. A map replaces another one whole. Within one history an older map never replaces a newer one; a map of another history begins
- *    a new generation, in which no bucket id, shard or index of the one before means anything.
- * 2. A leader learned from an answer is only displaced by an answer, or because nobody listens there.
- * 3. A route is of one map. Who works with it for longer than a request asks for the present ones (`present`).
+ * 1. A map is replaced as a whole. Within one history, an older map never replaces a newer one. A map of another
+ *    history (after a rollback or a new bootstrap) starts a new generation, in which earlier bucket ids, shards and
+ *    indexes are meaningless.
+ * 2. A leader learned from a response is replaced only because of another response, or because it is unreachable.
+ * 3. A route belongs to one map. Code that keeps a route for longer than one request must refresh it with `present`.
  */
 import { emptyBytes, isNodeId, type NodeId, RingraftError, type ShardId } from '../../base/index.js';
 import { arcAt, regionsOf } from '../../protocol/ring/index.js';
@@ -25,16 +26,16 @@ export type ShardRoute = {
   readonly id: ShardId;
   readonly arcStart: number;
   readonly arcEnd: number;
-  /** Where replicas should be, then where some may still be: until a move is done one of those may lead. */
+  /** The target replicas, followed by the ones that are leaving. A leaving replica may lead until the move is done. */
   readonly replicas: readonly NodeLink[];
-  /** Of these; replicas that the shard is only getting do not count. */
+  /** The size of a majority of `replicas`, not counting those that are still being added. */
   readonly majority: number;
   leader: NodeLink | undefined;
   /** Round robin over replicas while no leader is known. */
   nextReplica: number;
 };
 
-/** The node to ask for some shards. */
+/** A node and the shards to read from it. */
 export type NodeShards = { readonly link: NodeLink; readonly routes: readonly ShardRoute[] };
 
 export class RoutingTable {
@@ -43,24 +44,24 @@ export class RoutingTable {
   private clusterMap: ClusterMap;
   private arcStarts: readonly number[] = [];
   private routes: readonly ShardRoute[] = [];
-  /** Of the shards that the cluster was founded with. */
+  /** The routes of the shards that the cluster was bootstrapped with. */
   private founding: readonly ShardRoute[] = [];
   private foundingStarts: readonly number[] = [];
   private buckets: ReadonlyMap<string, MapBucket> = new Map();
-  /** The buckets of all maps since the history last changed; undefined: it never has. */
+  /** The buckets of all maps since the history last changed; undefined if it never has. */
   private ofGeneration: WeakSet<MapBucket> | undefined;
   private nextCover = 0;
-  /** Rises with each map of another history. */
+  /** Incremented whenever a map of another history is installed. */
   generation = 0;
-  /** Of the map, for requests. */
+  /** The encoded history branches of the map, which requests carry. */
   branches = emptyBytes;
-  /** Told after a map of another history was installed. */
+  /** Called after a map of another history was installed. */
   onNewHistory: () => void = () => {};
-  /** Told when a node has answered with an older map, which is ignored. */
+  /** Called when a node has returned an older map, which is ignored. */
   onOlderMap: () => void = () => {};
   /** Whether some nodes are much further away than others. */
   hasRegions = false;
-  /** Told when a newer map gives shards other arcs, with each new one and the shard that had its keys. */
+  /** Called when a newer map has split shards, with each new shard and the shard that held its keys before. */
   onNewArcs: (halves: readonly (readonly [half: ShardId, whole: ShardId])[]) => void = () => {};
 
   constructor(
@@ -82,7 +83,7 @@ export class RoutingTable {
 
   update(answer: ClusterMapAnswer, nowMs: number): void {
     const { map } = answer;
-    // Nodes that a forced recovery has removed may run on where they cannot hear of it.
+    // Nodes that a forced recovery removed may keep running behind a partition and serve their old map.
     if (isSuperseded(map, this.clusterMap)) return;
     const relation = compareHistories(historyOf(map), historyOf(this.clusterMap));
     if (map.epoch < this.clusterMap.epoch && relation !== 'forked') {
@@ -94,7 +95,7 @@ export class RoutingTable {
     this.learnLeaders(answer, nowMs);
   }
 
-  /** The map at hand is of a history that is lost. */
+  /** Installs a map of another history. The history of the cached map is lost. */
   replace(map: ClusterMap): void {
     checkShards(map);
     this.generation++;
@@ -104,7 +105,7 @@ export class RoutingTable {
     this.onNewHistory();
   }
 
-  /** Whether the bucket is of a history that is lost: its id may be that of another bucket now. */
+  /** Whether the bucket belongs to a lost history, so that its id may now identify another bucket. */
   isLost(bucket: MapBucket): boolean {
     return this.ofGeneration !== undefined && !this.ofGeneration.has(bucket);
   }
@@ -186,7 +187,7 @@ export class RoutingTable {
     return this.routes[arcAt(this.arcStarts, ringPosition)] as ShardRoute;
   }
 
-  /** Leaderless buckets are not split: their keys stay with the shards that the cluster was founded with. */
+  /** The shards for leaderless buckets. These buckets are not split, so their keys stay in the bootstrap shards. */
   get mergingShards(): readonly ShardRoute[] {
     return this.founding;
   }
@@ -195,7 +196,7 @@ export class RoutingTable {
     return this.founding[arcAt(this.foundingStarts, ringPosition)] as ShardRoute;
   }
 
-  /** The shards that have now what these have, or had by an older map. */
+  /** The current routes for the ring ranges of `routes`, which may be from an older map. */
   present(routes: readonly ShardRoute[]): readonly ShardRoute[] {
     if (routes.every((route) => this.routeAt(route.arcStart) === route)) return routes;
     return this.routes.filter(({ arcStart }) =>
@@ -203,7 +204,7 @@ export class RoutingTable {
     );
   }
 
-  /** Whom to ask: the leader while it is thought to be there, else the replicas in turn, `avoid` last. */
+  /** Chooses the cached leader unless it is down, and otherwise the replicas round-robin, with `avoid` last. */
   choose(route: ShardRoute, avoid: NodeLink | undefined, nowMs: number): NodeLink | undefined {
     const { leader, replicas } = route;
     if (leader !== undefined && !leader.isDown(nowMs)) return leader;
@@ -218,8 +219,8 @@ export class RoutingTable {
   }
 
   /**
-   * Few nodes that together have replicas of all these shards, with the shards to ask each for: the one that has the most of
-   * what is left, again and again. Of those that have as many, another one comes first each time.
+   * Greedy set cover: chooses few nodes that together hold replicas of all these shards, by repeatedly taking the node
+   * that holds the most remaining shards. Ties rotate between calls.
    */
   cover(routes: readonly ShardRoute[], nowMs: number): readonly NodeShards[] {
     const first = this.nextCover++;
@@ -250,7 +251,7 @@ export class RoutingTable {
     return chosen;
   }
 
-  /** `by` said that it does not lead. Returns whether another node is now thought to. */
+  /** Handles a NOT_LEADER response from `by`. Returns whether another node is now believed to lead. */
   onNotLeader(route: ShardRoute, by: NodeLink, hint: string, nowMs: number): boolean {
     if (route.leader === by) route.leader = undefined;
     if (route.leader === undefined && isNodeId(hint)) {

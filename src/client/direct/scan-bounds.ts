@@ -1,12 +1,12 @@
-/** What a scan's options ask for, as one half-open interval of keys. */
+/** Converts a scan's options into one half-open key range. */
 import { asBuffer, emptyBytes, keyBehind, prefixEnd, RingraftError } from '../../base/index.js';
 import { placingPrefix } from '../../protocol/ring/index.js';
 import type { ScanOptions } from './types.js';
 
-/** `lt` undefined: to the end of the bucket. */
+/** An undefined `lt` means the end of the bucket. */
 export type ScanBounds = { readonly gte: Buffer; readonly lt: Buffer | undefined };
 
-/** undefined: no key can lie within. */
+/** Returns undefined if the range is empty. */
 export function scanBounds({ prefix, gte, lt }: ScanOptions): ScanBounds | undefined {
   let low = gte === undefined ? emptyBytes : asBuffer(gte);
   let high = lt === undefined ? undefined : asBuffer(lt);
@@ -19,7 +19,7 @@ export function scanBounds({ prefix, gte, lt }: ScanOptions): ScanBounds | undef
   return high !== undefined && Buffer.compare(low, high) >= 0 ? undefined : { gte: low, lt: high };
 }
 
-/** A key at whose position on the ring all keys of the interval lie; undefined: they may lie anywhere. */
+/** If all keys of the range hash to the same ring position, returns a key with that position. */
 export function oneOfSamePlace({ gte, lt }: ScanBounds): Buffer | undefined {
   if (lt?.equals(keyBehind(gte)) === true) return gte;
   const first = placingPrefix(gte);
@@ -27,13 +27,13 @@ export function oneOfSamePlace({ gte, lt }: ScanBounds): Buffer | undefined {
   return end !== undefined && lt !== undefined && Buffer.compare(lt, end) <= 0 ? first : undefined;
 }
 
-/** What is left of the interval after `key` was given. */
+/** The rest of the range after `key`, in scan direction. */
 export function boundsAfter(bounds: ScanBounds, key: Buffer, reverse: boolean): ScanBounds {
   if (reverse) return { gte: bounds.gte, lt: key };
   return { gte: keyBehind(key), lt: bounds.lt };
 }
 
-/** The number of items asked for; throws BAD_REQUEST for what is none. */
+/** The maximum number of items. Throws BAD_REQUEST for an invalid limit. */
 export function scanLimit({ limit }: ScanOptions): number {
   if (limit === undefined) return Number.POSITIVE_INFINITY;
   if (!Number.isInteger(limit) || limit < 0) {

@@ -1,4 +1,7 @@
-/** Options of scans, finds and counts for the NATS API and the store, which serve a caller of their own. Symbols, because users have no use for them. */
+/**
+ * Internal options of scans, finds and counts, for the NATS API and the SDK, which serve their own callers. They are
+ * symbols so that they stay out of the public API.
+ */
 import { RingraftError } from '../../base/index.js';
 
 export const timeLeft = Symbol('time left');
@@ -6,11 +9,13 @@ export const onPassed = Symbol('on passed');
 
 export type ScanHooks = {
   /**
-   * For how many milliseconds the caller still waits. At 0 or less no further page is asked for. The time-outs are for each page, so
-   * without this a scan goes on for as long as pages come.
+   * Returns the milliseconds until the caller's deadline. At 0 or less, no further page is requested. The timeouts
+   * apply to each page, so without this hook a scan continues as long as pages arrive.
    */
   readonly [timeLeft]?: () => number;
-  /** The direct client has given all items up to this key or place of an index, which is no item itself. */
+  /**
+   * Called when the direct client has yielded all items up to this key or index position, which is not an item itself.
+   */
   readonly [onPassed]?: (place: Buffer) => void;
 };
 

@@ -1,29 +1,32 @@
 /**
- * How long a scan goes on without a page. Who waits for one waits on while others come, for the scan as a whole makes progress;
- * and time in which this process did not run is no silence of a node.
+ * The stall timeout of a scan. A page from any node counts as progress and extends the wait for the other pages. Time
+ * during which this process did not run is not counted against a node.
  */
 import type { Clock } from '../../base/index.js';
 import { attemptTimeoutMs } from './retry-policy.js';
 
-/** A page is more work than an operation: more patience. */
+/** The timeout of a page request. A page is more work than an operation, so it gets more time. */
 const patienceMs = (silences: number): number => 4 * attemptTimeoutMs(silences);
-/** A node keeps no request for a page waiting this long, so it need not be told of a longer time-out. */
+/** A node never queues a page request this long, so a request omits a timeout that is at least as long. */
 export const usualPatienceMs = patienceMs(0);
-/** Of the time for a page, what its first request may take at most: a message can be lost. */
+/** The share of a page's time limit that caps its first request, which leaves time to retry a lost message. */
 const firstShare = 1 / 3;
 
 export type ScanTimes = {
-  /** For the first page. */
+  /** Timeout for the first page. */
   readonly timeoutMs: number;
-  /** From one page to the next. */
+  /** Timeout from one page to the next. */
   readonly stallTimeoutMs: number;
-  /** For the scan as a whole. Absent: it has no deadline. */
+  /** Returns the time until the deadline of the whole scan, if it has one. */
   readonly leftMs?: (() => number) | undefined;
 };
 
 export class ScanProgress {
   private lastPageMs = Number.NEGATIVE_INFINITY;
-  /** Requests that were given up before a page came, lately: the next page gets as much time from the start. */
+  /**
+   * How many requests recently timed out before a page arrived. The next page starts with a correspondingly longer
+   * timeout.
+   */
   silences = 0;
   private hasEnded = false;
 
@@ -32,18 +35,18 @@ export class ScanProgress {
     private readonly times: ScanTimes,
   ) {}
 
-  /** A page came, after so many requests for it that were given up. */
+  /** Records a page that arrived after `silences` timed-out requests. */
   notePage(silences: number): void {
     this.lastPageMs = this.clock.nowMs();
     this.silences = Math.max(silences, this.silences - 1, 0);
   }
 
-  /** The caller wants no more items: a page that was asked for ahead is not asked for again. */
+  /** The caller wants no more items, so prefetch requests are no longer retried. */
   end(): void {
     this.hasEnded = true;
   }
 
-  /** How long the caller still waits for the scan as a whole. */
+  /** The time until the deadline of the whole scan. */
   get leftMs(): number {
     return this.hasEnded ? 0 : (this.times.leftMs?.() ?? Number.POSITIVE_INFINITY);
   }
@@ -52,24 +55,24 @@ export class ScanProgress {
     return this.lastPageMs !== Number.NEGATIVE_INFINITY;
   }
 
-  /** How long there may be no page from now on. */
+  /** The current time limit without a page. */
   get limitMs(): number {
     const { timeoutMs, stallTimeoutMs } = this.times;
     return this.hasBegun ? stallTimeoutMs : timeoutMs;
   }
 
-  /** Since when there was no page, for who has waited since `beganMs`. */
+  /** The start of the current stall, for a wait that began at `beganMs`. */
   silentSince(beganMs: number): number {
     return Math.max(beganMs, this.lastPageMs);
   }
 }
 
-/** The waiting for one page, over all requests for it. */
+/** The time budget of one page, over all requests for it. */
 export class PageWait {
   private readonly beganMs: number;
   private readonly expected: number;
   private sleptMs = 0;
-  /** Requests that were given up. */
+  /** The number of requests that timed out. */
   silences = 0;
 
   constructor(
@@ -89,14 +92,16 @@ export class PageWait {
     return this.leftMs <= 0;
   }
 
-  /** How long the next request may stay unanswered before there is another one. */
+  /** The timeout of the next request. */
   get requestMs(): number {
     const { silences, limitMs, leftMs } = this;
     const maxMs = silences === 0 ? Math.max(patienceMs(0), limitMs * firstShare) : leftMs;
     return Math.max(1, Math.min(leftMs, maxMs, patienceMs(silences + this.expected)));
   }
 
-  /** A request that was given so long was given up after so long. */
+  /**
+   * Records a timed-out request. If `tookMs` exceeds its timeout `givenMs`, this process was paused for the difference.
+   */
   noteSilence(givenMs: number, tookMs: number): void {
     this.silences++;
     this.sleptMs += Math.max(0, tookMs - givenMs);

@@ -1,10 +1,12 @@
 /**
- * A part of a scan: some shards, thought to be led by one node, and the interval of keys still to come from them.
+ * One input of a merged scan: some shards that one node is expected to serve, and the key range still to be read from
+ * them.
  *
  * Invariants:
- * 1. Every key within `bounds` of the source's shards is still to come; every key in `items` lies before all of them.
- * 2. When a node does not lead some of the shards, these become sources of their own with the bounds of the request
- *    that said so: nothing is skipped, nothing comes twice.
+ * 1. Every key of the source's shards within `bounds` is still to be read, and every key in `items` precedes all of
+ *    them.
+ * 2. If a node does not serve some of the shards, they become a new source with the bounds of the request that found
+ *    this out. So no key is skipped or returned twice.
  */
 import {
   type BucketId,
@@ -39,17 +41,17 @@ export type ScanContext = {
   readonly bucketId: BucketId;
   /** The bucket is leaderless. */
   readonly isMerging: boolean;
-  /** All that may have something of the interval. */
+  /** All shards that may hold keys of the range. */
   readonly shards: readonly ShardRoute[];
-  /** The only node to ask; undefined: any that has the shards. */
+  /** If set, only this node is read from. */
   readonly node: NodeLink | undefined;
-  /** undefined: keys are asked for, in their order. */
+  /** The index query; undefined for a scan in key order. */
   readonly query: IndexQuery | undefined;
   readonly keysOnly: boolean;
   readonly reverse: boolean;
   readonly withOver: boolean;
   readonly withMemberExpiries?: boolean;
-  /** Most items of one page. */
+  /** The maximum number of items in one page. */
   readonly pageItems: number;
   readonly pageBytes: number;
   readonly progress: ScanProgress;
@@ -60,28 +62,34 @@ export type ScanContext = {
   readonly random: Random;
   readonly onMapDoubted: () => void;
   readonly onPassed: ((place: Buffer) => void) | undefined;
-  /** Throws once the bucket is of a history that is lost. */
+  /** Throws once the bucket belongs to a lost history. */
   readonly checkHistory: () => void;
-  /** For pages that do not tell when their pairs expire; undefined: nobody wants to know. */
+  /** Adds expiry times to a page that lacks them; undefined if the caller does not need them. */
   readonly addExpiries: ((pairs: readonly ScanPair[]) => Promise<void>) | undefined;
-  /** Level `one` asks any replica; becomes that in the middle of a scan where it may, and there is no leader. */
+  /** Level `one` reads from any replica. A scan with `onWeaker` switches to it when there is no leader. */
   level: ConsistencyLevel;
-  /** What to do when no leader can be had in time; undefined: the scan fails. */
+  /**
+   * Called when no leader responds in time and the scan falls back to level `one`. If undefined, the scan fails
+   * instead.
+   */
   readonly onWeaker: (() => void) | undefined;
 };
 
-/** Of the time of a page, what leaders get where replicas may answer in their stead. */
+/** The share of a page's time limit that leaders get before the scan falls back to level `one`. */
 const leadersShare = 0.4;
 const maxForLeadersMs = 1000;
 
-/** Shards with what is left to read of them. */
+/** Shards and the key range still to be read from them. */
 export type ScanPart = {
   readonly routes: readonly ShardRoute[];
   readonly bounds: ScanBounds;
-  /** The node to ask, which has replicas of all of them; undefined: their leaders. */
+  /** The node to read from, which has replicas of all these shards. If undefined, their leaders are read from. */
   readonly replica?: NodeLink | undefined;
 };
-/** `isMark`: it is no item, but the place up to which a page has looked. The merge passes it instead of waiting for the source's next item. */
+/**
+ * With `isMark`, this is not an item but the position up to which a page has scanned. It lets the merge advance without
+ * waiting for the source's next item.
+ */
 export type SourceItem = ScanPair & { readonly isMark?: true };
 
 function itemsOf({ pairs, more, resumeAfter: key }: ScanPage): readonly SourceItem[] {
@@ -89,7 +97,7 @@ function itemsOf({ pairs, more, resumeAfter: key }: ScanPage): readonly SourceIt
   return [...pairs, { key, value: emptyBytes, revision: 0, expiresAtMs: 0, isMark: true }];
 }
 
-/** A page of some shards, and what is left of them. */
+/** The items of a page, and the part that remains after it. */
 type PageOutcome = { readonly items: readonly SourceItem[]; readonly next: ScanPart | undefined };
 
 /** Whether any replica can serve the scan, and a silent route may hide some of them. */
@@ -121,15 +129,15 @@ export class ScanSource {
   private fetching: Promise<void> | undefined;
   private fetched: PageOutcome | undefined;
   private failure: unknown;
-  /** The page was asked for before anybody waited for it. */
+  /** Whether the page is a prefetch. */
   private isAhead = false;
-  /** Shards of the page being fetched that are still this source's. */
+  /** The shards of the page being fetched that still belong to this source. */
   private remaining: readonly ShardRoute[] = [];
 
   constructor(
     private readonly context: ScanContext,
     part: ScanPart,
-    /** Called with the parts that turned out to be elsewhere, before the page that lacks them is used. */
+    /** Called with the parts that another node must serve, before the page that lacks them is used. */
     private readonly onSplit: (parts: readonly ScanPart[]) => void,
   ) {
     this.part = part;
@@ -148,7 +156,7 @@ export class ScanSource {
     return this.at >= this.items.length && this.part === undefined && this.fetching === undefined;
   }
 
-  /** `fetch` before anybody waits for the page. */
+  /** Starts to fetch the next page before it is needed. */
   prefetch(): void {
     if (this.part === undefined || this.fetching !== undefined) return;
     this.fetch();
@@ -166,20 +174,20 @@ export class ScanSource {
       },
       (error: unknown) => {
         this.failure = error;
-        // What was split off meanwhile is a source of its own by now.
+        // Shards that were split off in the meantime are separate sources now.
         this.part = { routes: this.remaining, bounds: part.bounds };
       },
     );
   }
 
-  /** Requires that `peek` has nothing. Afterwards it has, or the source is done; or rejects as operations do. */
+  /** Requires that `peek` has no item. Resolves when it has one or the source is done. Rejects as operations do. */
   async fill(): Promise<void> {
     while (this.at >= this.items.length && !this.isDone) {
       this.fetch();
       await this.fetching;
       this.fetching = undefined;
       if (this.failure !== undefined) {
-        // It may have failed long ago, when nobody waited for it.
+        // A prefetch may have failed long ago, so it is retried.
         if (!this.isAhead) throw this.failure;
         this.failure = undefined;
         continue;
@@ -204,12 +212,12 @@ export class ScanSource {
       return await this.fetchWithin(part, forLeadersMs);
     } catch (error) {
       if (!isRingraftError(error, 'NO_LEADER') && !isRingraftError(error, 'TIMEOUT')) throw error;
-      // That the caller's time is over says nothing about the leaders.
+      // If the caller's deadline has passed, that is no evidence against the leaders.
       if (progress.leftMs <= 0) throw error;
       if ((context.level as ConsistencyLevel) !== ConsistencyLevel.One) onWeaker();
       context.level = ConsistencyLevel.One;
     }
-    // What was split off meanwhile is a source of its own by now.
+    // Shards that were split off in the meantime are separate sources now.
     return this.fetchWithin({ routes: this.remaining, bounds: part.bounds }, limitMs - forLeadersMs);
   }
 
@@ -217,7 +225,7 @@ export class ScanSource {
     const { clock, random, progress, isMerging, routes: table } = this.context;
     const attempt = new PageAttempt(this.context, part, new PageWait(progress, limitMs));
     for (let backOffs = 0; ; ) {
-      // A scan may take longer than its map holds.
+      // The map may change during a scan.
       this.context.checkHistory();
       attempt.routes = isMerging
         ? attempt.routes.map(({ arcStart }) => table.mergingRouteAt(arcStart))
@@ -258,12 +266,12 @@ export class ScanSource {
   private boundsBehind(part: ScanPart, page: ScanPage): ScanBounds {
     const last = page.resumeAfter.length > 0 ? page.resumeAfter : page.pairs.at(-1)?.key;
     if (last === undefined) throw new RingraftError('BAD_REQUEST', 'a page of a scan does not say where it ended');
-    // Copied: the page's memory must not live as long as the scan.
+    // Copy the key, so that the scan does not retain the page's buffer.
     return boundsAfter(part.bounds, Buffer.from(last), this.context.reverse);
   }
 }
 
-/** One page's requests, until one is answered. */
+/** The requests for one page, until one succeeds. */
 class PageAttempt {
   avoid: NodeLink | undefined;
   hops = 0;
@@ -280,7 +288,9 @@ class PageAttempt {
     this.replica = part.replica;
   }
 
-  /** The page, or undefined when the request should go elsewhere or again. Throws what no retry can better. */
+  /**
+   * Returns the page, or undefined if the request should be retried here or elsewhere. Throws errors that are final.
+   */
   async ask(link: NodeLink): Promise<ScanPage | undefined> {
     const { inbox, clock, cluster, progress } = this.context;
     const requestMs = this.wait.requestMs;
@@ -295,7 +305,8 @@ class PageAttempt {
         page.message || `the node answered code ${page.code}`,
       );
     } catch (error) {
-      // The caller's time ran out while pages were coming: that says nothing about the node. A timer may fire a little early.
+      // The caller's deadline passed while pages were arriving, so the node is not at fault. A timer may fire slightly
+      // early.
       if (isRingraftError(error, 'TIMEOUT') && progress.hasBegun && progress.leftMs < 1) return undefined;
       if (isRingraftError(error, 'TIMEOUT')) this.wait.noteSilence(requestMs, clock.nowMs() - sentMs);
       this.onFailure(link, error);
@@ -328,8 +339,8 @@ class PageAttempt {
   }
 
   /**
-   * Of the items of a page, those that come from these shards, and some: keys are spread over the shards at random, so a page
-   * that is too small is rare, and another one is asked for then.
+   * The expected share of a page's items in these shards, plus three standard deviations. Keys are spread randomly over
+   * the shards, so the limit is rarely too small, and then another page is requested.
    */
   private share(pageItems: number): number {
     const expected = (pageItems * this.routes.length) / this.context.shards.length;
@@ -346,13 +357,13 @@ class PageAttempt {
     } else if (error.code === 'TIMEOUT') {
       for (const route of this.routes) routes.onSilent(route, link);
       this.avoid = link;
-      // An attempt cut short by the limit says less than what was known before.
+      // An attempt that the time limit cut short is less informative than the earlier error.
       if (!this.wait.isOver) this.lastError = error;
       onMapDoubted();
     } else if (error.code === 'BUSY' || error.code === 'NO_QUORUM') {
       this.lastError = error;
       this.hops = maxHops;
-      // A node that was rolled back says BUSY for ever about a bucket or index that only this client's map has.
+      // After a rollback, a node returns BUSY forever for a bucket or index that only this client's map has.
       if (error.code === 'BUSY') onMapDoubted();
     } else if (error.code === 'NOT_LEADER' || error.code === 'WRONG_SHARD') {
       for (const route of this.routes) routes.onSilent(route, link);

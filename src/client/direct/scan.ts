@@ -1,6 +1,7 @@
 /**
- * A scan over shards: pages from as few nodes as have all of them, merged by key. The ordered index of a node is over all its
- * replicas. Asked for the shards that it leads alone, each node would walk all keys of the interval to give its share of them.
+ * A scan over many shards: it reads pages from as few nodes as cover all shards and merges them by key. A node has one
+ * ordered index over all its replicas. If each node were asked only for the shards it leads, each would walk all keys
+ * of the range to return its share.
  */
 import { ConsistencyLevel, decodeLease, type ScanPair } from '../../protocol/wire/index.js';
 import type { ScanBounds } from './scan-bounds.js';
@@ -8,8 +9,8 @@ import { type ScanContext, type ScanPart, ScanSource, type SourceItem } from './
 import type { ScanItem } from './types.js';
 
 /**
- * Items in order of key bytes, at most `limit`. Each page is linearizable by itself; the scan as a whole is no
- * snapshot: a key written while it runs may be in it or not.
+ * Yields at most `limit` items in the byte order of keys. Each page is linearizable by itself, but the scan is not a
+ * snapshot: a key written during the scan may or may not appear.
  */
 export async function* mergedScan<T>(
   context: ScanContext,
@@ -22,7 +23,7 @@ export async function* mergedScan<T>(
     sources.push(new ScanSource(context, part, (parts) => parts.forEach(add)));
   };
   const { routes: table, shards, clock, level } = context;
-  // Where one shard has it all, its leader need not be asked by somebody else how far the answer has to be.
+  // If one shard holds the whole range, read from its leader, which saves a follower's ReadIndex round trip.
   const isForLeader = shards.length < table.shards.length && level !== ConsistencyLevel.One;
   if (isForLeader || context.node !== undefined) add({ routes: shards, bounds });
   else for (const { link, routes } of table.cover(shards, clock.nowMs())) add({ routes, bounds, replica: link });
@@ -30,7 +31,7 @@ export async function* mergedScan<T>(
   let filled = 0;
   try {
     for (let given = 0; given < limit; ) {
-      // Sources are only added while one is being filled, or by a page fetched ahead: then they are not filled yet.
+      // Sources are added only during a fill or by a prefetch, and a new source is not filled yet.
       if (!isReady || sources.length > filled) {
         await fillAll(sources);
         filled = sources.length;
@@ -52,7 +53,7 @@ export async function* mergedScan<T>(
   }
 }
 
-/** What was decoded has fields of its own that say nothing to users. */
+/** Copies the public fields, because a decoded pair also has internal ones. */
 export function toScanItem({ key, value, revision, expiresAtMs, beside, lease, memberExpiries }: ScanPair): ScanItem {
   const item = expiresAtMs === 0 ? { key, value, revision } : { key, value, revision, expiresAtMs };
   if (lease != null) return { ...item, lease: decodeLease(lease) };
@@ -60,7 +61,7 @@ export function toScanItem({ key, value, revision, expiresAtMs, beside, lease, m
   return beside == null ? item : { ...item, siblings: [value, ...beside.values] };
 }
 
-/** Until every source has its next item at hand; those that are done are taken out. */
+/** Fetches until every source has its next item, and removes the sources that are done. */
 async function fillAll(sources: ScanSource[]): Promise<void> {
   for (;;) {
     const empty = sources.filter((source) => source.peek() === undefined && !source.isDone);
@@ -78,7 +79,7 @@ function firstSource(sources: readonly ScanSource[], reverse: boolean): ScanSour
     const item = source.peek();
     if (item === undefined) continue;
     const order = firstItem === undefined ? -1 : Buffer.compare(item.key, firstItem.key) * (reverse ? -1 : 1);
-    // A node's mark may be the key of another node's item, and must not pass it.
+    // One node's position marker may equal the key of another node's item. The item must come first.
     if (order < 0 || (order === 0 && firstItem?.isMark === true)) {
       first = source;
       firstItem = item;

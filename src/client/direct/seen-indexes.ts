@@ -1,4 +1,4 @@
-/** The session floors of level `one`: the highest log index that the client has seen of each shard. */
+/** The highest log index that the client has seen of each shard. It makes reads at level `one` monotonic. */
 import { assert, type ShardId } from '../../base/index.js';
 
 export class SeenIndexes {

@@ -1,30 +1,30 @@
 /**
- * When operations leave. What is sent in one go travels in one message a node, and costs every process on its way little more than a
- * single operation would. So while many operations are in flight, those called lately wait for others: until they are most
- * of all there are, and no longer than the last sending is ago one and a half times what an answer takes. With few in flight
- * each turn's leave at its end.
+ * Adaptive batching: decides when queued operations are sent. Operations sent together share one message per node,
+ * which costs little more than a single operation. So while many operations are in flight, new ones wait until they
+ * make up two thirds of all, or until 1.5 times the response time has passed since the last send. With few in flight,
+ * they are sent at the end of the event loop turn.
  *
- * What it costs: where nodes have processor time to spare, an answer may take half as long again. All nodes are sent to at once, so
- * that what they then tell each other meets in one message, too.
+ * The cost is that latency may rise by half when nodes have spare CPU. The client sends to all nodes at once, so that
+ * the resulting messages between nodes are batched too.
  */
 import type { Clock, Timer } from '../../base/index.js';
 
 const manyInFlight = 8;
-/** So much of what is in flight waits to be sent: there is little left to wait for. */
+/** Send once this share of the in-flight operations is queued, since there are few left to wait for. */
 const enoughPart = 2 / 3;
-/** So much of the time from a sending to its answers may go by until the next one, within these bounds. */
+/** The maximum interval between sends, as a multiple of the response time, clamped to the bounds below. */
 const gatherPart = 3 / 2;
 const minGatherMs = 1;
 const maxGatherMs = 10;
-/** How much of the estimate the next answer replaces. */
+/** The weight of a new sample in the moving average of the response time. */
 const answerWeight = 1 / 64;
 
-/** Operations in flight, those that wait to be sent among them. */
+/** `inFlight` includes the `toSend` operations that are queued. */
 export type SendLoad = { readonly toSend: number; readonly inFlight: number };
 
 export class SendPacing {
   private lastSentMs = Number.NEGATIVE_INFINITY;
-  /** What an answer takes, smoothed. */
+  /** The moving average of the response time. */
   private answerMs = 0;
   private isTurnWaiting = false;
   private timer: Timer | undefined;
@@ -35,14 +35,14 @@ export class SendPacing {
     private readonly send: () => void,
   ) {}
 
-  /** There is something to send: `send` will be called, once for all such calls until then. */
+  /** Schedules a call of `send`. All requests until then share that call. */
   request(): void {
     if (this.isTurnWaiting) return;
     this.isTurnWaiting = true;
     this.clock.defer(this.onEndOfTurn);
   }
 
-  /** An operation was answered so long after it was sent. */
+  /** Records the response time of an operation. */
   noteAnswer(tookMs: number): void {
     this.answerMs += (tookMs - this.answerMs) * answerWeight;
   }

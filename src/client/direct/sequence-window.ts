@@ -1,25 +1,25 @@
 /**
- * The sequence numbers of one client's writes. They are numbered over the whole client, but every shard keeps its own
- * session of a client, so what is settled is counted by shard: a shard without a leader must not make the sessions of
- * the others grow.
+ * The sequence numbers with which shards deduplicate a client's writes. One counter serves the whole client, but each
+ * shard keeps its own session for the client. So settled writes are tracked per shard: a shard without a leader must
+ * not make the sessions in other shards grow.
  *
  * Invariants:
- * 1. Sequences start at 1, and none is given out twice.
- * 2. `ackedBelow(shard)` never falls, and no write of that shard with a sequence below it is ever sent again. Nodes
- *    forget their answers below it and refuse such writes for good.
- * 3. At most `maxSpan` sequences of a shard lie from its lowest unsettled one on: as many answers as a node remembers
- *    of one session, so that it never forgets one that may still be asked for.
- * 4. A write may come to belong to another shard than the one it was numbered for, when an arc is cut; the other shard then goes on with
- *    the sessions of the first. So all shards wait for the writes that are unsettled at that moment.
+ * 1. Sequences start at 1 and are never reused.
+ * 2. `ackedBelow(shard)` never decreases, and no write to that shard with a lower sequence is ever sent again. Nodes
+ *    forget the responses below it and permanently refuse such writes.
+ * 3. A shard's window, from its lowest unsettled sequence on, has at most `maxSpan` sequences. A node keeps at least
+ *    that many responses per session, so it never forgets one that a retry may need.
+ * 4. A split may move a write to another shard than the one it was numbered for, and the new shard inherits the
+ *    sessions of its parent. So `ackedBelow` of all shards waits for the writes that were unsettled at the split.
  */
 import { assert, type ShardId } from '../../base/index.js';
 
-/** Below the number of answers that a node keeps of one session. */
+/** Must be less than the number of responses that a node keeps per session. */
 export const maxSpan = 4000;
 const compactAt = 1024;
 
 class ShardWindow {
-  /** Ascending; the first of them from `head` on is unsettled. */
+  /** The sequences in ascending order. The one at `head` is the lowest unsettled one. */
   private taken: number[] = [];
   private head = 0;
   private readonly settled = new Set<number>();
@@ -61,10 +61,10 @@ class ShardWindow {
 export class SequenceWindow {
   private next = 1;
   private readonly shards = new Map<ShardId, ShardWindow>();
-  /** Of all shards, what was given out before `newFrom` and is unsettled: their arcs were others then. */
+  /** The unsettled sequences of all shards from before `newFrom`, when the shards had other ring ranges. */
   private old = new ShardWindow();
   private newFrom = 1;
-  /** Answers that nodes remember of one session from before `newFrom`, at most. */
+  /** An upper bound of the responses from before `newFrom` that nodes keep in one session. */
   private oldSpan = 0;
 
   /** The sequence that the next write gets. */
@@ -88,7 +88,7 @@ export class SequenceWindow {
     return sequence;
   }
 
-  /** The write was answered, or given up for ever. */
+  /** Records that the write was answered or permanently abandoned. */
   settle(shard: ShardId, sequence: number): void {
     const window = sequence < this.newFrom ? this.old : this.shards.get(shard);
     assert(window !== undefined, 'a sequence belongs to a shard');
@@ -100,7 +100,7 @@ export class SequenceWindow {
     return this.old.lowest ?? this.shards.get(shard)?.lowest ?? this.next;
   }
 
-  /** The shards have other arcs than before. */
+  /** Must be called when the ring ranges of the shards have changed. */
   noteNewArcs(): void {
     const { old, oldSpan } = this;
     const windows = [...this.shards.values()];

@@ -1,17 +1,20 @@
-/** The end of a client. Keys that its transactions have locked in other shards are let go first: else whoever wants them next waits for half a second. */
+/**
+ * Closes a client. It first lets its transactions release their locks in other shards. Otherwise the next operation on
+ * those keys would wait for half a second.
+ */
 import { type Clock, messageOf, pauseUnlessAborted, RingraftError } from '../../base/index.js';
 import type { Bus } from '../../protocol/transport/index.js';
 import type { Coordinator } from './transactions/coordinator.js';
 
-/** Shards see to it themselves where it takes longer. */
+/** The maximum wait for that release. After it, the shards resolve the locks themselves. */
 const maxFinishMs = 300;
 
 export type ShutdownParts = {
   readonly clock: Clock;
   readonly endings: () => Coordinator['endings'];
-  /** What is under way ends, and nothing new begins. */
+  /** Fails the operations in flight and accepts no new ones. */
   readonly stop: () => void;
-  /** undefined: somebody else closes it. */
+  /** The bus to close; undefined if the client does not own it. */
   readonly bus: Bus | undefined;
 };
 
@@ -21,7 +24,7 @@ export class Shutdown {
 
   constructor(private readonly parts: ShutdownParts) {}
 
-  /** Throws CLOSED once the client is. */
+  /** Throws CLOSED once the client is closed. */
   readonly checkOpen = (): void => {
     if (this.isOver) throw new RingraftError('CLOSED', 'the client is closed');
   };

@@ -1,4 +1,7 @@
-/** Where outcomes go: one promise for one operation, or one promise for a whole batch of keys. `convert` throws what an answer says is wrong. */
+/**
+ * Sinks deliver outcomes to a promise, for one operation or for a whole batch. If `convert` throws, the operation
+ * fails.
+ */
 import type { RingraftError } from '../../base/index.js';
 import type { OperationResult } from '../../protocol/wire/index.js';
 import type { OutcomeSink, PendingOperation } from './pending-operation.js';
@@ -27,7 +30,7 @@ export class SingleSink<T> implements OutcomeSink {
   }
 }
 
-/** `convert` is told which of the keys it is about. */
+/** Collects the outcomes of a batch. `convert` gets the position of the operation. */
 export class BatchSink<T> implements OutcomeSink {
   private readonly outcomes: Settled<T>[];
   private remaining: number;
@@ -60,7 +63,7 @@ export class BatchSink<T> implements OutcomeSink {
     this.settle(index, { ok: true, result: converted });
   }
 
-  /** A key that is wrong in itself and never becomes an operation. */
+  /** Also used for an invalid key, which never becomes an operation. */
   failAt(index: number, error: Error): void {
     this.settle(index, { ok: false, error });
   }

@@ -1,7 +1,7 @@
-/** The trace that a caller is in, as his own program knows it. Nodes tell of what they do for him. */
+/** Propagates the caller's W3C trace context, so that nodes report their spans as part of the caller's trace. */
 import { encodeTrace, type Operation, traceParentIn } from '../../protocol/wire/index.js';
 
-/** The `traceparent` of whoever calls now; undefined: he is in no trace. */
+/** Returns the `traceparent` of the current caller, or undefined outside a trace. */
 export type TraceSource = () => string | undefined;
 
 export function traceNow(source: TraceSource | undefined): Buffer | undefined {
@@ -9,7 +9,7 @@ export function traceNow(source: TraceSource | undefined): Buffer | undefined {
   return parent && encodeTrace(parent);
 }
 
-/** What follows from a call later on is of the same trace. */
+/** Attaches the current trace. An operation that has one keeps it, so that later attempts stay in the same trace. */
 export function nameTrace(operation: Operation, source: TraceSource | undefined): void {
   if (source === undefined || operation.trace !== undefined) return;
   const trace = traceNow(source);

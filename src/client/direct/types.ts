@@ -43,92 +43,100 @@ import type { TransactionOptions, TransactionRequest, TransactionResult } from '
 
 export type { Conditions as IndexConditions, Scalar as IndexedValue, Where } from '../../protocol/indexes/index.js';
 
-/** What a read asks for; the answer says what it got. */
+/** The consistency levels that a read can request. The result reports the level at which it was served. */
 export const consistencies = bucketLevels;
 export type Consistency = (typeof consistencies)[number];
 
-/** Of operations on leaderless buckets alone. */
+/** Options for leaderless buckets only. */
 export type LeaderlessOptions = ExactOptionsOf<typeof leaderless>;
 
-/** Options that are not known, or of another type, are refused with BAD_REQUEST; undefined counts as absent. */
+/** Options of a read. Unknown or mistyped options are refused with BAD_REQUEST, and undefined counts as absent. */
 export type ReadOptions = ExactOptionsOf<typeof leaderless & typeof reading & typeof timed & typeof versions>;
 
-/** At most one of the three conditions. They are decided when the write is applied, on every replica alike. */
+/**
+ * Options of a write. At most one of `ifAbsent`, `ifRevision` and `ifValue` may be given. The condition is evaluated
+ * when the write is applied, identically on every replica.
+ */
 export type WriteOptions = ExactOptionsOf<
   typeof leaderless & typeof leaderlessWrites & typeof writing & typeof oldValues & typeof purging & typeof leases
 >;
 
-/** What every answer of a leaderless bucket says. */
+/** The metadata in every result from a leaderless bucket. */
 export type Merged = {
-  /** What was seen: to be given with the write that follows from it. */
+  /** The causal context: an opaque token for the versions seen. Pass it to the write that is based on this result. */
   readonly context: string;
-  /** Nodes that have the write, or that answered the read. */
+  /** The number of nodes that have the write, or that responded to the read. */
   readonly copies: number;
-  /** `missed`: fewer of the key's own replicas than were asked for took part. */
+  /** `missed`: fewer of the key's own replicas took part than requested. */
   readonly quorum: 'met' | 'missed';
 };
 
-/** How an answer came about; of a leaderless bucket with what it says. */
+/** How a read was served. For a leaderless bucket it includes the fields of `Merged`. */
 export type Served = Partial<Merged> & {
-  /** Leaderless buckets: every acknowledged write is certain to show. */
+  /**
+   * Leaderless buckets: whether the read and write quorums overlap, so that the read reflects every acknowledged write.
+   */
   readonly overlap?: boolean;
-  /** What it was really served at. */
+  /** The level at which the read was actually served. */
   readonly consistency: Consistency;
-  /** False: it was the newest value at some moment between the question and the answer. */
+  /** If false, the value was the newest at some moment between request and response. */
   readonly maybeStale: boolean;
-  /** Where it may be stale: by how much at most, where that is known. */
+  /** An upper bound of the staleness, if the value may be stale and a bound is known. */
   readonly stalenessMs?: number;
 };
 
 export type GetResult = Served & {
   readonly value: Buffer;
-  /** 0 in a leaderless bucket, which has none. So it is in all other results. */
+  /**
+   * The revision of the key's last write. Leaderless buckets have no revisions and report 0, here and in all other
+   * results.
+   */
   readonly revision: number;
-  /** Of a leaderless bucket: all values, where several stand side by side. `value` is the first of them. */
+  /** Leaderless buckets: all concurrent values, if there are several. `value` is the first of them. */
   readonly siblings?: readonly Buffer[];
-  /** Milliseconds since 1970; absent: the key has no time to live. */
+  /** The expiry time in milliseconds since 1970; absent if the key has no TTL. */
   readonly expiresAtMs?: number;
 };
-/** Like a `GetResult`, and the same of a key that is not there. */
+/** The result of a read together with how it was served, even if the key does not exist. */
 export type LookUpResult = Served & { readonly item: GetResult | undefined };
-/** A key without its value. */
+/** A key's metadata, without its value. */
 export type KeyFacts = Omit<GetResult, 'value' | 'siblings'>;
 
 export type PutResult = Partial<Merged> & { readonly revision: number };
 export type DeleteResult = Partial<Merged> & { readonly found: boolean; readonly revision: number };
 export type TouchResult = Partial<Merged> & { readonly found: boolean; readonly revision: number };
-/** `value`: after the increment. */
+/** `value` is the number after the increment. */
 export type IncrementResult = Partial<Merged> & { readonly value: number; readonly revision: number };
-/** What a write replaced or removed, and the revision of the write. */
+/** The value that a write replaced or removed, and the revision of that write. */
 export type OldValueResult = { readonly value: Buffer; readonly revision: number };
-/** `bytes`: of the whole value after the append. */
+/** `bytes` is the length of the whole value after the append. */
 export type AppendResult = { readonly bytes: number; readonly revision: number };
 
-/** What was done to a key. */
+/** One entry in the history of a key. */
 export type KeptVersion = {
   readonly revision: number;
   readonly op: 'put' | 'del' | 'expire';
-  /** Empty where the key went. */
+  /** Empty for a deletion or an expiry. */
   readonly value: Buffer;
-  /** Milliseconds since 1970, by the log of the shard; absent: the bucket kept no versions at that time. */
+  /** Milliseconds since 1970, by the time in the shard's log; absent if the bucket kept no versions at that time. */
   readonly writtenAtMs?: number;
 };
 export type HistoryResult = Served & {
-  /** The newest last. */
+  /** The versions, oldest first. */
   readonly versions: readonly KeptVersion[];
-  /** Of the newest that there is. */
+  /** The revision of the key's newest version. */
   readonly revision: number;
-  /** One answer had no room for older ones. Never true of what `history` gives. */
+  /** Whether older versions did not fit into the response. Always false for `history`, which fetches all pages. */
   readonly more: boolean;
 };
 
-/** Of operations that leaderless buckets alone have: there is no revision, and nobody counts on one. */
+/** The result of an operation that only leaderless buckets have. It has no revision. */
 type WithoutRevision = Merged & { readonly revision?: never };
-/** `found`: the member is in the set. */
+/** `found` is whether the member is in the set. */
 export type ContainsResult = Served & WithoutRevision & { readonly found: boolean };
-/** All members of a set, in the order of their bytes, or all values that stand side by side. */
+/** All members of a set in byte order, or all siblings of a key. */
 export type MembersResult = Served & WithoutRevision & { readonly members: readonly Buffer[] };
-/** Of a write that has nothing else to tell. */
+/** The result of a leaderless write that returns only metadata. */
 export type DoneResult = WithoutRevision;
 
 /** A part of an `edit`. In a map it needs a `field`: its own, or that of the edit's options. Its `ttlMs` overrides the edit's. */
@@ -142,22 +150,22 @@ export type Change<Value = Key> = { readonly field?: Key | undefined } & (
 );
 
 export type LeaseResult = {
-  /** Of its grant: no other lease of this name has the same. */
+  /** The revision of the grant. It distinguishes this lease from others of the same name. */
   readonly revision: number;
-  /** Until it ends if nobody renews it. */
+  /** The time until the lease expires unless it is renewed. */
   readonly leftMs: number;
   readonly grantedMs: number;
-  /** What hangs on it, as far as the answer had room. */
+  /** The attached keys, as many as fit into the response. `keyCount` is the total. */
   readonly keys: readonly Buffer[];
   readonly keyCount: number;
 };
 
 type Described = (typeof operations)[OperationName];
-/** What operations are called here. */
+/** The method names of the single-key operations. */
 export type MethodName = Described['method'];
 type DescriptionOf<Name extends MethodName> = Extract<Described, { readonly method: Name }>;
 
-/** What operations give, by what their descriptions say that they tell. */
+/** The result types, by the `tells` field of an operation's description. */
 export type Results = {
   readonly value: GetResult | undefined;
   readonly facts: KeyFacts | undefined;
@@ -172,7 +180,7 @@ export type Results = {
   readonly done: DoneResult;
   readonly lease: LeaseResult | undefined;
 };
-/** What an operation gives. */
+/** The result type of a method. */
 export type ResultOf<Name extends MethodName> = Results[DescriptionOf<Name>['tells']];
 
 type Taken<Description> = Description extends { readonly takes: 'value' }
@@ -186,7 +194,7 @@ type Taken<Description> = Description extends { readonly takes: 'value' }
         : unknown;
 type OptionsOf<Description> = Description extends { readonly access: 'read' } ? ReadOptions : WriteOptions;
 
-/** An operation on one key as data, by the name of its method. A touch without `options.ttlMs` is for ever. */
+/** A single-key operation as data; `op` is the method name. A `touch` without `options.ttlMs` removes the TTL. */
 export type BatchOperation = {
   readonly [Name in MethodName]: {
     readonly op: Name;
@@ -201,7 +209,7 @@ export type BatchResult = {
   readonly [Name in MethodName]: { readonly op: Name; readonly result: ResultOf<Name> } & ServedOf<DescriptionOf<Name>>;
 }[MethodName];
 
-/** One key's outcome in a batch: the result or a RingraftError, in the order asked. */
+/** The outcome of one operation in a batch: its result or a `RingraftError`. Outcomes are in request order. */
 export type Settled<T> = { readonly ok: true; readonly result: T } | { readonly ok: false; readonly error: Error };
 
 export type ScanOptions = ExactOptionsOf<typeof scanning> & ScanHooks;
@@ -213,31 +221,35 @@ export type ScanItem = {
   readonly key: Buffer;
   readonly value: Buffer;
   readonly revision: number;
-  /** Of a leaderless bucket: all values, where several stand side by side. `value` is the first of them. */
+  /** Leaderless buckets: all concurrent values, if there are several. `value` is the first of them. */
   readonly siblings?: readonly Buffer[];
-  /** Milliseconds since 1970; absent: the key has no time to live. */
+  /** The expiry time in milliseconds since 1970; absent if the key has no TTL. */
   readonly expiresAtMs?: number;
-  /** Of a leaderless set or map, in the direct client's scans `withExpiry`. Absent: none of its members or fields has a TTL. */
+  /**
+   * The expiry times of a leaderless set's members or map's fields, if any has a TTL. Only the direct client's scans
+   * report them, with `withExpiry`.
+   */
   readonly memberExpiries?: MemberExpiries;
   /** The lease that the key is attached to, with the revision of its grant. Only the direct client's scans report it. */
   readonly lease?: { readonly name: Buffer; readonly revision: number };
 };
 
-/** What an index finds has its own order: by the value that is indexed, then by key. */
+/** Options of an index query. Results are ordered by the indexed value, then by key. */
 export type FindOptions = Omit<ScanOptions, 'gte' | 'lt' | 'withExpiry' | 'withOver'> & ExactOptionsOf<typeof finding>;
 
 export type FoundItem = ScanItem & {
-  /** In the order of the index; where nodes tell it. */
+  /** The item's position in the index order, if the nodes report it. */
   readonly place?: Buffer;
 };
 
 export type Key = string | Uint8Array;
 
 /**
- * A connection to one cluster. Operations are batched per turn and per node. Every write carries (client id,
- * sequence), so that a retry never applies twice. Rejections are `RingraftError`s: CONFLICT (fields.revision),
- * TIMEOUT (happened: unknown for writes that may have left), NO_LEADER, NO_QUORUM, BUSY, TOO_LARGE, BAD_REQUEST,
- * NOT_FOUND (an unknown bucket), CLOSED. A missing key is `undefined`, not an error.
+ * A connection to one cluster. Operations are batched per event loop turn and per node. Every write to a bucket with
+ * leaders carries (client id, sequence), so a retry never applies twice. A missing key is `undefined`, not an error.
+ *
+ * Methods reject with a `RingraftError`: CONFLICT (with `fields.revision`), TIMEOUT (`happened: 'unknown'` for a write
+ * that may have been sent), NO_LEADER, NO_QUORUM, BUSY, TOO_LARGE, BAD_REQUEST, NOT_FOUND (unknown bucket) or CLOSED.
  */
 export type RingraftClient = Pick<KeyMethods, keyof KeyMethods> & {
   getMany(bucket: string, keys: readonly Key[], options?: ReadOptions): Promise<Settled<GetResult | undefined>[]>;
@@ -247,11 +259,11 @@ export type RingraftClient = Pick<KeyMethods, keyof KeyMethods> & {
     options?: WriteOptions,
   ): Promise<Settled<PutResult>[]>;
   deleteMany(bucket: string, keys: readonly Key[], options?: WriteOptions): Promise<Settled<DeleteResult>[]>;
-  /** Operations of any kind, each with an outcome of its own, in the order asked. They are not one transaction. */
+  /** Runs operations of any kind and returns their outcomes in request order. A batch is not atomic. */
   batch(bucket: string, operations: readonly BatchOperation[]): Promise<Settled<BatchResult>[]>;
   /**
-   * Compare, then do, as one step: all of it or nothing, whatever shards the keys lie in. Names of buckets in the request are for keys of
-   * other buckets than this one. `maxJsonBytes` is for the NATS API: the transaction is refused if the values it reads are larger in JSON.
+   * Runs a transaction atomically, across any shards. Keys are in `bucket` unless the request names another bucket.
+   * `maxJsonBytes` is for the NATS API: the transaction is refused if the values it reads are larger in JSON.
    */
   transact(
     bucket: string,
@@ -259,17 +271,20 @@ export type RingraftClient = Pick<KeyMethods, keyof KeyMethods> & {
     options?: TransactionOptions,
     maxJsonBytes?: number,
   ): Promise<TransactionResult>;
-  /** What several keys held at one moment, in the order asked. */
+  /** Reads several keys as of one moment, and returns them in request order. */
   getTogether(
     bucket: string,
     keys: readonly Key[],
     options?: Pick<ReadOptions, 'timeoutMs'>,
   ): Promise<readonly (GetResult | undefined)[]>;
-  /** Keys that a scan with these options would give. */
+  /** Counts the keys that a scan with these options would return. */
   count(bucket: string, options?: Omit<ScanOptions, 'keysOnly'>): Promise<number>;
-  /** Ordered by key bytes over all shards. */
+  /** Iterates over the keys of all shards in byte order. */
   scan(bucket: string, options?: ScanOptions): AsyncIterable<ScanItem>;
-  /** A scan at level one of the shards in `ranges`, from this node alone. NO_LEADER or TIMEOUT if it does not serve one of them. */
+  /**
+   * Scans the shards in `ranges` at level `one`, on this node only. NO_LEADER or TIMEOUT if it does not serve one of
+   * them.
+   */
   scanReplicas(
     bucket: string,
     nodeId: string,
@@ -277,36 +292,39 @@ export type RingraftClient = Pick<KeyMethods, keyof KeyMethods> & {
     options?: Omit<ScanOptions, 'consistency' | 'available'>,
   ): AsyncIterable<ScanItem>;
   /**
-   * What an index finds, in its order: `{age: {gte: 18}}`. Each page is read at its own moment. NOT_FOUND: the bucket has no such index; BUSY:
-   * it is being built.
+   * Queries a secondary index, for example with `{age: {gte: 18}}`, and yields the items in index order. Each page is
+   * read at its own moment. Rejects with NOT_FOUND if the bucket has no such index, and with BUSY while the index is
+   * being built.
    */
   find(bucket: string, where: Where, options?: FindOptions): AsyncIterable<FoundItem>;
-  /** How many `find` would give with the same options. */
+  /** Counts the items that `find` would return with the same options. */
   findCount(bucket: string, where: Where, options?: FindOptions): Promise<number>;
-  /** How many `find` would give before the key; undefined: the key is not among them. */
+  /** Counts the items that `find` would return before the key; undefined if the key is not among them. */
   findRank(bucket: string, where: Where, key: Key, options?: FindOptions): Promise<number | undefined>;
-  /** What the cluster map says of a bucket. NOT_FOUND once a map that is new has no such bucket either. */
+  /** The bucket's entry in the cluster map. NOT_FOUND if a fresh map has no such bucket either. */
   bucketNamed(name: string): Promise<MapBucket>;
-  /** The cluster map and the leaders known, asked anew. */
+  /** Fetches the cluster map and the known leaders. */
   map(timeoutMs?: number): Promise<ClusterMapAnswer>;
   /**
-   * Status of one node; UNREACHABLE at once when nobody listens there. With `shardId` of that shard alone, in detail
-   * (a node of an earlier version tells of all its shards, without detail).
+   * The status of one node. Rejects with UNREACHABLE at once if the node is not listening. With `shardId` it reports
+   * only that shard, in detail; an older node reports all its shards, without detail.
    */
   nodeStatus(nodeId: string, timeoutMs?: number, shardId?: number): Promise<NodeStatus>;
   /**
-   * Resolves once `toNode` leads the shard. WRONG_SHARD when there is no such shard, BAD_REQUEST when the node has no
-   * vote in it. When the transfer could not be begun in time: NO_LEADER, BUSY or whatever stood in the way.
+   * Resolves once `toNode` leads the shard. Rejects with WRONG_SHARD if there is no such shard, and with BAD_REQUEST if
+   * the node is not a voter of it. If the transfer could not start in time, it rejects with the cause, such as
+   * NO_LEADER or BUSY.
    */
   transferLeader(shardId: number, toNode: string, timeoutMs?: number): Promise<void>;
   /**
-   * Has the node replace its replica of the shard by a new one, brought up from the leader; resolves once that has begun.
-   * `nodeStatus` shows it as a voter under a new id when it is done.
+   * Makes the node replace its replica of the shard with a new one, copied from the leader. Resolves once the rebuild
+   * has started. When it is done, `nodeStatus` shows the replica as a voter with a new id.
    */
   rebuildReplica(shardId: number, nodeId: string, timeoutMs?: number): Promise<void>;
   /**
-   * Whether replicas hold the same, of the shards that the node leads. Those in `order` it compares anew; the answer does not wait for that.
-   * BAD_REQUEST from a node of an earlier version. `leaderless` is the same of leaderless copies, with `leaderlessOrder`.
+   * The results of the replica consistency checks for the shards that the node leads. It also starts new checks of the
+   * shards in `order`, without waiting for them. `leaderless` in the result and `leaderlessOrder` are the same for
+   * leaderless replicas. An older node returns BAD_REQUEST.
    */
   comparisons(
     nodeId: string,
@@ -316,34 +334,39 @@ export type RingraftClient = Pick<KeyMethods, keyof KeyMethods> & {
   ): Promise<NodeComparisons>;
   /** Leases of a bucket in the shards that the node leads. */
   leases(nodeId: string, bucket: number, timeoutMs?: number): Promise<ListedLeases>;
-  /** Has the node describe a bucket of another cluster, for a mirror of it. BAD_REQUEST from an older node. */
+  /**
+   * Makes the node describe a bucket of another cluster, as the source for a mirror. An older node returns BAD_REQUEST.
+   */
   inspectSource(nodeId: string, source: Mirroring, timeoutMs?: number): Promise<InspectedSource>;
   metrics(nodeId: string, timeoutMs?: number): Promise<string>;
-  /** Busy keys and slow operations. BAD_REQUEST of an older node, which does not tell. */
+  /** The node's hot keys and slow operations. An older node returns BAD_REQUEST. */
   traffic(nodeId: string, timeoutMs?: number): Promise<NodeTraffic>;
-  /** Of the cluster map that this node has. */
+  /** The epoch of the node's cluster map. */
   mapEpoch(nodeId: string, timeoutMs?: number): Promise<number>;
-  /** What whoever takes a backup asks of a node. BAD_REQUEST of an older one. */
+  /** Sends one request of the backup protocol to a node. An older node returns BAD_REQUEST. */
   askForBackup(nodeId: string, request: BackupRequest, timeoutMs?: number): Promise<BackupAnswer>;
-  /** One step of a forced recovery; `kvctl cluster recover` takes them in their order. */
+  /** Runs one step of a forced recovery. `kvctl cluster recover` runs the steps in order. */
   askForRecovery(nodeId: string, request: RecoveryRequest, timeoutMs?: number): Promise<RecoveryAnswer>;
-  /** Keys as a backup has them, with their revisions and versions. Who watches the bucket is told nothing. */
+  /** Restores keys from a backup, with their revisions and versions. Watchers of the bucket are not notified. */
   restoreMany(bucket: string, keys: readonly RestoredKey[], timeoutMs?: number): Promise<Settled<PutResult>[]>;
-  /** Of a leaderless bucket: what another site has of these keys. */
+  /** Merges another site's state of these keys into a leaderless bucket. */
   takeOverMany(bucket: string, keys: readonly TakenKey[], timeoutMs: number): Promise<Settled<void>[]>;
-  /** There is one nats-server, and no cluster of them: whoever cannot reach it reaches no node. */
+  /** Whether NATS is a single server rather than a cluster. If so, a client that cannot reach it can reach no node. */
   readonly hasSingleServer: boolean;
   /**
-   * A question or an order to the cluster's allocation manager, repeated until it answers: NO_LEADER when there is none
-   * in time, TIMEOUT (happened: unknown for orders) when it was there and did not answer. An order that is refused after an
-   * attempt without a response has `happened: unknown` too.
+   * Sends a query or an admin command to the allocation manager, and retries until it responds. Rejects with NO_LEADER
+   * if there is no manager in time, and with TIMEOUT (`happened: 'unknown'`) if a command got no response. A command
+   * that is refused after an unanswered attempt also has `happened: 'unknown'`.
    */
   manage(request: ManagerRequest, timeoutMs?: number): Promise<ManagerAnswer>;
-  /** Rejects what is in flight (CLOSED, happened: unknown for writes) and closes the connection if it owns it. */
+  /**
+   * Rejects the operations in flight with CLOSED (`happened: 'unknown'` for sent writes), and closes the connection if
+   * the client owns it.
+   */
   close(): Promise<void>;
 };
 
-/** What both doors to a bucket's keys can do. */
+/** The key operations that the direct client and the NATS API client have in common. */
 export type KeyClient = Pick<
   RingraftClient,
   | keyof KeyMethods

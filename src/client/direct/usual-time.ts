@@ -1,6 +1,6 @@
 /**
- * Within which time nearly all answers come, told from each as it comes: a little up for one that took longer, much less down for any
- * other, so that it stands where so many do.
+ * A streaming estimate of the 95th percentile of response times. A slower sample raises it a little and any other
+ * sample lowers it much less, so it settles where 95 % of the samples are below it.
  */
 const usualPart = 0.95;
 const stepPart = 0.2;

@@ -1,23 +1,23 @@
 /**
- * Operations beyond the window, first come first served. A batch of many keys stands in line as one item and becomes
- * operations only as it is admitted, so that a million keys are not a million objects.
+ * The FIFO queue of operations that wait for admission. A multi-key batch is one item, and its operations are created
+ * only as they are admitted, so that a million keys do not need a million objects.
  */
 import type { PendingOperation } from './pending-operation.js';
 
 type Lazy = { readonly count: number; next: number; readonly make: (at: number) => PendingOperation | undefined };
 type Item = { readonly pending: PendingOperation } | Lazy;
 
-/** Places of taken items at the front beyond which the array is cut. */
+/** The number of consumed slots at the front from which the array is compacted. */
 const compactAt = 1024;
 
 export class WaitingLine {
-  /** Those before `head` are taken: nothing of them is held, for one may have been a batch of many megabytes. */
+  /** Slots before `head` are consumed and cleared, because one item may retain a batch of many megabytes. */
   private items: (Item | undefined)[] = [];
   private head = 0;
-  /** The first operation of a lazy item at the head, made and not yet taken. */
+  /** The next operation of the lazy item at the head, created but not yet taken. */
   private made: PendingOperation | undefined;
 
-  /** Items in line; a batch counts as one. */
+  /** The number of queued items. A batch counts as one. */
   get length(): number {
     return this.items.length - this.head;
   }
@@ -26,7 +26,7 @@ export class WaitingLine {
     this.items.push({ pending });
   }
 
-  /** `make(at)` is called once for each position below `count`, in order; undefined means: not needed after all. */
+  /** `make(at)` is called once for each position below `count`, in order. It returns undefined to skip a position. */
   pushLazily(count: number, make: (at: number) => PendingOperation | undefined): void {
     if (count > 0) this.items.push({ count, next: 0, make });
   }
@@ -42,7 +42,7 @@ export class WaitingLine {
     return undefined;
   }
 
-  /** Takes what `peek` showed. */
+  /** Removes the operation that `peek` returned. */
   shift(): void {
     if (this.made !== undefined) this.made = undefined;
     else this.drop();
@@ -55,7 +55,9 @@ export class WaitingLine {
     this.head = 0;
   }
 
-  /** Takes out whatever is past its deadline. What a batch has not made yet has none, except at infinity. */
+  /**
+   * Removes the operations that are past their deadline. Operations not yet created expire only if `nowMs` is infinite.
+   */
   expire(nowMs: number, onExpired: (pending: PendingOperation) => void): void {
     if (this.length === 0) return;
     const isEnd = nowMs === Number.POSITIVE_INFINITY;

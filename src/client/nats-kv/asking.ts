@@ -1,4 +1,7 @@
-/** Requests to the public subjects (docs/api.md) with the key in the subject: whoever may use the key may ask so. */
+/**
+ * Requests to the NATS API (docs/api.md) with the key in the subject, a form that works for any user with permission
+ * for the key.
+ */
 import { systemClock, systemRandom } from '../../base/index.js';
 import { errorHeaders, mergedHeaders, nodeHeader, requestHeaders } from '../../protocol/wire/index.js';
 import type { Payload } from './codecs.js';
@@ -6,14 +9,14 @@ import { errorOf, refused } from './errors.js';
 import { Resender } from './resending.js';
 import type { NatsConnection, NatsHeaders } from './types.js';
 
-/** What a node takes by itself. */
+/** A node's default timeout. */
 export const usualTimeoutMs = 5000;
-/** So much longer its answer is waited for. */
+/** The client waits this many times the node's timeout, so that the node's own error can arrive. */
 const patience = 1.15;
 const discoveryMs = 250;
 const maxSpareHeaders = 16;
 const writes: readonly string[] = ['put', 'del'];
-/** How many times longer than for one key a node may need. */
+/** How many times longer than a single-key request each of these operations may take. */
 const patienceFor: Readonly<Record<string, number>> = { scan: 2, watch: 2, count: 4 };
 
 const decoder = new TextDecoder();
@@ -22,36 +25,37 @@ export const textOf = (bytes: Uint8Array): string => decoder.decode(bytes);
 export type Question = {
   readonly operation: string;
   readonly bucket: string;
-  /** A key, or the beginning of keys; undefined: the body has everything. */
+  /** A key or a key prefix for the subject; undefined if the body holds the whole request. */
   readonly key: string | undefined;
   readonly payload?: Payload | undefined;
-  /** Headers; undefined is none. */
+  /** The request headers. Undefined values are omitted. */
   readonly options?: Readonly<Record<string, string | number | boolean | undefined>> | undefined;
   readonly timeoutMs?: number | undefined;
-  /** The response is waited for so much longer than the time-out. */
+  /** Extra time to wait for the response after the timeout. */
   readonly lateMs?: number;
-  /** The node that is to answer, of an operation that can name one. */
+  /** The node to address, for an operation that supports it. */
   readonly node?: string | undefined;
 };
 
-/** What a node answers to service discovery. */
+/** A node's response to service discovery. */
 export type Information = {
   readonly metadata?: { readonly cluster?: string; readonly node?: string };
   readonly endpoints?: readonly { readonly name?: string; readonly subject?: string }[];
 };
 
-/** Silence is normal for such a request. Its reader asks again when it times out. */
+/** Whether the request is a long poll, for which silence is normal. Its reader retries it after a timeout. */
 const waitsForChanges = ({ operation, key, options }: Question): boolean =>
   operation.startsWith('watch') && (key === undefined || options?.[requestHeaders.since] !== undefined);
 
 export type Answer = { readonly data: Uint8Array; readonly headers: ReadonlyMap<string, string> };
 
-/** About one bucket. */
+/** Sends a request for one fixed bucket. */
 export type Ask = (question: Omit<Question, 'bucket'>) => Promise<Answer>;
 
 /**
- * Only the client's own package can make headers, and it is not known here which one that is. But every answer has some, which nobody
- * else sees: they are emptied, and used again. No object is used by two requests at the same time.
+ * Sends requests over the program's own NATS connection. Only that connection's package can create header objects, and
+ * this module does not know which package it is. So it clears and reuses the header objects of responses, which the
+ * program never sees. No object is used by two requests at once.
  */
 export class Asker {
   private readonly spareHeaders: NatsHeaders[] = [];
@@ -63,12 +67,12 @@ export class Asker {
   ) {}
 
   /**
-   * Rejects with a `JetStreamApiError` for what the store says, and with the client's own errors for everything else. `waitMs` alone limits the
-   * wait without sending a header.
+   * Rejects with a `JetStreamApiError` for an error from the store, and with the NATS client's own errors otherwise.
+   * `waitMs` limits the wait without sending a timeout header.
    */
   async ask(question: Question, waitMs = question.timeoutMs): Promise<Answer> {
     const { operation, bucket, key, payload = '', options = {}, timeoutMs, lateMs = 0, node } = question;
-    // In a body it is a field.
+    // The request id and the timeout are headers only if the key is in the subject. In a body they are fields.
     const isWrite = writes.includes(operation);
     const requestId = isWrite && key !== undefined ? this.resender.requestId() : undefined;
     const all =
@@ -92,11 +96,13 @@ export class Asker {
     const answer = { data: message.data, headers: this.taken(message.headers) };
     if (!answer.headers.has(errorHeaders.errorCode)) return answer;
     const { error } = JSON.parse(textOf(answer.data)) as { readonly error: { readonly code?: unknown } };
-    // A refusal is about one copy. Only a CONFLICT is certain to be the recorded outcome.
+    // A refusal applies only to one copy. Only a CONFLICT is certain to be the recorded outcome.
     throw errorOf(isWrite && copies > 1 && error.code !== 'CONFLICT' ? { ...error, happened: 'unknown' } : error);
   }
 
-  /** The node that is first to answer service discovery; undefined: none does soon, or it is of another cluster. */
+  /**
+   * The first node to respond to service discovery; undefined if none responds soon or it belongs to another cluster.
+   */
   async liveNode(): Promise<string | undefined> {
     try {
       const { data } = await this.connection.request('$SRV.INFO.ringraft', '', { timeout: discoveryMs });
@@ -108,7 +114,7 @@ export class Asker {
     }
   }
 
-  /** Rejects where there is no such bucket, or one without revisions. */
+  /** Rejects if the bucket does not exist or is leaderless, and so has no revisions. */
   async checkBucket(bucket: string, key: string, timeoutMs: number | undefined): Promise<void> {
     const { headers } = await this.ask({ operation: 'exists', bucket, key }, timeoutMs);
     if (!headers.has(mergedHeaders.context)) return;
@@ -135,5 +141,5 @@ export class Asker {
   }
 }
 
-/** Of keys that begin so: whoever may ask for all may ask for it. */
+/** A concrete key that matches the pattern, so that a user with permission for the pattern may request it. */
 export const oneKeyOf = (key = '>'): string => (/(?:^|\.)>$/.test(key) ? `${key.slice(0, -1)}a` : key);

@@ -1,4 +1,4 @@
-/** One bucket, as programs use it that were written for `@nats-io/kv`. */
+/** One bucket with the `KV` interface of `@nats-io/kv`. */
 import { described } from '../../base/index.js';
 import { answerHeaders, missingKeyMessage, missingVersionMessage, requestHeaders } from '../../protocol/wire/index.js';
 import { type Answer, type Ask, type Asker, oneKeyOf, type Question } from './asking.js';
@@ -29,7 +29,7 @@ export type BucketParts = {
 
 const revisionOf = ({ headers }: Answer): number => Number(headers.get(answerHeaders.revision));
 
-/** The key, or the version, of a bucket that is there. */
+/** Whether the error is for a missing key or version, rather than a missing bucket. */
 const isMissingKey = (error: unknown): boolean =>
   isStoreError(error, 'NOT_FOUND') && missing.test(((error as Error).cause as Error).message);
 
@@ -40,7 +40,7 @@ function ttlOf(ttl: string): number {
   throw refused(`${shown} is no time to live: 90s, 1h30m or seconds`);
 }
 
-/** For options where 0 and null mean the same as none. */
+/** For options where 0 and null mean absent. */
 const unlessZero = (number: number | undefined): number | undefined => Number(number ?? 0) || undefined;
 
 export class Bucket implements KV {
@@ -49,7 +49,7 @@ export class Bucket implements KV {
 
   constructor(private readonly parts: BucketParts) {}
 
-  /** Of the key as it is stored. */
+  /** Encodes and validates a key. */
   private stored(key: string): string {
     const stored = encodeKey(this.parts.codec, key);
     validateKey(stored);
@@ -63,7 +63,10 @@ export class Bucket implements KV {
     return asker.ask({ ...question, bucket, timeoutMs: question.timeoutMs ?? timeoutMs });
   }
 
-  /** Whether the bucket is there, and has revisions: a write without conditions would not find out. Calls with the bucket's timeout share one request. */
+  /**
+   * Checks that the bucket exists and has revisions, which an unconditional write would not detect. Calls that use the
+   * bucket's timeout share one request.
+   */
   private check({ key, timeoutMs }: Omit<Question, 'bucket'>): Promise<void> {
     const { asker, name } = this.parts;
     if (timeoutMs !== undefined) return asker.checkBucket(name, oneKeyOf(key), timeoutMs);
@@ -167,7 +170,7 @@ export class Bucket implements KV {
   async history(given: OptionsOfCall['history'] = {}): Promise<QueuedIterator<KvWatchEntry>> {
     const options = checked(given, knownKvOptions.history);
     const filter = this.filter(options.key);
-    // A key that was removed is found by its name alone.
+    // A scan does not list deleted keys, so their history is found only by the exact key.
     const keysIn = (signal: AbortSignal): AsyncIterable<string> | readonly string[] =>
       filter.isOneKey ? [filter.prefix] : this.storedKeys(filter, signal);
     const versions = (key: string): Promise<readonly Stored[]> => this.versions(key);
@@ -219,7 +222,10 @@ export class Bucket implements KV {
     });
   }
 
-  /** With a value that was too long to be told, and the versions before it where they are wanted. None: it has gone since. */
+  /**
+   * Completes a change: reads a value that was too large for the response, and the earlier versions if wanted. Empty if
+   * the key has been removed since.
+   */
   private async whole({ bytes, ...told }: Told, isWithHistory: boolean): Promise<readonly Stored[]> {
     const { rawKey, revision, isUpdate, delta } = told;
     if (isWithHistory && !isUpdate) {

@@ -1,4 +1,4 @@
-/** Writes of a key as nodes tell them, in watches and histories. */
+/** The changes of a key as nodes report them in watches and histories. */
 
 export type Change = {
   readonly op: 'put' | 'del' | 'expire';
@@ -7,13 +7,13 @@ export type Change = {
   readonly revision: number;
 };
 
-/** The end of a time to live is a purge there. */
+/** `@nats-io/kv` reports the expiry of a TTL as a purge. */
 export const operations = { put: 'PUT', del: 'DEL', expire: 'PURGE' } as const;
 
 export const nothing = new Uint8Array();
 const encoder = new TextEncoder();
 
-/** undefined: the value was too long to be told. */
+/** Returns undefined if the value was too large for the response. */
 export function bytesOf({ op, value, valueB64 }: Change): Uint8Array | undefined {
   if (value !== undefined) return encoder.encode(value);
   if (valueB64 !== undefined) return Uint8Array.from(atob(valueB64), (character) => character.charCodeAt(0));

@@ -1,6 +1,6 @@
 /**
- * What is beyond one bucket: which there are, what they are like, and making and removing them. Administrators may ask for it, and
- * everybody where NATS has no permissions.
+ * Cluster-level operations: listing, describing, creating and removing buckets. They need an administrator's
+ * permissions, unless NATS has no authorization.
  */
 import {
   type ClusterMap,
@@ -19,7 +19,7 @@ type BucketOrder = Extract<ManagerRequest, { readonly op: 'createBucket' | 'remo
 export class Cluster {
   private name: string | undefined;
 
-  /** `name`: needed where several clusters share the servers. */
+  /** `name` is needed if several clusters share the NATS servers. */
   constructor(
     private readonly asker: Asker,
     name: string | undefined,
@@ -28,7 +28,7 @@ export class Cluster {
     this.name = name;
   }
 
-  /** The same cluster, asked with the timeout of one bucket. */
+  /** The same cluster with the timeout of one bucket. */
   withTimeout(timeoutMs: number | undefined): Cluster {
     return timeoutMs === undefined ? this : new Cluster(this.asker, this.name, timeoutMs);
   }
@@ -46,7 +46,7 @@ export class Cluster {
     return this.name;
   }
 
-  /** `instead`: what an administrator types. */
+  /** `instead` is the equivalent kvctl command, for the error message if NATS denies the request. */
   private async ask<Answer>(subject: string, request: object | undefined, instead: string): Promise<Answer> {
     const payload = request === undefined ? '' : JSON.stringify(request);
     const { connection, resender } = this.asker;
@@ -69,7 +69,7 @@ export class Cluster {
     return (await this.map(instead)).replication;
   }
 
-  /** Of all buckets that have revisions. */
+  /** The statuses of all buckets except leaderless ones. */
   async statuses(): Promise<KvStatus[]> {
     const map = await this.map();
     const buckets = map.buckets.filter(({ isRemoved, merging }) => !isRemoved && merging === undefined);

@@ -5,7 +5,7 @@ import { JetStreamApiError, refused } from './errors.js';
 
 export type Payload = Uint8Array | string;
 
-/** Each token of a key alone, so that wildcards keep their meaning. */
+/** A key codec must encode each token separately, so that wildcards keep their meaning. */
 export type KvKeyCodec = { encode(key: string): string; decode(key: string): string };
 export type KvPayloadCodec = { encode(value: Payload): Uint8Array; decode(value: Uint8Array): Uint8Array };
 export type KvCodecs = { key: KvKeyCodec; value: KvPayloadCodec };
@@ -35,7 +35,7 @@ export function encodeValue({ value: codec }: KvCodecs, value: Payload): Payload
   throw refused(`a value is text or a Uint8Array, not ${described(encoded)}`);
 }
 
-/** For an entry that the store has listed: the program does not know yet which key it is. */
+/** The error for a listed entry that the codec cannot decode. It names the key, which the program does not know yet. */
 export function undecodable(bucket: string, rawKey: string, cause: unknown): JetStreamApiError {
   const message = `key ${JSON.stringify(rawKey)} of bucket ${bucket}: ${messageOf(cause)}`;
   return new JetStreamApiError(new RingraftError('BAD_REQUEST', message, { cause, fields: { bucket, key: rawKey } }));

@@ -1,8 +1,8 @@
-/** One version of a value, as programs see it. */
+/** `KvEntry` objects: one version of a key, decoded by the bucket's codecs. */
 import { type KvCodecs, undecodable } from './codecs.js';
 import type { KvWatchEntry } from './types.js';
 
-/** 1970, as the domain for JetStream's clients has it (src/node/jetstream-api). */
+/** An unknown creation time is reported as 1970, as in the JetStream-compatible API (src/node/jetstream-api). */
 const unknownMs = 0;
 
 export type Stored = {
@@ -13,7 +13,7 @@ export type Stored = {
   readonly writtenAtMs?: number | undefined;
   readonly delta?: number;
   readonly isUpdate?: boolean;
-  /** Of a value that is left out. */
+  /** The length of the value, if `bytes` omits it. */
   readonly length?: number;
 };
 
@@ -62,7 +62,10 @@ const decodedValue = (codec: KvCodecs, { bytes }: Stored): Uint8Array =>
 export const namedEntry = (bucket: string, codec: KvCodecs, stored: Stored): KvWatchEntry =>
   new Entry(bucket, { key: codec.key.decode(stored.rawKey), value: decodedValue(codec, stored) }, stored);
 
-/** An entry of a watch or a history. As in `@nats-io/kv`, a codec's error is thrown when the property is read, so the iteration goes on. */
+/**
+ * An entry of a watch or a history. As in `@nats-io/kv`, a codec's error is thrown only when the property is read, so
+ * iteration continues.
+ */
 export function listedEntry(bucket: string, codec: KvCodecs, stored: Stored): KvWatchEntry {
   const entry = new Entry(bucket, { key: stored.rawKey, value: stored.bytes }, stored);
   const decode = (property: 'key' | 'value', decoded: () => unknown): void => {

@@ -1,4 +1,6 @@
-/** Errors as `@nats-io/jetstream` 3 has them, by name and numbers; `api_error` is where `nats` 2 has the same. */
+/**
+ * Errors with the names and codes of `@nats-io/jetstream` 3. `api_error` is the same information where `nats` 2 has it.
+ */
 import { type ErrorCode, errorCodes, type Happened, isRingraftError, RingraftError } from '../../base/index.js';
 import { type JetStreamError, jetStreamErrorOf } from '../../protocol/wire/index.js';
 
@@ -6,19 +8,19 @@ export class JetStreamApiError extends Error {
   override readonly name = 'JetStreamApiError';
   readonly api_error: JetStreamError;
 
-  /** `cause`: the error as Ringraft has it, with its code and whether the operation happened. */
+  /** `cause` is the Ringraft error, with its code and whether the operation happened. */
   constructor(cause: RingraftError) {
     const error = jetStreamErrorOf(cause);
     super(error.description, { cause });
     this.api_error = error;
   }
 
-  /** JetStream's number: 10071 for a wrong revision, 10059 for a bucket that is not there. */
+  /** JetStream's error code: 10071 for a wrong revision, 10059 for a missing bucket. */
   get code(): number {
     return this.api_error.err_code;
   }
 
-  /** In the manner of HTTP's. */
+  /** An HTTP-style status code. */
   get status(): number {
     return this.api_error.code;
   }
@@ -28,7 +30,7 @@ export class JetStreamApiError extends Error {
   }
 }
 
-/** `code`: as Ringraft has it. */
+/** Whether the error wraps a Ringraft error with this code. */
 export const isStoreError = (error: unknown, code: ErrorCode): boolean =>
   error instanceof JetStreamApiError && isRingraftError(error.cause, code);
 
@@ -39,7 +41,7 @@ type ErrorBody = {
   readonly revision?: unknown;
 };
 
-/** `body`: what an answer has under `error`. */
+/** Converts the `error` field of a response. */
 export function errorOf({ code, message, happened, revision }: ErrorBody): JetStreamApiError {
   const known = errorCodes.includes(code as ErrorCode) ? (code as ErrorCode) : 'BAD_REQUEST';
   return new JetStreamApiError(
@@ -53,7 +55,7 @@ export function errorOf({ code, message, happened, revision }: ErrorBody): JetSt
 export const refused = (message: string, option?: string): JetStreamApiError =>
   new JetStreamApiError(new RingraftError('BAD_REQUEST', message, { fields: option === undefined ? {} : { option } }));
 
-/** NATS does not let this user publish there; both clients say it in their own way. */
+/** Whether the error is a NATS permission violation. The two NATS client packages report it differently. */
 export function isDenied(error: unknown): boolean {
   const { code, name, cause } = error as { readonly code?: unknown; readonly name?: unknown; readonly cause?: unknown };
   return (

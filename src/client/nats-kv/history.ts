@@ -1,4 +1,4 @@
-/** Versions of values, in buckets that keep older ones. */
+/** Reads the history of a key, in buckets that keep older versions. */
 import { answerHeaders, requestHeaders } from '../../protocol/wire/index.js';
 import { type Ask, textOf } from './asking.js';
 import { bytesOf, type Change, nothing, operations } from './changes.js';
@@ -6,7 +6,7 @@ import type { Stored } from './entries.js';
 
 type Version = Change & { readonly writtenAtMs?: number };
 
-/** The oldest first. `until`: none is newer. Rejects with NOT_FOUND for a key without any. */
+/** The versions up to revision `until`, oldest first. Rejects with NOT_FOUND if the key has none. */
 export async function versionsOf(ask: Ask, rawKey: string, until?: number): Promise<readonly Stored[]> {
   let versions: readonly Version[] = [];
   for (let newest = until, hasMore = true; hasMore; ) {

@@ -1,4 +1,4 @@
-/** What a program gets that imports `ringraft/kv`: the interface of `@nats-io/kv`, over buckets of Ringraft. */
+/** The entry point of `ringraft/kv`: the interface of `@nats-io/kv` on Ringraft buckets. */
 export type { KvCodecs, KvKeyCodec, KvPayloadCodec, Payload } from './codecs.js';
 export { JetStreamApiError } from './errors.js';
 export { Base64KeyCodec, NoopKvCodecs } from './keys.js';

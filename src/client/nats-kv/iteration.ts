@@ -1,4 +1,4 @@
-/** What a program iterates over, and may stop. It is fetched as it is read: who reads slowly holds up nobody. */
+/** A `QueuedIterator` that fetches items on demand, so a slow reader buffers nothing and delays no other reader. */
 import type { QueuedIterator } from './types.js';
 
 export class Iteration<T> implements QueuedIterator<T> {
@@ -7,7 +7,7 @@ export class Iteration<T> implements QueuedIterator<T> {
   private processed = 0;
   private failure: Error | undefined;
 
-  /** `begin`: ends by itself, or soon after the signal is aborted. */
+  /** The iterable that `begin` returns must end soon after the signal is aborted. */
   constructor(begin: (signal: AbortSignal) => AsyncIterable<T>) {
     this.source = begin(this.stopping.signal);
   }
@@ -25,7 +25,7 @@ export class Iteration<T> implements QueuedIterator<T> {
     if (this.failure !== undefined) throw this.failure;
   }
 
-  /** Whoever iterates gets the error, where there is one, and otherwise nothing more. */
+  /** Ends the iteration. If `error` is given, the iterating loop throws it. */
   stop(error?: Error): void {
     this.failure ??= error;
     this.stopping.abort();
@@ -44,7 +44,10 @@ export class Iteration<T> implements QueuedIterator<T> {
   }
 }
 
-/** Of the work, or undefined as soon as the signal is aborted: then nobody hears what becomes of the work. */
+/**
+ * Resolves with the result of `work`, or with undefined as soon as the signal is aborted. The outcome of `work` is then
+ * ignored.
+ */
 export function unlessAborted<T>(work: Promise<T>, signal: AbortSignal): Promise<T | undefined> {
   if (signal.aborted) {
     work.catch(() => {});

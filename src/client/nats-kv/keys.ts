@@ -1,4 +1,4 @@
-/** Keys as JetStream's key-value buckets have them: tokens with dots between them, and filters with wildcards. */
+/** Keys as in JetStream key-value buckets: dot-separated tokens, and filters with wildcards. */
 import type { KvCodecs, KvKeyCodec } from './codecs.js';
 import { refused } from './errors.js';
 
@@ -26,7 +26,7 @@ const perToken =
       .map((token) => (token === '*' || token === '>' ? token : code(token)))
       .join('.');
 
-/** Keys of any characters, a token at a time. */
+/** A key codec that encodes each token in base64, for keys with otherwise invalid characters. */
 export const Base64KeyCodec = (): KvKeyCodec => ({ encode: perToken(btoa), decode: perToken(atob) });
 
 export const NoopKvCodecs = (): KvCodecs => ({
@@ -37,9 +37,9 @@ export const NoopKvCodecs = (): KvCodecs => ({
   },
 });
 
-/** Which keys are meant, as they are stored. */
+/** A filter on stored (encoded) keys. */
 export type KeyFilter = {
-  /** What a node can look for: the tokens before the first wildcard, with a dot at the end; or one whole key. */
+  /** The part that a node can search by: the tokens before the first wildcard with a trailing dot, or one whole key. */
   readonly prefix: string;
   readonly isOneKey: boolean;
   readonly matches: (key: string) => boolean;
@@ -63,7 +63,7 @@ function sharedTokens(patterns: readonly (readonly string[])[]): readonly string
   return end < 0 ? first : first.slice(0, end);
 }
 
-/** Throws for a filter that is none. */
+/** Throws for an invalid filter. */
 export function keyFilter(filters: string | readonly string[] = '>', encode: (key: string) => string): KeyFilter {
   const all = [filters].flat().map(encode);
   if (all.length === 0) throw refused('a list of keys to filter by is empty');
@@ -74,7 +74,8 @@ export function keyFilter(filters: string | readonly string[] = '>', encode: (ke
   const patterns = all.map((filter) => filter.split('.'));
   const isOneKey = new Set(all).size === 1 && !hasWildcards(all[0] as string);
   const tokens = sharedTokens(patterns);
-  // A key may be as short as the tokens that are shared: `a` beside `a.b`.
+  // A pattern may consist of only the shared tokens, such as `a` next to `a.b`. The prefix must then be one token
+  // shorter.
   const isWhole = patterns.some(({ length }) => length === tokens.length);
   const behind = isOneKey ? tokens : isWhole ? tokens.slice(0, -1) : tokens;
   return {

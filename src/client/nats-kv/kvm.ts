@@ -1,4 +1,4 @@
-/** The buckets of a cluster, for programs that were written for `@nats-io/kv`: another import, and the rest stays. */
+/** `Kvm`, the bucket manager, as a drop-in replacement for that of `@nats-io/kv`. */
 import { described } from '../../base/index.js';
 import { Asker } from './asking.js';
 import { Bucket } from './bucket.js';
@@ -11,7 +11,7 @@ import type { KV, KvStatus, Lister, NatsConnection } from './types.js';
 
 type BucketOptions = OptionsOfCall['bucket'];
 
-/** Throws for a setting that a new bucket would not have. */
+/** Throws for a setting that Ringraft cannot give a new bucket. */
 function checkServed(options: BucketOptions): void {
   for (const name of ['mirror', 'sources', 'republish', 'placement', 'placementCluster'] as const) {
     if (options[name]) throw refused(`a bucket of Ringraft has no ${name}`, name);
@@ -38,7 +38,7 @@ export class Kvm {
   private readonly asker: Asker;
   private readonly cluster: Cluster;
 
-  /** The connection stays the caller's. */
+  /** The caller keeps ownership of the connection. */
   constructor(connection: NatsConnection, options: OptionsOfCall['Kvm'] = {}) {
     if (typeof connection?.request !== 'function') {
       throw refused(`Kvm takes a NATS connection, not ${described(connection)}`);
@@ -48,13 +48,13 @@ export class Kvm {
     this.cluster = new Cluster(this.asker, cluster);
   }
 
-  /** Asks nobody: where there is no such bucket the first call says so. */
+  /** Opens a bucket without a request. If the bucket does not exist, the first operation fails. */
   async open(name: string, options: BucketOptions = {}): Promise<KV> {
     const wanted = checkedBucket(name, options);
     return this.bucket(wanted.name, wanted.options);
   }
 
-  /** Opens the bucket as it is, or makes one where there is none and NATS lets this user. */
+  /** Opens the bucket with its existing settings, or creates it if it does not exist and NATS permits that. */
   async create(name: string, options: BucketOptions = {}): Promise<KV> {
     const wanted = checkedBucket(name, options);
     if (wanted.options.bindOnly !== true) await this.makeIfAbsent(wanted.name, wanted.options);
@@ -80,7 +80,7 @@ export class Kvm {
       ...(maxValueSize > 0 ? { maxValueBytes: maxValueSize } : {}),
     } as const;
     await cluster.order(request, instead).catch((error: unknown) => {
-      // Somebody else was quicker.
+      // Another client created it first.
       if (!isStoreError(error, 'CONFLICT')) throw error;
     });
   }
@@ -97,7 +97,7 @@ export class Kvm {
       return true;
     } catch (error) {
       if (isStoreError(error, 'NOT_FOUND')) return false;
-      // Limited to some of its keys: somebody has granted them.
+      // This user is limited to some keys of the bucket, so assume that it exists.
       if (isDenied(error)) return true;
       throw error;
     }

@@ -21,7 +21,7 @@ import { JetStreamApiError } from './errors.js';
 export const KvWatchInclude = { LastValue: '', AllHistory: 'history', UpdatesOnly: 'updates' } as const;
 export type KvWatchInclude = (typeof KvWatchInclude)[keyof typeof KvWatchInclude];
 
-/** As Go writes durations, or a whole number of seconds. undefined: it is neither. */
+/** Parses a Go duration or a whole number of seconds. Returns undefined for anything else. */
 export function ttlMsOf(ttl: unknown): number | undefined {
   if (typeof ttl !== 'string' && typeof ttl !== 'number') return undefined;
   return messageTtlOf(String(ttl));
@@ -30,7 +30,7 @@ export function ttlMsOf(ttl: unknown): number | undefined {
 const wholeNumber = (min: number): OptionKind<number> =>
   optionKind(`a whole number from ${min} on`, (value) => Number.isSafeInteger(value) && (value as number) >= min);
 
-/** A number that is sent in a header. Its digits, as a program has them from a URL or the environment, mean the same. */
+/** A number that is sent in a header. A string of digits, as from a URL or the environment, is accepted too. */
 const headerNumber = (is: string, min: number): OptionKind<number> =>
   optionKind(
     is,
@@ -54,67 +54,69 @@ const filter = optionKind<string | string[]>(
 );
 
 const kvmOptions = {
-  /** First token of the cluster's public subjects: its `subjectPrefix`. */
+  /** The first token of the cluster's public subjects: its `subjectPrefix`. */
   prefix: optionKind<string>(
     'subject tokens without wildcards',
     (value) => typeof value === 'string' && /^[^\s.*>]+(\.[^\s.*>]+)*$/.test(value),
   ),
-  /** Needed by `create`, `list`, `status` and `destroy` where several clusters share the servers. */
+  /**
+   * The cluster's name. `create`, `list`, `status` and `destroy` need it if several clusters share the NATS servers.
+   */
   cluster: optionKinds.text,
 };
 
 const bucketOptions = {
-  /** Milliseconds, of each request. */
+  /** The timeout of each request in milliseconds. */
   timeout,
   codec: optionKind<KvCodecs>('{ key, value }, each with the functions encode and decode', isCodecs),
-  /** `create` opens the bucket without making it. */
+  /** Makes `create` open the bucket without creating it. */
   bindOnly: flag,
-  /** Refused unless it is `KV_` and the bucket's name: no other stream can be read. */
+  /** Refused unless it is `KV_` followed by the bucket's name. */
   streamName: text,
-  /** Versions of a value that are kept, 64 at most. */
+  /** The number of versions to keep per key, at most 64. */
   history: count,
-  /** Milliseconds. */
+  /** The TTL of the bucket's keys in milliseconds. */
   ttl: count,
-  /** -1: the limit of the nodes. */
+  /** The maximum size of a value in bytes. -1 means the nodes' limit. */
   maxValueSize: byteLimit,
-  /** Every bucket has the replicas of its cluster. More than these are refused. */
+  /** Every bucket has the cluster's replication factor. A higher number is refused. */
   replicas: count,
-  /** Accepted: a label that no call returns. It is not stored. */
+  /** Accepted but not stored. No call returns it. */
   description: text,
-  /** Accepted: labels that no call returns. They are not stored. */
+  /** Accepted but not stored. No call returns it. */
   metadata: orNull(anObject<Record<string, string>>()),
-  /** Accepted: every bucket is on disk, which gives what `memory` promises too. */
+  /** Accepted and ignored: every bucket is on disk, which also meets the guarantees of `memory`. */
   storage,
-  /** Accepted: it changes no result. */
+  /** Accepted and ignored: it changes no result. */
   compression: flag,
-  /** Accepted: it permits stale reads, and every read is linearizable. */
+  /** Accepted and ignored: it only permits stale reads, and every read is linearizable. */
   allow_direct: flag,
-  /** Accepted: every bucket allows a TTL for each key, and shows no delete markers. */
+  /** Accepted and ignored: every bucket allows a TTL per key and shows no delete markers. */
   markerTTL: count,
-  /** Refused when a bucket is made, unless it is -1 or 0: no limit. */
+  /** Refused when a bucket is created, unless it is -1 or 0 (no limit). */
   max_bytes: byteLimit,
-  /** Refused when a bucket is made. */
+  /** Refused when a bucket is created. */
   placement: streamSetting,
-  /** Refused when a bucket is made. */
+  /** Refused when a bucket is created. */
   republish: streamSetting,
-  /** Refused when a bucket is made. */
+  /** Refused when a bucket is created. */
   mirror: streamSetting,
-  /** Refused when a bucket is made. */
+  /** Refused when a bucket is created. */
   sources: orNull(optionKind<unknown[]>('a list', Array.isArray)),
 };
 
-/** The names that `nats` 2 has besides, for `max_bytes`, `placement` and `storage`. */
+/** The aliases that `nats` 2 has for `max_bytes`, `placement` and `storage`. */
 const olderBucketOptions = { maxBucketSize: byteLimit, placementCluster: text, backingStore: storage };
 
 const putOptions = {
   /** The key must have this revision. 0: it must not exist. */
   previousSeq: revision,
-  /** Milliseconds. */
+  /** The timeout in milliseconds. */
   timeout,
 };
 
 const getOptions = {
-  /** The version that this write left. 0: the newest. */
+  /** The revision to read. 0 means the newest. */
   revision: orNull(revision),
 };
 
@@ -125,7 +127,7 @@ const deleteOptions = {
 
 const purgeOptions = {
   ...deleteOptions,
-  /** Accepted: how long the marker of a purged key stays in JetStream. Here a purge leaves none. */
+  /** Accepted and ignored: it is the TTL of JetStream's purge marker, and a purge here leaves none. */
   ttl: orNull(
     optionKind<string>(
       'a duration such as 90s, 1h30m or seconds',
@@ -135,9 +137,9 @@ const purgeOptions = {
 };
 
 const historyOptions = {
-  /** Keys, with `*` for a token and `>` for all that follow. */
+  /** The keys to include. `*` matches one token and `>` all remaining tokens. */
   key: filter,
-  /** Values are left out. */
+  /** Omits the values. */
   headers_only: flag,
 };
 
@@ -147,7 +149,7 @@ const watchOptions = {
   include: orNull(oneOf(Object.values(KvWatchInclude))),
   /** Refused unless it is 0: revisions of two keys have no order. */
   resumeFromRevision: orNull(revision),
-  /** Called once, after the entries that were there at the start. */
+  /** Called once, after the entries that existed at the start. */
   initializedFn: callback<() => void>(),
 };
 
@@ -174,7 +176,7 @@ export function checked<Options extends object>(options: Options, known: KnownOp
   }
 }
 
-/** The exported types have the modifiers of their namesakes in `@nats-io/kv`. */
+/** The exported types have the same modifiers as the types of the same name in `@nats-io/kv`. */
 type Writable<Options> = { -readonly [Name in keyof Options]: Options[Name] };
 type AllOf<Description> = Writable<Required<ExactOptionsOf<Description>>>;
 

@@ -1,8 +1,9 @@
 /**
- * Sends a request again while it has no response. A nats-server gives requests to the nodes behind a silent route until it drops that route,
- * so in a partition only some copies arrive.
+ * Resends a request while it has no response. A nats-server keeps sending requests to the nodes behind a silent route
+ * until it drops that route, so in a partition only some copies arrive.
  *
- * Invariant: a write is sent more than once only with a request id. That costs the shard a record, so writes get one only after a silence.
+ * Invariant: a write is sent more than once only with a request id. An id costs the shard a record, so writes get one
+ * only after a request has gone unanswered.
  */
 import { type Clock, type Random, randomId, type Timer } from '../../base/index.js';
 
@@ -10,7 +11,7 @@ import { type Clock, type Random, randomId, type Timer } from '../../base/index.
 const silenceMs = 400;
 /** The time between the later copies. */
 const copyIntervalMs = 200;
-/** Copies of one request, the first included. A slow node must not be buried under them. */
+/** The maximum number of copies of one request, including the first, so that they do not overload a slow node. */
 const maxCopies = 20;
 /** For this long after a silence, writes get a request id. nats-server drops a silent route after six minutes by default. */
 const doubtMs = 400_000;
@@ -23,15 +24,15 @@ export class Resender {
     private readonly random: Random,
   ) {}
 
-  /** undefined: no request was lost lately. */
+  /** A new request id, or undefined if no request was lost recently. */
   requestId(): string | undefined {
     if (this.clock.nowMs() >= this.doubtUntilMs) return undefined;
     return Buffer.concat([randomId(this.random), randomId(this.random)]).toString('hex');
   }
 
   /**
-   * Resolves with the first response to any copy, and rejects as the first copy does. `send` gets the time that is left.
-   * `patience`: how many times longer than for one key a node may need.
+   * Resolves with the first response to any copy, and rejects if the first copy does. `send` gets the remaining time.
+   * `patience` is how many times longer than a single-key request this one may take.
    */
   send<T>(send: (timeoutMs: number) => Promise<T>, timeoutMs: number, isRepeatable: boolean, patience = 1): Promise<T> {
     const { clock } = this;

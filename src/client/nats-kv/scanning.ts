@@ -1,9 +1,9 @@
-/** Keys of a bucket, page by page. */
+/** Lists the keys of a bucket page by page. */
 import { type Ask, textOf } from './asking.js';
 import { unlessAborted } from './iteration.js';
 import type { KeyFilter } from './keys.js';
 
-/** More would take the places of many requests on a node. */
+/** A larger page would count as many requests in a node's admission control. */
 const pageKeys = 2000;
 
 type Page = {
@@ -13,7 +13,7 @@ type Page = {
   readonly resumeAfterB64?: string;
 };
 
-/** In the order of their bytes. Keys that are no text are no keys of JetStream, and are left out. */
+/** Yields the keys in byte order. Binary keys are not valid in JetStream and are skipped. */
 export async function* keysOf(
   ask: Ask,
   { prefix, isOneKey, matches }: KeyFilter,

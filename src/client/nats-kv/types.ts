@@ -1,6 +1,6 @@
 /**
- * What programs see that were written for `@nats-io/kv`, by the names they know. A connection is what `nats` 2 and `@nats-io/nats-core` 3
- * both have: nothing of either is imported.
+ * The public types of `ringraft/kv`, named as in `@nats-io/kv`. The connection type is the common subset of `nats` 2
+ * and `@nats-io/nats-core` 3, so neither package is imported.
  */
 import type { Payload } from './codecs.js';
 import type { OptionsOfCall } from './options.js';
@@ -27,35 +27,35 @@ export type KvEntry = {
   bucket: string;
   key: string;
   value: Uint8Array;
-  /** Of a history: when it was written. Elsewhere that is not told: 1970. */
+  /** The time of the write, for entries of a history. Other entries report 1970. */
   created: Date;
-  /** Unique for the key, and rising with each write. */
+  /** Unique within the key, and increasing with each write. */
   revision: number;
-  /** Of a watch: 0 with the last of what was there, and with every update. */
+  /** In a watch: 0 for the last initial entry and for every update. */
   delta?: number;
   operation: 'PUT' | 'DEL' | 'PURGE';
   length: number;
-  /** As it is stored, without the codec. */
+  /** The key as it is stored, before the codec decodes it. */
   rawKey: string;
   json<T>(): T;
   string(): string;
 };
 
-/** Where the codec cannot decode its key or value, reading that property throws an error that names the key. */
+/** If the codec cannot decode the key or the value, reading that property throws an error that names the key. */
 export type KvWatchEntry = KvEntry & {
-  /** False: it was there when the watch began. */
+  /** False for an entry that existed when the watch began. */
   isUpdate: boolean;
 };
 
 export type KvStatus = {
   bucket: string;
-  /** Keys. */
+  /** The number of keys. */
   values: number;
   history: number;
-  /** Milliseconds; 0: values stay. */
+  /** The bucket's TTL in milliseconds; 0 if keys do not expire. */
   ttl: number;
   replicas: number;
-  /** -1: the usual limit of the nodes. */
+  /** The maximum size of a value in bytes. -1 means the nodes' limit. */
   maxValueSize: number;
 };
 
@@ -70,26 +70,32 @@ export type QueuedIterator<T> = {
 export type Lister<T> = { [Symbol.asyncIterator](): AsyncIterator<T>; next(): Promise<T[]> };
 
 export type RoKV = {
-  /** null: there is no such key, or it was deleted. */
+  /** Resolves with null if the key does not exist or was deleted. */
   get(key: string, options?: OptionsOfCall['get']): Promise<KvEntry | null>;
-  /** Versions that the bucket keeps, key by key, the oldest first. With wildcards: of the keys that are there. */
+  /** The retained versions, key by key and oldest first. With wildcards, only existing keys are included. */
   history(options?: OptionsOfCall['history']): Promise<QueuedIterator<KvWatchEntry>>;
-  /** What there is, then changes as they happen. Intermediate values of a key may be left out, never its last one. */
+  /**
+   * Yields the existing entries, then changes as they happen. Intermediate values of a key may be skipped, but never
+   * its last.
+   */
   watch(options?: OptionsOfCall['watch']): Promise<QueuedIterator<KvWatchEntry>>;
   status(): Promise<KvStatus>;
   keys(filter?: string | string[]): Promise<QueuedIterator<string>>;
 };
 
 export type KV = RoKV & {
-  /** Rejects with a `JetStreamApiError` of code 10071 where there is a value. `ttl` is of the value: 90s, 1h30m. */
+  /**
+   * Rejects with a `JetStreamApiError` of code 10071 if the key exists. `ttl` is the key's TTL, such as `90s` or
+   * `1h30m`.
+   */
   create(key: string, value: Payload, ttl?: string): Promise<number>;
-  /** Rejects with a `JetStreamApiError` of code 10071 where the key has another revision. */
+  /** Rejects with a `JetStreamApiError` of code 10071 if the key has another revision. */
   update(key: string, value: Payload, revision: number, timeout?: number): Promise<number>;
   put(key: string, value: Payload, options?: OptionsOfCall['put']): Promise<number>;
-  /** With wildcards: of all keys that are there, one by one. */
+  /** Deletes a key. With wildcards, it deletes all matching keys one by one. */
   delete(key: string, options?: OptionsOfCall['delete']): Promise<void>;
-  /** With all versions. */
+  /** Deletes a key with all its versions. */
   purge(key: string, options?: OptionsOfCall['purge']): Promise<void>;
-  /** Removes the bucket with all it holds, where NATS lets this user. */
+  /** Removes the bucket and all its data, if NATS permits this user to. */
   destroy(): Promise<boolean>;
 };

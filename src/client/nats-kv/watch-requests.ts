@@ -1,6 +1,7 @@
 /**
- * The requests of one watch, and which node gets them. The program's connection only lets this client make requests, so it hears no beats:
- * a request that waits for a change has a short time-out, and a missing response shows that its node is silent.
+ * Sends the requests of one watch and chooses their node. The program's connection only lets this client make requests,
+ * so it gets no heartbeats. Instead a long poll has a short timeout, and a missing response shows that its node is
+ * silent.
  */
 import { lineageHeader, maxTokenInHeader, requestHeaders, updatesOnlyHeader } from '../../protocol/wire/index.js';
 import { type Ask, textOf } from './asking.js';
@@ -8,16 +9,16 @@ import type { Change } from './changes.js';
 import { isDenied } from './errors.js';
 import type { KeyFilter } from './keys.js';
 
-/** Of a request that may have to read keys. */
+/** The timeout of a request that may have to read keys. */
 const readMs = 5000;
-/** Of a request that waits for a change, and how much later its response may come. */
+/** The timeout of a long poll, and how much later its response may arrive. */
 const waitMs = 2000;
 const lateMs = 200;
-/** Every node receives a request that names a node, so one is named only for so many requests. */
+/** Every node receives a request that is addressed to one node, so at most this many in a row are addressed. */
 const maxNamedRequests = 200;
 
 export type Page = {
-  /** Without a key: it is no text, and none of JetStream's. */
+  /** An event has no `key` if the key is binary, which JetStream does not allow. */
   readonly events: readonly (Change & { readonly key?: string })[];
   readonly since: string;
   readonly caughtUp: boolean;
@@ -36,14 +37,14 @@ export class WatchRequests {
   private isCaughtUp = false;
   private hasFailed = false;
 
-  /** `liveNode`: the name of a node that answers now, if there is one. */
+  /** `liveNode` resolves with the name of a node that responds now, if there is one. */
   constructor(
     private readonly ask: Ask,
     private readonly filter: KeyFilter,
     private readonly liveNode: () => Promise<string | undefined>,
   ) {}
 
-  /** `isUpdatesOnly`: without a token, the existing keys are not wanted. A node of release 0.2 sends them all the same. */
+  /** `isUpdatesOnly` skips the existing keys when there is no token. A node of release 0.2 sends them anyway. */
   async pageAfter(since: string | undefined, isUpdatesOnly = false): Promise<Page> {
     if (this.hasFailed) this.nodes = this.withAny(this.mayName ? [await this.liveNode()] : []);
     this.hasFailed = true;
@@ -93,7 +94,10 @@ export class WatchRequests {
   }
 }
 
-/** The first response of a node that hears the leaders; failing that, the one with the most events. If all fail, the error of the last request. */
+/**
+ * The first response of a node in contact with the leaders, or else the one with the most events. If all fail, it
+ * rejects with the last request's error.
+ */
 function best(responses: readonly Promise<Response>[]): Promise<Response> {
   const first = new Promise<Response>((resolve) => {
     for (const response of responses) {

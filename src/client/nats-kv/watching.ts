@@ -1,9 +1,11 @@
 /**
- * Changes of keys, by one waiting request after another: each answer says where the next one goes on, at any node.
+ * A watch as a series of long polls. Each response has a resume token, with which the next request continues on any
+ * node.
  *
  * Invariants:
- * 1. What a program has seen of a key is in order, and ends with the key's newest state. States in between may be left out.
- * 2. Where nodes have forgotten which keys went (`reset`), a program is told of them all the same, or that it has to begin anew.
+ * 1. The program sees the changes of a key in order, ending with its newest state. Intermediate states may be skipped.
+ * 2. If the nodes no longer know which keys were deleted (`reset`), the program still gets the deletions, or an error
+ *    that tells it to watch again.
  */
 import { setTimeout as sleep } from 'node:timers/promises';
 import { bytesOf, type Change, operations } from './changes.js';
@@ -15,27 +17,30 @@ import type { Page, WatchRequests } from './watch-requests.js';
 
 const retryMs = 250;
 const maxBusyRetries = 20;
-/** Beyond it a program that was cut off for an hour has to begin anew. */
+/** The maximum number of keys tracked. With more, a program that was disconnected for an hour has to watch again. */
 const maxKnownKeys = 100_000;
 
 const closed = /^(CONNECTION_CLOSED|CONNECTION_DRAINING|ClosedConnectionError|DrainingConnectionError)$/;
 
-/** The program has closed its connection; both clients say it in their own way. */
+/** Whether the program has closed its connection. The two NATS client packages report it differently. */
 function isClosed(error: unknown): boolean {
   const { code, name, cause } = error as { readonly code?: unknown; readonly name?: unknown; readonly cause?: unknown };
   return closed.test(String(code)) || closed.test(String(name)) || (cause instanceof Error && isClosed(cause));
 }
 
-/** It would be the same again. Everything else passes: nodes and servers come back. */
+/** Whether a retry would fail the same way. All other errors are transient, because nodes and servers come back. */
 const isFinal = (error: unknown): boolean =>
   isDenied(error) || (error instanceof JetStreamApiError && error.status < 500);
 
 type KnownChange = Change & { readonly key: string };
 
-/** Keys that a program takes for being there, with what it knows of them. */
+/**
+ * The keys that the program believes to exist, with their revisions. They are used to derive the deletions after a
+ * reset.
+ */
 class KnownKeys {
   private revisions: Map<string, number> | undefined = new Map();
-  /** Those that were not told again since a reset. */
+  /** The keys that have not been reported again since a reset. */
   private doubtful: Map<string, number> | undefined;
 
   note({ op, key, revision }: KnownChange): void {
@@ -53,14 +58,17 @@ class KnownKeys {
     this.revisions = new Map();
   }
 
-  /** Everything was told that is there. */
+  /** Yields a deletion for each key that was not reported again. Call it once the watch has caught up. */
   *takeGone(): Generator<KnownChange> {
     for (const [key, revision] of this.doubtful ?? []) yield { op: 'del', key, revision };
     this.doubtful = undefined;
   }
 }
 
-/** After a loss of nodes, servers or the way to them it goes on where it was. undefined: nobody listens any more. */
+/**
+ * Fetches the next page, retrying through outages. Returns undefined once the watch is stopped or the connection is
+ * closed.
+ */
 async function nextPage(requests: WatchRequests, since: string, signal: AbortSignal): Promise<Page | undefined> {
   for (let failures = 0; !signal.aborted; failures++) {
     try {
@@ -75,7 +83,7 @@ async function nextPage(requests: WatchRequests, since: string, signal: AbortSig
 }
 
 export type Told = Omit<Stored, 'bytes'> & {
-  /** undefined: it was too long to be told, and is to be read. */
+  /** undefined if the value was too large for the response and must be read separately. */
   readonly bytes: Uint8Array | undefined;
   readonly isUpdate: boolean;
   readonly delta: number;
@@ -83,11 +91,13 @@ export type Told = Omit<Stored, 'bytes'> & {
 
 export type Beginning = {
   readonly since: string;
-  /** What was there, as far as the first answer tells it. */
+  /** The first page of existing entries; undefined if only updates are wanted. */
   readonly first: Page | undefined;
 };
 
-/** The first node may hear no leader, or be silent: the second request goes to more than one. A node that is busy with other watchers is waited for. */
+/**
+ * Retries once, at several nodes, because the first node may be silent or have no leader. It retries BUSY for longer.
+ */
 async function openingPage(requests: WatchRequests, since: string | undefined, isUpdatesOnly = false): Promise<Page> {
   for (let failures = 0; ; failures++) {
     try {
@@ -100,7 +110,7 @@ async function openingPage(requests: WatchRequests, since: string | undefined, i
   }
 }
 
-/** Once it resolves nothing is missed, however late somebody reads. */
+/** Starts a watch. Once it resolves, no change is missed, however late the program starts reading. */
 export async function beginWatch(requests: WatchRequests, isUpdatesOnly: boolean): Promise<Beginning> {
   let page = await openingPage(requests, undefined, isUpdatesOnly);
   if (!isUpdatesOnly) return { since: page.since, first: page };
@@ -108,7 +118,7 @@ export async function beginWatch(requests: WatchRequests, isUpdatesOnly: boolean
   return { since: page.since, first: undefined };
 }
 
-/** `onCaughtUp`: everything was told that was there. */
+/** Yields the changes of a watch. `onCaughtUp` is called once all existing entries have been yielded. */
 export async function* watched(
   requests: WatchRequests,
   filter: KeyFilter,

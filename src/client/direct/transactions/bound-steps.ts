@@ -1,6 +1,6 @@
 /**
- * The parts that carry out transactions and unique writes. They keep bucket ids over many rounds, so each set of them is bound to one
- * history of the cluster, and sends nothing once the client has a map of another.
+ * The components that run transactions and unique writes. They hold bucket ids over many rounds, so each set is bound
+ * to one history of the cluster and sends nothing once the client has a map of another history.
  */
 import type { Clock, Random } from '../../../base/index.js';
 import type { BucketScans } from '../bucket-scans.js';
@@ -28,7 +28,7 @@ export type BoundStepsParts = {
   readonly checkOpen: () => void;
 };
 
-/** Bound to the history of the map at hand. */
+/** Creates the components for the history of the cached map. */
 export function bindSteps(parts: BoundStepsParts): BoundSteps {
   const { clock, random, maps, routes, levels, scans, lead, newIdentity, checkOpen } = parts;
   const { generation } = routes;

@@ -1,11 +1,11 @@
 /**
- * Conditions on the writes of a transaction. Shards do not know them: the coordinator assumes whether each one holds, and sends its assumptions as
- * needed comparisons (docs/protocol.md, "Transactions").
+ * Conditions on the writes of a transaction. Shards do not know about them. The coordinator assumes an outcome for each
+ * condition and sends these assumptions as required (`isNeeded`) comparisons (docs/protocol.md, "Transactions").
  *
  * Invariants:
- * 1. A shard does neither branch, and remembers nothing under the request id, while an assumption is wrong.
- * 2. A branch with a failed condition has no operations, only a CONFLICT outcome. The home shard chooses the branch, so a condition in the other
- *    branch has no effect, and a repeated request id gets the same CONFLICT.
+ * 1. While an assumption is wrong, a shard runs neither branch and records nothing under the request id.
+ * 2. A branch with a failed condition has no operations, only a CONFLICT outcome. The primary shard chooses the branch,
+ *    so a condition in the other branch has no effect, and a repeated request id gets the same CONFLICT.
  */
 import { emptyBytes } from '../../../base/index.js';
 import {
@@ -27,7 +27,7 @@ export type FailedCondition = WriteCondition & { readonly foundRevision: number 
 
 const conflictCode = codeNumber('CONFLICT');
 
-/** Reads the keys, and gives the conditions that do not hold now. */
+/** Reads the keys and returns the conditions that do not hold now. */
 export async function failedConditions(
   conditions: readonly WriteCondition[],
   read: (name: KeyName) => Promise<OperationResult>,
@@ -44,7 +44,10 @@ export async function failedConditions(
   return (await Promise.all(checked)).flat();
 }
 
-/** It does not name the revision found, so that a key that changes often does not outdate it. No value comparison holds of a missing key. */
+/**
+ * The comparison that holds while the condition fails. It avoids the revision found, so that frequent writes do not
+ * invalidate it. A missing key is the exception, because value comparisons on it are always false.
+ */
 const negationOf = (failed: FailedCondition): Comparison =>
   failed.foundRevision === 0
     ? { ...failed, part: ComparedPart.Revision, revision: 0, value: emptyBytes }

@@ -1,10 +1,13 @@
 /**
- * Carries a transaction out: in one shard by one step, over several in rounds (docs/protocol.md, "Transactions").
+ * The transaction coordinator. It runs a single-shard transaction in one step, and a multi-shard transaction by
+ * two-phase commit (docs/protocol.md, "Transactions"). `home` is a key of the primary shard, which makes and records
+ * the decision.
  *
  * Invariants:
- * 1. Nothing is done before home has decided; whatever fails before that has not happened.
- * 2. What home has decided stands, whoever hears of it: other shards ask, where nobody tells them.
- * 3. An attempt that finds a key locked gives up at once, and lets go of what it has locked: nobody waits for anybody.
+ * 1. Nothing takes effect before the primary shard has decided, so an earlier failure has not happened.
+ * 2. The primary shard's decision is final, even if the coordinator never learns it. A shard that is not told asks the
+ *    primary.
+ * 3. On a lock conflict, an attempt aborts at once and releases its locks. No transaction waits for another.
  */
 import {
   Backoff,
@@ -43,13 +46,13 @@ import {
   tellsValues,
 } from './steps.js';
 
-/** Home remembers for an hour at least that an attempt was given up. */
+/** The maximum duration of an attempt. The primary shard remembers an aborted attempt for at least an hour. */
 const maxAttemptMs = 1_800_000;
-/** Clocks of leaders may differ by so much: what is about to end is waited for. */
+/** The tolerated clock skew between leaders. An attempt cannot commit this close to the expiry of one of its keys. */
 const maxSkewMs = 200;
-/** For what follows a decision. The shards see to it themselves where it fails. */
+/** Timeout of the steps after the decision. If they fail, the shards resolve the locks themselves. */
 const finishTimeoutMs = 5000;
-/** Home is told of many at once, where there are many: each time takes an entry in its log. */
+/** Forget steps are batched, because each takes an entry in the primary shard's log. */
 const forgetAfterMs = 1000;
 const forgottenTogether = 32;
 
@@ -58,7 +61,7 @@ export type CoordinatorParts = {
   readonly random: Random;
   readonly routes: RoutingTable;
   readonly submit: Submit;
-  /** 8 bytes as latin1 that nobody else has. */
+  /** Returns a new unique id: 8 bytes as a latin1 string. */
   readonly newIdentity: () => string;
 };
 
@@ -70,7 +73,7 @@ type Prepared = {
 };
 
 type Finished = {
-  /** Of one of them. */
+  /** The `home` key of one of the attempts, which routes the Forget step. */
   readonly home: KeyName;
   readonly attempts: Buffer[];
   readonly timer: Timer;
@@ -80,9 +83,9 @@ const locked = (): RingraftError =>
   new RingraftError('BUSY', 'other transactions have the keys; nothing was changed', { happened: 'no' });
 
 export class Coordinator {
-  /** Of attempts: other shards are being told what was decided. */
+  /** The attempts whose decision is still being sent to the other shards. */
   readonly endings = new Set<Promise<void>>();
-  /** Attempts by their home: every shard has done its part. */
+  /** The attempts that all shards have finished, by primary shard. They wait for a Forget step. */
   private readonly finished = new Map<ShardId, Finished>();
   private readonly releases: GateReleases;
 
@@ -90,7 +93,7 @@ export class Coordinator {
     this.releases = new GateReleases(parts.clock);
   }
 
-  /** `request`: under which others may ask for it, too. */
+  /** `request` is the identity from the caller's request id, under which any client may repeat the transaction. */
   async run(
     transaction: RefusableTransaction,
     request: Identity | undefined,
@@ -109,8 +112,8 @@ export class Coordinator {
   }
 
   /**
-   * Limits change and values grow, so a request that is too large now may have been done before. Home returns the first outcome of the
-   * request if it has one, and otherwise records this refusal as that.
+   * Limits change and values grow, so a request that is too large now may have succeeded before. The primary shard
+   * returns the request's first outcome if it has one, and otherwise records this refusal as the outcome.
    */
   private async recordRefusal(
     home: KeyName,
@@ -149,7 +152,7 @@ export class Coordinator {
           request ?? this.identityFor(own),
         );
         const answer = answerIn(await submit(step, leftMs));
-        // Else a split has parted its keys.
+        // Aborted means that a split has put the keys into different shards.
         if (answer.status !== TransactionStatus.Aborted) return answer;
       } else {
         const answer = await this.attempt(transaction, own, others, request, leftMs);
@@ -167,7 +170,7 @@ export class Coordinator {
     return { clientId: Buffer.from(this.parts.newIdentity(), 'latin1'), sequence: 1 };
   }
 
-  /** undefined: it was given up, and another one may do better. */
+  /** Runs one two-phase commit. Returns undefined if the attempt was aborted and may be retried. */
   private async attempt(
     { home, maxJsonBytes = 0, thenRefusals = [], elseRefusals = [], receipt }: RefusableTransaction,
     own: ShardPart,
@@ -206,7 +209,7 @@ export class Coordinator {
       if (answer.status === TransactionStatus.Aborted) return undefined;
       return told === prepared ? answer : withOthers(answer, prepared);
     } finally {
-      // Nobody waits for it.
+      // The caller does not wait for the locks to be released.
       const ending = this.end(home, attempt, keys, branch).finally(() => this.endings.delete(ending));
       this.endings.add(ending);
     }
@@ -219,11 +222,14 @@ export class Coordinator {
       if (turn !== undefined) await turn;
       await this.finish(home, attempt, keys, decided);
     } catch {
-      // The shards see to it themselves.
+      // The shards resolve the locks themselves.
     }
   }
 
-  /** undefined: another transaction has one of the keys. `outdated`: a needed comparison does not hold. Whatever it rejects with, nothing has happened. */
+  /**
+   * The prepare phase. Returns undefined if another transaction has locked a key, and `outdated` if a required
+   * comparison does not hold. If it rejects, nothing has happened.
+   */
   private async prepare(
     home: KeyName,
     others: readonly ShardPart[],
@@ -235,7 +241,7 @@ export class Coordinator {
       const step = { kind: StepKind.Prepare, attempt, home, ...part };
       return answerIn(await submit(stepOperation(keyIn(part), step, this.identityFor(part)), timeoutMs));
     });
-    // All of them: what is still under way would lock keys after they were let go.
+    // Wait for all of them: a step still in flight could lock keys after they were released.
     const settled = await Promise.allSettled(asked);
     const answers: TransactionAnswer[] = [];
     for (const one of settled) {
@@ -257,14 +263,14 @@ export class Coordinator {
     };
   }
 
-  /** What home has decided for the attempt; from here on that stands for ever. */
+  /** Returns the primary shard's decision, and aborts the attempt if it is undecided. The result is final. */
   async settle(home: KeyName, attempt: Buffer, timeoutMs: number): Promise<Branch> {
     const step = stepOperation(home, { kind: StepKind.Abort, attempt });
     const { status, branch } = answerIn(await this.parts.submit(step, timeoutMs));
     return status === TransactionStatus.Done ? branch : Branch.None;
   }
 
-  /** Tells the other shards what was decided, and home that they know. */
+  /** Sends the decision to the other shards, and later lets the primary shard forget it. */
   async finish(home: KeyName, attempt: Buffer, keys: readonly KeyName[], branch: Branch): Promise<void> {
     const { submit, routes } = this.parts;
     await Promise.all(
@@ -276,7 +282,7 @@ export class Coordinator {
     if (branch !== Branch.None) this.forgetLater(home, attempt);
   }
 
-  /** Nobody waits for it, and home asks by itself where it is not told. */
+  /** Best effort: without a Forget step, the primary shard checks with the other shards itself. */
   private forgetLater(home: KeyName, attempt: Buffer): void {
     const { clock, routes } = this.parts;
     const shard = routes.routeAt(ringHash(home.key)).id;
@@ -325,23 +331,26 @@ type OthersOutcomes = Pick<Prepared, 'thenOutcomes' | 'elseOutcomes'>;
 const hasValues = ({ thenOutcomes, elseOutcomes }: OthersOutcomes): boolean =>
   [thenOutcomes, elseOutcomes].some((outcomes) => outcomes.some(({ value }) => value.length > 0));
 
-/** What home needs to decide. It would give the rest back, and remember it on every replica, for those who ask again by a name. */
+/**
+ * Keeps only the failures, which the primary shard needs to decide. It would merely return the other outcomes and store
+ * them on every replica, which only a transaction with a request id needs.
+ */
 const onlyImpossible = ({ thenOutcomes, elseOutcomes }: OthersOutcomes): OthersOutcomes => ({
   thenOutcomes: thenOutcomes.filter(({ code }) => code !== okCode),
   elseOutcomes: elseOutcomes.filter(({ code }) => code !== okCode),
 });
 
-/** What home was not told is added to what it answers. */
+/** Adds the outcomes that `onlyImpossible` withheld to the primary shard's response. */
 function withOthers(answer: TransactionAnswer, { thenOutcomes, elseOutcomes }: OthersOutcomes): TransactionAnswer {
   if (answer.status !== TransactionStatus.Done) return answer;
   const others = answer.branch === Branch.Then ? thenOutcomes : elseOutcomes;
   return { ...answer, outcomes: [...answer.outcomes, ...others] };
 }
 
-/** Home was told to decide, and has not said what. */
+/** The Decide step was sent, and its result is not known. */
 const unknown = -1 as Branch;
 
-/** Of a step before the decision. */
+/** Sets `happened: 'no'` on the error of a step before the decision. */
 function notHappened(error: unknown): unknown {
   if (!isRingraftError(error) || error.happened === 'no') return error;
   return new RingraftError(error.code, error.message, { happened: 'no', fields: error.fields, cause: error });

@@ -16,7 +16,7 @@ import {
   refused,
 } from '../../../base/index.js';
 
-/** Of comparisons, and of the operations of either branch. */
+/** The maximum number of comparisons, and of operations in each branch. */
 export const maxTransactionSteps = 128;
 
 export const comparisonSigns = ['=', '!=', '<', '<=', '>', '>='] as const;
@@ -30,28 +30,31 @@ const amount = wholeNumber('a whole number within 2^53', Number.MIN_SAFE_INTEGER
 const list = optionKind<readonly unknown[]>('a list', Array.isArray);
 
 const keyFields = {
-  /** Default: the bucket of the transaction. */
+  /** The bucket of the key. Default: the bucket of the transaction. */
   bucket: text,
   key: textOrBytes,
 };
 
 export const comparisonFields = {
   ...keyFields,
-  /** Default: `=`. */
+  /** The comparison operator. Default: `=`. */
   is: oneOf(comparisonSigns),
-  /** 0: there is no such key. */
+  /** Compared with the key's revision. A missing key has revision 0. */
   revision,
-  /** Compared by its bytes. */
+  /** Compared with the key's value, bytewise. */
   value: textOrBytes,
-  /** Compared with a value that is a whole number as decimal text. */
+  /** Compared with the key's value as an integer in decimal text. */
   number: amount,
 };
 
-/** One at most. If it does not hold in the branch that is taken, the transaction fails with CONFLICT and changes nothing. */
+/**
+ * At most one per write. If it fails in the branch that is taken, the transaction fails with CONFLICT and changes
+ * nothing.
+ */
 const conditions = { ifAbsent: orNull(flag), ifRevision: revision, ifValue: textOrBytes };
 const written = { ...keyFields, ...conditions, ttlMs: wholeNumber('a whole number of milliseconds from 1', 1) };
 
-/** The fields of each operation beside `op`. */
+/** The fields of each operation besides `op`. */
 export const operationFields = {
   get: keyFields,
   put: { ...written, value: textOrBytes },
@@ -65,7 +68,7 @@ export const receiptFields = { ...keyFields, value: textOrBytes };
 
 export const requestFields = { if: list, do: list, else: list, receipt: anObject<object>() };
 
-/** The type of a described part of a request, in which the fields `Needed` must be given. */
+/** The type of a described part of a request, in which the fields `Needed` are required. */
 export type FieldsOfPart<Description, Needed extends keyof Description> = Omit<OptionsOf<Description>, Needed> & {
   readonly [Name in Needed]: NonNullable<OptionsOf<Description>[Name]>;
 };
@@ -136,7 +139,7 @@ function checkReceipt(part: Part): void {
   checkGiven(part, 'value');
 }
 
-/** The error says which part of the request is wrong. */
+/** Runs `check`, and prefixes its error with the part of the request that is wrong. */
 function checkPart(part: unknown, check: (part: Part) => void, noun: string, number?: number): void {
   try {
     if (!isRecord(part)) throw badRequest(`an object is expected, not ${described(part)}`);

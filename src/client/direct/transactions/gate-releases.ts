@@ -1,14 +1,16 @@
 /**
- * When the gates of a decided transaction are unlocked. No reader waits for a gate, so while one unique write follows the other, their
- * Finish steps wait and travel together: a step that travels alone costs as much as a put.
+ * Batches the release of gate locks after a commit. A gate is the internal key that serializes the writers of a unique
+ * value. No reader waits for a gate, so during a run of unique writes their Finish steps are delayed and sent together.
+ * A step that is sent alone costs as much as a put.
  *
- * Invariant: no step waits for longer than `maxWaitMs`, far less than a shard lets a lock stand.
+ * Invariant: no step is delayed for more than `maxWaitMs`, which is far less than a shard waits before it resolves a
+ * lock.
  */
 import { type Clock, mapKey, type Timer } from '../../../base/index.js';
 import { gatesBucketId, type KeyName } from '../../../protocol/wire/index.js';
 
 const maxWaitMs = 50;
-/** With this many gates waiting, their steps share the log entries of the next Prepare steps. */
+/** Once this many gates wait, they are released with the next Prepare steps and share their log entries. */
 const enoughGates = 32;
 
 const isGate = ({ bucketId }: KeyName): boolean => bucketId === gatesBucketId;
@@ -26,7 +28,7 @@ export class GateReleases {
 
   constructor(private readonly clock: Clock) {}
 
-  /** Resolves when the keys are to be unlocked; undefined: at once. */
+  /** Resolves when the keys should be unlocked. Returns undefined if they should be unlocked at once. */
   turnOf(keys: readonly KeyName[]): Promise<void> | undefined {
     if (keys.length === 0 || keys.length >= enoughGates || !keys.every(isGate)) return undefined;
     const nowMs = this.clock.nowMs();
@@ -38,7 +40,9 @@ export class GateReleases {
     return this.waiting.released;
   }
 
-  /** These keys are about to be locked. */
+  /**
+   * Called before these keys are locked. Releases the waiting gates if there are enough, or if one of them is needed.
+   */
   onPrepare(keys: readonly KeyName[]): void {
     const gates = this.waiting?.gates;
     if (gates === undefined) return;

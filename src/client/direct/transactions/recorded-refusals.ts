@@ -1,6 +1,7 @@
 /**
- * Refusals that the coordinator finds and the home shard records under the request id, so that a repeated request gets the same error.
- * One travels as the outcome of an impossible operation, with the error's message and fields as JSON in its value.
+ * Refusals that the coordinator detects and the primary shard records under the request id, so that a repeated request
+ * gets the same error. A refusal is encoded as the outcome of an impossible operation, with the error's message and
+ * fields as JSON in its value.
  */
 import { RingraftError } from '../../../base/index.js';
 import {
@@ -12,13 +13,13 @@ import {
 } from '../../../protocol/wire/index.js';
 import type { KnownTransaction } from './request.js';
 
-/** A branch that has a refusal is impossible: if the comparisons choose it, nothing is done. */
+/** A branch that has a refusal is impossible: if the comparisons choose it, nothing is changed. */
 export type RefusableTransaction = KnownTransaction & {
   readonly thenRefusals?: readonly OperationOutcome[];
   readonly elseRefusals?: readonly OperationOutcome[];
 };
 
-/** `place`: of the refused operation in its branch. */
+/** `place` is the position of the refused operation in its branch. */
 export const recordedRefusal = (place: number, { code, message, fields }: RingraftError): OperationOutcome => ({
   place,
   code: codeNumber(code),
@@ -28,7 +29,7 @@ export const recordedRefusal = (place: number, { code, message, fields }: Ringra
   expiresAtMs: 0,
 });
 
-/** Throws the refusal that the answer records, if any. A shard's own refusals have no value. */
+/** Throws the refusal that the response records, if any. A shard's own refusals have no value. */
 export function unlessRefused(answer: TransactionAnswer): TransactionAnswer {
   const [outcome] = answer.outcomes;
   if (answer.status !== TransactionStatus.Impossible || outcome === undefined || outcome.value.length === 0)

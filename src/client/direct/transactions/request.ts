@@ -1,4 +1,6 @@
-/** From a transaction as it is asked for to what nodes are told, and back. The request has passed `checkTransaction`. */
+/**
+ * Converts a transaction request to its wire form, and outcomes back. The request must have passed `checkTransaction`.
+ */
 import { ConflictError, emptyBytes, RingraftError } from '../../../base/index.js';
 import {
   ComparedPart,
@@ -25,7 +27,7 @@ import type {
   TransactionWork,
 } from './types.js';
 
-/** The place of a receipt among the outcomes: behind those of operations and of gates. */
+/** The position of a receipt among the outcomes, after those of operations and gates. */
 export const receiptPlace = 2 ** 20;
 
 const badRequest = (message: string): RingraftError => new RingraftError('BAD_REQUEST', message);
@@ -48,20 +50,20 @@ const kinds = {
   touch: OperationKind.Touch,
 } as const satisfies Readonly<Record<TransactionWork['op'], OperationKind>>;
 
-/** A transaction with its keys in their buckets. */
+/** A transaction whose bucket names are resolved to ids. */
 export type KnownTransaction = {
   readonly comparisons: readonly Comparison[];
   readonly thenDo: readonly TransactionOperation[];
   readonly elseDo: readonly TransactionOperation[];
-  /** Where it is decided, and remembered. */
+  /** The key that selects the primary shard, which decides the transaction and records its outcome. */
   readonly home: KeyName;
-  /** It is refused if the values that it reads take more bytes in JSON. Absent or 0: no limit. */
+  /** The transaction is refused if the values that it reads take more bytes in JSON. Absent or 0: no limit. */
   readonly maxJsonBytes?: number;
-  /** An outcome that home remembers with those of the then branch. */
+  /** An extra outcome that the primary shard records with those of the `then` branch. */
   readonly receipt?: OperationOutcome;
 };
 
-/** The bucket of each key by its name; undefined: that of the transaction. */
+/** Resolves a bucket name. undefined stands for the bucket of the transaction. */
 export type BucketOf = (name: string | undefined) => MapBucket;
 
 function comparisonOf(asked: TransactionComparison, bucketOf: BucketOf): Comparison {
@@ -99,7 +101,7 @@ function operationOf(work: TransactionWork, place: number, bucketOf: BucketOf): 
 
 const isWrite = ({ kind }: TransactionOperation): boolean => kind !== OperationKind.Get;
 
-/** With two writes of a key it would matter which is first, and all see what was there before. */
+/** Refuses two writes of one key. All operations see the state before the transaction, so they have no order. */
 function checkBranch(operations: readonly TransactionOperation[]): void {
   if (operations.length < 2) return;
   const written = new Set<string>();
@@ -125,7 +127,7 @@ export function knownTransaction(request: TransactionRequest, bucketOf: BucketOf
   return { comparisons, thenDo, elseDo, home: { bucketId: home.bucketId, key: home.key } };
 }
 
-/** Every comparison is a needed one: home remembers nothing of an attempt in which one fails. */
+/** Makes every comparison required, so that the primary shard records nothing for an attempt in which one fails. */
 function withReceipt(
   { comparisons, thenDo, elseDo }: Omit<KnownTransaction, 'home'>,
   { bucket, key, value }: TransactionReceipt,
@@ -155,7 +157,7 @@ export function conditionsOf(request: TransactionRequest, bucketOf: BucketOf): r
   return conditions;
 }
 
-/** What one operation came to. `bucket`: that of the transaction. */
+/** Builds the public outcome of one operation. `bucket` is the bucket of the transaction. */
 export function outcomeOf(work: TransactionWork, outcome: OperationOutcome, bucket: string): TransactionOutcome {
   const { found, value, revision, expiresAtMs, number } = outcome;
   return {
@@ -170,7 +172,7 @@ export function outcomeOf(work: TransactionWork, outcome: OperationOutcome, buck
   };
 }
 
-/** Why nothing was done. */
+/** The error for the operation that made the transaction impossible. */
 export function errorOfOutcome(work: TransactionWork | undefined, outcome: OperationOutcome): RingraftError {
   const { code, place, revision } = outcome;
   const which = work === undefined ? 'an operation' : `operation ${place + 1}, ${work.op} of ${keyBytes(work.key)}`;

@@ -1,4 +1,4 @@
-/** Steps of transactions as operations that nodes take, and a transaction by its shards. */
+/** Encodes two-phase commit steps as operations, and splits a transaction by shard. */
 import type { ShardId } from '../../../base/index.js';
 import { ringHash } from '../../../protocol/ring/index.js';
 import {
@@ -18,13 +18,16 @@ import { noOptions } from '../options-taken.js';
 import type { RoutingTable } from '../routing-table.js';
 import type { KnownTransaction } from './request.js';
 
-/** Under which an outcome is remembered: the same again for whoever asks again. */
+/** The id under which a shard records an outcome. A repeated request with the same identity gets the same outcome. */
 export type Identity = { readonly clientId: Buffer; readonly sequence: number };
 
-/** Sends an operation until it is answered; rejects as operations of callers do. */
+/** Sends an operation with retries. It rejects as a caller's operation does. */
 export type Submit = (operation: Operation, timeoutMs: number) => Promise<OperationResult>;
 
-/** For the shard of that key. Without an identity it is remembered with the client's other writes, for as long as it may be repeated. */
+/**
+ * Builds a step for the shard of the given key. Without an identity, it is deduplicated in the client's session like
+ * other writes.
+ */
 export function stepOperation(
   { bucketId, key }: KeyName,
   step: Partial<TransactionStep>,
@@ -35,7 +38,7 @@ export function stepOperation(
   return identity === undefined ? operation : { ...operation, ...identity };
 }
 
-/** Whether the answer may be long: such ones are remembered on disk, and not in memory. */
+/** Whether the response contains values and may be large. Such responses are recorded on disk, not in memory. */
 export const tellsValues = ({ thenDo, elseDo }: ShardPart): boolean =>
   [...thenDo, ...elseDo].some(({ kind }) => kind === OperationKind.Get);
 
@@ -45,14 +48,16 @@ export type ShardPart = Pick<KnownTransaction, 'comparisons' | 'thenDo' | 'elseD
 
 const shardOf = (routes: RoutingTable, { key }: KeyName): ShardId => routes.routeAt(ringHash(key)).id;
 
-/** Each once, though it may be compared and written: every replica is told of them, and keeps them for a while. */
+/**
+ * The distinct keys of a part. They are deduplicated because every replica receives them and keeps them for a while.
+ */
 export const keysIn = (part: ShardPart): readonly KeyName[] => [...keysByName(part).values()];
 
-/** One of them. */
+/** Any one key of a part. */
 export const keyIn = ({ comparisons, thenDo, elseDo }: ShardPart): KeyName =>
   (comparisons[0] ?? thenDo[0] ?? elseDo[0]) as KeyName;
 
-/** That of home first. */
+/** Splits a transaction by shard. The primary shard's part comes first. */
 export function partsByShard(transaction: KnownTransaction, routes: RoutingTable): readonly ShardPart[] {
   const parts = new Map<ShardId, { [Name in keyof ShardPart]: ShardPart[Name][number][] }>();
   const partOf = (name: KeyName) => {
@@ -70,7 +75,7 @@ export function partsByShard(transaction: KnownTransaction, routes: RoutingTable
   return [...parts.values()];
 }
 
-/** Keys by the shards that have them now. */
+/** Groups keys by their current shard. */
 export function keysByShard(keys: readonly KeyName[], routes: RoutingTable): readonly (readonly KeyName[])[] {
   const byShard = new Map<ShardId, KeyName[]>();
   for (const name of keys) {

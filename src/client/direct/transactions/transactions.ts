@@ -1,4 +1,4 @@
-/** Transactions as callers see them. */
+/** Implements `transact`: validates the request, resolves its buckets, runs the coordinator and builds the result. */
 import {
   Backoff,
   type Clock,
@@ -37,7 +37,7 @@ export type TransactionsParts = {
   readonly levels: LevelWait;
   readonly routes: RoutingTable;
   readonly buckets: BucketNames;
-  /** Of the present history. */
+  /** Returns the components for the cluster's current history. */
   readonly steps: () => BoundSteps;
   readonly timeoutMs: number;
 };
@@ -86,7 +86,7 @@ export class Transactions {
   ): Promise<TransactionAnswer> {
     const steps = this.parts.steps();
     const conditions = conditionsOf(request, bucketOf);
-    // Needed comparisons came with unique indexes.
+    // Required comparisons have the same feature level as unique indexes.
     if ((conditions.length > 0 || request.receipt !== undefined) && !this.supports('uniqueIndexes')) {
       await this.untilKnown('for conditions and receipts in transactions', 'uniqueIndexes', timeoutMs);
     }
@@ -110,7 +110,7 @@ export class Transactions {
     return isUnlookedForIn(first) ? unique.run(transaction, identity, deadlineMs - clock.nowMs()) : first;
   }
 
-  /** The first round assumes that all conditions hold, so that a transaction that succeeds reads nothing before. */
+  /** The first round assumes that all conditions hold, so a transaction that succeeds needs no prior reads. */
   private async decideWith(
     steps: BoundSteps,
     conditions: readonly WriteCondition[],
@@ -134,7 +134,8 @@ export class Transactions {
       const assumed = failed;
       await between.rest();
       failed = await failedConditions(conditions, read);
-      // With a receipt the caller's comparisons are needed ones too. If the assumptions still hold, one of those has failed.
+      // With a receipt, the caller's comparisons are required too. If the assumptions still hold, one of those has
+      // failed.
       if (transaction.receipt !== undefined && areSame(assumed, failed)) return answer;
     }
   }
@@ -143,7 +144,7 @@ export class Transactions {
     return supports(levelOf(this.parts.routes.map), feature);
   }
 
-  /** Throws CONFIG while a node may be there that does not know the feature. */
+  /** Waits briefly for the feature, and throws CONFIG if the cluster still does not support it. */
   private async untilKnown(what: string, feature: Feature, timeoutMs: number): Promise<void> {
     await this.parts.levels.until(feature, timeoutMs);
     if (!this.supports(feature)) throw lacksLevel(what, feature, levelOf(this.parts.routes.map));
@@ -155,7 +156,7 @@ export class Transactions {
     for (const parts of [request.if, request.do, request.else, request.receipt && [request.receipt]]) {
       for (const { bucket: name = bucket } of parts ?? []) {
         if (found.has(name)) continue;
-        // No node would see the refused transaction, and say that the bucket was made again.
+        // A refused transaction reaches no node, so no node would report that the bucket was recreated.
         if (buckets.known(name)?.merging !== undefined) await buckets.renew();
         const known = buckets.known(name) ?? (await buckets.find(name));
         if (known.merging !== undefined) {
@@ -174,11 +175,11 @@ const areSame = (some: readonly FailedCondition[], others: readonly FailedCondit
 const ofAnother = (): RingraftError =>
   new RingraftError('BAD_REQUEST', 'the request id was that of another transaction', { happened: 'no' });
 
-/** Throws the error of a transaction that was impossible. */
+/** Throws if an operation of the chosen branch was impossible. */
 function resultOf(answer: TransactionAnswer, request: TransactionRequest, bucket: string): TransactionResult {
   const { status, branch, outcomes } = answer;
   if (status === TransactionStatus.Outdated) return { succeeded: false, results: [] };
-  // The shard has the outcome of a single write under the id.
+  // The shard has recorded the outcome of a single write under this request id.
   if (branch === Branch.None) throw new RingraftError('BAD_REQUEST', 'the request id was that of a single write');
   const succeeded = branch === Branch.Then;
   const asked = (succeeded ? request.do : request.else) ?? [];

@@ -1,9 +1,12 @@
-/** Transactions as callers ask for them. */
+/** The public types of transactions. */
 import type { comparisonFields, comparisonSigns, FieldsOfPart, operationFields, receiptFields } from './fields.js';
 
 export type ComparisonSign = (typeof comparisonSigns)[number];
 
-/** What must be so of a key. One of `revision`, `value` and `number` is given. Of a key that is not there no value and no number holds. */
+/**
+ * A comparison on one key, with exactly one of `revision`, `value` and `number`. On a missing key, comparisons of
+ * `value` and `number` are always false.
+ */
 export type TransactionComparison = FieldsOfPart<typeof comparisonFields, 'key'>;
 
 type Operations = typeof operationFields;
@@ -18,7 +21,7 @@ export type TransactionWork =
 
 export type TransactionReceipt = FieldsOfPart<typeof receiptFields, 'key' | 'value'>;
 
-/** Operations by the names that they have in requests. */
+/** Maps the operation names of the NATS API to those of the client. */
 export const transactionWords: ReadonlyMap<string, TransactionWork['op']> = new Map([
   ['get', 'get'],
   ['put', 'put'],
@@ -28,47 +31,54 @@ export const transactionWords: ReadonlyMap<string, TransactionWork['op']> = new 
   ['touch', 'touch'],
 ]);
 
-/** Compare, then do: either all that `do` says, or all that `else` says. Everything sees what was there before. */
+/**
+ * Atomically runs `do` if all comparisons in `if` hold, and `else` otherwise. Every part sees the state before the
+ * transaction.
+ */
 export type TransactionRequest = {
   readonly if?: readonly TransactionComparison[] | undefined;
   readonly do?: readonly TransactionWork[] | undefined;
   readonly else?: readonly TransactionWork[] | undefined;
   /**
-   * Makes the request one of several attempts under one request id, which may name different keys. The id is remembered with the receipt's `key`,
-   * which is not changed, and not by an attempt whose comparisons fail. The result has the `value` of the attempt that succeeded, and no `results`.
+   * Makes the request one of several attempts under one request id, which may involve different keys. The id is
+   * recorded in the shard of the receipt's `key`, which is not modified. An attempt whose comparisons fail records
+   * nothing. The result has the `value` of the attempt that succeeded, and no `results`.
    */
   readonly receipt?: TransactionReceipt | undefined;
 };
 
 export type TransactionOptions = {
-  /** The transaction's own name: it takes effect once however often it is asked for, by whomever. */
+  /**
+   * Makes the transaction idempotent: it takes effect once, however often and by whichever client it is sent with this
+   * id.
+   */
   readonly requestId?: string | undefined;
   readonly timeoutMs?: number | undefined;
 };
 
-/** What one operation came to. */
+/** The result of one operation of a transaction. */
 export type TransactionOutcome = {
   readonly bucket: string;
   readonly key: Buffer;
   readonly op: TransactionWork['op'];
-  /** Whether the key was there; of a write that makes it: true. */
+  /** Whether the key existed. It is also true for a write that creates the key. */
   readonly found: boolean;
-  /** Of a get. */
+  /** The value that a `get` read. */
   readonly value?: Buffer;
-  /** Of a get and of a write; absent where another shard writes than the one that decides. */
+  /** The revision that was read or written. It is absent for a write outside the transaction's primary shard. */
   readonly revision?: number;
   readonly expiresAtMs?: number;
-  /** What an increment came to. */
+  /** The value after an `incr`. */
   readonly number?: number;
-  /** What a value has after an append. */
+  /** The length of the value after an `append`. */
   readonly bytes?: number;
 };
 
 export type TransactionResult = {
-  /** Whether all comparisons held: then `do` was done, else `else`. */
+  /** True if all comparisons held and `do` ran; false if `else` ran. */
   readonly succeeded: boolean;
-  /** In the order of the operations that were done. */
+  /** One outcome for each operation of the branch that ran, in order. */
   readonly results: readonly TransactionOutcome[];
-  /** Of a request with a receipt that succeeded, now or in an earlier attempt. */
+  /** The receipt's value, if this or an earlier attempt with a receipt succeeded. */
   readonly receipt?: Buffer;
 };

@@ -1,8 +1,9 @@
 /**
- * Makes sure that a transaction brings in no value which may exist once and which another key has (docs/protocol.md, "Unique indexes").
+ * Enforces unique indexes: checks that a transaction writes no unique value that another key holds (docs/protocol.md,
+ * "Unique indexes"). Each value has a gate, an internal key that every writer of the value also writes.
  *
- * Invariant: gates are read before values are looked for. Whoever brings in the same value later, or has just done so, has passed its gate
- * meanwhile: then the comparisons with what was read do not hold, and all is looked at again.
+ * Invariant: a value's gate is read before the value is looked up. A concurrent writer of the same value changes the
+ * gate, so the comparison of the gate's revision fails and the check is repeated.
  */
 import { type BucketId, emptyBytes, mapKey, RingraftError } from '../../../base/index.js';
 import {
@@ -36,7 +37,7 @@ import { type RefusableTransaction, recordedRefusal } from '../transactions/reco
 import type { Submit } from '../transactions/steps.js';
 import type { ValueHolders, ValueLookUps } from './look-ups.js';
 
-/** The unique indexes of a bucket, as one map has them. */
+/** The unique indexes of a bucket in one cluster map. */
 type Rules = {
   readonly bucket: MapBucket;
   readonly indexes: readonly BucketIndex[];
@@ -44,10 +45,10 @@ type Rules = {
   readonly ids: Buffer;
 };
 
-/** A value that may exist once, and what its look-up found. */
+/** A value of a unique index, with the result of its look-up. */
 type Value = ValueHolders & { readonly index: BucketIndex };
 
-/** An operation with the values that its key has afterwards. */
+/** An operation with the unique values that its key has afterwards. */
 type Brought = {
   readonly operation: TransactionOperation;
   readonly rules?: Rules;
@@ -62,7 +63,7 @@ type CheckedBranch = {
   readonly refusals: readonly OperationOutcome[];
 };
 
-/** `hasNewValues`: nothing is refused, and at least one of the values is that of no key yet. */
+/** `hasNewValues`: nothing is refused, and at least one of the values is not held by any key yet. */
 export type CheckedTransaction = RefusableTransaction & { readonly hasNewValues: boolean };
 
 /** `mayBeStale`: see `ValueQuery`. */
@@ -74,7 +75,7 @@ export type UniqueChecksParts = {
   readonly submit: Submit;
 };
 
-/** Whether the key has no other value than the one that it gets here. */
+/** Whether the operation sets the key's value. */
 const isValued = ({ kind }: TransactionOperation): boolean =>
   kind === OperationKind.Put || kind === OperationKind.Increment || kind === OperationKind.Append;
 
@@ -100,7 +101,7 @@ export class UniqueChecks {
   async check(asked: RefusableTransaction, options: CheckOptions): Promise<CheckedTransaction> {
     const needed: Comparison[] = [];
     const { thenDo, elseDo } = asked;
-    // One holder more than the keys that may give the value up is enough to refuse it.
+    // Each operation can free at most one holder, so finding one holder more is enough to refuse the value.
     const maxHolders = Math.max(thenDo.length, elseDo.length) + 1;
     const brought = await Promise.all(
       [...thenDo, ...elseDo].map((operation) => this.broughtBy(operation, needed, maxHolders, options)),
@@ -120,7 +121,7 @@ export class UniqueChecks {
     };
   }
 
-  /** undefined: in this client's map the key's bucket has no unique index. */
+  /** Returns undefined if the key's bucket has no unique index in the cached map. */
   rulesOf({ bucketId }: KeyName): Rules | undefined {
     const { map } = this.parts.routes;
     const known = this.rules.get(map) ?? rulesIn(map);
@@ -143,7 +144,7 @@ export class UniqueChecks {
     const indexed = uniqueValuesOf(sources, operation.key, value);
     for (const [at, index] of indexes.entries()) {
       if (indexed[at]?.isCut !== true) continue;
-      // A key that got too long a list before that was refused may keep it.
+      // A key whose list is already too long may keep its elements, but not add any.
       before ??= await this.heldBy(operation, needed, timeoutMs);
       if (!addsNoElement(sources[at] as Source, before, value)) return { operation, values: [], overfilled: index };
     }
@@ -155,7 +156,7 @@ export class UniqueChecks {
     return { operation, rules, values: (await Promise.all(values)).flat() };
   }
 
-  /** The key's value. The transaction then needs the key to keep its revision. */
+  /** Reads the key's value, and adds a required comparison that the key keeps its revision. */
   private async heldBy(name: KeyName, needed: Comparison[], timeoutMs: number): Promise<Buffer> {
     const read = readOperation(name.bucketId, name.key, { consistency: 'linearizable' });
     const { value, revision } = await this.parts.submit(read, timeoutMs);
@@ -164,7 +165,7 @@ export class UniqueChecks {
   }
 }
 
-/** Of an append or an increment. */
+/** The value after an append or an increment. */
 function valueAfter({ kind, value }: TransactionOperation, before: Buffer): Buffer {
   if (kind === OperationKind.Append) return Buffer.concat([before, value]);
   return Buffer.from(String(Number(before.toString()) + Number(value.toString())));
@@ -193,7 +194,7 @@ function gateComparisons(values: readonly Value[]): readonly Comparison[] {
   );
 }
 
-/** The operations of a branch, marked as checked, and a put of each gate that they pass. */
+/** The operations of a branch, flagged as checked, followed by a put of the gate of each of their values. */
 function checkedBranch(branch: readonly Brought[]): CheckedBranch {
   const isTaken = takenIn(branch);
   const operations: TransactionOperation[] = [];
@@ -214,11 +215,14 @@ function checkedBranch(branch: readonly Brought[]): CheckedBranch {
 
 const nameOfValue = ({ index, entry }: Value): string => `${index.id} ${mapKey(entry)}`;
 
-/** Tells whether another key has a value now, or gets it in the branch too. A key that the branch overwrites or deletes gives its values up. */
+/**
+ * Returns a test of whether another key holds a value or gets it in the same branch. A key that the branch overwrites
+ * or deletes releases its values.
+ */
 function takenIn(branch: readonly Brought[]): (value: Value, name: KeyName) => boolean {
   const released = new Set(branch.filter(({ operation }) => releases(operation)).map((one) => nameOf(one.operation)));
   const seen = new Set<string>();
-  // A branch writes each key once, so a value that it has twice is that of two keys.
+  // A branch writes each key once, so a value that occurs twice belongs to two keys.
   const repeated = new Set<string>();
   if (branch.length > 1)
     for (const name of branch.flatMap(({ values }) => values.map(nameOfValue)))
@@ -241,11 +245,11 @@ const gatePut = (key: Buffer, at: number): TransactionOperation => ({
   maxVersions: 0,
 });
 
-/** Whether the key keeps nothing of what it had. */
+/** Whether the operation replaces or deletes the key's value. */
 const releases = (operation: TransactionOperation): boolean =>
   isValued(operation) || operation.kind === OperationKind.Delete;
 
-/** What is told where another key has the value. Which one is not: not everybody may know of all keys. */
+/** The error for a duplicate value. It does not name the other key, which the caller may not be permitted to see. */
 const notUnique = ({ name, on }: BucketIndex): RingraftError =>
   new RingraftError(
     'NOT_UNIQUE',

@@ -1,24 +1,25 @@
 /**
- * Predicts whether a put brings in a new unique value, from the last puts of its bucket. A right prediction saves one command, and a wrong
- * one wastes a look-up, which costs about three. So a new value is predicted only where more than three puts of four have one.
+ * Predicts whether a put adds a new unique value, from the recent puts in its bucket. A right prediction saves one
+ * command, and a wrong one wastes a look-up, which costs about three. So a new value is predicted only if more than
+ * three of four puts have one.
  */
 import type { BucketId } from '../../../base/index.js';
 
 const ofPut = -3;
 const ofNewValue = 4;
-/** Five new values in a row reach it. */
+/** The score from which a new value is predicted. Five new values in a row reach it. */
 const enoughScore = 8;
 const minScore = -64;
 
 export class NewValueForecast {
-  /** Of the buckets that have had a new value. */
+  /** The scores of the buckets that have had a new value. */
   private readonly scores = new Map<BucketId, number>();
 
   get isEmpty(): boolean {
     return this.scores.size === 0;
   }
 
-  /** A put begins. True: it is likely to have a new value. */
+  /** Records the start of a put. Returns whether it is likely to add a new value. */
   notePut(bucketId: BucketId): boolean {
     const score = this.scores.get(bucketId);
     if (score === undefined) return false;
@@ -31,7 +32,7 @@ export class NewValueForecast {
     this.scores.set(bucketId, Math.min(enoughScore, (this.scores.get(bucketId) ?? 0) + ofNewValue));
   }
 
-  /** A put that was predicted to have a new value had none. */
+  /** Records a wrong prediction of a new value. */
   noteMiss(bucketId: BucketId): void {
     this.scores.set(bucketId, 0);
   }

@@ -1,8 +1,11 @@
-/** Names of requests that go on under another name. */
+/** Derived request identities, for a request that continues after a refusal. */
 import { createHash } from 'node:crypto';
 import type { Identity } from '../transactions/steps.js';
 
-/** Of the same request, once the first name stands for a refusal; whoever asks again finds the same. */
+/**
+ * The identity to continue with once a shard has recorded a refusal under this one. It is deterministic, so a repeated
+ * request follows the same chain.
+ */
 export function nextIdentity({ clientId, sequence }: Identity): Identity {
   const digest = createHash('sha256').update(clientId).update(` ${sequence}`).digest();
   return { clientId: digest.subarray(0, 8), sequence };

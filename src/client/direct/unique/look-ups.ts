@@ -1,10 +1,10 @@
 /**
- * Finds the keys that have values of a unique index, and the revisions of the values' gates. Concurrent writes share one look-up: most of
- * its cost is the read index of every shard, whatever the number of values.
+ * Finds the keys that hold given values of a unique index, and the revisions of the values' gates. Concurrent writes
+ * share one look-up, because most of its cost is the ReadIndex of every shard, whatever the number of values.
  *
  * Invariants:
  * 1. A value is looked up only after the read of its gate has returned, and both begin after the call.
- * 2. An index has one batch under way, unless that batch is overdue.
+ * 2. An index has at most one batch in flight, unless that batch is overdue.
  */
 import { asBuffer, type Clock, emptyBytes, mapKey, RingraftError, supports, type Timer } from '../../../base/index.js';
 import { keyOfPlace, placesOfEntry } from '../../../protocol/indexes/index.js';
@@ -18,7 +18,7 @@ export type ValueQuery = {
   readonly bucket: MapBucket;
   readonly index: BucketIndex;
   readonly entries: readonly Buffer[];
-  /** Further keys that have one value may be left out. */
+  /** The number of holders of one value after which the look-up may stop. */
   readonly maxHolders: number;
   /** Gates may be read at level `one`. That is safe, because an old revision fails its comparison, and it saves a round of heartbeats. */
   readonly mayBeStale: boolean;
@@ -29,7 +29,7 @@ export type ValueHolders = {
   readonly entry: Buffer;
   readonly gate: Buffer;
   readonly gateRevision: number;
-  /** The keys that have the value. An expired key has it until it is removed, since clocks differ. */
+  /** The keys that hold the value. An expired key counts until it is removed, because clocks differ. */
   readonly holders: readonly Buffer[];
 };
 
@@ -47,24 +47,27 @@ type Waiting = {
   readonly reject: (error: unknown) => void;
 };
 
-/** A value of a batch, filled in as the batch goes on. */
+/** A value in a batch. Its gate revision and holders are filled in during the look-up. */
 type Sought = { readonly entry: Buffer; readonly gate: Buffer; gateRevision: number; holders: Buffer[] };
 
-/** What one request names. Both are well within what a node and a message take. */
+/** The limits of one request. Both are well below what a node and a message accept. */
 const maxRequestEntries = 512;
 const maxRequestBytes = 32 * 1024;
-/** A leader serves the linearizable reads of a turn together, which is cheaper for more gates than this. */
+/** With more gates than this, linearizable reads are cheaper, because a leader serves those of one turn together. */
 const maxStaleGates = 8;
-/** A batch is overdue after this time, as when a message was lost. A caller also waits at most this much past its deadline. */
+/**
+ * A batch is overdue after this time, for example after a lost message. A caller also waits at most this long past its
+ * deadline.
+ */
 const overdueMs = 100;
 
 export class ValueLookUps {
-  /** By the id of the index, while it has a batch under way or about to begin. */
+  /** The waiting queries by index id. An index has an entry while a batch is in flight or about to start. */
   private readonly queues = new Map<number, Waiting[]>();
 
   constructor(private readonly parts: ValueLookUpsParts) {}
 
-  /** In the order of the entries. */
+  /** The results are in the order of `query.entries`. */
   lookUp(query: ValueQuery): Promise<readonly ValueHolders[]> {
     if (query.entries.length === 0) return Promise.resolve([]);
     const { clock } = this.parts;
@@ -95,7 +98,7 @@ export class ValueLookUps {
     this.queues.delete(indexId);
   }
 
-  /** Never rejects. The batch goes on until its last deadline. */
+  /** Never rejects. The batch runs until the latest deadline of its queries. */
   private async answer(batch: readonly Waiting[]): Promise<void> {
     const { clock } = this.parts;
     const deadlineMs = batch.reduce((last, one) => Math.max(last, one.deadlineMs), 0);
@@ -138,10 +141,10 @@ export class ValueLookUps {
     return found;
   }
 
-  /** `some`: in the order of the index. */
+  /** `some` must be in index order. */
   private async findHolders(query: ValueQuery, some: readonly Sought[], leftMs: () => number): Promise<void> {
     if (supports(levelOf(this.parts.routes.map), 'entryQueries')) {
-      // A value has one holder at most, except in an index that is known or still checked to have duplicates.
+      // A value has at most one holder, except in an index that has duplicates or is still being checked for them.
       const places = await this.placesOf(query, some, some.length + 1, leftMs());
       if (places.length <= some.length) {
         const byEntry = new Map(some.map((sought) => [mapKey(sought.entry), sought]));

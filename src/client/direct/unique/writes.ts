@@ -1,4 +1,7 @@
-/** Writes that a shard refused, because they bring in a value which may exist once: done as transactions that look for it first. */
+/**
+ * Writes that add a value to a unique index. A shard refuses them as plain writes, so they run as transactions that
+ * first look the value up.
+ */
 import { Backoff, type Clock, emptyBytes, isRingraftError, type Random, RingraftError } from '../../../base/index.js';
 import {
   Branch,
@@ -31,7 +34,10 @@ import { NewValueForecast } from './forecast.js';
 import { nextIdentity } from './identity.js';
 
 const refusedCode = codeNumber('NOT_UNIQUE');
-/** The part of its time that a put spends on a check ahead. A check needs every shard, and a put that keeps its values only one. */
+/**
+ * The share of its timeout that a put may spend on a speculative check. A check needs every shard, while a put that
+ * keeps its values needs only one.
+ */
 const aheadPart = 1 / 4;
 
 export type UniqueWritesParts = {
@@ -45,11 +51,11 @@ export type UniqueWritesParts = {
   readonly checkOpen: () => void;
 };
 
-/** The shard wants to know that nobody else has the value. */
+/** Whether a shard refused the write because it has not had a uniqueness check. */
 export const isUnlookedFor = (error: unknown): error is RingraftError =>
   isRingraftError(error, 'NOT_UNIQUE') && error.fields.index === undefined;
 
-/** The same of an operation of a transaction. */
+/** Like `isUnlookedFor`, for an operation of a transaction. */
 export const isUnlookedForIn = ({ status, outcomes }: TransactionAnswer): boolean =>
   status === TransactionStatus.Impossible && outcomes[0]?.code === refusedCode;
 
@@ -57,15 +63,15 @@ type Pipeline = Pick<OperationPipeline, 'submit'>;
 
 export class UniqueWrites {
   private readonly forecast = new NewValueForecast();
-  /** The puts that are being checked ahead, by the names of their keys. */
+  /** The puts in a speculative check, by bucket and key. */
   private readonly checking = new Map<string, PendingOperation>();
 
   constructor(private readonly parts: UniqueWritesParts) {}
 
   /**
-   * `asked`: what a shard has refused. Its identity, if it has one, stands for that refusal, so this goes on under the next one.
-   *
-   * The outcome comes from the home shard alone, never from what the index holds now: a repeated request gets its first response.
+   * Runs a transaction that a shard has refused, with uniqueness checks. The refusal is recorded under `identity`, so
+   * this continues under the next one. The outcome always comes from the primary shard, never from the current index
+   * contents, so a repeated request gets its first response.
    */
   async run(
     asked: RefusableTransaction,
@@ -90,7 +96,7 @@ export class UniqueWrites {
       const checked = await this.check(asked, { timeoutMs: leftMs(), mayBeStale: isFirst && !hasNeeds });
       const answer = checked && (await coordinator.run(checked, name, leftMs()));
       if (answer === undefined || isUnlookedForIn(answer)) {
-        // The shards and this client's map disagree about the indexes. A shard's refusal uses up the identity.
+        // The shards and the cached map disagree about the indexes. A shard's refusal uses up the identity.
         obstacle = 'the unique indexes of the bucket are being changed';
         if (answer !== undefined) name &&= nextIdentity(name);
         await maps.fetch(leftMs());
@@ -99,7 +105,7 @@ export class UniqueWrites {
     }
   }
 
-  /** undefined: an index or a bucket of this client's map is gone. */
+  /** Returns undefined if an index or a bucket of the cached map no longer exists. */
   private async check(asked: RefusableTransaction, options: CheckOptions): Promise<CheckedTransaction | undefined> {
     try {
       return await this.parts.checks.check(asked, options);
@@ -113,7 +119,7 @@ export class UniqueWrites {
     return [...thenDo, ...elseDo].some((name) => this.parts.checks.rulesOf(name) !== undefined);
   }
 
-  /** The same as the operation, which was refused: a put, an increment or an append. */
+  /** Runs a refused put, increment or append as a transaction with a uniqueness check. */
   async write(operation: Operation, deadlineMs: number): Promise<OperationResult> {
     const { kind, bucketId, lease, clientId, sequence } = operation;
     if (lease !== undefined) {
@@ -126,14 +132,17 @@ export class UniqueWrites {
     return result;
   }
 
-  /** Hot: every single operation of a client comes here. */
+  /** Hot path: every single-key operation of a client passes through here. */
   submit(pending: PendingOperation, pipeline: Pipeline): void {
     if (this.checking.size > 0) this.sendEarlierPut(nameOf(pending.operation), pipeline);
     if (this.expectsRefusal(pending.operation)) void this.sendAhead(pending, pipeline);
     else pipeline.submit(pending);
   }
 
-  /** A put that is being checked may need no check, and then the next operation on its key must not overtake it. */
+  /**
+   * A put in a speculative check may turn out to be a plain put, and the next operation on its key must not overtake
+   * it.
+   */
   private sendEarlierPut(name: string, pipeline: Pipeline): void {
     const earlier = this.checking.get(name);
     if (earlier === undefined) return;
@@ -142,8 +151,8 @@ export class UniqueWrites {
   }
 
   /**
-   * Whether a write is worth `sendAhead`. One with a request id never is: its shard must see it first, because every client finds the
-   * first response of that id by starting there.
+   * Whether a write should use `sendAhead`. A write with a request id never does: its shard must see it first, because
+   * every client starts there to find the first response for that id.
    */
   private expectsRefusal(operation: Operation): boolean {
     if (this.forecast.isEmpty || operation.kind !== OperationKind.Put) return false;
@@ -151,13 +160,17 @@ export class UniqueWrites {
     return this.forecast.notePut(bucketId) && clientId.length === 0 && lease === undefined && trace === undefined;
   }
 
-  /** Does a put with a new value without waiting for its shard to refuse it. Any other put goes to the pipeline after all. Never rejects. */
+  /**
+   * Checks a put speculatively, and runs it without waiting for its shard's refusal if it adds a new value. Any other
+   * put goes to the pipeline. Never rejects.
+   */
   private async sendAhead(pending: PendingOperation, pipeline: Pipeline): Promise<void> {
     const { operation, deadlineMs } = pending;
     const name = nameOf(operation);
     this.checking.set(name, pending);
     const options = { timeoutMs: aheadPart * (deadlineMs - this.parts.clock.nowMs()), mayBeStale: true };
-    // A check changes nothing. If the put needs one, a lasting failure shows in the next.
+    // A check changes nothing, so its error is ignored. If the put needs a check, the next one reports a lasting
+    // failure.
     const checked = await this.parts.checks.check(transactionOf(operation), options).catch(() => undefined);
     if (checked?.hasNewValues !== true) this.forecast.noteMiss(operation.bucketId);
     if (this.checking.get(name) !== pending) return;
@@ -173,7 +186,7 @@ export class UniqueWrites {
     }
   }
 
-  /** undefined: nothing has happened. */
+  /** Returns undefined if nothing has happened. */
   private async writeAhead(checked: CheckedTransaction, deadlineMs: number): Promise<OperationResult | undefined> {
     const { clock, coordinator } = this.parts;
     const leftMs = (): number => deadlineMs - clock.nowMs();
@@ -199,7 +212,7 @@ function transactionOf(operation: Operation): RefusableTransaction {
   return { comparisons, thenDo: [write], elseDo: comparisons.length === 0 ? [] : [read], home: { bucketId, key } };
 }
 
-/** Throws what the write would have been refused with alone. */
+/** Converts the transaction's response into the result or error of the plain write. */
 function resultOf({ status, branch, outcomes }: TransactionAnswer): OperationResult {
   if (status === TransactionStatus.Impossible) {
     const [{ code }] = outcomes as readonly [OperationOutcome];

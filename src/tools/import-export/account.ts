@@ -1,32 +1,34 @@
 /**
- * What became of the rows of an import.
+ * Row accounting for an import: how many rows had each outcome.
  *
- * Invariant: of an import that ran to its end, read = stored + replaced + put aside + present + expired + left out.
+ * Invariant: if the import ran to its end, read = stored + replaced + put aside + present + expired + left out.
  */
 import { assert } from '../../base/index.js';
 import { counted, formatCount } from '../../base/text/index.js';
 
 export type Outcomes = {
-  /** Rows whose value a key has at the end: one for each key. */
+  /** Rows whose value is the final value of a key: one row per key. */
   readonly stored: number;
-  /** A later row of the file has the same key. */
+  /** Rows superseded by a later row with the same key. */
   readonly replaced: number;
   readonly putAside: number;
-  /** With `--if-absent`: the key was there. */
+  /** Rows skipped by `--if-absent` because the key already existed. */
   readonly present: number;
-  /** The time to live was over. */
+  /** Rows whose TTL had already passed. */
   readonly expired: number;
 };
 
 export type Balance = Outcomes & {
   readonly read: number;
-  /** Rows that were not to be imported, by the reason. */
+  /** Rows that were excluded on purpose, by reason. */
   readonly leftOut: Readonly<Record<string, number>>;
   /** Rows that were read and not confirmed as stored when the import stopped. */
   readonly unfinished: number;
 };
 
-/** Counts at the source, apart from the code that stores, so that a row which gets lost in between breaks the invariant. */
+/**
+ * Counts rows as they are read, separately from the importer, so that a row lost between the two breaks the invariant.
+ */
 export class Account {
   private read = 0;
   private readonly leftOut = new Map<string, number>();
@@ -39,7 +41,7 @@ export class Account {
     this.read += rows;
   }
 
-  /** Of rows that have been counted as read. */
+  /** Records excluded rows. They must already have been counted as read. */
   leaveOut(reason: string, rows: number): void {
     this.leftOut.set(reason, (this.leftOut.get(reason) ?? 0) + rows);
   }
@@ -63,7 +65,7 @@ export class Account {
   }
 }
 
-/** `storedWord`: a dry run has rows "to store". */
+/** Formats the summary line. A dry run passes "to store" as `storedWord`. */
 export function balanceText(balance: Balance, storedWord = 'stored'): string {
   const always = [
     [balance.stored, storedWord],

@@ -1,10 +1,10 @@
-/** Bytes of a stream, asked for by count. */
+/** Reads an exact number of bytes at a time from a stream. */
 import { emptyBytes, RingraftError } from '../../base/index.js';
 import { Crc64 } from './crc64.js';
 import type { Chunks } from './input.js';
 
 export class ByteSource {
-  /** Over everything taken so far. */
+  /** The checksum of all bytes consumed so far. */
   readonly checksum = new Crc64();
   private buffer: Buffer = emptyBytes;
   private at = 0;
@@ -14,7 +14,7 @@ export class ByteSource {
     this.chunks = chunks[Symbol.asyncIterator]();
   }
 
-  /** Views of what was read: valid for as long as they are kept. */
+  /** Returns a view into the read buffer. Later reads do not overwrite it. */
   async take(count: number): Promise<Buffer> {
     if (this.buffer.length - this.at < count) await this.need(count);
     const bytes = this.buffer.subarray(this.at, this.at + count);
@@ -23,7 +23,7 @@ export class ByteSource {
     return bytes;
   }
 
-  /** Fewer than `count` only at the end of the stream. */
+  /** Returns fewer than `count` bytes only at the end of the stream. */
   async takeUpTo(count: number): Promise<Buffer> {
     if (this.buffer.length - this.at < count) await this.more(count);
     return this.take(Math.min(count, this.buffer.length - this.at));
@@ -52,7 +52,7 @@ export class ByteSource {
       throw new RingraftError('BAD_REQUEST', 'the file is not whole: it ends in the middle');
   }
 
-  /** Gathers until there are `count` bytes or the stream ends, so that a long value is copied once. */
+  /** Collects chunks until there are `count` bytes or the stream ends, so that a long value is copied only once. */
   private async more(count: number): Promise<void> {
     const pieces = [this.buffer.subarray(this.at)];
     let bytes = (pieces[0] as Buffer).length;

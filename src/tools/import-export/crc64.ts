@@ -1,4 +1,4 @@
-/** The CRC-64 that Redis puts at the end of its files: reflected, begins with 0, and is not inverted. */
+/** The CRC-64 at the end of a Redis RDB file: reflected, with initial value 0 and no final inversion. */
 const polynomial = 0x95ac9329ac4bc9b5n;
 
 const [high, low] = [new Uint32Array(256), new Uint32Array(256)];

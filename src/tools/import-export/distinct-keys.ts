@@ -52,7 +52,7 @@ export class DistinctKeys {
     this.hashes[this.length++] = hash64(key);
   }
 
-  /** Call it once, after the last key. */
+  /** Returns the number of distinct keys. Call it once, after the last key. */
   count(): number {
     if (this.file === undefined) return this.unwritten + distinct(this.hashes.subarray(0, this.length)).length;
     this.spill();
@@ -83,7 +83,7 @@ export class DistinctKeys {
     this.unwritten += run.length;
   }
 
-  /** A file without a name is freed even if the process is killed. */
+  /** Opens a temporary file and unlinks it, so that its space is freed even if the process is killed. */
   private openNameless(): number {
     const directory = mkdtempSync(join(this.directory, 'kvctl-import-'));
     try {
@@ -93,7 +93,10 @@ export class DistinctKeys {
     }
   }
 
-  /** Reads the front of each run, and counts the hashes up to the lowest end of these fronts: no run has more of them. */
+  /**
+   * One merge step. Reads the next block of each run, and counts the distinct hashes up to the smallest of the blocks'
+   * last hashes. The unread part of every run has only larger hashes.
+   */
   private mergeSome(file: number): number {
     const runs = this.runs.filter(({ from, to }) => from < to);
     const share = Math.floor(this.hashes.length / runs.length);

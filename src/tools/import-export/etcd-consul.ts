@@ -1,4 +1,4 @@
-/** The JSON that etcd and Consul write of their keys. */
+/** Readers for the JSON exports of etcd and Consul. */
 import { messageOf, unknownName } from '../../base/index.js';
 import { counted, decodeText, formatCount } from '../../base/text/index.js';
 import { utf8Of } from './fields.js';
@@ -11,7 +11,7 @@ type Fields = Readonly<Record<string, unknown>>;
 
 export const etcdFrame: Frame = { opening: '{"header":{"revision":0},"kvs":[\n', separator: ',', closing: ']}\n' };
 
-/** Both write nothing, or null, for an empty value. */
+/** etcd and Consul omit an empty value or write it as null. */
 function fromBase64(value: unknown, what: string, line: number): Buffer {
   if (value === undefined || value === null) return Buffer.alloc(0);
   if (typeof value !== 'string') throw atLine(line, `the ${what} is not base64`);
@@ -36,7 +36,10 @@ const pairIn = (
     return { key, value, line, source: row.asJson() };
   });
 
-/** `etcdctl get --prefix "" -w json`. Leases have no time in it, so their keys are left out. */
+/**
+ * Reads the output of `etcdctl get --prefix "" -w json`. It has no expiry times for leases, so keys with a lease are
+ * left out.
+ */
 export async function* readEtcd(json: JsonReader, { note }: Reports): AsyncGenerator<Parsed> {
   let [read, leased, count] = [0, 0, 0];
   for await (const [name, , line] of membersOf(json)) {
@@ -67,7 +70,7 @@ export async function* readEtcd(json: JsonReader, { note }: Reports): AsyncGener
   await expectEnd(json);
 }
 
-/** `consul kv export`, and the answer of Consul's HTTP API, which has capitals. */
+/** Reads the output of `consul kv export`, or a response of Consul's HTTP API, whose field names are capitalized. */
 export async function* readConsul(json: JsonReader, { note }: Reports): AsyncGenerator<Parsed> {
   let [flagged, scoped] = [0, 0];
   for await (const piece of elementsOf(json)) {

@@ -1,6 +1,7 @@
 /**
- * A file that has content, and that an import is told to write. It can be the output of an earlier run, or data that the user named by
- * mistake. Nothing in the file tells these apart, so its content is kept in a numbered backup, as `cp --backup=numbered` names it.
+ * A non-empty file that an import is about to overwrite. It can be the output of an earlier run, or data that the user
+ * named by mistake. The two cannot be told apart, so the old content is kept in a numbered backup, named as by `cp
+ * --backup=numbered`.
  */
 import { createHash, randomBytes } from 'node:crypto';
 import { constants, createReadStream, createWriteStream, type Stats } from 'node:fs';
@@ -10,7 +11,10 @@ import { basename, dirname, join, resolve } from 'node:path';
 import { pipeline } from 'node:stream/promises';
 import { highest } from '../../base/index.js';
 
-/** `/dev/stderr` can lead to a log file, which is appended to and never replaced. */
+/**
+ * Whether the path names a file descriptor. `/dev/stderr` can point to a log file, which must be appended to and never
+ * replaced.
+ */
 export const isDescriptor = (path: string): boolean => /^\/(dev\/(std|fd\/)|proc\/)/.test(resolve(path));
 
 async function digestOf(path: string): Promise<string> {
@@ -20,19 +24,22 @@ async function digestOf(path: string): Promise<string> {
 }
 
 export class ExistingFile {
-  /** Takes the new content. The file stays as it is meanwhile, since it can be the input. */
+  /**
+   * The temporary file for the new content. The original stays unchanged during the import, because it can be the
+   * input.
+   */
   readonly partialPath: string;
 
   private constructor(
     private readonly path: string,
-    /** The partial file and the backups are named after it. */
+    /** The path prefix of the partial file and the backups. */
     private readonly stem: string,
     readonly stats: Stats,
   ) {
     this.partialPath = `${stem}.${randomBytes(4).toString('hex')}.partial`;
   }
 
-  /** undefined: there is no content to lose. */
+  /** Returns undefined if the path has no content that could be lost. */
   static async at(path: string): Promise<ExistingFile | undefined> {
     const stats = await stat(path).catch(() => undefined);
     if (stats?.isFile() !== true || stats.size === 0 || isDescriptor(path)) return undefined;
@@ -48,7 +55,10 @@ export class ExistingFile {
     return other?.dev === this.stats.dev && other.ino === this.stats.ino;
   }
 
-  /** Copies, so that the file keeps its owner and links. Returns the path of the backup; undefined: the content is the same. */
+  /**
+   * Replaces the content by copying, not renaming, so that the file keeps its owner and links. Returns the path of the
+   * backup, or undefined if the content is unchanged.
+   */
   async replace(): Promise<string | undefined> {
     const { partialPath } = this;
     const path = this.path;

@@ -1,6 +1,7 @@
 /**
- * Records as the text that an import reads back. The first one says `"export":"begin"` and the last one `"export":"end 171075"`, with the
- * number of records: what is complete can be told from the file, and one that was cut off as well.
+ * Formats records for `kvctl export`, as text that an import reads back. The first record has the marker
+ * `"export":"begin"`, and the last has `"export":"end 171075"` with the record count. An import uses the markers to
+ * detect a truncated export.
  */
 import { isUtf8 } from 'node:buffer';
 import { stringify } from 'csv-stringify/sync';
@@ -21,30 +22,33 @@ export type ExportedRecord = {
   readonly revision: number;
   readonly siblings?: readonly Buffer[] | undefined;
   readonly expiresAtMs?: number | undefined;
-  /** Written in the place of `expiresAtMs`, so that a table has the same columns with and without them. */
+  /**
+   * The expiry times of set members or map fields. They go into `expiresAtMs`, so that a table has the same columns
+   * with and without them.
+   */
   readonly memberExpiries?: MemberExpiries | undefined;
 };
 
 export type ExportOptions = {
   readonly format: ExportFormat;
   readonly withRevisions: boolean;
-  /** Tables have a column for values that stand side by side. */
+  /** Whether a table gets a column for siblings (concurrent values of one key). */
   readonly withSiblings: boolean;
   readonly keyEncoding: Encoding;
   readonly valueEncoding: Encoding;
-  /** Tables hold text as it is, also where a spreadsheet would run it as a formula. */
+  /** Whether a table holds text unencoded even if a spreadsheet would run it as a formula. */
   readonly isBare?: boolean;
-  /** Called for each cell that is encoded only because of that. */
+  /** Called for each cell that is encoded only because it looks like a formula. */
   readonly onFormula?: () => void;
 };
 
-/** Of a record: whether it is the first, and the number of all if it is the last. */
+/** The position of a record in the export. `total`, the record count, is set only for the last record. */
 export type Place = { readonly isFirst: boolean; readonly total: number | undefined };
 
 const markOf = ({ isFirst, total }: Place): string =>
   [...(isFirst ? ['begin'] : []), ...(total === undefined ? [] : [`end ${total}`])].join(', ');
 
-/** What stands before the first record. */
+/** The header row of a table. NDJSON has none. */
 export const headingOf = (options: ExportOptions): string =>
   options.format === 'ndjson' ? '' : rowText(['key', 'value', 'encoding', ...moreColumns(options)], options.format);
 
@@ -58,7 +62,10 @@ const moreColumns = ({
   exportMark,
 ];
 
-/** Every heading that an export writes, with commas. Such a file is quoted as CSV, also with tabs. */
+/**
+ * Every header row that an export can write, joined with commas. A file with such a header uses CSV quoting, even if it
+ * is tab-separated.
+ */
 export const exportHeadings: ReadonlySet<string> = new Set(
   [false, true].flatMap((withRevisions) =>
     [false, true].map((withSiblings) =>
@@ -73,16 +80,16 @@ const rowText = (cells: readonly string[], format: ExportFormat): string =>
 export const recordText = (record: ExportedRecord, place: Place, options: ExportOptions): string =>
   options.format === 'ndjson' ? lineOf(record, place, options) : rowOf(record, place, options);
 
-/** Text where it is text, else base64, as the service API has it. */
+/** With the encoding `utf8`, bytes that are not valid UTF-8 go into `keyB64` or `valueB64`, as in the NATS API. */
 function jsonField(name: 'key' | 'value', bytes: Buffer, encoding: Encoding): object {
   if (encoding === 'hex') return { [name]: bytes.toString('hex') };
   if (encoding === 'utf8' && isUtf8(bytes)) return { [name]: bytes.toString() };
   return { [`${name}B64`]: bytes.toString('base64') };
 }
 
-/** The text under which a record is put aside. A file that is no text gives NDJSON. */
+/** The text of a record for the rejects file. Records from a binary source are written as NDJSON. */
 export function sourceOf({ key, keyInFile = key, value, siblings, expiresAtMs, source, mark }: ImportedRecord): string {
-  // With the mark of a first record, the file would be refused as an export that lacks its end.
+  // The `begin` marker is removed. Otherwise an import would refuse the rejects file as a truncated export.
   if (source !== undefined)
     return mark === 'begin' ? source.replace(/,"export":"begin"(?=\}$)|(?<=[,\t])begin$/, '') : source;
   return JSON.stringify({
@@ -135,8 +142,9 @@ function rowOf(record: ExportedRecord, place: Place, options: ExportOptions): st
 }
 
 /**
- * A formula is written in an encoding that the row names. The usual apostrophe before it would become part of the value in the imports of
- * earlier releases. Base64 of binary data can itself begin with a plus sign; hex cannot.
+ * Encodes a cell that looks like a formula; the row's `encoding` column names the encoding. The usual defence, a
+ * leading apostrophe, would become part of the value when an earlier release imports the file. Base64 of binary data
+ * can itself begin with a plus sign, so it falls back to hex.
  */
 function cellOf(bytes: Buffer, encoding: Encoding, options: ExportOptions): readonly [string, Encoding] {
   const text = bytes.toString(encoding);
@@ -146,7 +154,7 @@ function cellOf(bytes: Buffer, encoding: Encoding, options: ExportOptions): read
   return [bytes.toString(other), other];
 }
 
-/** The cells of an exported row as `--bare` writes them. */
+/** Decodes the formula cells of an exported row, which gives the row as `--bare` writes it. */
 export function withBareFormulas<Cell extends string | null>(cells: readonly Cell[]): readonly (Cell | string)[] {
   const [ofKey = '', ofValue = ofKey] = (cells[2] ?? '').split('/');
   const bare = (cell: Cell, encoding: string): readonly [Cell | string, string] => {
@@ -165,6 +173,6 @@ export function withBareFormulas<Cell extends string | null>(cells: readonly Cel
   ];
 }
 
-/** Bytes that are no text are never written as if they were. */
+/** Falls back to base64 for bytes that are not valid UTF-8. */
 const safe = (bytes: Buffer, encoding: Encoding): Encoding =>
   encoding === 'utf8' && !isUtf8(bytes) ? 'base64' : encoding;

@@ -1,7 +1,8 @@
 /**
- * From the named fields of a line or row to a record.
+ * Converts the named fields of a JSON object or table row to a record.
  *
- * Invariant: a record holds everything that its line says. A field that would be left out is refused by its name.
+ * Invariant: no data in a row is dropped silently. A field that the record cannot hold causes an error that names the
+ * field.
  */
 import { described, messageOf, RingraftError, unknownName } from '../../base/index.js';
 import { decodeText, type Encoding, encodings, parseDuration } from '../../base/text/index.js';
@@ -9,32 +10,32 @@ import { expiriesIn, parsedJson } from './member-expiries.js';
 import { atLine, type ImportedRecord } from './record.js';
 import { siblingsIn } from './siblings.js';
 
-/** A row of a file. Values are text, or what JSON has besides text. */
+/** A row of an input file. Field values are strings or, in JSON, any JSON value. */
 export type Row = {
   readonly line: number;
   readonly source: string;
   readonly fields: Readonly<Record<string, unknown>>;
-  /** A value that is no text, as it is written. */
+  /** Returns the source text of a field whose value is not a string. */
   readonly textOf: (name: string) => string;
   /** Fields that the row has more than once. `fields` holds only their last values. */
   readonly repeated?: readonly string[] | undefined;
-  /** The object in a field as a row; undefined: the field holds none. */
+  /** Returns the object nested in a field as a row, or undefined if the field holds no object. */
   readonly inner?: (name: string) => Row | undefined;
   /** The whole row as JSON. */
   readonly asJson: () => string;
 };
 
 export type ColumnOptions = {
-  /** The column with the keys; undefined: the file has our own fields. */
+  /** The key column (`--key`). If undefined, the file must use the standard field names, `ownFields`. */
   readonly key?: string | undefined;
-  /** undefined: the row is the value. */
+  /** The value column (`--value`). If only `key` is set, the whole row is stored as JSON. */
   readonly value?: string | undefined;
   readonly keyEncoding: Encoding;
   readonly valueEncoding: Encoding;
   readonly nowMs: number;
 };
 
-/** What an export writes, and what an import keeps. */
+/** The standard field names: an export writes them, and an import stores them. */
 const ownFields = [
   'key',
   'keyB64',
@@ -47,16 +48,16 @@ const ownFields = [
   'siblings',
 ] as const;
 type OwnField = (typeof ownFields)[number];
-/** Blanks about them are data. */
+/** The fields whose surrounding whitespace is data and is not trimmed. */
 const texts: ReadonlySet<string> = new Set(['key', 'value']);
-/** Of a read, beside key and value, in the answers of kvctl and of the NATS API: none of them can be stored. */
+/** Read metadata in the output of kvctl and the NATS API. An import cannot store these fields and ignores them. */
 const factsOfReads = ['revision', 'consistency', 'maybeStale', 'stale', 'stalenessMs'] as const;
-/** Says where an export begins and ends. */
+/** The field that marks the first and last record of an export. */
 export const exportMark = 'export';
-/** Programs that write tables give the numbers of rows a column without a name. */
+/** The fields that an import ignores. The empty name is the column of row numbers that some programs write. */
 const unused: readonly string[] = [...factsOfReads, exportMark, ''];
 
-/** Turns rows into records; throws BAD_REQUEST with the line. */
+/** Converts a row to a record. Throws BAD_REQUEST with the line number. */
 export type RowReader = (row: Row) => ImportedRecord;
 
 export function rowReader(options: ColumnOptions): RowReader {
@@ -66,14 +67,14 @@ export function rowReader(options: ColumnOptions): RowReader {
   throw new RingraftError('BAD_REQUEST', message);
 }
 
-/** `--key key --value value` name the fields that an export has anyway. */
+/** Whether the options are `--key key --value value`, which name the standard fields of an export. */
 export const namesOwnColumns = ({ key, value }: Pick<ColumnOptions, 'key' | 'value'>): boolean =>
   key?.trim().toLowerCase() === 'key' && value?.trim().toLowerCase() === 'value';
 
-/** Many programs write null for a field that is not there; a cell that is empty has nothing either. */
+/** Many programs write null for a missing field. */
 const isAbsent = (value: unknown): boolean => value === undefined || value === null;
 
-/** JSON can write half of a surrogate pair, which has no UTF-8: `Buffer.from` would store U+FFFD for it. */
+/** Refuses a lone surrogate. JSON can express one, but UTF-8 cannot, and `Buffer.from` would silently store U+FFFD. */
 export function utf8Of(text: string, what: string, line: number): Buffer {
   const half = /\p{Surrogate}/u.exec(text)?.[0];
   if (half === undefined) return Buffer.from(text);
@@ -91,14 +92,14 @@ export function decoded(text: string, encoding: Encoding, what: string, line: nu
 
 function ownRows(options: ColumnOptions): RowReader {
   const names = new Map<string, string>();
-  /** `Key ` is `key`. */
+  /** Maps a field name to its standard spelling, ignoring case and surrounding whitespace. */
   const nameOf = (written: string, row: Row): string => {
     const known = names.get(written);
     if (known !== undefined) return known;
     const plain = written.trim().toLowerCase();
     const found = [...ownFields, ...unused].find((name) => name.toLowerCase() === plain);
     if (found === undefined) throw atLine(row.line, withHint(unknownName('field', written, ownFields), row, plain));
-    // A file can pad a name with blanks in endless ways.
+    // Padded names are not cached: a file could fill the cache with endless variants.
     if (written.length === plain.length) names.set(written, found);
     return found;
   };
@@ -109,7 +110,7 @@ function ownRows(options: ColumnOptions): RowReader {
       const name = nameOf(written, row);
       if (unused.includes(name)) continue;
       const value = row.fields[written];
-      // A value may be null: that is JSON as well.
+      // A null `value` is kept, because null is a valid JSON value.
       if (value === undefined || (value === null && name !== 'value')) continue;
       if (found[name as OwnField] !== undefined) throw atLine(row.line, `there are two fields ${name}`);
       if (typeof value === 'string') found[name as OwnField] = texts.has(name) ? value : value.trim();
@@ -164,7 +165,7 @@ function ownRecord(found: Found, row: Row, options: ColumnOptions): ImportedReco
 
 type Encodings = Pick<ColumnOptions, 'keyEncoding' | 'valueEncoding'>;
 
-/** The field `encoding` of a row: one for both, or `utf8/base64` for key and value. */
+/** Parses a row's `encoding` field: one encoding for key and value, or two, as in `utf8/base64`. */
 function encodingsOf(text: string | undefined, options: ColumnOptions, line: number): Encodings {
   if (text === undefined || text === '') return options;
   const names = text.split('/');
@@ -177,8 +178,9 @@ function encodingsOf(text: string | undefined, options: ColumnOptions, line: num
 const fieldsOfExpiry = ['expiresAtMs', 'ttlMs', 'ttl'] as const;
 
 /**
- * A time to live counts from the import on; only a time of day says when a key ends that was written long ago.
- * Text is the JSON with the times of a set's members or a map's fields.
+ * Returns the expiry time of a row. `ttl` and `ttlMs` count from the time of the import; `expiresAtMs` is absolute, so
+ * only it preserves the expiry of a key exported long ago. A string result is the JSON with the expiry times of set
+ * members or map fields.
  */
 function expiryOf(found: Found, nowMs: number, line: number): number | string | undefined {
   if (!fieldsOfExpiry.some((name) => found[name] !== undefined)) return undefined;
@@ -188,7 +190,7 @@ function expiryOf(found: Found, nowMs: number, line: number): number | string | 
   if (given.length > 1) throw atLine(line, `${given.join(' and ')}: one of them says how long the key lives`);
   const text = found[name] as string;
   if (name === 'expiresAtMs' && /^[[{]/.test(text)) return text;
-  // As Redis and our own API say that there is none.
+  // Redis and the NATS API both report "no TTL" as -1.
   if (name !== 'expiresAtMs' && text === '-1') return undefined;
   if (name === 'ttl') {
     try {
@@ -217,7 +219,10 @@ function keyOf(row: Row, column: string, refusal: string): string {
   throw atLine(row.line, `${refusal} ${described(value)}`);
 }
 
-/** The field that `wanted` names, and the object that holds it: `user.id` is in `user`, unless a field has that whole name. */
+/**
+ * Finds the field `wanted`, and returns the object that holds it and its name there. `user.id` means `id` inside
+ * `user`, unless a field has that whole name.
+ */
 function fieldOf(row: Row, wanted: string): readonly [Row, string] {
   const plain = wanted.trim().toLowerCase();
   const [name, ...others] = Object.hasOwn(row.fields, wanted)
@@ -237,7 +242,10 @@ function textIn(row: Row, column: string): string {
   return typeof value === 'string' ? value : row.textOf(column);
 }
 
-/** Columns of any names. Where the row has a name of its own, that is the key unless a column is. */
+/**
+ * Returns a reader for the columns chosen with `--key` and `--value`. Without `--key`, the key is `name`: the row's
+ * member name in a JSON map.
+ */
 export function chosenColumns(options: ColumnOptions): (row: Row, name?: string) => ImportedRecord {
   const noKey = `there is no key: ${options.key} is`;
   return (row, name = '') => {

@@ -1,4 +1,4 @@
-/** What the name of a file tells. */
+/** Infers format and compression from a file name. */
 import { extname } from 'node:path';
 import type { ExportFormat } from './export-text.js';
 
@@ -14,10 +14,10 @@ const byEnding: Readonly<Record<string, ExportFormat>> = {
   '.jsonl': 'ndjson',
 };
 
-/** `cities.csv.gz` is CSV. */
+/** The format that the extension implies, ignoring `.gz`: `cities.csv.gz` is CSV. */
 export const namedFormat = (path = ''): ExportFormat | undefined =>
   byEnding[extname(path.replace(gzipEnding, '')).toLowerCase()];
 
-/** `out.xlsx` promises a format that no export has. */
+/** Whether the extension implies a format that an export cannot write, as in `out.xlsx`. */
 export const hasForeignEnding = (path: string): boolean =>
   namedFormat(path) === undefined && /^\.[a-z]/i.test(extname(path.replace(gzipEnding, '')));

@@ -1,4 +1,4 @@
-/** Which format a file has, and its records. */
+/** Detects the format of an input file and opens the matching reader. */
 import { RingraftError } from '../../base/index.js';
 import { namedFormat } from './file-name.js';
 import { encodingOf, isWebPage, textOf, unpacked } from './input.js';
@@ -15,10 +15,10 @@ export type ImportFormat = (typeof importFormats)[number];
 
 export type ImportOptions = JsonOptions &
   TableOptions & {
-    /** undefined: what the file's content and name show. */
+    /** If undefined, the format is detected from the file's content and name. */
     readonly format: ImportFormat | undefined;
     readonly path: string | undefined;
-    /** Of the text; undefined: what a byte-order mark says, else UTF-8. */
+    /** The character encoding. If undefined, it is detected: see `encodingOf`. */
     readonly encoding: string | undefined;
     readonly redisDatabase: number | undefined;
     readonly redisLeftOut?: string | undefined;
@@ -32,7 +32,7 @@ const tableFlags = {
   skipLines: '--skip-lines',
 } as const satisfies Record<keyof TableOptions, string>;
 
-/** The first option for tables that was given. */
+/** Returns the first table-only flag that the user gave. */
 const tableFlagIn = (options: TableOptions): string | undefined =>
   Object.entries(tableFlags).find(([name]) => options[name as keyof TableOptions] !== undefined)?.[1];
 
@@ -42,14 +42,16 @@ function refuseFlag(flag: string | undefined, meantFor: string, what: string): v
 
 const rowsFlagIn = ({ rows }: JsonOptions): string | undefined => (rows === undefined ? undefined : '--rows');
 
-/** For a source that has keys and values of its own. */
+/**
+ * Refuses the table, JSON and column options for a source that defines its own keys and values, such as a Redis dump.
+ */
 export function refuseTextOptions(what: string, options: ImportOptions): void {
   refuseFlag(tableFlagIn(options), 'tables', what);
   refuseFlag(rowsFlagIn(options), 'JSON', what);
   refuseColumns(what, options);
 }
 
-/** Reads as much as shows what it is. */
+/** Reads only enough of the input to detect its format. The records are read lazily. */
 export async function openRecords(input: AsyncIterable<Uint8Array>, options: ImportOptions): Promise<Opened> {
   await refuseAppendOnlyPath(options.path);
   const { head, all } = await unpacked(input);
@@ -71,7 +73,8 @@ export async function openRecords(input: AsyncIterable<Uint8Array>, options: Imp
   }
   const opened = await openText(textOf(all, encoding), start, format, options);
   if (encoding === 'utf-8') return opened;
-  // Records are put aside in UTF-8. The byte-order mark says so even to an import with the same --encoding.
+  // The rejects file is written in UTF-8. A byte-order mark overrides --encoding, so that it can be imported with the
+  // same options.
   const mark = options.encoding === undefined ? '' : '\ufeff';
   const frame = { ...opened.frame, opening: `${mark}${opened.frame?.opening ?? ''}` };
   return { ...opened, what: `${opened.what} in ${encoding}`, frame };

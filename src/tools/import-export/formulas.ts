@@ -1,17 +1,21 @@
 /**
- * Text that a spreadsheet would run as a formula (CSV injection, CWE-1236). Quotation marks around the cell do not prevent that.
+ * Detects text that a spreadsheet would run as a formula (CSV injection, CWE-1236). Quoting the cell does not prevent
+ * that.
  */
 
-/** With their full-width forms, which spreadsheets for East Asian languages convert. */
+/**
+ * The characters that start a formula, including the full-width forms that spreadsheets convert in East Asian locales.
+ */
 const sign = '[=+\\-@\\uff1d\\uff0b\\uff0d\\uff20]';
 const negativeNumber = '-(?:\\d+(?:\\.\\d*)?|\\.\\d+)(?:[eE][+-]?\\d+)?';
 
 const plainNumber = new RegExp(`^${negativeNumber}$`);
-/** Spreadsheets can trim what stands before the sign. */
+/** Spreadsheets can trim whitespace and control characters before the sign. */
 const atStart = new RegExp(`^(?:[\\t\\r\\0]|[\\s\\p{Cc}]*${sign})`, 'u');
 /**
- * A spreadsheet that expects another delimiter, as with the semicolons of European locales, starts cells inside ours. It also starts a row
- * at a line break inside ours. A negative number in a JSON list stays harmless there.
+ * A spreadsheet that expects another delimiter, such as the semicolon of European locales, splits an exported cell into
+ * several. It also starts a new row at a line break inside the cell. A negative number in a JSON array is harmless even
+ * then.
  */
 const afterDelimiter = new RegExp(
   `(?:,(?!${negativeNumber}[\\]}]*(?:[,\\r\\n]|$))|[;\\t\\r\\n]"*(?!${negativeNumber}(?:[;\\r\\n]|$)))${sign}`,

@@ -1,12 +1,12 @@
 /**
- * Stores the records of a stream, several batches at a time.
+ * The importer: writes a stream of records to a bucket, with several batches in flight.
  *
  * Invariants:
- * 1. Of records with the same key the last one of the file is what is stored, whatever the order in which batches arrive; with `ifAbsent`
- *    the first one.
- * 2. Every record before `allBefore` is stored, was left out on purpose, or was put aside.
- * 3. Unless the work ends early, every record is counted once in `Stored`, or is handed to `putAside`.
- * 4. Records that share a value of a unique index are written in the order of the file, so that the later one is refused.
+ * 1. Among records with the same key, the last one in the file is stored, in whatever order the batches arrive. With
+ *    `ifAbsent` it is the first one.
+ * 2. Every record before the line `allBefore` was stored, left out on purpose, or put aside in the rejects file.
+ * 3. Unless the import stops early, every record is counted once in `Stored` or passed to `putAside`.
+ * 4. Records that share a value of a unique index are written in file order, so that the later one is refused.
  */
 import { isRingraftError, mapKey, RingraftError } from '../../base/index.js';
 import type { BatchOperation, RingraftClient, Settled, WriteOptions } from '../../client/direct/index.js';
@@ -26,10 +26,10 @@ import {
 import { noRoom, storeSiblings } from './siblings.js';
 
 const recordsPerBatch = 512;
-/** With those that wait behind another record of their key. */
+/** The maximum number of rows in a batch, including those with a duplicate key. */
 const maxRowsPerBatch = 8 * recordsPerBatch;
 const bytesPerBatch = 4 * 1024 * 1024;
-/** Some are stored while the next are read. */
+/** Earlier batches are written while the next ones are read. */
 const batchesInFlight = 4;
 
 const faultsOfRecords = ['TOO_LARGE', 'BAD_REQUEST', 'NOT_UNIQUE'] as const;
@@ -38,48 +38,54 @@ export type StoreOptions = {
   readonly timeoutMs: number;
   readonly signal: AbortSignal;
   readonly onStored?: (records: readonly ImportedRecord[]) => void;
-  /** Takes what cannot be stored; undefined: the first such record ends the work. */
+  /** Receives each record that cannot be stored. If undefined, the first such record stops the import. */
   readonly putAside?: ((bad: BadRecord) => void) | undefined;
   readonly ifAbsent?: boolean;
-  /** How values of the bucket merge, where they are not the bytes that were put. */
+  /** The CRDT type of the bucket, if it holds counters, sets, flags or maps. */
   readonly merge?: MergedKind | undefined;
-  /** Whether a key of the bucket can hold several values side by side. */
+  /** Whether the bucket keeps siblings (concurrent values of one key). */
   readonly holdsSiblings?: boolean;
-  /** Names the values that a record has in the unique indexes of the bucket. */
+  /** Returns a record's values in the bucket's unique indexes. */
   readonly uniqueValuesOf?: ((record: ImportedRecord) => readonly string[]) | undefined;
   readonly pace?: Pace | undefined;
   readonly wallMs?: () => number;
 };
 
 export type Pace = {
-  /** Records in a second. */
+  /** The maximum number of records per second. */
   readonly maxRate: number;
   readonly pause: (ms: number) => Promise<void>;
 };
 
 export type Stored = {
-  /** Writes. A key that comes again in a later batch is written again. */
+  /** The number of successful writes. A key that recurs in a later batch is written and counted again. */
   stored: number;
   /** Records that were not written because a later one in their batch has the same key. */
   replaced: number;
-  /** With `ifAbsent`: keys that were there. */
+  /** Records skipped by `ifAbsent` because the key already existed. */
   present: number;
-  /** Their time was over. */
+  /** Records whose TTL had already passed. */
   expired: number;
-  /** The line up to which everything is done. */
+  /** The line to resume from: every record before it is done. */
   allBefore: number;
-  /** The highest line that was stored. A batch goes on behind a record that the cluster refuses, and so do the batches in flight. */
+  /**
+   * The highest line that was stored. It can be past `allBefore`: when the cluster refuses a record, the rest of its
+   * batch and the other batches in flight are still written.
+   */
   lastStoredLine: number;
-  /** What ended the work early. */
+  /** The error that stopped the import, if any. */
   failure: unknown;
-  /** A write failed in a way that leaves open whether it happened. */
+  /** Whether a write failed with an unknown outcome. */
   hasUnknownWrites: boolean;
 };
 
 type Batch = {
-  /** The records of each key, in the order of the file. One is written; the next takes its place if it is refused. */
+  /**
+   * The records of each key, in file order. Only one is written; if the cluster refuses it, the next candidate is
+   * tried.
+   */
   readonly records: Map<string, ImportedRecord[]>;
-  /** Put aside when the batch is sent. They do not replace one another. */
+  /** Records with an empty key. Each is put aside when the batch is sent; they do not count as duplicates. */
   readonly keyless: ImportedRecord[];
   readonly uniqueValues: Set<string>;
   readonly firstLine: number;
@@ -94,7 +100,7 @@ const none: readonly string[] = [];
 const sharesAny = (batch: Batch | undefined, uniqueValues: readonly string[]): boolean =>
   uniqueValues.length > 0 && uniqueValues.some((value) => batch?.uniqueValues.has(value));
 
-/** Resolves also where it failed. */
+/** Never rejects: an error is returned in `failure`. */
 export async function storeRecords(
   client: RingraftClient,
   bucket: string,
@@ -131,7 +137,7 @@ class Storing {
   }
 
   async run(groups: Groups): Promise<Stored> {
-    // A line of JSON can hold many records, so the line of the last one is done only when a later line is known to follow.
+    // One line of JSON can hold many records, so a line counts as done only when the reader has reached a later line.
     let line = 1;
     let unread: { readonly error: unknown } | undefined;
     try {
@@ -155,7 +161,7 @@ class Storing {
       unread = { error };
       if (error instanceof RingraftError && Number(error.fields.line) > line) line++;
     }
-    // What was read before a mistake is stored, so that a repaired file can go on from there.
+    // The records read before a parse error are still stored, so that the import of the repaired file can resume there.
     if (!this.isOver) await this.flush();
     await Promise.all(this.inFlight.map(({ done }) => done));
     this.done.allBefore = Math.min(line, this.firstFailedLine, this.batch?.firstLine ?? line);
@@ -172,7 +178,10 @@ class Storing {
     this.options.putAside(bad);
   }
 
-  /** A record's text is a slice that would keep a whole chunk of the file in memory. Only a record that may be put aside needs it. */
+  /**
+   * Drops or copies a record's source text, which is a slice that would keep a whole chunk of the file in memory. Only
+   * the rejects file needs the text.
+   */
   private held(read: ImportedRecord): ImportedRecord {
     if (read.source === undefined) return read;
     return { ...read, source: this.options.putAside === undefined ? '' : detached(read.source) };
@@ -269,7 +278,7 @@ class Storing {
     return several.map((outcome) => outcome ?? (settled[next++] as Settled<unknown>));
   }
 
-  /** Whether the record has one value, and no times of members that the bucket cannot hold. */
+  /** Whether the record has no siblings, and no member expiry times that the bucket cannot hold. */
   private isPlain({ siblings, memberExpiries }: ImportedRecord): boolean {
     return siblings === undefined && (memberExpiries === undefined || this.merged !== undefined);
   }
@@ -312,7 +321,10 @@ class Storing {
     return this.client.batch(this.bucket, operations);
   }
 
-  /** What is wrong with the record itself can be put aside; a cluster that does not answer cannot. True: it was put aside. */
+  /**
+   * Puts the record aside if the error is the record's own fault, and returns true. Any other error, such as an
+   * unavailable cluster, stops the import.
+   */
   private putAsideOrStop(record: ImportedRecord, error: Error, sameKey: readonly ImportedRecord[]): boolean {
     const { putAside } = this.options;
     const named = withLine(record.line, error);
@@ -324,7 +336,7 @@ class Storing {
     return true;
   }
 
-  /** `line`: the first one that the failure leaves undone. The failure with the lowest is reported. */
+  /** Records a failure that leaves the import undone from `line` on. The failure with the lowest line is reported. */
   private stop(line: number, failure: unknown): void {
     if (line < this.firstFailedLine) [this.firstFailedLine, this.done.failure] = [line, failure];
     if (isRingraftError(failure) && failure.happened === 'unknown') this.done.hasUnknownWrites = true;

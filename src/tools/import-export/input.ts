@@ -1,4 +1,4 @@
-/** The bytes of a file to import: its beginning, unpacked, and as text of whatever encoding it has. */
+/** The input stream of an import: peeking at its start, gzip decompression, character decoding and line splitting. */
 import { isUtf8 } from 'node:buffer';
 import { Readable } from 'node:stream';
 import { createGunzip } from 'node:zlib';
@@ -9,7 +9,7 @@ export type Chunks = AsyncIterable<Buffer>;
 
 const headBytes = 64 * 1024;
 
-/** The first bytes of a stream, as many as there are up to 64 KiB, and the whole of it. */
+/** Returns the start of a stream (at least 64 KiB, unless it is shorter), and the whole stream including that start. */
 export async function peeked(
   chunks: AsyncIterable<Uint8Array>,
 ): Promise<{ readonly head: Buffer; readonly all: Chunks }> {
@@ -43,7 +43,7 @@ export async function peeked(
 const startsWith = (head: Buffer, ...bytes: number[]): boolean =>
   head.subarray(0, bytes.length).equals(Buffer.from(bytes));
 
-/** Files that hold no records as they are, by their first bytes. */
+/** The magic numbers of file types that an import cannot read, with advice for each. */
 const packed: readonly (readonly [bytes: readonly number[], what: string])[] = [
   [[0x50, 0x4b, 3, 4], 'a spreadsheet or a zip archive: save it as CSV, or unpack it'],
   [[0xd0, 0xcf, 0x11, 0xe0], 'an old spreadsheet: save it as CSV'],
@@ -53,10 +53,10 @@ const packed: readonly (readonly [bytes: readonly number[], what: string])[] = [
   [[...Buffer.from('SQLite format 3')], 'an SQLite database: export its table as CSV'],
 ];
 
-/** Each layer has buffers of its own, and a gzip file can contain itself. */
+/** The limit on nested gzip. Each layer has its own buffers, and a gzip file can contain itself. */
 const maxGzipLayers = 32;
 
-/** Unpacks gzip; refuses what it knows and cannot read. */
+/** Decompresses gzip, and refuses the file types in `packed`. */
 export async function unpacked(
   chunks: AsyncIterable<Uint8Array>,
   layers = 0,
@@ -85,7 +85,10 @@ async function* gunzipped(chunks: Chunks): AsyncGenerator<Buffer> {
   }
 }
 
-/** What a byte-order mark says, else what was asked for, else what the zeros between letters show, else UTF-8. */
+/**
+ * Chooses the encoding by, in order: the byte-order mark, the user's option, the zero bytes typical of UTF-16. The
+ * default is UTF-8.
+ */
 export function encodingOf(head: Buffer, asked: string | undefined): string {
   const marked = markedEncoding(head);
   if (marked !== undefined) return marked;
@@ -108,7 +111,10 @@ function knownEncoding(name: string): string {
   }
 }
 
-/** Text without its byte-order mark. Bytes that are none in this encoding end it, with their line. */
+/**
+ * Decodes the stream and drops its byte-order mark. Throws with the line number at bytes that are invalid in the
+ * encoding.
+ */
 export const textOf = (chunks: Chunks, encoding: string): AsyncGenerator<string> =>
   encoding === 'utf-8' ? fromUtf8(chunks) : fromOther(chunks, encoding);
 
@@ -120,7 +126,7 @@ function linesIn(bytes: Uint8Array): number {
   return lines;
 }
 
-/** Where the last character begins, if it is not whole; else the end. */
+/** Returns the length of `bytes` without an incomplete UTF-8 sequence at the end. */
 function wholeCharacters(bytes: Buffer): number {
   for (let back = 1; back <= Math.min(3, bytes.length); back++) {
     const byte = bytes[bytes.length - back] as number;
@@ -132,7 +138,7 @@ function wholeCharacters(bytes: Buffer): number {
   return bytes.length;
 }
 
-/** The first byte that is no UTF-8; bytes before it are. */
+/** Returns the offset of the first byte that is not valid UTF-8. */
 function firstWrong(bytes: Buffer): number {
   let [good, bad] = [0, bytes.length];
   while (bad - good > 1) {
@@ -141,7 +147,7 @@ function firstWrong(bytes: Buffer): number {
     if (isUtf8(bytes.subarray(0, end))) good = middle;
     else bad = middle;
   }
-  // It may show only behind the byte that is to blame: what looked like the first of several.
+  // The error can show only after the faulty byte, if that looked like the start of a multi-byte sequence.
   return wholeCharacters(bytes.subarray(0, good));
 }
 
@@ -188,19 +194,28 @@ async function* fromOther(chunks: Chunks, encoding: string): AsyncGenerator<stri
   yield decode();
 }
 
-/** What a download gives in place of a file: an error page, a login form, or the page that shows the file. */
+/**
+ * Whether the text starts like HTML or XML. A download often yields an error page, login form or preview instead of the
+ * file.
+ */
 export const isWebPage = (text: string): boolean =>
   /^\s*(<(!doctype\s|\?xml\s|!--)|<(html|head|body|meta|title|script|h1|div|table|br|p|a)(\s|\/?>(?![,;\t|])))/i.test(
     text,
   );
 
-/** The beginning of a page even in a line that has the cells of a row. A table about HTML can have single tags as keys. */
+/**
+ * A stricter test than `isWebPage`, for a line that also parses as a row. A table about HTML can have single tags as
+ * keys.
+ */
 export const isWholeWebPage = (line: string): boolean =>
   /^\s*(<!doctype html[^>]*>\s*(<|$)|<html[^>]*>\s*<(head|body))/i.test(line);
 
 const isLineEnd = /\r\n|\n|\r/;
 
-/** Lines without their ends, whichever those are, also mixed, as they arrive. Throws where one is longer than `maxLength`. */
+/**
+ * Splits text at LF, CRLF or CR, also mixed, and yields the lines of each chunk. Throws at a line longer than
+ * `maxLength`.
+ */
 export async function* linesOf(
   text: AsyncIterable<string>,
   maxLength: number,
@@ -211,7 +226,7 @@ export async function* linesOf(
   let hasReturn = false;
   for await (const chunk of text) {
     if (chunk === '') continue;
-    // A carriage return at the end of a chunk may be half of a line end.
+    // A carriage return at the end of a chunk may be the first half of a CRLF.
     const whole: string = hasReturn ? `\r${chunk}` : chunk;
     hasReturn = whole.endsWith('\r');
     const lines = (hasReturn ? whole.slice(0, -1) : whole).split(isLineEnd);

@@ -1,4 +1,4 @@
-/** Chooses the reader for a file of JSON. */
+/** Chooses the reader for a JSON file. */
 import { RingraftError } from '../../base/index.js';
 import { etcdFrame, readConsul, readEtcd } from './etcd-consul.js';
 import { type ColumnOptions, namesOwnColumns, rowReader } from './fields.js';
@@ -17,7 +17,7 @@ import { type Frame, inGroups, type Opened, type Parsed, type Reports } from './
 
 export type JsonFormat = 'ndjson' | 'json' | 'map' | 'etcd' | 'consul';
 
-/** `rows`: the field that holds the list of rows; `a.b` is `b` inside `a`. */
+/** `rows` is the field that holds the array of rows; `a.b` means `b` inside `a`. */
 export type JsonOptions = ColumnOptions & Reports & { readonly rows?: string | undefined };
 
 const listFrame: Frame = { opening: '[\n', separator: ',', closing: ']\n' };
@@ -29,7 +29,7 @@ const wrappedFrame = (path: Path): Frame => ({
   closing: `]${'}'.repeat(path.length)}\n`,
 });
 
-/** For formats whose keys and values have fixed places. */
+/** Refuses `--key` and `--value` for a format that has fixed key and value fields. */
 export function refuseColumns(
   what: string,
   { key = 'key', value = 'value' }: Pick<ColumnOptions, 'key' | 'value'>,
@@ -38,7 +38,10 @@ export function refuseColumns(
   throw new RingraftError('BAD_REQUEST', `--key and --value name columns, and ${what} has none`);
 }
 
-/** The first line is longer than `head`, so that its key may still follow. Only rows under `data` show that it has none. */
+/**
+ * Whether the first line is longer than `head`, so that its key field may still follow. Rows under `data` rule that
+ * out.
+ */
 const mayHaveKeyLater = (head: string, key: string | undefined): boolean =>
   !/[\r\n]/.test(head.trimStart()) &&
   endOfObject(head) >= head.length &&
@@ -47,11 +50,11 @@ const mayHaveKeyLater = (head: string, key: string | undefined): boolean =>
 function kindOf(head: string, format: JsonFormat | undefined, { rows, key }: JsonOptions): JsonKind {
   if (rows !== undefined) return { type: 'wrapped', paths: [rows.split('.')] };
   if (format === 'map') return { type: 'map', listName: undefined };
-  // The export of an empty bucket.
+  // The export of an empty bucket is an empty file.
   if (format === undefined && head === '') return { type: 'lines' };
   const found = format === 'etcd' || format === 'consul' ? { type: format } : jsonKindOf(head, key);
   if (found.type === 'consul' && key !== undefined) return { type: 'list' };
-  // Its first line may look like a map; what begins as a list is none of lines, whatever its name.
+  // The first line of NDJSON can look like a map. A file that starts with an array is never NDJSON, whatever its name.
   if (format === 'ndjson' && found.type === 'map') return { type: 'lines' };
   if (format === 'ndjson' && found.type === 'wrapped' && mayHaveKeyLater(head, key)) return { type: 'lines' };
   if (format !== 'json' || (found.type !== 'lines' && found.type !== 'sequence')) return found;
@@ -64,13 +67,16 @@ function withMongoKey(head: string, format: JsonFormat | undefined, options: Jso
   return { ...options, key: '_id' };
 }
 
-/** An object around a list can have a field of the key's name itself, such as the id of a request. */
+/**
+ * Suggests `--rows` if the only object was taken for a row but contains an array of rows. A wrapper can have a field
+ * named like the key, such as a request id.
+ */
 function noteInnerRows(head: string, { key, note }: JsonOptions): void {
   const [path] = hasSecondValue(head) ? [] : pathsOfRows(membersIn(head), key);
   if (path !== undefined) note(`the outer object is the row; --rows ${path.join('.')} imports the list inside it`);
 }
 
-/** `head`: the beginning of `text`. */
+/** `head` is the start of `text`. */
 export function openJson(
   text: AsyncIterable<string>,
   head: string,
@@ -81,7 +87,7 @@ export function openJson(
   const options = isWholeExport ? { ...given, key: undefined, value: undefined } : withMongoKey(head, format, given);
   const kind = kindOf(head, format, options);
   if (kind.type === 'lines' || kind.type === 'sequence') noteInnerRows(head, options);
-  // Records are put aside as NDJSON, unless the same options would read that as something else.
+  // The rejects file is NDJSON, unless an import with the same options would misread that.
   const rowsFrame = format === 'json' ? listFrame : undefined;
   if (kind.type === 'lines') return { what: 'NDJSON', records: readLines(text, rowReader(options)), frame: rowsFrame };
   const json = new JsonReader(text);

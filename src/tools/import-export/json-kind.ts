@@ -1,14 +1,15 @@
 /**
- * What kind of JSON a file holds, from its beginning. That text can end anywhere, so nothing here needs a whole value.
+ * Detects the layout of a JSON file from its start. That text can be cut off anywhere, so nothing here needs a complete
+ * value.
  */
 import { elementsIn, endOfObject, type Member, membersIn } from './json-text.js';
 
 export type JsonKind =
   | { readonly type: 'lines' }
   | { readonly type: 'sequence' | 'list' | 'etcd' | 'consul' }
-  /** `listName`: a member that is a list of objects, which the user may have meant. */
+  /** `listName` is a member that holds an array of objects, which the user may have meant to import as rows. */
   | { readonly type: 'map'; readonly listName: string | undefined }
-  /** `{"data":[...]}`. `paths`: the names that lead to each list of rows. */
+  /** Rows in a wrapper object, as in `{"data":[...]}`. `paths` has the path to each array of rows. */
   | { readonly type: 'wrapped'; readonly paths: readonly Path[] };
 
 export type Path = readonly string[];
@@ -20,26 +21,29 @@ const hasOnly = (members: readonly Member[], known: readonly string[]): boolean 
 const memberOf = (members: readonly Member[], wanted: string): string | undefined =>
   members.find(([name]) => name === wanted)?.[1];
 
-/** `consul kv export` (`impexp.Entry`), then the HTTP API (`api.KVPair`). */
+/** The fields of `consul kv export` (`impexp.Entry`), then those of the HTTP API (`api.KVPair`). */
 export const consulFields: readonly string[] = [
   ...['key', 'flags', 'value', 'namespace', 'partition'],
   ...['Key', 'Flags', 'Value', 'Namespace', 'Partition', 'LockIndex', 'CreateIndex', 'ModifyIndex', 'Session'],
 ];
 
-/** etcd's `RangeResponse`, `ResponseHeader` and `KeyValue`. */
+/** The fields of etcd's `RangeResponse`, `ResponseHeader` and `KeyValue`. */
 export const etcdFields = {
   response: ['header', 'kvs', 'more', 'count'],
   header: ['cluster_id', 'member_id', 'revision', 'raft_term'],
   pair: ['key', 'create_revision', 'mod_revision', 'version', 'value', 'lease'],
 };
 
-/** A string of padded base64, or the beginning of one. Some programs escape its `/`, `+` and `=`. */
+/** Whether a JSON string, possibly cut off, is padded base64. Some programs escape `/`, `+` and `=`. */
 function isBase64(written: string): boolean {
   const found = /^"([A-Za-z0-9+/]*={0,2})("?)$/.exec(written.replace(/\\\/|\\u00(2b|3d)/gi, '/'));
   return found !== null && (found[2] === '' || (found[1] as string).length % 4 === 0);
 }
 
-/** `dark`, `1024`, `darkMode` and `/usr/bin` are valid base64, but of no text. */
+/**
+ * Whether a string is an ordinary word. `dark`, `1024`, `darkMode` and `/usr/bin` are valid base64, but do not decode
+ * to text.
+ */
 const isPlainWord = (written: string): boolean =>
   /^"(?:[A-Z]+|(?:[A-Z/](?=[a-z]{2})|[a-z\d])+)"$/.test(written) &&
   /[\p{Cc}\ufffd]/u.test(Buffer.from(written, 'base64').toString());
@@ -75,13 +79,15 @@ function isEtcd(members: readonly Member[]): boolean {
   return hasOnly(first, etcdFields.pair) && isBase64(key) && !isLookAlike;
 }
 
-/** `etcdctl get --keys-only` writes what etcd writes of empty values. */
+/** Whether this looks like the output of `etcdctl get --keys-only`, which is identical to that for empty values. */
 export function hasKeysOnly(head: string): boolean {
   const pairs = elementsIn(memberOf(membersIn(head), 'kvs') ?? '');
   return pairs.length > 1 && pairs.every((pair) => memberOf(membersIn(pair), 'value') === undefined);
 }
 
-/** `keyColumn`: the field that rows have their key in; undefined: one of our own. */
+/**
+ * Whether an object has the fields of a row: `keyColumn` or, if that is undefined, the standard key and value fields.
+ */
 function isRow(text: string, keyColumn: string | undefined): boolean {
   const names = membersIn(text).map(([name]) => plain(name));
   if (keyColumn === undefined)
@@ -89,19 +95,25 @@ function isRow(text: string, keyColumn: string | undefined): boolean {
   return names.includes(plain(keyColumn)) || names.includes(plain(keyColumn.split('.')[0] as string));
 }
 
-/** Without `--key`, an object is a map of settings unless its list has one of these names. */
+/** Without `--key`, an object is imported as a map unless its array has one of these names. */
 const usualListNames = ['data', 'items', 'rows', 'records', 'results', 'entries'];
-/** What an API writes beside its rows. */
+/** The names of the metadata fields that web APIs put beside their rows. */
 const envelopeName =
   /^_?(total|count|num|size|limit|offset|(per|has|is)?_?(page|more|next|prev|last)|pagin|cursor|meta|links|status|success|ok$|error|object$|kind$)/i;
 const maxWrapperDepth = 3;
 
-/** Without `--key`, other fields beside a list are keys of a map too, unless the list is `data` or they are those of an API. */
+/**
+ * Without `--key`, an object that has other fields beside an array of rows is a map, unless the array is called `data`
+ * or those fields are API metadata.
+ */
 const isMapWithList = (members: readonly Member[], paths: readonly Path[]): boolean =>
   paths.every(([name = '']) => plain(name) !== 'data') &&
   members.some(([name]) => !envelopeName.test(name) && !paths.some(([list]) => list === name));
 
-/** An object that is cut off may have its key behind the cut. It is a row if several rows stand beside it, or one that begins alike. */
+/**
+ * A truncated object may have its key field in the missing part. It counts as a row if several sibling members are
+ * rows, or if one is a row with the same first field.
+ */
 function isCutRow(text: string, siblings: readonly Member[], keyColumn: string): boolean {
   if (!text.startsWith('{') || endOfObject(text) < text.length) return false;
   const firstName = (object: string): string | undefined => membersIn(object)[0]?.[0];
@@ -119,7 +131,7 @@ export function pathsOfRows(members: readonly Member[], keyColumn: string | unde
   });
 }
 
-/** The first object is a document as mongoexport writes it, without a field of ours for the key. */
+/** Whether the first object is a mongoexport document that has no `key` or `keyB64` field. */
 export function isMongoExport(head: string): boolean {
   const text = head.trimStart();
   const members = membersIn(elementsIn(text)[0] ?? text);
@@ -128,7 +140,7 @@ export function isMongoExport(head: string): boolean {
   );
 }
 
-/** The first line is that of `kvctl export`. */
+/** Whether the first line was written by `kvctl export`. */
 export const isOwnExport = (head: string): boolean =>
   /^\{"key(B64)?":.*,"export":"begin(, end 1)?"\}\r?(\n|$)/.test(head);
 
@@ -143,7 +155,7 @@ export function jsonKindOf(head: string, keyColumn: string | undefined): JsonKin
   const rows = { type: goesOn ? 'sequence' : 'lines' } as const;
   if (keyColumn === undefined ? hasOwnField : isRow(text, keyColumn)) return rows;
   const paths = pathsOfRows(members, keyColumn);
-  // Only the first line lacks its key.
+  // This is NDJSON in which only the first line lacks its key.
   if (paths.length > 0 && !goesOn && others.some((line) => line.startsWith('{') && isRow(line, keyColumn))) return rows;
   if (paths.length > 0 && (keyColumn !== undefined || !isMapWithList(members, paths)))
     return { type: 'wrapped', paths };
@@ -151,7 +163,7 @@ export function jsonKindOf(head: string, keyColumn: string | undefined): JsonKin
   const lists = members.filter(([, value]) => /^\[\s*[{\]]/.test(value));
   const list = lists.find(([name]) => usualListNames.includes(plain(name)));
   const meant = list ?? lists[0];
-  // The key is misspelt, or there are no rows: the reader of the list says which.
+  // Either `--key` is misspelt or there are no rows. The array reader reports which.
   if (keyColumn !== undefined && meant !== undefined && !members.some(([, value]) => isRow(value, keyColumn))) {
     return { type: 'wrapped', paths: [[meant[0]]] };
   }

@@ -1,4 +1,4 @@
-/** Records in JSON: one a line, a list, a list inside an object, and an object as a map. */
+/** Readers for records in JSON: NDJSON, an array, an array inside a wrapper object, and an object as a map. */
 import { messageOf, type RingraftError, unknownName } from '../../base/index.js';
 import { type ColumnOptions, chosenColumns, decoded, type Row, type RowReader } from './fields.js';
 import { linesOf } from './input.js';
@@ -7,7 +7,7 @@ import { depthOf, type JsonPiece, type JsonReader, membersIn, onOneLine, rawFiel
 import { atLine, badRecord, maxDepth, maxSourceLength, type Parsed, type Reports, tooDeep, tooLong } from './record.js';
 
 function parsed({ text, line }: JsonPiece): unknown {
-  // A parser that meets too many brackets ends the program.
+  // Parsing very deeply nested JSON can crash the process.
   if (text.length > maxDepth && depthOf(text) > maxDepth) throw tooDeep(line);
   try {
     return JSON.parse(text);
@@ -67,7 +67,9 @@ export function recordIn(piece: JsonPiece, read: RowReader): Parsed {
   }
 }
 
-/** Text that is not JSON keeps its lines and blanks, since it is not known which of them stand inside strings. */
+/**
+ * The text for the rejects file. Invalid JSON keeps its whitespace, since it is unknown which of it is inside strings.
+ */
 function asideText(piece: JsonPiece): string {
   try {
     parsed(piece);
@@ -91,12 +93,12 @@ export async function* readLines(text: AsyncIterable<string>, read: RowReader): 
   }
 }
 
-/** Objects behind one another, also over several lines each. */
+/** Reads concatenated objects, each of which may span several lines. */
 export async function* readSequence(json: JsonReader, read: RowReader): AsyncGenerator<Parsed> {
   while ((await json.peek()) !== undefined) yield recordIn(await json.value(), read);
 }
 
-/** What stands between `[` and `]`. */
+/** Yields the elements of the array at the reader's position. */
 export async function* elementsOf(json: JsonReader): AsyncGenerator<JsonPiece> {
   await json.expect('[');
   if (await json.takes(']')) return;
@@ -141,14 +143,16 @@ export const twoLists = (line: number, paths: readonly Path[]): RingraftError =>
 
 export type Wrapping = Reports & {
   readonly path: Path;
-  /** The user did not name the path, so that no other list may look like rows. */
+  /** Whether the path was detected rather than given with `--rows`. A second array of rows is then an error. */
   readonly isGuessed: boolean;
   readonly key?: string | undefined;
 };
 
 const maxShownMembers = 10;
 
-/** `{"data":[...],"total":2}`, also several behind one another, as the pages of an API. */
+/**
+ * Reads the rows of `{"data":[...],"total":2}`, or of several such objects in sequence, such as the pages of an API.
+ */
 export async function* readWrapped(json: JsonReader, read: RowReader, wrapping: Wrapping): AsyncGenerator<Parsed> {
   const { path, isGuessed, key, note } = wrapping;
   const others = new Set<string>();
@@ -183,8 +187,9 @@ export async function* readWrapped(json: JsonReader, read: RowReader, wrapping: 
 }
 
 /**
- * `{"theme":"dark","retries":3}`: each name a key. With columns, each value is a row: `{"NO":{"name":"Norway"}}`.
- * `asMembers`: records are put aside as members of an object, and not as lines with `key` and `value`.
+ * Reads an object such as `{"theme":"dark","retries":3}`, with each member name as a key. With `--key` or `--value`,
+ * each member is a row: `{"NO":{"name":"Norway"}}`. With `asMembers`, rejected records are written as members of an
+ * object instead of as NDJSON.
  */
 export async function* readMap(json: JsonReader, options: ColumnOptions, asMembers: boolean): AsyncGenerator<Parsed> {
   const hasColumns = options.key !== undefined || options.value !== undefined;

@@ -1,6 +1,6 @@
 /**
- * JSON as text: pieces of it as they stand in the file. A number that goes through `JSON.parse` loses its last digits; a value of ours is
- * the text itself.
+ * Scans JSON and returns the source text of its values. An import stores that text, because `JSON.parse` drops the last
+ * digits of long numbers.
  */
 import { atLine, detached, maxDepth, maxSourceLength, tooDeep, tooLong } from './record.js';
 import { longLength, TextWindow } from './text-window.js';
@@ -10,7 +10,7 @@ const [quote, backslash, comma, colon] = [0x22, 0x5c, 0x2c, 0x3a];
 const isOpening = (code: number): boolean => code === 0x7b || code === 0x5b;
 const isClosing = (code: number): boolean => code === 0x7d || code === 0x5d;
 
-/** Behind the string that begins at `at`; the length of the text where it does not end. */
+/** Returns the offset after the string that begins at `at`, or the length of the text if the string is unterminated. */
 function endOfString(text: string, at: number): number {
   for (let i = at + 1; i < text.length; i++) {
     const code = text.charCodeAt(i);
@@ -20,7 +20,7 @@ function endOfString(text: string, at: number): number {
   return text.length;
 }
 
-/** How deep brackets are in one another. */
+/** Returns the maximum nesting depth. */
 export function depthOf(text: string): number {
   let [depth, deepest] = [0, 0];
   for (let at = 0; at < text.length; at++) {
@@ -32,10 +32,10 @@ export function depthOf(text: string): number {
   return deepest;
 }
 
-/** The name of a field, and its value as it is written. */
+/** The name of an object member, and the source text of its value. */
 export type Member = readonly [name: string, value: string];
 
-/** The fields of the object that a text begins with. The text may end anywhere; the last value is then cut off. */
+/** Returns the members of the object at the start of `text`. If the text ends early, the last value is truncated. */
 export function membersIn(text: string): readonly Member[] {
   const members: Member[] = [];
   let at = afterBlanks(text, 0);
@@ -52,7 +52,7 @@ export function membersIn(text: string): readonly Member[] {
   return members;
 }
 
-/** The elements of the list that a text begins with, as they are written and as far as the text goes. */
+/** Returns the source text of each element of the array at the start of `text`, which may end early. */
 export function elementsIn(text: string): readonly string[] {
   const elements: string[] = [];
   let at = afterBlanks(text, 0);
@@ -66,7 +66,10 @@ export function elementsIn(text: string): readonly string[] {
   return elements;
 }
 
-/** The position of the brace that closes the object that a text begins with, or the length of a text that ends before it. */
+/**
+ * Returns the offset of the closing brace of the object at the start of `text`, or the length of the text if it ends
+ * early.
+ */
 export function endOfObject(text: string): number {
   let at = text.indexOf('{');
   do at = endOfValue(text, at + 1);
@@ -74,7 +77,7 @@ export function endOfObject(text: string): number {
   return at;
 }
 
-/** Whether more follows the object that a text begins with. */
+/** Whether anything follows the object at the start of `text`. */
 export const hasSecondValue = (text: string): boolean => afterBlanks(text, endOfObject(text) + 1) < text.length;
 
 function afterBlanks(text: string, from: number): number {
@@ -83,17 +86,18 @@ function afterBlanks(text: string, from: number): number {
   return at;
 }
 
-/** Control characters may not stand in JSON as they are. */
+/** JSON does not allow unescaped control characters. */
 const hasEscapeOrControl = /[\\\p{Cc}]/u;
 
 /**
- * The fields of an object that holds text alone; undefined: `JSON.parse` has to say what it is. It would do for every object, but V8
- * keeps each short text that it gives until memory is full: 40 MB more for a million short keys.
+ * Parses an object whose values are all strings. Returns undefined for anything else, which needs `JSON.parse`. This
+ * path saves memory: V8 keeps each short string from `JSON.parse` until the heap fills up, about 40 MB for a million
+ * short keys.
  */
 export function textFields(text: string, onRepeated?: () => void): Record<string, string> | undefined {
   const fields: Record<string, string> = {};
   let at = afterBlanks(text, 0);
-  /** The string at `at`, which moves behind it. */
+  /** Parses the string at `at`, and advances `at` past it. */
   const string = (): string | undefined => {
     if (text.charCodeAt(at) !== quote) return undefined;
     const from = at + 1;
@@ -128,10 +132,10 @@ function parsedString(text: string): string | undefined {
   }
 }
 
-/** The fields of a JSON object, each value as its text. `text` must be an object that `JSON.parse` takes. */
+/** Returns the source text of each member of an object. `text` must be a valid JSON object. */
 export const rawFields = (text: string): Map<string, string> => new Map(membersIn(text));
 
-/** The comma or bracket behind a value. */
+/** Returns the offset of the comma or closing bracket after a value. */
 function endOfValue(text: string, from: number): number {
   let depth = 0;
   for (let at = from; at < text.length; at++) {
@@ -144,7 +148,7 @@ function endOfValue(text: string, from: number): number {
   return text.length;
 }
 
-/** On one line: blanks between tokens go where the text has several, numbers and strings stay as they are written. */
+/** Removes the whitespace between the tokens of multi-line JSON. Numbers and strings stay as they are written. */
 export function onOneLine(text: string): string {
   if (!/[\r\n]/.test(text)) return text;
   const pieces: string[] = [];
@@ -163,9 +167,9 @@ export function onOneLine(text: string): string {
 
 export type JsonPiece = { readonly text: string; readonly line: number };
 
-/** Walks through JSON of any length, holding no more of it than one value. */
+/** A streaming reader for JSON of any length. It holds only one value in memory at a time. */
 export class JsonReader {
-  /** Of the next character. */
+  /** The line number of the next character. */
   line = 1;
   private readonly window: TextWindow;
 
@@ -173,7 +177,7 @@ export class JsonReader {
     this.window = new TextWindow(chunks);
   }
 
-  /** The next character that is no blank; undefined: the text is over. */
+  /** Skips whitespace and returns the next character, or undefined at the end of the input. */
   async peek(): Promise<string | undefined> {
     const { window } = this;
     for (;;) {
@@ -186,14 +190,14 @@ export class JsonReader {
     }
   }
 
-  /** Takes the next character if it is this one. */
+  /** Consumes the next character if it equals `character`. */
   async takes(character: string): Promise<boolean> {
     if ((await this.peek()) !== character) return false;
     this.window.at++;
     return true;
   }
 
-  /** The text of the next value, which is whole but not proven to be JSON. */
+  /** Consumes the next value and returns its text. The text is complete, but not validated as JSON. */
   async value(): Promise<JsonPiece> {
     const { window } = this;
     await this.peek();
@@ -223,7 +227,7 @@ export class JsonReader {
     }
   }
 
-  /** Throws unless the next character is this one. */
+  /** Consumes `character`, or throws if another character comes next. */
   async expect(character: string): Promise<void> {
     if (await this.takes(character)) return;
     const found = await this.peek();
@@ -244,7 +248,7 @@ export class JsonReader {
     return { text, line };
   }
 
-  /** False: there is no more. Keeps what has not been taken. */
+  /** Reads more input and keeps the unconsumed text. Returns false at the end of the input. */
   private async more(): Promise<boolean> {
     if (this.window.isLast) return false;
     await this.window.extend();

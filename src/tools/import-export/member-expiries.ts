@@ -1,4 +1,4 @@
-/** The expiry times of the members of a set and the fields of a map: how a file has them, and what a record makes of them. */
+/** Writes and parses the expiry times of set members and map fields in export files. */
 import { isRecord, type MemberExpiries, RingraftError } from '../../base/index.js';
 import { atLine, type ImportedRecord } from './record.js';
 
@@ -10,7 +10,10 @@ export function parsedJson(text: Buffer | string | undefined): unknown {
   }
 }
 
-/** For a cell of a table. The signs that start a formula can only be in the names of fields, where JSON can escape them. */
+/**
+ * Formats the times for a table cell. Characters that start a formula can occur only in field names, where JSON can
+ * escape them.
+ */
 export const expiriesText = (expiries: MemberExpiries): string =>
   JSON.stringify(expiries).replace(
     /[=+\-@\uff1d\uff0b\uff0d\uff20]/g,
@@ -19,7 +22,7 @@ export const expiriesText = (expiries: MemberExpiries): string =>
 
 const never = Number.POSITIVE_INFINITY;
 
-/** The latest time. NaN: `given` does not match the value. */
+/** Returns the latest expiry time, or NaN if `given` does not match the shape of the value. */
 function lastOf(given: unknown, value: unknown): number {
   if (given === null || given === undefined) return never;
   if (typeof given === 'number') return Number.isSafeInteger(given) && given >= 0 ? given : Number.NaN;
@@ -33,7 +36,10 @@ function lastOfMap(given: Readonly<Record<string, unknown>>, value: unknown): nu
   return Object.entries(value).reduce((last, [field, each]) => Math.max(last, lastOf(times.get(field), each)), 0);
 }
 
-/** The key expires with the last of its members or fields. Throws BAD_REQUEST with the line. */
+/**
+ * Validates the times against the value. The key expires with its last member or field. Throws BAD_REQUEST with the
+ * line number.
+ */
 export function expiriesIn(
   given: unknown,
   value: Buffer,

@@ -1,7 +1,7 @@
 /**
- * Records for leaderless buckets whose keys hold more than bytes. What a read shows of a counter, a set, a flag or a map, and so an export
- * writes, is JSON; here it becomes the operations that bring a key there. To store a record again changes nothing: counters get the difference
- * to what they are.
+ * Imports records into leaderless buckets of CRDTs. An export holds a counter, set, flag or map as JSON; this file
+ * converts that JSON into the operations that give a key this value. Importing a record again changes nothing, because
+ * a counter is incremented by the difference from its current value.
  */
 import {
   bytesOfShown,
@@ -20,7 +20,7 @@ import {
 } from '../../client/direct/index.js';
 import { parsedJson } from './member-expiries.js';
 
-/** Of the others the value is the bytes that were put. */
+/** The CRDT types. Buckets of the other merge kinds store plain bytes. */
 export const mergedKinds = ['counter', 'set', 'flag', 'map'] as const;
 export type MergedKind = (typeof mergedKinds)[number];
 
@@ -28,7 +28,7 @@ export type MergedRecord = {
   readonly key: Buffer;
   readonly value: Buffer;
   readonly options: WriteOptions;
-  /** `times` match the value. Their TTLs count from `nowMs`. */
+  /** The expiry times of members or fields, in the shape of the value. Their TTLs are computed from `nowMs`. */
   readonly expiries?: { readonly times: MemberExpiries; readonly nowMs: number };
 };
 
@@ -54,13 +54,16 @@ function unfit(what: string, wanted: string): never {
   throw new RingraftError('BAD_REQUEST', `${what} is ${wanted}`);
 }
 
-/** A change without `ttlMs` has the TTL of the record. undefined: the time is over. */
+/**
+ * Converts an expiry time to the TTL of a change, or to undefined if it has passed. A change without `ttlMs` gets the
+ * record's TTL.
+ */
 function lifeOf(time: number | null | undefined, nowMs: number): { readonly ttlMs?: number } | undefined {
   if (time === null || time === undefined) return {};
   return time > nowMs ? { ttlMs: Math.ceil(time - nowMs) } : undefined;
 }
 
-/** Members that expire together become one change, or several if they are more than an edit takes. */
+/** Members with the same expiry time become one change, or several if they exceed `maxEditItems`. */
 function additions(value: readonly unknown[], times: SetExpiries | undefined, nowMs: number): Change[] {
   const groups = new Map<number | null | undefined, Set<unknown>>();
   for (const [at, member] of value.entries()) {
@@ -81,7 +84,7 @@ function additions(value: readonly unknown[], times: SetExpiries | undefined, no
   });
 }
 
-/** `now`: what is there. */
+/** `now` is the current value in the bucket. */
 function changesFor(value: unknown, now: unknown, times: SetExpiries | undefined, nowMs: number): Change[] {
   if (Array.isArray(value)) return additions(value, times, nowMs);
   const life = lifeOf(times as number | undefined, nowMs);
@@ -103,7 +106,7 @@ function changesOf(value: unknown, now: unknown, { expiries }: MergedRecord): re
 
 const itemsOf = (change: Change): number => ('members' in change ? change.members.length : 1);
 
-/** As few edits as hold the changes. */
+/** Packs the changes, in order, into as few edits as possible. */
 function asEdits(all: readonly Change[], { key, options }: MergedRecord): readonly BatchOperation[] {
   const edits: Change[][] = [];
   let items = Number.POSITIVE_INFINITY;
@@ -118,7 +121,10 @@ function asEdits(all: readonly Change[], { key, options }: MergedRecord): readon
   return edits.map((changes) => ({ op: 'edit', key, changes, options }));
 }
 
-/** One operation for each member and field. Each of them costs a node as much as the whole key. */
+/**
+ * The fallback without edits: one operation per member or field. Each costs a node as much work as writing the whole
+ * key.
+ */
 const oneByOne = (changes: readonly Change[], { key, options: shared }: MergedRecord): readonly BatchOperation[] =>
   changes.flatMap((whole): readonly BatchOperation[] => {
     const { field, ttlMs, ...change } = { ttlMs: undefined, ...whole };
@@ -128,7 +134,7 @@ const oneByOne = (changes: readonly Change[], { key, options: shared }: MergedRe
   });
 
 export class MergedStoring {
-  /** False once the cluster has refused an edit for its feature level. */
+  /** False once the cluster has refused an edit because its feature level is too low. */
   private takesEdits = true;
 
   constructor(
@@ -138,7 +144,7 @@ export class MergedStoring {
     private readonly timeoutMs: number,
   ) {}
 
-  /** The outcome of the first operation that failed, if one did. */
+  /** Returns the outcome of the first operation that failed, or success. */
   async store(record: MergedRecord): Promise<Settled<unknown>> {
     try {
       const value = parsedJson(record.value);
@@ -165,8 +171,9 @@ export class MergedStoring {
   }
 
   /**
-   * The client does not repeat a large edit, so the loss of one node would end the import. Without increments a second attempt leaves the
-   * same value. If that fails too, the first outcome stands, since it may have happened.
+   * Retries once after an unknown outcome. The client does not retry a large edit, so the loss of one node would
+   * otherwise stop the import. An edit without increments is idempotent. If the retry fails too, the first outcome is
+   * returned, since that attempt may have been applied.
    */
   private async edit(changes: readonly Change[], record: MergedRecord): Promise<Settled<unknown>> {
     const edits = asEdits(changes, record);

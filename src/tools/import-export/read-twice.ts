@@ -9,12 +9,12 @@ import { type Chunks, unpacked } from './input.js';
 
 export type Passes = {
   readonly first: Chunks;
-  /** Is read after `first` has ended. */
+  /** Must be read after `first` has ended. */
   readonly second: Chunks;
   close(): Promise<void>;
 };
 
-/** `chunks` are the unpacked content of `path`. A regular file is opened again; the content of a pipe is kept. */
+/** `chunks` is the decompressed content of `path`. A regular file is opened again; a pipe is spooled. */
 export async function readTwice(chunks: Chunks, path: string | undefined): Promise<Passes> {
   const found = path === undefined ? undefined : await stat(path).catch(() => undefined);
   if (path === undefined || found?.isFile() !== true) return new Spool(chunks);
@@ -63,7 +63,7 @@ export class Spool implements Passes {
       if (this.file === undefined) {
         const path = join(this.directory, `kvctl-import-${randomUUID()}`);
         this.file = await open(path, 'wx+', 0o600);
-        // Without a name the file disappears however the process ends.
+        // An unlinked file disappears however the process ends.
         await unlink(path);
       }
       await this.file.appendFile(chunk);

@@ -1,22 +1,22 @@
-/** What an import reads: records, and places where none could be read. */
+/** The record types of an import, with its size limits and parse errors. */
 import { type MemberExpiries, RingraftError } from '../../base/index.js';
 
 export type ImportedRecord = {
   readonly key: Buffer;
-  /** Where `key` got a prefix: the key without it. */
+  /** The original key, if `--add-prefix` changed `key`. */
   readonly keyInFile?: Buffer;
   readonly value: Buffer;
-  /** All values, where several stand side by side. `value` is the first of them. */
+  /** All values of a key that has siblings. `value` is one of them. */
   readonly siblings?: readonly Buffer[] | undefined;
-  /** Milliseconds since 1970; undefined: for ever. */
+  /** The expiry time in Unix milliseconds, or undefined if the key never expires. */
   readonly expiresAtMs?: number | undefined;
-  /** Of a set or map whose parts have times of their own. `expiresAtMs` is then the last of them. */
+  /** The expiry times of individual set members or map fields. `expiresAtMs` is then the latest of them. */
   readonly memberExpiries?: MemberExpiries | undefined;
-  /** Where it begins; in a file without lines its number. */
+  /** The line on which the record begins or, in a source without lines, the record's number. */
   readonly line: number;
-  /** As it stands in the file, so that it can be put aside and read again; undefined: the file is no text. */
+  /** The record's text in the file, for the rejects file. Undefined if the source is binary. */
   readonly source?: string;
-  /** What an export wrote into its first and last record. */
+  /** The `begin` or `end` marker that an export writes into its first and last record. */
   readonly mark?: string | undefined;
 };
 
@@ -24,49 +24,51 @@ export type BadRecord = {
   readonly line: number;
   readonly source: string;
   readonly error: RingraftError;
-  /** Where only the value is at fault: `--prefix` can still leave the record out. */
+  /** The key, if it could be read, so that `--prefix` can still exclude the record. */
   readonly key?: Buffer;
 };
 
 export type Parsed = ImportedRecord | BadRecord;
 
-/** What an import passes on: several at a time, since each time costs more than a record does. */
+/** Records are passed on in groups, because one step of an async iterator costs more than processing a record. */
 export type Groups = AsyncIterable<readonly Parsed[]>;
 
-/** What a file needs around and between its records, each of which is followed by a line end. */
+/**
+ * The text that a file format needs before, between and after its records. Each record is also followed by a newline.
+ */
 export type Frame = { readonly opening?: string; readonly separator?: string; readonly closing?: string };
 
 export type Opened = {
   readonly what: string;
   readonly records: Groups;
-  /** Makes a file of the same format of the records that are put aside. */
+  /** The frame that gives the rejects file the same format as the input. */
   readonly frame?: Frame | undefined;
-  /** Options that an import of that file needs although this one did not. */
+  /** Returns the additional options that an import of the rejects file needs. */
   readonly optionsToRepeat?: () => string | undefined;
 };
 
 export type Reports = {
-  /** What the user should know, and what is no error. */
+  /** Reports a notice to the user. It is not an error. */
   readonly note: (text: string) => void;
-  /** Rows that a reader does not pass on. */
+  /** Reports rows that a reader skips. */
   readonly onLeftOut?: (reason: string, rows: number) => void;
 };
 
 export const isBad = (parsed: Parsed): parsed is BadRecord => 'error' in parsed;
 
-/** More than the longest key and value, with every byte of them written as `\u0000`. */
+/** The maximum length of a record's text. It exceeds the longest key and value with every byte escaped as `\u0000`. */
 export const maxSourceLength = 8 * 1024 * 1024;
-/** Deeper values are no data, and most programs cannot read them. */
+/** The maximum nesting depth of JSON. Real data is not deeper, and most programs could not read it. */
 export const maxDepth = 1000;
 
 export const maxSourceWords = `${maxSourceLength / 1024 / 1024} MiB`;
-/** A message may quote the file, and many of them can be in memory at once. */
+/** Error messages are limited, because they may quote the file and many can be in memory at once. */
 const maxMessageLength = 2000;
 
 /** A copy that shares no memory with a longer string. V8 keeps the whole of a string alive for each slice of it. */
 export const detached = (text: string): string => Buffer.from(text, 'utf16le').toString('utf16le');
 
-/** The end of a message often says what to do, so the middle goes. */
+/** Cuts out the middle of a long message, because the end often says what to do. */
 const shortened = (what: string): string =>
   what.length <= maxMessageLength
     ? what
@@ -80,7 +82,7 @@ export const tooLong = (line: number): RingraftError =>
 
 export const tooDeep = (line: number): RingraftError => atLine(line, `brackets are nested more than ${maxDepth} deep`);
 
-/** What is wrong with one record; everything else passes through. */
+/** Wraps a `RingraftError` as a bad record. Rethrows any other error. */
 export function badRecord(line: number, source: string, error: unknown): BadRecord {
   if (error instanceof RingraftError) return { line, source, error };
   throw error;
@@ -89,14 +91,14 @@ export function badRecord(line: number, source: string, error: unknown): BadReco
 const maxGroupRecords = 256;
 const maxGroupBytes = 256 * 1024;
 
-/** What a record keeps in memory. Its text can be far longer than its key and value. */
+/** Estimates a record's size in memory. Its source text can be far longer than its key and value. */
 export function bytesOf(parsed: Parsed): number {
   if (isBad(parsed)) return parsed.source.length;
   const { key, value, siblings = [value], source = '' } = parsed;
   return siblings.reduce((sum, { length }) => sum + length, key.length + source.length);
 }
 
-/** Passes on what came before a mistake, and then the mistake. */
+/** Batches records into groups. On an error, it first yields the records read so far, and then rethrows. */
 export async function* inGroups(records: AsyncIterable<Parsed>): AsyncGenerator<readonly Parsed[]> {
   let group: Parsed[] = [];
   let bytes = 0;

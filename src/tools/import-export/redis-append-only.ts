@@ -14,7 +14,10 @@ const howToDump =
 export const appendOnlyRefusal = (what: string): RingraftError =>
   new RingraftError('BAD_REQUEST', `this is ${what}. kvctl does not replay commands of Redis. ${howToDump}`);
 
-/** A crash may have cut the command short. A line with `#` is an annotation, such as a timestamp. */
+/**
+ * Tests only the first byte, because a crash may have truncated the command. A line with `#` is an annotation, such as
+ * a timestamp.
+ */
 export const beginsWithCommand = (bytes: Buffer): boolean => /^[*#]/.test(bytes.toString('latin1', 0, 1));
 
 const commandLog = /^(#TS:\d+\r\n)*(#TS:\d+\r\n$|\*\d+\r\n\$\d+\r\n)/;
@@ -33,7 +36,7 @@ const partName = /^(.+)\.\d+\.(base\.rdb|base\.aof|incr\.aof)(\.gz)?$/;
 /** Throws if the path is the directory of a multi-part append-only file, or a part that does not hold all its data. */
 export async function refuseAppendOnlyPath(path: string | undefined): Promise<void> {
   if (path === undefined || path === '-') return;
-  // A path that cannot be listed is no directory, or fails with its own error when it is read.
+  // A path that cannot be listed is either not a directory, or fails with its own error when it is read.
   const namesIn = (directory: string): Promise<readonly string[]> => readdir(directory).catch(() => []);
   if ((await namesIn(path)).some((name) => partName.test(name))) {
     throw appendOnlyRefusal('the directory of a multi-part append-only file');

@@ -1,4 +1,4 @@
-/** The lengths and strings that an RDB file is made of. */
+/** Decodes the length and string encodings of a Redis RDB file. */
 import { RingraftError } from '../../base/index.js';
 import type { ByteSource } from './byte-source.js';
 import { maxSourceLength } from './record.js';
@@ -6,7 +6,7 @@ import { maxSourceLength } from './record.js';
 export const damaged = (what: string): RingraftError =>
   new RingraftError('BAD_REQUEST', `the Redis file is damaged, or of a newer Redis: ${what}`);
 
-/** With `fullLength`, `bytes` is only the start of the string. */
+/** If `fullLength` is set, `bytes` is only the start of the string. */
 export type RedisString = { readonly bytes: Buffer; readonly fullLength?: number };
 
 export class RedisBytes {
@@ -16,7 +16,7 @@ export class RedisBytes {
   skip = (count: number): Promise<void> => this.bytes.skip(count);
   take = (count: number): Promise<Buffer> => this.bytes.take(count);
 
-  /** A length, or the number of a special string encoding. */
+  /** Reads a length or, if `isPacked`, the number of a special string encoding. */
   private async lengthOrPacking(): Promise<{ readonly length: number; readonly isPacked: boolean }> {
     const first = await this.byte();
     const kind = first >> 6;
@@ -34,17 +34,17 @@ export class RedisBytes {
     return length;
   }
 
-  /** `count` lengths, or numbers written like them. */
+  /** Skips `count` length-encoded numbers. */
   async skipLengths(count: number): Promise<void> {
     for (let left = count; left > 0; left--) await this.length();
   }
 
-  /** Of a string that is longer than any record, only the first `headBytes` are kept. */
+  /** Reads a string. If it is longer than any record can be, only the first `headBytes` are kept. */
   async string(headBytes = 0): Promise<RedisString> {
     const { length, isPacked } = await this.lengthOrPacking();
     if (!isPacked && length > maxSourceLength)
       return { bytes: await this.startOf(length, headBytes), fullLength: length };
-    // A view would keep its whole chunk in memory.
+    // The bytes are copied, because a view would keep its whole chunk in memory.
     if (!isPacked) return { bytes: Buffer.from(await this.take(length)) };
     if (length === 0) return { bytes: Buffer.from(String((await this.take(1)).readInt8())) };
     if (length === 1) return { bytes: Buffer.from(String((await this.take(2)).readInt16LE())) };
@@ -53,7 +53,7 @@ export class RedisBytes {
     const packedBytes = await this.length();
     const bytes = await this.length();
     if (bytes > maxRedisStringBytes) throw damaged(`a text of ${bytes} bytes`);
-    // At worst LZF spends a control byte on each byte.
+    // In the worst case LZF uses one control byte per data byte, so twice `headBytes` are read.
     if (bytes > maxSourceLength) {
       const start = await this.startOf(packedBytes, 2 * headBytes + maxLzfRunBytes);
       return { bytes: unpackedLzf(start, headBytes, true), fullLength: bytes };
@@ -88,10 +88,13 @@ export class RedisBytes {
   }
 }
 
-/** The most that one literal run or back reference of LZF yields. */
+/** The maximum output of one LZF literal run or back reference. */
 const maxLzfRunBytes = 264;
 
-/** LZF data is a sequence of literal runs and back references. `isHead`: the text goes on after `length` bytes. */
+/**
+ * Decompresses LZF, a sequence of literal runs and back references. With `isHead`, only the first `length` bytes of a
+ * longer string are wanted.
+ */
 function unpackedLzf(packed: Buffer, length: number, isHead = false): Buffer {
   const bytes = Buffer.alloc(isHead ? length + maxLzfRunBytes : length);
   let [from, to] = [0, 0];
@@ -106,12 +109,12 @@ function unpackedLzf(packed: Buffer, length: number, isHead = false): Buffer {
     if (count === 9) count += packed[from++] as number;
     let back = to - ((control & 31) << 8) - (packed[from++] as number) - 1;
     if (back < 0 || to + count > bytes.length) throw damaged('a packed text does not unpack');
-    // A copy may overlap what it writes.
+    // A back reference may overlap its own output, so it is copied byte by byte.
     for (; count > 0; count--) bytes[to++] = bytes[back++] as number;
   }
   if (to < length) throw damaged('a packed text does not unpack');
   return isHead ? bytes.subarray(0, length) : bytes;
 }
 
-/** The default limit of Redis on a string, `proto-max-bulk-len`. */
+/** Redis's default limit on the size of a string, `proto-max-bulk-len`. */
 const maxRedisStringBytes = 512 * 1024 * 1024;

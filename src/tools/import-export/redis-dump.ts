@@ -9,10 +9,10 @@ import { type Dialect, otherTypes, skipModuleParts } from './redis-values.js';
 export type DumpKey = {
   readonly database: number;
   readonly key: Buffer;
-  /** Of a key that is longer than any record. `key` is then only its start. */
+  /** The full length of a key that is longer than any record can be. `key` is then only its start. */
   readonly keyBytes: number | undefined;
   readonly type: string;
-  /** undefined: the type is not string. A number: the length of a string that is longer than any record. */
+  /** Undefined if the type is not string. A number is the length of a string that is longer than any record can be. */
   readonly value: Buffer | number | undefined;
   readonly expiresAtMs: number | undefined;
 };
@@ -22,11 +22,11 @@ const headerBytes = 9;
 export const isDump = (head: Buffer): boolean =>
   /^(REDIS\d{4}|VALKEY\d{3}\xfa)/.test(head.toString('latin1', 0, headerBytes + 1));
 
-/** The records that stand between the keys. */
+/** The opcodes of the RDB records that are not keys. */
 const Opcode = {
   /** Redis only. */
   HashTemplate: 242,
-  /** In Redis what modules attach to the next key, in Valkey the slots that a node is importing. */
+  /** In Redis, module metadata for the next key. In Valkey, the slots that a node is importing. */
   KeyMetadataOrSlotImport: 243,
   SlotInfo: 244,
   Function: 245,
@@ -42,16 +42,22 @@ const Opcode = {
 } as const;
 
 const stringType = 0;
-/** More than any key of a bucket has. */
+/** How much of an oversized key is kept. It exceeds the maximum key length of a bucket. */
 const keyHeadBytes = 65_536;
 const maxTemplates = 1_000_000;
 
-/** `redis-cli --rdb -` leaves the 40 hex digits that end a diskless replication transfer. Padding is no data either. */
+/**
+ * What may follow a dump: padding, and the 40 hex digits that end a diskless replication transfer, which `redis-cli
+ * --rdb -` leaves in.
+ */
 const harmlessEnd = /^([0-9a-f]{40})?[\0\s]*$/;
 const endPieceBytes = 64 * 1024;
 
 export class Dump {
-  /** Whether the dump begins a multi-part append-only file. Like `functionLibraries`, it is known once all keys are read. */
+  /**
+   * Whether the dump is the base of a multi-part append-only file. Like `functionLibraries`, it is valid once all keys
+   * are read.
+   */
   isAppendOnlyBase = false;
   functionLibraries = 0;
   private readonly bytes: ByteSource;
@@ -149,12 +155,12 @@ export class Dump {
     else await this.rdb.skipString();
   }
 
-  /** Each item has four bytes that name its class, and a module's data. */
+  /** Each item is a four-byte class id followed by module data. */
   private skipKeyMetadata(): Promise<void> {
     return this.rdb.skipEach(() => this.rdb.skip(4).then(() => skipModuleParts(this.rdb)));
   }
 
-  /** The name of the migration job, and ranges of slots. */
+  /** The record is the name of the migration job followed by slot ranges. */
   private async skipSlotImport(): Promise<void> {
     await this.rdb.skipString();
     await this.rdb.skipEach(() => this.rdb.skipLengths(2));

@@ -1,9 +1,9 @@
 /**
- * Imports the strings of one database of a Redis or Valkey dump, with their times to live.
+ * Imports the string keys of one database of a Redis or Valkey dump, with their TTLs.
  *
  * Invariants:
- * 1. No record is passed on before the whole input was verified. An unknown type, a wrong checksum and the commands of an
- *    append-only file all show only after keys that look right.
+ * 1. No record is passed on before the whole input is verified. An unknown type, a wrong checksum and the commands of
+ *    an append-only file all show up only after keys that look valid.
  * 2. Every key of the dump is passed on, or is reported as left out.
  */
 import { isUtf8 } from 'node:buffer';
@@ -17,19 +17,19 @@ import { LeftOut } from './redis-left-out.js';
 import { openWholeFile } from './whole-file.js';
 
 export type RedisOptions = Reports & {
-  /** undefined or `-`: standard input. */
+  /** Undefined or `-` means standard input. */
   readonly path: string | undefined;
-  /** undefined: the first one that has keys. */
+  /** The database to import. The default is the first one that has keys. */
   readonly redisDatabase: number | undefined;
   /** The file that lists every key that is left out. */
   readonly redisLeftOut?: string | undefined;
   readonly nowMs: number;
 };
 
-/** Valkey begins a dump that it compresses as a whole with `VCS` and the version of that envelope. */
+/** The magic number of a Valkey dump that is compressed as a whole: `VCS` and the envelope version. */
 const compressedDump = Buffer.of(...Buffer.from('VCS'), 1);
 
-/** Whether the input is a dump. Throws if it is another file of Redis or Valkey. */
+/** Whether the input is an RDB dump. Throws if it is another kind of Redis or Valkey file. */
 export function isRedisFile(head: Buffer): boolean {
   refuseAppendOnlyContent(head);
   if (!head.subarray(0, compressedDump.length).equals(compressedDump)) return isDump(head);
@@ -53,7 +53,10 @@ export async function* readRedis(chunks: Chunks, options: RedisOptions): Groups 
   }
 }
 
-/** The record was not read whole, so what is put aside has only its key, or the start of that, and the lengths. */
+/**
+ * The bad record for an oversized key or value. It was not read in full, so the rejects file gets only the key, or its
+ * start, and the lengths.
+ */
 function oversized({ key, keyBytes, value }: DumpKey, line: number): BadRecord {
   const valueBytes = typeof value === 'number' ? value : value?.length;
   const what = keyBytes === undefined ? `a value of ${valueBytes}` : `a key of ${keyBytes}`;
@@ -76,7 +79,7 @@ async function* strings(dump: Dump, options: RedisOptions): AsyncGenerator<Parse
       if (found.database !== database) await leftOut.add(found, 'database');
       else if (value === undefined) await leftOut.add(found, 'type');
       else {
-        // The code that stores records drops and counts the expired ones, as for every format.
+        // Expired records are passed on: the importer drops and counts them, as for every format.
         const isExpired = expiresAtMs !== undefined && expiresAtMs <= nowMs;
         if (isExpired) await leftOut.list(found, 'expired');
         if (typeof value !== 'number' && found.keyBytes === undefined) yield { key, value, expiresAtMs, line: number };
@@ -85,7 +88,7 @@ async function* strings(dump: Dump, options: RedisOptions): AsyncGenerator<Parse
     }
     await file?.finish();
   } finally {
-    // This removes the partial file of an import that ended early, and leaves a finished one.
+    // This removes the partial file if the import stopped early. A finished file is not affected.
     await file?.abandon();
   }
   for (const text of leftOut.notes()) note(text);

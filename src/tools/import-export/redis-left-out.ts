@@ -1,4 +1,7 @@
-/** The keys of a Redis dump that an import does not store: counted and named by reason, and listed in a file on request. */
+/**
+ * Reports the keys of a Redis dump that an import does not store: a count and examples per reason, and optionally a
+ * full list in a file.
+ */
 import { isUtf8 } from 'node:buffer';
 import { createReadStream } from 'node:fs';
 import { stat } from 'node:fs/promises';
@@ -11,17 +14,17 @@ import type { DumpKey } from './redis-dump.js';
 import type { Output } from './whole-file.js';
 
 const maxShownKeys = 20;
-/** A dump can name any number of databases. */
+/** The reasons are limited, because each database is one and a dump can have any number of databases. */
 const maxReasons = 1000;
 const maxShownKeyBytes = 100;
 
 const shown = (key: Buffer): string =>
   inOneLine(JSON.stringify(key.toString('utf8', 0, maxShownKeyBytes))) + (key.length > maxShownKeyBytes ? '...' : '');
 
-/** The first line of a list, or the beginning of one with a very long key. */
+/** Matches the first line of a `--redis-left-out` file, or the start of that line if the key is very long. */
 const firstListed = /^\{"key(B64)?":"([^\n]{60000}|[^\n]*","database":\d+,"type":"[^"]*","reason":"\w+"\}\n)/;
 
-/** Only the list of an earlier import is overwritten. */
+/** Throws if the file has content other than the list of an earlier import. */
 export async function refuseToOverwrite(path: string): Promise<void> {
   const found = await stat(path).catch(() => undefined);
   if (found?.isFile() !== true || found.size === 0) return;

@@ -4,7 +4,7 @@
  */
 import { damaged, type RedisBytes } from './redis-bytes.js';
 
-/** The product whose magic string begins the file. Valkey up to 8 writes that of Redis. */
+/** The product named by the file's magic string. Valkey up to version 8 writes the magic string of Redis. */
 export type Dialect = 'Redis' | 'Valkey';
 
 /** The number of fields of each hash template, by its id. */
@@ -22,7 +22,7 @@ const inOrder =
     for (const part of parts) await part(rdb, templates);
   };
 
-/** A count, and that many items. */
+/** Skips a count followed by that many items. */
 function listOf(...parts: readonly Skip[]): Skip {
   const item = inOrder(...parts);
   return (rdb, templates) => rdb.skipEach(() => item(rdb, templates));
@@ -76,7 +76,7 @@ const templateValues: Skip = async (rdb, templates) => {
   await rdb.skipStrings(fields);
 };
 
-/** A module writes its data in parts that each name their kind. */
+/** Skips module data: a sequence of parts, each tagged with its type. */
 export async function skipModuleParts(rdb: RedisBytes): Promise<void> {
   for (;;) {
     const kind = await rdb.length();

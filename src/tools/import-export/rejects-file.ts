@@ -1,4 +1,7 @@
-/** Records that could not be stored, whole and in the format of their file, so that they can be repaired and imported. */
+/**
+ * The rejects file of `--skip-errors`. It holds the records that were "put aside" because they could not be stored,
+ * complete and in the input's format, so that the user can repair and import them.
+ */
 import { createWriteStream, type WriteStream } from 'node:fs';
 import { rm } from 'node:fs/promises';
 import { messageOf, RingraftError } from '../../base/index.js';
@@ -11,9 +14,9 @@ const maxShownReasons = 10;
 
 /** How the import ended. */
 export type Ending = {
-  /** Every row of the input that was not put aside is stored, so that this file may replace the input. */
+  /** Whether every input row that was not put aside is stored. Only then may the rejects file overwrite the input. */
   readonly hasStoredAll: boolean;
-  /** No row was read, because standard input was empty or the import failed first. */
+  /** Whether no row was read, because standard input was empty or the import failed first. */
   readonly isIdle: boolean;
 };
 
@@ -50,7 +53,7 @@ export class RejectsFile {
     if (this.reasons.length < maxShownReasons) this.reasons.push(error.message);
   };
 
-  /** Reads no faster than this file is written, and no further once that fails. */
+  /** Applies backpressure: reads the input no faster than the rejects file is written, and throws if writing fails. */
   async *paced(groups: Groups): AsyncGenerator<readonly Parsed[]> {
     for await (const group of groups) {
       if (this.file.writableNeedDrain) await new Promise((resolve) => this.file.write('', resolve));

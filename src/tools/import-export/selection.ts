@@ -1,4 +1,4 @@
-/** Which records of a file are stored, and whether the file is whole. */
+/** Filters the records of an import (`--from-line`, `--prefix`, `--add-prefix`), and detects a truncated export. */
 import { emptyBytes, RingraftError } from '../../base/index.js';
 import { counted, formatCount } from '../../base/text/index.js';
 import type { Account } from './account.js';
@@ -6,9 +6,9 @@ import { type Groups, type ImportedRecord, isBad, type Parsed } from './record.j
 
 export type Choice = {
   readonly fromLine: number;
-  /** Only keys that begin with it. */
+  /** Only keys with this prefix are imported. */
   readonly prefix: Buffer | undefined;
-  /** Stands before each key. */
+  /** A prefix to prepend to each key. */
   readonly addPrefix: Buffer | undefined;
 };
 
@@ -16,7 +16,10 @@ export const leftOutReasons = { fromLine: 'before --from-line', prefix: 'outside
 
 const hasKey = (record: Parsed): record is ImportedRecord => !isBad(record) && record.key.length > 0;
 
-/** Counts every record as read, and leaves out what was not asked for. A record without a key passes unchanged, to be refused. */
+/**
+ * Counts every record as read, and drops those that the options exclude. A record without a key passes the prefix
+ * options unchanged, so that the importer refuses it.
+ */
 export async function* chosen(
   groups: Groups,
   { fromLine, prefix, addPrefix }: Choice,
@@ -40,9 +43,12 @@ export async function* chosen(
   }
 }
 
-/** An export says where it begins and ends: one that was cut off must not pass for the whole, also where another one follows it. */
+/**
+ * Checks the `begin` and `end` markers. Throws at the end of the input if an export was truncated, even if another
+ * export follows it.
+ */
 export async function* whole(groups: Groups, note: (text: string) => void): AsyncGenerator<readonly Parsed[]> {
-  /** The records since the last export ended, or since this one began. */
+  /** The number of records since the last `begin` or `end` marker. */
   let count = 0;
   let isOpen = false;
   let cutAfter: number | undefined;

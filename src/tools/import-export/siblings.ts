@@ -1,7 +1,7 @@
 /**
- * Values that stand side by side under a key of a leaderless bucket: how a file has them, and how an import brings them back. Each is written
- * with what had been seen before the first of them: that is replaced, and none of them replaces another one. To import them again leaves the
- * same values.
+ * Exports and imports siblings: the concurrent values of one key in a leaderless bucket. An import writes all siblings
+ * with the same causal context, read before the first write. They therefore replace the existing values but not each
+ * other, and a repeated import leaves the same values.
  */
 import { bytesOfShown, RingraftError, shownBytes } from '../../base/index.js';
 import type { BatchOperation, RingraftClient, Settled, WriteOptions } from '../../client/direct/index.js';
@@ -13,14 +13,19 @@ export function siblingsText(siblings: readonly Buffer[], mayBeText: (text: stri
   return JSON.stringify(siblings.map(shown));
 }
 
-/** undefined also where decoding would change it: half of a character, or characters that base64 does not have. */
+/**
+ * Decodes one sibling. Returns undefined if it is malformed or decoding would lose data: a lone surrogate, or
+ * characters outside base64.
+ */
 function exactBytes(shown: unknown): Buffer | undefined {
   const bytes = bytesOfShown(shown);
   if (typeof shown === 'string') return bytes?.toString() === shown ? bytes : undefined;
   return bytes !== undefined && /^[\w+/-]*={0,2}$/.test((shown as { base64: string }).base64) ? bytes : undefined;
 }
 
-/** `value`: what the record has as its value, which is one of them. undefined: it is the only one. */
+/**
+ * Parses the `siblings` field, which must include the record's `value`. Returns undefined if that is the only value.
+ */
 export function siblingsIn(text: string, value: Buffer, line: number): readonly Buffer[] | undefined {
   let list: unknown;
   try {
@@ -42,7 +47,7 @@ export type SiblingsRecord = {
   readonly options: WriteOptions;
 };
 
-/** The outcome of the first write that failed, if one did. */
+/** Returns the outcome of the first write that failed, or success. */
 export async function storeSiblings(
   client: Pick<RingraftClient, 'lookUp' | 'batch'>,
   bucket: string,

@@ -1,21 +1,22 @@
 /**
- * Whether a tab-separated file is quoted. Databases and public data sets write quotation marks as text: `27" monitor`, `"Heroes"`, JSON.
- * Spreadsheets and CSV libraries quote as in CSV. The file is read literally unless its rows show the latter.
+ * Detects whether a tab-separated file uses CSV quoting. Databases and public data sets write quotation marks as plain
+ * text: `27" monitor`, `"Heroes"`, JSON. Spreadsheets and CSV libraries quote as in CSV. The file is read literally
+ * unless its rows show CSV quoting.
  */
 import { rowAt, type SplitRow, type Text } from './table-rows.js';
 
-/** `either`: both readings work, with different results. */
+/** The quoting that a row suggests. `either` means that both readings work, with different results. */
 type Verdict = 'csv' | 'none' | 'either';
 
-/** How many rows speak for each reading, and how many lines were examined. */
+/** The number of rows with each verdict, and the number of lines examined. */
 export type Evidence = Readonly<Record<Verdict | 'lines', number>>;
 
 const literalTabs = { delimiter: '\t', quoting: 'none' } as const;
 const quotedTabs = { delimiter: '\t', quoting: 'csv' } as const;
 
 /**
- * A way to quote cells that need no quoting. A writer applies it to every row, so that it shows CSV quoting only if no row departs
- * from it. The cells are given as they are written.
+ * A convention for quoting cells that need no quoting. A program applies it to every row, so it is evidence of CSV
+ * quoting only if all rows follow it. `fits` gets a cell's raw text.
  */
 export type Style = {
   readonly fits: (cell: string) => boolean;
@@ -30,10 +31,16 @@ const allText: Style = {
   minQuotedCells: 2,
 };
 
-/** Microsoft's "Excel formatting and features that are not transferred to other file formats" says so of "Text (Tab delimited)". */
+/**
+ * Excel quotes cells that contain a comma. See "Text (Tab delimited)" in Microsoft's "Excel formatting and features
+ * that are not transferred to other file formats".
+ */
 const cellsWithCommas: Style = { fits: (cell) => isQuoted(cell) === cell.includes(','), minQuotedCells: 1 };
 
-/** The styles that a file can have, from its beginning. Excel, unlike the databases, ends its lines in CRLF or CR. */
+/**
+ * Returns the styles that are possible, given the start of the file. Excel, unlike the databases, ends its lines in
+ * CRLF or CR.
+ */
 export const possibleStyles = (text: string): readonly Style[] =>
   /[\r\n]/.exec(text)?.[0] === '\r' ? [allText, cellsWithCommas] : [allText];
 
@@ -41,7 +48,10 @@ export const possibleStyles = (text: string): readonly Style[] =>
 export const stylesAfter = (styles: readonly Style[], { cells }: SplitRow): readonly Style[] =>
   styles.length === 0 ? styles : styles.filter(({ fits }) => cells.every((cell) => fits(cell ?? '')));
 
-/** Of the rows that begin between `from` and `to`, in a table of `width` columns whose earlier rows fit `earlierStyles`. */
+/**
+ * Collects the verdicts of the rows that begin between `from` and `to`, in a table of `width` columns whose earlier
+ * rows fit `earlierStyles`.
+ */
 export function quotingEvidence(
   text: string,
   from: number,
@@ -60,7 +70,7 @@ export function quotingEvidence(
       const verdict = verdictOn(text.slice(at, quoted.end), literal, quoted, width);
       evidence[verdict]++;
       if (verdict !== 'none') row = quoted;
-      // A style is too weak a sign to join lines that may be rows.
+      // A style is too weak as evidence to justify joining lines that may be separate rows.
       if (verdict === 'either' && quoted.lines > 1) styles = [];
       maxQuotedCells = Math.max(maxQuotedCells, row.quotedCells ?? 0);
     }
@@ -83,8 +93,9 @@ function verdictOn(row: string, literal: SplitRow, quoted: SplitRow, width: numb
 }
 
 /**
- * `"Heroes` in one row and `12"` in a later one look like one quoted cell. But then the first and the last line are both whole rows, or,
- * where rows end early, every line is a row and one of them is whole.
+ * Whether a multi-line quoted row may really be several literal rows: `"Heroes` in one row and `12"` in a later one
+ * look like one quoted cell. In that case the first and last lines both have all columns or, if rows can be short,
+ * every line has several cells and one has all columns.
  */
 function mayBeSeveralRows(text: string, width: number): boolean {
   const lines = text.split(/[\r\n]+/);

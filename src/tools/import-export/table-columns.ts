@@ -1,7 +1,7 @@
 /**
- * From the cells of a row to a record.
+ * Converts the cells of a table row to a record.
  *
- * Invariant: a cell that the row lacks is not made up, and a cell that has no column is not dropped.
+ * Invariant: a missing cell is not invented, and a cell that has no column is not dropped.
  */
 import { messageOf, RingraftError } from '../../base/index.js';
 import { exportHeadings, withBareFormulas } from './export-text.js';
@@ -12,7 +12,7 @@ import { maxCells } from './table-rows.js';
 
 type Cells = readonly (string | null)[];
 
-/** Key, value and encoding. A row of an export that lacks the last of them was cut off. */
+/** Key, value and encoding. An exported row with fewer cells was truncated. */
 const minExportCells = 3;
 
 const maxShownColumns = 100;
@@ -24,7 +24,10 @@ const isKeyColumn = (name: string): boolean => /^#*\s*key(b64)?$/i.test(name);
 const withoutObjectId = (cell: string | null): string | null =>
   cell?.replace(/^ObjectId\("?([\da-f]{24})"?\)$/i, '$1') ?? null;
 
-/** `--key-encoding` and `--value-encoding` then apply to the cells of an export that are text. */
+/**
+ * Clears an `encoding` cell of `utf8`, so that `--key-encoding` and `--value-encoding` apply to the text cells of an
+ * export.
+ */
 const withoutDefaultEncoding = (cells: Cells): Cells => (cells[2] === 'utf8' ? cells.with(2, '') : cells);
 
 class TableRow implements Row {
@@ -47,20 +50,20 @@ class TableRow implements Row {
 
 export class TableColumns {
   readonly width: number;
-  /** Without the columns at the end that have no name. */
+  /** The number of columns, not counting unnamed ones at the end. */
   readonly namedWidth: number;
-  /** The heading is one that `kvctl export` writes. */
+  /** Whether the header row is one that `kvctl export` writes. */
   readonly isExport: boolean;
-  /** -1: the keys are in `keyB64`. */
+  /** The index of the key column, or -1 if the keys are in `keyB64`. */
   readonly keyAt: number;
   private readonly names: readonly string[];
-  /** Columns without a name in the heading. They count only in rows that have something in them. */
+  /** The indexes of the columns that have no name in the header. A row includes them only if its cell is not blank. */
   private readonly unnamed = new Set<number>();
   private readonly namedAt: readonly number[];
-  /** Empty where the columns have only numbers. */
+  /** The names in the header. Empty if the columns are only numbered. */
   private readonly headingNames: ReadonlySet<string>;
   private readonly read: RowReader;
-  /** Turns the cells as they are written into those that `read` takes. */
+  /** Transforms the raw cells into those that `read` expects. */
   private readonly prepare: (cells: Cells) => Cells = (cells) => cells;
 
   constructor(
@@ -74,7 +77,7 @@ export class TableColumns {
     this.isExport = exportHeadings.has(layout.names.join());
     const isPair = layout.heading === undefined && layout.names.join() === '1,2' && options.key === undefined;
     const names = isPair ? ['key', 'value'] : [...layout.names];
-    // Programs that write tables give the numbers of rows a first column without a name.
+    // Some programs write row numbers in an unnamed first column. It keeps its empty name.
     const keptEmpty = options.key === undefined ? 0 : names.indexOf('');
     for (const [at, name] of names.entries()) {
       if (name !== '' || at === keptEmpty) continue;
@@ -106,9 +109,9 @@ export class TableColumns {
     throw atLine(layout.heading?.line ?? 1, `two columns are called ${JSON.stringify(twice)}: ${fix}`);
   }
 
-  /** Throws BAD_REQUEST with the line. */
+  /** Throws BAD_REQUEST with the line number. */
   record(cells: Cells, line: number, source: string): ImportedRecord {
-    // Spreadsheets end short rows early, and fill long ones with empty cells.
+    // Spreadsheets omit trailing empty cells in some rows, and add them in others.
     const isLong = cells.length > this.width && cells.findLastIndex((cell) => cell !== '') >= this.width;
     if (isLong || cells.length < Math.min(this.width, this.isExport ? minExportCells : 2)) {
       const shown = this.names
@@ -122,8 +125,8 @@ export class TableColumns {
   }
 
   /**
-   * Files that were joined have the heading of each. Throws where it has fewer columns or another order. One cell is too little to tell: a
-   * list of words can hold the word of its heading.
+   * Whether a row repeats the header, as happens in concatenated files. Throws if it is a header with fewer columns or
+   * another order. A row of one cell never counts: a word list can contain the word in its header.
    */
   isHeading(cells: Cells, line: number): boolean {
     const { names } = this.layout;
@@ -140,7 +143,7 @@ export class TableColumns {
   private rowOf(cells: Cells, line: number, source: string): TableRow {
     const { names, unnamed } = this;
     const isKept = (at: number): boolean => !unnamed.has(at) || Boolean(cells[at]?.trim());
-    // A heading can end in a great many unnamed columns, which must not cost a short row anything.
+    // A header can end in very many unnamed columns. The cost of a short row must not depend on them.
     const places =
       unnamed.size === 0
         ? this.namedAt
@@ -151,7 +154,10 @@ export class TableColumns {
     return new TableRow(Object.fromEntries(named), line, source);
   }
 
-  /** Every row would fail alike, so that the file is refused instead of being put aside row by row. */
+  /**
+   * The error for a missing key or value column. Every row would fail, so the whole file is refused instead of being
+   * put aside row by row.
+   */
   private missingColumn(): RingraftError {
     const { heading } = this.layout;
     if (heading === undefined) {
@@ -177,7 +183,7 @@ export class TableColumns {
   }
 }
 
-/** The name of the column that `--key` or `--value` means: by its name, else by its number. */
+/** Resolves the argument of `--key` or `--value` to a column name: by name first, then by number. */
 function resolved(names: readonly string[], wanted: string | undefined): string | undefined {
   if (wanted === undefined || names.some((name) => name.toLowerCase() === wanted.trim().toLowerCase())) return wanted;
   return names[isPosition(wanted) ? Number(wanted) - 1 : indexOfColumn(names, wanted)] ?? wanted;

@@ -1,7 +1,9 @@
 /**
- * The top of a table: its delimiter, its heading, and the titles and comments above that.
+ * Detects the layout of a table from its first lines: the delimiter, the header row, and the titles and comments above
+ * that.
  *
- * Invariant: a line that may be a row of data is never passed over. The import stops and names the option that decides.
+ * Invariant: a line that may be a data row is never skipped. Instead the import stops and names the option that
+ * resolves the ambiguity.
  */
 import { highest, RingraftError } from '../../base/index.js';
 import { counted } from '../../base/text/index.js';
@@ -9,12 +11,12 @@ import { atLine } from './record.js';
 import { lineAt, type Quoting, rowAt, type SplitRow, type Text } from './table-rows.js';
 import type { TextWindow } from './text-window.js';
 
-/** What the user says about a table. undefined: the file shows it. */
+/** The user's options for a table. An undefined option is detected from the file. */
 export type TableOptions = {
   readonly delimiter?: string | undefined;
   readonly quoting?: Quoting | undefined;
   readonly hasHeading?: boolean | undefined;
-  /** Names of the columns. The file then has no heading, unless `hasHeading` says so. */
+  /** The column names. If given, the file is assumed to have no header, unless `hasHeading` is true. */
   readonly columns?: readonly string[] | undefined;
   readonly skipLines?: number | undefined;
 };
@@ -28,29 +30,32 @@ export type TopRow = SplitRow & {
   readonly line: number;
   readonly source: string;
   readonly delimiter: string;
-  /** Its cells, trimmed. */
+  /** The row's cells, trimmed. */
   readonly names: readonly string[];
 };
 
 export type Layout = {
   readonly delimiter: string;
   readonly heading: TopRow | undefined;
-  /** Excel's `sep=;` line with its line end, or nothing. */
+  /** Excel's `sep=;` line with its line ending, or an empty string. */
   readonly delimiterLine: string;
-  /** The names of the columns; their numbers where the file has none. */
+  /** The column names, or the column numbers if there are no names. */
   readonly names: readonly string[];
-  /** Comments with `#` stand above the table, so that its rows may have some between them. */
+  /** Whether `#` comments precede the table. Only then are comments recognized between its rows. */
   readonly hasComments: boolean;
 };
 
 const delimiters = [',', ';', '\t', '|'] as const;
-/** Excel's own way to say it, on a line before the heading. */
+/** Excel's line before the header that declares the delimiter. */
 const toldDelimiter = /^sep=(.)(\r\n|\n|\r)/;
-/** Thousands of columns fit; so many cells of a row that never ends would fill the memory. */
+/**
+ * The maximum length of the header. It allows thousands of columns, but keeps the cells of an endless line from filling
+ * the memory.
+ */
 const maxHeadingLength = 1024 * 1024;
 const minTopLength = 32 * 1024;
 const maxTopRows = 1000;
-/** More lines than these above a heading, comments aside, are another table rather than a title. */
+/** The maximum number of title lines above the header, not counting comments. More are probably another table. */
 const maxTitleRows = 10;
 
 const plain = (name: string): string => name.trim().toLowerCase();
@@ -61,7 +66,7 @@ const isNextTo = (upper: TopRow, lower: TopRow): boolean => upper.line + upper.l
 const namedWidth = ({ names }: TopRow): number => names.findLastIndex((name) => name !== '') + 1;
 export const isPosition = (name: string | undefined): boolean => name !== undefined && /^[1-9]\d*$/.test(name);
 
-/** A heading can itself be written as a comment: `#id,name`. */
+/** Finds a column by name. The header can itself be written as a comment: `#id,name`. */
 export const indexOfColumn = (names: readonly string[], wanted: string): number =>
   names.findIndex(
     (name, at) => plain(name) === plain(wanted) || (at === 0 && plain(name.replace(/^#+/, '')) === plain(wanted)),
@@ -73,7 +78,7 @@ export function hasWantedColumns(names: readonly string[], { key, value }: Wante
   return has(key) && (value === undefined || has(value));
 }
 
-/** Leaves the window at the first row of data. undefined: the file has no rows. */
+/** Leaves the window at the first data row. Returns undefined if the file has no rows. */
 export async function readLayout(window: TextWindow, given: LayoutOptions): Promise<Layout | undefined> {
   await skipLines(window, given.skipLines ?? 0);
   await window.lookAhead(minTopLength);
@@ -144,7 +149,7 @@ function topRows(window: TextWindow, options: LayoutOptions): readonly TopRow[] 
   return rows;
 }
 
-/** Split at the delimiter that yields the wanted columns, else at the one that stands most often outside of quotes. */
+/** Splits a row at the delimiter that yields the wanted columns, or else at the most frequent one outside quotes. */
 function topRow(text: Text, from: number, line: number, options: LayoutOptions): TopRow | undefined {
   const firstLine = lineAt(text, from);
   if (firstLine === undefined || firstLine.end - from > maxHeadingLength) return undefined;
@@ -158,7 +163,7 @@ function topRow(text: Text, from: number, line: number, options: LayoutOptions):
   if (options.delimiter !== undefined) return split(options.delimiter);
   const unquoted = withoutQuoted(text.text.slice(from, firstLine.end));
   const counts = delimiters.map((delimiter) => unquoted.split(delimiter).length);
-  // Rows of data are often full of commas, and seldom hold a tab as text.
+  // In a data row a tab wins: data often contains commas, but seldom tabs.
   const isData = options.hasHeading === false || (options.hasHeading === undefined && options.columns !== undefined);
   const usual = split(
     isData && unquoted.includes('\t') ? '\t' : (delimiters[counts.indexOf(highest(counts))] as string),
@@ -168,7 +173,10 @@ function topRow(text: Text, from: number, line: number, options: LayoutOptions):
   return others.find(({ names }) => hasWantedColumns(names, options)) ?? usual;
 }
 
-/** The delimiter that gives the most rows the same number of cells. One row cannot show it: `a;1,5` has a decimal comma. */
+/**
+ * Returns the delimiter that gives the most rows the same number of cells. One row is not enough: `a;1,5` has a decimal
+ * comma.
+ */
 function delimiterOfData(rows: readonly TopRow[]): string {
   const data = rows.every(isComment) ? rows : rows.filter((row) => !isComment(row));
   const [first] = data as [TopRow];
@@ -200,14 +208,19 @@ function headingAmong(rows: readonly TopRow[], options: LayoutOptions): TopRow {
   return checked(matching.includes(likeliest) && !headsTable(first, rows) ? likeliest : first, rows);
 }
 
-/** Whether a row is no comment in prose, and most rows from it on have as many cells. */
+/**
+ * Whether a row can be the header: it is not a prose comment, and most rows from it on have the same number of cells.
+ */
 function headsTable(row: TopRow, rows: readonly TopRow[]): boolean {
   const table = rows.slice(rows.indexOf(row));
   const fitting = table.filter(({ cells }) => cells.length === row.cells.length);
   return !/^"?(#+|\/\/|--) /.test(row.source) && 2 * fitting.length > table.length;
 }
 
-/** `--key 1` can mean a column called 1, or the first column of a file with or without a heading. */
+/**
+ * Throws if the row may be data. `--key 1` can mean a column named 1, or the first column of a file with or without a
+ * header.
+ */
 function refuseIfData(row: TopRow, options: LayoutOptions): void {
   const { names } = row;
   const mayBeFirstId = names[Number(options.key) - 1] === options.key && names.some((name) => /\D/.test(name));
@@ -218,7 +231,7 @@ function refuseIfData(row: TopRow, options: LayoutOptions): void {
   options.note(`the keys are the column called ${options.key} in line ${row.line}; if that is a row, use --no-header`);
 }
 
-/** A blank line follows the row, in a file that has none after every row. */
+/** Whether a blank line follows the row, in a file that is not double-spaced throughout. */
 function standsApart(row: TopRow, rows: readonly TopRow[]): boolean {
   const [below, ...later] = rows.slice(rows.indexOf(row) + 1);
   if (below === undefined || isNextTo(row, below)) return false;
@@ -231,7 +244,10 @@ function mayBeTitle(row: TopRow, { delimiter, source }: TopRow): boolean {
   return isProse || row.delimiter !== delimiter;
 }
 
-/** No name of a column confirms this heading. If a title is taken for it, the heading is stored; if a row is, that row is lost. */
+/**
+ * Throws unless the header is unambiguous, for cases where no column name confirms it. Mistaking a title for the header
+ * would store the real header as data; mistaking a data row for it would lose that row.
+ */
 function undoubted(heading: TopRow, rows: readonly TopRow[]): TopRow {
   const at = rows.indexOf(heading);
   const [above, below] = [rows[at - 1], rows[at + 1]];
@@ -281,7 +297,7 @@ function refuseIfTitle(row: TopRow, rows: readonly TopRow[]): void {
   throw atLine(row.line, `is ${shown(row.source)} a title or a row? ${fix}`);
 }
 
-/** Without a heading only comments are passed over. `#ff0000,red` is a row, and `# of items,12` may be one. */
+/** In a file without a header, only comments are skipped. `#ff0000,red` is a row, and `# of items,12` may be one. */
 function firstDataRow(rows: readonly TopRow[], { skipLines }: TableOptions): TopRow {
   const [first] = rows as [TopRow];
   const data = rows.find((row) => !isComment(row));
@@ -296,7 +312,7 @@ function firstDataRow(rows: readonly TopRow[], { skipLines }: TableOptions): Top
   throw atLine(found.line, `is ${shown(found.source)} a comment or a row? ${fix}`);
 }
 
-/** Of two numbers that are as frequent, the one that comes first. */
+/** On a tie, returns the number that occurs first. */
 function mostFrequent(numbers: readonly number[]): { readonly value: number; readonly count: number } | undefined {
   const counts = new Map<number, number>();
   for (const value of numbers) counts.set(value, (counts.get(value) ?? 0) + 1);

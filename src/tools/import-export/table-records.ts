@@ -1,8 +1,8 @@
 /**
- * The records of CSV, TSV and other delimited text.
+ * Reads records from CSV, TSV and other delimited text.
  *
- * Invariant: every line below the heading that is not blank belongs to one record, good or bad, or is counted as a comment, a repeated
- * heading or a line of empty cells.
+ * Invariant: every non-blank line below the header belongs to one record, good or bad, or is counted as a comment, a
+ * repeated header or a line of empty cells.
  */
 import type { RingraftError } from '../../base/index.js';
 import { counted } from '../../base/text/index.js';
@@ -26,15 +26,18 @@ import { TextWindow } from './text-window.js';
 
 type Options = TableOptions & ColumnOptions & Reports;
 
-/** So much text is searched for signs of quoting at a time. A cell that begins in it may be as long as a value. */
+/**
+ * The length of text that is searched for evidence of quoting at a time. The look-ahead is longer, because a cell that
+ * begins in it may be as long as a value.
+ */
 const evidenceLength = 256 * 1024;
 const evidenceLookAheadLength = evidenceLength + 1024 * 1024;
-/** After a quotation that is not closed, so many rows are examined to tell whether it is a stray mark. */
+/** The number of rows examined after an unclosed quotation mark, to decide whether it is a stray one. */
 const maxRowsAfterStrayQuote = 32;
 const maxGroupRows = 1024;
-/** That of the longest heading. */
+/** The maximum length of a line of dashes below the header. It equals that of the header. */
 const maxRuleLength = 1024 * 1024;
-/** The longest row, and a carriage return that may be half of its line end. */
+/** The longest row, plus a carriage return that may be the first half of a CRLF. */
 const maxWindowLength = maxSourceLength + 1;
 
 export async function openTable(text: AsyncIterable<string>, options: Options): Promise<Opened> {
@@ -60,14 +63,17 @@ const webPageAt = (line: number): RingraftError =>
 class TableReader {
   private readonly columns: TableColumns;
   private dialect: Dialect;
-  /** A tab-separated file about which neither the user nor the heading says how it is quoted. */
+  /**
+   * Whether the quoting must be detected: the file is tab-separated, and neither the options nor the header determine
+   * it.
+   */
   private readonly isGuessed: boolean;
   private isDecided: boolean;
-  /** Up to this line the rows have been searched for signs of quoting. */
+  /** The last line that has been searched for evidence of quoting. */
   private examinedLine = 0;
-  /** From this line on, rows were read literally that can also be read as quoted. */
+  /** The first line from which rows were read literally although they could also be read as quoted. */
   private doubtfulLine: number | undefined;
-  /** The styles of quoting that the rows so far fit. */
+  /** The quoting styles that all rows so far follow. */
   private styles: readonly Style[];
   private escapedRows = 0;
   private shortRows = 0;
@@ -97,7 +103,7 @@ class TableReader {
     }
   }
 
-  /** The few rows that are put aside may not show the quoting that the whole file showed. */
+  /** The detected quoting, as an option. The few rows in the rejects file may not be enough to detect it again. */
   get optionsToRepeat(): string | undefined {
     return this.isGuessed && this.isDecided ? `--quoting ${this.dialect.quoting}` : undefined;
   }
@@ -142,7 +148,7 @@ class TableReader {
       this.options.onLeftOut?.(isComment ? 'comment' : 'repeated heading', 1);
       return;
     }
-    // An export may have any key, and its end mark shows whether it is whole.
+    // An export is exempt: it may have any key, and its `end` marker shows whether it is complete.
     if (columns.keyAt === 0 && !columns.isExport && isWholeWebPage(source)) throw webPageAt(line);
     this.styles = stylesAfter(this.styles, row);
     try {
@@ -166,7 +172,10 @@ class TableReader {
     throw atLine(line, `a line of dashes underlines the heading: ${fix}`);
   }
 
-  /** Databases write `\N` for NULL. As a key it would make all rows without a key replace one another. */
+  /**
+   * Treats `\N`, the NULL of database dumps, as NULL in the key column. As a literal key it would make all rows without
+   * a key overwrite each other.
+   */
   private cellsOf({ cells }: SplitRow, source: string): SplitRow['cells'] {
     if (!this.isGuessed || this.dialect.quoting !== 'none' || !/\\[\\tnrN]/.test(source)) return cells;
     const { keyAt } = this.columns;
@@ -204,7 +213,7 @@ class TableReader {
     this.dialect = { ...this.dialect, quoting: 'csv' };
   }
 
-  /** `row` is undefined where it has not ended within the longest record. */
+  /** Consumes a malformed row. `row` is undefined if it did not end within the maximum record length. */
   private async badRow(row: SplitRow | undefined): Promise<Parsed> {
     const { window } = this;
     const { line } = window;
@@ -221,7 +230,10 @@ class TableReader {
     return atLine(line, `not CSV: ${fault}. If quotation marks in this file are text, use --quoting none`);
   }
 
-  /** A stray quotation mark must not take the following rows with it, and the later lines of a cell must not become rows. */
+  /**
+   * Finds the end of a row with broken quoting. A stray quotation mark must not swallow the following rows, and the
+   * later lines of a multi-line cell must not become rows.
+   */
   private async extentOfMisquoted(): Promise<Extent | undefined> {
     const { window } = this;
     await window.lookAhead(evidenceLength);

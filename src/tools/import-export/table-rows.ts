@@ -1,6 +1,6 @@
 /**
- * Splits delimited text into rows and cells. A row knows its extent in the text even when it is malformed, so that it can be put aside
- * whole; csv-parse reports only the text up to the fault.
+ * Splits delimited text into rows and cells. Even a malformed row has a known extent, so that all of it can go to the
+ * rejects file. csv-parse is not used because it reports only the text up to the error.
  */
 
 /**
@@ -14,31 +14,34 @@ export type Quoting = (typeof quotings)[number];
 export type Dialect = {
   readonly delimiter: string;
   readonly quoting: Quoting;
-  /** The file's lines end in LF or CRLF. Without CSV's quoting a lone CR is then text: SQLite and MySQL write it as it is. */
+  /**
+   * Whether the file's lines end in LF or CRLF. Without CSV quoting, a lone CR is then data: SQLite and MySQL do not
+   * escape it.
+   */
   readonly hasLineFeeds?: boolean;
 };
 
-/** `isLast`: no more text follows. */
+/** `isLast` is true if the text reaches the end of the file. */
 export type Text = { readonly text: string; readonly isLast: boolean };
 
-/** `end` is before the line end, `next` behind it. */
+/** `end` is the offset before the line ending, and `next` the offset after it. */
 export type Extent = { readonly end: number; readonly next: number; readonly lines: number };
 
 export type SplitRow = Extent & {
-  /** null: SQL's NULL. */
+  /** A null cell is SQL's NULL. */
   readonly cells: readonly (string | null)[];
   /** Why the row is malformed. With `csv` the extent is then that of its first line. */
   readonly fault?: string | undefined;
-  /** With `csv`: how many cells stand in quotation marks. */
+  /** With `csv` quoting, the number of quoted cells. */
   readonly quotedCells?: number;
-  /** With `csv`: a cell that is not quoted holds a quotation mark. */
+  /** With `csv` quoting, whether an unquoted cell contains a quotation mark. */
   readonly hasBareQuote?: boolean;
 };
 
 const anyLineEnd = /\r\n|\n|\r/g;
 const lineFeed = /\r?\n/g;
 
-/** undefined: the text does not show yet where the line ends. */
+/** Returns undefined if more text is needed to find the end of the line. */
 export function lineAt({ text, isLast }: Text, from: number, lineEnds = anyLineEnd): Extent | undefined {
   lineEnds.lastIndex = from;
   const found = lineEnds.exec(text);
@@ -47,7 +50,7 @@ export function lineAt({ text, isLast }: Text, from: number, lineEnds = anyLineE
   return found[0] === '\r' && next === text.length && !isLast ? undefined : { end: found.index, next, lines: 1 };
 }
 
-/** `pattern` is global. No list of the matches is made: a row can have millions. */
+/** Counts the matches of a global pattern without collecting them: a row can have millions. */
 function matchesIn(text: string, pattern: RegExp): number {
   let count = 0;
   for (pattern.lastIndex = 0; pattern.test(text); ) count++;
@@ -56,10 +59,10 @@ function matchesIn(text: string, pattern: RegExp): number {
 
 const linesIn = (text: string, lineEnds = anyLineEnd): number => 1 + matchesIn(text, lineEnds);
 
-/** More than the longest heading has columns. */
+/** The maximum number of cells kept for a row. It exceeds the number of columns in the longest header. */
 export const maxCells = 1_250_000;
 
-/** The last possible cell stands for all further ones: it is empty or blank only if all of them are. */
+/** At `maxCells`, the last cell represents all further ones: it is empty or blank only if all of them are. */
 function addCell(cells: string[], cell: string): void {
   if (cells.length < maxCells) cells.push(cell);
   else if (cell !== '' && cells[maxCells - 1]?.trim() === '') cells[maxCells - 1] = cell;
@@ -76,7 +79,7 @@ function cellsIn(line: string, delimiter: string): readonly string[] {
   return cells;
 }
 
-/** undefined: the text does not show yet where the row ends. */
+/** Returns undefined if more text is needed to find the end of the row. */
 export function rowAt(source: Text, from: number, dialect: Dialect): SplitRow | undefined {
   const { delimiter, quoting, hasLineFeeds = false } = dialect;
   const lineEnds = hasLineFeeds && quoting !== 'csv' ? lineFeed : anyLineEnd;
@@ -88,14 +91,14 @@ export function rowAt(source: Text, from: number, dialect: Dialect): SplitRow | 
   return { end: line.end, next: line.next, lines: 1, cells: cellsIn(text, delimiter) };
 }
 
-/** -1: the text has none. */
+/** Returns -1 if the text has no closing quotation mark. */
 function closingQuote(text: string, opening: number): number {
   let at = text.indexOf('"', opening + 1);
   while (at >= 0 && text[at + 1] === '"') at = text.indexOf('"', at + 2);
   return at;
 }
 
-/** `text` ends with the line, so that the search does not run on through the rest of the file. */
+/** `text` must end where the line ends, so that the search does not scan the rest of the file. */
 function endOfCell(text: string, from: number, delimiter: string): number {
   const at = text.indexOf(delimiter, from);
   return at < 0 ? text.length : at;
@@ -126,7 +129,7 @@ function quotedRow(source: Text, from: number, delimiter: string, firstLine: Ext
     if (endOfCell(upToLineEnd, closing + 1, delimiter) > closing + 1) {
       return malformed('goes on after its closing quotation mark');
     }
-    // With a text to search for, V8 would allocate a string for each match.
+    // With a string pattern instead of a regular expression, V8 would allocate a string for each match.
     addCell(cells, text.slice(at + 1, closing).replace(/""/g, '"'));
     quotedCells++;
     at = closing + 1;
@@ -139,7 +142,10 @@ const quotationMark = /"/g;
 
 export const quotesIn = (text: string): number => matchesIn(text, quotationMark);
 
-/** The lines from `from` on until their quotation marks pair up, or the file ends. undefined: the text does not show that yet. */
+/**
+ * Returns the lines from `from` until their quotation marks pair up or the file ends. Returns undefined if more text is
+ * needed.
+ */
 export function balancedLines(source: Text, from: number): Extent | undefined {
   const { text } = source;
   let [at, quotes] = [from, 0];

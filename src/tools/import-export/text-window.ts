@@ -1,16 +1,19 @@
 import { maxSourceLength } from './record.js';
 
-/** From this length on the window grows in proportion, so that a long record is not searched and copied once for each chunk. */
+/**
+ * From this length on the window doubles when it grows, so that a long record is not searched and copied again for each
+ * chunk.
+ */
 export const longLength = 256 * 1024;
 
 /** The part of a text that has been read and not yet consumed, for a reader that has to look ahead. */
 export class TextWindow {
   text = '';
-  /** The first character of `text` that has not been consumed. */
+  /** The offset of the first unconsumed character in `text`. */
   at = 0;
-  /** The line of that character. */
+  /** The line number at offset `at`. */
   line = 1;
-  /** `text` reaches the end of the file. */
+  /** Whether `text` reaches the end of the file. */
   isLast = false;
   private failure: { readonly error: unknown } | undefined;
   private readonly chunks: AsyncIterator<string>;
@@ -37,14 +40,15 @@ export class TextWindow {
   }
 
   /**
-   * Holds at least `length` characters, if the file has them. It then reads twice as many, so that repeated calls copy little. An error
-   * of the source waits until the reader needs the text behind it: the rows before it are still imported.
+   * Ensures that the window has `length` characters, if the file does. It reads twice that length, so that repeated
+   * calls copy little. A read error is deferred until the reader needs the text after it, so that the rows before it
+   * are still imported.
    */
   async lookAhead(length: number): Promise<void> {
     if (this.length < length) await this.fill(2 * length);
   }
 
-  /** Stops as soon as the window is longer than any record with its line end. */
+  /** Reads until the window has `length` characters, or can hold the longest record with its line ending. */
   private async fill(length: number): Promise<void> {
     const wanted = Math.min(length, maxSourceLength + 2);
     while (this.length < wanted && !this.isLast && this.failure === undefined) await this.read();
@@ -62,7 +66,7 @@ export class TextWindow {
     try {
       const next = await this.chunks.next();
       this.isLast = next.done === true;
-      // Without a slice V8 joins the chunks only once, when the text is next read.
+      // If the text is not sliced, V8 concatenates the chunks only once, when the text is next read.
       this.text = (this.at === 0 ? this.text : this.text.slice(this.at)) + (next.done === true ? '' : next.value);
       this.at = 0;
     } catch (error) {

@@ -1,5 +1,6 @@
 /**
- * A file that takes its name only when it is whole: until then the one that was there stays.
+ * Atomic file output: writes to a temporary file and renames it when complete. Until then, an existing file stays
+ * unchanged.
  */
 import { createWriteStream, type WriteStream } from 'node:fs';
 import { realpath, rename, rm, stat } from 'node:fs/promises';
@@ -11,23 +12,23 @@ import { isPackedName } from './file-name.js';
 
 export type Output = {
   write(text: string): Promise<void>;
-  /** Resolves once everything is kept. */
+  /** Completes the file, and resolves once it is durable. */
   finish(): Promise<void>;
-  /** Leaves things as they were. */
+  /** Discards the partial output, and leaves an existing file unchanged. */
   abandon(): Promise<void>;
 };
 
 const cannotWrite = (path: string, cause: unknown): RingraftError =>
   new RingraftError('BAD_REQUEST', `cannot write ${path}: ${messageOf(cause)}`, { cause });
 
-/** `path` with `.gz` at its end is packed. */
+/** The output is gzipped if `path` ends in `.gz`. */
 export async function openWholeFile(path: string): Promise<Output> {
   if (path === '') throw cannotWrite('the file', new Error('its name is empty'));
-  // Behind a link it is the file that changes, not the link.
+  // For a symbolic link, the target is replaced, not the link.
   const target = await realpath(path).catch(() => path);
   const before = await stat(target).catch(() => undefined);
   if (before?.isDirectory() === true) throw cannotWrite(path, new Error('it is a directory'));
-  // A pipe or a device has no earlier content to keep.
+  // A pipe or device has no earlier content to protect, so it is written directly.
   if (before !== undefined && !before.isFile()) return streamOutput(path, createWriteStream(target), noEnd);
   const partial = join(dirname(target), `.${basename(target)}.${process.pid}.partial`);
   const file = createWriteStream(partial, { mode: before?.mode ?? 0o666, flush: true });
@@ -59,7 +60,7 @@ function streamOutput(path: string, file: WriteStream, end: End): Output {
   return {
     async write(text) {
       check();
-      // A stream that failed never drains, but it closes.
+      // A failed stream never drains, but it does close.
       await Promise.race([write(target, guard(text)), closed]);
       check();
     },

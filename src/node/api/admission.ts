@@ -1,23 +1,26 @@
 /**
- * How much a node takes on at once: what is beyond is answered BUSY without delay, so that it neither waits behind work
- * that nobody may be waiting for any more nor fills the memory.
+ * Admission control: limits the requests that a node has in flight. A request over the limit gets BUSY at once, so that
+ * it neither queues behind work that its clients may have abandoned nor fills the memory.
  */
 import { RingraftError } from '../../base/index.js';
 
 export type AdmissionLimits = {
-  /** In requests with one key; a batch counts for its operations, a scan for several. */
+  /** Counted in single-key requests. A batch or transaction weighs more, according to its number of operations. */
   readonly maxRequests: number;
-  /** What the bodies of the requests under way hold. */
+  /** The total body size of the requests in flight. */
   readonly maxBytes: number;
 };
 
-/** As many as a node answers in a fraction of a second, also when its code is cold: who is refused is to know it soon. */
+/**
+ * About as many requests as a node serves in a fraction of a second, even before JIT warm-up. Beyond that, a prompt
+ * refusal is better than a wait.
+ */
 export const usualLimits: AdmissionLimits = { maxRequests: 1024, maxBytes: 64 * 1024 * 1024 };
 
-/** The same of requests that wait for something to happen. */
+/** The separate limits for long polls. */
 export const waitingLimits: AdmissionLimits = { maxRequests: 20_000, maxBytes: 64 * 1024 * 1024 };
 
-/** One request that was taken in. */
+/** One admitted request. */
 export class Ticket {
   private weight = 1;
 
@@ -26,13 +29,16 @@ export class Ticket {
     private readonly bytes: number,
   ) {}
 
-  /** It turns out to weigh more. Throws BUSY, unless there is nothing else under way. */
+  /**
+   * Sets the request's weight once it has been parsed. Throws BUSY if that exceeds the limit, unless no other request
+   * is in flight.
+   */
   grow(weight: number): void {
     this.admission.weigh(this.weight, weight);
     this.weight = weight;
   }
 
-  /** Call it once, when the request is answered. */
+  /** Must be called once, when the response is ready. */
   leave(): void {
     this.admission.leave(this.weight, this.bytes);
   }
@@ -44,7 +50,7 @@ export class Admission {
 
   constructor(private readonly limits: AdmissionLimits) {}
 
-  /** Takes the request in or throws BUSY. Whatever its size, one is taken in where there is no other. */
+  /** Admits the request or throws BUSY. A request of any size is admitted if no other is in flight. */
   enter(bytes: number): Ticket {
     const { maxRequests, maxBytes } = this.limits;
     if (this.requests + 1 > maxRequests && this.requests > 0) throw this.busy();
@@ -56,14 +62,14 @@ export class Admission {
     return new Ticket(this, bytes);
   }
 
-  /** For tickets. */
+  /** Called only by `Ticket`. */
   weigh(before: number, weight: number): void {
     const others = this.requests - before;
     if (others + weight > this.limits.maxRequests && others > 0) throw this.busy();
     this.requests = others + weight;
   }
 
-  /** For tickets. */
+  /** Called only by `Ticket`. */
   leave(weight: number, bytes: number): void {
     this.requests -= weight;
     this.bytes -= bytes;

@@ -1,15 +1,15 @@
-/** What finds room in an answer, which is one message. */
+/** Size budgets for responses, each of which must fit into one NATS message. */
 import type { BatchOperation } from '../../client/direct/index.js';
 import type { Form } from './answer.js';
 
-/** For headers, and what surrounds the items of a list. */
+/** The space reserved for the headers, and for the envelope around a list of items. */
 export const surroundingBytes = 1024;
-/** What JSON makes of one byte of text: `\u0001`. */
+/** The worst-case size of one byte of text in JSON, as in `\u0001`. */
 export const maxEscapedBytes = 6;
 
 /**
- * A write that tells an old value, bounded so that the answer has room for that: with a longer one it does nothing. Once it was removed
- * nobody could ask for it again.
+ * Limits a write that returns the old value to values that fit into the response. With a larger value the write does
+ * nothing, because a removed value could not be fetched again.
  */
 export function tellingWithin(room: number, form: Form, asked: BatchOperation): BatchOperation {
   const maxOldValueBytes = Math.max(1, Math.floor(form === 'json' ? room / maxEscapedBytes : room));

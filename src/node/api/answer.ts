@@ -1,4 +1,4 @@
-/** Answers of the public API: what they hold, and how that looks in each form. */
+/** Responses of the NATS API: their fields, and their encoding in each form. */
 import { isUtf8 } from 'node:buffer';
 import { emptyBytes, type RingraftError, type ShownBytes, shownBytes } from '../../base/index.js';
 import type { KeptVersion } from '../../client/direct/index.js';
@@ -12,12 +12,15 @@ import {
 } from '../../protocol/wire/index.js';
 import { statusOf } from './statuses.js';
 
-/** How to answer: one field as the body and the others in headers, or everything in JSON or protobuf. */
+/**
+ * The encoding of a response. `raw` has one field as the body and the rest in headers; `json` and `protobuf` have all
+ * fields in the body.
+ */
 export type Form = 'raw' | 'json' | 'protobuf';
 
 export type Answer = { readonly payload: Buffer; readonly headers: BusHeaders };
 
-/** What an answer of a leaderless bucket has beside the rest. */
+/** The additional fields of a response from a leaderless bucket. */
 export type MergedFields = {
   readonly context?: string;
   readonly copies?: number;
@@ -27,18 +30,18 @@ export type MergedFields = {
   readonly members?: readonly Buffer[];
 };
 
-/** What an answer may hold; each operation has some of it. */
+/** All possible fields of a response. Each operation uses a subset. */
 export type AnswerFields = MergedFields & {
   readonly key?: Buffer;
   readonly versions?: readonly KeptVersion[];
-  /** There are older versions. */
+  /** Older versions exist that are not in `versions`. */
   readonly more?: boolean;
   readonly value?: Buffer;
-  /** What an increment came to. */
+  /** The result of an increment. */
   readonly number?: number;
   readonly bytes?: number;
   readonly found?: boolean;
-  /** -1: for ever. */
+  /** -1 means that the key never expires. */
   readonly ttlMs?: number;
   readonly count?: number;
   readonly rank?: number;
@@ -50,11 +53,14 @@ export type AnswerFields = MergedFields & {
   readonly leftMs?: number;
   readonly grantedMs?: number;
   readonly keyCount?: number;
-  /** What hangs on a lease. */
+  /** The keys that are attached to a lease. */
   readonly keys?: readonly Buffer[];
 };
 
-/** In this order. An increment's number is its value: text that is a number. */
+/**
+ * The JSON name of each field, in output order. The result of an increment appears as `value`, since it is the key's
+ * new value.
+ */
 const jsonNames = {
   key: 'key',
   value: 'value',
@@ -81,7 +87,7 @@ const jsonType: BusHeaders = { [contentTypeHeader]: 'application/json' };
 const protobufType: BusHeaders = { [contentTypeHeader]: 'application/protobuf' };
 export const headersOf = (form: Form): BusHeaders => (form === 'protobuf' ? protobufType : jsonType);
 
-/** `{[name]: text}`, or `{[name + 'B64']: base64}` for bytes that are not UTF-8, or a text that `isFit` refuses. */
+/** Returns `{[name]: text}`, or `{[name + 'B64']: base64}` if the bytes are not UTF-8 or `isFit` rejects the text. */
 export function bytesField(
   name: string,
   bytes: Buffer,
@@ -91,10 +97,10 @@ export function bytesField(
   return text !== undefined && isFit(text) ? { [name]: text } : { [`${name}B64`]: bytes.toString('base64') };
 }
 
-/** Each as text, or as `{base64}` where it is none: so the values of sets and maps have it, too. */
+/** Renders each item as text, or as `{base64}` if it is not UTF-8. The values of sets and maps use the same form. */
 export const shownList = (list: readonly Buffer[]): readonly ShownBytes[] => list.map(shownBytes);
 
-/** One version in JSON. A key that went has no value. */
+/** Renders one version as JSON. Only a put has a value. */
 export const shownVersion = ({ op, value, ...version }: KeptVersion): object => ({
   op,
   ...version,
@@ -144,7 +150,7 @@ function rawAnswer(fields: AnswerFields, body: keyof AnswerFields | undefined): 
   return { payload: Buffer.isBuffer(field) ? field : Buffer.from(String(field)), headers };
 }
 
-/** `body`: the field that is the body of the raw form. */
+/** `body` names the field that is the body in the raw form. */
 export function keyAnswer(form: Form, fields: AnswerFields, body: keyof AnswerFields | undefined): Answer {
   switch (form) {
     case 'raw':
@@ -156,7 +162,9 @@ export function keyAnswer(form: Form, fields: AnswerFields, body: keyof AnswerFi
   }
 }
 
-/** What headers take of a message's payload: a line of version, a line each, an empty line. */
+/**
+ * The bytes that headers take of a message's payload limit: the version line, one line per header, and an empty line.
+ */
 export function headerBytes(headers: BusHeaders): number {
   let bytes = 'NATS/1.0\r\n\r\n'.length;
   for (const [name, value] of Object.entries(headers)) bytes += Buffer.byteLength(name) + Buffer.byteLength(value) + 4;
@@ -165,14 +173,17 @@ export function headerBytes(headers: BusHeaders): number {
 
 const maxMessageLength = 512;
 
-/** A header is one line of printable ASCII. */
+/** A header value must be one line of printable ASCII. */
 const oneLine = (text: string): string => text.replaceAll(/[^\x20-\x7e]+/g, ' ').slice(0, maxMessageLength);
 
-/** Of characters that are whole: the cut may go through one. */
+/** The round trip through a Buffer replaces half of a surrogate pair that the truncation may leave. */
 const shortened = (text: string): string =>
   text.length <= maxMessageLength ? text : `${Buffer.from(text.slice(0, maxMessageLength - 3)).toString()}...`;
 
-/** An error as it stands in every form. Its message may quote what was asked, which may be as long as a NATS message. */
+/**
+ * The fields of an error, in every form. The message is truncated, because it may quote a request as long as a NATS
+ * message.
+ */
 export function errorFields({ code, message, happened, fields }: RingraftError): {
   readonly code: string;
   readonly message: string;
@@ -187,7 +198,7 @@ export function errorFields({ code, message, happened, fields }: RingraftError):
   return typeof revision === 'number' ? { ...shown, revision } : shown;
 }
 
-/** The headers say it in every form; the body is JSON unless protobuf was asked for. */
+/** In every form the headers carry the error. The body is JSON unless the request used protobuf. */
 export function errorAnswer(form: Form, error: RingraftError): Answer & { readonly text: string } {
   const shown = errorFields(error);
   const { code, message, happened: _, ...facts } = shown;

@@ -1,12 +1,13 @@
 /**
- * Several operations on keys of one bucket in one request, and as many outcomes in one answer.
+ * The `batch` endpoint: several operations on keys of one bucket in one request, with one outcome each in one response.
  *
  * Invariants:
- * 1. The outcome of a write is never lost for want of room: every outcome has room for its short form from the start, and
- *    a batch that could not have is refused before anything is done.
- * 2. Values are read no faster than they find room: a small request cannot make a node gather gigabytes.
- * 3. A value that a write removed is never lost for want of room either: such writes share half of the room from the start, and one whose
- *    value is longer than its part does nothing.
+ * 1. The outcome of a write is never lost for lack of space. Space for the short form of every outcome is reserved at
+ *    the start, and a batch with too many operations for that is refused before anything is done.
+ * 2. Values are read no faster than they are placed in the response, so a small request cannot make a node buffer
+ *    gigabytes.
+ * 3. A value that a write removed is never lost for lack of space either. Such writes share half of the space, reserved
+ *    at the start, and one whose value exceeds its share does nothing.
  */
 import { isRingraftError, RingraftError } from '../../base/index.js';
 import type { BatchOperation, BatchResult, Settled } from '../../client/direct/index.js';
@@ -19,9 +20,12 @@ import { badRequest, type Fields, quoted } from './fields.js';
 import { type KeyOperation, keyOperations } from './operations.js';
 import { defined, timeoutOf } from './options.js';
 
-/** Any outcome without its key, its value and its error's message. */
+/** The maximum size of an outcome's short form, which has no key, value or error message. */
 const shortFormBytes = 256;
-/** Reads of values that run at once with everything else; each further round is twice as large. */
+/**
+ * The number of value reads in the first round, which also runs all other operations. Each further round is twice as
+ * large.
+ */
 const firstRoundGets = 64;
 
 type Item = { readonly operation: KeyOperation; readonly asked: BatchOperation };
@@ -31,12 +35,15 @@ const tellsOldValue = (item: Item | RingraftError): boolean => !isRingraftError(
 
 const readsValues = ({ op }: BatchOperation): boolean => op === 'get' || op === 'history';
 
-/** Of the values that were read. No encoding of them is shorter. */
+/** The size of the values that were read, which is a lower bound on their encoded size. */
 const valueBytesOf = ({ value, versions = [] }: AnswerFields): number =>
   versions.reduce((sum, version) => sum + version.value.length, value?.length ?? 0);
 
 const noRoom = new RingraftError('TOO_LARGE', 'no room is left in the answer; ask for it alone');
-/** Of a write with a long context, or with an old value that was remembered for a request with more room. */
+/**
+ * For a write with a long context, or for a retried write whose stored old value was limited for a request with more
+ * space.
+ */
 const doneWithoutRoom = new RingraftError(
   'TOO_LARGE',
   'the write was done, but no room is left in the answer for its result',
@@ -60,7 +67,10 @@ function parseItem(open: () => Fields, timeoutMs: number | undefined): Item | Ri
   }
 }
 
-/** In one message they cost a node a good deal less than alone. */
+/**
+ * The number of batched operations that weigh as much as one request. They cost a node much less than separate
+ * requests.
+ */
 const operationsPerRequest = 4;
 
 export function prepareBatch(fields: Fields, bucket: string, form: Form): Work {
@@ -79,9 +89,9 @@ export function prepareBatch(fields: Fields, bucket: string, form: Form): Work {
 class BatchRun {
   private readonly pieces: Buffer[] = [];
   private room: number;
-  /** Operations of which a result has found no room. Those of later rounds are not read. */
+  /** The kinds of operation of which a result has not fitted. Later rounds skip reads of these kinds. */
   private readonly overflowed = new Set<BatchOperation['op']>();
-  /** Of each write that tells an old value. */
+  /** The space reserved for each write that returns an old value. */
   private readonly keptRoom: number;
 
   constructor(
@@ -125,7 +135,10 @@ class BatchRun {
     return client.batch(this.bucket, asked);
   }
 
-  /** The result is settled as it comes, so that a large round holds no values. A failure must not take the outcomes of writes with it. */
+  /**
+   * Runs one read of a later round. Its result is encoded on arrival, so that a large round retains no values. An error
+   * becomes this item's outcome, so that the outcomes of writes are not lost.
+   */
   private async readOn(at: number): Promise<void> {
     const { asked } = this.items[at] as Item;
     try {
@@ -171,7 +184,10 @@ class BatchRun {
     }
   }
 
-  /** An outcome without its key or its error's message; if even that is too large, an error that says whether it happened. */
+  /**
+   * Encodes an outcome without its key or error message. If even that is too large, encodes an error that says whether
+   * the operation happened.
+   */
   private shortened(item: Item | RingraftError, outcome: Outcome): Buffer {
     const isRead = isRingraftError(item) || item.operation.isRead;
     const isValueRead =
@@ -194,7 +210,7 @@ class BatchRun {
       const shown = isShort ? rest : outcome;
       fields = this.form === 'protobuf' ? shown : jsonFields(shown);
     }
-    // Encoded messages that stand one behind the other are one message, with the results of both.
+    // Concatenated protobuf messages decode as one message with all their results.
     if (this.form === 'protobuf') return encodePublicAnswer('KvBatchAnswer', { results: [fields] });
     return Buffer.from(`${JSON.stringify(fields)},`);
   }

@@ -1,4 +1,4 @@
-/** The changes of an `edit`, from the fields of a request. */
+/** Parses the changes of an `edit` request. */
 import type { Change } from '../../client/direct/index.js';
 import { checkEditItems } from '../../protocol/wire/index.js';
 import { badRequest, type Fields, quoted, requiredBytes } from './fields.js';

@@ -1,4 +1,7 @@
-/** `describe` of a watch: the settings of a bucket and what it follows. A mirror needs them, and has only the rights of a watcher. */
+/**
+ * The `describe` option of a watch: returns the settings of a bucket and the source that it mirrors, if any. A mirror
+ * needs these, and has only the permissions of a watcher.
+ */
 import type { RingraftClient } from '../../client/direct/index.js';
 import {
   type BucketRules,
@@ -28,7 +31,7 @@ function rulesOf(bucket: MapBucket, source: BucketRules | undefined): BucketRule
   return { ...own, ...source, indexes: [...source.indexes, ...others] };
 }
 
-/** A missing bucket is no error: a mirror must learn which cluster it has reached all the same. */
+/** A missing bucket is not an error, because a mirror must still learn which cluster it has reached. */
 export async function describeBucket(client: Client, name: string, nowMs: number): Promise<SourceDescription> {
   const { map } = await client.map();
   const head = { ...(map.lineage && { cluster: map.lineage.cluster }), nowMs };

@@ -1,4 +1,7 @@
-/** NATS service discovery (ADR-32): PING, INFO and STATS, asked of all services, of ours by name, or of one of ours. */
+/**
+ * NATS service discovery (ADR-32): PING, INFO and STATS, addressed to all services, to this service by name, or to one
+ * instance.
+ */
 import type { Bus, BusSubscription } from '../../protocol/transport/index.js';
 import { type PassOffer, passRequest } from '../../protocol/wire/index.js';
 import type { EndpointStatistics } from './statistics.js';
@@ -16,7 +19,10 @@ const description = 'A strongly consistent, sharded key-value store';
 const verbs = ['PING', 'INFO', 'STATS'] as const;
 type Verb = (typeof verbs)[number];
 
-/** `mayAnswer`: whether an answer may go to a reply subject. Answers on `$SRV.<verb>`, `$SRV.<verb>.ringraft` and `$SRV.<verb>.ringraft.<id>`. */
+/**
+ * Responds on `$SRV.<verb>`, `$SRV.<verb>.ringraft` and `$SRV.<verb>.ringraft.<id>`. `mayAnswer` checks whether a reply
+ * subject is allowed.
+ */
 export function serveDiscovery(
   bus: Bus,
   identity: ServiceIdentity,

@@ -1,4 +1,4 @@
-/** What an endpoint is: how its requests look in each form, and what is to be done about one. */
+/** The definition of an API endpoint: the shape of its requests in each form, and how one is executed. */
 import type { Clock } from '../../base/index.js';
 import type { RingraftClient } from '../../client/direct/index.js';
 import type { BusMessage } from '../../protocol/transport/index.js';
@@ -11,7 +11,7 @@ import type { LongRequest } from './long-request.js';
 import type { RangeReads } from './range-reads.js';
 import type { RawShape } from './raw-request.js';
 
-/** What work is done with. */
+/** The dependencies for executing a request. */
 export type Serving = {
   readonly client: RingraftClient;
   readonly clock: Clock;
@@ -21,36 +21,47 @@ export type Serving = {
   readonly ranges: RangeReads;
 };
 
-/** A request that was understood; nothing has happened yet. */
+/** A parsed request that has not been executed yet. */
 export type Work = {
-  /** In requests with one key: what it counts for among those under way. */
+  /** The request's weight in admission control, counted in single-key requests. */
   readonly weight: number;
 } & (
   | { readonly run: (serving: Serving) => Promise<Answer> }
-  /** Tells the request its answer when there is one, which may take minutes. Does not throw once it has begun. */
+  /**
+   * Starts a long poll, which responds through `request`, possibly minutes later. It may throw only before the wait has
+   * begun.
+   */
   | { readonly wait: (serving: Serving, request: LongRequest) => void }
 );
 
 export type Endpoint = {
   readonly name: string;
-  /** A read that nobody waits for is not done. */
+  /** A read without a reply subject is not executed. */
   readonly isRead: boolean;
-  /** undefined: the bucket alone stands in the subject, and the rest in the body. */
+  /** Undefined if there is no raw form: the subject has only the bucket, and the body has the rest. */
   readonly raw: RawShape | undefined;
   readonly message: PublicRequestName;
-  /** It waits for long: it has a place among others like it, and takes none of those that work. */
+  /**
+   * The requests are long polls. They have their own admission limit, and do not count against that of other requests.
+   */
   readonly waits?: true;
-  /** It reads many keys, and is admitted by `RangeReads`. */
+  /** The requests read many keys, and are admitted by `RangeReads`. */
   readonly readsRange?: true;
-  /** Every node hears it, and the one that `Kv-Node` names answers: for whoever knows of another one that is silent. Without that any one does. */
+  /**
+   * Every node receives the request, and the one that `Kv-Node` names responds, so that a client can avoid a silent
+   * node. Without that header any one node responds.
+   */
   readonly isForOne?: true;
-  /** The subject says which keys the body may name: `kv.<name>` any, `kv.<name>.<bucket>` those of a bucket, and a prefix may follow. */
+  /**
+   * The subject limits the keys that the body may name: `kv.<name>` allows all, `kv.<name>.<bucket>` those of one
+   * bucket, and a key prefix may follow.
+   */
   readonly limitsKeys?: true;
-  /** A JSON body is searched for a field that is given twice: a second list would replace the first. */
+  /** A JSON body with a duplicate field is refused, because a second list would silently replace the first. */
   readonly refusesRepeatedFields?: true;
-  /** No body at all is a request, too. */
+  /** Whether an empty body is a valid request. */
   readonly mayBeEmpty: boolean;
-  /** Throws BAD_REQUEST, also for fields that mean nothing here. */
+  /** Parses the request. Throws BAD_REQUEST, also for fields that do not apply to this endpoint. */
   readonly prepare: (
     fields: Fields,
     bucket: string,

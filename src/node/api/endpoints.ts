@@ -1,4 +1,7 @@
-/** Every endpoint of the public API: operations on one key as src/protocol/operations describes them, and those on several. */
+/**
+ * The table of all NATS API endpoints: the single-key operations that src/protocol/operations describes, and the
+ * multi-key ones.
+ */
 
 import { type Form, keyAnswer } from './answer.js';
 import { maxEscapedBytes, surroundingBytes, tellingWithin } from './answer-room.js';

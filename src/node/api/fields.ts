@@ -1,29 +1,29 @@
 /**
- * The fields of a request, whatever form it has: headers beside a raw body, a JSON object, a protobuf message. Strict in
- * all three: a field that nobody asks for is refused, because a misspelt condition would otherwise turn a conditional
- * write into an unconditional one. All throw BAD_REQUEST.
+ * Uniform access to the fields of a request in any form: headers with a raw body, a JSON object, or a protobuf message.
+ * Parsing is strict: a field that the endpoint does not read is refused, because a misspelt condition would otherwise
+ * turn a conditional write into an unconditional one. The methods throw BAD_REQUEST for invalid input.
  */
 import { messageOf, RingraftError } from '../../base/index.js';
 
 export type Fields = {
   string(name: string): string | undefined;
   boolean(name: string): boolean | undefined;
-  /** A whole number from `min`. */
+  /** An integer of at least `min`. */
   integer(name: string, min: number): number | undefined;
   bytes(name: string): Buffer | undefined;
-  /** Anything that JSON can say. */
+  /** Any JSON value. */
   json(name: string): unknown;
-  /** Requests within the request, each opened on its own, so that one that is wrong spoils no other. */
+  /** Nested requests. Each is opened separately, so that an invalid one does not fail the rest. */
   list(name: string): readonly (() => Fields)[] | undefined;
   /** A list of byte strings. Only the changes of an edit have one. */
   byteStrings?(name: string): readonly Buffer[] | undefined;
-  /** One message within the request. Only protobuf has such fields. */
+  /** A nested message. Only protobuf has such fields. */
   part?(name: string): Fields | undefined;
-  /** Whether there is a field that nobody has asked for yet. */
+  /** Whether the request has a field that has not been read yet. */
   hasMore(): boolean;
-  /** How the field is called in this form; bytes may have two names. */
+  /** The field's name in this form, for error messages. A bytes field may have two names. */
   nameOf(name: string, isBytes?: boolean): string;
-  /** Call it last: throws when there is a field nobody asked for. */
+  /** Must be called last. Throws if the request has a field that was not read. */
   finish(): void;
 };
 
@@ -32,7 +32,7 @@ export const badRequest = (message: string, cause?: unknown): RingraftError =>
 
 const longestShownText = 80;
 
-/** What a stranger wrote, quoted in a message: never all of it. */
+/** Quotes untrusted input for an error message, truncated. */
 export function quoted(text: string): string {
   const shown = text.length > longestShownText ? `${text.slice(0, longestShownText)}...` : text;
   return JSON.stringify(shown);
@@ -52,7 +52,7 @@ export function checkedInteger(fields: Fields, name: string, value: unknown, min
 
 const base64Pattern = /^[A-Za-z0-9+/]*={0,2}$/;
 
-/** Padding may be left out. */
+/** Padding is optional. */
 export function fromBase64(text: string, what: string): Buffer {
   const unpadded = text.replace(/=+$/, '').length % 4;
   const isWhole = text.endsWith('=') ? text.length % 4 === 0 : unpadded !== 1;

@@ -1,4 +1,4 @@
-/** What indexes find: a message at a time, counted, or as the rank of a key. */
+/** The `find` endpoint: queries secondary indexes for a page of matches, their count, or the rank of a key. */
 import { type FindOptions, onPassed, timeLeft } from '../../client/direct/index.js';
 import { askedWhere, type Where } from '../../protocol/indexes/index.js';
 import { type Answer, type Form, keyAnswer } from './answer.js';
@@ -69,7 +69,8 @@ async function find(
   const onMore = (): void => {
     hasMore = true;
   };
-  // A place shows a key and its indexed value. With a prefix in the subject, the caller may have no right to those of other keys.
+  // A resume position reveals a key and its indexed value. With a prefix in the subject, the client may have no
+  // permission to see those of keys outside it.
   const mayTellAnyPlace = form !== 'raw' || (options.prefix?.length ?? 0) === 0;
   const hooks = mayTellAnyPlace ? page.hooks : { ...page.hooks, [onPassed]: () => {} };
   const items = client.find(bucket, where, { ...options, ...hooks, onLevel: level.note, onMore });

@@ -1,17 +1,17 @@
-/** The fields of a JSON body. */
+/** Reads the fields of a JSON request body. */
 import { isUtf8 } from 'node:buffer';
 import { isRecord } from '../../base/index.js';
 import { checkEditItems } from '../../protocol/wire/index.js';
 import { badRequest, checkedInteger, type Fields, fromBase64, parsedJson, quoted } from './fields.js';
 
 function parsedBody(payload: Buffer): unknown {
-  // Bytes that are no text would come out as others, and be stored as those.
+  // Invalid UTF-8 would be decoded as replacement characters, and stored as such.
   if (!isUtf8(payload)) throw badRequest('the body is not JSON: it is not UTF-8');
   return parsedJson(payload.toString(), 'the body');
 }
 
 function checkedText(text: string, name: string): string {
-  // Half a surrogate pair has no bytes of its own: it would be stored as another character.
+  // A lone surrogate has no UTF-8 encoding, and would be stored as another character.
   if (!/^\P{Surrogate}*$/u.test(text)) throw badRequest(`"${name}" is not Unicode text`);
   return text;
 }
@@ -21,12 +21,12 @@ export class JsonBody implements Fields {
 
   private constructor(private readonly fields: Readonly<Record<string, unknown>>) {}
 
-  /** Throws BAD_REQUEST for what is not a JSON object. */
+  /** Throws BAD_REQUEST unless the payload is a JSON object. */
   static parse(payload: Buffer): JsonBody {
     return JsonBody.of(parsedBody(payload), 'the body');
   }
 
-  /** Throws BAD_REQUEST for what is not a JSON list. Its items are opened as those of `list` are. */
+  /** Throws BAD_REQUEST unless the payload is a JSON array. Its items are opened like those of `list`. */
   static parseList(payload: Buffer, name: string): readonly (() => Fields)[] | undefined {
     return new JsonBody({ [name]: parsedBody(payload) }).list(name);
   }
@@ -65,7 +65,7 @@ export class JsonBody implements Fields {
     return value === undefined ? undefined : checkedInteger(this, name, value, min);
   }
 
-  /** As `name` (text) or `nameB64` (base64), not both. */
+  /** Accepts `name` (text) or `nameB64` (base64), but not both. */
   bytes(name: string): Buffer | undefined {
     const text = this.string(name);
     const base64 = this.string(`${name}B64`);
@@ -74,7 +74,7 @@ export class JsonBody implements Fields {
     return fromBase64(base64, `"${name}B64"`);
   }
 
-  /** Each is text, or `{"base64":"..."}`, as in responses. */
+  /** Each item is text or `{"base64":"..."}`, as in responses. */
   byteStrings(name: string): readonly Buffer[] | undefined {
     const list = this.take(name);
     if (list === undefined) return undefined;

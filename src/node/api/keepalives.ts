@@ -1,9 +1,10 @@
 /**
- * Tells those who wait for long that this node still has their requests: when it dies, nobody else could. One message goes to each subject
- * for all requests that name it, with how many they are.
+ * Keepalives (heartbeats) for long polls. They tell clients that this node still holds their requests, since nothing
+ * else would reveal that it has died. Each keepalive subject gets one message, with the number of requests that name
+ * it.
  *
- * Invariant: nobody is told so by a node that hears nothing. Before each time it sends itself a message through NATS, and speaks once that is
- * there: a connection may go on taking what the node says, and bring nothing.
+ * Invariant: a node that cannot receive sends no keepalives. Before each round it sends itself a message through NATS
+ * and waits for it, because a connection can fail in one direction only.
  */
 import { type Clock, emptyBytes, type NodeId } from '../../base/index.js';
 import type { Bus, BusSubscription } from '../../protocol/transport/index.js';
@@ -11,7 +12,7 @@ import { badRequest, quoted } from './fields.js';
 
 const everyMs = 500;
 
-/** One subject, for all requests that name it. */
+/** One keepalive subject, shared by all requests that name it. */
 export class HeldKeepalive {
   waiting = 0;
 
@@ -36,17 +37,20 @@ export class Keepalives {
     private readonly bus: Bus,
     private readonly clock: Clock,
     private readonly nodeId: NodeId,
-    /** Nobody makes a node speak where he may not speak himself. */
+    /** Keeps a client from making the node publish to a subject that the client may not publish to. */
     private readonly mayAnswer: (subject: string) => boolean,
   ) {
     this.echoes = bus.newInbox();
-    // What was held up on its way says nothing of now.
+    // Only the latest echo counts, because a delayed one proves nothing about the connection now.
     this.subscription = bus.subscribe('client', `${this.echoes}.*`, ({ subject }) => {
       if (subject === `${this.echoes}.${this.lastEcho}`) this.beat();
     });
   }
 
-  /** Until what it gives is released. Throws BAD_REQUEST for a subject of the cluster's own. */
+  /**
+   * Sends keepalives to the subject until the result is released. Throws BAD_REQUEST for one of the cluster's own
+   * subjects.
+   */
   hold(subject: string): HeldKeepalive {
     if (!this.mayAnswer(subject)) throw badRequest(`no beat goes to ${quoted(subject)}`);
     let held = this.held.get(subject);

@@ -1,6 +1,6 @@
 /**
- * A request that waits for something to happen. This is all that is kept of it meanwhile, beside what it waits for: there may be thousands, so
- * no promise and no function waits with it.
+ * The state of a long poll. There may be thousands, so a waiting request retains only this object and its selection,
+ * and no promise or closure.
  */
 
 import type { TraceParent } from '../../protocol/wire/index.js';
@@ -13,13 +13,13 @@ import type { EndpointCounter } from './statistics.js';
 
 export type Served = { readonly endpoint: Endpoint; readonly counter: EndpointCounter; readonly subjectRoot: string };
 
-/** What is needed to answer any request. */
+/** The data needed to respond to any request. */
 export type Received = {
   readonly served: Served;
   readonly replyTo: string | undefined;
   readonly form: Form;
   readonly beganMs: number;
-  /** Of requests that are part of a trace. */
+  /** Set for a request that is part of a distributed trace. */
   readonly traced?: { readonly parent: TraceParent; readonly bucket: string };
 };
 
@@ -32,7 +32,7 @@ export class LongRequest implements Asker<Answer> {
     private readonly onSettled: (received: Received, ticket: Ticket, answer: Promise<Answer>) => Promise<void>,
   ) {}
 
-  /** Nodes say that they have it, until it is answered. */
+  /** Attaches a keepalive, which is released when the request is answered. */
   hold(beat: HeldKeepalive): void {
     this.beat = beat;
   }

@@ -1,16 +1,17 @@
 /**
- * Requests with the header `Kv-Once`. NATS gives each copy to any member of the queue group. That node relays it to the node that the
- * pass names, which executes the first copy and drops the others.
+ * At-most-once execution of requests with the header `Kv-Once`, which a client may send several times. NATS delivers
+ * each copy to any member of the queue group. That node relays it to the node that the pass names, which executes the
+ * first copy and drops the duplicates.
  *
  * Invariants:
  * 1. Only the process that issued a pass accepts it, so a restart cannot make a node execute a request again.
- * 2. A pass is accepted only while the node remembers every request that it has taken since it issued the pass.
+ * 2. A pass is accepted only while the node remembers every request that it has accepted since it issued the pass.
  */
 import { isNodeId, isRingraftError, type NodeId } from '../../base/index.js';
 import type { Bus, BusMessage, BusSubscription } from '../../protocol/transport/index.js';
 import { onceHeader, relaySubject } from '../../protocol/wire/index.js';
 
-/** Of a relayed request: the subject that the client sent it to. */
+/** In a relayed request: the subject that the client sent it to. */
 const subjectHeader = 'Kv-Subject';
 /** Requests are remembered in two generations of this size. */
 export const maxGenerationRequests = 50_000;
@@ -22,7 +23,7 @@ export type NamedRequestsParts = {
   readonly cluster: string;
   readonly nodeId: NodeId;
   readonly mayAnswer: (subject: string) => boolean;
-  /** Gets each request once, without the header. */
+  /** Called once per request, with the header removed. */
   readonly execute: (message: BusMessage) => void;
   readonly refuse: (message: BusMessage, reason: string) => void;
 };
@@ -61,14 +62,15 @@ export class NamedRequests {
       this.relay(node, message);
       return;
     }
-    // A refusal would be untrue: an earlier copy may have been executed.
+    // A copy with an outdated pass is dropped without a response. A refusal would be untrue, because an earlier copy
+    // may have been executed.
     if (process !== this.process || Number(generation) < this.generation - 1) return;
     const isFirst = this.take(receipt);
     bus.publish('client', receipt, Buffer.from(this.pass));
     if (isFirst) execute({ ...message, headers });
   }
 
-  /** Whether this is the first copy of the request. */
+  /** Records the request, and returns whether this is its first copy. */
   take(receipt: string): boolean {
     if (this.taken.has(receipt) || this.takenBefore.has(receipt)) return false;
     // Copied, because a substring keeps all headers of its message alive.

@@ -1,4 +1,6 @@
-/** Operations on one key, alone or in a batch: how each is read from its fields, and what its answer holds. */
+/**
+ * Single-key operations, alone or in a batch: how each is parsed from its fields, and which fields its response has.
+ */
 import { RingraftError } from '../../base/index.js';
 import type {
   BatchOperation,
@@ -25,14 +27,17 @@ import type { RawShape } from './raw-request.js';
 
 export type KeyOperation = {
   readonly isRead: boolean;
-  /** Of its raw form: what the body of the request is, and which field the body of the answer. */
+  /** In the raw form: the field that is the body of the request, and (`answerBody`) that of the response. */
   readonly body: RawShape['body'];
   readonly answerBody: keyof AnswerFields | undefined;
-  /** A write that cannot be asked again for its value: where that would find no room in the answer it must not happen. */
+  /**
+   * The write returns the old value, which cannot be fetched again. So it must not happen if that value would not fit
+   * into the response.
+   */
   readonly tellsOldValue: boolean;
-  /** Throws BAD_REQUEST. The fields are all asked for when it returns. */
+  /** Reads all fields of the operation. Throws BAD_REQUEST. */
   readonly parse: (fields: Fields) => BatchOperation;
-  /** Throws NOT_FOUND where that is the answer to a missing key. */
+  /** Throws NOT_FOUND if the operation reports a missing key as an error. */
   readonly show: (answer: BatchResult, wallMs: number) => AnswerFields;
 };
 
@@ -58,7 +63,7 @@ function conditionalWrite(description: OperationDescription, fields: Fields): Wr
   return options;
 }
 
-/** Of reads that know versions the revision is asked for first: what few have comes last. */
+/** The revision is read first, because `readOptions` looks for the rare options only if unread fields remain. */
 function read({ readsVersions }: OperationDescription, fields: Fields): ReadOptions {
   if (readsVersions !== true) return readOptions(fields);
   const revision = fields.integer('atRevision', 1);
@@ -78,7 +83,7 @@ function taken({ takes }: OperationDescription, fields: Fields): TakenFields {
   return takes === 'amount' ? { by: fields.integer('by', Number.MIN_SAFE_INTEGER) ?? 1 } : {};
 }
 
-/** The description says which of the fields there are, which the type checker cannot follow. */
+/** The cast is needed because the description determines the fields, which the type checker cannot follow. */
 const parse = (description: OperationDescription, fields: Fields): BatchOperation =>
   ({
     op: description.method,
@@ -87,7 +92,10 @@ const parse = (description: OperationDescription, fields: Fields): BatchOperatio
     options: description.access === 'read' ? read(description, fields) : write(description, fields),
   }) as BatchOperation;
 
-/** What an answer of a leaderless bucket says. It has no revision, whatever the client calls one. */
+/**
+ * The fields of a response from a leaderless bucket. The client's `revision` is left out, because such a bucket has
+ * none.
+ */
 const mergedIn = ({ context, copies, quorum, overlap }: Partial<Served>): AnswerFields =>
   defined<AnswerFields>({ context, copies, quorum, overlap });
 
@@ -106,7 +114,7 @@ function factsOf(found: KeyFacts): AnswerFields {
   return { ...servedAs(found), ...expiry };
 }
 
-/** That a key is not there may be as stale as a value. */
+/** The response for a missing key. It includes the consistency level, because an absence can be as stale as a value. */
 function missing({ tellsOfMissingKeys, isOfLease }: OperationDescription, answer: BatchResult): AnswerFields {
   const served = 'served' in answer ? servedAs(answer.served) : {};
   if (tellsOfMissingKeys === true) return { found: false, ...served };

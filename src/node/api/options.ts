@@ -1,11 +1,14 @@
-/** Options of reads and writes, from the fields of any form. */
+/** Parses the options of reads and writes from a request in any form. */
 import { type Consistency, consistencies, type ReadOptions, type WriteOptions } from '../../client/direct/index.js';
 import { badRequest, type Fields, quoted } from './fields.js';
 
-/** A request that waits for longer only keeps others out: who gives more means "as long as it takes", and gets this. */
+/**
+ * Longer timeouts are capped at this, and not refused: they mean "as long as it takes", and a longer wait would only
+ * block other requests.
+ */
 export const maxTimeoutMs = 600_000;
 
-/** Leaves absent options out. */
+/** Drops the options that are undefined. */
 export function defined<T extends object>(options: { readonly [K in keyof T]: T[K] | undefined }): T {
   return Object.fromEntries(Object.entries(options).filter(([, value]) => value !== undefined)) as T;
 }
@@ -24,7 +27,7 @@ function consistencyOf(fields: Fields): Consistency | undefined {
   return found;
 }
 
-/** Few have them, so they are asked for last, and only where something is left. */
+/** These options are rare, so they are read last, and only if unread fields remain. */
 const ofLeaderless = (fields: Fields): ReadOptions =>
   defined<ReadOptions>({ field: fields.bytes('field'), strict: fields.boolean('strict') });
 
@@ -44,7 +47,7 @@ export function readOptions(fields: Fields): ReadOptions {
   return fields.hasMore() ? { ...options, ...ofLeaderless(fields) } : options;
 }
 
-/** What a write may ask for beside its conditions, which are asked for before. */
+/** The options of a write other than its conditions, which must be read first. */
 export function writeOptions(fields: Fields): WriteOptions {
   const options = defined<WriteOptions>({
     ttlMs: fields.integer('ttlMs', 1),
@@ -54,11 +57,11 @@ export function writeOptions(fields: Fields): WriteOptions {
   return fields.hasMore() ? { ...options, ...ofLeaderlessWrites(fields) } : options;
 }
 
-/** Few have them, so they are asked for last, and only where something is left. */
+/** These options are rare, so they are read last, and only if unread fields remain. */
 export const leaseOptions = (fields: Fields): WriteOptions =>
   defined<WriteOptions>({ lease: fields.bytes('lease'), leaseRevision: fields.integer('leaseRevision', 1) });
 
-/** At most one of them, which the client checks. */
+/** At most one condition is allowed, which the direct client checks. */
 export function conditions(fields: Fields): WriteOptions {
   return defined<WriteOptions>({
     ifRevision: fields.integer('expectedRevision', 0),

@@ -1,15 +1,15 @@
-/** The fields of a protobuf body. */
+/** Reads the fields of a protobuf request body. */
 import { asBuffer } from '../../base/index.js';
 import { decodePublicRequest, hasUnknownFields, type PublicRequestName } from '../../protocol/wire/index.js';
 import { badRequest, checkedInteger, type Fields, parsedJson } from './fields.js';
 
-/** What the generated code notes beside each optional field. */
+/** The generated decoder adds such a property for each optional field. */
 const isBookkeeping = (name: string): boolean => name.startsWith('_');
 
-/** The decoder makes one for each repeated field that was not sent. */
+/** The decoder creates an empty list for each repeated field that was not sent. */
 const isEmptyList = (value: unknown): boolean => Array.isArray(value) && value.length === 0;
 
-/** The decoder has seen to the types: a field of another type is an unknown one. */
+/** The casts are safe because the decoder has checked the types. It treats a field of another type as unknown. */
 export class ProtobufBody implements Fields {
   private readonly asked = new Set<string>();
 
@@ -46,7 +46,7 @@ export class ProtobufBody implements Fields {
     return value === undefined ? undefined : asBuffer(value);
   }
 
-  /** Protobuf cannot tell an empty list from none. */
+  /** Protobuf cannot distinguish an empty list from an absent one. */
   byteStrings(name: string): readonly Buffer[] {
     return ((this.take(name) ?? []) as readonly Uint8Array[]).map(asBuffer);
   }

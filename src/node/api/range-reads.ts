@@ -1,6 +1,7 @@
 /**
- * Admission of scans, finds and counts at the public API. They have places of their own, so a crowd of them refuses no point operation.
- * Counts queue apart from pages, because a count keeps its place until it has seen every key.
+ * Admission control for the scans, finds and counts of the NATS API. They have their own slots, so that a burst of them
+ * does not cause single-key operations to be refused. Counts have a separate queue, because a count keeps its slot
+ * until it has seen every key.
  */
 import { type Clock, usualWorkLimits, type WorkLimits, WorkQueue } from '../../base/index.js';
 import { Admission, type AdmissionLimits } from './admission.js';
@@ -8,38 +9,41 @@ import { maxTimeoutMs } from './options.js';
 
 export const maxRunningCounts = 4;
 export const maxRunningPages = 64;
-/** More than a node reads at once, so that it sees the backlog and paces it. */
+/** More than a node reads concurrently, so that it sees the backlog and paces it. */
 const minRunningPages = 24;
-/** The time-out of a scan or find that names none. */
+/** The default timeout of a scan or find. */
 const usualTimeoutMs = 5000;
-/** From a request's arrival. Nothing tells a node that a caller has left, so it works no longer than this on what can be resumed. */
+/**
+ * The time limit of a page that can be resumed, from the request's arrival. It is short because a node cannot detect
+ * that a client has disconnected.
+ */
 export const maxPageMs = 2000;
-/** How long a running count may outlast its time-out once other counts have had to wait. */
+/** How long a running count may exceed its timeout once other counts have had to wait. */
 const countGraceMs = 3000;
-/** What a running request is taken to hold: a page from a node, and its own response. */
+/** The estimated memory of a running request: a page from a node, and its own response. */
 const bytesPerPage = 512 * 1024;
 
-/** The time and memory of a request whose turn has come. */
+/** The time and memory budget of an admitted request. */
 export type RangeTurn = {
-  /** Until the request's deadline. */
+  /** The time until the request's deadline. */
   readonly leftMs: () => number;
-  /** Until a page ends that has a place to resume from. */
+  /** The time until the page must end, if it has a position to resume from. */
   readonly pageLeftMs: () => number;
-  /** A page that has so many bytes takes no further item. It falls as more requests run. */
+  /** The size at which a page takes no further item. It shrinks as more requests run. */
   readonly shareBytes: () => number;
 };
 
 type Read<T> = (turn: RangeTurn) => Promise<T>;
 
-/** `graceMs` is how long the request may run beyond its time-out. */
+/** `graceMs` is how long the request may run beyond its timeout. */
 type Timing = { readonly arrivedMs: number; readonly timeoutMs: number; readonly graceMs?: () => number };
 
 export class RangeReads {
-  /** Bounds the bytes of the requests that run or wait. The queues bound their number. */
+  /** Limits the bytes of the running and waiting requests. The queues limit their number. */
   readonly admission: Admission;
   private readonly pages: WorkQueue;
   private readonly counts: WorkQueue;
-  /** When a count last found all places taken. */
+  /** When a count last found all slots taken. */
   private crowdedMs = Number.NEGATIVE_INFINITY;
 
   constructor(
@@ -67,8 +71,8 @@ export class RangeReads {
   }
 
   /**
-   * A count has no place to resume from, and release 0.2 applied its time-out to each page. So its caller may still be waiting, and it goes
-   * on while pages come, unless other counts need its place.
+   * A count cannot be resumed, and release 0.2 applied its timeout to each page, so its client may wait beyond the
+   * timeout. The count therefore continues while pages arrive, unless other counts need its slot.
    */
   count<T>(timeoutMs: number | undefined, read: Read<T>): Promise<T> {
     const arrivedMs = this.clock.nowMs();

@@ -1,4 +1,7 @@
-/** The fields of a request with the key in the subject: subject, raw body and headers. */
+/**
+ * Reads the fields of a request in the raw form: the key from the subject, one field from the body, and the rest from
+ * headers.
+ */
 import type { BusMessage } from '../../protocol/transport/index.js';
 import { requestHeaders } from '../../protocol/wire/index.js';
 import { badRequest, checkedInteger, type Fields, fromBase64, parsedJson, quoted } from './fields.js';
@@ -8,14 +11,17 @@ import { keyInSubject, prefixInSubject } from './subject-key.js';
 const headerOf = (name: string): string | undefined =>
   Object.hasOwn(requestHeaders, name) ? requestHeaders[name as keyof typeof requestHeaders] : undefined;
 
-/** What NATS has made of bytes that are no UTF-8: they are lost, and several keys would become one. */
+/**
+ * The replacement character, which the NATS client substitutes for invalid UTF-8. The original bytes are lost, so
+ * different keys would become one.
+ */
 const lostBytes = '\ufffd';
 
-/** What the subject and the body stand for: the endpoint says it. */
+/** The fields that the subject and the body carry for an endpoint. */
 export type RawShape = {
-  /** The field behind the bucket in the subject. */
+  /** The field that follows the bucket in the subject. */
   readonly subject: 'key' | 'prefix';
-  /** The field that the body is; undefined: a body means nothing here. */
+  /** The field that the body carries; undefined if the endpoint takes no body. */
   readonly body: 'value' | 'by' | 'member' | 'changes' | 'where' | undefined;
 };
 
@@ -100,7 +106,7 @@ export class RawRequest implements Fields {
     return JsonBody.parseList(this.message.payload, name);
   }
 
-  /** Headers of others (tracing) pass. */
+  /** Finds an unread `Kv-` header. Other headers, such as those for tracing, are ignored. */
   private unasked(): string | undefined {
     return Object.keys(this.headers).find((header) => !this.asked.has(header) && /^kv-/i.test(header));
   }
@@ -109,7 +115,7 @@ export class RawRequest implements Fields {
     return this.unasked() !== undefined;
   }
 
-  /** Headers of ours that mean nothing here, or are spelt otherwise, do not pass. */
+  /** Refuses `Kv-` headers that are misspelt or do not apply to this operation. */
   finish(): void {
     const header = this.unasked();
     if (header !== undefined) {

@@ -1,6 +1,6 @@
 /**
- * Requests in their three forms: key in the subject with a raw body and headers, or bucket in the subject with a JSON or
- * protobuf body. All come out as fields.
+ * Turns a request in any of the three forms into `Fields`. The raw form has the key in the subject, a raw body and
+ * headers. The other two have the bucket in the subject and a JSON or protobuf body.
  */
 import { emptyBytes, repeatedField } from '../../base/index.js';
 import { type BusMessage, maxHeaderBytes } from '../../protocol/transport/index.js';
@@ -13,7 +13,7 @@ import { ProtobufBody } from './protobuf-body.js';
 import { RawRequest } from './raw-request.js';
 import { prefixInSubject } from './subject-key.js';
 
-/** What stands after `<prefix>.<op>.`: the bucket, and the key where the subject carries one. */
+/** The part of the subject after `<prefix>.<op>.`: the bucket, and the key if there is one. */
 export type Target = { readonly bucket: string; readonly key: string | undefined };
 
 export function targetOf(subject: string, subjectRoot: string): Target {
@@ -25,13 +25,13 @@ export function targetOf(subject: string, subjectRoot: string): Target {
 const contentTypeOf = ({ headers }: BusMessage): string | undefined =>
   headers?.[contentTypeHeader]?.split(';')[0]?.trim().toLowerCase();
 
-/** How to answer, known before anything else is: an error has a form as well. */
+/** The form of the response. It is determined before any parsing, because an error response needs it too. */
 export function formOf(endpoint: Endpoint, { key }: Target, message: BusMessage): Form {
   if (key !== undefined && endpoint.limitsKeys !== true) return 'raw';
   return contentTypeOf(message) === 'application/protobuf' ? 'protobuf' : 'json';
 }
 
-/** What the subject says that keys in the body begin with. Throws BAD_REQUEST. */
+/** The prefix that the subject requires of all keys in the body. Throws BAD_REQUEST. */
 export const prefixOf = (endpoint: Endpoint, { key }: Target, { subject }: BusMessage): Buffer =>
   key === undefined || endpoint.limitsKeys !== true ? emptyBytes : prefixInSubject(key, subject);
 

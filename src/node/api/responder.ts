@@ -1,6 +1,6 @@
 /**
- * What all share who serve strangers on a node, by whatever subjects: places for requests under way, and the way out for answers.
- * Whoever floods one kind of subject takes no more room than that.
+ * Admission control and response sending, shared by the NATS API and the JetStream API of a node. A flood of requests
+ * on either one is held to the same limits.
  */
 import { afterEffect, type Clock, RingraftError } from '../../base/index.js';
 import { type Bus, holding, LargeAnswers, type MessageStatus, minLargeBytes } from '../../protocol/transport/index.js';
@@ -10,7 +10,7 @@ import { type Answer, headerBytes } from './answer.js';
 import { RefusalCounts } from './refusal-counts.js';
 
 export type ResponderOptions = {
-  /** First token or tokens of the public subjects. */
+  /** The first token or tokens of the API's subjects. */
   readonly prefix: string;
   readonly clock: Clock;
   readonly limits: AdmissionLimits | undefined;
@@ -33,14 +33,18 @@ export class Responder {
     this.ownSubjects = [`${prefix}.`, `${announcementRoot(prefix)}.`, '_kv.', '$'];
   }
 
-  /** No answer goes to a subject of the cluster's own: a user who may not publish there must not make a node do it. */
+  /**
+   * Rejects the cluster's own subjects as reply subjects. A client that may not publish there must not make a node do
+   * so.
+   */
   mayAnswer(replyTo: string): boolean {
     return !this.ownSubjects.some((own) => replyTo.startsWith(own));
   }
 
   /**
-   * Now, or in its turn where it is large: then the promise resolves when it has left. What became of writes must be told; a read may be
-   * refused with BUSY, and asked again. Throws TOO_LARGE, with the hint, for what no message holds.
+   * Sends a small response at once. A large one is queued, and the returned promise resolves when it has been sent. A
+   * queued response to a read may be refused with BUSY, since the client can retry; the result of a write is always
+   * sent. Throws TOO_LARGE, with `hint`, if the response exceeds the message size.
    */
   send(
     replyTo: string,

@@ -1,4 +1,4 @@
-/** Scans, a message at a time, and counts. */
+/** The `scan` and `count` endpoints. A scan returns one page per request. */
 import { isRingraftError, keyBehind, RingraftError } from '../../base/index.js';
 import { onPassed, type ScanItem, type ScanOptions, timeLeft } from '../../client/direct/index.js';
 import { encodePublicAnswer, fitsHeader } from '../../protocol/wire/index.js';
@@ -11,7 +11,7 @@ import type { RangeTurn } from './range-reads.js';
 
 const defaultScanLimit = 100;
 export const maxScanLimit = 10_000;
-/** No page is cut shorter than this for want of memory. */
+/** Memory pressure never shortens a page below this size. */
 const minShareBytes = 64 * 1024;
 
 function boundsOf(fields: Fields): ScanOptions {
@@ -19,7 +19,7 @@ function boundsOf(fields: Fields): ScanOptions {
   return { ...rangeOptions(fields), ...defined<ScanOptions>(bounds) };
 }
 
-/** What all have that read many keys. */
+/** The options that scans, counts and finds share. */
 export function rangeOptions(fields: Fields): Omit<ScanOptions, 'gte' | 'lt'> {
   const prefix = fields.bytes('prefix');
   const consistency = fields.string('consistency');
@@ -36,7 +36,7 @@ export function scanLimitOf(fields: Fields): number {
   throw badRequest(`a scan gives at most ${maxScanLimit} keys a request, not ${limit}`);
 }
 
-/** `after` continues behind a key given before, in the direction of the scan. */
+/** `after` resumes after a key of an earlier page, in the direction of the scan. */
 function scanOptions(fields: Fields): ScanOptions & { readonly limit: number } {
   const { gte, lt, ...bounds } = boundsOf(fields);
   const after = fields.bytes('after');
@@ -62,7 +62,7 @@ export function prepareScan(fields: Fields, bucket: string, form: Form): Work {
   return { weight: 1, run };
 }
 
-/** One item more than asked for is read, to know whether there is more. */
+/** Reads one item beyond the limit, to find out whether there are more. */
 async function scan(
   { client, maxPayloadBytes }: Serving,
   turn: RangeTurn,
@@ -79,7 +79,7 @@ async function scan(
 const noItemFits = (): RingraftError =>
   new RingraftError('TOO_LARGE', 'an item of the scan does not fit into a message; read it by its key');
 
-/** The weakest level that anything of the answer was served at. */
+/** Tracks the weakest consistency level at which any part of the response was served. */
 export class ScanLevel {
   private level: 'linearizable' | 'one' = 'linearizable';
 
@@ -92,7 +92,7 @@ export class ScanLevel {
   }
 }
 
-/** Gathers the items of a scan until a message is full, or the request's time or share of memory is used up. */
+/** Collects the items of a scan until the message is full, or the request's time or memory budget is spent. */
 export class ScanPage {
   private readonly pieces: Buffer[] = [];
   private bytes = 0;
@@ -103,11 +103,11 @@ export class ScanPage {
     private readonly maxBytes: number,
     private readonly keysOnly: boolean,
     private readonly turn: RangeTurn,
-    /** What the caller gives as `after` to resume from a key or place. */
+    /** Converts a key or index position into the token that the client sends as `after`. */
     private readonly tokenOf: (place: Buffer) => Buffer = (key) => key,
   ) {}
 
-  /** For the scan or find whose items are given to `fill`. */
+  /** The options for the scan or find whose items are passed to `fill`. */
   get hooks(): ScanOptions {
     return { [timeLeft]: () => this.leftMs, [onPassed]: (place) => this.pass(place) };
   }
@@ -121,7 +121,10 @@ export class ScanPage {
     if (this.bytes + maxEscapedBytes * token.length <= this.maxBytes) this.last = token;
   }
 
-  /** Whether there may be more. When its time is over the page ends with the items that it has, perhaps none. */
+  /**
+   * Returns whether there may be more items. When its time is up, the page ends with the items that it has, possibly
+   * none.
+   */
   async fill<Item extends ScanItem>(
     items: AsyncIterable<Item>,
     limit: number,
@@ -145,7 +148,7 @@ export class ScanPage {
     return this.bytes >= minShareBytes && this.bytes >= this.turn.shareBytes();
   }
 
-  /** False when the item does not fit any more; there is room for what to go on from. */
+  /** Returns false if the item and its resume token do not fit. */
   private add(item: ScanItem, resumeAfter: Buffer): boolean {
     const piece = this.encode(item);
     const resumeBytes = maxEscapedBytes * resumeAfter.length;
@@ -162,13 +165,13 @@ export class ScanPage {
       return encodePublicAnswer('KvScanAnswer', { items: [item] });
     }
     const fields = { ...bytesField('key', key), ...(this.keysOnly ? {} : bytesField('value', value)), revision };
-    // JSON leaves out what is undefined: leaderless buckets have no revisions.
+    // Leaderless buckets have no revisions, and JSON omits undefined fields.
     const shown =
       revision === 0 ? { ...fields, revision: undefined, siblings: siblings && shownList(siblings) } : fields;
     return Buffer.from(`${JSON.stringify(shown)},`);
   }
 
-  /** `more`: ask again with `after` set to `resumeAfter`. */
+  /** `more` tells the client to request the next page, with `after` set to `resumeAfter`. */
   finish(more: boolean, level: ScanLevel['facts']): Answer {
     const headers = headersOf(this.form);
     const resumeAfter = more ? this.last : undefined;
@@ -176,7 +179,7 @@ export class ScanPage {
       const rest = encodePublicAnswer('KvScanAnswer', defined({ more, resumeAfter, ...level }));
       return { payload: Buffer.concat([...this.pieces, rest]), headers };
     }
-    // Who has asked with headers goes on with a header.
+    // A client of the raw form sends the token back in a header, so it must be valid there.
     const isFit = this.form === 'raw' ? fitsHeader : undefined;
     const resume = resumeAfter === undefined ? {} : bytesField('resumeAfter', resumeAfter, isFit);
     const items = Buffer.concat(this.pieces);

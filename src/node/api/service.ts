@@ -1,13 +1,14 @@
 /**
- * The public API: NATS request-reply for any language (docs/api.md). Any node answers any request, through a
- * client of its own.
+ * The NATS API: request-reply for clients in any language (docs/api.md). Any node serves any request, through its own
+ * direct client.
  *
  * Invariants:
- * 1. Every request with a reply subject gets exactly one answer, whatever it holds; from each node, where it names none that is to give it.
- *    The copies of a named request count as one request (named-requests.ts).
- * 2. A write without a reply subject is executed all the same; a read without one is nothing.
- * 3. No answer goes to a subject of the cluster's own: a user who may not publish there must not make a node do it.
- * 4. An answer fits into a message: what a stranger wrote is never quoted at length.
+ * 1. Every request with an allowed reply subject gets exactly one response, whatever its content. If it names a node
+ *    (`Kv-Node`), only that node responds. The copies of a named request count as one request (named-requests.ts).
+ * 2. A write without a reply subject is still executed. A read without one is ignored.
+ * 3. No response goes to one of the cluster's own subjects: a client that may not publish there must not make a node do
+ *    so.
+ * 4. Every response fits into a message. Untrusted input is never quoted at length.
  */
 import {
   append,
@@ -45,33 +46,33 @@ import { EndpointCounter, type EndpointStatistics } from './statistics.js';
 import type { Tracer } from './traces.js';
 
 export type ServiceOptions = {
-  /** First token or tokens of the public subjects, `kv` by default elsewhere. */
+  /** The first token or tokens of the API's subjects. The configuration defaults it to `kv`. */
   readonly prefix: string;
   readonly cluster: string;
   readonly version: string;
   readonly nodeId: NodeId;
   readonly clock?: Clock;
-  /** The node's cluster map. Absent: the service offers no pass for named requests. */
+  /** The node's cluster map. Without it, the service offers no pass for named requests. */
   readonly map?: () => ClusterMap;
   readonly limits?: AdmissionLimits;
-  /** Of requests that wait for something to happen. */
+  /** The admission limits for long polls. */
   readonly waitingLimits?: AdmissionLimits;
   readonly watches: Pick<Watches, 'ask' | 'stop'>;
-  /** Told of requests that are part of a trace; absent: nobody wants to know. */
+  /** Receives a span for each request that is part of a distributed trace. Absent if tracing is off. */
   readonly tracer?: Tracer | undefined;
 };
 
 export type Service = {
-  /** Takes no new requests, and resolves when those under way are answered. Idempotent. */
+  /** Stops accepting requests, and resolves when those in flight are answered. Idempotent. */
   stop(): Promise<void>;
-  /** By endpoint, since the start. */
+  /** The statistics of each endpoint since the start. */
   readonly statistics: readonly EndpointStatistics[];
-  /** For whoever serves strangers on this node under other subjects. */
+  /** Shared with the node's JetStream API. */
   readonly desk: Responder;
   readonly ranges: Pick<RangeReads, 'counters'>;
 };
 
-/** Serves at once; the caller keeps bus and client, and closes them after `stop`. */
+/** Starts serving at once. The caller owns the bus and the client, and closes them after `stop`. */
 export function startService(bus: Bus, client: RingraftClient, options: ServiceOptions): Service {
   return new KvService(bus, client, options);
 }
@@ -85,7 +86,7 @@ class KvService implements Service {
   private readonly served: readonly Served[];
   readonly desk: Responder;
   readonly ranges: RangeReads;
-  /** For those that wait. */
+  /** Admission control for long polls. */
   private readonly waitingRoom: Admission;
   private readonly watches: ServiceOptions['watches'];
   private readonly beats: Keepalives;
@@ -181,7 +182,7 @@ class KvService implements Service {
     };
   }
 
-  /** Every node has the message. */
+  /** Every node receives this message, and only the one that it names responds. */
   private receiveNamed(served: Served, message: BusMessage): void {
     const { [nodeHeader]: named, ...headers } = message.headers ?? {};
     if (named === this.nodeId) this.receive(served, { ...message, headers });
@@ -201,14 +202,14 @@ class KvService implements Service {
     this.begin({ served, replyTo, form, beganMs, ...(traced && { traced }) }, target, message);
   }
 
-  /** Of the message nothing is held from here on but what the work needs: an answer may be long in coming. */
+  /** After this call only the parsed request is retained, not the message, because the response may take long. */
   private begin(received: Received, target: Target, message: BusMessage): void {
     const { served, form } = received;
     const { endpoint } = served;
     let ticket: Ticket | undefined;
     let answer: Promise<Answer>;
     try {
-      // Before anything is parsed: refusing must cost less than doing.
+      // Admission comes before parsing, so that a refusal costs less than the work.
       ticket = this.admissionOf(endpoint).enter(message.payload.length);
       const fields = fieldsOf(endpoint, target, form, message);
       const work = endpoint.prepare(fields, target.bucket, form, prefixOf(endpoint, target, message), message.headers);
@@ -229,7 +230,7 @@ class KvService implements Service {
     return readsRange === true ? this.ranges.admission : this.desk.admission;
   }
 
-  /** What is no operating error is not caught here: it stops the node. */
+  /** Only operating errors become responses. Any other error is a bug, and stops the node. */
   private readonly onSettled = (
     received: Received,
     ticket: Ticket | undefined,
@@ -267,7 +268,7 @@ class KvService implements Service {
     return replyTo === undefined ? undefined : this.desk.send(replyTo, answer, endpoint.isRead, narrowestForm);
   }
 
-  /** The text of the error, for the statistics. */
+  /** Sends an error response, and returns its text for the statistics. */
   private replyError(replyTo: string | undefined, form: Form, cause: unknown): string {
     if (!isRingraftError(cause)) throw cause;
     this.desk.refusals.note(cause.code);
@@ -282,7 +283,7 @@ class KvService implements Service {
   }
 
   private async drain(): Promise<void> {
-    // What the server has sent here already goes to nobody else.
+    // Draining serves the requests that NATS has already sent here, since no other node will get them.
     await Promise.all(this.subscriptions.map((subscription) => subscription.drain()));
     this.watches.stop();
     this.beats.stop();

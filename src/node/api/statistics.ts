@@ -1,8 +1,8 @@
-/** Counts of one endpoint since the start, as ADR-32 wants them. */
+/** The statistics of one endpoint since the start, as ADR-32 defines them. */
 export type EndpointStatistics = {
   readonly name: string;
   readonly subject: string;
-  /** Whose members share its requests; empty: each node gets all of them. */
+  /** The queue group that shares the endpoint's requests; empty if every node receives all of them. */
   readonly queueGroup: string;
   readonly requests: number;
   readonly errors: number;
@@ -22,7 +22,7 @@ export class EndpointCounter {
     private readonly queueGroup: string,
   ) {}
 
-  /** One request is done; `error` is its error's text, if it failed. */
+  /** Counts a finished request. `error` is the text of its error, if it failed. */
   count(elapsedMs: number, error: string | undefined): void {
     this.requests++;
     this.processingTimeMs += elapsedMs;

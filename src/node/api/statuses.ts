@@ -1,4 +1,4 @@
-/** Numbers of the `Nats-Service-Error-Code` header (ADR-32), in the manner of HTTP's. */
+/** The HTTP-like status codes for the `Nats-Service-Error-Code` header (ADR-32). */
 import type { ErrorCode } from '../../base/index.js';
 
 const statuses: Readonly<Record<ErrorCode, number>> = {

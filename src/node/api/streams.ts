@@ -1,11 +1,11 @@
 /**
- * A JetStream stream whose subjects cover the store's acknowledges every request as a message that it has kept. Whoever asks takes that
- * for the answer, since it comes first. So a node looks for such streams when it starts, and warns.
+ * Warns at startup about JetStream streams whose subjects overlap the API's. Such a stream stores and acknowledges
+ * every request, and the client mistakes that acknowledgement for the response, since it arrives first.
  */
 import { type Clock, type Logger, messageOf } from '../../base/index.js';
 import type { Bus } from '../../protocol/transport/index.js';
 
-/** Who may not ask is not told of it either. */
+/** A node without permission for this subject gets no response, and logs no warning about streams. */
 export const streamNamesSubject = '$JS.API.STREAM.NAMES';
 const patienceMs = 5000;
 
@@ -14,7 +14,7 @@ function namesIn(payload: Buffer): readonly string[] {
   return streams ?? [];
 }
 
-/** Of the account that the node is in. Nothing is said where the server keeps no streams. */
+/** Checks the streams of the node's own NATS account. Does nothing if the server has no JetStream. */
 export function warnOfStreams(
   bus: Bus,
   subjects: readonly string[],

@@ -1,8 +1,8 @@
-/** Keys and prefixes as the last part of a subject, where not every one fits. */
+/** Parses a key or prefix from the end of a subject. Not every key can be written there. */
 import { unfitForSubject } from '../../protocol/wire/index.js';
 import { badRequest } from './fields.js';
 
-/** `subject` ends with the key. Throws BAD_REQUEST for one that does not fit there. */
+/** `subject` ends with the key. Throws BAD_REQUEST for a key that is not allowed in a subject. */
 export function keyInSubject(key: string, subject: string, what: 'key' | 'prefix' = 'key'): Buffer {
   const unfit = unfitForSubject(key);
   if (unfit === undefined) return Buffer.from(key);
@@ -10,7 +10,10 @@ export function keyInSubject(key: string, subject: string, what: 'key' | 'prefix
   throw badRequest(`a ${what} with ${unfit} does not fit into a subject: give it to ${other}, in the body`);
 }
 
-/** `a.b.>` stands for all keys that begin with `a.b.`, and `>` for all there are: whole tokens, which permissions can name. */
+/**
+ * `a.b.>` stands for all keys that begin with `a.b.`, and `>` for all keys. These are whole tokens, which NATS
+ * permissions can match.
+ */
 export function prefixInSubject(prefix: string, subject: string): Buffer {
   if (prefix === '>') return Buffer.alloc(0);
   if (!prefix.endsWith('.>')) return keyInSubject(prefix, subject, 'prefix');

@@ -1,13 +1,13 @@
-/** Steps of traces that this node did, for whoever gathers them. */
+/** The interface for distributed tracing: the spans that this node reports. */
 import type { TraceParent } from '../../protocol/wire/index.js';
 
-/** One request that was answered. */
+/** One answered request. */
 export type Span = {
   readonly parent: TraceParent;
-  /** The operation. */
+  /** The name of the operation. */
   readonly name: string;
   readonly bucket: string;
-  /** Since 1970. */
+  /** Milliseconds since 1970. */
   readonly beganAtMs: number;
   readonly tookMs: number;
   readonly error: string | undefined;

@@ -1,8 +1,9 @@
 /**
- * The response to a transaction, which is one message.
+ * Encodes the response to a transaction, which must fit into one message.
  *
- * Invariant: a transaction that wrote is never answered with an error because its response is too large. The deciding shard refuses
- * it before the commit if its values exceed `maxJsonBytes`. Where the shard could not check that, the response leaves values out.
+ * Invariant: a transaction that wrote never gets an error because its response is too large. The deciding shard refuses
+ * it before the commit if its values exceed `maxJsonBytes`. If the shard could not check that, the response omits
+ * values.
  */
 import { RingraftError } from '../../base/index.js';
 import type { TransactionOutcome, TransactionRequest, TransactionResult } from '../../client/direct/index.js';
@@ -10,7 +11,7 @@ import { encodePublicAnswer } from '../../protocol/wire/index.js';
 import { type Answer, type AnswerFields, type Form, headerBytes, headersOf, jsonFields } from './answer.js';
 import { defined } from './options.js';
 
-/** The largest result in JSON, without its key and the bytes of its value. */
+/** The maximum size of one result in JSON, apart from its key and value. */
 const maxResultBytes = 96;
 const envelopeBytes = '{"succeeded":false,"results":[]}'.length;
 
@@ -19,7 +20,10 @@ const isWrite = ({ op }: { readonly op: string }): boolean => op !== 'get';
 const spaceForValues = (results: number, maxPayloadBytes: number): number =>
   maxPayloadBytes - headerBytes(headersOf('json')) - envelopeBytes - results * maxResultBytes;
 
-/** The limit on the JSON size of the values read; 0: none is needed. Protobuf is no larger than the shard's own response. */
+/**
+ * The limit on the JSON size of the values read, or 0 if none is needed. A protobuf response is no larger than the
+ * shard's own.
+ */
 export function maxJsonBytesOf(request: TransactionRequest, form: Form, maxPayloadBytes: number): number {
   const { do: first = [], else: second = [] } = request;
   const readsAndWrites = [first, second].some((branch) => branch.some(isWrite) && !branch.every(isWrite));
@@ -38,7 +42,7 @@ const encode = (form: Form, succeeded: boolean, results: readonly AnswerFields[]
     ? encodePublicAnswer('KvTransactionAnswer', { succeeded, results })
     : asJson(succeeded, results.map(jsonFields));
 
-/** Values stay in their order for as long as they fit. The others are replaced by their length and `valueOmitted`. */
+/** Includes the values that fit, in order. Each of the rest is replaced by its length and `valueOmitted`. */
 function withValuesThatFit(results: readonly AnswerFields[], maxPayloadBytes: number): readonly object[] {
   let freeBytes = spaceForValues(results.length, maxPayloadBytes);
   return results.map(({ value, ...facts }) => {
@@ -54,7 +58,7 @@ function withValuesThatFit(results: readonly AnswerFields[], maxPayloadBytes: nu
 export function transactionAnswer(form: Form, done: TransactionResult, maxPayloadBytes: number): Answer {
   const { succeeded, results, receipt } = done;
   const headers = headersOf(form);
-  // A receipt came in a request that was larger than this response.
+  // This always fits, because the receipt came in a request that was larger than this response.
   if (receipt !== undefined)
     return { payload: encodePublicAnswer('KvTransactionAnswer', { succeeded, receipt }), headers };
   const fits = (payload: Buffer): boolean => payload.length + headerBytes(headers) <= maxPayloadBytes;
@@ -65,7 +69,7 @@ export function transactionAnswer(form: Form, done: TransactionResult, maxPayloa
     const message = `what the transaction reads does not fit into a message of ${maxPayloadBytes} bytes; nothing was changed`;
     throw new RingraftError('TOO_LARGE', message);
   }
-  // The order of the results says which key each belongs to.
+  // The keys can be dropped, because the order of the results identifies them.
   const keyless = fields.map(({ key: _key, ...rest }) => rest);
   const short = encode(form, succeeded, keyless);
   if (fits(short) || form === 'protobuf') return { payload: short, headers };

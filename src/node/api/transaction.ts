@@ -1,8 +1,8 @@
 /**
- * Transactions: compare, then do, in one request.
+ * The `txn` endpoint: comparisons, then the operations of one of two branches, in one request.
  *
- * Invariant: the subject says which keys a request may name, since that is all that NATS checks: those of one bucket, those that begin with
- * a prefix, or any where it names no bucket.
+ * Invariant: the subject limits the keys that a request may name, because NATS permissions check only subjects. It
+ * allows the keys of one bucket, those with a prefix, or all keys if it names no bucket.
  */
 import { RingraftError } from '../../base/index.js';
 import {
@@ -18,12 +18,12 @@ import { badRequest, type Fields, quoted, requiredBytes } from './fields.js';
 import { conditions, defined, timeoutOf } from './options.js';
 import { maxJsonBytesOf, transactionAnswer } from './transaction-answer.js';
 
-/** Bucket and prefix of the subject, as far as it has them. */
+/** The bucket and key prefix in the subject. Each is empty if the subject has none. */
 export type Allowed = { readonly bucket: string; readonly prefix: Buffer };
 
 const stepsPerRequest = 4;
 
-/** The key of one part, and its bucket where the subject names none. Throws DENIED for what the subject does not allow. */
+/** Reads the key and bucket of one step. Throws DENIED if the subject does not allow them. */
 function keyOf(fields: Fields, { bucket, prefix }: Allowed): { readonly bucket: string; readonly key: Buffer } {
   const key = requiredBytes(fields, 'key');
   const named = fields.string('bucket');
@@ -72,7 +72,7 @@ function workOf(fields: Fields, allowed: Allowed): TransactionWork {
   return work as TransactionWork;
 }
 
-/** In protobuf alone: as JSON the receipt in the response could outgrow the message, after the commit. */
+/** Only protobuf requests have a receipt. In JSON it could make the response too large, after the commit. */
 function receiptOf(fields: Fields, allowed: Allowed): TransactionReceipt | undefined {
   const part = fields.part?.('receipt');
   if (part === undefined) return undefined;

@@ -1,8 +1,11 @@
-/** Versions of a value in an answer: as many of the newest as find room in the message, and that there are more. */
+/**
+ * Fits the versions of a value into a response: keeps as many of the newest as fit, and sets `more` if some are
+ * dropped.
+ */
 import type { KeptVersion } from '../../client/direct/index.js';
 import { type AnswerFields, type Form, shownVersion } from './answer.js';
 
-/** In protobuf, beside the value. */
+/** The protobuf size of a version apart from its value. */
 const versionOverheadBytes = 48;
 
 const bytesOf = (version: KeptVersion, form: Form): number =>
@@ -10,7 +13,7 @@ const bytesOf = (version: KeptVersion, form: Form): number =>
     ? version.value.length + versionOverheadBytes
     : Buffer.byteLength(JSON.stringify(shownVersion(version))) + 1;
 
-/** The newest is there in any case: where it alone has no room, the answer says so. */
+/** The newest version is always kept. If it alone is too large, the response becomes a TOO_LARGE error. */
 export function fittingVersions(fields: AnswerFields, form: Form, room: number): AnswerFields {
   const { versions } = fields;
   if (versions === undefined) return fields;

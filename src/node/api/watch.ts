@@ -1,4 +1,4 @@
-/** Watches: a request that waits for a change, and an answer that says where the next one goes on. */
+/** The `watch` endpoints: a long poll for changes, whose response carries the resume token for the next request. */
 import { emptyBytes } from '../../base/index.js';
 import type { BusMessage } from '../../protocol/transport/index.js';
 import {
@@ -18,7 +18,7 @@ import type { LongRequest } from './long-request.js';
 import { timeoutOf } from './options.js';
 
 const usualTimeoutMs = 30_000;
-/** Of a token: some bytes for each of so many shards as a cluster can have. */
+/** The share of a message that is reserved for the resume token, which takes a few bytes per shard. */
 const tokenShare = 0.1;
 const maxBeatLength = 200;
 /** `ringraft/kv` of release 0.2 sends a longer token in a body, which NATS denies to an application that is limited to some keys. */
@@ -30,7 +30,7 @@ function beatOf(fields: Fields): string | undefined {
   throw badRequest(`${fields.nameOf('beat')} ${quoted(beat)} is no subject of at most ${maxBeatLength} characters`);
 }
 
-/** undefined: the request does not say. */
+/** Whether the request asks for tokens with lineage; undefined if it does not say. */
 function lineageOf(fields: Fields, headers: BusMessage['headers']): boolean | undefined {
   const field = fields.boolean('lineage');
   const header = headers?.[lineageHeader];
@@ -58,7 +58,7 @@ export function prepareWatch(
   headers: BusMessage['headers'],
 ): Work {
   if (fields.boolean('describe') === true) {
-    // It is answered at once, so neither has anything to do.
+    // `describe` responds at once, so the timeout and the beat are accepted but unused.
     timeoutOf(fields);
     beatOf(fields);
     fields.finish();
@@ -80,7 +80,7 @@ export function prepareWatch(
   const maxTokenLength = askedLineage === true ? maxTokenInHeader : maxUnaskedTokenInHeader;
   fields.finish();
   if (isExact && prefix.length === 0) throw badRequest(`${fields.nameOf('exact')}: there is no key`);
-  // What this has read is not held while the watcher waits: there may be thousands of them.
+  // The request's fields are not retained while the watcher waits, because there may be thousands of watchers.
   const wait = ({ client, watches, beats, maxPayloadBytes }: Serving, request: LongRequest): void => {
     if (beat !== undefined) request.hold(beats.hold(beat));
     const pages = pagesOf(form, maxPayloadBytes, hasLineage, form === 'raw' ? maxTokenLength : undefined);
@@ -106,7 +106,7 @@ export function prepareWatch(
 
 const allPages = new Map<string, Pages<Answer>>();
 
-/** One for each form and size: who waits for the same gets the same. */
+/** Returns one shared object per format, because waiting watchers are grouped by its identity. */
 function pagesOf(form: Form, maxPayloadBytes: number, hasLineage: boolean, maxTokenLength?: number): Pages<Answer> {
   const name = `${form} ${maxPayloadBytes} ${hasLineage} ${maxTokenLength}`;
   let pages = allPages.get(name);
@@ -122,7 +122,7 @@ function pagesOf(form: Form, maxPayloadBytes: number, hasLineage: boolean, maxTo
   return pages;
 }
 
-/** Gathers events until a message is full. */
+/** Collects events until the message is full. */
 class EventPage implements EventSink<Answer> {
   private pieces: Buffer[] = [];
   private bytes = 0;
@@ -145,7 +145,7 @@ class EventPage implements EventSink<Answer> {
     let piece = this.encode(event);
     if (this.bytes + piece.length > this.maxBytes) {
       if (this.count > 0) return false;
-      // Alone it does not fit either: whoever wants the value asks for the key.
+      // The event does not fit even alone, so it is sent without its value. The watcher can get the key.
       const { value: _, siblings: __, ...rest } = event;
       piece = this.encode(rest);
     }

@@ -1,4 +1,4 @@
-/** How answers look to JetStream's clients: JSON, or a value with what is known of it in headers. */
+/** Encodes responses for JetStream clients: as JSON, or as a value with its metadata in headers (direct get). */
 import { emptyBytes } from '../../base/index.js';
 import type { BusHeaders, MessageStatus } from '../../protocol/transport/index.js';
 import { noMessage, type Refusal } from './errors.js';
@@ -10,7 +10,7 @@ export type Answer = { readonly payload: Buffer; readonly headers: BusHeaders; r
 const typeRoot = 'io.nats.jetstream.api.v1.';
 const longestDescription = 512;
 
-/** `operation`: the tokens that name it, `STREAM.INFO`. */
+/** `operation` is the subject tokens that name it, such as `STREAM.INFO`. */
 const typeOf = (operation: string): string => {
   const words = operation === 'INFO' ? 'account_info' : operation.toLowerCase().replaceAll('.', '_');
   return `${typeRoot}${words}_response`;
@@ -28,7 +28,8 @@ export const messageAnswer = (operation: string, found: Found | Refusal): Answer
 };
 
 /**
- * Clients take 404 for a key that is not there. So no other refusal has it, and the description is a line of ASCII, as headers are.
+ * Clients take status 404 to mean a missing key, so no other error may use it. The description must be one line of
+ * ASCII, like any header.
  */
 export function directAnswer(stream: string, found: Found | Refusal): Answer {
   if (found === noMessage) {

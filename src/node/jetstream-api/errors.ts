@@ -1,4 +1,4 @@
-/** Answers of the domain that are errors: what the store refuses, and what this domain does not serve. */
+/** Error responses of the JetStream API: the store's errors, and operations that this domain does not support. */
 import type { RingraftError } from '../../base/index.js';
 import { type JetStreamError, jetStreamErrorOf } from '../../protocol/wire/index.js';
 
@@ -15,7 +15,9 @@ export const invalidJson = refusal(400, 10025, 'invalid JSON');
 export const badRequest = (what: string): Refusal => refusal(400, 10003, what);
 export const otherConfiguration = (what: string): Refusal => refusal(400, 10058, what);
 
-/** What is not served at all, by the first tokens of its subject; these numbers leave the sentence to whoever gives them. */
+/**
+ * The JetStream error codes for unsupported operations, by subject prefix. These codes allow a free-form description.
+ */
 const unservedNumbers = {
   'CONSUMER.': 10012,
   'STREAM.CREATE.': 10049,

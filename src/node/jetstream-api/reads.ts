@@ -1,13 +1,16 @@
-/** Values as JetStream's clients ask for them: the last message of a subject. */
+/** Gets for JetStream clients, which request the last message of a key's subject. */
 import { isRingraftError } from '../../base/index.js';
 import type { GetResult, RingraftClient } from '../../client/direct/index.js';
 import { badRequest, noMessage, noStream, type Refusal, unserved } from './errors.js';
 import { bucketOf, keyOf, leaderlessRefusal } from './streams.js';
 
-/** As it stands in the body of a request. */
+/** The body of a get request. */
 export type MessageQuery = {
   readonly last_by_subj?: unknown;
-  /** With `next_by_subj`: that version of the value. JetStream gives the next one where it is gone, which no client wants. */
+  /**
+   * With `next_by_subj`, selects that version of the value. Unlike JetStream, this domain does not return the next
+   * version if that one is gone, since no client wants that.
+   */
   readonly seq?: unknown;
   readonly next_by_subj?: unknown;
 };
@@ -19,7 +22,7 @@ const hasWildcard = (subject: string): boolean => subject.split('.').some((token
 const bySequence =
   'a sequence alone finds no value here: it numbers the writes of a key, and the request names none; leave the revision out';
 
-/** Rejects with a RingraftError for what the store refuses. */
+/** Rejects with a RingraftError if the store refuses the read. */
 export async function findMessage(
   client: RingraftClient,
   operation: string,
@@ -42,7 +45,7 @@ export async function findMessage(
   return value === undefined ? noMessage : { subject, value };
 }
 
-/** The bucket is there: it was looked up just now. */
+/** The bucket was just looked up, so NOT_FOUND means that the version is no longer kept. */
 function whereNotKept(error: unknown): undefined {
   if (!isRingraftError(error, 'NOT_FOUND')) throw error;
 }

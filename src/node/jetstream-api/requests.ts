@@ -1,4 +1,4 @@
-/** What each request to the domain is answered with. */
+/** Routes each JetStream API request to its handler. */
 import type { RingraftError } from '../../base/index.js';
 import type { RingraftClient } from '../../client/direct/index.js';
 import type { BusMessage } from '../../protocol/transport/index.js';
@@ -8,14 +8,14 @@ import { findMessage, type MessageQuery } from './reads.js';
 import { bucketOf, existingStream, type StreamInfo, streamInfo, streamList } from './streams.js';
 import { write } from './writes.js';
 
-/** What requests are answered with. */
+/** The dependencies of the handlers. */
 export type Asking = { readonly client: RingraftClient; readonly domain: string };
 
 type Body = Readonly<Record<string, unknown>>;
-/** `rest`: the tokens behind those that name the operation, a stream most often. */
+/** `rest` is the subject after the tokens of the operation, usually a stream name. */
 type Handler = (asking: Asking, rest: string, body: Body) => Promise<object | Refusal>;
 
-/** Entries of one answer, as nats-server has it. */
+/** The page sizes of listings, which are the same as in nats-server. */
 const maxStreamsListed = 256;
 const maxStreamsNamed = 1024;
 
@@ -23,7 +23,7 @@ const writeRoot = '$KV.';
 const directGet = 'DIRECT.GET';
 const messageGet = 'STREAM.MSG.GET';
 
-/** Whether one subject can be covered by both. */
+/** Whether some subject matches both patterns. */
 function overlap(left: string, right: string): boolean {
   const [one, other] = [left.split('.'), right.split('.')];
   for (let at = 0; one[at] !== undefined && other[at] !== undefined; at++) {
@@ -59,14 +59,14 @@ async function accountInfo({ client, domain }: Asking): Promise<object> {
   return { memory: 0, storage: 0, streams, consumers: 0, domain, limits: unlimited, api: { total: 0, errors: 0 } };
 }
 
-/** The first token that is a stream's, without what makes it one. */
+/** The bucket named by the first token that is a key-value stream name. */
 const bucketIn = (rest: string): string =>
   rest
     .split('.')
     .map(bucketOf)
     .find((name) => name !== undefined) ?? '<bucket>';
 
-/** What a request that is not served should have been. */
+/** For each unsupported request, a message that says what to use instead. */
 const refusals: Readonly<Record<string, (bucket: string) => string>> = {
   CONSUMER: (bucket) =>
     `keys, history and watch are not served in this domain, since a message has no room for the key: ask kv.scan.${bucket} for keys, kv.watch.${bucket} for changes, kv.history.${bucket} for versions`,
@@ -93,7 +93,7 @@ const handlers: Readonly<Record<string, Handler>> = {
   'STREAM.UPDATE': ({ client }, stream, body) => existingStream(client, 'STREAM.UPDATE', stream, body),
 };
 
-/** undefined: it is no JSON object. */
+/** Returns undefined if the body is not a JSON object. */
 function bodyOf({ payload }: BusMessage): Body | undefined {
   if (payload.length === 0) return {};
   try {
@@ -104,7 +104,7 @@ function bodyOf({ payload }: BusMessage): Body | undefined {
   }
 }
 
-/** The subject of a value stands behind the stream, where permissions can name it, or in the body. */
+/** A direct get. The key's subject follows the stream name, where permissions can match it, or is in the body. */
 async function directValue({ client }: Asking, rest: string, message: BusMessage): Promise<Answer> {
   const [stream = ''] = rest.split('.', 1);
   const subject = rest.slice(stream.length + 1);
@@ -114,10 +114,12 @@ async function directValue({ client }: Asking, rest: string, message: BusMessage
 
 const isDirect = (asked: string): boolean => asked.startsWith(`${directGet}.`);
 
-/** Whether nothing changes by it, however often it is asked. */
+/** Whether the request changes nothing. Only a publish to a key's subject is a write. */
 export const isRead = (asked: string): boolean => !asked.startsWith(writeRoot);
 
-/** `asked`: the subject without the domain's own tokens. Rejects with a RingraftError for what the store refuses. */
+/**
+ * `asked` is the subject without the domain's prefix. Rejects with a RingraftError if the store refuses the request.
+ */
 export async function answerTo(asking: Asking, asked: string, message: BusMessage): Promise<Answer> {
   if (!isRead(asked)) return jsonAnswer(await write(asking, asked.slice(writeRoot.length), message));
   if (isDirect(asked)) return directValue(asking, asked.slice(directGet.length + 1), message);
@@ -131,6 +133,6 @@ export async function answerTo(asking: Asking, asked: string, message: BusMessag
   return apiAnswer(operation, await handler(asking, rest, body));
 }
 
-/** In the form of the request. */
+/** Encodes an error in the form that the request expects. */
 export const errorAnswer = (asked: string, error: RingraftError): Answer =>
   isDirect(asked) ? directAnswer('', refusalOf(error)) : jsonAnswer(refusalOf(error));

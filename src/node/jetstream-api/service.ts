@@ -1,11 +1,12 @@
 /**
- * A JetStream domain of the store's own, `$JS.<domain>.API`: clients of JetStream's key-value buckets that are given this domain read and
- * write buckets of Ringraft. Any node answers any request.
+ * JetStream compatibility: serves the domain `$JS.<domain>.API`, so that JetStream key-value clients that use this
+ * domain read and write Ringraft buckets. Any node serves any request.
  *
  * Invariants:
- * 1. Every request with a reply subject gets exactly one answer. What is not served is refused in a sentence that says what to do instead.
- * 2. A write without a reply subject is executed all the same; anything else without one is nothing.
- * 3. Nothing here makes, changes or removes a bucket.
+ * 1. Every request with an allowed reply subject gets exactly one response. An unsupported request is refused with a
+ *    message that says what to do instead.
+ * 2. A write without a reply subject is still executed. Any other request without one is ignored.
+ * 3. This API never creates, changes or removes a bucket.
  */
 import { isRingraftError, type Logger } from '../../base/index.js';
 import type { RingraftClient } from '../../client/direct/index.js';
@@ -17,17 +18,17 @@ import { type Asking, answerTo, errorAnswer, isRead } from './requests.js';
 
 export type JetStreamOptions = {
   readonly domain: string;
-  /** Requests have the same places here as under the public subjects. */
+  /** Shared with the NATS API, so that the same admission limits cover both. */
   readonly desk: Responder;
   readonly logger: Logger;
 };
 
 export type JetStreamDoor = {
-  /** Takes no new requests, and resolves when those under way are answered. Idempotent. */
+  /** Stops accepting requests, and resolves when those in flight are answered. Idempotent. */
   stop(): Promise<void>;
 };
 
-/** Serves at once; the caller keeps bus and client, and closes them after `stop`. */
+/** Starts serving at once. The caller owns the bus and the client, and closes them after `stop`. */
 export const startJetStream = (bus: Bus, client: RingraftClient, options: JetStreamOptions): JetStreamDoor =>
   new JetStreamService(bus, client, options);
 
@@ -56,7 +57,7 @@ class JetStreamService implements JetStreamDoor {
     const { subject, replyTo } = message;
     const asked = subject.slice(this.root.length);
     if (replyTo === undefined ? isRead(asked) : !this.desk.mayAnswer(replyTo)) return;
-    // What is no operating error is not caught here: it stops the node.
+    // Only operating errors become responses. Any other error is a bug, and stops the node.
     const work: Promise<void> = this.answer(asked, message)
       .then((answer) => this.send(asked, replyTo, answer))
       .catch((error: unknown) => {
@@ -71,7 +72,7 @@ class JetStreamService implements JetStreamDoor {
   }
 
   private async answer(asked: string, message: BusMessage): Promise<Answer> {
-    // Before anything is parsed: refusing must cost less than doing.
+    // Admission comes before parsing, so that a refusal costs less than the work.
     const ticket = this.desk.admission.enter(message.payload.length);
     try {
       return await answerTo(this.asking, asked, message);
@@ -85,7 +86,7 @@ class JetStreamService implements JetStreamDoor {
   }
 
   async stop(): Promise<void> {
-    // What the server has sent here already goes to nobody else.
+    // Draining serves the requests that NATS has already sent here, since no other node will get them.
     await this.subscription.drain();
     await Promise.all(this.underWay);
   }

@@ -1,27 +1,30 @@
-/** Buckets as JetStream's clients see them: streams whose subjects are keys. */
+/** Presents buckets to JetStream clients as streams whose subjects are the keys. */
 import type { RingraftClient } from '../../client/direct/index.js';
 import type { ClusterMap, MapBucket } from '../../protocol/wire/index.js';
 import { noStream, otherConfiguration, type Refusal, unserved } from './errors.js';
 
 const streamPrefix = 'KV_';
 const nanosecondsOfMs = 1_000_000;
-/** Clients need some time. Neither zero that is usual will do: the one in C takes both for a damaged answer. */
+/**
+ * A placeholder, because clients require a timestamp. The C client treats both usual zero times as a malformed
+ * response.
+ */
 export const unknownTime = '1970-01-01T00:00:01Z';
 
 export const streamOf = (bucket: string): string => `${streamPrefix}${bucket}`;
 export const subjectOf = (bucket: string, key: string): string => `$KV.${bucket}.${key}`;
 
-/** undefined: no bucket has such a stream. */
+/** Returns undefined if the name is not that of a key-value stream. */
 export const bucketOf = (stream: string): string | undefined =>
   stream.startsWith(streamPrefix) ? stream.slice(streamPrefix.length) : undefined;
 
-/** The bucket's key that a subject stands for; undefined: it is none of this bucket. */
+/** The key that a subject stands for; undefined if the subject is not in this bucket. */
 export function keyOf(subject: string, bucket: string): string | undefined {
   const root = subjectOf(bucket, '');
   return subject.startsWith(root) ? subject.slice(root.length) : undefined;
 }
 
-/** Values that stand side by side and have no revision are nothing that these clients could show. */
+/** JetStream clients cannot represent siblings, or values without a revision. */
 export const leaderlessRefusal = (operation: string, { name }: MapBucket): Refusal =>
   unserved(
     operation,
@@ -53,7 +56,8 @@ const infoOf = ({ name, ttlMs, maxValueBytes, history = 1 }: MapBucket, { replic
     allow_msg_ttl: true,
   },
   created: unknownTime,
-  // All keys would have to be read for these, whenever a client opens the bucket. Some clients need them to be there.
+  // Placeholders, because some clients require these fields. Real values would need a scan of all keys whenever a
+  // client opens the bucket.
   state: {
     messages: 0,
     bytes: 0,
@@ -67,7 +71,7 @@ const infoOf = ({ name, ttlMs, maxValueBytes, history = 1 }: MapBucket, { replic
 
 export type StreamInfo = ReturnType<typeof infoOf>;
 
-/** The bucket as a map has it that was asked for just now. Throws NOT_FOUND. */
+/** Looks the bucket up in a freshly fetched cluster map. Throws NOT_FOUND. */
 async function found(
   client: RingraftClient,
   name: string,
@@ -83,7 +87,7 @@ export async function streamInfo(client: RingraftClient, stream: string): Promis
   return bucket.merging === undefined ? infoOf(bucket, map) : leaderlessRefusal('STREAM.INFO', bucket);
 }
 
-/** Of those that these clients can use. */
+/** Lists the buckets that JetStream clients can use. */
 export async function streamList(client: RingraftClient): Promise<readonly StreamInfo[]> {
   const { map } = await client.map();
   return map.buckets
@@ -91,7 +95,7 @@ export async function streamList(client: RingraftClient): Promise<readonly Strea
     .map((bucket) => infoOf(bucket, map));
 }
 
-/** What a request to create a stream says of it, as far as a bucket can keep it. */
+/** The fields of a stream creation request that are compared with the bucket. */
 type WantedStream = {
   readonly max_age?: number;
   readonly max_msgs_per_subject?: number;
@@ -102,7 +106,7 @@ type WantedStream = {
   readonly republish?: unknown;
 };
 
-/** What is wanted and not so. */
+/** Describes each requested setting that the bucket does not have. */
 function differences(wanted: WantedStream, { ttlMs, maxValueBytes, history = 1 }: MapBucket): readonly string[] {
   const { max_age: age = 0, max_msgs_per_subject: versions = 1, max_msg_size: size = -1 } = wanted;
   const { max_bytes: bytes = -1, mirror, sources, republish } = wanted;
@@ -121,8 +125,8 @@ function differences(wanted: WantedStream, { ttlMs, maxValueBytes, history = 1 }
 }
 
 /**
- * Many programs create their bucket whenever they start. Where it is there, and is what they want, that is answered as JetStream does it;
- * nothing is ever made or changed.
+ * Handles stream creation and update, because many programs create their bucket at every start. If the bucket exists
+ * with the requested settings, this succeeds as it does in JetStream. It never creates or changes anything.
  */
 export async function existingStream(
   client: RingraftClient,

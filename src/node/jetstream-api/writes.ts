@@ -1,4 +1,6 @@
-/** Writes as JetStream's clients make them: a message to the subject of a key. What it says in headers becomes conditions and options. */
+/**
+ * Writes from JetStream clients, which publish to the subject of a key. Their headers become conditions and options.
+ */
 import { messageTtlOf } from '../../base/index.js';
 import type { RingraftClient, WriteOptions } from '../../client/direct/index.js';
 import type { BusHeaders, BusMessage } from '../../protocol/transport/index.js';
@@ -18,11 +20,11 @@ const known: ReadonlySet<string> = new Set(Object.values(headerNames));
 
 type PublishAck = { readonly stream: string; readonly seq: number; readonly domain: string };
 
-/** A condition that is not known would be left out, and the write would happen without it. */
+/** An unknown `Nats-` header is refused. It may be a condition, and ignoring it would make the write unconditional. */
 const unknownHeader = (headers: BusHeaders): string | undefined =>
   Object.keys(headers).find((name) => /^nats-(?!trace-)/i.test(name) && !known.has(name));
 
-/** As Go writes durations, or a number of seconds. undefined: it is none. */
+/** Parses a Go duration or a number of seconds; undefined if the text is invalid or not positive. */
 const ttlOf = (text: string): number | undefined => {
   const ms = messageTtlOf(text);
   return ms === undefined || !(ms > 0) ? undefined : Math.ceil(ms);
@@ -35,7 +37,7 @@ function optionsOf(headers: BusHeaders, isDeletion: boolean): WriteOptions | Ref
     ...(last === undefined ? {} : { ifRevision: Number(last) }),
     ...(requestId === undefined ? {} : { requestId }),
   };
-  // Of a deletion it says how long the mark stays that JetStream leaves; here none is left.
+  // On a deletion the TTL applies to JetStream's tombstone. This store leaves none, so it is ignored.
   if (ttl === undefined || isDeletion) return conditions;
   const ttlMs = ttlOf(ttl);
   return ttlMs === undefined
@@ -43,7 +45,10 @@ function optionsOf(headers: BusHeaders, isDeletion: boolean): WriteOptions | Ref
     : { ...conditions, ttlMs };
 }
 
-/** `target`: what stands behind `$KV.`, a bucket and a key. Rejects with a RingraftError for what the store refuses. */
+/**
+ * `target` is the subject after `$KV.`: a bucket and a key. Rejects with a RingraftError if the store refuses the
+ * write.
+ */
 export async function write(
   { client, domain }: { readonly client: RingraftClient; readonly domain: string },
   target: string,
